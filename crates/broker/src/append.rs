@@ -10,7 +10,9 @@
 use std::time::Duration;
 
 use bytes::BytesMut;
-use thalweg_record::{BatchHeader, DecompressLimits, ProduceLimits, check_produced, records};
+use thalweg_record::{
+    BatchHeader, DecompressLimits, ProduceLimits, Produced, check_produced, records,
+};
 use thalweg_storage::Appended;
 use thalweg_types::Acks;
 use tokio::time::timeout;
@@ -29,7 +31,7 @@ const UNPACKED_BYTES_FREE: usize = 16 << 20;
 #[derive(Debug)]
 pub(crate) struct Checked {
     batch: BytesMut,
-    header: BatchHeader,
+    produced: Produced,
     /// Bytes of records that were compressed anew.
     pub(crate) recompressed_bytes: Option<usize>,
 }
@@ -41,14 +43,18 @@ pub(crate) struct Checked {
 ///
 /// Nothing was appended.
 pub(crate) fn check(rules: AppendRules, batch: BytesMut) -> Result<Checked, AppendError> {
-    let header = check_produced(&batch, &ProduceLimits { batch_bytes_max: rules.batch_bytes_max })?;
-    if rules.keys_required {
-        check_keys(&batch, &header)?;
+    let produced =
+        check_produced(&batch, &ProduceLimits { batch_bytes_max: rules.batch_bytes_max })?;
+    // Compaction keeps the last record of each key, so each must have one.
+    if rules.keys_required && produced.records.has_keyless_record {
+        return Err(AppendError::KeylessRecord);
     }
     match rules.compression {
         // Control batches, which hold one marker, stay as they are.
-        Some(target) if !target.is_met_by(&header) => recompress(rules, target, &batch),
-        _ => Ok(Checked { batch, header, recompressed_bytes: None }),
+        Some(target) if !target.is_met_by(&produced.header) => {
+            recompress(rules, target, &batch, produced)
+        }
+        _ => Ok(Checked { batch, produced, recompressed_bytes: None }),
     }
 }
 
@@ -65,7 +71,7 @@ pub(crate) async fn append(
     condition: Option<&Condition>,
 ) -> Result<Pending, AppendError> {
     let _permit = admission.enter().await?;
-    partition.append(checked.batch, &checked.header, acks, condition)
+    partition.append(checked.batch, &checked.produced, acks, condition)
 }
 
 /// Waits for the acknowledgement, as long as the producer does.
@@ -83,6 +89,7 @@ fn recompress(
     rules: AppendRules,
     target: Compression,
     batch: &[u8],
+    sent: Produced,
 ) -> Result<Checked, AppendError> {
     let limits = DecompressLimits {
         output_bytes_max: rules
@@ -98,27 +105,14 @@ fn recompress(
     if bytes > bytes_max {
         return Err(AppendError::TooLargeRecompressed { codec: target.codec, bytes, bytes_max });
     }
-    let header = BatchHeader::parse(&batch)?;
-    Ok(Checked { batch, header, recompressed_bytes: Some(unpacked.size_bytes()) })
+    let produced = Produced { header: BatchHeader::parse(&batch)?, ..sent };
+    Ok(Checked { batch, produced, recompressed_bytes: Some(unpacked.size_bytes()) })
 }
 
 impl Compression {
     fn is_met_by(self, header: &BatchHeader) -> bool {
         header.attributes.is_control() || header.attributes.compression() == Some(self.codec)
     }
-}
-
-/// Compaction keeps the last record of each key, so each must have one.
-fn check_keys(batch: &[u8], header: &BatchHeader) -> Result<(), AppendError> {
-    if header.attributes.is_control() {
-        return Ok(());
-    }
-    for record in records(batch, &DecompressLimits::default())?.iter() {
-        if record?.key.is_none() {
-            return Err(AppendError::KeylessRecord);
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -165,10 +159,10 @@ mod tests {
         assert_eq!((&same.batch, same.recompressed_bytes), (&sent, None));
 
         let stored = check(rules(Some(CompressionType::Zstd)), sent.clone()).unwrap();
-        assert_eq!(stored.header.attributes.compression(), Some(CompressionType::Zstd));
+        assert_eq!(stored.produced.header.attributes.compression(), Some(CompressionType::Zstd));
         assert!(stored.recompressed_bytes.is_some());
         let plain = check(rules(Some(CompressionType::None)), sent).unwrap();
-        assert_eq!(plain.header.attributes.compression(), Some(CompressionType::None));
+        assert_eq!(plain.produced.header.attributes.compression(), Some(CompressionType::None));
     }
 
     #[test]
@@ -192,11 +186,11 @@ mod tests {
         let sent = batch(CompressionType::Zstd, 0, &vec![0; 17 << 20]);
         let refused = check(rules(Some(CompressionType::Lz4)), sent.clone()).unwrap_err();
         assert_eq!(refused.code(), ErrorCode::MessageTooLarge, "{refused}");
-        assert!(check(rules(Some(CompressionType::Zstd)), sent).is_ok(), "nobody unpacks it");
+        assert!(check(rules(Some(CompressionType::Zstd)), sent).is_ok(), "it is only walked");
     }
 
     #[test]
-    fn malformed_records_do_not_get_a_new_checksum() {
+    fn malformed_records_are_refused_compressed_or_not() {
         let malformed = |codec| {
             let mut sent = batch(codec, 0, b"value");
             sent[61] = 0x7f;
@@ -204,13 +198,11 @@ mod tests {
             thalweg_record::stamp_log_append_time(&mut sent, Timestamp(1_000));
             sent
         };
-        let sent = malformed(CompressionType::Lz4);
-        assert!(check(rules(None), sent.clone()).is_ok(), "its readers will find out");
-        let refused = check(rules(Some(CompressionType::Gzip)), sent).unwrap_err();
-        assert_eq!(refused.code(), ErrorCode::InvalidRecord, "{refused}");
-        for codec in [None, Some(CompressionType::Gzip)] {
-            let refused = check(rules(codec), malformed(CompressionType::None)).unwrap_err();
-            assert_eq!(refused.code(), ErrorCode::InvalidRecord, "{refused}");
+        for sent in [CompressionType::None, CompressionType::Lz4] {
+            for codec in [None, Some(CompressionType::Gzip)] {
+                let refused = check(rules(codec), malformed(sent)).unwrap_err();
+                assert_eq!(refused.code(), ErrorCode::InvalidRecord, "{refused}");
+            }
         }
     }
 

@@ -11,7 +11,7 @@ use thalweg_log_core::LogConfig;
 use thalweg_metadata_core::{
     Image, LeaderRecovery, NodeRole, Partition as State, Position, Record, Registration as Node,
 };
-use thalweg_record::BatchBuilder;
+use thalweg_record::{BatchBuilder, ProduceLimits, Produced, check_produced};
 use thalweg_replication_core::{Identity, Metadata, Partition as Registration, Timing};
 use thalweg_storage::{LogDir, LogDirOptions};
 use thalweg_types::{
@@ -162,6 +162,11 @@ pub(crate) fn lead(partition: &Partition, epoch: i32) {
 /// Another node leads from now on.
 pub(crate) fn follow(partition: &Partition, leader: i32, epoch: i32) {
     take_over(partition, &led_by(leader, epoch));
+}
+
+/// What the checks say of a sound batch of any size.
+pub(crate) fn checked(batch: &[u8]) -> Produced {
+    check_produced(batch, &ProduceLimits { batch_bytes_max: usize::MAX }).unwrap()
 }
 
 /// A batch of so many small records.

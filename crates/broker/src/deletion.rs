@@ -71,7 +71,6 @@ async fn everywhere(
 #[cfg(test)]
 mod tests {
     use thalweg_log_core::{CleanupPolicy, LogConfig};
-    use thalweg_record::BatchHeader;
     use thalweg_replication_core::Partition as Registration;
     use thalweg_types::{Acks, ErrorCode, NodeId, Outcome};
 
@@ -83,7 +82,7 @@ mod tests {
         let partition = bench.leading();
         for records in [4, 1] {
             let batch = batch(records);
-            let header = BatchHeader::parse(&batch).unwrap();
+            let header = crate::bench::checked(&batch);
             partition.append(batch, &header, Acks::Leader, None).unwrap();
             if records == 4 {
                 bench.log_dir.step_flush().unwrap();

@@ -435,7 +435,7 @@ mod tests {
         let bench = Bench::stepped();
         let partition = bench.leading();
         let batch = crate::bench::batch(3);
-        let header = thalweg_record::BatchHeader::parse(&batch).unwrap();
+        let header = crate::bench::checked(&batch);
         partition.append(batch, &header, thalweg_types::Acks::Leader, None).unwrap();
         let id = partition.id();
 

@@ -26,7 +26,7 @@ use arc_swap::ArcSwap;
 use bytes::BytesMut;
 use parking_lot::Mutex;
 use thalweg_log_core::{Chain, LogConfig, LogOffsets};
-use thalweg_record::BatchHeader;
+use thalweg_record::Produced;
 use thalweg_replication_core::{self as replication, Fitness, Replica, Role};
 use thalweg_storage::{Appended, Log, StorageError};
 use thalweg_types::{
@@ -227,7 +227,7 @@ impl Partition {
     pub(crate) fn append(
         &self,
         batch: BytesMut,
-        header: &BatchHeader,
+        produced: &Produced,
         acks: Acks,
         condition: Option<&Condition>,
     ) -> Result<Pending, AppendError> {
@@ -235,9 +235,9 @@ impl Partition {
             let epoch = entered.inner.replica.admit_append(acks)?;
             entered.inner.begin_epoch(&self.log)?;
             if let Some(condition) = condition {
-                self.admit(&entered.inner, condition, epoch, header)?;
+                self.admit(&entered.inner, condition, epoch, &produced.header)?;
             }
-            let appended = self.log.append_as_leader(batch, header, epoch)?;
+            let appended = self.log.append_as_leader(batch, produced, epoch)?;
             if !appended.duplicate {
                 entered.inner.continue_chain(condition, epoch);
             }

@@ -11,6 +11,8 @@ use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
 
+use thalweg_types::Timestamp;
+
 mod blocks;
 mod real;
 mod sim;
@@ -153,6 +155,11 @@ pub trait File: Debug + Send + Sync {
     fn sync_all(&self) -> io::Result<()>;
 
     fn len(&self) -> io::Result<u64>;
+
+    /// When the file was last written; `None` where that is not kept.
+    fn modified(&self) -> Option<Timestamp> {
+        None
+    }
 
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)

@@ -11,7 +11,11 @@ use crate::segment::RollReason;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Origin {
     /// A producer, through the leader of `leader_epoch`: the log gives the offset, and every rule applies.
-    Client { leader_epoch: LeaderEpoch },
+    Client {
+        leader_epoch: LeaderEpoch,
+        /// The smallest timestamp of its records, which no header has; `NONE` if they have none.
+        min_timestamp: Timestamp,
+    },
     /// A leader's log, or this log's own journal: the batch was accepted once and has its offset and leader epoch.
     Replica,
 }
@@ -51,6 +55,8 @@ pub enum AppendError {
     Transactional,
     #[error("timestamp {timestamp} is more than {limit_ms} ms from the broker's {now}")]
     TimestampOutOfRange { timestamp: Timestamp, now: Timestamp, limit_ms: i64 },
+    #[error("a producer may not set the timestamp type LogAppendTime")]
+    AppendTimeClaimed,
     #[error(transparent)]
     Producer(#[from] ProducerError),
     #[error("a log that ends at {log_end} has no offsets for this batch")]
@@ -72,7 +78,9 @@ impl AppendError {
             Self::LargerThanSegment { .. } => ErrorCode::RecordListTooLarge,
             Self::ControlBatch => ErrorCode::InvalidRecord,
             Self::Transactional => ErrorCode::InvalidTxnState,
-            Self::TimestampOutOfRange { .. } => ErrorCode::InvalidTimestamp,
+            Self::TimestampOutOfRange { .. } | Self::AppendTimeClaimed => {
+                ErrorCode::InvalidTimestamp
+            }
             Self::Producer(error) => error.code(),
             Self::OffsetsExhausted { .. } | Self::NotAtLogEnd { .. } => ErrorCode::OffsetOutOfRange,
         }
@@ -103,18 +111,20 @@ pub(crate) fn check_size(header: &BatchHeader, config: &LogConfig) -> Result<(),
     Ok(())
 }
 
-/// Producers' timestamps must lie within the configured distance of the broker's clock. Only the header is read: its first and its
-/// largest timestamp. A record between them that lies further back than the first is not found, which costs nothing: only the
-/// largest moves retention, rolling and the time index.
+/// Producers' timestamps must lie within the configured distance of the broker's clock. Where the log sets the time, only it may say so.
 pub(crate) fn check_timestamps(
     header: &BatchHeader,
+    min_timestamp: Timestamp,
     config: &LogConfig,
     now: Timestamp,
 ) -> Result<(), AppendError> {
     if config.timestamp_type == TimestampType::LogAppendTime {
-        return Ok(());
+        return match header.attributes.timestamp_type() {
+            TimestampType::CreateTime => Ok(()),
+            TimestampType::LogAppendTime => Err(AppendError::AppendTimeClaimed),
+        };
     }
-    for timestamp in [header.base_timestamp, header.max_timestamp] {
+    for timestamp in [min_timestamp, header.max_timestamp] {
         if timestamp == Timestamp::NONE {
             continue;
         }

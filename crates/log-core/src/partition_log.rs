@@ -124,7 +124,9 @@ impl PartitionLog {
     ) -> Result<AppendDecision, AppendError> {
         append::check_kind(header)?;
         match origin {
-            Origin::Client { leader_epoch } => self.decide_produced(header, leader_epoch, now),
+            Origin::Client { leader_epoch, min_timestamp } => {
+                self.decide_produced(header, leader_epoch, min_timestamp, now)
+            }
             Origin::Replica => self.decide_replicated(header, now),
         }
     }
@@ -133,6 +135,7 @@ impl PartitionLog {
         &self,
         header: &BatchHeader,
         leader_epoch: LeaderEpoch,
+        min_timestamp: Timestamp,
         now: Timestamp,
     ) -> Result<AppendDecision, AppendError> {
         self.check_leader_epoch(leader_epoch)?;
@@ -144,7 +147,7 @@ impl PartitionLog {
             });
         }
         append::check_size(header, &self.config)?;
-        append::check_timestamps(header, &self.config, now)?;
+        append::check_timestamps(header, min_timestamp, &self.config, now)?;
         let log_end = self.offsets.log_end();
         let mut stamped = BatchHeader { base_offset: log_end, leader_epoch, ..*header };
         // The offset after the last record must exist too: it becomes the log end.
@@ -280,9 +283,10 @@ impl PartitionLog {
         self.epochs.truncate_from_start(self.offsets.log_start());
     }
 
-    /// What retention does now.
-    pub fn plan_retention(&self, now: Timestamp) -> retention::Plan {
-        let mut plan = retention::plan(&self.segments, &self.offsets, &self.config, now);
+    /// What retention does now; `verified_end` as in [`retention::plan`].
+    pub fn plan_retention(&self, verified_end: Offset, now: Timestamp) -> retention::Plan {
+        let mut plan =
+            retention::plan(&self.segments, &self.offsets, &self.config, verified_end, now);
         plan.roll_active |= self.is_active_past_its_age(now);
         plan
     }

@@ -2,6 +2,10 @@
 //!
 //! Whole segments go, oldest first, and never one that reaches above the last stable offset (I17). The active segment can go too: the
 //! plan then says to begin a new one first. It also says so of an active segment that is past its age and waits for no traffic to end it.
+//!
+//! A segment's largest timestamp comes from batch headers, and release 0.1.0 stored those as clients sent them, often too small. Replication
+//! copies such batches into new files, too. So headers alone never expire a segment that was written within `retention.ms`: its records must
+//! be read first.
 
 use thalweg_types::{Offset, Timestamp};
 
@@ -16,6 +20,8 @@ pub struct Plan {
     pub delete: Vec<Expired>,
     /// Whether a new segment must begin at the log end first: the active one is among those that go, or past its age.
     pub roll_active: bool,
+    /// The next segment, if it would go once its records are found to be as old as its headers say.
+    pub unverified: Option<SegmentFacts>,
 }
 
 /// A segment that goes, and why.
@@ -41,11 +47,13 @@ impl Plan {
     }
 }
 
-/// Decides what retention does with a log of these segments, oldest first.
+/// Decides what retention does with a log of these segments, oldest first. Up to `verified_end` the caller has read the records of every
+/// [`Plan::unverified`] segment and found them expired.
 pub fn plan(
     segments: &[SegmentFacts],
     offsets: &LogOffsets,
     config: &LogConfig,
+    verified_end: Offset,
     now: Timestamp,
 ) -> Plan {
     let mut plan = Plan::default();
@@ -57,8 +65,19 @@ pub fn plan(
         if end > offsets.last_stable() || (is_active && segment.is_empty()) {
             break;
         }
-        let below_log_start = end <= offsets.log_start();
-        let Some(reason) = reason(segment, below_log_start, size_bytes, config, now) else { break };
+        let looks_old = is_expired(segment.newest_timestamp(), config, now);
+        let is_certain =
+            segment.next_offset <= verified_end || is_expired(segment.appended_at, config, now);
+        let reason = if end <= offsets.log_start() {
+            Reason::BelowLogStart
+        } else if looks_old && is_certain {
+            Reason::Age
+        } else if is_large_enough(size_bytes - segment.size_bytes, config) {
+            Reason::Size
+        } else {
+            plan.unverified = looks_old.then_some(*segment);
+            break;
+        };
         plan.delete.push(Expired { base_offset: segment.base_offset, reason });
         plan.roll_active = is_active;
         size_bytes -= segment.size_bytes;
@@ -66,24 +85,14 @@ pub fn plan(
     plan
 }
 
-fn reason(
-    segment: &SegmentFacts,
-    below_log_start: bool,
-    log_size_bytes: u64,
-    config: &LogConfig,
-    now: Timestamp,
-) -> Option<Reason> {
-    if below_log_start {
-        return Some(Reason::BelowLogStart);
-    }
-    if !config.cleanup_policy.delete {
-        return None;
-    }
-    if config.retention_ms.is_some_and(|limit| now.ms_since(segment.newest_timestamp()) > limit) {
-        return Some(Reason::Age);
-    }
-    let left_bytes = log_size_bytes - segment.size_bytes;
-    config.retention_bytes.is_some_and(|limit| left_bytes >= limit).then_some(Reason::Size)
+/// Whether a record of this time is older than the log keeps records.
+pub fn is_expired(timestamp: Timestamp, config: &LogConfig, now: Timestamp) -> bool {
+    config.cleanup_policy.delete
+        && config.retention_ms.is_some_and(|limit| now.ms_since(timestamp) > limit)
+}
+
+fn is_large_enough(log_bytes: u64, config: &LogConfig) -> bool {
+    config.cleanup_policy.delete && config.retention_bytes.is_some_and(|limit| log_bytes >= limit)
 }
 
 #[cfg(test)]

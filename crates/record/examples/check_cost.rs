@@ -4,68 +4,61 @@
 //! cargo run --release -p thalweg-record --example check_cost
 //! ```
 //!
-//! One line per size of record and batch: CPU seconds per GB and nanoseconds per record, medians of several runs.
+//! One line per codec and size of record, in batches of 64 KiB before compression: CPU seconds per GB of uncompressed records, medians of
+//! several runs.
 
+use std::hint::black_box;
 use std::time::Duration;
 
 use thalweg_record::{BatchBuilder, ProduceLimits, check_produced, verify_crc};
 use thalweg_types::{CompressionType, Timestamp};
 
-/// Bytes checked in one run.
-const RUN_BYTES: usize = 1 << 30;
+/// Uncompressed bytes checked in one run.
+const RUN_BYTES: usize = 1 << 29;
 const RUNS: usize = 9;
+const BATCH_BYTES: usize = 64 << 10;
 
 fn main() {
-    println!(
-        "| record | batch | checksum alone, s/GB | whole check, s/GB | walk, s/GB | walk, ns/record |"
-    );
-    println!("|---|---|---|---|---|---|");
-    for value_bytes in [100, 1024] {
-        for batch_bytes in [16 << 10, 64 << 10, 1 << 20] {
-            line(value_bytes, batch_bytes);
+    use CompressionType::{Gzip, Lz4, Snappy, Zstd};
+    println!("| codec | record | compressed to | checksum alone, s/GB | whole check, s/GB |");
+    println!("|---|---|---|---|---|");
+    for codec in [CompressionType::None, Lz4, Snappy, Zstd, Gzip] {
+        for value_bytes in [100, 1024] {
+            line(codec, value_bytes);
         }
     }
 }
 
-fn line(value_bytes: usize, batch_bytes: usize) {
-    let value = vec![b'v'; value_bytes];
-    let mut builder = BatchBuilder::new(CompressionType::None);
-    let mut records = 0_i64;
-    while builder.size_estimate() + value_bytes + 32 < batch_bytes {
-        let time = Timestamp(1_700_000_000_000 + records / 10);
-        builder.push(time, None, Some(&value), &[]).expect("fits");
-        records += 1;
+/// Text that compresses about as well as events in JSON do.
+fn value(record: usize, bytes: usize) -> Vec<u8> {
+    let fields = (record * bytes..).flat_map(|number| {
+        let id = number.wrapping_mul(2_654_435_761) % 1_000_003;
+        format!(r#"{{"order":{id},"state":"paid","cents":{}}}"#, id % 9_973).into_bytes()
+    });
+    fields.take(bytes).collect()
+}
+
+fn line(codec: CompressionType, value_bytes: usize) {
+    let mut builder = BatchBuilder::new(codec);
+    for record in 0..BATCH_BYTES / (value_bytes + 10) {
+        let time = Timestamp(1_700_000_000_000 + record as i64 / 10);
+        builder.push(time, None, Some(&value(record, value_bytes)), &[]).expect("fits");
     }
     let batch = builder.finish().expect("not empty");
-    let header = check_produced(&batch, &ProduceLimits::default()).expect("good");
+    let check = |batch: &[u8]| check_produced(batch, &ProduceLimits::default()).expect("good");
+    let header = check(&batch).header;
     // More memory than a core's own caches hold, as batches that come from sockets are.
     let batches: Vec<_> = (0..(8 << 20) / batch.len()).map(|_| batch.to_vec()).collect();
-    let rounds = RUN_BYTES / (batches.len() * batch.len());
+    let run = || batches.iter().cycle().take(RUN_BYTES / BATCH_BYTES).map(black_box);
 
-    let checksum = median(|| {
-        for _ in 0..rounds {
-            for batch in &batches {
-                verify_crc(std::hint::black_box(batch), &header).expect("good");
-            }
-        }
-    });
-    let whole = median(|| {
-        for _ in 0..rounds {
-            for batch in &batches {
-                check_produced(std::hint::black_box(batch), &ProduceLimits::default())
-                    .expect("good");
-            }
-        }
-    });
-    let bytes = (rounds * batches.len() * batch.len()) as f64;
-    let per_gb = |time: Duration| time.as_secs_f64() / bytes * 1e9;
-    let walk = per_gb(whole) - per_gb(checksum);
+    let checksum = median(|| run().for_each(|batch| verify_crc(batch, &header).expect("good")));
+    let whole = median(|| run().for_each(|batch| _ = black_box(check(batch))));
+    let per_gb = |time: Duration| time.as_secs_f64() / RUN_BYTES as f64 * 1e9;
+    let percent = batch.len() * 100 / BATCH_BYTES;
     println!(
-        "| {value_bytes} B | {} KiB | {:.3} | {:.3} | {walk:.3} | {:.1} |",
-        batch_bytes >> 10,
+        "| {codec} | {value_bytes} B | {percent} % | {:.2} | {:.2} |",
         per_gb(checksum),
-        per_gb(whole),
-        walk * batch.len() as f64 / records as f64,
+        per_gb(whole)
     );
 }
 

@@ -7,10 +7,10 @@
 //! | lz4    | one frame, 64 KiB independent blocks when written |
 //! | zstd   | one frame |
 //!
-//! A compressed stream is the cheapest way to make a server allocate, so decompression is streamed into a buffer that grows with what
-//! comes out and stops at a limit, not by any size the stream declares. Exactly one stream is read; bytes behind it are an error.
+//! A compressed stream is the cheapest way to make a server allocate, so decompression goes chunk by chunk and stops
+//! at a limit, whatever size the stream declares. Exactly one stream is read; bytes behind it are an error.
 
-use std::io::Read;
+use std::io::{self, Read};
 
 use bytes::BytesMut;
 use thalweg_types::CompressionType;
@@ -21,7 +21,7 @@ mod encode;
 mod snappy;
 
 /// How much of the output is made at a time; the buffer never grows by more than its own size beyond what was made.
-const CHUNK_BYTES: usize = 64 * 1024;
+const CHUNK_BYTES: usize = 32 * 1024;
 
 /// Bounds of one batch's decompression.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,8 +47,8 @@ impl Default for DecompressLimits {
             // gzip cannot exceed 1032; lz4 and snappy stay below that too.
             ratio_max: 1100,
             ratio_free_bytes: 32 * 1024 * 1024,
-            // What every zstd decoder accepts by default is 27; levels up to 19 use at most 23.
-            zstd_window_log_max: 23,
+            // Clients that stream at level 22 declare this much. The decoder touches only as much of it as it puts out.
+            zstd_window_log_max: 27,
         }
     }
 }
@@ -69,46 +69,10 @@ pub(crate) fn decompress(
     stream: &[u8],
     limits: &DecompressLimits,
 ) -> Result<Vec<u8>, BatchError> {
-    let bytes_max = limits.output_bytes_max(stream.len());
-    let mut output = Output { codec, bytes: Vec::new(), bytes_max };
-    let rest = match codec {
-        CompressionType::None => {
-            output.extend(stream)?;
-            &[]
-        }
-        CompressionType::Gzip => {
-            let mut decoder = flate2::bufread::GzDecoder::new(stream);
-            output.read_all(&mut decoder)?;
-            decoder.into_inner()
-        }
-        CompressionType::Snappy => snappy::decompress(stream, &mut output)?,
-        CompressionType::Lz4 => decompress_lz4(stream, &mut output)?,
-        CompressionType::Zstd => {
-            let mut decoder = zstd::Decoder::with_buffer(stream)
-                .map_err(|error| output.malformed(error))?
-                .single_frame();
-            decoder
-                .window_log_max(limits.zstd_window_log_max)
-                .map_err(|error| output.malformed(error))?;
-            output.read_all(&mut decoder)?;
-            decoder.finish()
-        }
-    };
-    if !rest.is_empty() {
-        return Err(output.malformed("bytes follow its end"));
-    }
-    Ok(output.bytes)
-}
-
-fn decompress_lz4<'a>(stream: &'a [u8], output: &mut Output) -> Result<&'a [u8], BatchError> {
-    // The decoder also knows the legacy frame, whose block size is not bounded by its header; no Kafka client sends that.
-    const MAGIC: [u8; 4] = 0x184d_2204_u32.to_le_bytes();
-    if !stream.starts_with(&MAGIC) {
-        return Err(output.malformed("it does not begin with a frame header"));
-    }
-    let mut decoder = lz4_flex::frame::FrameDecoder::new(stream);
-    output.read_all(&mut decoder)?;
-    Ok(decoder.into_inner())
+    let mut decoder = Decoder::new(codec, stream, limits)?;
+    let mut output = Vec::new();
+    while decoder.append_chunk(&mut output)? {}
+    Ok(output)
 }
 
 /// Compresses `records` behind what `target` already holds.
@@ -118,8 +82,7 @@ pub(crate) fn compress(
     records: &[u8],
     target: &mut BytesMut,
 ) -> Result<(), BatchError> {
-    let malformed =
-        |error: std::io::Error| BatchError::Compressed { codec, rule: error.to_string() };
+    let malformed = |error: io::Error| malformed(codec, error);
     match codec {
         CompressionType::None => target.extend_from_slice(records),
         CompressionType::Gzip => encode::gzip(level, records, target).map_err(malformed)?,
@@ -130,58 +93,102 @@ pub(crate) fn compress(
     Ok(())
 }
 
-/// Decompressed bytes so far, and where they must end.
-#[derive(Debug)]
-pub(crate) struct Output {
+/// One stream, decompressed a chunk at a time.
+pub(crate) struct Decoder<'a> {
     codec: CompressionType,
-    bytes: Vec<u8>,
-    bytes_max: usize,
+    stream: Stream<'a>,
+    output_bytes: usize,
+    output_bytes_max: usize,
 }
 
-impl Output {
-    /// Reads one stream to its end. One byte beyond the limit is asked for, so that a stream of exactly the limit passes.
-    fn read_all(&mut self, decoder: &mut impl Read) -> Result<(), BatchError> {
-        loop {
-            let start = self.bytes.len();
-            let want = CHUNK_BYTES.min(self.bytes_max.saturating_add(1).saturating_sub(start));
-            self.bytes.resize(start + want, 0);
-            let free = self.bytes.get_mut(start..).unwrap_or_default();
-            let made = decoder.read(free);
-            self.bytes.truncate(start + made.as_ref().copied().unwrap_or(0));
-            match made {
-                Ok(0) => return Ok(()),
-                Ok(_) if self.bytes.len() > self.bytes_max => return Err(self.too_large()),
-                Ok(_) => {}
-                Err(error) => return Err(self.malformed(error)),
+enum Stream<'a> {
+    Plain(&'a [u8]),
+    Gzip(flate2::bufread::GzDecoder<&'a [u8]>),
+    Snappy(snappy::Blocks<'a>),
+    Lz4(lz4_flex::frame::FrameDecoder<&'a [u8]>),
+    Zstd(zstd::Decoder<'static, &'a [u8]>),
+}
+
+impl<'a> Decoder<'a> {
+    pub(crate) fn new(
+        codec: CompressionType,
+        bytes: &'a [u8],
+        limits: &DecompressLimits,
+    ) -> Result<Self, BatchError> {
+        let stream = Stream::open(codec, bytes, limits).map_err(|error| malformed(codec, error))?;
+        let output_bytes_max = limits.output_bytes_max(bytes.len());
+        Ok(Self { codec, stream, output_bytes: 0, output_bytes_max })
+    }
+
+    /// Adds the next chunk to `output`. False at the end of the stream, after which it must not be called again.
+    pub(crate) fn append_chunk(&mut self, output: &mut Vec<u8>) -> Result<bool, BatchError> {
+        let room = self.output_bytes_max.saturating_sub(self.output_bytes);
+        let chunk = match &mut self.stream {
+            Stream::Plain(bytes) => read_chunk(bytes, output),
+            Stream::Gzip(decoder) => read_chunk(decoder, output),
+            Stream::Snappy(blocks) => blocks.append_next(output, room),
+            Stream::Lz4(decoder) => read_chunk(decoder, output),
+            Stream::Zstd(decoder) => read_chunk(decoder, output),
+        };
+        match chunk.map_err(|error| malformed(self.codec, error))? {
+            0 if self.stream.unread().is_empty() => Ok(false),
+            0 => Err(malformed(self.codec, "bytes follow its end")),
+            bytes if bytes > room => {
+                Err(BatchError::Expansion { codec: self.codec, bytes_max: self.output_bytes_max })
+            }
+            bytes => {
+                self.output_bytes += bytes;
+                Ok(true)
             }
         }
     }
+}
 
-    fn extend(&mut self, bytes: &[u8]) -> Result<(), BatchError> {
-        if bytes.len() > self.bytes_max.saturating_sub(self.bytes.len()) {
-            return Err(self.too_large());
+impl<'a> Stream<'a> {
+    fn open(
+        codec: CompressionType,
+        bytes: &'a [u8],
+        limits: &DecompressLimits,
+    ) -> io::Result<Self> {
+        const LZ4_MAGIC: [u8; 4] = 0x184d_2204_u32.to_le_bytes();
+        Ok(match codec {
+            CompressionType::None => Self::Plain(bytes),
+            CompressionType::Gzip => Self::Gzip(flate2::bufread::GzDecoder::new(bytes)),
+            CompressionType::Snappy => Self::Snappy(snappy::Blocks::new(bytes)?),
+            // The decoder also knows the legacy frame, whose block size is not bounded by its header; no Kafka client sends that.
+            CompressionType::Lz4 if !bytes.starts_with(&LZ4_MAGIC) => {
+                return Err(io::Error::other("it does not begin with a frame header"));
+            }
+            CompressionType::Lz4 => Self::Lz4(lz4_flex::frame::FrameDecoder::new(bytes)),
+            CompressionType::Zstd => {
+                let mut decoder = zstd::Decoder::with_buffer(bytes)?.single_frame();
+                decoder.window_log_max(limits.zstd_window_log_max)?;
+                Self::Zstd(decoder)
+            }
+        })
+    }
+
+    fn unread(&self) -> &[u8] {
+        match self {
+            Self::Plain(bytes) => bytes,
+            Self::Gzip(decoder) => decoder.get_ref(),
+            Self::Snappy(blocks) => blocks.unread(),
+            Self::Lz4(decoder) => decoder.get_ref(),
+            Self::Zstd(decoder) => decoder.get_ref(),
         }
-        self.bytes.extend_from_slice(bytes);
-        Ok(())
     }
+}
 
-    /// Room for exactly `more_bytes` behind what is there.
-    fn grow(&mut self, more_bytes: usize) -> Result<&mut [u8], BatchError> {
-        let start = self.bytes.len();
-        if more_bytes > self.bytes_max.saturating_sub(start) {
-            return Err(self.too_large());
-        }
-        self.bytes.resize(start + more_bytes, 0);
-        Ok(self.bytes.get_mut(start..).unwrap_or_default())
-    }
+fn read_chunk(decoder: &mut impl Read, output: &mut Vec<u8>) -> io::Result<usize> {
+    let start = output.len();
+    output.extend_from_slice(&[0; CHUNK_BYTES]);
+    let read = decoder.read(output.get_mut(start..).unwrap_or_default());
+    output.truncate(start + read.as_ref().copied().unwrap_or(0));
+    read
+}
 
-    fn too_large(&self) -> BatchError {
-        BatchError::Expansion { codec: self.codec, bytes_max: self.bytes_max }
-    }
-
-    fn malformed(&self, rule: impl std::fmt::Display) -> BatchError {
-        BatchError::Compressed { codec: self.codec, rule: rule.to_string() }
-    }
+fn malformed(codec: CompressionType, rule: impl ToString) -> BatchError {
+    BatchError::Compressed { codec, rule: rule.to_string() }
 }
 
 #[cfg(test)]

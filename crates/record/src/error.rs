@@ -39,8 +39,6 @@ pub enum BatchError {
         /// The rule that is broken.
         rule: &'static str,
     },
-    #[error("timestamps out of range: base {base_timestamp}, max {max_timestamp}")]
-    Timestamps { base_timestamp: i64, max_timestamp: i64 },
     #[error("record {index}: {rule}")]
     Record {
         /// Position of the record in its batch, from 0.
@@ -68,7 +66,6 @@ impl BatchError {
                 ErrorCode::MessageTooLarge
             }
             Self::Codec(_) => ErrorCode::UnsupportedCompressionType,
-            Self::Timestamps { .. } => ErrorCode::InvalidTimestamp,
             Self::Empty
             | Self::MoreThanOne(_)
             | Self::Magic(_)

@@ -1,16 +1,15 @@
 //! What must hold for a batch that a client sends, before the log looks at it.
 //!
-//! Checked here is everything the header and the length tell, the CRC, and the form of uncompressed records: what is stored as it came
-//! must be readable. Compressed records are not decompressed, which would cost more than all the rest; their readers check them while
-//! they read (docs/adr/0005). What depends on the log (sequences, epochs, allowed clock difference, the
-//! topic's size limit) is given in or decided there.
+//! Checked here is everything the header and the length tell, the CRC, and the form of the records, compressed or not: what is stored as
+//! it came must be readable (docs/adr/0012). What depends on the log (sequences, epochs, allowed clock difference, the topic's size limit) is
+//! given in or decided there.
 
 use thalweg_types::CompressionType;
 
 use crate::checksum::verify_crc;
 use crate::error::BatchError;
 use crate::header::{BatchHeader, HEADER_BYTES};
-use crate::walk::check_records;
+use crate::walk::{RecordSummary, summarize};
 
 /// Fewest bytes of an uncompressed record: length, attributes, two deltas, two lengths and the header count, one byte each.
 const RECORD_BYTES_MIN: usize = 7;
@@ -22,6 +21,14 @@ pub struct ProduceLimits {
     pub batch_bytes_max: usize,
 }
 
+/// A client's batch that has passed the checks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Produced {
+    /// As it was sent. Clients leave anything in its max timestamp: the log stamps that of `records`.
+    pub header: BatchHeader,
+    pub records: RecordSummary,
+}
+
 impl Default for ProduceLimits {
     /// Kafka's default: 1 MiB and a header's length prefix.
     fn default() -> Self {
@@ -31,7 +38,7 @@ impl Default for ProduceLimits {
 
 /// Checks the records field of one partition in a produce request: exactly one batch (produce version 3 and later, KIP-98), whole,
 /// within the limits, consistent, with the right CRC. Cheap checks come first; the size limit comes before the CRC.
-pub fn check_produced(bytes: &[u8], limits: &ProduceLimits) -> Result<BatchHeader, BatchError> {
+pub fn check_produced(bytes: &[u8], limits: &ProduceLimits) -> Result<Produced, BatchError> {
     if bytes.is_empty() {
         return Err(BatchError::Empty);
     }
@@ -48,12 +55,8 @@ pub fn check_produced(bytes: &[u8], limits: &ProduceLimits) -> Result<BatchHeade
     check_counts(&header)?;
     check_attributes(&header)?;
     check_producer(&header)?;
-    check_timestamps(&header)?;
     verify_crc(bytes, &header)?;
-    if header.attributes.compression() == Some(CompressionType::None) {
-        check_records(bytes, &header)?;
-    }
-    Ok(header)
+    Ok(Produced { header, records: summarize(bytes, &header)? })
 }
 
 /// A client numbers its records 0 to n - 1, and the bytes must have room for n.
@@ -112,15 +115,6 @@ fn check_producer(header: &BatchHeader) -> Result<(), BatchError> {
         base_sequence: sequence,
         rule,
     })
-}
-
-/// Times are -1 (none) or later. The max is not compared with the base: some clients put the last record's time there.
-fn check_timestamps(header: &BatchHeader) -> Result<(), BatchError> {
-    let (base, max) = (header.base_timestamp.0, header.max_timestamp.0);
-    if base < -1 || max < -1 {
-        return Err(BatchError::Timestamps { base_timestamp: base, max_timestamp: max });
-    }
-    Ok(())
 }
 
 #[cfg(test)]

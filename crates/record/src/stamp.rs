@@ -20,10 +20,27 @@ pub fn stamp(batch: &mut [u8], base_offset: Offset, leader_epoch: LeaderEpoch) {
 /// # Panics
 /// As [`stamp`].
 pub fn stamp_log_append_time(batch: &mut [u8], now: Timestamp) {
-    let header = batch.first_chunk::<HEADER_BYTES>().expect("a parsed batch holds a whole header");
-    let attributes = i16::from_be_bytes([header[at::ATTRIBUTES], header[at::ATTRIBUTES + 1]]);
-    put(batch, at::ATTRIBUTES, &(attributes | Attributes::LOG_APPEND_TIME).to_be_bytes());
-    put(batch, at::MAX_TIMESTAMP, &now.0.to_be_bytes());
+    stamp_time(batch, Attributes::LOG_APPEND_TIME, now);
+}
+
+/// Says that the records' own timestamps count, and which is the largest. Most clients have said so: only for the others is the CRC
+/// computed again.
+///
+/// # Panics
+/// As [`stamp`].
+pub fn stamp_create_time(batch: &mut [u8], max_timestamp: Timestamp) {
+    stamp_time(batch, 0, max_timestamp);
+}
+
+fn stamp_time(batch: &mut [u8], type_bit: i16, max_timestamp: Timestamp) {
+    let sent = *batch.first_chunk::<HEADER_BYTES>().expect("a parsed batch holds a whole header");
+    let attributes = i16::from_be_bytes([sent[at::ATTRIBUTES], sent[at::ATTRIBUTES + 1]]);
+    let attributes = attributes & !Attributes::LOG_APPEND_TIME | type_bit;
+    put(batch, at::ATTRIBUTES, &attributes.to_be_bytes());
+    put(batch, at::MAX_TIMESTAMP, &max_timestamp.0.to_be_bytes());
+    if batch.starts_with(&sent) {
+        return;
+    }
     let crc = checksum::compute(batch);
     put(batch, at::CRC, &crc.to_be_bytes());
 }

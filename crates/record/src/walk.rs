@@ -1,101 +1,116 @@
-//! A quick look over the records of an uncompressed batch: whether every length, delta and count in them is as it must be.
+//! One pass over the records of a client's batch: checks every length, delta and count, and finds what the header cannot be trusted for.
 //!
-//! Every produced batch passes through here, so the way of a good one is short: nothing is allocated, nothing is built, and a number is
-//! mostly one or two bytes. Whatever is not obviously fine is left to [`Records`](crate::Records), which reads the same bytes
-//! thoroughly and words the error; so this must accept nothing that a reader would refuse.
+//! Every produced batch passes through here, so nothing is built and no record is kept: compressed records are dropped chunk by chunk,
+//! however large they are. The walk must accept exactly what [`Records`](crate::Records) can read.
 
+use thalweg_types::{CompressionType, Timestamp};
+
+use crate::compression::{Decoder, DecompressLimits};
 use crate::error::BatchError;
 use crate::header::{BatchHeader, HEADER_BYTES};
 use crate::varint;
 
+mod input;
+
+use input::{Decompressed, Input, Plain};
+
 /// Bytes from which on a byte of a varint says that another one follows.
 const MORE: u8 = 0x80;
 
-/// Checks the records of an uncompressed client's batch that is whole: as many as the header says, numbered 0, 1, 2, ..., each with
-/// lengths that add up to its own, and nothing after them.
-pub(crate) fn check_records(batch: &[u8], header: &BatchHeader) -> Result<(), BatchError> {
+/// The length of a null key or value: -1 in zigzag.
+const NULL: u32 = 1;
+
+/// What the records of a batch say of themselves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RecordSummary {
+    /// The smallest timestamp of the records that have one; `NONE` if none has.
+    pub min_timestamp: Timestamp,
+    /// The largest, but at least `NONE`: as in Kafka, times before 1970 count for neither retention nor look-ups.
+    pub max_timestamp: Timestamp,
+    pub has_keyless_record: bool,
+}
+
+/// Walks the records of a whole batch: as many as the header says, numbered 0, 1, 2, ..., each with lengths that add up to its own, and
+/// nothing after them. Timestamps are the records' own, whatever the header's timestamp type.
+pub fn summarize(batch: &[u8], header: &BatchHeader) -> Result<RecordSummary, BatchError> {
     let bytes = batch.get(HEADER_BYTES..).unwrap_or_default();
-    let count = u32::try_from(header.record_count).unwrap_or(0);
-    if is_well_formed(bytes, count, header.base_timestamp.0) {
-        return Ok(());
-    }
-    crate::records(batch, &crate::DecompressLimits::default())?
-        .iter()
-        .find_map(Result::err)
-        .map_or(Ok(()), Err)
-}
-
-fn is_well_formed(bytes: &[u8], count: u32, base_timestamp: i64) -> bool {
-    let mut rest = bytes;
-    for index in 0..count {
-        let Some(record) = take_field(&mut rest) else { return false };
-        if !is_well_formed_record(record, index, base_timestamp) {
-            return false;
+    match header.attributes.compression() {
+        None => Err(BatchError::Codec(header.attributes.codec())),
+        Some(CompressionType::None) => walk(&mut Plain::new(bytes), header),
+        Some(codec) => {
+            let decoder = Decoder::new(codec, bytes, &DecompressLimits::default())?;
+            let mut input = Decompressed::new(decoder);
+            let walked = walk(&mut input, header);
+            // A stream that breaks off makes a record look malformed: name the cause.
+            input.finish().and(walked)
         }
     }
-    rest.is_empty()
 }
 
-#[inline]
-fn is_well_formed_record(record: &[u8], index: u32, base_timestamp: i64) -> bool {
-    let Some((_attributes, mut rest)) = record.split_first() else { return false };
-    let Some(timestamp_delta) = take_i64(&mut rest) else { return false };
-    let Some(offset_delta) = take_raw(&mut rest) else { return false };
-    if base_timestamp.checked_add(timestamp_delta).is_none() || offset_delta != index << 1 {
-        return false;
+fn walk(input: &mut impl Input, header: &BatchHeader) -> Result<RecordSummary, BatchError> {
+    let (mut min, mut max_timestamp, mut has_keyless_record) = (None, Timestamp::NONE, false);
+    for index in 0..header.record_count {
+        let (timestamp, has_key) = walk_record(input, index, header.base_timestamp)
+            .map_err(|rule| BatchError::Record { index, rule })?;
+        if timestamp != Timestamp::NONE {
+            min = Some(timestamp.min(min.unwrap_or(timestamp)));
+        }
+        max_timestamp = max_timestamp.max(timestamp);
+        has_keyless_record |= !has_key;
     }
-    if skip_nullable(&mut rest).is_none() || skip_nullable(&mut rest).is_none() {
-        return false;
-    }
-    match rest {
-        // No headers.
-        [0] => true,
-        _ => are_well_formed_headers(rest),
+    let min_timestamp = min.unwrap_or(Timestamp::NONE);
+    match input.skip_rest() {
+        0 => Ok(RecordSummary { min_timestamp, max_timestamp, has_keyless_record }),
+        bytes => Err(BatchError::TrailingBytes(bytes)),
     }
 }
 
-fn are_well_formed_headers(mut rest: &[u8]) -> bool {
-    let Some(count) = take_raw(&mut rest) else { return false };
-    // Negative, or more than there is room for: each takes two bytes at least.
-    if count & 1 != 0 || (count >> 1) as usize > rest.len() / 2 {
-        return false;
+/// The record's timestamp and whether it has a key, or the rule that it breaks.
+#[inline(always)]
+fn walk_record(
+    input: &mut impl Input,
+    index: i32,
+    base_timestamp: Timestamp,
+) -> Result<(Timestamp, bool), &'static str> {
+    let length = take_count(input).ok_or("its length is malformed")?;
+    let start = input.position();
+    input.skip(1).ok_or("it is empty")?;
+    let delta = input.number(take_i64).ok_or("its timestamp delta is malformed")?;
+    let timestamp = base_timestamp.0.checked_add(delta).ok_or("its timestamp overflows")?;
+    if input.number(take_raw) != Some(index.cast_unsigned() << 1) {
+        return Err("its offset does not follow the one before");
     }
-    for _ in 0..count >> 1 {
-        if take_field(&mut rest).is_none() || skip_nullable(&mut rest).is_none() {
-            return false;
+    let has_key = skip_nullable(input).ok_or("its key is malformed")?;
+    skip_nullable(input).ok_or("its value is malformed")?;
+    for _ in 0..take_count(input).ok_or("its header count is malformed")? {
+        if skip_nullable(input) != Some(true) || skip_nullable(input).is_none() {
+            return Err("a header is malformed");
         }
     }
-    rest.is_empty()
+    if input.position() - start != length {
+        return Err("its length is not that of its content");
+    }
+    Ok((Timestamp(timestamp), has_key))
 }
 
-/// Takes a length, which must not be negative, and that many bytes.
-#[inline]
-fn take_field<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let raw = take_raw(rest)?;
-    if raw & 1 != 0 {
-        return None;
-    }
-    let (field, after) = rest.split_at_checked((raw >> 1) as usize)?;
-    *rest = after;
-    Some(field)
+/// Takes a number that must not be negative.
+#[inline(always)]
+fn take_count(input: &mut impl Input) -> Option<usize> {
+    input.number(take_raw).filter(|raw| raw & 1 == 0).map(|raw| (raw >> 1) as usize)
 }
 
-/// Skips a length and that many bytes; -1, which is 1 in zigzag, stands for null.
-#[inline]
-fn skip_nullable(rest: &mut &[u8]) -> Option<()> {
-    let raw = take_raw(rest)?;
-    if raw == 1 {
-        return Some(());
+/// Skips a length and that many bytes; false for null.
+#[inline(always)]
+fn skip_nullable(input: &mut impl Input) -> Option<bool> {
+    match input.number(take_raw)? {
+        NULL => Some(false),
+        raw if raw & 1 == 0 => input.skip((raw >> 1) as usize).map(|()| true),
+        _ => None,
     }
-    if raw & 1 != 0 {
-        return None;
-    }
-    *rest = rest.get((raw >> 1) as usize..)?;
-    Some(())
 }
 
 /// Takes a 32-bit number as it is written: twice its value, or less than twice it when it is negative.
-#[inline]
+#[inline(always)]
 fn take_raw(rest: &mut &[u8]) -> Option<u32> {
     match **rest {
         [low, ref after @ ..] if low < MORE => {
@@ -106,19 +121,29 @@ fn take_raw(rest: &mut &[u8]) -> Option<u32> {
             *rest = after;
             Some(u32::from(low & !MORE) | u32::from(high) << 7)
         }
-        _ => varint::take_i32(rest).map(|number| ((number << 1) ^ (number >> 31)).cast_unsigned()),
+        _ => on_copy(rest, varint::take_i32)
+            .map(|number| ((number << 1) ^ (number >> 31)).cast_unsigned()),
     }
 }
 
-#[inline]
+#[inline(always)]
 fn take_i64(rest: &mut &[u8]) -> Option<i64> {
     match **rest {
         [low, ref after @ ..] if low < MORE => {
             *rest = after;
             Some(i64::from(low >> 1) ^ -i64::from(low & 1))
         }
-        _ => varint::take_i64(rest),
+        _ => on_copy(rest, varint::take_i64),
     }
+}
+
+/// A call that is given the address of `rest` would keep it out of registers for the whole walk.
+#[inline(always)]
+fn on_copy<T>(rest: &mut &[u8], take: fn(&mut &[u8]) -> T) -> T {
+    let mut copy = *rest;
+    let taken = take(&mut copy);
+    *rest = copy;
+    taken
 }
 
 #[cfg(test)]

@@ -90,7 +90,7 @@ impl Log {
         written: u64,
         now: Timestamp,
     ) -> Result<AppendDecision, AppendError> {
-        let origin = Origin::Client { leader_epoch };
+        let origin = Origin::Client { leader_epoch, min_timestamp: batch.header.base_timestamp };
         let decision = self.core.decide_append(&batch.header, origin, now)?;
         self.apply(batch, decision, written, now);
         Ok(decision)
@@ -161,7 +161,8 @@ impl Log {
 
     /// Gives up what retention takes. Says whether anything went.
     pub(crate) fn retain(&mut self, now: Timestamp) -> bool {
-        let plan = self.core.plan_retention(now);
+        // Simulated batches are only headers, so those are right.
+        let plan = self.core.plan_retention(self.core.offsets().log_end(), now);
         if plan.is_empty() {
             return false;
         }

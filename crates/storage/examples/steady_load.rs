@@ -13,7 +13,7 @@ use bytes::BytesMut;
 use thalweg_env::fs::RealFs;
 use thalweg_env::{OsRandom, SystemClock};
 use thalweg_log_core::LogConfig;
-use thalweg_record::{BatchBuilder, BatchHeader, ProduceLimits, check_produced};
+use thalweg_record::{BatchBuilder, ProduceLimits, Produced, check_produced};
 use thalweg_storage::{AppendError, Log, LogDir, LogDirOptions, NoObserver, Reserve};
 use thalweg_types::{
     CompressionType, LeaderEpoch, PartitionIndex, Timestamp, TopicId, TopicName, TopicPartition,
@@ -117,7 +117,7 @@ fn batch() -> Result<Vec<u8>, Failure> {
 fn append_in_turn(
     logs: &[Arc<Log>],
     batch: &[u8],
-    header: &BatchHeader,
+    header: &Produced,
     batches: usize,
 ) -> Result<(), Failure> {
     for log in logs.iter().cycle().take(batches) {

@@ -19,7 +19,9 @@ use thalweg_invariants::{FAILED_FLUSH, check};
 use thalweg_log_core::{
     AppendDecision, EpochEnd, LogConfig, LogOffsets, Origin, PartitionLog, RollReason,
 };
-use thalweg_record::{BatchHeader, Batches, stamp, stamp_log_append_time, verify_crc};
+use thalweg_record::{
+    BatchHeader, Batches, Produced, stamp, stamp_create_time, stamp_log_append_time, verify_crc,
+};
 use thalweg_types::{Durability, LeaderEpoch, Offset, Timestamp, TopicIdPartition, TopicPartition};
 
 use crate::checkpoint::LogCheckpoint;
@@ -30,6 +32,7 @@ use crate::journal::{Entry, EntryKind, JournalError, WRITE_OPERATION, Written};
 use crate::segment::Segment;
 use crate::tail::{self, Tail, TailBatch};
 
+mod age;
 mod maintain;
 mod time;
 mod truncate;
@@ -75,6 +78,8 @@ struct State {
     noted_log_start: Option<Offset>,
     /// Stream position after the newest truncation: a flush that reaches no further covers nothing of what the log is now.
     truncated_at: u64,
+    /// Base offset and true age of the segment that retention has kept although its headers call it expired.
+    understated: Option<(Offset, Timestamp)>,
 }
 
 /// What only the holder of the `files` lock changes: what is on disk, beside the segments themselves.
@@ -150,6 +155,7 @@ impl Log {
                 journal_end: parts.checkpoint.covered_position,
                 noted_log_start: None,
                 truncated_at: 0,
+                understated: None,
             }),
             files: Mutex::new(Files {
                 durable_active_base: match parts.is_checkpointed {
@@ -175,8 +181,8 @@ impl Log {
 // ---- Appending ----
 
 impl Log {
-    /// Appends one batch from a producer as the leader of `epoch`. `header` is the batch's, as
-    /// [`thalweg_record::check_produced`] returned it.
+    /// Appends one batch from a producer as the leader of `epoch`. `produced` is what
+    /// [`thalweg_record::check_produced`] said of it.
     ///
     /// The batch is stamped in place and kept without a copy, so it should be most of the buffer it lies in. It is written to the
     /// journal, and readable at once up to the log end. It is durable when
@@ -186,14 +192,17 @@ impl Log {
     pub fn append_as_leader(
         &self,
         mut batch: BytesMut,
-        header: &BatchHeader,
+        produced: &Produced,
         epoch: LeaderEpoch,
     ) -> Result<Appended, AppendError> {
         self.check_usable()?;
         let now = self.shared.clock.now();
         let mut state = self.state.lock();
-        let origin = Origin::Client { leader_epoch: epoch };
-        let decision = state.core.decide_append(header, origin, now)?;
+        let origin =
+            Origin::Client { leader_epoch: epoch, min_timestamp: produced.records.min_timestamp };
+        let header =
+            BatchHeader { max_timestamp: produced.records.max_timestamp, ..produced.header };
+        let decision = state.core.decide_append(&header, origin, now)?;
         let log_start_offset = state.core.offsets().log_start();
         let (base_offset, last_offset, leader_epoch, log_append_time, roll) = match decision {
             AppendDecision::Append {
@@ -216,8 +225,9 @@ impl Log {
             }
         };
         stamp(&mut batch, base_offset, leader_epoch);
-        if let Some(now) = log_append_time {
-            stamp_log_append_time(&mut batch, now);
+        match log_append_time {
+            Some(now) => stamp_log_append_time(&mut batch, now),
+            None => stamp_create_time(&mut batch, header.max_timestamp),
         }
         let stamped = BatchHeader::parse(&batch).expect("a stamped batch is as whole as before");
         self.append_decided(&mut state, batch, &stamped, roll, now)?;

@@ -405,11 +405,7 @@ impl Segment {
     /// Where the last batch of the file ends, by its offsets, and the largest timestamp of the last few batches: found from the last entry
     /// of the index, if that is right, without reading either file whole.
     pub(crate) fn last_batches(&self) -> Result<(Offset, Timestamp), ReadError> {
-        let is_right = |entry| self.is_right(entry, Patience::Wait).map_err(Miss::into_error);
-        let start = match self.last_index_entry() {
-            Some(entry) if is_right(entry)? => u64::from(entry.position),
-            _ => 0,
-        };
+        let start = self.last_indexed_position()?;
         let (mut end, mut newest) = (self.base_offset, Timestamp::NONE);
         self.walk_from(start, |located| {
             end = located.header.next_offset();
@@ -417,6 +413,15 @@ impl Segment {
             false
         })?;
         Ok((end, newest))
+    }
+
+    /// Where the last few batches begin: at the last entry of the index, if that is right, else at the start of the file.
+    pub(crate) fn last_indexed_position(&self) -> Result<u64, ReadError> {
+        let is_right = |entry| self.is_right(entry, Patience::Wait).map_err(Miss::into_error);
+        Ok(match self.last_index_entry() {
+            Some(entry) if is_right(entry)? => u64::from(entry.position),
+            _ => 0,
+        })
     }
 
     fn last_index_entry(&self) -> Option<IndexEntry> {

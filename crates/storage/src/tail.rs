@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::{Bytes, BytesMut};
 use thalweg_log_core::Placement;
 use thalweg_record::BatchHeader;
-use thalweg_types::{Offset, Timestamp};
+use thalweg_types::Offset;
 
 /// A buffer with more spare room than this is not kept for the sake of its batch.
 const SPARE_BYTES_MAX: usize = 4096;
@@ -36,7 +36,6 @@ pub(crate) struct TailBatch {
     pub(crate) bytes: Bytes,
     pub(crate) base_offset: Offset,
     pub(crate) next_offset: Offset,
-    pub(crate) max_timestamp: Timestamp,
     pub(crate) placement: Placement,
     /// Where its frame is in the journal's stream.
     pub(crate) journal_position: u64,
@@ -63,7 +62,6 @@ impl TailBatch {
             bytes,
             base_offset: header.base_offset,
             next_offset: header.next_offset(),
-            max_timestamp: header.max_timestamp,
             placement,
             journal_position,
         }

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use thalweg_record::{BatchHeader, Batches, ProduceLimits, check_produced};
+use thalweg_record::{Batches, ProduceLimits, check_produced};
 use thalweg_types::{Acks, PartitionIndex};
 
 use super::*;
@@ -10,7 +10,7 @@ use crate::bench::{Bench, batch};
 
 fn produce(partition: &Partition, records: usize) {
     let batch = batch(records);
-    let header: BatchHeader = check_produced(&batch, &ProduceLimits::default()).unwrap();
+    let header = check_produced(&batch, &ProduceLimits::default()).unwrap();
     partition.append(batch, &header, Acks::All, None).unwrap();
 }
 

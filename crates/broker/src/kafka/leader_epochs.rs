@@ -49,7 +49,6 @@ fn refused(wanted: &OffsetForLeaderPartition, code: ErrorCode) -> EpochEndOffset
 
 #[cfg(test)]
 mod tests {
-    use thalweg_record::BatchHeader;
     use thalweg_types::Acks;
 
     use super::*;
@@ -57,7 +56,7 @@ mod tests {
 
     fn append(partition: &Partition, records: usize) {
         let batch = batch(records);
-        let header = BatchHeader::parse(&batch).unwrap();
+        let header = crate::bench::checked(&batch);
         partition.append(batch, &header, Acks::Leader, None).unwrap();
     }
 

@@ -137,7 +137,6 @@ fn by_topic(topics: Vec<DescribableLogDirTopic>) -> HashMap<String, HashSet<i32>
 #[cfg(test)]
 mod tests {
     use thalweg_kafka::Writer;
-    use thalweg_record::BatchHeader;
     use thalweg_types::{Acks, PartitionIndex};
 
     use super::*;
@@ -153,7 +152,7 @@ mod tests {
         let partition = bench.leading();
         let batch = batch(3);
         let size = i64::try_from(batch.len()).unwrap();
-        let header = BatchHeader::parse(&batch).unwrap();
+        let header = crate::bench::checked(&batch);
         partition.append(batch, &header, Acks::Leader, None).unwrap();
 
         let result = described(&bench, false, &None);

@@ -111,7 +111,7 @@ impl Partition {
         if header.producer_id == ProducerId::NONE {
             return false;
         }
-        let origin = Origin::Client { leader_epoch: epoch };
+        let origin = Origin::Client { leader_epoch: epoch, min_timestamp: Timestamp::NONE };
         // Whether it is a repetition does not depend on the time.
         let decided = self.log.inspect(|core| core.decide_append(header, origin, Timestamp(0)));
         matches!(decided, Ok(AppendDecision::Duplicate { .. }))

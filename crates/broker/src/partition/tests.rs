@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_record::{BatchHeader, ProduceLimits, check_produced};
+use thalweg_record::{ProduceLimits, Produced, check_produced};
 use thalweg_replication_core::Partition as Registration;
 use thalweg_types::{Acks, LeaderEpoch, NodeId, Offset};
 
 use super::*;
 use crate::bench::{Bench, batch, follow, lead, led_by, take_over};
 
-fn header(batch: &[u8]) -> BatchHeader {
+fn header(batch: &[u8]) -> Produced {
     check_produced(batch, &ProduceLimits::default()).unwrap()
 }
 

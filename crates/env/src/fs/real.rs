@@ -8,9 +8,11 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
 use rustix::fs::{Advice, FallocateFlags, FlockOperation};
 use rustix::io::{Errno, ReadWriteFlags};
+use thalweg_types::Timestamp;
 
 use super::{DirEntry, DirLock, EntryKind, File, Fs, OpenMode, Space, Volume};
 use direct::DirectHandle;
@@ -193,6 +195,11 @@ impl File for RealFile {
 
     fn len(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.len())
+    }
+
+    fn modified(&self) -> Option<Timestamp> {
+        let since = self.file.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
+        i64::try_from(since.as_millis()).ok().map(Timestamp)
     }
 
     fn set_len(&self, bytes: u64) -> io::Result<()> {

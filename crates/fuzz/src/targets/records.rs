@@ -42,14 +42,15 @@ pub(super) fn batch(input: &[u8]) {
         mend(&mut batch);
     }
     let limits = ProduceLimits { batch_bytes_max: 64 * 1024 };
-    let checked = peak::within(4 * 1024, || check_produced(&batch, &limits));
+    let checked = peak::within(DECOMPRESS_BYTES_MAX, || check_produced(&batch, &limits));
     let walked = walk(&batch, &LIMITS);
-    let Ok(header) = checked else { return };
+    let Ok(header) = checked.map(|produced| produced.header) else { return };
     assert_eq!(header.size_bytes(), batch.len());
     assert!(batch.len() <= limits.batch_bytes_max);
     assert!(header.record_count > 0 && header.next_offset() > header.base_offset);
     stamps(&batch, &header);
-    if header.attributes.compression() == Some(CompressionType::None) {
+    // This target's reader has narrower limits than the server's.
+    if !matches!(walked, Err(BatchError::Expansion { .. } | BatchError::Compressed { .. })) {
         assert!(walked.is_ok(), "what was let in cannot be read: {walked:?}");
     }
     if let Ok(walked) = walked {

@@ -14,7 +14,7 @@ pub fn check_and_pack(request: proto::ProduceRequest) {
     let Ok(parts) = super::batches::pack_at(&order, load, 3) else { return };
     for part in parts.iter().filter(|_| made) {
         let limits = ProduceLimits { batch_bytes_max: usize::MAX };
-        let header = check_produced(&part.batch, &limits).expect("our own batch");
+        let header = check_produced(&part.batch, &limits).expect("our own batch").header;
         assert_eq!(u32::try_from(header.record_count), Ok(part.record_count));
     }
 }

@@ -8,7 +8,8 @@ use super::*;
 use crate::test_batch::{Vary, batch};
 
 const NOW: Timestamp = Timestamp(1_000_000);
-const LEADER: Origin = Origin::Client { leader_epoch: LeaderEpoch(3) };
+const LEADER: Origin =
+    Origin::Client { leader_epoch: LeaderEpoch(3), min_timestamp: Timestamp::NONE };
 
 fn led(config: LogConfig) -> PartitionLog {
     let mut log = PartitionLog::new(config, 1, NOW);
@@ -76,7 +77,8 @@ fn a_repetition_is_answered_even_when_the_rules_have_changed_since() {
 fn old_and_unknown_leader_epochs_are_told_apart() {
     let log = led(LogConfig::default());
     let ask = |epoch| {
-        let origin = Origin::Client { leader_epoch: LeaderEpoch(epoch) };
+        let origin =
+            Origin::Client { leader_epoch: LeaderEpoch(epoch), min_timestamp: Timestamp::NONE };
         log.decide_append(&batch(1), origin, NOW).expect_err("another epoch").code()
     };
     assert_eq!((ask(2), ask(4)), (ErrorCode::FencedLeaderEpoch, ErrorCode::UnknownLeaderEpoch));
@@ -373,7 +375,7 @@ proptest! {
                 Step::Produce { producer, records, retry_of, timestamp } => {
                     let header = produced(&batches, producer, records, retry_of, timestamp);
                     let duplicate = model_duplicate(&batches, &header);
-                    let origin = Origin::Client { leader_epoch: epoch };
+                    let origin = Origin::Client { leader_epoch: epoch, min_timestamp: Timestamp::NONE };
                     match (log.decide_append(&header, origin, NOW), duplicate) {
                         (Ok(AppendDecision::Duplicate { base_offset, .. }), Some(original)) => {
                             prop_assert_eq!(base_offset, original);
@@ -412,7 +414,7 @@ proptest! {
                     log.move_log_start(to);
                 }
                 Step::Retain => {
-                    let plan = log.plan_retention(NOW);
+                    let plan = log.plan_retention(log.offsets().log_end(), NOW);
                     let size = log.size_bytes();
                     log.apply_retention(&plan, NOW);
                     prop_assert!(size < 3_000 || log.size_bytes() >= 3_000 || log.offsets().log_start() > Offset::ZERO);

@@ -28,8 +28,32 @@ fn keep(retention_ms: Option<i64>, retention_bytes: Option<u64>) -> LogConfig {
     LogConfig { retention_ms, retention_bytes, ..LogConfig::default() }
 }
 
+/// The plan for a log whose headers are all right.
+fn plan(
+    segments: &[SegmentFacts],
+    offsets: &LogOffsets,
+    config: &LogConfig,
+    now: Timestamp,
+) -> Plan {
+    super::plan(segments, offsets, config, offsets.log_end(), now)
+}
+
 fn deleted(plan: &Plan) -> Vec<(i64, Reason)> {
     plan.delete.iter().map(|expired| (expired.base_offset.0, expired.reason)).collect()
+}
+
+#[test]
+fn headers_alone_do_not_expire_a_segment_that_was_written_lately() {
+    let (segments, offsets) = (segments(&[0, 0, 9_500]), offsets(0, 30, 30));
+    let planned = |config, verified_end| {
+        let plan = super::plan(&segments, &offsets, &config, Offset(verified_end), NOW);
+        (plan.delete.len(), plan.unverified.map(|segment| segment.base_offset.0))
+    };
+    assert_eq!(planned(keep(Some(1_000), None), 0), (0, Some(0)));
+    assert_eq!(planned(keep(Some(1_000), None), 10), (1, Some(10)));
+    assert_eq!(planned(keep(Some(1_000), None), 20), (2, None));
+    assert_eq!(planned(keep(Some(999), None), 0), (2, None), "written long enough ago");
+    assert_eq!(planned(keep(Some(1_000), Some(100)), 0), (2, None), "size needs no timestamps");
 }
 
 #[test]

@@ -12,9 +12,6 @@ use std::io;
 
 use bytes::{BufMut, BytesMut};
 
-use super::Output;
-use crate::error::BatchError;
-
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const VERSION: u32 = 1;
 const HEADER_BYTES: usize = 16;
@@ -26,40 +23,59 @@ const CHUNK_INPUT_BYTES: usize = 32 * 1024;
 /// honest, and is refused before its output is allocated.
 const BLOCK_RATIO_MAX: usize = 22;
 
-/// Decompresses either form; returns what follows it, which is always nothing.
-pub(super) fn decompress<'a>(
-    stream: &'a [u8],
-    output: &mut Output,
-) -> Result<&'a [u8], BatchError> {
-    let Some(framed) = stream.strip_prefix(&MAGIC) else {
-        decompress_block(stream, output)?;
-        return Ok(&[]);
-    };
-    let mut rest = framed
-        .get(HEADER_BYTES - MAGIC.len()..)
-        .ok_or_else(|| output.malformed("its frame header is cut short"))?;
-    while let Some((length, after)) = rest.split_first_chunk() {
-        let block = usize::try_from(i32::from_be_bytes(*length))
-            .ok()
-            .and_then(|length| after.split_at_checked(length))
-            .ok_or_else(|| output.malformed("a chunk is longer than the stream"))?;
-        decompress_block(block.0, output)?;
-        rest = block.1;
-    }
-    Ok(rest)
+/// The blocks of a stream in either form that are not decompressed yet.
+pub(super) struct Blocks<'a> {
+    rest: &'a [u8],
+    is_framed: bool,
 }
 
-fn decompress_block(block: &[u8], output: &mut Output) -> Result<(), BatchError> {
-    let declared = snap::raw::decompress_len(block).map_err(|error| output.malformed(error))?;
-    if declared > block.len().saturating_mul(BLOCK_RATIO_MAX) {
-        return Err(output.malformed("a block declares more than it can hold"));
+impl<'a> Blocks<'a> {
+    pub(super) fn new(stream: &'a [u8]) -> io::Result<Self> {
+        let is_framed = stream.starts_with(&MAGIC);
+        let rest = stream.get(if is_framed { HEADER_BYTES } else { 0 }..);
+        let rest = rest.ok_or_else(|| io::Error::other("its frame header is cut short"))?;
+        Ok(Self { rest, is_framed })
     }
-    let target = output.grow(declared)?;
-    let made = snap::raw::Decoder::new().decompress(block, target);
-    match made {
-        Ok(made) if made == declared => Ok(()),
-        Ok(_) => Err(output.malformed("a block holds less than it declares")),
-        Err(error) => Err(output.malformed(error)),
+
+    /// Decompresses the next block that holds anything behind `output` and returns its size; 0 at the end. A block larger than `room` is
+    /// only measured.
+    pub(super) fn append_next(&mut self, output: &mut Vec<u8>, room: usize) -> io::Result<usize> {
+        while !self.rest.is_empty() {
+            let block = self.take_block()?;
+            let declared = snap::raw::decompress_len(block)?;
+            if declared > block.len().saturating_mul(BLOCK_RATIO_MAX) {
+                return Err(io::Error::other("a block declares more than it can hold"));
+            }
+            if declared <= room {
+                let start = output.len();
+                output.resize(start + declared, 0);
+                let target = output.get_mut(start..).unwrap_or_default();
+                if snap::raw::Decoder::new().decompress(block, target)? != declared {
+                    return Err(io::Error::other("a block holds less than it declares"));
+                }
+            }
+            if declared > 0 {
+                return Ok(declared);
+            }
+        }
+        Ok(0)
+    }
+
+    pub(super) fn unread(&self) -> &[u8] {
+        self.rest
+    }
+
+    fn take_block(&mut self) -> io::Result<&'a [u8]> {
+        if !self.is_framed {
+            return Ok(std::mem::take(&mut self.rest));
+        }
+        let split = self.rest.split_first_chunk().and_then(|(length, after)| {
+            after.split_at_checked(usize::try_from(i32::from_be_bytes(*length)).ok()?)
+        });
+        let (block, rest) =
+            split.ok_or_else(|| io::Error::other("a chunk is longer than the stream"))?;
+        self.rest = rest;
+        Ok(block)
     }
 }
 

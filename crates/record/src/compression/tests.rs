@@ -51,17 +51,13 @@ fn a_bomb_makes_no_more_than_its_limit() {
     // 64 MiB of zeros from some tens of kilobytes: the buffer must end near one MiB.
     for codec in CODECS {
         let bomb = compressed(codec, &vec![0; 64 * 1024 * 1024]);
-        let mut output = Output { codec, bytes: Vec::new(), bytes_max: SMALL.output_bytes_max };
-        let result = match codec {
-            CompressionType::Gzip => {
-                output.read_all(&mut flate2::bufread::GzDecoder::new(&bomb[..]))
-            }
-            CompressionType::Snappy => snappy::decompress(&bomb, &mut output).map(drop),
-            CompressionType::Lz4 => decompress_lz4(&bomb, &mut output).map(drop),
-            _ => output.read_all(&mut zstd::Decoder::with_buffer(&bomb[..]).unwrap()),
-        };
+        let (mut decoder, mut output) = (Decoder::new(codec, &bomb, &SMALL).unwrap(), Vec::new());
+        let mut result = Ok(true);
+        while result == Ok(true) {
+            result = decoder.append_chunk(&mut output);
+        }
         assert!(matches!(result, Err(BatchError::Expansion { .. })), "{codec}");
-        assert!(output.bytes.capacity() <= 2 * SMALL.output_bytes_max + CHUNK_BYTES, "{codec}");
+        assert!(output.capacity() <= 2 * SMALL.output_bytes_max + CHUNK_BYTES, "{codec}");
     }
 }
 

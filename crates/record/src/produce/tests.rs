@@ -20,7 +20,7 @@ fn batch() -> BytesMut {
 }
 
 /// The batch with its header changed and the CRC made right again, as a hostile client would send it.
-fn forged(change: impl FnOnce(&mut BatchHeader)) -> Result<BatchHeader, BatchError> {
+fn forged(change: impl FnOnce(&mut BatchHeader)) -> Result<Produced, BatchError> {
     let mut bytes = batch();
     let mut header = BatchHeader::parse(&bytes).unwrap();
     change(&mut header);
@@ -30,13 +30,13 @@ fn forged(change: impl FnOnce(&mut BatchHeader)) -> Result<BatchHeader, BatchErr
     check_produced(&bytes, &ProduceLimits::default())
 }
 
-fn code(result: Result<BatchHeader, BatchError>) -> ErrorCode {
+fn code(result: Result<Produced, BatchError>) -> ErrorCode {
     result.expect_err("must be refused").code()
 }
 
 #[test]
 fn an_honest_batch_passes() {
-    let header = check_produced(&batch(), &ProduceLimits::default()).unwrap();
+    let header = check_produced(&batch(), &ProduceLimits::default()).unwrap().header;
     assert_eq!((header.record_count, header.last_offset_delta, header.magic), (2, 1, MAGIC));
     assert_eq!(header.last_sequence(), Sequence(6));
     assert!(forged(|_| {}).is_ok());
@@ -139,14 +139,16 @@ fn a_producer_id_comes_with_epoch_and_sequence() {
 }
 
 #[test]
-fn times_before_none_are_refused() {
-    for (base, max) in [(-2, 0), (0, -2), (i64::MIN, i64::MIN), (0, i64::MIN)] {
-        let refused = forged(|h| {
-            h.base_timestamp = Timestamp(base);
-            h.max_timestamp = Timestamp(max);
-        });
-        assert_eq!(code(refused), ErrorCode::InvalidTimestamp);
+fn timestamps_come_from_the_records_whatever_the_header_says() {
+    let range = |base, max| {
+        let produced =
+            forged(|h| (h.base_timestamp, h.max_timestamp) = (Timestamp(base), Timestamp(max)));
+        let records = produced.unwrap().records;
+        (records.min_timestamp.0, records.max_timestamp.0)
+    };
+    for max in [i64::MIN, -1, 0, 10, 11, i64::MAX] {
+        assert_eq!(range(10, max), (10, 11));
     }
-    assert!(forged(|h| h.max_timestamp = Timestamp(i64::MAX)).is_ok());
-    assert!(forged(|h| h.base_timestamp = Timestamp::NONE).is_ok());
+    assert_eq!(range(-1, -1), (0, 0), "-1 is no timestamp");
+    assert_eq!(range(-5_000, -4_999), (-5_000, -1), "before 1970");
 }

@@ -6,6 +6,7 @@ use proptest::prelude::*;
 use thalweg_types::{CompressionType, Timestamp};
 
 use super::*;
+use crate::compression::{Level, compress};
 use crate::{BatchBuilder, DecompressLimits, RecordHeader, records};
 
 const HEADERS: [RecordHeader<'_>; 2] =
@@ -26,8 +27,16 @@ fn batch(lengths: &[usize]) -> BytesMut {
 
 fn quick(batch: &[u8]) -> bool {
     let header = BatchHeader::parse(batch).unwrap();
-    let count = u32::try_from(header.record_count).unwrap();
-    is_well_formed(&batch[HEADER_BYTES..], count, header.base_timestamp.0)
+    summarize(batch, &header).is_ok()
+}
+
+/// The walk over the same records, damage and all, inside a compressed stream.
+fn compressed(batch: &[u8], codec: CompressionType) -> Result<RecordSummary, BatchError> {
+    let mut header = BatchHeader::parse(batch).unwrap();
+    header.attributes = header.attributes.with_compression(codec);
+    let mut packed = BytesMut::from(&batch[..HEADER_BYTES]);
+    compress(codec, Level(None), &batch[HEADER_BYTES..], &mut packed).unwrap();
+    summarize(&packed, &header)
 }
 
 /// As a reader sees it. The header's counts agree, so offsets that increase are 0, 1, 2, ...
@@ -42,10 +51,28 @@ fn what_is_built_is_well_formed_and_every_cut_of_it_is_not() {
     assert!(quick(&good));
     let header = BatchHeader::parse(&good).unwrap();
     for cut in HEADER_BYTES..good.len() {
-        assert!(!is_well_formed(&good[HEADER_BYTES..cut], 8, header.base_timestamp.0), "{cut}");
+        assert!(summarize(&good[..cut], &header).is_err(), "{cut}");
     }
-    assert!(!is_well_formed(&good[HEADER_BYTES..], 7, header.base_timestamp.0));
-    assert!(!is_well_formed(&good[HEADER_BYTES..], 9, header.base_timestamp.0));
+    for record_count in [7, 9] {
+        assert!(summarize(&good, &BatchHeader { record_count, ..header }).is_err());
+    }
+}
+
+#[test]
+fn every_codec_gives_the_same_summary_wherever_its_chunks_end() {
+    use CompressionType::{Gzip, Lz4, Snappy, Zstd};
+    let expected = RecordSummary {
+        min_timestamp: Timestamp(400),
+        max_timestamp: Timestamp(1_000),
+        has_keyless_record: true,
+    };
+    // Each byte of the second and third record in turn is the last of a chunk.
+    for first in (32 << 10) - 70..32 << 10 {
+        let bytes = batch(&[first, 3, 100_000]);
+        for codec in [CompressionType::None, Gzip, Snappy, Lz4, Zstd] {
+            assert_eq!(compressed(&bytes, codec), Ok(expected), "{codec}, {first}");
+        }
+    }
 }
 
 #[test]
@@ -80,10 +107,13 @@ proptest! {
             bytes[place] = byte;
         }
         prop_assert_eq!(quick(&bytes), thorough(&bytes));
+        prop_assert_eq!(compressed(&bytes, CompressionType::Snappy).is_ok(), thorough(&bytes));
     }
 
     #[test]
-    fn anything_at_all_is_looked_at_without_harm(bytes in vec(any::<u8>(), 0..200), count in 0_u32..40) {
-        is_well_formed(&bytes, count, i64::MAX);
+    fn anything_at_all_is_looked_at_without_harm(bytes in vec(any::<u8>(), 0..200), record_count in 0..40) {
+        let header = BatchHeader::parse(&batch(&[1])).unwrap();
+        let header = BatchHeader { record_count, base_timestamp: Timestamp(i64::MAX), ..header };
+        let _ = walk(&mut Plain::new(&bytes), &header);
     }
 }

@@ -25,12 +25,13 @@ impl Log {
     /// Deletes the segments that retention no longer keeps, and ends the active one when it is past its age. May wait for the disk. Their files go after the next checkpoint.
     pub fn apply_retention(&self, now: Timestamp) -> Result<Retained, StorageError> {
         self.usable()?;
+        let verified_end = self.verify_expired(now);
         let mut files = self.files.lock();
         let mut done = Retained::default();
         {
             let mut state = self.state.lock();
             done.producers_expired = state.core.expire_producers(now);
-            if state.core.plan_retention(now).is_empty() {
+            if state.core.plan_retention(verified_end, now).is_empty() {
                 return Ok(done);
             }
         }
@@ -41,7 +42,7 @@ impl Log {
             Err(WriteBehindError::Failed(failed)) => return Err(failed.into()),
         };
         let mut state = self.state.lock();
-        let mut plan = state.core.plan_retention(now);
+        let mut plan = state.core.plan_retention(verified_end, now);
         if is_full {
             // What is in files may go all the same: that is what makes space.
             plan.delete.retain(|expired| expired.base_offset < files.durable_active_base);

@@ -2,13 +2,16 @@
 //!
 //! Which record of a compressed batch it is, only the unpacked batch tells. Producers decide what it unpacks to, and anybody may ask: so it is
 //! unpacked up to a limit, and by few at a time. A batch that cannot be unpacked so is found as a whole.
+//!
+//! Release 0.1.0 stored batches whose largest timestamp the client had left out, and indexed them so. A segment that begins or ends with such
+//! batches is searched without its time index.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 use thalweg_record::{BatchHeader, DecompressLimits, records};
-use thalweg_types::{LeaderEpoch, Offset, Timestamp};
+use thalweg_types::{LeaderEpoch, Offset, Timestamp, TimestampType};
 
 use super::Log;
 use crate::error::ReadError;
@@ -52,8 +55,15 @@ impl Log {
 
     fn look_for_record(&self, target: Timestamp) -> Result<Option<TimedOffset>, ReadError> {
         let log_start = self.offsets().log_start();
-        for segment in self.candidates(target) {
-            let mut from = segment.scan_start_for(target)?.max(log_start);
+        for (segment, is_indexed) in self.candidates(target) {
+            let start = if has_unset_timestamps(&segment) {
+                segment.base_offset
+            } else if is_indexed {
+                segment.scan_start_for(target)?
+            } else {
+                continue;
+            };
+            let mut from = start.max(log_start);
             while let Some(batch) = first_batch_from(&segment, from, target)? {
                 if let Some(found) = self.record_in(&batch, target, log_start) {
                     return Ok(Some(found));
@@ -64,7 +74,8 @@ impl Log {
         // What is not in a segment is in the tail.
         let batches: Vec<Bytes> = {
             let state = self.state.lock();
-            let newer = state.tail.iter().filter(|batch| batch.max_timestamp >= target);
+            let newer =
+                state.tail.iter().filter(|batch| may_reach(&header_of(&batch.bytes), target));
             newer.map(|batch| batch.bytes.clone()).collect()
         };
         for batch in batches {
@@ -75,12 +86,15 @@ impl Log {
         Ok(None)
     }
 
-    /// The segments on disk that may have such a record, oldest first.
-    fn candidates(&self, target: Timestamp) -> Vec<Arc<Segment>> {
+    /// The segments on disk that may have such a record, oldest first, and whether their time index says so.
+    fn candidates(&self, target: Timestamp) -> Vec<(Arc<Segment>, bool)> {
         let state = self.state.lock();
-        let facts = state.core.segments().iter();
-        let late = facts.filter(|f| f.max_timestamp.is_some_and(|(max, _)| max >= target));
-        late.filter_map(|f| state.segments.get(&f.base_offset).cloned()).collect()
+        let late = state.core.segments().iter().filter_map(|facts| {
+            let is_indexed = facts.max_timestamp.is_some_and(|(max, _)| max >= target);
+            let segment = state.segments.get(&facts.base_offset)?;
+            (is_indexed || facts.appended_at >= target).then(|| (Arc::clone(segment), is_indexed))
+        });
+        late.collect()
     }
 
     fn record_in(
@@ -98,7 +112,7 @@ impl Log {
     }
 }
 
-/// The first batch at or after `from` that holds a record of `target` or later.
+/// The first batch at or after `from` that may hold a record of `target` or later.
 fn first_batch_from(
     segment: &Segment,
     from: Offset,
@@ -107,9 +121,27 @@ fn first_batch_from(
     let Some(start) = segment.locate(from, Patience::Wait).map_err(Miss::into_error)? else {
         return Ok(None);
     };
-    let found =
-        segment.walk_from(start.position, |located| located.header.max_timestamp >= target)?;
+    let found = segment.walk_from(start.position, |located| may_reach(&located.header, target))?;
     found.map(|located| segment.read_batch(&located)).transpose()
+}
+
+fn may_reach(header: &BatchHeader, target: Timestamp) -> bool {
+    header.max_timestamp >= target || is_max_unset(header)
+}
+
+/// Whether the header's largest timestamp lies before that of the first record.
+fn is_max_unset(header: &BatchHeader) -> bool {
+    header.attributes.timestamp_type() == TimestampType::CreateTime
+        && header.max_timestamp < header.base_timestamp
+}
+
+/// By the first batch and the last few. Damage there is left to those who read there.
+fn has_unset_timestamps(segment: &Segment) -> bool {
+    let first = segment.walk_from(0, |_| true);
+    let last = segment
+        .last_indexed_position()
+        .and_then(|position| segment.walk_from(position, |located| is_max_unset(&located.header)));
+    [first, last].into_iter().flatten().flatten().any(|located| is_max_unset(&located.header))
 }
 
 fn header_of(batch: &Bytes) -> BatchHeader {

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use thalweg_log_core::EpochEnd;
-use thalweg_record::{BatchHeader, stamp};
+use thalweg_record::stamp;
 use thalweg_replication_core::{Timing, Verdict};
 use thalweg_types::Acks;
 
@@ -25,7 +25,7 @@ fn answer(partition: &Partition, verdict: Verdict) {
 
 fn append(partition: &Partition) -> Result<(), AppendError> {
     let batch = batch(3);
-    let header = BatchHeader::parse(&batch).unwrap();
+    let header = crate::bench::checked(&batch);
     partition.append(batch, &header, Acks::None, None).map(drop)
 }
 
@@ -121,7 +121,7 @@ fn a_deletion_that_finds_the_journal_full_is_made_when_there_is_room() {
     let other = bench.partition_at(1);
     lead(&other, 1);
     let large = batch(20_000);
-    let header = BatchHeader::parse(&large).unwrap();
+    let header = crate::bench::checked(&large);
     while other.append(large.clone(), &header, Acks::None, None).is_ok() {}
     bench.log_dir.step_flush().unwrap();
     // Notes of deletions take what batches leave.

@@ -352,11 +352,13 @@ impl Opening<'_> {
             segment.rebuild_indexes().map_err(|error| FolderError::reading(self.id, error))?;
             newest = segment.last_indexed_time().map(located);
         }
+        let now = self.shared.clock.now();
         Ok(SegmentFacts {
             next_offset,
             size_bytes: segment.written_bytes(),
             max_timestamp: newest,
-            ..SegmentFacts::empty_at(base_offset, self.shared.clock.now())
+            appended_at: segment.log_file()?.modified().unwrap_or(now),
+            ..SegmentFacts::empty_at(base_offset, now)
         })
     }
 

@@ -198,9 +198,12 @@ fn a_batch_that_cannot_be_unpacked_is_found_by_time_as_a_whole_and_is_no_damage(
     let bench = Bench::new(9);
     let dir = bench.open();
     let log = new_log(&dir, 0);
-    for sent in [batch(&[b"a"], 1_000_000, None), too_large, malformed] {
+    for sent in [batch(&[b"a"], 1_000_000, None), too_large] {
         append(&log, sent).unwrap();
     }
+    // Release 0.1.0 stored such batches, and followers copy them.
+    thalweg_record::stamp(&mut malformed, Offset(4), LeaderEpoch(0));
+    log.append_as_follower(&malformed).unwrap();
     append(&log, batch(&[b"b", b"c"], 4_000_000, None)).unwrap();
     let check = |dir: &LogDir| {
         let log = dir.log(&id(0)).unwrap();

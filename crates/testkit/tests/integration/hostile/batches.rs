@@ -1,5 +1,4 @@
-//! B19-B33: record batches. What the header tells is refused before anything is stored. What only the records themselves tell is not
-//! looked for unless the topic is compacted: such a batch is stored as it came and is its readers' to check.
+//! B19-B33: record batches. Whatever is wrong with a header or with the records, compressed or not, is refused before anything is stored.
 
 use bytes::BufMut;
 use thalweg_kafka::messages::ProduceRequest;
@@ -89,20 +88,6 @@ fn produce(topic: &str, batch: &[u8]) -> Vec<u8> {
 
 fn refused(id: &'static str, input: &str, batch: &[u8], code: &'static str) -> Case {
     Case::new(id, input, produce(VICTIM, batch), produced, code)
-}
-
-/// A record stored as it came in an ordinary topic, refused with `code` in a compacted one.
-fn refused_if_compacted(
-    id: &'static str,
-    input: &str,
-    batch: &[u8],
-    code: &'static str,
-) -> [Case; 2] {
-    let compacted = format!("{input}, to a compacted topic");
-    [
-        refused(id, input, batch, "NONE").appending(1),
-        Case::new(id, compacted, produce(COMPACTED, batch), produced, code),
-    ]
 }
 
 // ---- headers ----
@@ -198,19 +183,17 @@ fn producers() -> Vec<Case> {
 
 fn timestamps() -> Vec<Case> {
     let with = |position, time: i64| changed(one_record(), position, &time.to_be_bytes());
+    let stored =
+        |input, position, time| refused("B29", input, &with(position, time), "NONE").appending(1);
     vec![
-        refused("B29", "base timestamp -2", &with(at::BASE_TIMESTAMP, -2), "INVALID_TIMESTAMP"),
+        stored("base timestamp -2: before 1970", at::BASE_TIMESTAMP, -2),
+        stored("base timestamp of the least 64 bits", at::BASE_TIMESTAMP, i64::MIN),
+        stored("max timestamp -2: overwritten", at::MAX_TIMESTAMP, -2),
+        stored("max timestamp of the most 64 bits: overwritten", at::MAX_TIMESTAMP, i64::MAX),
         refused(
             "B29",
-            "base timestamp of the least 64 bits",
-            &with(at::BASE_TIMESTAMP, i64::MIN),
-            "INVALID_TIMESTAMP",
-        ),
-        refused("B29", "max timestamp -2", &with(at::MAX_TIMESTAMP, -2), "INVALID_TIMESTAMP"),
-        refused(
-            "B29",
-            "max timestamp of the most 64 bits",
-            &with(at::MAX_TIMESTAMP, i64::MAX),
+            "base timestamp of the most 64 bits",
+            &with(at::BASE_TIMESTAMP, i64::MAX),
             "INVALID_TIMESTAMP",
         ),
     ]
@@ -237,20 +220,20 @@ fn codecs() -> Vec<Case> {
         let raw = &one_record()[at::RECORDS..];
         let batch = around(codec.code().into(), 1, raw);
         let input = format!("declared {codec}, not compressed");
-        cases.extend(refused_if_compacted("B25", &input, &batch, "INVALID_RECORD"));
+        cases.push(refused("B25", &input, &batch, "INVALID_RECORD"));
     }
     let gzip = with_value(CompressionType::Gzip, b"value");
     let declared_lz4 = around(CompressionType::Lz4.code().into(), 1, &gzip[at::RECORDS..]);
     let input = "declared lz4, is gzip";
-    cases.extend(refused_if_compacted("B25", input, &declared_lz4, "INVALID_RECORD"));
+    cases.push(refused("B25", input, &declared_lz4, "INVALID_RECORD"));
     // The stream inside a stream is a record like any other bytes, and not a valid one.
-    let nested = nested(CompressionType::Gzip, &gzip[at::RECORDS..]);
-    cases.extend(refused_if_compacted("B25", "gzip in gzip", &nested, "INVALID_RECORD"));
+    let nested = around(CompressionType::Gzip.code().into(), 1, &gzip_member(&gzip[at::RECORDS..]));
+    cases.push(refused("B25", "gzip in gzip", &nested, "INVALID_RECORD"));
     cases
 }
 
-/// Compresses what is compressed already: a stored gzip member around `stream`.
-fn nested(codec: CompressionType, stream: &[u8]) -> Vec<u8> {
+/// A stored gzip member around `stream`.
+fn gzip_member(stream: &[u8]) -> Vec<u8> {
     let length = u16::try_from(stream.len()).expect("small");
     let mut member = vec![0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff, 1];
     member.put_u16_le(length);
@@ -258,7 +241,7 @@ fn nested(codec: CompressionType, stream: &[u8]) -> Vec<u8> {
     member.put_slice(stream);
     member.put_u32_le(crc_fast::crc32_iso_hdlc(stream));
     member.put_u32_le(length.into());
-    around(codec.code().into(), 1, &member)
+    member
 }
 
 fn bombs() -> Vec<Case> {
@@ -268,13 +251,11 @@ fn bombs() -> Vec<Case> {
     for codec in [CompressionType::Gzip, CompressionType::Lz4, CompressionType::Zstd] {
         let batch = with_value(codec, &zeros);
         let input = format!("48 MiB of zeros in {codec}");
-        let [stored, walked] = refused_if_compacted("B26", &input, &batch, too_large);
         // gzip and lz4 cannot expand beyond the ratio that is allowed: these are batches like any other.
-        let walked = match codec {
-            CompressionType::Zstd => walked,
-            _ => Case { expected: "NONE", ..walked }.appending(1),
-        };
-        cases.extend([stored, walked]);
+        cases.push(match codec {
+            CompressionType::Zstd => refused("B26", &input, &batch, too_large),
+            _ => refused("B26", &input, &batch, "NONE").appending(1),
+        });
     }
     let snappy = with_value(CompressionType::Snappy, &zeros);
     let input = "48 MiB of zeros in snappy: above max.message.bytes as it is";
@@ -316,7 +297,7 @@ fn bombs() -> Vec<Case> {
     ];
     for (input, codec, stream) in streams {
         let batch = around(codec.code().into(), 1, &stream);
-        cases.extend(refused_if_compacted("B26", input, &batch, "INVALID_RECORD"));
+        cases.push(refused("B26", input, &batch, "INVALID_RECORD"));
     }
     cases
 }
@@ -381,9 +362,13 @@ fn records() -> Vec<Case> {
         ),
     ];
     let refuse = |(id, input, count, records): (&'static str, &str, i32, Vec<u8>)| {
-        refused(id, input, &around(0, count, &records), "INVALID_RECORD")
+        let gzip = around(CompressionType::Gzip.code().into(), count, &gzip_member(&records));
+        [
+            refused(id, input, &around(0, count, &records), "INVALID_RECORD"),
+            refused(id, &format!("{input}, in gzip"), &gzip, "INVALID_RECORD"),
+        ]
     };
-    inputs.into_iter().map(refuse).collect()
+    inputs.into_iter().flat_map(refuse).collect()
 }
 
 // ---- whole records fields ----

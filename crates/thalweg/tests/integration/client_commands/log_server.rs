@@ -94,7 +94,8 @@ impl LogServer {
             return Err(Error::invalid_request("only batches here"));
         };
         let header = check_produced(&batch, &ProduceLimits { batch_bytes_max: BATCH_BYTES_MAX })
-            .map_err(|error| Error::new(error.code(), error.to_string()))?;
+            .map_err(|error| Error::new(error.code(), error.to_string()))?
+            .header;
         let mut topics = self.topics();
         let partition = topics
             .get_mut(&request.topic)

@@ -7,7 +7,7 @@ use std::thread;
 
 use bytes::BytesMut;
 use thalweg_proto::internal::replication::v1::answer::Verdict;
-use thalweg_record::{BatchBuilder, BatchHeader};
+use thalweg_record::BatchBuilder;
 use thalweg_replication_core::{Fitness, Handshake, Partition as Registration};
 use thalweg_types::{Acks, CompressionType, DirId, LeaderEpoch, Offset, Timestamp, Uuid};
 
@@ -28,7 +28,7 @@ fn partition_with(bench: &Bench, index: i32, batch: BytesMut) -> Arc<Partition> 
     let partition = bench.partition_at(index);
     let replicas = vec![NodeId(1), FOLLOWER];
     bench::take_over(&partition, &Registration { replicas, ..bench::led_by(1, 1) });
-    let header = BatchHeader::parse(&batch).unwrap();
+    let header = crate::bench::checked(&batch);
     partition.append(batch, &header, Acks::Leader, None).unwrap();
     partition
 }

@@ -1,0 +1,67 @@
+//! The true age of a segment whose batch headers call it expired: read from its records before retention deletes it.
+//!
+//! [`thalweg_log_core::retention`] says why, and of which segments. Records that were written at about their own time are never read for this.
+
+use thalweg_log_core::SegmentFacts;
+use thalweg_log_core::retention::is_expired;
+use thalweg_record::{Batches, summarize};
+use thalweg_types::{Offset, Timestamp};
+
+use super::Log;
+use crate::chunk::Chunk;
+
+/// How much is read at a time: enough to go past the page cache.
+const READ_BYTES: usize = 1 << 20;
+
+impl Log {
+    /// Reads the segments that retention asks for, oldest first, and returns the end of those that are expired. Waits for the disk, without
+    /// a lock of the log.
+    pub(super) fn verify_expired(&self, now: Timestamp) -> Offset {
+        let config = self.config();
+        let mut verified_end = Offset::ZERO;
+        loop {
+            let plan = self.inspect(|core| core.plan_retention(verified_end, now));
+            // An active segment that has grown since it was read waits for the next time.
+            let next = plan.unverified.filter(|segment| segment.base_offset >= verified_end);
+            let Some(segment) = next else { return verified_end };
+            let is_known_fresh =
+                self.state.lock().understated.is_some_and(|(base_offset, newest)| {
+                    base_offset == segment.base_offset && !is_expired(newest, &config, now)
+                });
+            if is_known_fresh {
+                return verified_end;
+            }
+            let newest = self.newest_record(&segment).unwrap_or(segment.appended_at);
+            if !is_expired(newest, &config, now) {
+                self.state.lock().understated = Some((segment.base_offset, newest));
+                return verified_end;
+            }
+            verified_end = segment.next_offset;
+        }
+    }
+
+    /// The largest timestamp of a segment's records; `None` if some cannot be read.
+    fn newest_record(&self, segment: &SegmentFacts) -> Option<Timestamp> {
+        let mut from = segment.base_offset.max(self.offsets().log_start());
+        let mut newest = Timestamp::NONE;
+        while from < segment.next_offset {
+            let before = from;
+            for chunk in self.read(from, segment.next_offset, READ_BYTES, true).ok()?.chunks {
+                let bytes = match chunk {
+                    Chunk::Tail(bytes) => bytes,
+                    Chunk::File(range) => range.read().ok()?.bytes,
+                };
+                for batch in Batches::new(&bytes) {
+                    let (header, batch) = batch.ok()?;
+                    newest = newest.max(summarize(batch, &header).ok()?.max_timestamp);
+                    from = header.next_offset();
+                }
+            }
+            if from == before {
+                // The log was cut meanwhile.
+                return None;
+            }
+        }
+        Some(newest)
+    }
+}
