@@ -89,7 +89,7 @@ pub trait Fs: Debug + Send + Sync + 'static {
     /// Locks a directory against other processes (and other opens in this one); `WouldBlock` when it is held.
     fn lock_dir(&self, path: &Path) -> io::Result<Box<dyn DirLock>>;
 
-    /// The file system that holds this directory, to sync very many files at once; `None` where that would not tell of every failure.
+    /// The file system that holds this directory, to sync very many files at once; `None` where that would not wait for the disk or report every failure.
     /// Failures are told from this call on.
     fn volume(&self, _path: &Path) -> io::Result<Option<Box<dyn Volume>>> {
         Ok(None)

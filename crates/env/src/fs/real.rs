@@ -38,6 +38,10 @@ impl DirLock for RealDirLock {}
 /// First Linux whose `syncfs` reports what failed to be written; each open file is told once.
 const SYNCFS_REPORTS_SINCE: (u32, u32) = (5, 8);
 
+/// File systems whose `syncfs` waits for the disk and reports its failures, by the type in `statfs`: ext2 to ext4, xfs, btrfs. FUSE, overlays
+/// and network file systems may return before anything is durable.
+const SYNCFS_TRUSTED_TYPES: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
+
 /// A directory of the file system, kept open so that no failure is missed between two syncs.
 #[derive(Debug)]
 struct RealVolume(fs::File);
@@ -141,7 +145,12 @@ impl Fs for RealFs {
         if kernel_version().is_none_or(|version| version < SYNCFS_REPORTS_SINCE) {
             return Ok(None);
         }
-        Ok(Some(Box::new(RealVolume(fs::File::open(path)?))))
+        let directory = fs::File::open(path)?;
+        // The field's width differs between machines; the numbers have 32 bits.
+        if !SYNCFS_TRUSTED_TYPES.contains(&(rustix::fs::fstatfs(&directory)?.f_type as u32)) {
+            return Ok(None);
+        }
+        Ok(Some(Box::new(RealVolume(directory))))
     }
 }
 

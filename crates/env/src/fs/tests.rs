@@ -240,3 +240,8 @@ fn an_injected_power_cut_stops_everything_until_the_restart() {
     fs.restart_after_power_cut();
     replace_whole(&fs, Path::new("/f"), b"y").unwrap();
 }
+
+#[test]
+fn a_file_system_of_another_kind_is_not_synced_as_a_whole() {
+    assert!(RealFs.volume(Path::new("/proc")).unwrap().is_none());
+}
