@@ -13,7 +13,7 @@ use bytes::{Bytes, BytesMut};
 use parking_lot::RwLock;
 use thalweg_env::fs::{File, Fs, OpenMode, is_out_of_space};
 use thalweg_log_core::{
-    IndexEntry, LogConfig, SegmentFacts, TimeIndexEntry, entry_for, scan_start_for_timestamp,
+    IndexEntry, SegmentFacts, TimeIndexEntry, entry_for, scan_start_for_timestamp,
 };
 use thalweg_record::{BatchHeader, HEADER_BYTES, verify_crc};
 use thalweg_types::{Offset, Timestamp};
@@ -21,6 +21,8 @@ use thalweg_types::{Offset, Timestamp};
 use crate::error::ReadError;
 use crate::layout;
 use crate::open_files::{OpenFiles, Place};
+
+mod repair;
 
 /// How much is read at a time when batches are walked one after the other.
 const WALK_BYTES: usize = 16 << 10;
@@ -380,10 +382,7 @@ impl Segment {
     }
 
     fn load_time_index(&self) -> Vec<TimeIndexEntry> {
-        let bytes = self.read_small("timeindex").unwrap_or_default();
-        let (entries, _) = bytes.as_chunks::<{ TimeIndexEntry::SIZE_BYTES }>();
-        let entries: Vec<_> =
-            entries.iter().map(|bytes| TimeIndexEntry::from_bytes(*bytes)).collect();
+        let entries = self.read_entries("timeindex", TimeIndexEntry::from_bytes);
         let increases = entries.windows(2).all(|pair| {
             pair[0].timestamp < pair[1].timestamp
                 && pair[0].relative_offset <= pair[1].relative_offset
@@ -433,37 +432,15 @@ impl Segment {
         Some(IndexEntry::from_bytes(bytes))
     }
 
+    /// The whole entries of an index file, unchecked; none if it cannot be read.
+    fn read_entries<T, const N: usize>(&self, extension: &str, parse: fn([u8; N]) -> T) -> Vec<T> {
+        let bytes = self.read_small(extension).unwrap_or_default();
+        bytes.as_chunks().0.iter().copied().map(parse).collect()
+    }
+
     fn read_small(&self, extension: &str) -> Option<Vec<u8>> {
         // Kafka's own limit on index files is 31 bits.
         thalweg_env::fs::read_whole(&*self.fs, &self.path(extension), i32::MAX as u64).ok()?
-    }
-
-    /// Makes both indexes anew from the batches, in memory and on disk. Gives the offset index.
-    pub(crate) fn rebuild_indexes(&self) -> Result<Vec<IndexEntry>, ReadError> {
-        tracing::warn!(segment = %self.path("log").display(), "rebuilding indexes");
-        let mut facts = SegmentFacts::empty_at(self.base_offset, Timestamp::NONE);
-        let (mut entries, mut time_entries) = (Vec::new(), Vec::new());
-        self.walk_from(0, |located| {
-            let placement = facts.push(&located.header, &LogConfig::default(), Timestamp::NONE);
-            entries.extend(placement.index_entry);
-            time_entries.extend(placement.time_index_entry);
-            false
-        })?;
-        time_entries.extend(facts.index_time());
-        self.replace_indexes(&entries, &time_entries).map_err(|error| self.io_error(error))?;
-        Ok(entries)
-    }
-
-    /// After an unclean stop: whether the index files have what the segment's facts say, which were durable; if not, rebuilds them.
-    pub(crate) fn check_indexes(&self, facts: &SegmentFacts) -> Result<(), ReadError> {
-        let index = self.load_index();
-        let times = self.load_time_index();
-        let whole = index.is_some_and(|index| index.len() as u64 >= facts.index_entry_count)
-            && times.last().map(|entry| entry.timestamp) >= facts.last_indexed_timestamp;
-        if !whole {
-            self.rebuild_indexes()?;
-        }
-        Ok(())
     }
 
     /// Makes the index files durable: the segment is complete.

@@ -24,6 +24,7 @@ mod full_disk;
 mod maintenance;
 mod many;
 mod reads;
+mod starts;
 mod timestamps;
 mod truncation;
 

@@ -41,6 +41,16 @@ impl Log {
             Err(WriteBehindError::NoSpace) => true,
             Err(WriteBehindError::Failed(failed)) => return Err(failed.into()),
         };
+        if !is_full && self.inspect(|core| core.plan_retention(verified_end, now).roll_active) {
+            // Without the last entry of its time index, the next start would read the whole segment.
+            let active = files.checkpoint.active;
+            let ended = self.end_segment(active.base_offset, &[active], &[]);
+            if let Err(WriteBehindError::Failed(failed)) =
+                ended.map_err(|error| self.classify(error))
+            {
+                return Err(failed.into());
+            }
+        }
         let mut state = self.state.lock();
         let mut plan = state.core.plan_retention(verified_end, now);
         if is_full {

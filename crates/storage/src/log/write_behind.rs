@@ -308,7 +308,7 @@ impl Log {
     }
 
     /// A segment gets no more batches: its time index ends with its largest timestamp.
-    fn end_segment(
+    pub(super) fn end_segment(
         &self,
         base_offset: Offset,
         facts: &[SegmentFacts],

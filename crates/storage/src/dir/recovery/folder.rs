@@ -345,7 +345,8 @@ impl Opening<'_> {
         };
         let mut newest = segment.last_indexed_time().map(located);
         let is_possible = |(timestamp, offset): (Timestamp, Offset)| {
-            timestamp > Timestamp(0) && offset < next_offset
+            // Zeros are what a lost write leaves, unless the batches say 0 themselves.
+            (timestamp > Timestamp(0) || timestamp == newest_at_least) && offset < next_offset
         };
         let newest_told = newest.map_or(Timestamp::NONE, |(timestamp, _)| timestamp);
         if newest.is_some_and(|newest| !is_possible(newest)) || newest_told < newest_at_least {
@@ -391,7 +392,7 @@ impl Opening<'_> {
         if is_covered {
             if !self.was_clean {
                 segment
-                    .check_indexes(&start)
+                    .restore_indexes(&start)
                     .map_err(|error| FolderError::reading(self.id, error))?;
                 if start.is_empty() {
                     // Nothing in it was ever synced, so perhaps its name was not either.
@@ -468,8 +469,7 @@ impl Opening<'_> {
             file.set_len(scanned.facts.size_bytes)?;
         }
         segment.set_written_bytes(start.size_bytes);
-        segment.check_indexes(&start).map_err(|error| FolderError::reading(self.id, error))?;
-        segment.cut_indexes(start.size_bytes, start.next_offset)?;
+        segment.restore_indexes(&start).map_err(|error| FolderError::reading(self.id, error))?;
         segment.set_written_bytes(scanned.facts.size_bytes);
         segment.extend_indexes_if_room(&scanned.entries, &scanned.time_entries)?;
         segment.sync_indexes()?;
