@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_storage::{LogDir, StorageError};
+use thalweg_storage::LogDir;
 use thalweg_types::Offset;
 use tokio::time::{Instant, timeout_at};
 
@@ -50,7 +50,7 @@ fn delete_here(
     match log_dir.step_flush() {
         Ok(_) => deleted,
         Err(failed) => {
-            let unflushed = || DeleteRecordsError::from(StorageError::from(failed.clone()));
+            let unflushed = || DeleteRecordsError::Unflushed(failed.clone());
             deleted.into_iter().map(|here| here.and_then(|_| Err(unflushed()))).collect()
         }
     }

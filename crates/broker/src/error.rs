@@ -112,6 +112,8 @@ pub enum DeleteRecordsError {
     LeadershipLost(NotLeading),
     #[error("deleted here, but not on every live replica in the time that was given")]
     TimedOut,
+    #[error("deleted here, but not durably: {0}")]
+    Unflushed(thalweg_storage::WriteError),
     #[error(transparent)]
     Log(#[from] thalweg_storage::StorageError),
 }
@@ -230,13 +232,14 @@ impl DeleteRecordsError {
             Self::CompactedOnly => ErrorCode::PolicyViolation,
             Self::LeadershipLost(error) => error.code(),
             Self::TimedOut => ErrorCode::RequestTimedOut,
+            Self::Unflushed(_) => ErrorCode::KafkaStorageError,
             Self::Log(error) => error.code(),
         }
     }
 
     pub fn outcome(&self) -> Outcome {
         match self {
-            Self::LeadershipLost(_) | Self::TimedOut => Outcome::Unknown,
+            Self::LeadershipLost(_) | Self::TimedOut | Self::Unflushed(_) => Outcome::Unknown,
             error => error.code().outcome(),
         }
     }

@@ -13,10 +13,12 @@ use std::sync::Arc;
 
 use thalweg_types::Timestamp;
 
+mod ballast;
 mod blocks;
 mod real;
 mod sim;
 
+pub use ballast::Ballast;
 pub use blocks::{BLOCK_BYTES, BlockBuffer};
 pub use real::RealFs;
 pub use sim::{Fault, SimFs};
@@ -168,7 +170,8 @@ pub trait File: Debug + Send + Sync {
     /// Cuts or extends (with zeros) the file.
     fn set_len(&self, bytes: u64) -> io::Result<()>;
 
-    /// Reserves blocks for the first `bytes` bytes and extends the file to them, so that writing there cannot run out of space.
+    /// Reserves blocks for the first `bytes` bytes and extends the file to them. Writing there can still run out of space on a
+    /// copy-on-write file system (btrfs, ZFS, or after a snapshot), which needs new blocks for every write.
     fn allocate(&self, bytes: u64) -> io::Result<()>;
 
     /// The descriptor behind a real file, for `sendfile`; `None` for a simulated one.

@@ -6,6 +6,7 @@
 
 mod guarded;
 mod memory;
+mod mirrored;
 mod sled_store;
 mod thread;
 
@@ -63,6 +64,8 @@ pub enum KvError {
     Damaged(String),
     #[error("cannot access {path}: {cause}")]
     Io { path: PathBuf, cause: String },
+    #[error("the disk is full")]
+    NoSpace,
     /// The store was closed.
     #[error("the store of the materialised state has stopped")]
     Stopped,
@@ -71,7 +74,7 @@ pub enum KvError {
 /// Opens the store of that kind, in `dir` if it needs one.
 pub(crate) fn open(kind: KvKind, dir: &std::path::Path) -> Result<Box<dyn MetaKv>, KvError> {
     Ok(match kind {
-        KvKind::Sled => Box::new(SledKv::open(dir)?),
+        KvKind::Sled => Box::new(mirrored::MirroredKv::over(SledKv::open(dir))?),
         KvKind::Memory => Box::new(MemoryKv::default()),
     })
 }

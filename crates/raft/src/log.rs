@@ -24,7 +24,7 @@ use openraft::LogState;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use parking_lot::RwLock;
 use prost::Message;
-use thalweg_env::fs::{DirLock, Fs};
+use thalweg_env::fs::{Ballast, DirLock, Fs};
 use tokio::sync::oneshot;
 
 use self::contents::Contents;
@@ -67,13 +67,14 @@ impl LogStore {
         fs: Arc<dyn Fs>,
         dir: &Path,
         file_bytes_max: u64,
+        ballast: Ballast,
         lock: Box<dyn DirLock>,
         is_inline: bool,
     ) -> Result<OpenedLog, StartError> {
         let Recovered { files, contents } = Files::open(fs, dir)?;
         let counters = Arc::new(LogCounters::default());
         let summary = Summary::of(&contents);
-        let flusher = Flusher::new(files, summary, file_bytes_max, counters.clone());
+        let flusher = Flusher::new(files, summary, file_bytes_max, ballast, counters.clone());
         let (jobs, writer) = match is_inline {
             true => flusher.inline(lock),
             false => {

@@ -82,6 +82,8 @@ pub struct QuorumOptions {
     pub kv: KvKind,
     /// A file of the log is closed at this size and another begun.
     pub log_file_bytes_max: u64,
+    /// Size of the [`Ballast`](thalweg_env::fs::Ballast) that lets the member vote and commit on a full disk. Default: none.
+    pub ballast_bytes: u64,
     /// Entries after which a snapshot is taken.
     pub snapshot_after_entries: u64,
     /// Entries kept behind a snapshot, so that a member slightly behind need not load it.
@@ -107,6 +109,7 @@ impl QuorumOptions {
             endpoint: String::new(),
             kv: KvKind::Sled,
             log_file_bytes_max: 16 * 1024 * 1024,
+            ballast_bytes: 0,
             snapshot_after_entries: 5000,
             entries_kept: 1000,
             log_bytes_max: LOG_BYTES_MAX,

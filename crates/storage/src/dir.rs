@@ -15,7 +15,7 @@ use thalweg_types::{BrokerEpoch, Offset, TopicId, TopicIdPartition, TopicPartiti
 
 use crate::checkpoint::{LogCheckpoint, ProducersAt};
 use crate::damage::Damage;
-use crate::error::{DirFailed, OpenError, StorageError};
+use crate::error::{DirFailed, OpenError, StorageError, WriteError};
 use crate::layout::{self, StorageMeta};
 use crate::log::{Log, LogParts, checkpoint_of};
 
@@ -48,6 +48,8 @@ pub struct LogDirOptions {
     pub segment_files_max: usize,
     /// What is left free of the file system. Default: automatic, with two segments of a GiB and the journal as the least.
     pub reserve: Reserve,
+    /// Size of the [`Ballast`](fs::Ballast) that lets the dir open and delete on a full disk. Default: none.
+    pub ballast_bytes: u64,
     /// Whether the dir flushes and writes behind by itself, on two threads. If not, somebody calls the steps, and is told by the observer when
     /// there is need: tests, and simulations of whole services, where nothing may happen beside one thread.
     pub threads: bool,
@@ -147,6 +149,7 @@ impl LogDirOptions {
             tail_bytes_max: 256 << 20,
             segment_files_max: 256,
             reserve: Reserve::Automatic { bytes_min: (2 << 30) + (512 << 20) },
+            ballast_bytes: 0,
             threads: true,
         }
     }
@@ -409,8 +412,10 @@ impl LogDir {
         let retired = layout::unserved_folder(log.topic_partition(), id.topic_id, suffix);
         let target = shared.path.join(retired);
         shared.open_files.damages.forget_folder(log.folder());
-        let renamed =
-            shared.fs.rename(log.folder(), &target).and_then(|()| shared.fs.sync_dir(&shared.path));
+        let renamed = shared
+            .ballast
+            .spend_on(|| shared.fs.rename(log.folder(), &target))
+            .and_then(|()| shared.fs.sync_dir(&shared.path));
         renamed.map_err(|source| StorageError::Io {
             path: log.folder().to_owned(),
             operation: "retire a log",
@@ -450,7 +455,7 @@ impl LogDir {
     }
 
     /// Flushes what has gathered, once, and reports it; says whether there was anything. What the flushing thread does.
-    pub fn step_flush(&self) -> Result<bool, DirFailed> {
+    pub fn step_flush(&self) -> Result<bool, WriteError> {
         self.inner.shared.flush_wanted.store(false, Ordering::Release);
         self.inner.step_flush(false)
     }

@@ -60,6 +60,16 @@ pub enum AppendError {
     Failed(#[from] DirFailed),
 }
 
+/// Why flushing or writing behind stopped.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum WriteError {
+    /// Nothing is lost: the next attempt writes the same again.
+    #[error("the disk is full")]
+    NoSpace,
+    #[error(transparent)]
+    Failed(#[from] DirFailed),
+}
+
 /// Why records could not be read.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ReadError {
@@ -97,6 +107,15 @@ pub enum StorageError {
     Read(#[from] ReadError),
     #[error(transparent)]
     Failed(#[from] DirFailed),
+}
+
+impl From<WriteError> for StorageError {
+    fn from(error: WriteError) -> Self {
+        match error {
+            WriteError::NoSpace => Self::NoSpace,
+            WriteError::Failed(failed) => Self::Failed(failed),
+        }
+    }
 }
 
 impl AppendError {

@@ -31,7 +31,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
-use thalweg_env::fs::{BLOCK_BYTES, File, Fs};
+use thalweg_env::fs::{BLOCK_BYTES, Ballast, File, Fs};
 use thalweg_types::Offset;
 
 use crate::frame;
@@ -50,7 +50,7 @@ pub(crate) use recovery::{Found, FoundEntry, scan};
 use entry::{FILE_HEADER, FileHeader};
 use flush::Gathering;
 use space::{PREWRITE_BYTES, create_file};
-use stage::Stage;
+use stage::{Piece, Stage};
 
 /// Size of the very first file of a new dir: written in advance within milliseconds, so that a first start is instant.
 const FIRST_FILE_BYTES: u64 = 2 << 20;
@@ -62,9 +62,6 @@ const HEADER_COPY_BYTES: usize = FILE_HEADER_BYTES as usize / 2;
 
 /// What batches leave free of each file: room for hundreds of small frames.
 const KEPT_BYTES: u64 = 64 << 10;
-
-/// How a failed append is called, after which the stream ends where it did before.
-pub(crate) const WRITE_OPERATION: &str = "write to the journal";
 
 /// Unflushed bytes from which on a flush is wanted although nobody waits for it. Flushing all of a second at once would keep the disk from
 /// everybody else for as long.
@@ -94,6 +91,7 @@ impl JournalLimits {
 pub(crate) struct Journal {
     fs: Arc<dyn Fs>,
     dir: PathBuf,
+    ballast: Arc<Ballast>,
     limits: JournalLimits,
     /// Random; the generations' keys follow from it.
     key: u64,
@@ -164,7 +162,7 @@ pub(crate) enum JournalError {
     NoRoom,
     /// The frame is larger than a file.
     TooLarge,
-    /// A write failed: the dir is lost.
+    /// A write failed. If it found no space, the stream ends where it did before; else the dir is lost.
     Io(&'static str, io::Error),
 }
 
@@ -175,6 +173,7 @@ impl Journal {
     pub(crate) fn start(
         fs: Arc<dyn Fs>,
         dir: PathBuf,
+        ballast: Arc<Ballast>,
         limits: JournalLimits,
         key: u64,
         found: Found,
@@ -189,8 +188,9 @@ impl Journal {
             Some(slot) => slot,
             None => {
                 let bytes = FIRST_FILE_BYTES.min(file_bytes);
-                let slot =
-                    create_file(&*fs, &dir, next_file_number, bytes, Some(&mut || PREWRITE_BYTES))?;
+                let slot = ballast.spend_on(|| {
+                    create_file(&*fs, &dir, next_file_number, bytes, Some(&mut || PREWRITE_BYTES))
+                })?;
                 next_file_number += 1;
                 slot
             }
@@ -215,6 +215,7 @@ impl Journal {
             synced: Condvar::new(),
             fs,
             dir,
+            ballast,
             limits,
             key,
         };
@@ -226,12 +227,12 @@ impl Journal {
             oldest_generation: found.oldest.unwrap_or(active.number),
             durable_position: 0,
         };
-        journal.write_file_header(&active, header)?;
+        journal.ballast.spend_on(|| journal.write_file_header(&active, header))?;
         active.slot.file.sync_data()?;
         journal.fs.sync_dir(&journal.dir)?;
         // Generations cut off behind a torn tail must not be met again.
         for dead in found.dead {
-            journal.mark_free(&dead)?;
+            journal.ballast.spend_on(|| journal.mark_free(&dead))?;
             journal.inner.lock().free.push(dead.slot);
         }
         let mut inner = journal.inner.lock();
@@ -306,9 +307,9 @@ impl Journal {
         )
         .to_bytes();
         let padding = frame::padding(payload.len(), attachment.len());
-        inner
-            .put([&header, &payload, attachment, padding])
-            .map_err(|error| JournalError::Io(WRITE_OPERATION, error))?;
+        let mut put = || inner.put([&header, &payload, attachment, padding]);
+        let written = if attachment.is_empty() { self.ballast.spend_on(put) } else { put() };
+        written.map_err(|error| JournalError::Io("write to the journal", error))?;
         let end_position = position + bytes;
         let flush_wanted = awaited || end_position - inner.durable_position > UNFLUSHED_BYTES_MAX;
         inner.gather(entry.id, covers, flush_wanted);
@@ -326,8 +327,11 @@ impl Journal {
         }
         // Whoever waited as well may have done it.
         let Some(mut stage) = inner.stage.take() else { return Ok(()) };
-        for piece in &mut stage.take() {
-            piece.write().map_err(|error| JournalError::Io("write what was staged", error))?;
+        let mut pieces = stage.take();
+        if let Err(error) = pieces.iter_mut().try_for_each(Piece::write) {
+            stage.put_back(pieces);
+            inner.stage = Some(stage);
+            return Err(JournalError::Io("write what was staged", error));
         }
         Ok(())
     }
@@ -356,8 +360,10 @@ impl Journal {
             durable_position: inner.durable_position,
         };
         if inner.holds_unawaited || must_survive {
-            self.write_file_header(&active, header)
-                .map_err(|error| JournalError::Io("begin a journal file", error))?;
+            if let Err(error) = self.write_file_header(&active, header) {
+                inner.free.push(active.slot);
+                return Err(JournalError::Io("begin a journal file", error));
+            }
         } else {
             let file = Arc::clone(&active.slot.file);
             let stage = match &mut inner.stage {
@@ -383,7 +389,7 @@ impl Journal {
         Ok(())
     }
 
-    /// A file that nobody had prepared: reserved, so that writing cannot run out of space, but not written in advance.
+    /// A file that nobody had prepared: reserved, but not written in advance.
     fn create_in_a_hurry(&self, inner: &mut Inner) -> Result<FileSlot, JournalError> {
         if inner.total_bytes() + self.limits.file_bytes > self.limits.bytes_max {
             return Err(JournalError::NoRoom);

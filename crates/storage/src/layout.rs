@@ -6,6 +6,7 @@
 //!   checkpoint                       recovery points (ours, see checkpoint.rs)
 //!   clean-shutdown                   present only between a clean stop and the next start (ours)
 //!   journal/00000001.journal ...     (ours, see journal.rs)
+//!   ballast/                         space for a start on a full disk; holds nothing
 //!   <topic>-<partition>/
 //!     partition.metadata             topic id, in Kafka's format
 //!     leader-epoch-checkpoint        epochs, in Kafka's format
@@ -29,6 +30,7 @@ pub(crate) const STORAGE_META: &str = "storage.meta";
 pub(crate) const CHECKPOINT: &str = "checkpoint";
 pub(crate) const CLEAN_SHUTDOWN: &str = "clean-shutdown";
 pub(crate) const JOURNAL_DIR: &str = "journal";
+pub(crate) const BALLAST_DIR: &str = "ballast";
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 pub(crate) const EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 pub(crate) const TRUNCATION: &str = "truncation";

@@ -28,7 +28,7 @@ use crate::checkpoint::LogCheckpoint;
 use crate::chunk::{Chunk, FileRange, ReadSlice};
 use crate::dir::Shared;
 use crate::error::{AppendError, ReadError};
-use crate::journal::{Entry, EntryKind, JournalError, WRITE_OPERATION, Written};
+use crate::journal::{Entry, EntryKind, JournalError, Written};
 use crate::segment::Segment;
 use crate::tail::{self, Tail, TailBatch};
 
@@ -44,9 +44,7 @@ pub use maintain::Retained;
 pub use time::TimedOffset;
 pub(crate) use time::Unpacking;
 pub(crate) use truncate::BeingCut;
-pub(crate) use write_behind::{
-    Unsynced, WriteBehindError, checkpoint_of, failed_sync, read_snapshot,
-};
+pub(crate) use write_behind::{Unsynced, checkpoint_of, failed_sync, read_snapshot};
 
 /// One partition's log. Every method is safe to call from any thread; those that may wait for a disk say so.
 #[derive(Debug)]
@@ -320,7 +318,7 @@ impl Log {
                 Err(AppendError::TooLarge { size_bytes })
             }
             // Its blocks are allocated; a file system that needs others to write them again may not have them. Nothing counts of it.
-            Err(JournalError::Io(WRITE_OPERATION, error)) if is_out_of_space(&error) => {
+            Err(JournalError::Io(_, error)) if is_out_of_space(&error) => {
                 Err(self.shared.no_space())
             }
             Err(JournalError::Io(operation, error)) => {

@@ -39,5 +39,5 @@ pub use process::{Finished, finish};
 pub use record_line::{RecordLine, incompressible, sample};
 pub use server::Server;
 pub use skip::skip;
-pub use small_disk::SmallDisk;
+pub use small_disk::{FileSystem, SmallDisk};
 pub use steady::SteadyLoad;

@@ -9,7 +9,14 @@ use tempfile::TempDir;
 
 use crate::skip::skip;
 
-/// An ext4 file system in a file, mounted; gone when dropped.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FileSystem {
+    Ext4,
+    /// Copies on write: overwriting needs free space.
+    Btrfs,
+}
+
+/// A file system in a file, mounted; gone when dropped.
 #[derive(Debug)]
 pub struct SmallDisk {
     place: TempDir,
@@ -20,20 +27,24 @@ impl SmallDisk {
     ///
     /// # Panics
     /// When the temporary directory cannot be written.
-    pub fn mount(test: &str, bytes: u64) -> Option<Self> {
+    pub fn mount(test: &str, kind: FileSystem, bytes: u64) -> Option<Self> {
         let place = tempfile::tempdir().expect("a temporary directory");
         let image = place.path().join("image");
         let file = File::create(&image).expect("the temporary directory is writable");
         file.set_len(bytes).expect("the temporary directory is writable");
         let disk = Self { place };
         std::fs::create_dir(disk.path()).expect("the temporary directory is writable");
-        let made = run(Command::new("mkfs.ext4").args(["-q", "-F", "-m", "0"]).arg(&image));
+        let (mkfs, options) = match kind {
+            FileSystem::Ext4 => ("mkfs.ext4", ["-q", "-F", "-m", "0"]),
+            FileSystem::Btrfs => ("mkfs.btrfs", ["-q", "-f", "-m", "single"]),
+        };
+        let made = run(Command::new(mkfs).args(options).arg(&image));
         let mounted =
             || run(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(disk.path()));
         if made && mounted() {
             return Some(disk);
         }
-        skip(test, "no small file system: needs root, mkfs.ext4 and loop devices");
+        skip(test, &format!("no small file system: needs root, {mkfs} and loop devices"));
         None
     }
 
@@ -46,7 +57,8 @@ impl SmallDisk {
     /// # Panics
     /// When that fails for any reason but a full disk.
     pub fn fill(&self, file: &Path) {
-        let mut file = File::create(file).expect("a file can be created");
+        let mut file =
+            File::options().create(true).append(true).open(file).expect("a file can be created");
         for bytes in [1 << 20, 1 << 10] {
             let zeros = vec![0; bytes];
             let full = loop {

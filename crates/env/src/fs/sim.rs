@@ -59,6 +59,8 @@ struct Disk {
     powered: bool,
     /// Total file bytes allowed, `u64::MAX` for no limit.
     capacity_bytes: u64,
+    /// Whether overwriting needs free space, too.
+    copies_on_write: bool,
     /// Whether reads find everything in memory.
     cached: bool,
     locked: BTreeSet<u64>,
@@ -124,6 +126,7 @@ impl SimFs {
             read_faults: BTreeSet::new(),
             powered: true,
             capacity_bytes: u64::MAX,
+            copies_on_write: false,
             cached: true,
             locked: BTreeSet::new(),
         };
@@ -166,6 +169,11 @@ impl SimFs {
     /// the last byte no file or directory can be created either.
     pub fn set_capacity_bytes(&self, bytes: u64) {
         self.disk.lock().capacity_bytes = bytes;
+    }
+
+    /// From now on every write needs as much free space as it has bytes, as on btrfs and ZFS.
+    pub fn copy_on_write(&self) {
+        self.disk.lock().copies_on_write = true;
     }
 
     /// With `false`, reads that must not wait find nothing.
@@ -683,6 +691,10 @@ impl File for SimFile {
         let position = usize::try_from(position).map_err(|_| io::ErrorKind::FileTooLarge)?;
         let fault = disk.begin()?;
         disk.require_space(self.node, position + bytes.len())?;
+        if disk.copies_on_write {
+            let held = disk.file(self.node)?.cached.len();
+            disk.require_space(self.node, held + bytes.len())?;
+        }
         match fault {
             Some(Fault::Io) => return Err(input_output_error()),
             Some(_) => {

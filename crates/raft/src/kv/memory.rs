@@ -20,6 +20,13 @@ struct State {
     mark: Option<Bytes>,
 }
 
+impl MemoryKv {
+    pub(super) fn copy_of(other: &impl MetaKv) -> Result<Self, KvError> {
+        let state = State { entries: other.scan()?.into_iter().collect(), mark: other.mark()? };
+        Ok(Self { state: RwLock::new(state) })
+    }
+}
+
 impl MetaKv for MemoryKv {
     fn mark(&self) -> Result<Option<Bytes>, KvError> {
         Ok(self.state.read().mark.clone())

@@ -6,7 +6,8 @@
 //! When nothing has come for a while, a seal is written: a frame that says that everything before it is durable. Without it, damage to
 //! the very last group could be taken for a torn tail, and an acknowledged vote would be cut off.
 //!
-//! A write that finds no space is tried again until it does: an entry that was taken over cannot be given back, and a full disk is no
+//! A write that finds no space gives up ballast, and without any is tried again until there is space:
+//! an entry that was taken over cannot be given back, and a full disk is no
 //! damage. The first write or flush that fails otherwise is final. What is on disk is not known after it, and trying again would prove nothing; every job
 //! from then on is refused, until a restart reads the files again.
 
@@ -18,7 +19,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use thalweg_env::fs::{DirLock, is_out_of_space};
+use thalweg_env::fs::{Ballast, DirLock, is_out_of_space};
 
 use super::files::Files;
 use super::record::{Record, Summary};
@@ -148,6 +149,7 @@ pub(super) struct Flusher {
     /// The log as written, for the header of the next file.
     summary: Summary,
     file_bytes_max: u64,
+    ballast: Ballast,
     counters: Arc<LogCounters>,
     closing: Arc<AtomicBool>,
     failed: Option<Arc<io::Error>>,
@@ -160,10 +162,20 @@ impl Flusher {
         files: Files,
         summary: Summary,
         file_bytes_max: u64,
+        ballast: Ballast,
         counters: Arc<LogCounters>,
     ) -> Self {
         let closing = Arc::default();
-        Self { files, summary, file_bytes_max, counters, closing, failed: None, sealed: true }
+        Self {
+            files,
+            summary,
+            file_bytes_max,
+            ballast,
+            counters,
+            closing,
+            failed: None,
+            sealed: true,
+        }
     }
 
     /// Starts the thread; it ends when closed or when the last sender is dropped, and only then drops `guard`.
@@ -223,6 +235,7 @@ impl Flusher {
         }
         let records = || group.iter().flat_map(|job| &job.records);
         self.write_patiently(group)?;
+        self.ballast.replenish();
         self.sealed = false;
         let mut purged = None;
         for record in records() {
@@ -245,7 +258,9 @@ impl Flusher {
     fn write_patiently(&mut self, group: &[Job]) -> io::Result<()> {
         let mut waited = false;
         loop {
-            let written = self.files.write(group.iter().flat_map(|job| &job.records));
+            let written = self
+                .ballast
+                .spend_on(|| self.files.write(group.iter().flat_map(|job| &job.records)));
             match written {
                 Err(error) if is_out_of_space(&error) && !self.closing.load(Ordering::Acquire) => {
                     if !waited {

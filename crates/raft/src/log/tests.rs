@@ -300,7 +300,7 @@ fn a_power_cut_at_any_operation_loses_nothing_that_was_flushed() {
 
 fn opened(fs: &Arc<SimFs>) -> OpenedLog {
     let lock = fs.lock_dir(Path::new("/")).unwrap();
-    LogStore::open(fs.clone(), Path::new(DIR), FILE_BYTES_MAX, lock, false).unwrap()
+    LogStore::open(fs.clone(), Path::new(DIR), FILE_BYTES_MAX, no_ballast(), lock, false).unwrap()
 }
 
 /// Writes, votes, new files and purges, each flushed before the next; hands on what was acknowledged.
@@ -432,7 +432,9 @@ async fn a_closed_log_refuses_jobs_and_releases_its_lock() {
 async fn an_entry_waits_on_a_full_disk_and_is_durable_when_there_is_space() {
     let fs = disk(5);
     let lock = fs.lock_dir(Path::new(DIR)).unwrap();
-    let opened = LogStore::open(fs.clone(), Path::new(DIR), FILE_BYTES_MAX, lock, false).unwrap();
+    let opened =
+        LogStore::open(fs.clone(), Path::new(DIR), FILE_BYTES_MAX, no_ballast(), lock, false)
+            .unwrap();
     let mut store = opened.store;
     store.save_vote(&vote(1)).await.unwrap();
     // Full to the last byte: neither the vote nor the next file finds room.
@@ -460,7 +462,9 @@ async fn an_entry_waits_on_a_full_disk_and_is_durable_when_there_is_space() {
 async fn a_log_that_waits_for_space_can_be_closed() {
     let fs = disk(6);
     let lock = fs.lock_dir(Path::new(DIR)).unwrap();
-    let opened = LogStore::open(fs.clone(), Path::new(DIR), FILE_BYTES_MAX, lock, false).unwrap();
+    let opened =
+        LogStore::open(fs.clone(), Path::new(DIR), FILE_BYTES_MAX, no_ballast(), lock, false)
+            .unwrap();
     let mut store = opened.store;
     store.save_vote(&vote(1)).await.unwrap();
     fs.set_capacity_bytes(1);
@@ -473,4 +477,8 @@ async fn a_log_that_waits_for_space_can_be_closed() {
     fs.set_capacity_bytes(u64::MAX);
     fs.restart_after_kill();
     assert_eq!(open(&fs).unwrap().contents.vote(), Some(vote(1)));
+}
+
+fn no_ballast() -> thalweg_env::fs::Ballast {
+    thalweg_env::fs::Ballast::new(disk(0), "/ballast".into(), 0)
 }

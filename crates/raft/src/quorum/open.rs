@@ -5,6 +5,7 @@
 //! <dir>/log/          votes and entries: the truth
 //! <dir>/snapshots/    the newest snapshot: the truth up to its position
 //! <dir>/state/        materialised keys and values: rebuildable from the two above
+//! <dir>/ballast/      space for the log on a full disk; holds nothing
 //! ```
 //!
 //! The library would fill gaps between them by forgetting: it takes a log that ends before the applied state for one that a snapshot has
@@ -13,7 +14,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use thalweg_env::fs::{DirLock, create_dir_all};
+use thalweg_env::fs::{Ballast, DirLock, create_dir_all};
 use thalweg_types::DirId;
 
 use super::{QuorumOptions, Threads};
@@ -48,8 +49,9 @@ pub(crate) fn open<M: StateMachine>(
     let lock = lock(options)?;
     let identity = read_identity(options, &log_dir)?;
     let (fs, bytes_max) = (options.fs.clone(), options.log_file_bytes_max);
+    let ballast = Ballast::new(fs.clone(), options.dir.join("ballast"), options.ballast_bytes);
     let OpenedLog { store, writer, counters } =
-        LogStore::open(fs, &log_dir, bytes_max, lock, options.is_simulated)?;
+        LogStore::open(fs, &log_dir, bytes_max, ballast, lock, options.is_simulated)?;
     let snapshots = SnapshotStore::open(options.fs.clone(), &snapshot_dir)?;
 
     let state_dir = options.dir.join("state");

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Condvar, Mutex, RwLock};
-use thalweg_env::fs::{self, DirLock, EntryKind as FsEntry, Fs};
+use thalweg_env::fs::{self, Ballast, DirLock, EntryKind as FsEntry, Fs};
 use thalweg_record::BatchHeader;
 use thalweg_types::{
     BrokerEpoch, DirId, Offset, Timestamp, TopicIdPartition, TopicPartition, Uuid,
@@ -94,8 +94,10 @@ pub(super) fn open(options: LogDirOptions) -> Result<(Inner, Box<dyn DirLock>), 
         file_bytes: options.journal_file_bytes,
         bytes_max: options.journal_bytes_max,
     };
-    let journal = Journal::start(fs, journal_dir, limits, options.random.next_u64(), found)
-        .map_err(at("start the journal"))?;
+    let ballast = Arc::clone(&replay.shared.ballast);
+    let journal =
+        Journal::start(fs, journal_dir, ballast, limits, options.random.next_u64(), found)
+            .map_err(at("start the journal"))?;
     let Replay { shared, logs, suspects, .. } = replay;
     for log in logs.values() {
         log.recovered().map_err(at("finish a log"))?;
@@ -125,6 +127,11 @@ fn shared(options: &LogDirOptions, volume: Option<Box<dyn fs::Volume>>) -> Share
         fs: Arc::clone(&options.fs),
         volume,
         room: Room::new(options.reserve),
+        ballast: Arc::new(Ballast::new(
+            Arc::clone(&options.fs),
+            options.path.join(layout::BALLAST_DIR),
+            options.ballast_bytes,
+        )),
         open_files: Arc::new(OpenFiles::new(options.segment_files_max)),
         read_buffers: Arc::default(),
         unpacking: Unpacking::default(),

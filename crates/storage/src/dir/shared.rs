@@ -7,13 +7,13 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Condvar, Mutex};
 use thalweg_env::Clock;
-use thalweg_env::fs::{Fs, Volume};
+use thalweg_env::fs::{Ballast, Fs, Volume, is_out_of_space};
 use thalweg_types::TopicIdPartition;
 
 use super::LogObserver;
 use super::pace::{Hurry, Pace, Pacer, Waiting};
 use super::space::{DiskSpace, Room};
-use crate::error::{AppendError, DirFailed};
+use crate::error::{AppendError, DirFailed, WriteError};
 use crate::journal::{Journal, Written};
 use crate::log::Unpacking;
 use crate::open_files::OpenFiles;
@@ -29,6 +29,7 @@ pub(crate) struct Shared {
     /// To sync very many files at once; `None` where that cannot be relied on.
     pub(super) volume: Option<Box<dyn Volume>>,
     pub(crate) room: Room,
+    pub(super) ballast: Arc<Ballast>,
     pub(crate) open_files: Arc<OpenFiles>,
     pub(crate) read_buffers: Arc<ReadBuffers>,
     pub(crate) unpacking: Unpacking,
@@ -72,6 +73,14 @@ impl Shared {
             self.notify_flusher();
         }
         self.failed.get().cloned().unwrap_or(failed)
+    }
+
+    /// A write that found no space changed nothing that counts. Any other failure, a failed sync above all, ends the dir's service.
+    pub(crate) fn classify(&self, operation: &'static str, error: io::Error) -> WriteError {
+        if is_out_of_space(&error) {
+            return WriteError::NoSpace;
+        }
+        self.fail(operation, error).into()
     }
 
     pub(super) fn report_failure(&self) {

@@ -50,6 +50,8 @@ pub(crate) struct Room {
     below_half: AtomicBool,
     /// The last attempt to write something found no space.
     write_failed: AtomicBool,
+    /// The same of the journal, which only a copy-on-write file system can refuse.
+    flush_failed: AtomicBool,
     /// What was reported last.
     reported_low: AtomicBool,
 }
@@ -76,6 +78,7 @@ impl Room {
             below_reserve: AtomicBool::new(false),
             below_half: AtomicBool::new(false),
             write_failed: AtomicBool::new(false),
+            flush_failed: AtomicBool::new(false),
             reported_low: AtomicBool::new(false),
         }
     }
@@ -103,14 +106,23 @@ impl Room {
         self.write_failed.store(!found_space, Ordering::Release);
     }
 
+    /// How the last flush ended.
+    pub(super) fn flushed(&self, found_space: bool) {
+        self.flush_failed.store(!found_space, Ordering::Release);
+    }
+
+    fn is_exhausted(&self) -> bool {
+        self.write_failed.load(Ordering::Acquire) || self.flush_failed.load(Ordering::Acquire)
+    }
+
     pub(super) fn is_low(&self) -> bool {
-        self.below_reserve.load(Ordering::Acquire) || self.write_failed.load(Ordering::Acquire)
+        self.below_reserve.load(Ordering::Acquire) || self.is_exhausted()
     }
 
     /// Whether a log may be written to; one of the system itself longer than others.
     pub(crate) fn admits(&self, is_internal: bool) -> bool {
         let below = if is_internal { &self.below_half } else { &self.below_reserve };
-        !below.load(Ordering::Acquire) && !self.write_failed.load(Ordering::Acquire)
+        !below.load(Ordering::Acquire) && !self.is_exhausted()
     }
 
     /// Whether that changed since the last call, and to what.

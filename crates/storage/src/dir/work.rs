@@ -11,9 +11,9 @@ use thalweg_types::{Offset, TopicIdPartition};
 
 use super::Inner;
 use crate::checkpoint::{self, LogCheckpoint};
-use crate::error::{DirFailed, StorageError};
+use crate::error::{DirFailed, StorageError, WriteError};
 use crate::layout;
-use crate::log::{BeingCut, Log, Unsynced, WriteBehindError};
+use crate::log::{BeingCut, Log, Unsynced};
 use crate::parallel::in_parallel;
 use crate::segment::Segment;
 
@@ -35,7 +35,7 @@ const TOGETHER_MAX: Duration = Duration::from_secs(1);
 /// How many passes sync each file by itself after that.
 const ALONE_PASSES: u32 = 32;
 
-/// How long the segment writer rests after a full disk.
+/// How long either thread rests after a full disk.
 const NO_SPACE_PAUSE: Duration = Duration::from_millis(200);
 
 // ---- Flushing ----
@@ -44,7 +44,7 @@ const NO_SPACE_PAUSE: Duration = Duration::from_millis(200);
 pub(super) type Unreported = BTreeMap<TopicIdPartition, (Offset, u64)>;
 
 impl Inner {
-    pub(super) fn step_flush(&self, only_wanted: bool) -> Result<bool, DirFailed> {
+    pub(super) fn step_flush(&self, only_wanted: bool) -> Result<bool, WriteError> {
         let flushed = self.flush_group(only_wanted);
         if flushed.is_err() {
             self.shared.report_failure();
@@ -52,16 +52,16 @@ impl Inner {
         flushed
     }
 
-    fn flush_group(&self, only_wanted: bool) -> Result<bool, DirFailed> {
+    fn flush_group(&self, only_wanted: bool) -> Result<bool, WriteError> {
         let mut unreported = self.flushing.lock();
         self.shared.check_health()?;
         let journal = self.shared.journal();
         let group = journal.begin_flush(only_wanted);
         let has_flushed = group.is_some();
         if let Some(mut group) = group {
-            if let Err(error) = journal.sync(&mut group) {
-                return Err(self.shared.fail("flush the journal", error));
-            }
+            let synced = journal.sync(&mut group);
+            self.shared.room.flushed(!synced.as_ref().is_err_and(fs::is_out_of_space));
+            synced.map_err(|error| self.shared.classify("flush the journal", error))?;
             let position = group.position;
             let covered = group.covered.into_iter();
             unreported.extend(covered.map(|(id, end_offset)| (id, (end_offset, position))));
@@ -91,18 +91,19 @@ impl Inner {
         let shared = &self.shared;
         while !shared.is_stopping() {
             shared.flush_wanted.store(false, Ordering::Release);
-            match self.step_flush(true) {
+            let pause = match self.step_flush(true) {
                 Ok(true) => continue,
-                Ok(false) => {}
-                Err(_) => return,
-            }
+                Ok(false) => LAZY_FLUSH,
+                Err(WriteError::NoSpace) => NO_SPACE_PAUSE,
+                Err(WriteError::Failed(_)) => return,
+            };
             let mut guard = shared.signal.lock();
             if shared.flush_wanted.load(Ordering::Acquire) || shared.is_stopping() {
                 continue;
             }
-            let waited = shared.flusher.wait_for(&mut guard, LAZY_FLUSH);
+            let waited = shared.flusher.wait_for(&mut guard, pause);
             drop(guard);
-            if waited.timed_out() && self.step_flush(false).is_err() {
+            if waited.timed_out() && matches!(self.step_flush(false), Err(WriteError::Failed(_))) {
                 return;
             }
         }
@@ -134,6 +135,7 @@ impl Inner {
             done |= self.write_behind_noting_space(target, &mut writing)?;
         }
         if !self.shared.room.is_low() {
+            self.shared.ballast.replenish();
             done |= journal.prepare_ahead(self.next_piece()).unwrap_or_else(|error| {
                 // Not needed for anything acknowledged; appends create files or are throttled.
                 tracing::warn!(%error, "cannot prepare a journal file");
@@ -235,7 +237,7 @@ impl Inner {
         let oldest_needed = oldest_needed.unwrap_or(u64::MAX).min(free_limit);
         journal
             .free_below(oldest_needed, self.next_piece())
-            .map_err(|error| self.shared.fail("free journal files", error))?;
+            .map_err(|error| self.shared.classify("free journal files", error))?;
         Ok(!written.is_empty() || has_doomed)
     }
 
@@ -244,7 +246,7 @@ impl Inner {
         &self,
         logs: &[Arc<Log>],
         writing: &mut Writing,
-    ) -> io::Result<Vec<Result<(), WriteBehindError>>> {
+    ) -> io::Result<Vec<Result<(), WriteError>>> {
         let workers = self.shared.workers;
         let volume = self.shared.volume.as_ref().filter(|_| logs.len() >= FEW_LOGS);
         let Some(volume) = volume.filter(|_| writing.alone_passes == 0) else {
@@ -277,7 +279,10 @@ impl Inner {
             self.shared.doomed.lock().extend(doomed);
             return Err(error);
         }
-        self.step_flush(false)?;
+        if let Err(unflushed) = self.step_flush(false) {
+            self.shared.doomed.lock().extend(doomed);
+            return Err(unflushed.into());
+        }
         let is_forgotten = |id: &TopicIdPartition, segment: &Arc<Segment>| {
             self.logs.read().get(id).is_some_and(|log| log.is_forgotten(segment))
         };
@@ -299,13 +304,9 @@ impl Inner {
         logs.extend(self.suspect_checkpoints.lock().values().cloned());
         let path = self.shared.path.join(layout::CHECKPOINT);
         let contents = checkpoint::encode(&logs);
-        fs::replace_whole(&*self.shared.fs, &path, &contents).map_err(|error| {
-            // Whatever of it was done: old or new, what is there is whole and true.
-            if fs::is_out_of_space(&error) {
-                return StorageError::NoSpace;
-            }
-            StorageError::from(self.shared.fail("write the checkpoint", error))
-        })?;
+        // However far this gets on a full disk: old or new, what is there is whole and true.
+        fs::replace_whole(&*self.shared.fs, &path, &contents)
+            .map_err(|error| self.shared.classify("write the checkpoint", error))?;
         Ok(logs)
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use thalweg_env::fs::File;
+use thalweg_env::fs::{Ballast, File, is_out_of_space};
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::{Offset, TopicIdPartition};
 
@@ -12,6 +12,7 @@ use super::entry::MARK;
 use super::stage::Piece;
 use super::{Inner, Journal};
 use crate::frame;
+use crate::log::failed_sync;
 
 /// What a flush would cover.
 #[derive(Debug, Default)]
@@ -85,13 +86,16 @@ impl Journal {
         })
     }
 
-    /// Makes a group durable. After an error nothing in this journal may be relied on.
+    /// Makes a group durable. A group that finds no space is gathered again, to be part of the next one. After any other error nothing in
+    /// this journal may be relied on.
     pub(crate) fn sync(&self, group: &mut Group) -> io::Result<()> {
         let synced = self.write_and_sync(group);
         let mut inner = self.inner.lock();
         inner.syncing.clear();
         self.synced.notify_all();
-        if let Some(stage) = &mut inner.stage {
+        if synced.as_ref().is_err_and(is_out_of_space) {
+            inner.gather_again(group);
+        } else if let Some(stage) = &mut inner.stage {
             stage.bring_back(std::mem::take(&mut group.pieces));
         }
         synced?;
@@ -99,20 +103,37 @@ impl Journal {
             return Ok(());
         }
         inner.durable_position = inner.durable_position.max(group.position);
-        inner.mark()
+        // The next frame says as much.
+        inner.mark().or_else(|error| if is_out_of_space(&error) { Ok(()) } else { Err(error) })
     }
 
     fn write_and_sync(&self, group: &mut Group) -> io::Result<()> {
-        group.pieces.iter_mut().try_for_each(Piece::write)?;
+        let bytes: usize = group.pieces.iter().map(Piece::bytes).sum();
+        let mut write = || group.pieces.iter_mut().try_for_each(Piece::write);
+        // Deletions and new epochs are small. Records would use the ballast up.
+        if bytes as u64 <= Ballast::PIECE_BYTES { self.ballast.spend_on(write) } else { write() }?;
         if mutant!(Mutant::M36) {
             return Ok(());
         }
-        group.files.iter().try_for_each(|file| file.sync_data())?;
-        if group.sync_dir { self.fs.sync_dir(&self.dir) } else { Ok(()) }
+        group.files.iter().try_for_each(|file| file.sync_data()).map_err(failed_sync)?;
+        if group.sync_dir { self.fs.sync_dir(&self.dir).map_err(failed_sync) } else { Ok(()) }
     }
 }
 
 impl Inner {
+    fn gather_again(&mut self, group: &mut Group) {
+        if let Some(stage) = &mut self.stage {
+            stage.put_back(std::mem::take(&mut group.pieces));
+        }
+        for (id, covers) in &group.covered {
+            // What a log has appended since is its newest word.
+            self.gathering.covered.entry(*id).or_insert(*covers);
+        }
+        group.files.iter().for_each(|file| self.gathering.add_file(file));
+        self.gathering.wanted = true;
+        self.dir_unsynced |= group.sync_dir;
+    }
+
     /// Notes how far the stream is durable, unless frames that are under way do. Without it, damage to the last flushed frames would look
     /// like the torn end of a write. Nobody waits for the mark itself to be durable.
     fn mark(&mut self) -> io::Result<()> {

@@ -8,6 +8,7 @@ use thalweg_env::fs::{BLOCK_BYTES, BlockBuffer, File, Fs, OpenMode, is_out_of_sp
 use super::entry::FREE_FILE;
 use super::{FileSlot, Generation, HEADER_COPY_BYTES, Journal};
 use crate::frame;
+use crate::log::failed_sync;
 
 /// How much is written at a time, at most, when a file is prepared.
 pub(super) const PREWRITE_BYTES: usize = 1 << 20;
@@ -53,8 +54,13 @@ impl Journal {
                 inner.in_preparation_bytes += generation.slot.bytes;
                 generation
             };
-            self.mark_free(&generation)?;
             let freed_bytes = generation.slot.bytes;
+            if let Err(error) = self.mark_free(&generation) {
+                let mut inner = self.inner.lock();
+                inner.in_preparation_bytes -= freed_bytes;
+                inner.live.push_front(generation);
+                return Err(error);
+            }
             let slot = self.grown(generation.slot, &mut next_piece)?;
             let mut inner = self.inner.lock();
             inner.in_preparation_bytes -= freed_bytes;
@@ -88,7 +94,7 @@ impl Journal {
         let mut bytes = bytes::BytesMut::new();
         frame::encode(&mut bytes, FREE_FILE, generation.number, 0, 0, &[]);
         write_header(&generation.slot, bytes)?;
-        generation.slot.file.sync_data()
+        generation.slot.file.sync_data().map_err(failed_sync)
     }
 
     /// Creates and writes in advance one more file if fewer than two are ready and the bound allows it. Says whether it did.

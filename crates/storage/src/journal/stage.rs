@@ -127,6 +127,12 @@ impl Stage {
         }
     }
 
+    /// The pieces found no space: they are the first that are taken next.
+    pub(super) fn put_back(&mut self, pieces: Vec<Piece>) {
+        self.taken_bytes -= pieces.iter().map(Piece::bytes).sum::<usize>();
+        self.full.splice(..0, pieces);
+    }
+
     fn keep_spare(&mut self, buffer: BlockBuffer) {
         if self.spare.len() == SPARE_BUFFERS_MAX {
             // Sizes that are not asked for any more do not stay for ever.
@@ -139,6 +145,10 @@ impl Stage {
 impl Piece {
     fn new(file: Arc<dyn File>, position: u64, buffer: BlockBuffer) -> Self {
         Self { file, position, buffer, bytes: 0, taken: 0 }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
     }
 
     fn has_news(&self) -> bool {

@@ -7,9 +7,8 @@ use std::sync::atomic::Ordering;
 use thalweg_env::fs::{is_out_of_space, remove_file_if_there};
 use thalweg_types::{Offset, Timestamp};
 
-use super::write_behind::WriteBehindError;
 use super::{Log, State};
-use crate::error::{AppendError, StorageError};
+use crate::error::{AppendError, StorageError, WriteError};
 use crate::journal::EntryKind;
 use crate::segment::Segment;
 
@@ -38,16 +37,14 @@ impl Log {
         // Files are deleted and begun at the end of what is written, so that should be everything.
         let is_full = match self.write_behind_holding(&mut files) {
             Ok(()) => false,
-            Err(WriteBehindError::NoSpace) => true,
-            Err(WriteBehindError::Failed(failed)) => return Err(failed.into()),
+            Err(WriteError::NoSpace) => true,
+            Err(WriteError::Failed(failed)) => return Err(failed.into()),
         };
         if !is_full && self.inspect(|core| core.plan_retention(verified_end, now).roll_active) {
             // Without the last entry of its time index, the next start would read the whole segment.
             let active = files.checkpoint.active;
             let ended = self.end_segment(active.base_offset, &[active], &[]);
-            if let Err(WriteBehindError::Failed(failed)) =
-                ended.map_err(|error| self.classify(error))
-            {
+            if let Err(WriteError::Failed(failed)) = ended.map_err(|error| self.classify(error)) {
                 return Err(failed.into());
             }
         }

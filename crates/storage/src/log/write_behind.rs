@@ -21,7 +21,7 @@ use thalweg_types::Offset;
 
 use super::{Files, Log, State};
 use crate::checkpoint::{LogCheckpoint, ProducersAt};
-use crate::error::{DirFailed, StorageError};
+use crate::error::WriteError;
 use crate::layout;
 use crate::segment::Segment;
 use crate::tail::TailBatch;
@@ -39,23 +39,6 @@ const SNAPSHOT_INTERVAL_BYTES: u64 = 64 << 20;
 
 /// Producer snapshots larger than this are damage.
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
-
-/// Why writing behind stopped. Nothing is lost: the batches stay in the tail and the journal.
-#[derive(Debug)]
-pub(crate) enum WriteBehindError {
-    /// The disk is full; works again when there is space.
-    NoSpace,
-    Failed(DirFailed),
-}
-
-impl From<WriteBehindError> for StorageError {
-    fn from(error: WriteBehindError) -> Self {
-        match error {
-            WriteBehindError::NoSpace => Self::NoSpace,
-            WriteBehindError::Failed(failed) => Self::Failed(failed),
-        }
-    }
-}
 
 /// What is to be written, as it was at one moment.
 #[derive(Debug)]
@@ -87,12 +70,12 @@ pub(crate) struct Unsynced {
 impl Log {
     /// Brings the folder up to the log end. Waits for the disk. Counts for the journal when the checkpoint that says so is durable, see
     /// [`Log::covered`].
-    pub(crate) fn write_behind(&self) -> Result<(), WriteBehindError> {
+    pub(crate) fn write_behind(&self) -> Result<(), WriteError> {
         let mut files = self.files.lock();
         self.write_behind_holding(&mut files)
     }
 
-    pub(super) fn write_behind_holding(&self, files: &mut Files) -> Result<(), WriteBehindError> {
+    pub(super) fn write_behind_holding(&self, files: &mut Files) -> Result<(), WriteError> {
         let work = self.collect(&self.state.lock(), files);
         let written = self.execute(&work, files);
         let created = written.map_err(|error| self.classify(error))?;
@@ -121,7 +104,7 @@ impl Log {
 
     /// The first half of [`Log::write_behind`] where many logs are synced together: writes and does not sync. `None` when the log was
     /// brought up to date for good, because more is to be done than to lengthen a segment.
-    pub(crate) fn write_unsynced(&self) -> Result<Option<Unsynced>, WriteBehindError> {
+    pub(crate) fn write_unsynced(&self) -> Result<Option<Unsynced>, WriteError> {
         let mut files = self.files.lock();
         let work = self.collect(&self.state.lock(), &files);
         let Some(segment) = self.lengthened(&work, &files) else {
@@ -144,7 +127,7 @@ impl Log {
         &self,
         unsynced: Unsynced,
         is_durable: bool,
-    ) -> Result<(), WriteBehindError> {
+    ) -> Result<(), WriteError> {
         let Unsynced { work, segment, file, end_position, pass } = unsynced;
         let mut files = self.files.lock();
         if files.passes != pass {
@@ -387,12 +370,8 @@ impl Log {
         fs.rename(&temporary, &path)
     }
 
-    pub(super) fn classify(&self, error: io::Error) -> WriteBehindError {
-        // A write that found no space changed nothing that counts; a sync that fails is another matter, see `sync`.
-        if is_out_of_space(&error) {
-            return WriteBehindError::NoSpace;
-        }
-        WriteBehindError::Failed(self.shared.fail("write segments", error))
+    pub(super) fn classify(&self, error: io::Error) -> WriteError {
+        self.shared.classify("write segments", error)
     }
 }
 

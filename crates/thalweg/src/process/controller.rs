@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_controller::{Balancing, ControllerOptions, Handle, Voter};
+use thalweg_env::fs::Ballast;
 use thalweg_metadata_core::{BalanceLimits, StaticConfigs};
 use thalweg_rpc::{Routes, Server, ServerHandle, ServerOptions};
 use thalweg_settings::{Loaded, Service, Settings};
@@ -88,6 +89,7 @@ pub(super) fn options(
     options.session_timeout = Duration::from_millis(settings.broker.session_timeout_ms);
     options.return_timeout = Duration::from_millis(settings.broker.return_timeout_ms);
     options.balancing = balancing(&settings.controller.balance);
+    options.quorum.ballast_bytes = Ballast::USUAL_BYTES;
     options.quorum.snapshot_after_entries = settings.controller.snapshot_after_entries;
     options
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use thalweg_broker::LogEvents;
+use thalweg_env::fs::Ballast;
 use thalweg_settings::Settings;
 use thalweg_storage::{LogDir, LogDirOptions, Reserve};
 
@@ -33,6 +34,7 @@ pub(super) async fn open(
     options.journal_bytes_max = settings.broker.journal.space_bytes_max;
     options.tail_bytes_max = settings.broker.tail_bytes_max;
     options.reserve = reserve(settings);
+    options.ballast_bytes = Ballast::USUAL_BYTES;
     options.segment_files_max = segment_files_max(machine.open_files_max);
     let opened = tokio::task::spawn_blocking(move || LogDir::open(options)).await;
     let log_dir =

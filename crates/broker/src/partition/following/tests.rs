@@ -108,7 +108,7 @@ fn a_deletion_is_told_to_the_leader_once_it_is_flushed() {
 
     let moved = bench.hub.log_starts.take_now();
     assert_eq!(moved.len(), 1);
-    log_starts::flush(&moved, &bench.log_dir);
+    log_starts::flush(&moved, &bench.log_dir).unwrap();
 
     assert_eq!(reported(), Some(Offset(3)));
     assert!(bench.hub.log_starts.take_now().is_empty());

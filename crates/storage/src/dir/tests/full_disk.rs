@@ -2,7 +2,7 @@
 
 use thalweg_env::fs::Fs as _;
 use thalweg_log_core::CleanupPolicy;
-use thalweg_types::ErrorCode;
+use thalweg_types::{Durability, ErrorCode};
 
 use super::*;
 
@@ -172,5 +172,61 @@ fn a_crash_on_a_full_disk_starts_again_and_goes_on_when_there_is_space() {
         bench.fs.set_capacity_bytes(u64::MAX);
         dir.step_write_behind().unwrap();
         append(&log, batch(&[b"again"], 1, None)).unwrap();
+    }
+}
+
+#[test]
+fn a_full_copy_on_write_disk_holds_flushes_back_and_loses_nothing() {
+    // The disk runs full after each batch in turn: in the middle of journal files, at their ends, while they are staged and not.
+    for full_at in 0..90 {
+        let bench = Bench::new(full_at);
+        bench.fs.copy_on_write();
+        let dir = bench.open();
+        let logs = [new_log(&dir, 0), new_log(&dir, 1)];
+        logs[1].configure(LogConfig { durability: Durability::Replicated, ..LogConfig::default() });
+        for step in 0..full_at + 12 {
+            let is_full = (full_at..full_at + 6).contains(&step);
+            bench.fs.set_capacity_bytes(if is_full { 0 } else { u64::MAX });
+            let (flushed, log_end) = (logs[0].offsets().durable_end(), logs[0].offsets().log_end());
+            let both = full_at % 2 == 0 && step >= full_at.min(40);
+            for log in &logs[..=usize::from(both)] {
+                let appended = append(log, batch(&[&[step as u8; 900]], 1, None));
+                assert!(
+                    appended.is_ok() || (full_at..=full_at + 6).contains(&step),
+                    "{appended:?}"
+                );
+            }
+            let _ = (dir.step_flush(), dir.step_write_behind());
+            assert!(dir.failure().is_none(), "full at {full_at}: {:?}", dir.failure());
+            if is_full {
+                assert_eq!(logs[0].offsets().durable_end(), flushed);
+                assert!(step == full_at || logs[0].offsets().log_end() == log_end, "refused");
+            } else {
+                assert_eq!(logs[0].offsets().durable_end(), logs[0].offsets().log_end());
+            }
+        }
+        let before = logs.map(|log| read_all(&log, Offset(0)));
+        drop(dir);
+        bench.fs.restart_after_power_cut();
+        let found: Vec<_> =
+            bench.open().logs().iter().map(|log| read_all(log, Offset(0))).collect();
+        assert_eq!(found, before, "full at {full_at}");
+    }
+}
+
+#[test]
+fn the_ballast_lets_a_dir_open_on_a_disk_that_others_keep_full() {
+    let mut bench = Bench::new(1);
+    bench.options.ballast_bytes = 1 << 20;
+    bench.fs.copy_on_write();
+    let dir = bench.open();
+    append(&new_log(&dir, 0), batch(&[b"kept"], 1, None)).unwrap();
+    dir.step_flush().unwrap();
+    dir.step_write_behind().unwrap();
+    drop(dir);
+    for _ in 0..4 {
+        bench.fs.restart_after_kill();
+        bench.fs.set_capacity_bytes(used_bytes(&bench));
+        assert_eq!(read_all(&bench.open().log(&id(0)).unwrap(), Offset(0)).len(), 1);
     }
 }

@@ -1,15 +1,14 @@
-//! A small disk runs full under producers, and has room again, all in one life of the process.
+//! A small disk runs full under producers, and has room again; and a server starts on a disk that is full.
 
 use std::fs;
-use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use thalweg_testkit::{Server, SmallDisk, finish, kcat};
+use thalweg_testkit::cluster::get;
+use thalweg_testkit::{FileSystem, Server, SmallDisk, finish, kcat};
 
 const TEST: &str = "full disk";
-const DISK_BYTES: u64 = 128 << 20;
+const DISK_BYTES: u64 = 144 << 20;
 /// Longest wait for the server to notice something. It looks every second.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -30,6 +29,12 @@ struct Bench {
 }
 
 impl Bench {
+    fn on(disk: &SmallDisk, settings: &[(&str, &str)]) -> Option<Self> {
+        let server = Server::start_in(TEST, disk.path().join("data"), settings)?;
+        kcat(server.kafka(), TEST)?;
+        Some(Self { server, place: tempfile::tempdir().expect("a temporary directory"), rounds: 0 })
+    }
+
     /// Produces 2 MiB of lines that say which they are; `Err` with kcat's words when not all of it was acknowledged.
     fn produce(&mut self, topic: &str) -> Result<String, String> {
         self.rounds += 1;
@@ -65,7 +70,7 @@ impl Bench {
     }
 
     fn metric(&self, name: &str) -> f64 {
-        let metrics = get(self.server.http(), "/metrics");
+        let metrics = get(self.server.http(), "/metrics").expect("the server answers");
         let line = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         line.and_then(|value| value.trim().parse().ok())
             .unwrap_or_else(|| panic!("no {name} in\n{metrics}"))
@@ -110,13 +115,8 @@ impl Bench {
 
 #[test]
 fn a_full_disk_refuses_definitely_reads_on_and_serves_again_when_space_is_freed() {
-    let Some(disk) = SmallDisk::mount(TEST, DISK_BYTES) else { return };
-    let Some(server) = Server::start_in(TEST, disk.path().join("data"), &SETTINGS) else { return };
-    if kcat(server.kafka(), TEST).is_none() {
-        return;
-    }
-    let place = tempfile::tempdir().expect("a temporary directory");
-    let mut bench = Bench { server, place, rounds: 0 };
+    let Some(disk) = SmallDisk::mount(TEST, FileSystem::Ext4, DISK_BYTES) else { return };
+    let Some(mut bench) = Bench::on(&disk, &SETTINGS) else { return };
     let mut first = String::new();
     let mut second = String::new();
     for topic in ["first", "second"] {
@@ -143,8 +143,8 @@ fn a_full_disk_refuses_definitely_reads_on_and_serves_again_when_space_is_freed(
     bench.topic(&["create", "third"]).expect("there is room again");
 
     // 3. Another program takes everything, to the last block.
-    let ballast = disk.path().join("ballast");
-    disk.fill(&ballast);
+    let foreign = disk.path().join("foreign");
+    disk.fill(&foreign);
     bench.wait_for_full(true);
     assert!(bench.produce("second").is_err());
     bench.refused_over_grpc("second");
@@ -154,7 +154,7 @@ fn a_full_disk_refuses_definitely_reads_on_and_serves_again_when_space_is_freed(
     assert!(listed.contains("third") && !listed.contains("first"), "{listed}");
 
     // 4. It gives it back.
-    fs::remove_file(&ballast).expect("it is there");
+    fs::remove_file(&foreign).expect("it is there");
     bench.wait_for_full(false);
     second.push_str(&bench.produce("second").expect("there is room again"));
     bench.topic(&["create", "fourth"]).expect("there is room again");
@@ -172,11 +172,48 @@ fn a_full_disk_refuses_definitely_reads_on_and_serves_again_when_space_is_freed(
     drop(bench);
 }
 
-fn get(http: SocketAddr, path: &str) -> String {
-    let mut stream = TcpStream::connect(http).expect("the server listens");
-    let request = format!("GET {path} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).expect("the server reads");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("the server answers in UTF-8");
-    answer
+#[test]
+fn a_server_starts_on_a_full_disk_and_serves_reads_and_deletions() {
+    starts_on_a_full(FileSystem::Ext4);
+}
+
+#[test]
+#[ignore = "needs btrfs in the kernel and mkfs.btrfs; part of make soak"]
+fn a_server_survives_and_starts_on_a_full_copy_on_write_disk() {
+    starts_on_a_full(FileSystem::Btrfs);
+}
+
+fn starts_on_a_full(kind: FileSystem) {
+    let Some(disk) = SmallDisk::mount(TEST, kind, DISK_BYTES) else { return };
+    // Without a reserve, it is the writes that find the disk full.
+    let settings = [&SETTINGS[..], &[("broker.disk_reserve_bytes", "0")]].concat();
+    let Some(mut bench) = Bench::on(&disk, &settings) else { return };
+    let mut kept = bench.produce("kept").expect("there is room");
+    for _ in 0..16 {
+        bench.produce("large").expect("there is room");
+    }
+    // Every start writes some blocks of metadata for these.
+    bench.topic(&["create", "wide", "--partitions", "200"]).expect("there is room");
+    let foreign = disk.path().join("foreign");
+    disk.fill(&foreign);
+    bench.fill("kept", &mut kept);
+    assert!(bench.metric("thalweg_broker_log_dir_failed") < 0.5);
+
+    for _ in 0..2 {
+        bench.server.kill();
+        disk.fill(&foreign);
+        bench.server.restart();
+        bench.check("kept", &kept);
+    }
+    bench.wait_for_full(true);
+    assert!(bench.server.whole_log().contains("the disk is full"));
+    disk.fill(&foreign);
+    bench.topic(&["delete", "large"]).expect("deletions go on");
+    bench.wait_for_full(false);
+    kept.push_str(&bench.produce("kept").expect("there is room again"));
+
+    bench.server.kill();
+    bench.server.restart();
+    bench.check("kept", &kept);
+    assert!(!bench.topic(&["list"]).expect("metadata is served").contains("large"));
 }
