@@ -53,8 +53,10 @@ impl Admission {
         self.queued.fetch_add(1, Ordering::AcqRel);
         let queued = Queued(&self.queued);
         let deadline = Instant::now() + self.patience;
-        // Tokio's mutex is fair: turns come in the order of asking.
-        let turn = timeout_at(deadline, self.turn.lock()).await.map_err(|_| AppendError::NoRoom)?;
+        // Tokio's mutex is fair: turns come in the order of asking, provided that a busy task is not told to yield first.
+        let turn = timeout_at(deadline, tokio::task::unconstrained(self.turn.lock()))
+            .await
+            .map_err(|_| AppendError::NoRoom)?;
         loop {
             let room_available = self.events.room_available.notified();
             // A failed directory never has room again, and a full disk not before somebody frees some; the append says so at once.

@@ -100,7 +100,7 @@ impl Bench {
             None => self.log_dir.create(name.clone(), topic_id, LogConfig::default()).unwrap(),
         };
         let partition = Partition::new(name, id, log, RULES, Arc::clone(&self.hub));
-        self.events.hosted.insert(Arc::clone(&partition));
+        self.events.hosted.insert(&partition, || ());
         partition
     }
 

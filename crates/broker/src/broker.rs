@@ -26,7 +26,7 @@ use crate::admission::Admission;
 use crate::append;
 use crate::error::{AppendError, FetchError, ProduceError, Unknown};
 use crate::fetch::{FetchCall, FetchMemory, Fetched, fetch};
-use crate::hosting::Hosted;
+use crate::hosting::{Hosted, Place};
 use crate::log_events::LogEvents;
 use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
@@ -62,6 +62,16 @@ pub enum TopicRef<'a> {
     Name(&'a str),
     Id(TopicId),
 }
+
+/// A partition, and the caller's turn at it if it had to be waited for: keep this until the batch is appended, and no longer.
+#[derive(Debug)]
+pub struct Awaited<'a> {
+    pub partition: Arc<Partition>,
+    _place: Option<Place<'a>>,
+}
+
+/// What this broker has of a partition that exists.
+type Found = Result<Arc<Partition>, Unknown>;
 
 /// How long a topic that was just created may take to be served here before the request that created it is answered anyway.
 const HOSTED_WAIT: Duration = Duration::from_secs(5);
@@ -113,6 +123,44 @@ impl Broker {
         topic: &TopicRef<'_>,
         partition: PartitionIndex,
     ) -> Result<Arc<Partition>, Unknown> {
+        self.look_up(topic, partition)?.1
+    }
+
+    /// The same, but a new partition that is to be led here is waited for, within bounds. Calls for one partition return in the order of
+    /// their first polls.
+    ///
+    /// # Errors
+    ///
+    /// As [`Broker::partition`].
+    pub async fn await_partition(
+        &self,
+        topic: &TopicRef<'_>,
+        index: PartitionIndex,
+    ) -> Result<Awaited<'_>, Unknown> {
+        let is_coming = |found: &Found| matches!(found, Err(Unknown::Elsewhere { leader, .. }) if *leader == self.node_id);
+        let backlog = &self.hosted.backlog;
+        let (id, found) = self.look_up(topic, index)?;
+        if !is_coming(&found) && !backlog.has_line(id) {
+            return found.map(|partition| Awaited { partition, _place: None });
+        }
+        let find = || self.partition(topic, index);
+        let mut place = backlog.join_line(id);
+        let wait = async {
+            place.reach_front().await;
+            backlog.until(|| !is_coming(&find())).await;
+        };
+        // Boxed, so that the future of every other append stays small.
+        match Box::pin(tokio::time::timeout(self.options.room_patience, wait)).await {
+            Ok(()) => find().map(|partition| Awaited { partition, _place: Some(place) }),
+            Err(_elapsed) => Err(Unknown::Unhosted("the partition is still being created".into())),
+        }
+    }
+
+    fn look_up(
+        &self,
+        topic: &TopicRef<'_>,
+        partition: PartitionIndex,
+    ) -> Result<(TopicIdPartition, Found), Unknown> {
         let image = self.feed.image();
         let (found, unknown) = match topic {
             TopicRef::Name(name) => (image.topic(name), Unknown::TopicOrPartition),
@@ -120,12 +168,13 @@ impl Broker {
         };
         let found = found.ok_or(unknown)?;
         let state = found.partitions.get(&partition).ok_or(Unknown::TopicOrPartition)?;
-        self.hosted.get(TopicIdPartition { topic_id: found.id, partition }).ok_or_else(|| {
-            Unknown::Elsewhere {
-                leader: state.leader.unwrap_or(NodeId::NONE),
-                epoch: state.leader_epoch,
-            }
-        })
+        let id = TopicIdPartition { topic_id: found.id, partition };
+        let leader = state.leader.unwrap_or(NodeId::NONE);
+        let absent = || match self.hosted.backlog.failure(id) {
+            Some(reason) if leader == self.node_id => Unknown::Unhosted(reason),
+            _ => Unknown::Elsewhere { leader, epoch: state.leader_epoch },
+        };
+        Ok((id, self.hosted.get(id).ok_or_else(absent)))
     }
 
     /// Live brokers in a reader's rack, when this one stands elsewhere and readers are to go by racks.
@@ -275,10 +324,10 @@ impl Broker {
         self.producer_ids.next(&self.controller, self.node_id, self.broker_epoch).await
     }
 
-    /// Waits, within bounds, until the facts up to `index` have been taken over by this broker's partitions.
+    /// Waits, within bounds, until the facts up to `index` have been taken over by this broker's partitions, and new logs exist.
     pub async fn served(&self, index: LogIndex) {
-        let mut reconciled = self.tasks.reconciled();
-        let served = reconciled.wait_for(|reached| *reached >= index);
+        let backlog = &self.hosted.backlog;
+        let served = backlog.until(|| self.served_index() >= index && !backlog.has_uncreated());
         if tokio::time::timeout(HOSTED_WAIT, served).await.is_err() {
             tracing::warn!(%index, "metadata is taking long to be taken over");
         }

@@ -1,5 +1,7 @@
 //! What can go wrong with a request at a broker: one type per condition, one enum per operation, and the error code of each.
 
+use std::sync::Arc;
+
 use thalweg_record::BatchError;
 use thalweg_replication_core::AppendRefusal;
 use thalweg_types::{ErrorCode, LeaderEpoch, NodeId, Offset, Outcome};
@@ -35,6 +37,9 @@ pub enum Unknown {
     TopicId,
     #[error("the partition is led elsewhere: by node {leader} in epoch {epoch}")]
     Elsewhere { leader: NodeId, epoch: LeaderEpoch },
+    /// It should be led here; with the reason why it is not.
+    #[error("{0}")]
+    Unhosted(Arc<str>),
 }
 
 /// Nothing was appended; but for a log directory that failed in the middle of it, of which nobody knows ([`ProduceError::outcome`]).
@@ -152,6 +157,7 @@ impl Unknown {
             Self::TopicOrPartition => ErrorCode::UnknownTopicOrPartition,
             Self::TopicId => ErrorCode::UnknownTopicId,
             Self::Elsewhere { .. } => ErrorCode::NotLeaderOrFollower,
+            Self::Unhosted(_) => ErrorCode::KafkaStorageError,
         }
     }
 }
@@ -249,7 +255,6 @@ impl DeleteRecordsError {
 mod tests {
     use std::io;
     use std::path::PathBuf;
-    use std::sync::Arc;
 
     use thalweg_storage::DirFailed;
 

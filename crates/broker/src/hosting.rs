@@ -4,24 +4,34 @@
 //! roles and configs taken over. It runs on a thread of its own, since creating logs touches the disk. Data is never deleted because
 //! it is absent from the image (C5): only a committed deletion of that very topic id does that, or a committed reassignment after which the
 //! replica belongs elsewhere (R15).
+//!
+//! Logs are created in steps of some hundred, with further changes taken over in between: what exists is served meanwhile.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 use thalweg_log_core::{CleanupPolicy, LogConfig};
 use thalweg_metadata_core::{ConfigResource, Image, Record, StaticConfigs, Topic, TopicConfig};
 use thalweg_replication_core::Metadata;
-use thalweg_storage::{AppendError, LogDir, StorageError};
+use thalweg_storage::{AppendError, LogDir, NewLog, StorageError};
 use thalweg_types::{NodeId, PartitionIndex, TopicId, TopicIdPartition, TopicPartition};
 
 use crate::partition::{AckError, AppendRules, Compression, Partition};
 use crate::replication::{Hub, of_image, peers};
 
+mod backlog;
+
+pub(crate) use backlog::{Backlog, Place};
+
+/// Logs created in one step: enough to share their syncs, few enough that a change of leaders does not wait for long.
+const CREATED_TOGETHER_MAX: usize = 500;
+
 /// Every partition this broker has a replica of.
 #[derive(Debug, Default)]
 pub(crate) struct Hosted {
     partitions: RwLock<HashMap<TopicIdPartition, Arc<Partition>>>,
+    pub(crate) backlog: Backlog,
 }
 
 /// Takes one image after the other and makes the hosted partitions follow.
@@ -32,8 +42,6 @@ pub(crate) struct Reconciler {
     pub(crate) log_dir: Arc<LogDir>,
     pub(crate) hosted: Arc<Hosted>,
     settings: StaticConfigs,
-    /// Topics of which a partition could not be hosted: tried again with the next change, and by [`Reconciler::retry`].
-    failed: Mutex<BTreeSet<TopicId>>,
 }
 
 /// How many partitions are hosted, and how many of them led.
@@ -71,15 +79,20 @@ impl Hosted {
         HostedCount { partitions: all.len(), leaders }
     }
 
-    pub(crate) fn insert(&self, partition: Arc<Partition>) {
-        self.partitions.write().insert(partition.id(), partition);
+    /// Adds a partition that nobody finds before `prepare` has given it its role.
+    pub(crate) fn insert<T>(&self, partition: &Arc<Partition>, prepare: impl FnOnce() -> T) -> T {
+        let mut partitions = self.partitions.write();
+        partitions.insert(partition.id(), Arc::clone(partition));
+        prepare()
     }
 
     fn remove(&self, id: TopicIdPartition) -> Option<Arc<Partition>> {
+        self.backlog.remove(id);
         self.partitions.write().remove(&id)
     }
 
     fn remove_topic(&self, topic_id: TopicId) -> Vec<Arc<Partition>> {
+        self.backlog.retain(|id| id.topic_id != topic_id);
         let mut partitions = self.partitions.write();
         let gone: Vec<_> =
             partitions.keys().filter(|id| id.topic_id == topic_id).copied().collect();
@@ -94,14 +107,13 @@ impl Reconciler {
         hosted: Arc<Hosted>,
         settings: StaticConfigs,
     ) -> Self {
-        let (node_id, failed) = (hub.me().node, Mutex::default());
-        Self { node_id, hub, log_dir, hosted, settings, failed }
+        Self { node_id: hub.me().node, hub, log_dir, hosted, settings }
     }
 
     /// Makes the hosted partitions follow the whole of `image`. What fails is logged and tried again with the next change; the rest
     /// goes on.
     pub(crate) fn follow(&self, image: &Image) {
-        self.failed.lock().clear();
+        self.hosted.backlog.retain(|id| image.partition_by_id(*id).is_some());
         self.hub.configure(image, &self.settings);
         for topic in image.topics() {
             self.follow_topic(image, topic);
@@ -110,13 +122,13 @@ impl Reconciler {
 
     /// Whether some partition that belongs here is not served.
     pub(crate) fn has_failed(&self) -> bool {
-        !self.failed.lock().is_empty()
+        !self.hosted.backlog.failed_topics().is_empty()
     }
 
     /// Tries again what failed.
     pub(crate) fn retry(&self, image: &Image) {
-        let failed = std::mem::take(&mut *self.failed.lock());
-        for topic in failed.iter().filter_map(|id| image.topic_by_id(*id)) {
+        let failed = self.hosted.backlog.failed_topics();
+        for topic in failed.keys().filter_map(|id| image.topic_by_id(*id)) {
             self.follow_topic(image, topic);
         }
     }
@@ -139,7 +151,7 @@ impl Reconciler {
             self.hub.configure(image, &self.settings);
         }
         let Some(mut topics) = self.topics_named_by(records) else { return self.follow(image) };
-        topics.append(&mut *self.failed.lock());
+        topics.extend(self.hosted.backlog.failed_topics().into_keys());
         self.add_topics_shared_with(records, &mut topics, image);
         for topic in topics.iter().filter_map(|id| image.topic_by_id(*id)) {
             self.follow_topic(image, topic);
@@ -218,31 +230,67 @@ impl Reconciler {
         for (index, state) in mine {
             let config = config.get_or_insert_with(|| self.topic_config(image, topic));
             if let Err(error) = self.follow_partition(image, topic, *index, state, config) {
-                tracing::error!(topic = %topic.name, partition = %index, %error, "cannot host partition");
-                self.failed.lock().insert(topic.id);
+                self.note_failure(topic, *index, &error);
             }
+        }
+    }
+
+    /// Creates and hosts the next logs of the backlog. `image` is the last one that was followed.
+    pub(crate) fn create_next(&self, image: &Image) {
+        let (mut logs, mut wanted, mut configs) = (Vec::new(), Vec::new(), HashMap::new());
+        for id in self.hosted.backlog.next_uncreated(CREATED_TOGETHER_MAX) {
+            let Some((topic, state)) =
+                image.topic_by_id(id.topic_id).zip(image.partition_by_id(id))
+            else {
+                self.hosted.backlog.remove(id);
+                continue;
+            };
+            let config = configs.entry(topic.id).or_insert_with(|| self.topic_config(image, topic));
+            let name = TopicPartition { topic: topic.name.clone(), partition: id.partition };
+            logs.push(NewLog { name, topic_id: topic.id, config: log_config(config, state) });
+            wanted.push((topic, id.partition, state));
+        }
+        if logs.is_empty() {
+            return;
+        }
+        for ((topic, index, state), created) in
+            wanted.into_iter().zip(self.log_dir.create_all(&logs))
+        {
+            let host =
+                |_log| self.follow_partition(image, topic, index, state, &configs[&topic.id]);
+            if let Err(error) = created.map_err(HostingError::from).and_then(host) {
+                self.note_failure(topic, index, &error);
+            }
+        }
+    }
+
+    fn note_failure(&self, topic: &Topic, partition: PartitionIndex, error: &HostingError) {
+        let reason = format!("cannot host partition {}-{partition}: {error}", topic.name);
+        if self.hosted.backlog.fail(TopicIdPartition { topic_id: topic.id, partition }, &reason) {
+            tracing::error!(topic = %topic.name, %partition, %error, "cannot host partition");
         }
     }
 
     /// Carries out a committed deletion.
     pub(crate) fn delete_topic(&self, topic_id: TopicId) {
-        for partition in self.hosted.remove_topic(topic_id) {
-            self.delete(&partition);
-        }
+        self.delete(&self.hosted.remove_topic(topic_id));
     }
 
     /// Carries out the end of a reassignment: a committed registration, newer than what was served here, has no replica here any more.
     fn give_up(&self, id: TopicIdPartition) {
         if let Some(partition) = self.hosted.remove(id) {
             tracing::info!(partition = %partition.name(), "the replica was moved to another node");
-            self.delete(&partition);
+            self.delete(&[partition]);
         }
     }
 
-    fn delete(&self, partition: &Partition) {
-        partition.retire(AckError::LeadershipLost);
-        if let Err(error) = self.log_dir.delete(&partition.id()) {
-            tracing::error!(partition = %partition.name(), %error, "cannot delete log");
+    /// Partitions of one topic.
+    fn delete(&self, partitions: &[Arc<Partition>]) {
+        let Some(first) = partitions.first() else { return };
+        partitions.iter().for_each(|partition| partition.retire(AckError::LeadershipLost));
+        let ids: Vec<_> = partitions.iter().map(|partition| partition.id()).collect();
+        if let Err(error) = self.log_dir.delete_all(&ids) {
+            tracing::error!(topic = %first.name().topic, %error, "cannot delete log");
         }
     }
 
@@ -280,30 +328,35 @@ impl Reconciler {
         config: &TopicConfig,
     ) -> Result<(), HostingError> {
         let id = TopicIdPartition { topic_id: topic.id, partition: index };
-        let log_config = log_config(config, state);
         let rules = append_rules(config);
-        let hosted = self.hosted.get(id).filter(|known| !self.set_served_aside(known, state));
-        let partition = match hosted {
-            Some(partition) => partition,
-            None => {
-                let name = TopicPartition { topic: topic.name.clone(), partition: index };
-                let log = match self.log_dir.log(&id) {
-                    Some(log) => log,
-                    None => {
-                        self.set_damaged_aside(id, state)?;
-                        self.log_dir.create(name.clone(), topic.id, log_config.clone())?
-                    }
-                };
-                let partition = Partition::new(name, id, log, rules, Arc::clone(&self.hub));
-                self.hosted.insert(Arc::clone(&partition));
-                partition
-            }
+        let take_over = |partition: &Partition| {
+            let (registration, peers) = (of_image(state), peers(image, state));
+            let metadata = Metadata {
+                applied: image.position().index,
+                partition: &registration,
+                peers: &peers,
+            };
+            partition.handle_metadata(
+                &metadata,
+                self.is_dispensable(state),
+                log_config(config, state),
+                rules,
+            )
         };
-        let (registration, peers) = (of_image(state), peers(image, state));
-        let applied = image.position().index;
-        let metadata = Metadata { applied, partition: &registration, peers: &peers };
-        let is_dispensable = self.is_dispensable(state);
-        Ok(partition.handle_metadata(&metadata, is_dispensable, log_config, rules)?)
+        let hosted = self.hosted.get(id).filter(|known| !self.set_served_aside(known, state));
+        if let Some(partition) = hosted {
+            take_over(&partition)?;
+        } else if let Some(log) = self.log_dir.log(&id) {
+            let name = TopicPartition { topic: topic.name.clone(), partition: index };
+            let partition = Partition::new(name, id, log, rules, Arc::clone(&self.hub));
+            self.hosted.insert(&partition, || take_over(&partition))?;
+        } else {
+            self.set_damaged_aside(id, state)?;
+            self.hosted.backlog.add_uncreated(id);
+            return Ok(());
+        }
+        self.hosted.backlog.remove(id);
+        Ok(())
     }
 
     /// Whether another replica leads, and nobody counts on this one having anything.
@@ -414,130 +467,4 @@ fn log_config(config: &TopicConfig, state: &thalweg_metadata_core::Partition) ->
 }
 
 #[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use thalweg_metadata_core::{ConfigResource, Position, Record};
-    use thalweg_types::{Acks, ErrorCode, TopicName};
-
-    use super::*;
-    use crate::admission::Admission;
-    use crate::append;
-    use crate::bench::Bench;
-
-    fn reconciler(bench: &Bench) -> Reconciler {
-        let (log_dir, hosted) = (Arc::clone(&bench.log_dir), Arc::clone(&bench.events.hosted));
-        Reconciler::new(Arc::clone(&bench.hub), log_dir, hosted, StaticConfigs::default())
-    }
-
-    #[test]
-    fn a_partition_unknown_to_the_cluster_is_set_aside_and_its_name_is_free_again() {
-        let bench = Bench::stepped();
-        let partition = bench.leading();
-        let batch = crate::bench::batch(3);
-        let header = crate::bench::checked(&batch);
-        partition.append(batch, &header, thalweg_types::Acks::Leader, None).unwrap();
-        let id = partition.id();
-
-        reconciler(&bench).set_strays_aside(&Image::default());
-
-        assert!(bench.log_dir.log(&id).is_none());
-        let folder = bench.log_dir.path().join(format!("orders-0.{}-stray", id.topic_id));
-        let segment = folder.join("00000000000000000000.log");
-        assert!(std::fs::metadata(segment).unwrap().len() > 0, "nothing was lost");
-        let other = TopicId(thalweg_types::Uuid::from_bytes([8; 16]));
-        let name = partition.name().clone();
-        bench.log_dir.create(name, other, LogConfig::default()).unwrap();
-    }
-
-    #[tokio::test]
-    async fn a_changed_config_measures_the_next_batch() {
-        let bench = Bench::stepped();
-        let reconciler = reconciler(&bench);
-        let mut image = crate::bench::image(&[("orders", 1)]);
-        reconciler.follow(&image);
-        let topic_id = image.topic("orders").unwrap().id;
-        let id = TopicIdPartition { topic_id, partition: PartitionIndex(0) };
-        let partition = bench.events.hosted.get(id).unwrap();
-        let (log_dir, events) = (Arc::clone(&bench.log_dir), Arc::clone(&bench.events));
-        let admission = Admission::new(log_dir, events, Duration::from_secs(1));
-        let produce = async || {
-            let checked = match append::check(partition.rules(), crate::bench::batch(3)) {
-                Ok(checked) => checked,
-                Err(error) => return Some(error.code()),
-            };
-            let appended = append::append(&admission, &partition, checked, Acks::None, None).await;
-            appended.err().map(|error| error.code())
-        };
-        assert_eq!(produce().await, None);
-
-        let (resource, name) = (ConfigResource::Topic(topic_id), "max.message.bytes".to_owned());
-        let smaller = Record::ConfigSet {
-            resource: resource.clone(),
-            name: name.clone(),
-            value: "10".to_owned(),
-        };
-        image.apply(Position::START, &smaller);
-        reconciler.follow(&image);
-        assert_eq!(produce().await, Some(ErrorCode::MessageTooLarge));
-
-        image.apply(Position::START, &Record::ConfigRemoved { resource, name });
-        reconciler.follow(&image);
-        assert_eq!(produce().await, None, "back to the default");
-    }
-
-    fn limit_of(reconciler: &Reconciler, image: &Image, topic: &str) -> Option<usize> {
-        let topic_id = image.topic(topic).unwrap().id;
-        let id = TopicIdPartition { topic_id, partition: PartitionIndex(0) };
-        Some(reconciler.hosted.get(id)?.rules().batch_bytes_max)
-    }
-
-    fn limit(resource: ConfigResource, name: &str) -> Record {
-        Record::ConfigSet { resource, name: name.to_owned(), value: "10".to_owned() }
-    }
-
-    #[test]
-    fn facts_move_the_topics_they_name_and_those_about_all_brokers_every_topic() {
-        let bench = Bench::stepped();
-        let reconciler = reconciler(&bench);
-        let mut image = crate::bench::image(&[("named", 1), ("other", 1)]);
-        reconciler.follow(&image);
-        let by_default = limit_of(&reconciler, &image, "other");
-        let named = ConfigResource::Topic(image.topic("named").unwrap().id);
-        let other = ConfigResource::Topic(image.topic("other").unwrap().id);
-
-        let of_named = [limit(named, "max.message.bytes")];
-        image.apply(Position::START, &of_named[0]);
-        image.apply(Position::START, &limit(other, "max.message.bytes"));
-        reconciler.follow_records(&image, &of_named);
-        assert_eq!(limit_of(&reconciler, &image, "named"), Some(10));
-        assert_eq!(limit_of(&reconciler, &image, "other"), by_default, "not looked at");
-
-        let elsewhere = [limit(ConfigResource::Broker(NodeId(2)), "message.max.bytes")];
-        reconciler.follow_records(&image, &elsewhere);
-        assert_eq!(limit_of(&reconciler, &image, "other"), by_default, "another broker's");
-
-        reconciler.follow_records(&image, &[limit(ConfigResource::Cluster, "message.max.bytes")]);
-        assert_eq!(limit_of(&reconciler, &image, "other"), Some(10));
-    }
-
-    #[test]
-    fn what_could_not_be_hosted_is_tried_again_with_any_next_change() {
-        let bench = Bench::stepped();
-        let reconciler = reconciler(&bench);
-        let image = crate::bench::image(&[("orders", 1)]);
-        let topic_id = image.topic("orders").unwrap().id;
-        let in_the_way = bench.log_dir.path().join("orders-0");
-        std::fs::write(&in_the_way, "a file where a folder belongs").unwrap();
-
-        let name = TopicName::new("orders").unwrap();
-        reconciler.follow_records(&image, &[Record::TopicCreated { topic_id, name }]);
-        assert_eq!(limit_of(&reconciler, &image, "orders"), None);
-
-        std::fs::remove_file(&in_the_way).unwrap();
-        let next_producer_id = thalweg_types::ProducerId(1_000);
-        let unrelated = [Record::ProducerIdsAllocated { next_producer_id }];
-        reconciler.follow_records(&image, &unrelated);
-        assert!(limit_of(&reconciler, &image, "orders").is_some());
-    }
-}
+mod tests;

@@ -42,7 +42,7 @@ mod start;
 mod storage_report;
 mod tasks;
 
-pub use broker::{Broker, TopicRef};
+pub use broker::{Awaited, Broker, TopicRef};
 pub use configs::DescribeConfigsError;
 pub use internal::{InternalService, InternalStreams};
 pub use kafka::KafkaBackend;

@@ -201,11 +201,14 @@ async fn follow(
     let reconciler = Arc::new(reconciler);
     let mut image = Arc::<Image>::default();
     loop {
+        let is_creating = reconciler.hosted.backlog.has_uncreated();
         let change = tokio::select! {
+            biased;
             change = changes.next() => match change {
                 Ok(change) => Some(change),
                 Err(_ended) => return,
             },
+            () = std::future::ready(()), if is_creating => None,
             // A full disk may have room by now.
             () = tokio::time::sleep(HOSTING_RETRY_INTERVAL), if reconciler.has_failed() => None,
         };
@@ -215,9 +218,16 @@ async fn follow(
         let index = image.position().index;
         let (worker, image) = (Arc::clone(&reconciler), Arc::clone(&image));
         // Creating and deleting logs waits for the disk.
-        let work = move || match &change {
-            Some(change) => take_over(&worker, change),
-            None => worker.retry(&image),
+        let work = move || {
+            match &change {
+                Some(change) => take_over(&worker, change),
+                None if is_creating => {}
+                None => worker.retry(&image),
+            }
+            // Changes do not wait for the logs that earlier ones asked for.
+            if change.is_none() || !is_creating {
+                worker.create_next(&image);
+            }
         };
         let worked = spawn_blocking(work).await;
         if let Err(error) = worked {
@@ -228,6 +238,7 @@ async fn follow(
         metrics.partitions.set(i64::try_from(count.partitions).unwrap_or(i64::MAX));
         metrics.leaders.set(i64::try_from(count.leaders).unwrap_or(i64::MAX));
         progress.send_replace(index);
+        reconciler.hosted.backlog.announce_progress();
     }
 }
 

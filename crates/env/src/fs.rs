@@ -103,6 +103,9 @@ pub trait Volume: Debug + Send + Sync {
     /// Makes the bytes of every file durable, as [`File::sync_data`] does for one. Names are for [`Fs::sync_dir`], as ever. Waits for what
     /// other programs have written there, too.
     fn sync_files(&self) -> io::Result<()>;
+
+    /// The same, and the names in every directory.
+    fn sync_files_and_names(&self) -> io::Result<()>;
 }
 
 /// An open file. Positions are absolute; there is no cursor, so that threads can share it. A file removed while open stays

@@ -1,30 +1,31 @@
 //! A log dir: one directory on one disk, its journal, its logs and its two threads.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 
 use parking_lot::{Mutex, RwLock};
-use thalweg_env::fs::{self, DirLock, Fs, OpenMode};
+use thalweg_env::fs::{self, DirLock, Fs};
 use thalweg_env::{Clock, Random};
-use thalweg_log_core::{LogConfig, PartitionLog};
-use thalweg_types::{BrokerEpoch, Offset, TopicId, TopicIdPartition, TopicPartition};
+use thalweg_types::{BrokerEpoch, Offset, TopicIdPartition, TopicPartition};
 
-use crate::checkpoint::{LogCheckpoint, ProducersAt};
+use crate::checkpoint::LogCheckpoint;
 use crate::damage::Damage;
 use crate::error::{DirFailed, OpenError, StorageError, WriteError};
 use crate::layout::{self, StorageMeta};
-use crate::log::{Log, LogParts, checkpoint_of};
+use crate::log::Log;
 
+mod create;
 mod pace;
 mod recovery;
+mod retire;
 mod shared;
 mod space;
 mod work;
 
+pub use create::NewLog;
 pub(crate) use shared::Shared;
 pub use space::{DiskSpace, Reserve};
 
@@ -276,154 +277,6 @@ impl LogDir {
         self.inner.logs.read().get(id).cloned()
     }
 
-    /// Creates an empty log; its folder is durable on return. Waits for the disk.
-    pub fn create(
-        &self,
-        name: TopicPartition,
-        topic_id: TopicId,
-        config: LogConfig,
-    ) -> Result<Arc<Log>, StorageError> {
-        let inner = &self.inner;
-        let shared = &inner.shared;
-        shared.check_health()?;
-        let id = TopicIdPartition { topic_id, partition: name.partition };
-        let _folders = inner.folders.lock();
-        if inner.logs.read().contains_key(&id) {
-            return Err(StorageError::Exists(id));
-        }
-        let folder = shared.path.join(name.to_string());
-        let created_position = shared.journal().position();
-        let metadata = layout::partition_metadata(topic_id, created_position);
-        let making = layout::unserved_folder(&name, topic_id, layout::NEW_FOLDER_SUFFIX);
-        let making = shared.path.join(making);
-        create_folder(&*shared.fs, &making, &folder, &metadata).map_err(|source| {
-            if source.kind() == io::ErrorKind::AlreadyExists {
-                return StorageError::FolderTaken(name.clone());
-            }
-            // What stays of it would be in the way of the next attempt; if it cannot go either, that one will say so.
-            let _ = fs::remove_dir_all(&*shared.fs, &making);
-            if fs::is_out_of_space(&source) {
-                return StorageError::NoSpace;
-            }
-            StorageError::Io { path: folder.clone(), operation: "create a log", source }
-        })?;
-        let core = PartitionLog::new(config, recovery::jitter_seed(id), shared.clock.now());
-        let checkpoint = checkpoint_of(id, &core, created_position, ProducersAt::Empty);
-        let parts = LogParts {
-            id,
-            name,
-            folder,
-            core,
-            segments: BTreeMap::new(),
-            checkpoint,
-            is_checkpointed: true,
-            snapshots: Vec::new(),
-            sound_snapshot: None,
-        };
-        let log = Arc::new(Log::new(Arc::clone(shared), parts));
-        inner.logs.write().insert(id, Arc::clone(&log));
-        Ok(log)
-    }
-
-    /// Deletes a log: nothing is appended to it any more, its folder gets another name, durably, and is removed later. Readers keep what
-    /// they hold. Waits for the disk.
-    pub fn delete(&self, id: &TopicIdPartition) -> Result<(), StorageError> {
-        let retired = self.retire(id, layout::DELETED_FOLDER_SUFFIX)?;
-        self.inner.trash.lock().push(retired);
-        self.inner.shared.wake_writer();
-        Ok(())
-    }
-
-    /// Sets a log aside of which the cluster does not know: as [`LogDir::delete`], but its folder, brought up to date, stays, under a
-    /// name that ends in `-stray`. Returns where. Waits for the disk.
-    pub fn set_aside(&self, id: &TopicIdPartition) -> Result<PathBuf, StorageError> {
-        // What only the journal has would be lost with the log's place in it.
-        self.inner.write_all_behind()?;
-        let log = self.log(id).ok_or(StorageError::Unknown(*id))?;
-        let suffix = self.free_stray_suffix(log.topic_partition(), id.topic_id)?;
-        self.retire(id, &suffix)
-    }
-
-    /// A suffix under which nothing was set aside yet: a partition's files may be damaged more than once.
-    fn free_stray_suffix(
-        &self,
-        name: &TopicPartition,
-        topic_id: TopicId,
-    ) -> Result<String, StorageError> {
-        let shared = &self.inner.shared;
-        let mut number = 1_u64;
-        loop {
-            let suffix = match number {
-                1 => layout::STRAY_FOLDER_SUFFIX.to_owned(),
-                _ => format!("-{number}{}", layout::STRAY_FOLDER_SUFFIX),
-            };
-            let folder = shared.path.join(layout::unserved_folder(name, topic_id, &suffix));
-            match shared.fs.kind(&folder) {
-                Ok(None) => return Ok(suffix),
-                Ok(Some(_)) => number += 1,
-                Err(source) => {
-                    let operation = "look for what was set aside before";
-                    return Err(StorageError::Io { path: folder, operation, source });
-                }
-            }
-        }
-    }
-
-    /// Sets the folder of a damaged partition aside, like [`LogDir::set_aside`], so that its replica can begin anew. Returns where it is;
-    /// `None` when no folder of that partition was found damaged, or it is set aside already. Waits for the disk.
-    pub fn set_suspect_aside(
-        &self,
-        id: &TopicIdPartition,
-    ) -> Result<Option<PathBuf>, StorageError> {
-        let inner = &self.inner;
-        let shared = &inner.shared;
-        let _folders = inner.folders.lock();
-        let suspect = inner.suspects.iter().find(|suspect| suspect.id == Some(*id));
-        let Some(suspect) = suspect.filter(|_| self.log(id).is_none()) else { return Ok(None) };
-        let folder = shared.path.join(suspect.name.to_string());
-        let suffix = self.free_stray_suffix(&suspect.name, id.topic_id)?;
-        let aside = layout::unserved_folder(&suspect.name, id.topic_id, &suffix);
-        let aside = shared.path.join(aside);
-        let moved = match shared.fs.kind(&folder) {
-            Ok(None) => return Ok(None),
-            Ok(Some(_)) => {
-                shared.fs.rename(&folder, &aside).and_then(|()| shared.fs.sync_dir(&shared.path))
-            }
-            Err(error) => Err(error),
-        };
-        let operation = "set a damaged log aside";
-        moved.map_err(|source| StorageError::Io { path: folder, operation, source })?;
-        inner.suspect_checkpoints.lock().remove(id);
-        Ok(Some(aside))
-    }
-
-    /// Takes a log out of service and gives its folder a name that says why; returns the new path.
-    fn retire(&self, id: &TopicIdPartition, suffix: &str) -> Result<PathBuf, StorageError> {
-        let inner = &self.inner;
-        let shared = &inner.shared;
-        let _hurry = shared.hurry();
-        let _folders = inner.folders.lock();
-        // Nobody else renames or removes files of this log meanwhile, nor later: the folder's name may be taken by another one.
-        let _writing = inner.writing.lock();
-        let log = self.log(id).ok_or(StorageError::Unknown(*id))?;
-        log.delete()?;
-        shared.doomed.lock().retain(|(doomed, _)| doomed != id);
-        inner.logs.write().remove(id);
-        let retired = layout::unserved_folder(log.topic_partition(), id.topic_id, suffix);
-        let target = shared.path.join(retired);
-        shared.open_files.damages.forget_folder(log.folder());
-        let renamed = shared
-            .ballast
-            .spend_on(|| shared.fs.rename(log.folder(), &target))
-            .and_then(|()| shared.fs.sync_dir(&shared.path));
-        renamed.map_err(|source| StorageError::Io {
-            path: log.folder().to_owned(),
-            operation: "retire a log",
-            source,
-        })?;
-        Ok(target)
-    }
-
     /// Whether appends find room now. When not, [`LogObserver::room_available`] will be called.
     pub fn room(&self) -> bool {
         self.inner.shared.room()
@@ -471,24 +324,6 @@ impl LogDir {
     pub fn write_all_behind(&self) -> Result<(), StorageError> {
         self.inner.write_all_behind()
     }
-}
-
-/// Makes a partition's folder with its `partition.metadata`, durably. It gets its name when it is whole: one that has a name and no
-/// sound metadata was damaged, not cut short.
-fn create_folder(fs: &dyn Fs, making: &Path, folder: &Path, metadata: &str) -> io::Result<()> {
-    if fs.kind(folder)?.is_some() {
-        return Err(io::ErrorKind::AlreadyExists.into());
-    }
-    if fs.kind(making)?.is_some() {
-        fs::remove_dir_all(fs, making)?;
-    }
-    fs.create_dir(making)?;
-    let file = fs.open(&making.join(layout::PARTITION_METADATA), OpenMode::CreateOrTruncate)?;
-    file.write_all_at(metadata.as_bytes(), 0)?;
-    file.sync_all()?;
-    fs.sync_dir(making)?;
-    fs.rename(making, folder)?;
-    fs.sync_dir(folder.parent().unwrap_or(folder))
 }
 
 #[cfg(test)]

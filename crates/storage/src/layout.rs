@@ -151,9 +151,9 @@ pub(crate) fn parse_folder(name: &str) -> Option<TopicPartition> {
 
 /// The name the folder of a partition has that is not served yet or not any more; `suffix` says why.
 pub(crate) fn unserved_folder(name: &TopicPartition, id: TopicId, suffix: &str) -> String {
-    let suffix = format!(".{id}{suffix}");
-    let mut folder = name.to_string();
-    // File names are limited to 255 bytes; the id alone keeps the name unique.
+    let suffix = format!("-{}.{id}{suffix}", name.partition);
+    let mut folder = name.topic.to_string();
+    // File names are limited to 255 bytes; partition and id keep the name unique.
     folder.truncate(255 - suffix.len());
     folder + &suffix
 }
@@ -266,6 +266,7 @@ mod tests {
         };
         let deleted = unserved_folder(&long, TopicId(id(3)), DELETED_FOLDER_SUFFIX);
         assert!(deleted.len() <= 255 && deleted.ends_with("-delete"));
+        assert!(deleted.contains("x-1000000."), "partitions of one topic keep names of their own");
     }
 
     #[test]

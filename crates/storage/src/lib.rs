@@ -42,7 +42,9 @@ mod tail;
 
 pub use chunk::{Chunk, FileRange, FileSlice, ReadSlice};
 pub use damage::Damage;
-pub use dir::{DiskSpace, LogDir, LogDirOptions, LogObserver, NoObserver, Reserve, Suspect};
+pub use dir::{
+    DiskSpace, LogDir, LogDirOptions, LogObserver, NewLog, NoObserver, Reserve, Suspect,
+};
 pub use error::{AppendError, DirFailed, OpenError, ReadError, StorageError, WriteError};
 pub use layout::StorageMeta;
 pub use log::{Appended, Log, Retained, TimedOffset};

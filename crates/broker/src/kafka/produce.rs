@@ -14,9 +14,8 @@ use thalweg_storage::Appended;
 use thalweg_types::{Acks, CompressionType, ErrorCode, NodeId, PartitionIndex};
 
 use super::{hints, topic_ref};
-use crate::broker::Broker;
+use crate::broker::{Broker, TopicRef};
 use crate::error::{AppendError, ProduceError};
-use crate::partition::Partition;
 
 /// First version that may carry zstd (KIP-110).
 const ZSTD_SINCE: i16 = 7;
@@ -35,17 +34,12 @@ pub(super) async fn produce(broker: &Broker, version: i16, request: ProduceReque
     let mut shapes = Vec::with_capacity(request.topic_data.len());
     let mut answers = Vec::with_capacity(request.topic_data.len());
     for topic in request.topic_data {
-        let target = topic_ref(version >= TOPIC_IDS_SINCE, &topic.name, topic.topic_id);
         let count = topic.partition_data.len();
         for data in topic.partition_data {
-            let partition = broker.partition(&target, PartitionIndex(data.index));
+            let name = topic.name.clone();
             answers.push(async move {
-                let index = data.index;
-                let result = match partition {
-                    Ok(partition) => store(broker, version, &partition, data, acks, wait).await,
-                    Err(unknown) => Err(AppendError::from(unknown).into()),
-                };
-                (index, result)
+                let target = topic_ref(version >= TOPIC_IDS_SINCE, &name, topic.topic_id);
+                (data.index, store(broker, version, &target, data, acks, wait).await)
             });
         }
         shapes.push((topic.name, topic.topic_id, count));
@@ -76,16 +70,21 @@ pub(super) async fn produce(broker: &Broker, version: i16, request: ProduceReque
 async fn store(
     broker: &Broker,
     version: i16,
-    partition: &Partition,
+    topic: &TopicRef<'_>,
     data: PartitionProduceData,
     acks: Acks,
     wait: Duration,
 ) -> Result<Appended, ProduceError> {
+    let awaited = broker
+        .await_partition(topic, PartitionIndex(data.index))
+        .await
+        .map_err(AppendError::from)?;
     let batch: BytesMut = data.records.unwrap_or_default();
     if version < ZSTD_SINCE && is_zstd(&batch) {
         return Err(AppendError::CompressionNotCarried(CompressionType::Zstd).into());
     }
-    let pending = broker.append(partition, batch, acks).await?;
+    let pending = broker.append(&awaited.partition, batch, acks).await?;
+    drop(awaited);
     match acks {
         Acks::None => Ok(pending.appended),
         Acks::Leader | Acks::All => broker.acknowledged(pending, wait).await,

@@ -48,6 +48,10 @@ struct RealVolume(fs::File);
 
 impl Volume for RealVolume {
     fn sync_files(&self) -> io::Result<()> {
+        self.sync_files_and_names()
+    }
+
+    fn sync_files_and_names(&self) -> io::Result<()> {
         rustix::fs::syncfs(&self.0)?;
         // ext4 without a journal writes inodes after it has flushed the disk's own cache: this flushes it again.
         self.0.sync_all()

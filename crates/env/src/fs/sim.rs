@@ -430,6 +430,11 @@ impl FileNode {
 }
 
 impl DirectoryNode {
+    fn sync(&mut self) {
+        self.durable.clone_from(&self.cached);
+        self.renamed.clear();
+    }
+
     fn settle_power_cut(&mut self, keep: &impl Fn() -> bool) {
         let names: BTreeSet<OsString> =
             self.cached.keys().chain(self.durable.keys()).cloned().collect();
@@ -568,9 +573,7 @@ impl Fs for SimFs {
         let mut disk = self.disk.lock();
         let node = disk.find(path)?;
         let whole = disk.begin_whole()?;
-        let directory = disk.directory_mut(node)?;
-        directory.durable.clone_from(&directory.cached);
-        directory.renamed.clear();
+        disk.directory_mut(node)?.sync();
         whole.finish(())
     }
 
@@ -624,6 +627,16 @@ impl Volume for SimVolume {
                 Err(input_output_error())
             }
         }
+    }
+
+    fn sync_files_and_names(&self) -> io::Result<()> {
+        self.sync_files()?;
+        for node in self.disk.lock().nodes.values_mut() {
+            if let Node::Directory(directory) = node {
+                directory.sync();
+            }
+        }
+        Ok(())
     }
 }
 

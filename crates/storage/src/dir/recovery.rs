@@ -242,7 +242,7 @@ struct Replay {
 }
 
 impl Replay {
-    /// Opens every partition's folder. Returns the folders of deleted ones and of those never finished.
+    /// Opens every partition's folder. Returns the folders of deleted ones.
     fn open_folders(&mut self) -> io::Result<Vec<PathBuf>> {
         let (mut trash, mut folders) = (Vec::new(), Vec::new());
         let dir = self.shared.path.clone();
@@ -251,8 +251,10 @@ impl Replay {
                 continue;
             }
             let path = dir.join(&entry.name);
-            let unwanted = [layout::DELETED_FOLDER_SUFFIX, layout::NEW_FOLDER_SUFFIX];
-            if unwanted.iter().any(|suffix| entry.name.ends_with(suffix)) {
+            if entry.name.ends_with(layout::NEW_FOLDER_SUFFIX) {
+                // Not later with the trash: its partition is about to be created again, under this very name.
+                fs::remove_dir_all(&*self.shared.fs, &path)?;
+            } else if entry.name.ends_with(layout::DELETED_FOLDER_SUFFIX) {
                 trash.push(path);
             } else if let Some(name) = layout::parse_folder(&entry.name) {
                 folders.push((name, path));

@@ -7,14 +7,16 @@ use bytes::BytesMut;
 use parking_lot::Mutex;
 use thalweg_env::fs::SimFs;
 use thalweg_env::{SeededRandom, SimClock};
+use thalweg_log_core::{LogConfig, PartitionLog};
 use thalweg_record::{BatchBuilder, Batches, ProduceLimits, check_produced};
 use thalweg_types::{
     CompressionType, LeaderEpoch, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,
-    TopicName, Uuid,
+    TopicId, TopicName, Uuid,
 };
 
 use super::*;
 use crate::AppendError;
+use crate::checkpoint::ProducersAt;
 use crate::chunk::Chunk;
 
 mod crashes;

@@ -24,7 +24,7 @@ const LAZY_FLUSH: Duration = Duration::from_secs(1);
 const WORTHWHILE_BYTES: u64 = 256 << 10;
 
 /// With so few logs, a pass is cheap whatever it writes.
-const FEW_LOGS: usize = 64;
+pub(super) const FEW_LOGS: usize = 64;
 
 /// How long a pass waits to become worthwhile.
 const PUT_OFF_MAX: Duration = Duration::from_secs(1);

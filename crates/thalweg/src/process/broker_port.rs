@@ -1,7 +1,6 @@
 //! The gateway's way to the broker in the same process: plain calls, and errors told with outcome and leader.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use thalweg_broker::error::{AppendError, FetchError, ProduceError, Unknown};
 use thalweg_broker::fetch::{self, list_offset};
@@ -17,45 +16,25 @@ use thalweg_types::{
     Acks, IsolationLevel, LeaderEpoch, LogIndex, NodeId, Offset, PartitionIndex, ProducerEpoch,
     ProducerId, TopicName, TopicPartition,
 };
-use tokio::sync::Mutex;
 
 /// A broker as the gateway sees it.
 #[derive(Debug)]
 pub(super) struct LocalBroker {
     broker: Arc<Broker>,
-    /// Who waits for a partition that the metadata gives to this broker and that it has not taken over yet, first come first served.
-    newcomers: Mutex<()>,
-    newcomer_count: AtomicUsize,
 }
 
 impl LocalBroker {
     pub(super) fn new(broker: Arc<Broker>) -> Self {
-        Self { broker, newcomers: Mutex::new(()), newcomer_count: AtomicUsize::new(0) }
+        Self { broker }
     }
 
-    /// The partition by name. One that was just made may be in the metadata a moment before the broker serves it; callers wait for it
-    /// one behind the other, and newer ones behind them, so that appends keep the order of their calls.
+    /// The partition by name, for reading. One that was just made may be in the metadata a moment before the broker serves it.
     async fn partition(
         &self,
         topic: &TopicName,
         partition: PartitionIndex,
     ) -> Result<Arc<Partition>, Unknown> {
-        let find = || self.broker.partition(&TopicRef::Name(topic.as_str()), partition);
-        if self.newcomer_count.load(Ordering::Acquire) == 0 {
-            match find() {
-                Err(Unknown::Elsewhere { leader, .. }) if leader == self.broker.node_id() => {}
-                found => return found,
-            }
-        }
-        let _counted = Counted::new(&self.newcomer_count);
-        let _turn = self.newcomers.lock().await;
-        match find() {
-            Err(Unknown::Elsewhere { leader, .. }) if leader == self.broker.node_id() => {
-                self.broker.served(self.broker.image().position().index).await;
-                find()
-            }
-            found => found,
-        }
+        Ok(self.broker.await_partition(&TopicRef::Name(topic.as_str()), partition).await?.partition)
     }
 
     fn not_produced(&self, error: &ProduceError, at: &TopicPartition) -> Error {
@@ -72,15 +51,17 @@ impl BrokerPort for LocalBroker {
         let ProduceCall { topic, partition: index, batch, acks, timeout, expected_offset } = call;
         let condition = expected_offset.map(Condition::Offset);
         let at = TopicPartition { topic, partition: index };
-        let partition = self
-            .partition(&at.topic, index)
+        let awaited = self
+            .broker
+            .await_partition(&TopicRef::Name(at.topic.as_str()), index)
             .await
             .map_err(|error| self.not_produced(&AppendError::from(error).into(), &at))?;
         let pending = self
             .broker
-            .append_if(&partition, batch, acks, condition.as_ref())
+            .append_if(&awaited.partition, batch, acks, condition.as_ref())
             .await
             .map_err(|error| self.not_produced(&error.into(), &at))?;
+        drop(awaited);
         if acks == Acks::None {
             return Ok(Produced {
                 base_offset: Offset::NONE,
@@ -191,22 +172,6 @@ impl BrokerPort for LocalBroker {
 
     async fn init_producer(&self) -> Result<(ProducerId, ProducerEpoch), Error> {
         Ok((self.broker.new_producer_id().await?, ProducerEpoch(0)))
-    }
-}
-
-/// Counts one for as long as it lives, also when its future is dropped half-way.
-struct Counted<'a>(&'a AtomicUsize);
-
-impl<'a> Counted<'a> {
-    fn new(count: &'a AtomicUsize) -> Self {
-        count.fetch_add(1, Ordering::AcqRel);
-        Self(count)
-    }
-}
-
-impl Drop for Counted<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::AcqRel);
     }
 }
 

@@ -192,3 +192,38 @@ fn a_pass_does_not_wait_while_the_journal_is_written_through_the_page_cache() {
     dir.step_write_behind().unwrap();
     assert!(unwritten() < all / 2, "{} of {all} bytes left", unwritten());
 }
+
+#[test]
+fn logs_created_together_are_whole_or_absent_wherever_the_disk_fails() {
+    use thalweg_env::fs::Fault;
+    const COUNT: u64 = 64;
+    // A folder, a file, its bytes and a name for each; two syncs for all.
+    const OPERATIONS: u64 = 4 * COUNT + 2;
+    let new = |partition| NewLog {
+        name: name(partition),
+        topic_id: topic_id(),
+        config: LogConfig::default(),
+    };
+    let logs: Vec<_> = (0..COUNT as i32).map(new).collect();
+    for fault in [Fault::PowerCut, Fault::Io] {
+        for failing in (0..4).chain(3 * COUNT - 2..=OPERATIONS) {
+            let bench = roomy(failing);
+            let dir = bench.open();
+            bench.fs.inject(bench.fs.operations() + failing, fault);
+            let created: Vec<_> =
+                dir.create_all(&logs).iter().flatten().map(|log| log.id()).collect();
+            assert!(
+                failing < OPERATIONS || created.len() == logs.len(),
+                "no more operations than these"
+            );
+            drop(dir);
+            bench.fs.restart_after_power_cut();
+
+            let dir = bench.open();
+            assert_eq!(dir.suspects(), [], "{fault:?} at {failing}");
+            assert!(created.iter().all(|id| dir.log(id).is_some()), "{fault:?} at {failing}");
+            dir.create_all(&logs);
+            assert_eq!(dir.logs().len(), logs.len(), "{fault:?} at {failing}");
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! The reconciler on a real log directory.
+
+use std::time::Duration;
+
+use thalweg_metadata_core::{ConfigResource, Position, Record};
+use thalweg_types::{Acks, ErrorCode, TopicName};
+
+use super::*;
+use crate::admission::Admission;
+use crate::append;
+use crate::bench::Bench;
+
+fn reconciler(bench: &Bench) -> Reconciler {
+    let (log_dir, hosted) = (Arc::clone(&bench.log_dir), Arc::clone(&bench.events.hosted));
+    Reconciler::new(Arc::clone(&bench.hub), log_dir, hosted, StaticConfigs::default())
+}
+
+#[test]
+fn a_partition_unknown_to_the_cluster_is_set_aside_and_its_name_is_free_again() {
+    let bench = Bench::stepped();
+    let partition = bench.leading();
+    let batch = crate::bench::batch(3);
+    let header = crate::bench::checked(&batch);
+    partition.append(batch, &header, thalweg_types::Acks::Leader, None).unwrap();
+    let id = partition.id();
+
+    reconciler(&bench).set_strays_aside(&Image::default());
+
+    assert!(bench.log_dir.log(&id).is_none());
+    let folder = bench.log_dir.path().join(format!("orders-0.{}-stray", id.topic_id));
+    let segment = folder.join("00000000000000000000.log");
+    assert!(std::fs::metadata(segment).unwrap().len() > 0, "nothing was lost");
+    let other = TopicId(thalweg_types::Uuid::from_bytes([8; 16]));
+    let name = partition.name().clone();
+    bench.log_dir.create(name, other, LogConfig::default()).unwrap();
+}
+
+#[tokio::test]
+async fn a_changed_config_measures_the_next_batch() {
+    let bench = Bench::stepped();
+    let reconciler = reconciler(&bench);
+    let mut image = crate::bench::image(&[("orders", 1)]);
+    reconciler.follow(&image);
+    reconciler.create_next(&image);
+    let topic_id = image.topic("orders").unwrap().id;
+    let id = TopicIdPartition { topic_id, partition: PartitionIndex(0) };
+    let partition = bench.events.hosted.get(id).unwrap();
+    let (log_dir, events) = (Arc::clone(&bench.log_dir), Arc::clone(&bench.events));
+    let admission = Admission::new(log_dir, events, Duration::from_secs(1));
+    let produce = async || {
+        let checked = match append::check(partition.rules(), crate::bench::batch(3)) {
+            Ok(checked) => checked,
+            Err(error) => return Some(error.code()),
+        };
+        let appended = append::append(&admission, &partition, checked, Acks::None, None).await;
+        appended.err().map(|error| error.code())
+    };
+    assert_eq!(produce().await, None);
+
+    let (resource, name) = (ConfigResource::Topic(topic_id), "max.message.bytes".to_owned());
+    let smaller = Record::ConfigSet {
+        resource: resource.clone(),
+        name: name.clone(),
+        value: "10".to_owned(),
+    };
+    image.apply(Position::START, &smaller);
+    reconciler.follow(&image);
+    assert_eq!(produce().await, Some(ErrorCode::MessageTooLarge));
+
+    image.apply(Position::START, &Record::ConfigRemoved { resource, name });
+    reconciler.follow(&image);
+    assert_eq!(produce().await, None, "back to the default");
+}
+
+fn limit_of(reconciler: &Reconciler, image: &Image, topic: &str) -> Option<usize> {
+    let topic_id = image.topic(topic).unwrap().id;
+    let id = TopicIdPartition { topic_id, partition: PartitionIndex(0) };
+    Some(reconciler.hosted.get(id)?.rules().batch_bytes_max)
+}
+
+fn limit(resource: ConfigResource, name: &str) -> Record {
+    Record::ConfigSet { resource, name: name.to_owned(), value: "10".to_owned() }
+}
+
+#[test]
+fn facts_move_the_topics_they_name_and_those_about_all_brokers_every_topic() {
+    let bench = Bench::stepped();
+    let reconciler = reconciler(&bench);
+    let mut image = crate::bench::image(&[("named", 1), ("other", 1)]);
+    reconciler.follow(&image);
+    reconciler.create_next(&image);
+    let by_default = limit_of(&reconciler, &image, "other");
+    let named = ConfigResource::Topic(image.topic("named").unwrap().id);
+    let other = ConfigResource::Topic(image.topic("other").unwrap().id);
+
+    let of_named = [limit(named, "max.message.bytes")];
+    image.apply(Position::START, &of_named[0]);
+    image.apply(Position::START, &limit(other, "max.message.bytes"));
+    reconciler.follow_records(&image, &of_named);
+    assert_eq!(limit_of(&reconciler, &image, "named"), Some(10));
+    assert_eq!(limit_of(&reconciler, &image, "other"), by_default, "not looked at");
+
+    let elsewhere = [limit(ConfigResource::Broker(NodeId(2)), "message.max.bytes")];
+    reconciler.follow_records(&image, &elsewhere);
+    assert_eq!(limit_of(&reconciler, &image, "other"), by_default, "another broker's");
+
+    reconciler.follow_records(&image, &[limit(ConfigResource::Cluster, "message.max.bytes")]);
+    assert_eq!(limit_of(&reconciler, &image, "other"), Some(10));
+}
+
+#[test]
+fn what_could_not_be_hosted_is_tried_again_with_any_next_change() {
+    let bench = Bench::stepped();
+    let reconciler = reconciler(&bench);
+    let image = crate::bench::image(&[("orders", 1)]);
+    let topic_id = image.topic("orders").unwrap().id;
+    let in_the_way = bench.log_dir.path().join("orders-0");
+    std::fs::write(&in_the_way, "a file where a folder belongs").unwrap();
+
+    let name = TopicName::new("orders").unwrap();
+    reconciler.follow_records(&image, &[Record::TopicCreated { topic_id, name }]);
+    reconciler.create_next(&image);
+    assert_eq!(limit_of(&reconciler, &image, "orders"), None);
+
+    std::fs::remove_file(&in_the_way).unwrap();
+    let next_producer_id = thalweg_types::ProducerId(1_000);
+    let unrelated = [Record::ProducerIdsAllocated { next_producer_id }];
+    reconciler.follow_records(&image, &unrelated);
+    reconciler.create_next(&image);
+    assert!(limit_of(&reconciler, &image, "orders").is_some());
+}
+
+#[test]
+fn awaited_partitions_and_small_topics_do_not_wait_for_a_large_one() {
+    let bench = Bench::stepped();
+    let reconciler = reconciler(&bench);
+    let image = crate::bench::image(&[("large", 600), ("small", 1)]);
+    let topic_id = image.topic("large").unwrap().id;
+    let awaited = TopicIdPartition { topic_id, partition: PartitionIndex(599) };
+    let backlog = &reconciler.hosted.backlog;
+    reconciler.follow(&image);
+    let place = backlog.join_line(awaited);
+
+    reconciler.create_next(&image);
+    assert_eq!(reconciler.hosted.count().partitions, CREATED_TOGETHER_MAX);
+    assert!(reconciler.hosted.get(awaited).is_some());
+    assert!(limit_of(&reconciler, &image, "small").is_some());
+
+    drop(place);
+    reconciler.delete_topic(topic_id);
+    assert!(!backlog.has_uncreated() && !backlog.has_line(awaited));
+    assert_eq!(bench.log_dir.logs().len(), 1);
+}
