@@ -210,13 +210,16 @@ impl Sending {
             if self.progress.has_ended.load(Ordering::Acquire) {
                 return None;
             }
-            let request = self.compose();
+            let mut request = self.compose();
             let is_news = request.hello.is_some()
                 || !request.handshakes.is_empty()
                 || !request.reports.is_empty()
                 || self.progress.untold_bytes.load(Ordering::Acquire) >= TOLD_AFTER_BYTES;
             if is_news {
-                self.progress.untold_bytes.store(0, Ordering::Release);
+                // In this order: a response that is taken in meanwhile is in the count or stays untold. If it were neither, the
+                // leader's window could stay closed for ever.
+                self.progress.untold_bytes.swap(0, Ordering::AcqRel);
+                request.taken_count = self.progress.taken_count.load(Ordering::Acquire);
                 return Some(request);
             }
             tokio::select! {
@@ -227,11 +230,8 @@ impl Sending {
     }
 
     fn compose(&mut self) -> proto::ReplicateRequest {
-        let mut request = proto::ReplicateRequest {
-            hello: self.hello.take(),
-            taken_count: self.progress.taken_count.load(Ordering::Acquire),
-            ..Default::default()
-        };
+        let mut request =
+            proto::ReplicateRequest { hello: self.hello.take(), ..Default::default() };
         if self.left.is_empty() {
             self.left = self.upstream.outbox.take_now();
         }
