@@ -16,10 +16,10 @@ use thalweg_env::Clock;
 use thalweg_metadata_core::Image;
 use thalweg_metadata_feed::Feed;
 use thalweg_rpc::Error;
-use thalweg_storage::{Appended, LogDir};
+use thalweg_storage::{Appended, DirFailed, LogDir};
 use thalweg_types::{
-    Acks, BrokerEpoch, CoordinatorEpoch, LogIndex, NodeId, PartitionIndex, ProducerId, TopicId,
-    TopicIdPartition,
+    Acks, BrokerEpoch, CoordinatorEpoch, ErrorCode, LogIndex, NodeId, PartitionIndex, ProducerId,
+    TopicId, TopicIdPartition,
 };
 
 use crate::admission::Admission;
@@ -27,7 +27,6 @@ use crate::append;
 use crate::error::{AppendError, FetchError, ProduceError, Unknown};
 use crate::fetch::{FetchCall, FetchMemory, Fetched, fetch};
 use crate::hosting::{Hosted, Place};
-use crate::log_events::LogEvents;
 use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
 use crate::partition::{Condition, ConditionError, CoordinatorCondition, Partition, Pending};
@@ -44,7 +43,6 @@ pub struct Broker {
     pub(crate) options: BrokerOptions,
     pub(crate) feed: Feed,
     pub(crate) hosted: Arc<Hosted>,
-    pub(crate) events: Arc<LogEvents>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) replication: ReplicationService,
     pub(crate) session: Session,
@@ -108,9 +106,19 @@ impl Broker {
         self.replication.clone()
     }
 
-    /// Whether everything committed is on disk and new records can be.
-    pub fn log_dir_failed(&self) -> bool {
-        self.events.log_dir_failed()
+    /// Why nothing is acknowledged any more, if that is so.
+    pub fn log_dir_failure(&self) -> Option<&DirFailed> {
+        self.log_dir.failure()
+    }
+
+    /// What to answer the creator of a topic, or of partitions, that this broker has failed to host.
+    pub fn hosting_failure(&self, topic: &str) -> Option<Error> {
+        let reason = self.hosted.unhosted_topics().remove(&self.image().topic(topic)?.id)?;
+        let message = format!("the topic exists, but broker {} {reason}", self.node_id);
+        Some(Error {
+            retriable: false,
+            ..Error::new(ErrorCode::KafkaStorageError, message).outcome_unknown()
+        })
     }
 
     /// Finds the hosted partition that a request names.

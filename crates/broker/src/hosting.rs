@@ -7,7 +7,7 @@
 //!
 //! Logs are created in steps of some hundred, with further changes taken over in between: what exists is served meanwhile.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use parking_lot::RwLock;
@@ -73,6 +73,14 @@ impl Hosted {
         self.partitions.read().values().cloned().collect()
     }
 
+    /// For each topic of which a partition could not be hosted at all, the reason of the first. One that only waits for room to begin its
+    /// leader epoch does not count.
+    pub(crate) fn unhosted_topics(&self) -> BTreeMap<TopicId, Arc<str>> {
+        let unhosted =
+            self.backlog.failures().into_iter().filter(|(id, _)| self.get(*id).is_none());
+        unhosted.rev().map(|(id, reason)| (id.topic_id, reason)).collect()
+    }
+
     pub(crate) fn count(&self) -> HostedCount {
         let all = self.all();
         let leaders = all.iter().filter(|partition| partition.is_leader()).count();
@@ -128,7 +136,7 @@ impl Reconciler {
     /// Tries again what failed.
     pub(crate) fn retry(&self, image: &Image) {
         let failed = self.hosted.backlog.failed_topics();
-        for topic in failed.keys().filter_map(|id| image.topic_by_id(*id)) {
+        for topic in failed.iter().filter_map(|id| image.topic_by_id(*id)) {
             self.follow_topic(image, topic);
         }
     }
@@ -151,7 +159,7 @@ impl Reconciler {
             self.hub.configure(image, &self.settings);
         }
         let Some(mut topics) = self.topics_named_by(records) else { return self.follow(image) };
-        topics.extend(self.hosted.backlog.failed_topics().into_keys());
+        topics.extend(self.hosted.backlog.failed_topics());
         self.add_topics_shared_with(records, &mut topics, image);
         for topic in topics.iter().filter_map(|id| image.topic_by_id(*id)) {
             self.follow_topic(image, topic);

@@ -128,7 +128,6 @@ impl Broker {
             producer_ids: ProducerIds::default(),
             options,
             feed,
-            events,
             controller,
             metrics,
             log_dir,

@@ -9,6 +9,9 @@ use crate::blocking::blocking;
 use crate::broker::Broker;
 use crate::kafka::log_dirs;
 
+/// Topics that are not hosted mostly share their reason.
+const PROBLEMS_MAX: usize = 20;
+
 /// A log directory at one moment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StorageReport {
@@ -16,6 +19,8 @@ pub struct StorageReport {
     pub log_dir: String,
     /// It could not be written to; nothing is acknowledged until a restart, and nothing more is said of it.
     pub failed: bool,
+    /// Why it failed, or why some topics are not hosted.
+    pub problems: Vec<String>,
     /// Of the file system; `None`: not known.
     pub total_bytes: Option<u64>,
     /// Of those, what this process may still write.
@@ -52,9 +57,15 @@ impl Broker {
                 replicas.extend(log_dirs::set_aside(&log_dir));
                 replicas.sort_unstable();
             }
+            let unhosted = hosted.unhosted_topics().into_values().take(PROBLEMS_MAX);
+            let problems = match log_dir.failure() {
+                Some(failure) => vec![failure.to_string()],
+                None => unhosted.map(|reason| reason.to_string()).collect(),
+            };
             StorageReport {
                 log_dir: log_dirs::absolute(log_dir.path()),
                 failed,
+                problems,
                 total_bytes,
                 usable_bytes,
                 replicas,

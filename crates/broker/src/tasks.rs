@@ -75,6 +75,7 @@ impl Session {
             broker_epoch: self.broker_epoch,
             applied,
             disk_full: *self.events.disk_low().borrow(),
+            log_dir_failed: self.events.log_dir_failed(),
             want_shutdown: self.shutdown.is_wanted.load(Ordering::Acquire),
         };
         let sent_at = self.hub.now();

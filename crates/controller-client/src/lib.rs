@@ -55,6 +55,7 @@ pub struct Beat {
     /// Metadata up to here has been taken over.
     pub applied: LogIndex,
     pub disk_full: bool,
+    pub log_dir_failed: bool,
     /// It wants to stop: what it leads is given to others (R12).
     pub want_shutdown: bool,
 }
@@ -197,6 +198,7 @@ impl ControllerClient {
             applied_index: beat.applied.0,
             want_shutdown: beat.want_shutdown,
             disk_full: beat.disk_full,
+            log_dir_failed: beat.log_dir_failed,
         };
         let answer = self.client.clone().heartbeat(request).await?.into_inner();
         Ok(BeatAnswer {

@@ -357,6 +357,7 @@ impl<C: Calls> Keeper<C> {
             broker_epoch: registered.broker_epoch,
             applied: self.feed.image().position().index,
             disk_full: false,
+            log_dir_failed: false,
             want_shutdown,
         }
     }

@@ -24,6 +24,8 @@ pub(crate) enum CallError {
     /// A new partition would find no room.
     #[error("the disk of every broker is full: free space or lower retention first")]
     NoRoom,
+    #[error("the log directory of every broker has failed: `thalweg doctor` says why")]
+    NoLogDir,
     /// It leads, but a majority of the quorum has not confirmed that lately.
     #[error("this controller has lost contact with the quorum")]
     Unconfirmed,
@@ -42,6 +44,7 @@ impl From<CallError> for RpcError {
             CallError::Uncommitted(ProposeError::TooLarge { .. }) => {
                 Self::new(ErrorCode::PolicyViolation, message).not_applied()
             }
+            CallError::NoLogDir => Self::new(ErrorCode::KafkaStorageError, message).not_applied(),
             CallError::NoRoom => {
                 Self::new(ErrorCode::KafkaStorageError, message).not_applied().resource_exhausted()
             }

@@ -49,6 +49,8 @@ pub struct Server {
     policy: Arc<Policy>,
     /// Brokers that said with their last heartbeat that their disk is full. Kept in memory: a broker says it again every few seconds.
     full: Arc<Mutex<BTreeSet<NodeId>>>,
+    /// The same of those whose log directory has failed.
+    failed: Arc<Mutex<BTreeSet<NodeId>>>,
     /// Sessions whose nodes were asked to stop. Kept in memory: who asks does so until the node is gone.
     stop_requests: Arc<Mutex<BTreeMap<NodeId, BrokerEpoch>>>,
     /// Numbers the streams that hold sessions.
@@ -77,6 +79,7 @@ impl Server {
             clock,
             policy,
             full: Arc::default(),
+            failed: Arc::default(),
             stop_requests: Arc::default(),
             holds: Arc::default(),
             in_touch,
@@ -88,15 +91,19 @@ impl Server {
         self.state.feed.clone()
     }
 
-    /// Refuses what needs a new partition folder when no live broker has room for one.
-    fn check_room(&self) -> Result<(), Status> {
+    /// What to place new partitions by. Refuses them when no live broker can make their folders.
+    fn placement_policy(&self) -> Result<Policy, Status> {
         let image = self.state.feed.image();
-        let full = self.full.lock();
-        let mut live = image.live_brokers().peekable();
-        if live.peek().is_some() && live.all(|node| full.contains(&node.id)) {
+        let live = image.live_brokers().map(|node| node.id);
+        let (failed_brokers, sound): (Vec<_>, Vec<_>) =
+            live.partition(|id| self.failed.lock().contains(id));
+        if sound.is_empty() && !failed_brokers.is_empty() {
+            return Err(self.status(CallError::NoLogDir));
+        }
+        if !sound.is_empty() && sound.iter().all(|id| self.full.lock().contains(id)) {
             return Err(self.status(CallError::NoRoom));
         }
-        Ok(())
+        Ok(Policy { failed_brokers, ..Policy::clone(&self.policy) })
     }
 
     fn status(&self, error: CallError) -> Status {
@@ -176,7 +183,7 @@ impl Controller for Server {
         request: Request<proto::HeartbeatRequest>,
     ) -> Result<Response<proto::HeartbeatResponse>, Status> {
         let request = request.into_inner();
-        let (node_id, is_full) = (NodeId(request.node_id), request.disk_full);
+        let node_id = NodeId(request.node_id);
         let broker_epoch = BrokerEpoch(request.broker_epoch);
         let heartbeat = translate::heartbeat(&request);
         let decided = self.calls.decide_in_session(move |image, sessions, now| {
@@ -191,10 +198,14 @@ impl Controller for Server {
         let decided = decided.await;
         let (index, answer) = decided.map_err(|error| self.status(error))?;
         // Only of a broker that is who it says: the decision has checked its epoch.
-        if is_full {
-            self.full.lock().insert(node_id);
-        } else {
-            self.full.lock().remove(&node_id);
+        for (brokers, is_one) in
+            [(&self.full, request.disk_full), (&self.failed, request.log_dir_failed)]
+        {
+            if is_one {
+                brokers.lock().insert(node_id);
+            } else {
+                brokers.lock().remove(&node_id);
+            }
         }
         Ok(Response::new(proto::HeartbeatResponse {
             fenced: answer.fenced,
@@ -263,12 +274,12 @@ impl Controller for Server {
         &self,
         request: Request<proto::CreateTopicsRequest>,
     ) -> Result<Response<proto::CreateTopicsResponse>, Status> {
-        self.check_room()?;
+        let policy = self.placement_policy()?;
         let request = request.into_inner();
         let validate_only = request.validate_only;
         let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
         let topics = translate::new_topics(request.topics, || self.new_topic_id())?;
-        let (seed, policy) = (self.random.next_u64(), Arc::clone(&self.policy));
+        let seed = self.random.next_u64();
         let decided = self
             .calls
             .decide(move |image| {
@@ -297,10 +308,10 @@ impl Controller for Server {
         &self,
         request: Request<proto::CreatePartitionsRequest>,
     ) -> Result<Response<proto::CreatePartitionsResponse>, Status> {
-        self.check_room()?;
+        let policy = self.placement_policy()?;
         let request = translate::create_partitions(request.into_inner());
         let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
-        let (seed, policy) = (self.random.next_u64(), Arc::clone(&self.policy));
+        let seed = self.random.next_u64();
         let decided = self
             .calls
             .decide(move |image| Ok(image.decide_create_partitions(&request, seed, &policy)))

@@ -135,6 +135,7 @@ impl StandingWatch {
         let Some(quorum) = self.0.upgrade() else { return Standing::Stopped };
         let leadership = *quorum.leadership().borrow();
         match leadership {
+            _ if quorum.log_counters().has_failed() => Standing::Stopped,
             Leadership::Stopped => Standing::Stopped,
             Leadership::Undecided => Standing::Undecided,
             Leadership::Leading { .. } if quorum.is_confirmed() => Standing::Active,
@@ -158,7 +159,7 @@ impl Controller {
             false => Quorum::open(options.quorum, machine, GrpcTransport::default()).await?,
         };
         let quorum = Arc::new(quorum);
-        let policy = Arc::new(Policy { settings: options.configs });
+        let policy = Arc::new(Policy { settings: options.configs, ..Policy::default() });
         let (calls, active) = Active::new(
             Arc::clone(&quorum),
             state.clone(),

@@ -59,7 +59,12 @@ pub struct Space {
 }
 
 /// A held directory lock; released when dropped or when the process dies.
-pub trait DirLock: Debug + Send + Sync {}
+pub trait DirLock: Debug + Send + Sync {
+    /// Whether the locked directory is still at its path and may be written to. Open files go on taking writes when it is not.
+    fn check_in_place(&self) -> io::Result<()> {
+        Ok(())
+    }
+}
 
 /// A file system. Paths are used as given; nothing is resolved against a current directory.
 pub trait Fs: Debug + Send + Sync + 'static {
@@ -246,6 +251,15 @@ pub fn create_dir_all(fs: &dyn Fs, path: &Path) -> io::Result<()> {
         _ => {}
     }
     fs.sync_dir(parent.unwrap_or_else(|| Path::new(".")))
+}
+
+/// Fails, naming the path, when nothing has this name any more.
+pub fn check_present(fs: &dyn Fs, path: &Path) -> io::Result<()> {
+    fs.kind(path)?.map(drop).ok_or_else(|| removed(path))
+}
+
+fn removed(path: &Path) -> io::Error {
+    io::Error::new(io::ErrorKind::NotFound, format!("{} was removed or replaced", path.display()))
 }
 
 /// Whether an operation failed only because the file system, or this user's share of it, is full.

@@ -50,6 +50,15 @@ pub trait BrokerPort: Send + Sync + 'static {
     /// Waits, within bounds, until the brokers at hand go by the metadata up to `index`.
     fn served(&self, index: LogIndex) -> impl Future<Output = ()> + Send;
 
+    /// Why a broker in this process cannot host a topic that the metadata has from `index` on, if it cannot. Waits until it has tried.
+    fn hosting_failure(
+        &self,
+        _topic: &str,
+        _index: LogIndex,
+    ) -> impl Future<Output = Option<Error>> + Send {
+        std::future::ready(None)
+    }
+
     /// What a broker says of its log directory and of what it runs on; with `sizes` also what each replica takes.
     fn describe_storage(
         &self,
@@ -192,6 +201,8 @@ pub struct BrokerStorage {
     pub log_dir: String,
     /// It could not be written to; nothing more is said of it.
     pub failed: bool,
+    /// Why it failed, or why some topics are not hosted.
+    pub problems: Vec<String>,
     /// Of the file system; `None`: not known.
     pub total_bytes: Option<u64>,
     /// Of those, what the broker may still write.

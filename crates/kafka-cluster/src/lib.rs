@@ -73,6 +73,11 @@ pub trait Member: Send + Sync {
     /// Waits, within bounds, until this node goes by the metadata up to `index`.
     fn served(&self, index: LogIndex) -> impl Future<Output = ()> + Send;
 
+    /// Why this node cannot host its replicas of a topic, if it has any and cannot.
+    fn hosting_failure(&self, _topic: &str) -> Option<Error> {
+        None
+    }
+
     /// Whether asking for the metadata of a topic may create it (`auto.create.topics.enable`).
     fn auto_create_topics(&self) -> bool;
 

@@ -50,6 +50,7 @@ pub(crate) async fn create_topics<M: Member>(
     let mut results = results.into_iter();
     let topics = names.into_iter().zip(refused).filter_map(|(name, refused)| {
         let result = refused.map_or_else(|| results.next(), |error| Some(Err(error)))?;
+        let result = unless_unhosted(member, &name, result);
         Some(creatable_result(member, name, result))
     });
     CreateTopicsResponse { topics: topics.collect(), ..Default::default() }
@@ -131,7 +132,7 @@ pub(crate) async fn create_partitions<M: Member>(
     let results = names
         .into_iter()
         .zip(results)
-        .map(|(name, result)| match result {
+        .map(|(name, result)| match unless_unhosted(member, &name, result) {
             Ok(()) => CreatePartitionsTopicResult { name, ..Default::default() },
             Err(error) => CreatePartitionsTopicResult {
                 name,
@@ -141,6 +142,14 @@ pub(crate) async fn create_partitions<M: Member>(
         })
         .collect();
     CreatePartitionsResponse { results, ..Default::default() }
+}
+
+fn unless_unhosted<T>(
+    member: &impl Member,
+    topic: &str,
+    result: Result<T, Error>,
+) -> Result<T, Error> {
+    result.and_then(|done| member.hosting_failure(topic).map_or(Ok(done), Err))
 }
 
 /// By name or by id. With both, they may be of two topics: one that is gone, and one that was made in its place.

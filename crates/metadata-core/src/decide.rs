@@ -49,6 +49,8 @@ pub type ItemResult<T> = Result<T, Error>;
 pub struct Policy {
     /// Defaults of topics and brokers, from the settings the cluster was started with.
     pub settings: StaticConfigs,
+    /// Brokers that live but whose log directory has failed: new partitions are not placed there.
+    pub failed_brokers: Vec<thalweg_types::NodeId>,
 }
 
 impl Image {

@@ -57,6 +57,11 @@ impl Placement {
         Self { brokers, seed }
     }
 
+    pub(crate) fn without(mut self, brokers: &[NodeId]) -> Self {
+        self.brokers.retain(|load| !brokers.contains(&load.id));
+        self
+    }
+
     pub(crate) fn broker_count(&self) -> usize {
         self.brokers.len()
     }

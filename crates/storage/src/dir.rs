@@ -19,6 +19,7 @@ use crate::log::Log;
 
 mod create;
 mod pace;
+mod presence;
 mod recovery;
 mod retire;
 mod shared;
@@ -103,7 +104,6 @@ pub struct Suspect {
 pub struct LogDir {
     inner: Arc<Inner>,
     threads: Mutex<Vec<JoinHandle<()>>>,
-    _lock: Box<dyn DirLock>,
 }
 
 #[derive(Debug)]
@@ -128,6 +128,7 @@ struct Inner {
     writing: Mutex<work::Writing>,
     /// Folders of deleted partitions, to be removed.
     trash: Mutex<Vec<PathBuf>>,
+    lock: Box<dyn DirLock>,
 }
 
 impl LogDirOptions {
@@ -163,9 +164,8 @@ impl LogDir {
     /// return. The time it takes is bounded by the size of the journal in use, not by the logs.
     pub fn open(options: LogDirOptions) -> Result<Self, OpenError> {
         let with_threads = options.threads;
-        let (inner, lock) = recovery::open(options)?;
-        let inner = Arc::new(inner);
-        let dir = Self { inner, threads: Mutex::new(Vec::new()), _lock: lock };
+        let inner = Arc::new(recovery::open(options)?);
+        let dir = Self { inner, threads: Mutex::new(Vec::new()) };
         if with_threads {
             dir.start_threads()?;
         }

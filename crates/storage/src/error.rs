@@ -56,6 +56,9 @@ pub enum AppendError {
     TooLarge { size_bytes: usize },
     #[error("the log is deleted")]
     Deleted,
+    /// The dir had failed before a producer's batch came. Definite.
+    #[error(transparent)]
+    Offline(DirFailed),
     #[error(transparent)]
     Failed(#[from] DirFailed),
 }
@@ -125,7 +128,7 @@ impl AppendError {
             Self::Batch(error) => error.code(),
             Self::TooLarge { .. } => ErrorCode::MessageTooLarge,
             Self::Deleted => ErrorCode::UnknownTopicOrPartition,
-            Self::Throttled | Self::NoSpace { .. } | Self::Failed(_) => {
+            Self::Throttled | Self::NoSpace { .. } | Self::Offline(_) | Self::Failed(_) => {
                 ErrorCode::KafkaStorageError
             }
         }
@@ -140,6 +143,7 @@ impl AppendError {
             | Self::Throttled
             | Self::NoSpace { .. }
             | Self::TooLarge { .. }
+            | Self::Offline(_)
             | Self::Deleted => Outcome::NotApplied,
         }
     }

@@ -193,6 +193,7 @@ impl Log {
         produced: &Produced,
         epoch: LeaderEpoch,
     ) -> Result<Appended, AppendError> {
+        self.shared.check_health().map_err(AppendError::Offline)?;
         self.check_usable()?;
         let now = self.shared.clock.now();
         let mut state = self.state.lock();

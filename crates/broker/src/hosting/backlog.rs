@@ -87,10 +87,12 @@ impl Backlog {
         state.failed.insert(id, reason.into()).is_none_or(|before| *before != *reason)
     }
 
-    /// For each topic with failed partitions, the reason of the first.
-    pub(crate) fn failed_topics(&self) -> BTreeMap<TopicId, Arc<str>> {
-        let state = self.state.lock();
-        state.failed.iter().rev().map(|(id, reason)| (id.topic_id, Arc::clone(reason))).collect()
+    pub(super) fn failed_topics(&self) -> BTreeSet<TopicId> {
+        self.state.lock().failed.keys().map(|id| id.topic_id).collect()
+    }
+
+    pub(super) fn failures(&self) -> BTreeMap<TopicIdPartition, Arc<str>> {
+        self.state.lock().failed.clone()
     }
 
     pub(crate) fn announce_progress(&self) {

@@ -22,6 +22,7 @@ pub(super) async fn describe(
     proto::DescribeStorageResponse {
         log_dir,
         failed,
+        problems: report.problems,
         total_bytes,
         usable_bytes,
         replicas: replicas.into_iter().map(size).collect(),

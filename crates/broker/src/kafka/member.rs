@@ -29,6 +29,10 @@ impl Member for Broker {
         Self::served(self, index).await;
     }
 
+    fn hosting_failure(&self, topic: &str) -> Option<Error> {
+        Self::hosting_failure(self, topic)
+    }
+
     fn auto_create_topics(&self) -> bool {
         self.options().auto_create_topics
     }

@@ -80,6 +80,7 @@ impl Life {
             applied_index: u64::try_from(node.broker_epoch).unwrap(),
             want_shutdown: false,
             disk_full,
+            log_dir_failed: false,
         };
         self.client.heartbeat(heartbeat).await.unwrap().into_inner()
     }

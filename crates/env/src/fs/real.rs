@@ -5,12 +5,12 @@ mod direct;
 use std::fs;
 use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-use rustix::fs::{Advice, FallocateFlags, FlockOperation};
+use rustix::fs::{Access, Advice, AtFlags, CWD, FallocateFlags, FlockOperation};
 use rustix::io::{Errno, ReadWriteFlags};
 use thalweg_types::Timestamp;
 
@@ -29,11 +29,30 @@ struct RealFile {
 
 /// Holds the lock through its open descriptor.
 #[derive(Debug)]
-struct RealDirLock(
-    #[expect(dead_code, reason = "kept open: closing it releases the lock")] fs::File,
-);
+struct RealDirLock {
+    _lock: fs::File,
+    path: PathBuf,
+    /// Kept open, so that no other directory gets its inode number.
+    directory: fs::File,
+}
 
-impl DirLock for RealDirLock {}
+impl DirLock for RealDirLock {
+    fn check_in_place(&self) -> io::Result<()> {
+        let locked = self.directory.metadata()?;
+        match fs::metadata(&self.path) {
+            Ok(found) if (found.dev(), found.ino()) == (locked.dev(), locked.ino()) => {}
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => return Err(super::removed(&self.path)),
+        }
+        match rustix::fs::accessat(CWD, &self.path, Access::WRITE_OK, AtFlags::EACCESS) {
+            // Other errors say that the question cannot be asked here, as under some filters of system calls.
+            Err(errno @ (Errno::ACCESS | Errno::ROFS)) => {
+                Err(io::Error::new(errno.kind(), format!("it is not writable: {errno}")))
+            }
+            _ => Ok(()),
+        }
+    }
+}
 
 /// First Linux whose `syncfs` reports what failed to be written; each open file is told once.
 const SYNCFS_REPORTS_SINCE: (u32, u32) = (5, 8);
@@ -142,7 +161,11 @@ impl Fs for RealFs {
             .truncate(false)
             .open(path.join(".lock"))?;
         rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive)?;
-        Ok(Box::new(RealDirLock(file)))
+        Ok(Box::new(RealDirLock {
+            _lock: file,
+            path: path.to_owned(),
+            directory: fs::File::open(path)?,
+        }))
     }
 
     fn volume(&self, path: &Path) -> io::Result<Option<Box<dyn Volume>>> {

@@ -245,3 +245,16 @@ fn an_injected_power_cut_stops_everything_until_the_restart() {
 fn a_file_system_of_another_kind_is_not_synced_as_a_whole() {
     assert!(RealFs.volume(Path::new("/proc")).unwrap().is_none());
 }
+
+#[test]
+fn a_lock_notices_that_its_directory_was_removed_or_replaced() {
+    let place = tempfile::tempdir().unwrap();
+    let path = place.path().join("locked");
+    RealFs.create_dir(&path).unwrap();
+    let lock = RealFs.lock_dir(&path).unwrap();
+    lock.check_in_place().unwrap();
+    remove_dir_all(&RealFs, &path).unwrap();
+    assert!(lock.check_in_place().is_err());
+    RealFs.create_dir(&path).unwrap();
+    assert!(lock.check_in_place().unwrap_err().to_string().contains("removed or replaced"));
+}

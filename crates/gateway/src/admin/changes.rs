@@ -7,7 +7,7 @@ use bytes::Bytes;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
 use thalweg_rpc::{Deadline, Error};
-use thalweg_types::{TopicId, Uuid};
+use thalweg_types::{LogIndex, TopicId, Uuid};
 
 use super::TOPICS_MAX;
 use crate::port::BrokerPort;
@@ -35,8 +35,16 @@ pub(super) async fn create_topics<B: BrokerPort>(
     let topics = request.topics.into_iter().map(new_topic).collect::<Result<Vec<_>, _>>()?;
     let message = controller::CreateTopicsRequest { topics, validate_only: request.validate_only };
     let call = on_behalf(message, deadline, CHANGE_TIME_MAX);
-    let answer = shared.controller.clone().create_topics(call).await?.into_inner();
+    let mut answer = shared.controller.clone().create_topics(call).await?.into_inner();
     shared.see(answer.index, deadline).await;
+    let ask_broker = async {
+        for topic in answer.topics.iter_mut().filter(|topic| topic.error.is_none()) {
+            let failure = shared.broker.hosting_failure(&topic.name, LogIndex(answer.index)).await;
+            topic.error = failure.map(|error| error.to_detail());
+        }
+    };
+    // The topics exist: a broker that is slow to make them must not turn that into a timeout.
+    let _ = tokio::time::timeout(deadline.remaining() / 2, ask_broker).await;
     let topics = answer
         .topics
         .into_iter()

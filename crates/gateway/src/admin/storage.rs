@@ -79,6 +79,7 @@ fn described(
         error: None,
         log_dir: storage.log_dir,
         failed: storage.failed,
+        problems: storage.problems,
         total_bytes: storage.total_bytes,
         usable_bytes: storage.usable_bytes,
         replicas: storage.replicas.into_iter().map(size).collect(),

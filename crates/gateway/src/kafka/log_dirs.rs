@@ -118,6 +118,7 @@ mod tests {
         BrokerStorage {
             log_dir: "/data/logs".to_owned(),
             failed: false,
+            problems: Vec::new(),
             total_bytes: Some(100),
             usable_bytes: None,
             replicas: vec![(name("a", 0), 7), (name("a", 2), 8), (name("b", 1), 9)],

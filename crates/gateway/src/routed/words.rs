@@ -75,6 +75,7 @@ pub(super) fn storage(answer: proto::DescribeStorageResponse) -> Result<BrokerSt
     Ok(BrokerStorage {
         log_dir: answer.log_dir,
         failed: answer.failed,
+        problems: answer.problems,
         total_bytes: answer.total_bytes,
         usable_bytes: answer.usable_bytes,
         replicas: answer.replicas.into_iter().map(size).collect::<Result<_, _>>()?,

@@ -13,7 +13,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use thalweg_env::fs::{EntryKind, File, Fs, OpenMode, is_out_of_space, remove_file_if_there};
+use thalweg_env::fs::{
+    EntryKind, File, Fs, OpenMode, check_present, is_out_of_space, remove_file_if_there,
+};
 use thalweg_storage::frame::{self, ScanEnd, ScanOptions, Verdict};
 
 use super::contents::Contents;
@@ -154,6 +156,11 @@ impl Files {
             self.segments.remove(0);
         }
         Ok(())
+    }
+
+    /// Fails when the file being written has lost its name: it still takes writes, which no start would find.
+    pub(super) fn check_present(&self) -> std::io::Result<()> {
+        check_present(&*self.fs, &path_of(&self.dir, self.active_base()))
     }
 
     fn active_base(&self) -> u64 {

@@ -30,6 +30,9 @@ const GROUP_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// How long nothing must come before the log is sealed: long enough that a busy log never pays for seals.
 const SEAL_AFTER: Duration = Duration::from_millis(50);
 
+/// How often an idle log looks whether its file is still there.
+const PRESENCE_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Between two attempts to write on a full disk.
 const NO_SPACE_PAUSE: Duration = Duration::from_millis(100);
 
@@ -54,6 +57,7 @@ pub struct LogCounters {
     flush_count: AtomicU64,
     record_count: AtomicU64,
     seal_count: AtomicU64,
+    has_failed: AtomicBool,
 }
 
 impl LogCounters {
@@ -65,6 +69,11 @@ impl LogCounters {
     /// Votes, entries, truncations and purges made durable.
     pub fn record_count(&self) -> u64 {
         self.record_count.load(Ordering::Relaxed)
+    }
+
+    /// Whether the log takes nothing more until a restart.
+    pub fn has_failed(&self) -> bool {
+        self.has_failed.load(Ordering::Relaxed)
     }
 
     /// Flushes of seals.
@@ -199,17 +208,13 @@ impl Flusher {
     fn run(mut self, waiting: &Receiver<Order>) {
         let mut closing = false;
         while !closing {
-            let first = if self.sealed {
-                waiting.recv().map_err(RecvTimeoutError::from)
-            } else {
-                waiting.recv_timeout(SEAL_AFTER)
-            };
-            match first {
+            match waiting.recv_timeout(if self.sealed { PRESENCE_INTERVAL } else { SEAL_AFTER }) {
                 Ok(Order::Job(first)) => {
                     let (group, close) = gather(first, waiting);
                     self.commit(group);
                     closing = close;
                 }
+                Err(RecvTimeoutError::Timeout) if self.sealed => self.check_presence(),
                 Err(RecvTimeoutError::Timeout) => self.seal(),
                 Ok(Order::Close) | Err(RecvTimeoutError::Disconnected) => closing = true,
             }
@@ -235,6 +240,7 @@ impl Flusher {
         }
         let records = || group.iter().flat_map(|job| &job.records);
         self.write_patiently(group)?;
+        self.files.check_present()?;
         self.ballast.replenish();
         self.sealed = false;
         let mut purged = None;
@@ -296,8 +302,17 @@ impl Flusher {
         }
     }
 
+    fn check_presence(&mut self) {
+        if self.failed.is_none()
+            && let Err(error) = self.files.check_present()
+        {
+            self.fail(error);
+        }
+    }
+
     fn fail(&mut self, error: io::Error) -> Arc<io::Error> {
         tracing::error!(%error, "the Raft log failed; this node takes no further part until it is restarted");
+        self.counters.has_failed.store(true, Ordering::Relaxed);
         let error = Arc::new(error);
         self.failed = Some(error.clone());
         error

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Condvar, Mutex, RwLock};
-use thalweg_env::fs::{self, Ballast, DirLock, EntryKind as FsEntry, Fs};
+use thalweg_env::fs::{self, Ballast, EntryKind as FsEntry, Fs};
 use thalweg_record::BatchHeader;
 use thalweg_types::{
     BrokerEpoch, DirId, Offset, Timestamp, TopicIdPartition, TopicPartition, Uuid,
@@ -43,7 +43,7 @@ pub(super) fn jitter_seed(id: TopicIdPartition) -> u64 {
     half ^ u64::from(id.partition.0.cast_unsigned())
 }
 
-pub(super) fn open(options: LogDirOptions) -> Result<(Inner, Box<dyn DirLock>), OpenError> {
+pub(super) fn open(options: LogDirOptions) -> Result<Inner, OpenError> {
     let fs = Arc::clone(&options.fs);
     let path = options.path.clone();
     let at = |operation| {
@@ -104,7 +104,7 @@ pub(super) fn open(options: LogDirOptions) -> Result<(Inner, Box<dyn DirLock>), 
     }
     shared.journal.set(journal).expect("a new dir has no journal yet");
     shared.measure_space();
-    let inner = Inner {
+    Ok(Inner {
         shared,
         logs: RwLock::new(logs.into_iter().map(|(id, log)| (id, Arc::new(log))).collect()),
         folders: Mutex::new(()),
@@ -117,8 +117,8 @@ pub(super) fn open(options: LogDirOptions) -> Result<(Inner, Box<dyn DirLock>), 
         flushing: Mutex::default(),
         writing: Mutex::default(),
         trash: Mutex::new(trash),
-    };
-    Ok((inner, lock))
+        lock,
+    })
 }
 
 fn shared(options: &LogDirOptions, volume: Option<Box<dyn fs::Volume>>) -> Shared {

@@ -10,6 +10,7 @@ use thalweg_env::fs;
 use thalweg_types::{Offset, TopicIdPartition};
 
 use super::Inner;
+use super::presence::Presence;
 use crate::checkpoint::{self, LogCheckpoint};
 use crate::error::{DirFailed, StorageError, WriteError};
 use crate::layout;
@@ -119,12 +120,14 @@ pub(super) struct Writing {
     put_off_since_ns: Option<u64>,
     /// Passes that are still to sync each file by itself.
     alone_passes: u32,
+    presence: Presence,
 }
 
 impl Inner {
     pub(super) fn step_write_behind(&self) -> Result<bool, StorageError> {
         let mut writing = self.writing.lock();
         self.shared.check_health()?;
+        self.check_presence(&mut writing.presence)?;
         // First, because it makes space for the rest.
         let mut done = self.empty_trash();
         self.shared.measure_space();

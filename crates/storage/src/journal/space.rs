@@ -24,6 +24,13 @@ impl Journal {
         self.inner.lock().position
     }
 
+    /// The files that are in use or ready for it.
+    pub(crate) fn paths(&self) -> Vec<PathBuf> {
+        let inner = self.inner.lock();
+        let used = inner.live.iter().chain([&inner.active]).map(|generation| &generation.slot);
+        used.chain(&inner.free).map(|slot| file_path(&self.dir, slot.number)).collect()
+    }
+
     /// Whether frames go past the page cache. If not, each further file in use is that much of the cache touched for the first time.
     pub(crate) fn is_staged(&self) -> bool {
         self.inner.lock().stage.is_some()

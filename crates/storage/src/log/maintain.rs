@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use thalweg_env::fs::{is_out_of_space, remove_file_if_there};
+use thalweg_env::fs::{check_present, is_out_of_space, remove_file_if_there};
 use thalweg_types::{Offset, Timestamp};
 
 use super::{Log, State};
@@ -163,6 +163,15 @@ impl Log {
             segment.abandon();
         }
         Ok(())
+    }
+
+    /// Fails when the newest segment, or the folder of a log without any, has lost its name.
+    pub(crate) fn check_present(&self) -> io::Result<()> {
+        // While its files are being changed, the next look will do.
+        let Some(_files) = self.files.try_lock() else { return Ok(()) };
+        let newest =
+            self.state.lock().segments.values().next_back().map(|segment| segment.path("log"));
+        check_present(&*self.shared.fs, newest.as_deref().unwrap_or(&self.folder))
     }
 
     pub(crate) fn folder(&self) -> &std::path::Path {

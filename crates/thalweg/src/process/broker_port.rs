@@ -153,6 +153,11 @@ impl BrokerPort for LocalBroker {
         self.broker.served(index).await;
     }
 
+    async fn hosting_failure(&self, topic: &str, index: LogIndex) -> Option<Error> {
+        self.broker.served(index).await;
+        self.broker.hosting_failure(topic)
+    }
+
     async fn describe_storage(&self, broker: NodeId, sizes: bool) -> Result<BrokerStorage, Error> {
         if broker != self.broker.node_id() {
             return Err(Error::invalid_request(format!("there is no broker {broker}")));
@@ -161,6 +166,7 @@ impl BrokerPort for LocalBroker {
         Ok(BrokerStorage {
             log_dir: report.log_dir,
             failed: report.failed,
+            problems: report.problems,
             total_bytes: report.total_bytes,
             usable_bytes: report.usable_bytes,
             replicas: report.replicas,

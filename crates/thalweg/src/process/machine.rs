@@ -89,6 +89,16 @@ impl Machine {
         });
     }
 
+    /// Whether the only controller can still write.
+    pub(super) fn check_metadata_log(&self, standing: StandingWatch) {
+        self.readiness.check("metadata log", move || match standing.now() {
+            Standing::Stopped => {
+                Err("failed, see the log; nothing can be changed until a restart".to_owned())
+            }
+            _ => Ok(()),
+        });
+    }
+
     /// Whether the controllers take this node for alive.
     pub(super) fn check_session(&self, session: &NodeSession) {
         let standing = session.standing();
@@ -105,10 +115,9 @@ impl Machine {
         // Weak, so that an answer under way does not keep the log directory open.
         let weak = Arc::downgrade(broker);
         self.readiness.check("log directory", move || match weak.upgrade() {
-            Some(broker) if broker.log_dir_failed() => {
-                Err("failed; nothing is acknowledged until a restart".to_owned())
-            }
-            Some(_) => Ok(()),
+            Some(broker) => broker.log_dir_failure().map_or(Ok(()), |failure| {
+                Err(format!("failed; nothing is acknowledged until a restart: {failure}"))
+            }),
             None => Err("closed".to_owned()),
         });
         let weak = Arc::downgrade(broker);

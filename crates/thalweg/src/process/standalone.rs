@@ -74,6 +74,7 @@ impl Composition for Standalone {
         let events = LogEvents::new();
         let (controller, log_dir) =
             open_data_dir(settings, &data_dir, &machine, &configs, &events).await?;
+        machine.check_metadata_log(controller.standing());
         let (internal, connector) = Server::new(ServerOptions::default())
             .serve_in_memory(Routes::new().with(controller.service()));
         let channel = channel_in_memory(connector);

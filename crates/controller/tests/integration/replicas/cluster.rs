@@ -77,6 +77,7 @@ impl Cluster {
             applied_index,
             want_shutdown,
             disk_full: false,
+            log_dir_failed: false,
         };
         self.client.heartbeat(heartbeat).await.unwrap().into_inner()
     }

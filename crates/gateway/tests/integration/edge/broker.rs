@@ -260,6 +260,7 @@ impl BrokerPort for MemoryBroker {
         Ok(BrokerStorage {
             log_dir: "/memory".to_owned(),
             failed: false,
+            problems: Vec::new(),
             total_bytes: Some(1_000),
             usable_bytes: Some(400),
             replicas: if sizes { replicas.collect() } else { Vec::new() },

@@ -29,7 +29,7 @@ pub(super) struct Creation<'a> {
 
 impl<'a> Creation<'a> {
     pub(super) fn new(image: &Image, seed: u64, policy: &'a Policy) -> Self {
-        let placement = Placement::new(image, seed);
+        let placement = Placement::new(image, seed).without(&policy.failed_brokers);
         let image = image.clone();
         let records = Vec::new();
         Self { policy, image, placement, records, partition_count: 0, folded_names: None }

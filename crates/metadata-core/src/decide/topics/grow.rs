@@ -20,7 +20,12 @@ pub(super) struct Growth<'a> {
 
 impl<'a> Growth<'a> {
     pub(super) fn new(image: &'a Image, seed: u64, policy: &'a Policy) -> Self {
-        Self { image, policy, placement: Placement::new(image, seed), records: Vec::new() }
+        Self {
+            image,
+            policy,
+            placement: Placement::new(image, seed).without(&policy.failed_brokers),
+            records: Vec::new(),
+        }
     }
 
     pub(super) fn into_records(self) -> Vec<Record> {

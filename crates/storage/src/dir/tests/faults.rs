@@ -21,7 +21,7 @@ fn after_a_failed_flush_nothing_is_acknowledged_any_more() {
     assert_eq!(bench.heard.flushed.lock().len(), 1);
     assert_eq!(bench.heard.failures.load(Ordering::Relaxed), 1);
     let refused = append(&log, batch(&[b"no"], 3, None)).unwrap_err();
-    assert!(matches!(refused, AppendError::Failed(_)));
+    assert!(matches!(refused, AppendError::Offline(_)));
     assert_eq!(refused.code(), ErrorCode::KafkaStorageError);
     assert!(dir.step_write_behind().is_err() && dir.shutdown().is_err());
 }
@@ -278,4 +278,28 @@ fn a_dir_is_used_by_one_process_and_keeps_its_identity() {
     assert_eq!(bench.open().meta(), meta);
     bench.fs.remove_file(Path::new("/data/storage.meta")).unwrap();
     assert!(matches!(LogDir::open(bench.options.clone()), Err(OpenError::Corrupt { .. })));
+}
+
+#[test]
+fn a_file_that_is_removed_while_it_is_written_fails_the_dir() {
+    for name in
+        ["storage.meta", "journal", "orders-0", "orders-0/00000000000000000000.log", "orders-1"]
+    {
+        let bench = Bench::new(1);
+        let dir = bench.open();
+        let (log, _empty) = (new_log(&dir, 0), new_log(&dir, 1));
+        append(&log, batch(&[b"a"], 1, None)).unwrap();
+        dir.write_all_behind().unwrap();
+        let a_second_later = || {
+            bench.clock.advance_ms(1_000);
+            dir.step_write_behind()
+        };
+        a_second_later().unwrap();
+
+        bench.fs.rename(&dir.path().join(name), Path::new("/elsewhere")).unwrap();
+        assert!(a_second_later().is_err(), "{name}");
+        let refused = append(&log, batch(&[b"b"], 1, None)).unwrap_err();
+        assert!(refused.to_string().contains(name), "{refused}");
+        assert_eq!(refused.outcome(), thalweg_types::Outcome::NotApplied);
+    }
 }

@@ -92,12 +92,17 @@ fn storage(broker: &proto::BrokerStorage, findings: &mut Vec<Finding>) {
         return;
     }
     if broker.failed {
+        let reason = broker.problems.first().map_or("see its log", String::as_str);
         findings.push(Finding::error(
             "disk",
-            format!("broker {id} cannot write to {}", broker.log_dir),
-            "see its log for the disk's error, mend that, and restart it; others lead meanwhile",
+            format!("broker {id} cannot write to {}: {reason}", broker.log_dir),
+            "mend that and restart the broker; others lead meanwhile",
         ));
         return;
+    }
+    for problem in &broker.problems {
+        let advice = "mend that; the broker tries again every second";
+        findings.push(Finding::error("disk", format!("broker {id} {problem}"), advice));
     }
     if let (Some(total), Some(usable)) = (broker.total_bytes, broker.usable_bytes) {
         let percent = usable.saturating_mul(100) / total.max(1);
