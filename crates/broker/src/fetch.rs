@@ -128,11 +128,7 @@ pub async fn fetch(
     }
     let mut lease = Lease::default();
     if let Some(memory) = memory {
-        let allowance = memory.allowance();
-        if look.bytes > allowance {
-            look = self::look(call, allowance);
-        }
-        lease = memory.take(look.bytes).await;
+        (look, lease) = fit_into(memory, call, look).await;
     }
     let mut on_disk = Vec::new();
     let load = |(at, found): (usize, Result<Found, FetchError>)| load(at, found?, &mut on_disk);
@@ -187,6 +183,46 @@ pub async fn list_offset(
     }))
 }
 
+/// Cuts what was found down to what memory allows, and takes that memory before anything is read.
+async fn fit_into(memory: &FetchMemory, call: &FetchCall, mut found: Look) -> (Look, Lease) {
+    let allowance = memory.allowance();
+    if found.bytes > allowance {
+        found = look(call, allowance.min(call.max_bytes));
+    }
+    let bytes = found.bytes + first_batch_excess(call, &found).await;
+    if let Some(lease) = memory.try_take(bytes) {
+        return (found, lease);
+    }
+    // Batches that were found in the tail would stay in memory, uncounted, for as long as this waits.
+    let max_bytes = found.bytes.min(call.max_bytes);
+    drop(found);
+    let lease = memory.take(bytes).await;
+    (look(call, max_bytes), lease)
+}
+
+/// By how much the first batch on disk is larger than was counted for it: it is sent whole, whatever the limits.
+async fn first_batch_excess(call: &FetchCall, look: &Look) -> usize {
+    let first = call.in_order().zip(&look.found).find_map(|(wanted, found)| match found {
+        Ok(Found::Slice { slice, .. }) => {
+            Some((wanted.target.as_ref().ok()?, slice.chunks.first()?, slice.bytes))
+        }
+        _ => None,
+    });
+    let Some((partition, Chunk::File(range), counted)) = first else { return 0 };
+    // Readers with the usual limit, about that of a batch, are spared the extra read.
+    if counted >= partition.rules().batch_bytes_max / 4 * 3 {
+        return 0;
+    }
+    let bytes = match range.first_batch_bytes_cached() {
+        Some(bytes) => bytes,
+        None => {
+            let range = range.clone();
+            blocking(move || range.first_batch_bytes()).await
+        }
+    };
+    bytes.saturating_sub(counted)
+}
+
 async fn wait_for_more(call: &FetchCall) -> Look {
     let deadline = Instant::now() + call.max_wait;
     let registration = Registration::new(&call.partitions);
@@ -204,8 +240,7 @@ async fn wait_for_more(call: &FetchCall) -> Look {
 fn look(call: &FetchCall, max_bytes: usize) -> Look {
     let mut look =
         Look { found: Vec::with_capacity(call.partitions.len()), bytes: 0, is_final: false };
-    let (late, early) = call.partitions.split_at(call.first());
-    for wanted in early.iter().chain(late) {
+    for wanted in call.in_order() {
         let found = look_at(wanted, call, max_bytes, look.bytes);
         match &found {
             Ok(Found::Slice { slice, .. }) => look.bytes += slice.bytes,
@@ -305,6 +340,12 @@ fn readable_end(view: &View, isolation: IsolationLevel) -> Offset {
 }
 
 impl FetchCall {
+    /// The partitions in the order of looking.
+    fn in_order(&self) -> impl Iterator<Item = &FetchPartition> {
+        let (late, early) = self.partitions.split_at(self.first());
+        early.iter().chain(late)
+    }
+
     fn first(&self) -> usize {
         self.first.min(self.partitions.len())
     }

@@ -86,7 +86,7 @@ pub trait Backend: Send + Sync + 'static {
     }
 
     /// Answers one request. Requests of one connection are first polled in the order of their arrival, so whatever happens before the
-    /// first `await` happens in that order; after it they overlap.
+    /// first `await` happens in that order; after it they overlap. Only a fetch behind another fetch begins later.
     fn handle(
         self: &Arc<Self>,
         context: RequestContext,

@@ -62,7 +62,7 @@ pub struct ListenerOptions {
     /// Bytes of requests of all connections, read in part or unanswered, after which further ones wait in their sockets. At least
     /// `frame_bytes_max`; one request at a time may exceed it.
     pub request_bytes_max: usize,
-    /// Bytes of answers not taken by the clients of all connections after which no further request is begun.
+    /// Bytes of answers not taken by the clients of all connections after which only requests with small answers are begun.
     pub unsent_bytes_max: usize,
     /// Connections at a time; further ones are closed at once.
     pub connections_max: usize,

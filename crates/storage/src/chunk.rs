@@ -24,7 +24,7 @@ const WALK_BYTES: usize = 64 << 10;
 pub struct ReadSlice {
     /// In offset order. Either batches from memory, or exactly one file range; empty at the end of what may be read.
     pub chunks: Vec<Chunk>,
-    /// Bytes in `chunks`; for a file range, how many it gives at most.
+    /// Bytes in `chunks`; for a file range, how many it gives at most, but for a first batch that is larger.
     pub bytes: usize,
 }
 
@@ -84,6 +84,22 @@ impl FileRange {
             Err(_) if self.segment.is_cut() => Ok(self.nothing()),
             read => read.inspect_err(|error| self.segment.note_damage(error)),
         }
+    }
+
+    /// Size of the first batch, which a read may give although it is above the limit; 0 where the read will fail or find nothing. May wait
+    /// for the disk.
+    pub fn first_batch_bytes(&self) -> usize {
+        self.measure_first(Patience::Wait).unwrap_or(0)
+    }
+
+    /// The same without waiting for the disk; `None` when something is not in memory.
+    pub fn first_batch_bytes_cached(&self) -> Option<usize> {
+        self.measure_first(Patience::CachedOnly)
+    }
+
+    fn measure_first(&self, patience: Patience) -> Option<usize> {
+        let first = self.segment.locate(self.from, patience).ok()?;
+        Some(first.map_or(0, |first| first.header.size_bytes()))
     }
 
     fn nothing(&self) -> FileSlice {

@@ -32,7 +32,8 @@ impl ReadBuffers {
     /// At least `bytes` bytes, with anything in them.
     pub(crate) fn take(&self, bytes: usize) -> BlockBuffer {
         let mut spare = self.spare.lock();
-        let fitting = spare.iter().position(|b| b.len() >= bytes && b.len() / 4 <= bytes);
+        let fitting =
+            spare.iter().position(|b| (bytes..=2 * bytes.max(SIZE_STEP_BYTES)).contains(&b.len()));
         match fitting {
             Some(at) => spare.swap_remove(at),
             None => {

@@ -3,7 +3,8 @@
 //! An answer takes what it needs when its records are found, and gives it back piece by piece as it is sent. A reader that does not
 //! read keeps its part; so the more is taken, the less one answer may be: a quarter of what is left above a reserve, and within
 //! the reserve some tens of kilobytes or one batch. Readers that ask for little are served from the reserve while those who ask for
-//! much fill up the rest. When nothing is left, answers wait in the order in which they became ready.
+//! much fill up the rest. When nothing is left, answers wait in the order in which they became ready; small ones, as
+//! readers that keep up get them, pass that line with an eighth of the budget on top.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,6 +19,8 @@ const ALLOWANCE_MIN_BYTES: usize = 64 * 1024;
 pub struct FetchMemory {
     bytes: Arc<Semaphore>,
     bytes_max: usize,
+    /// For small answers while the budget is used up.
+    express: Arc<Semaphore>,
     waiting: AtomicUsize,
 }
 
@@ -43,7 +46,8 @@ impl FetchMemory {
         // Permits are asked for in 32 bits.
         let bytes_max = bytes_max.clamp(4 * ALLOWANCE_MIN_BYTES, u32::MAX as usize);
         let bytes = Arc::new(Semaphore::new(bytes_max));
-        Self { bytes, bytes_max, waiting: AtomicUsize::new(0) }
+        let express = Arc::new(Semaphore::new(bytes_max / 8));
+        Self { bytes, bytes_max, express, waiting: AtomicUsize::new(0) }
     }
 
     /// Whether answers wait until others have been sent.
@@ -64,7 +68,9 @@ impl FetchMemory {
             return Some(Lease::default());
         }
         let permits = u32::try_from(bytes.min(self.bytes_max)).unwrap_or(u32::MAX);
-        Arc::clone(&self.bytes).try_acquire_many_owned(permits).ok().map(Lease::of)
+        let take = |from: &Arc<Semaphore>| Arc::clone(from).try_acquire_many_owned(permits).ok();
+        let express = || (bytes <= ALLOWANCE_MIN_BYTES).then(|| take(&self.express))?;
+        take(&self.bytes).or_else(express).map(Lease::of)
     }
 
     /// Takes memory for an answer, waiting in line if there is none.
@@ -200,10 +206,11 @@ mod tests {
         };
         let first = wait(MIB);
         tokio::task::yield_now().await;
-        let second = wait(1);
+        let second = wait(ALLOWANCE_MIN_BYTES + 1);
         tokio::task::yield_now().await;
         assert!(memory.is_short());
         assert!(!first.is_finished() && !second.is_finished());
+        assert!(memory.try_take(1000).is_some(), "a small answer does not wait");
 
         drop(all);
         let first = first.await.unwrap();

@@ -13,6 +13,9 @@ use super::Accepted;
 use super::counters::Counters;
 use super::places::Places;
 
+/// What the kernel takes of a connection's answers beyond those that are on the wire.
+const KERNEL_UNSENT_BYTES_MAX: u32 = 512 * 1024;
+
 /// First and longest pause after a failed accept. Without one, a process out of file descriptors would spin.
 const BACK_OFF_MIN: Duration = Duration::from_millis(5);
 const BACK_OFF_MAX: Duration = Duration::from_secs(1);
@@ -53,6 +56,8 @@ impl Acceptor {
             let Some(place) = places.take(peer.ip(), &counters) else {
                 continue;
             };
+            // Only a wish: without it, the kernel keeps megabytes for every slow reader, at this process's expense.
+            let _ = socket2::SockRef::from(&socket).set_tcp_notsent_lowat(KERNEL_UNSENT_BYTES_MAX);
             // Answers are small and awaited; waiting to fill a packet would delay them.
             let prepared = socket.set_nodelay(true).and_then(|()| socket.into_std());
             let Ok(socket) = prepared else {

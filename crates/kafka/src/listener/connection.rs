@@ -5,7 +5,8 @@
 //! ```
 //!
 //! All of it is one task that is polled as a whole. A request is polled for the first time as soon as it is read, so requests begin in
-//! order; what does not finish at once waits in its slot while later ones are read, and answers leave from the front only.
+//! order; what does not finish at once waits in its slot while later ones are read, and answers leave from the front only. Fetches are
+//! the exception: one begins when the client has taken the answer to the one before, so a slow reader holds one answer and no more.
 //! Limits: unanswered requests and their bytes, and answers that the client does not take; at a limit nothing more is read. Two more are
 //! shared by all connections: memory for requests ([`RequestMemory`](super::memory::RequestMemory)) and bytes of answers that clients do
 //! not take ([`Unsent`](super::unsent::Unsent)). Whoever holds some of these while others wait must get on: a client that sends or takes
@@ -29,11 +30,11 @@ use super::frames::Frames;
 use super::log_limit::escaped;
 use super::memory::{Granted, Share, UNCOUNTED_BYTES_MAX};
 use super::requests::{self, Client, Question, Refused};
-use super::unsent::UnsentShare;
+use super::unsent::{UnsentShare, has_small_answer};
 use super::write_queue::WriteQueue;
 use super::{Accepted, Shared};
 use crate::backend::{Backend, Reply};
-use crate::messages::Request;
+use crate::messages::{ApiKey, Request};
 
 /// Bytes of answers that may wait for the client before no further request is read.
 const UNSENT_BYTES_MAX: usize = 256 * 1024;
@@ -82,8 +83,16 @@ struct Slot {
 }
 
 enum SlotState {
+    /// A fetch behind another one: not polled yet.
+    Deferred(Answer),
     Waiting(Answer),
     Ready(Reply),
+}
+
+impl Slot {
+    fn is_fetch(&self) -> bool {
+        self.question.key == ApiKey::Fetch
+    }
 }
 
 /// Serves the connection to its end.
@@ -141,6 +150,7 @@ impl<B: Backend> Connection<B> {
     /// Ready when the connection is to be closed: everything answered, or broken.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
+            let had_unsent = !self.queue.is_empty();
             let was_held = self.poll_read(context)?;
             self.poll_waiting(context);
             self.collect_answers();
@@ -155,8 +165,12 @@ impl<B: Backend> Connection<B> {
             if !self.is_reading && self.slots.is_empty() && self.queue.is_empty() {
                 return Poll::Ready(Ok(()));
             }
+            if self.begin_deferred() {
+                continue;
+            }
             // Reading stopped at a limit that the answers just sent have lifted.
-            if !(was_held && self.may_read()) {
+            let may_pass_gate = self.gate.is_some() && had_unsent && self.queue.is_empty();
+            if !((was_held || may_pass_gate) && self.may_read()) {
                 break;
             }
         }
@@ -216,12 +230,14 @@ impl<B: Backend> Connection<B> {
         Ok(true)
     }
 
-    /// Ready when further requests may begin: clients take their answers, by and large.
+    /// Ready when the next request may begin: clients take their answers, by and large, or this one does and asks for little.
     fn poll_gate(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        if self.gate.is_none() {
-            if !self.shared.unsent.is_full() {
-                return Poll::Ready(());
-            }
+        if self.gate.is_none() && !self.shared.unsent.is_full() {
+            return Poll::Ready(());
+        }
+        if self.queue.is_empty() && self.frames.api_key().is_none_or(has_small_answer) {
+            self.gate = None;
+        } else if self.gate.is_none() {
             self.gate = Some(Box::pin(Arc::clone(&self.shared.unsent).until_room()));
         }
         if let Some(gate) = &mut self.gate {
@@ -290,9 +306,13 @@ impl<B: Backend> Connection<B> {
         let backend = Arc::clone(&self.shared.backend);
         let mut answer: Answer =
             Box::pin(async move { backend.handle(request_context, parsed.request).await });
-        let state = match answer.as_mut().poll(context) {
-            Poll::Ready(reply) => SlotState::Ready(reply),
-            Poll::Pending => SlotState::Waiting(answer),
+        let state = if question.key == ApiKey::Fetch && self.slots.iter().any(Slot::is_fetch) {
+            SlotState::Deferred(answer)
+        } else {
+            match answer.as_mut().poll(context) {
+                Poll::Ready(reply) => SlotState::Ready(reply),
+                Poll::Pending => SlotState::Waiting(answer),
+            }
         };
         self.push_slot(Slot { question, request_bytes, _share: share, state });
     }
@@ -303,6 +323,20 @@ impl<B: Backend> Connection<B> {
     }
 
     // ---- out ----
+
+    /// Lets the first fetch begin, if it was deferred and the client has caught up. Says whether it did.
+    fn begin_deferred(&mut self) -> bool {
+        let first = self.slots.iter_mut().find(|slot| slot.is_fetch());
+        let Some(Slot { state: state @ SlotState::Deferred(_), .. }) = first else { return false };
+        if self.queue.bytes() >= UNSENT_BYTES_MAX {
+            return false;
+        }
+        if let SlotState::Deferred(answer) = std::mem::replace(state, SlotState::Ready(Reply::None))
+        {
+            *state = SlotState::Waiting(answer);
+        }
+        true
+    }
 
     fn poll_waiting(&mut self, context: &mut Context<'_>) {
         for slot in &mut self.slots {
@@ -395,7 +429,8 @@ impl<B: Backend> Connection<B> {
 
     /// Whether it holds something that another connection waits for.
     fn is_in_the_way(&self) -> bool {
-        let holds_memory = self.share.bytes() > 0 && self.wait.is_none();
+        let holds_memory = self.share.bytes() > 0 && self.wait.is_none()
+            || !self.queue.is_empty() && self.slots_bytes > UNCOUNTED_BYTES_MAX;
         holds_memory && self.shared.memory.is_short()
             || !self.queue.is_empty()
                 && (self.shared.unsent.is_full() || self.shared.backend.is_short_of_memory())

@@ -102,6 +102,16 @@ impl Frames {
         Ok(bytes)
     }
 
+    /// The api key of the next frame, once that much of it has arrived.
+    pub(super) fn api_key(&self) -> Option<i16> {
+        let start = if self.body_bytes.is_some() {
+            &self.body[..]
+        } else {
+            self.ahead.get(LENGTH_BYTES..)?
+        };
+        start.first_chunk().copied().map(i16::from_be_bytes)
+    }
+
     /// The frame being read: its whole length, and how much of it is here.
     pub(super) fn unfinished(&self) -> Option<(usize, usize)> {
         self.body_bytes.map(|bytes| (bytes, self.body.len()))

@@ -1,13 +1,32 @@
 //! Bytes of answers that clients have not taken yet, over all connections of a listener.
 //!
 //! An answer is encoded when it is ready, whether or not its client is there to read it. One connection is bounded by itself; this is
-//! for ten thousand of them, each with one large answer that nobody takes. Beyond the limit no connection begins another request, until
-//! clients have taken some of theirs, or were closed for not taking any.
+//! for ten thousand of them, each with one large answer that nobody takes. Beyond the limit no request is begun whose answer may be
+//! large, until clients have taken some of theirs, or were closed for not taking any. Producers and members of groups go on.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::Notify;
+
+use crate::messages::ApiKey;
+
+/// Calls whose answers are about as small as their requests: they need not wait for other clients.
+const SMALL_ANSWERS: [ApiKey; 9] = [
+    ApiKey::Produce,
+    ApiKey::InitProducerId,
+    ApiKey::ApiVersions,
+    ApiKey::ListOffsets,
+    ApiKey::FindCoordinator,
+    ApiKey::OffsetCommit,
+    ApiKey::Heartbeat,
+    ApiKey::ConsumerGroupHeartbeat,
+    ApiKey::LeaveGroup,
+];
+
+pub(super) fn has_small_answer(api_key: i16) -> bool {
+    SMALL_ANSWERS.iter().any(|key| *key as i16 == api_key)
+}
 
 #[derive(Debug)]
 pub(super) struct Unsent {

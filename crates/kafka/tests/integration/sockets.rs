@@ -285,14 +285,15 @@ fn a_parked_request_does_not_keep_the_connection_of_a_client_that_left() {
 fn requests_begin_in_order_and_wait_in_the_socket_beyond_the_limit() {
     let served = serve(|options| options.in_flight_max = 4);
     let mut socket = served.connect();
-    let requests: Vec<u8> = (0..10).flat_map(|id| fetch(id, 1000, 10)).collect();
-    socket.write_all(&requests).expect("writes");
-    served.wait_until("four are parked", |served| served.echo.parked.load(Ordering::SeqCst) == 4);
+    let requests: Vec<u8> = (1..10).flat_map(metadata).collect();
+    socket.write_all(&[fetch(0, 1000, 10), requests].concat()).expect("writes");
+    served.wait_until("four have begun", |served| served.echo.handled.load(Ordering::SeqCst) == 4);
     std::thread::sleep(Duration::from_millis(50));
-    assert_eq!(served.echo.parked.load(Ordering::SeqCst), 4);
-    served.echo.release.add_permits(10);
-    for id in 0..10 {
-        assert_eq!(answer::<FetchResponse>(&mut socket, 12, 1).0, id);
+    assert_eq!(served.echo.handled.load(Ordering::SeqCst), 4);
+    served.echo.release.add_permits(1);
+    assert_eq!(answer::<FetchResponse>(&mut socket, 12, 1).0, 0);
+    for id in 1..10 {
+        assert_eq!(answer::<MetadataResponse>(&mut socket, 9, 1).1.controller_id, id);
     }
 }
 
@@ -300,13 +301,13 @@ fn requests_begin_in_order_and_wait_in_the_socket_beyond_the_limit() {
 fn requests_wait_in_the_socket_beyond_the_byte_limit() {
     let served = serve(|options| options.in_flight_bytes_max = 1);
     let mut socket = served.connect();
-    socket.write_all(&[fetch(1, 1000, 10), fetch(2, 1000, 10)].concat()).expect("writes");
+    socket.write_all(&[fetch(1, 1000, 10), metadata(2)].concat()).expect("writes");
     served.wait_until("one is parked", |served| served.echo.parked.load(Ordering::SeqCst) == 1);
     std::thread::sleep(Duration::from_millis(50));
-    assert_eq!(served.echo.parked.load(Ordering::SeqCst), 1);
-    served.echo.release.add_permits(2);
+    assert_eq!(served.echo.handled.load(Ordering::SeqCst), 1);
+    served.echo.release.add_permits(1);
     assert_eq!(answer::<FetchResponse>(&mut socket, 12, 1).0, 1);
-    assert_eq!(answer::<FetchResponse>(&mut socket, 12, 1).0, 2);
+    assert_eq!(answer::<MetadataResponse>(&mut socket, 9, 1).0, 2);
 }
 
 #[test]
@@ -418,6 +419,28 @@ fn answers_that_nobody_takes_hold_up_further_requests_until_their_connections_ar
     socket.write_all(&metadata(5)).expect("writes");
     assert_eq!(answer::<MetadataResponse>(&mut socket, 9, 1).0, 5);
     assert!(served.handle.counters().snapshot().connections_idle > 0);
+}
+
+#[test]
+fn a_slow_reader_holds_one_answer_and_no_producer() {
+    let served = serve(|options| {
+        options.unsent_bytes_max = MIB;
+        options.stall_timeout = 10 * PATIENCE;
+    });
+    let mut slow = served.connect();
+    let requests: Vec<u8> = (0..4).flat_map(|id| fetch(id, 0, 16 * MIB as i32)).collect();
+    slow.write_all(&requests).expect("writes");
+    slow.peek(&mut [0]).expect("an answer begins");
+
+    let mut producer = served.connect();
+    for id in 0..3 {
+        producer.write_all(&produce(id, 1, 100_000)).expect("writes");
+        assert_eq!(answer::<ProduceResponse>(&mut producer, 7, 0).0, id);
+    }
+    assert_eq!(served.echo.handled.load(Ordering::SeqCst), 1 + 3);
+    for id in 0..4 {
+        assert_eq!(answer::<FetchResponse>(&mut slow, 12, 1).0, id);
+    }
 }
 
 #[test]

@@ -317,7 +317,7 @@ pub const KEYS: &[Key] = &[
         256 * MIB,
         MIB,
         4 * GIB - 1,
-        "Memory for answers that clients have not taken yet; fetches are answered with less as it fills, and at the limit no request is begun.",
+        "Memory for answers that clients have not taken yet; fetches are answered with less as it fills, and at the limit only requests with small answers, such as Produce, are begun.",
     ),
     Key::integer(
         "broker.kafka.connections_max",
@@ -531,7 +531,7 @@ pub const KEYS: &[Key] = &[
         256 * MIB,
         MIB,
         4 * GIB - 1,
-        "Memory for answers that clients have not taken yet; fetches are answered with less as it fills, and at the limit no request is begun.",
+        "Memory for answers that clients have not taken yet; fetches are answered with less as it fills, and at the limit only requests with small answers, such as Produce, are begun.",
     )
     .in_cluster_only(),
     Key::integer(
