@@ -71,6 +71,11 @@ pub enum Default {
     Integer(i64),
     Boolean(bool),
     Text(&'static str),
+    /// `bytes`, but no more than one `divisor`th of the memory that this process may use.
+    Memory {
+        bytes: i64,
+        divisor: u32,
+    },
     /// The number of processors this process may use.
     Processors,
     /// The host of the address under another key, or this machine's host name when that is every interface.
@@ -90,6 +95,13 @@ impl Key {
         doc: &'static str,
     ) -> Self {
         Self::new(path, Kind::Integer { min, max }, Default::Integer(default), doc)
+    }
+
+    /// Lowers the default to this part of the memory where there is little.
+    const fn within_memory(mut self, divisor: u32) -> Self {
+        let Default::Integer(bytes) = self.default else { panic!("only a number of bytes can") };
+        self.default = Default::Memory { bytes, divisor };
+        self
     }
 
     /// Kafka's name of this key.

@@ -34,6 +34,9 @@ fn row(key: &Key) -> String {
         Default::Integer(number) => format!("`{number}`"),
         Default::Boolean(yes) => format!("`{yes}`"),
         Default::Text(text) => format!("`\"{text}\"`"),
+        Default::Memory { bytes, divisor } => {
+            format!("`{bytes}`, or 1/{divisor} of the memory if that is less")
+        }
         Default::Processors => "the number of processors".to_owned(),
         Default::HostOf(listener) => {
             format!("the host of `{listener}`; the host name when that is every interface")

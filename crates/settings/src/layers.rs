@@ -30,6 +30,7 @@ pub struct Layers {
     file: Option<PathBuf>,
     variables: Vec<(OsString, OsString)>,
     flags: Vec<(&'static str, &'static str, String)>,
+    memory_bytes: Option<u64>,
 }
 
 /// Checked settings, with the origin of every value.
@@ -77,15 +78,26 @@ impl Layers {
         self
     }
 
+    /// The memory that the process may use, which some defaults follow. Plenty if it is not given.
+    #[must_use]
+    pub fn memory(mut self, bytes: Option<u64>) -> Self {
+        self.memory_bytes = bytes;
+        self
+    }
+
     /// Merges and checks everything, for one service. What others read is checked too, so that one file serves them all, but may be missing.
     ///
     /// # Errors
     /// All problems found, not only the first.
     pub fn load(self, service: Service) -> Result<Loaded, SettingsError> {
         let mut problems = Vec::new();
+        let memory_bytes = self.memory_bytes;
         let raw = self.gather(&mut problems);
         let mut values = check_all(&raw, &mut problems);
         fill_defaults(service, &mut values, &raw, &mut problems);
+        if let Some(memory_bytes) = memory_bytes {
+            fit_defaults(&mut values, memory_bytes);
+        }
         if problems.is_empty() {
             check_relations(&values, &mut problems);
         }
@@ -245,7 +257,9 @@ fn fill_defaults(
                 problems.push(Problem::Missing { key: key.path, variable: key.variable() });
                 continue;
             }
-            Default::Integer(number) => Checked::Integer(number),
+            Default::Integer(number) | Default::Memory { bytes: number, .. } => {
+                Checked::Integer(number)
+            }
             Default::Boolean(yes) => Checked::Boolean(yes),
             Default::Text(text) => Checked::Text(text.to_owned()),
             Default::Processors => Checked::Integer(processors(key)),
@@ -256,6 +270,28 @@ fn fill_defaults(
             },
         };
         values.insert(key.path, (checked, Source::Default));
+    }
+}
+
+/// Lowers the defaults that follow the memory, but not below what other keys need: settings that are valid with much memory are valid with
+/// little.
+fn fit_defaults(values: &mut BTreeMap<&'static str, (Checked, Source)>, memory_bytes: u64) {
+    // In the catalogue's order, a smaller key of these is lowered before the larger one that it bounds.
+    for key in KEYS {
+        let (Default::Memory { divisor, .. }, Kind::Integer { min, .. }) = (key.default, key.kind)
+        else {
+            continue;
+        };
+        let bounds = RELATIONS.iter().filter(|relation| relation.large == key.path);
+        let needs = bounds.filter_map(|relation| match values.get(relation.small) {
+            Some((Checked::Integer(small), _)) => Some(small.saturating_mul(relation.factor)),
+            _ => None,
+        });
+        let share = i64::try_from(memory_bytes / u64::from(divisor)).unwrap_or(i64::MAX);
+        let fitted = needs.fold(share.max(min), i64::max);
+        if let Some((Checked::Integer(bytes), Source::Default)) = values.get_mut(key.path) {
+            *bytes = fitted.min(*bytes);
+        }
     }
 }
 

@@ -16,6 +16,7 @@ mod documentation;
 mod endpoint;
 mod error;
 mod layers;
+mod memory;
 mod print;
 mod sections;
 
@@ -24,6 +25,7 @@ pub use documentation::reference;
 pub use endpoint::{HostPort, InvalidEndpoint, Voter};
 pub use error::{Problem, SettingsError};
 pub use layers::{Layers, Loaded, Source};
+pub use memory::memory_limit;
 pub use sections::{
     AdvertisedInternal, AdvertisedKafka, Balance, Broker, Cluster, Controller, Coordinator, Edge,
     EdgeListener, Gateway, GroupAssignor, GroupMigration, Groups, Grpc, Internal, Journal, Kafka,

@@ -40,6 +40,28 @@ fn defaults_fill_every_setting_but_the_data_directory() {
 }
 
 #[test]
+fn defaults_follow_the_memory_and_leave_what_is_set_valid() {
+    let mebibytes = |memory_mib: u64, set: &[(&str, &str)]| {
+        let layers = with_data_dir().environment(variables(set)).memory(Some(memory_mib << 20));
+        let Broker { tail_bytes_max, kafka, .. } =
+            layers.load(Service::Standalone).unwrap().settings.broker;
+        [
+            tail_bytes_max as usize,
+            kafka.unsent_bytes_max,
+            kafka.request_bytes_max,
+            kafka.frame_bytes_max,
+        ]
+        .map(|bytes| bytes >> 20)
+    };
+    assert_eq!(mebibytes(65_536, &[]), [256, 256, 256, 100]);
+    assert_eq!(mebibytes(1_024, &[]), [128, 128, 128, 100]);
+    assert_eq!(mebibytes(256, &[]), [32, 32, 32, 25]);
+    assert_eq!(mebibytes(1, &[]), [4, 1, 1, 1]);
+    let large_frames = [("THALWEG__BROKER__KAFKA__FRAME_BYTES_MAX", "209715200")];
+    assert_eq!(mebibytes(256, &large_frames), [32, 32, 200, 200]);
+}
+
+#[test]
 fn each_layer_overrides_the_one_below_it() {
     let config = file(
         "[broker.log]\nsegment_bytes = 2000000\nretention_ms = 1000\nindex_interval_bytes = 100\n",

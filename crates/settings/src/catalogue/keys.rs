@@ -218,7 +218,7 @@ pub const KEYS: &[Key] = &[
         4 * MIB,
         UNBOUNDED,
         "Memory for the newest records of all partitions, from which consumers that keep up are served.",
-    ),
+    ).within_memory(8),
     Key::integer(
         "broker.disk_reserve_bytes",
         -1,
@@ -296,7 +296,7 @@ pub const KEYS: &[Key] = &[
         64 * KIB,
         GIB,
         "Largest request a client may send.",
-    )
+    ).within_memory(10)
     .sets("socket.request.max.bytes"),
     Key::integer(
         "broker.kafka.in_flight_max",
@@ -311,14 +311,14 @@ pub const KEYS: &[Key] = &[
         64 * KIB,
         4 * GIB - 1,
         "Memory for requests of all connections; at the limit further ones wait in their sockets, in order. One more of the largest size may be over it.",
-    ),
+    ).within_memory(8),
     Key::integer(
         "broker.kafka.unsent_bytes_max",
         256 * MIB,
         MIB,
         4 * GIB - 1,
         "Memory for answers that clients have not taken yet; fetches are answered with less as it fills, and at the limit only requests with small answers, such as Produce, are begun.",
-    ),
+    ).within_memory(8),
     Key::integer(
         "broker.kafka.connections_max",
         16 * 1024,
@@ -508,7 +508,7 @@ pub const KEYS: &[Key] = &[
         64 * KIB,
         GIB,
         "Largest request a client may send.",
-    )
+    ).within_memory(10)
     .in_cluster_only(),
     Key::integer(
         "gateway.kafka.in_flight_max",
@@ -524,7 +524,7 @@ pub const KEYS: &[Key] = &[
         64 * KIB,
         4 * GIB - 1,
         "Memory for requests of all connections, which hold it until the brokers have answered; at the limit further ones wait in their sockets, in order. One more of the largest size may be over it.",
-    )
+    ).within_memory(8)
     .in_cluster_only(),
     Key::integer(
         "gateway.kafka.unsent_bytes_max",
@@ -532,7 +532,7 @@ pub const KEYS: &[Key] = &[
         MIB,
         4 * GIB - 1,
         "Memory for answers that clients have not taken yet; fetches are answered with less as it fills, and at the limit only requests with small answers, such as Produce, are begun.",
-    )
+    ).within_memory(8)
     .in_cluster_only(),
     Key::integer(
         "gateway.kafka.connections_max",
@@ -591,7 +591,7 @@ pub const KEYS: &[Key] = &[
         72 * MIB,
         4 * GIB - 1,
         "Memory for request messages of all gRPC calls; one may have half of what is left, or its call is refused with RESOURCE_EXHAUSTED.",
-    ),
+    ).within_memory(8),
     Key::new(
         "edge.kafka.address",
         Kind::Address,

@@ -4,7 +4,7 @@ use std::io;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use thalweg_settings::{Layers, Loaded, LogFormat, Service, SettingsError};
+use thalweg_settings::{Layers, Loaded, LogFormat, Service, SettingsError, memory_limit};
 use thalweg_telemetry::{InitLogsError, init_logs};
 use tokio::runtime;
 use tokio::signal::unix::{SignalKind, signal};
@@ -56,7 +56,7 @@ pub(super) fn run<C: Composition>(layers: Layers, print_config: bool) -> ExitCod
 }
 
 fn load_and_serve<C: Composition>(layers: Layers, print_config: bool) -> Result<(), Error> {
-    let loaded = layers.load(C::SERVICE)?;
+    let loaded = layers.memory(memory_limit()).load(C::SERVICE)?;
     if print_config {
         print!("{loaded}");
         return Ok(());

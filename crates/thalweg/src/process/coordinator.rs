@@ -108,7 +108,18 @@ fn serve(
     backend: KafkaBackend,
     machine: &Machine,
 ) -> Result<ListenerHandle, StartError> {
-    let options = ListenerOptions::new(bound.local_addr());
+    let mut options = ListenerOptions::new(bound.local_addr());
+    // It has no settings for these; they follow the memory as a broker's defaults do.
+    if let Some(memory_bytes) = thalweg_settings::memory_limit() {
+        let share = usize::try_from(memory_bytes / 8).unwrap_or(usize::MAX);
+        for limit in [
+            &mut options.frame_bytes_max,
+            &mut options.request_bytes_max,
+            &mut options.unsent_bytes_max,
+        ] {
+            *limit = share.min(*limit);
+        }
+    }
     let handle = bound.start(options, Arc::new(backend))?;
     let metrics = KafkaMetrics(handle.counters());
     machine.registry.register(|registry| registry.register_collector(Box::new(metrics)));
