@@ -1,4 +1,5 @@
 //! The server on disks that run full, fail, were tampered with or belong to another.
 
 mod full;
+mod hosting;
 mod strangers;

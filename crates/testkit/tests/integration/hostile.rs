@@ -10,9 +10,10 @@ mod grpc;
 mod primitives;
 mod replicas;
 mod sessions;
-mod wire;
-mod witness;
-mod words;
+mod slow_readers;
+pub(crate) mod wire;
+pub(crate) mod witness;
+pub(crate) mod words;
 
 use std::fmt::Write as _;
 use std::io::{Read, Write};

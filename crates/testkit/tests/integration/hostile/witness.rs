@@ -20,7 +20,7 @@ use crate::hostile::words::{
 const OWN: &str = "witness";
 /// What the hostile clients aim at, besides the server itself.
 pub(crate) const VICTIM: &str = "victim";
-/// The same with `cleanup.policy=compact`: its records are looked into when they come.
+/// The same with `cleanup.policy=compact`: its records need keys.
 pub(crate) const COMPACTED: &str = "compacted";
 
 pub(crate) struct Witness {
