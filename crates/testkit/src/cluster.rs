@@ -147,12 +147,7 @@ impl Cluster {
     /// When one does not become ready.
     pub fn start(test: &str, shape: &Shape) -> Option<Self> {
         let mut cluster = Self::prepare(test, shape)?;
-        for party in cluster.parties() {
-            cluster.spawn(party);
-        }
-        for party in cluster.parties() {
-            cluster.wait_ready(party);
-        }
+        cluster.start_all();
         Some(cluster)
     }
 
@@ -180,6 +175,20 @@ impl Cluster {
         let members = shape.parties().into_iter().map(member).collect();
         let Shape { settings, own_settings, is_direct, .. } = shape.clone();
         Some(Self { members, network, directory, settings, own_settings, is_direct })
+    }
+
+    pub(crate) fn start_all(&mut self) {
+        for party in self.parties() {
+            self.spawn(party);
+        }
+        for party in self.parties() {
+            self.wait_ready(party);
+        }
+    }
+
+    /// Another program for one process, from its next start on.
+    pub(crate) fn set_program(&mut self, party: Party, program: PathBuf) {
+        self.node_mut(party).set_program(program);
     }
 
     /// Another setting of one process, by its dotted name, from its next start on.

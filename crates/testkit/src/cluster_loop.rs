@@ -19,7 +19,7 @@ use crate::load::crowd::{Crowd, Target};
 use crate::network::{Fault, Party};
 use crate::process::finish;
 
-const TOPIC: &str = "broken";
+pub(crate) const TOPIC: &str = "broken";
 
 /// Its partitions.
 const PARTITIONS: u64 = 3;
@@ -126,7 +126,7 @@ pub fn cluster_loop(cluster: &mut Cluster, client: Client, plan: Plan) -> Report
 }
 
 /// A majority of the replicas has what is acknowledged.
-fn create_topic(cluster: &Cluster, replicas: usize) {
+pub(crate) fn create_topic(cluster: &Cluster, replicas: usize) {
     let (partitions, replicas_text) = (PARTITIONS.to_string(), replicas.to_string());
     let in_sync = format!("min.insync.replicas={}", replicas / 2 + 1);
     let arguments = ["topic", "create", TOPIC, "--partitions", &partitions];

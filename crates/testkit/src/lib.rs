@@ -27,6 +27,7 @@ mod server;
 mod skip;
 mod small_disk;
 mod steady;
+mod upgrade;
 pub mod wire;
 
 pub use client::{Client, Library, kcat};
@@ -41,3 +42,4 @@ pub use server::Server;
 pub use skip::skip;
 pub use small_disk::{FileSystem, SmallDisk};
 pub use steady::SteadyLoad;
+pub use upgrade::rolling_upgrade;

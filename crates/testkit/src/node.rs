@@ -68,6 +68,11 @@ impl Node {
         &self.program
     }
 
+    /// From the next start on.
+    pub(crate) fn set_program(&mut self, program: PathBuf) {
+        self.program = program;
+    }
+
     /// Where a listener of the present or last life is. `None` when it has not said so.
     pub(crate) fn address(&self, listener: &str) -> Option<SocketAddr> {
         self.told.state.lock().addresses.get(listener).copied()

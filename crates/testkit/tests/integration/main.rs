@@ -6,3 +6,4 @@ mod cost;
 mod disks;
 mod hostile;
 mod likeness;
+mod releases;

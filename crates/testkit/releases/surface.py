@@ -1,0 +1,83 @@
+#!/usr/bin/env python3
+"""surface.py PROGRAM CHECKOUT HTTP-ADDRESS: what a build offers to other programs, a line each.
+
+Commands with their arguments and flags, settings, public protobuf calls and fields, and the metrics and routes of the idle
+`thalweg standalone` at HTTP-ADDRESS.
+"""
+
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from http.client import HTTPConnection
+from pathlib import Path
+
+ROUTES = ("/metrics", "/healthz", "/readyz")
+
+
+def commands(program: str, path: tuple[str, ...] = ()) -> Iterator[str]:
+    name, section = " ".join(path), ""
+    yield f"command {name}"
+    environment = {**os.environ, "COLUMNS": "200"}
+    for line in subprocess.check_output([program, *path, "--help"], text=True, env=environment).splitlines():
+        if re.match(r"\S.*:$", line):
+            section = line[:-1]
+        elif section == "Commands" and (found := re.match(r"  ([a-z][a-z-]*)(\s|$)", line)):
+            if found[1] != "help":
+                yield from commands(program, (*path, found[1]))
+        elif section == "Arguments" and (found := re.match(r"  (\S+)", line)):
+            yield f"argument {name} {found[1]}"
+        elif found := re.match(r"\s+(?:-\w, )?(--[a-z][a-z0-9-]*)", line):
+            yield f"flag {name} {found[1]}"
+
+
+def settings(checkout: Path) -> Iterator[str]:
+    """From the reference, which a test of the settings holds against their catalogue."""
+    reference = (checkout / "docs/configuration.md").read_text(encoding="utf-8")
+    for key in re.findall(r"^\| `([a-z][a-z0-9_.]+)` \|", reference, re.MULTILINE):
+        yield f"setting {key}"
+
+
+def protobuf(file: Path) -> Iterator[str]:
+    scope: list[str] = []
+    for whole_line in file.read_text(encoding="utf-8").splitlines():
+        line, owner = whole_line.split("//")[0].strip(), ".".join(filter(None, scope))
+        if found := re.match(r"package (\S+);", line):
+            scope = [found[1]]
+        elif found := re.match(r"(message|enum|service|oneof) (\w+) \{$", line):
+            scope.append("" if found[1] == "oneof" else found[2])
+        elif found := re.match(r"rpc (\w+)\s*\((.*?)\)\s*returns\s*\((.*?)\)", line):
+            yield f"call {owner}/{found[1]} ({found[2]}) {found[3]}"
+            if line.endswith("{"):
+                scope.append("")
+        elif found := re.match(r"((?:repeated |optional )?(?:map<.*?>|[\w.]+)) (\w+) = (\d+)", line):
+            yield f"field {owner}.{found[2]} = {found[3]} {found[1]}"
+        elif found := re.match(r"(\w+) = (\d+)", line):
+            yield f"value {owner}.{found[1]} = {found[2]}"
+        elif line.startswith("}"):
+            scope.pop()
+
+
+def operations(address: str) -> Iterator[str]:
+    for route in ROUTES:
+        connection = HTTPConnection(address, timeout=30)
+        connection.request("GET", route)
+        answer = connection.getresponse()
+        if answer.status == 200:
+            yield f"route {route}"
+        for name, kind in re.findall(r"^# TYPE (\S+) (\S+)", answer.read().decode(), re.MULTILINE):
+            yield f"metric {name} {kind}"
+
+
+def main() -> None:
+    program, checkout, address = sys.argv[1], Path(sys.argv[2]), sys.argv[3]
+    lines = {*commands(program), *settings(checkout), *operations(address)}
+    for file in (checkout / "proto").rglob("*.proto"):
+        if "internal" not in file.relative_to(checkout).parts:
+            lines.update(protobuf(file))
+    print("\n".join(sorted(lines)))
+
+
+if __name__ == "__main__":
+    main()

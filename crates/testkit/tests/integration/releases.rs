@@ -1,0 +1,98 @@
+//! The promises to users of earlier releases: what they stored opens, what they call is there, and a cluster is upgraded while it serves.
+//! `releases/README.md` says what is kept of each release.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use thalweg_testkit::members::{Member, assert_commits_never_go_back, wait_until_read};
+use thalweg_testkit::{Client, Cluster, Library, Server, Shape, finish, rolling_upgrade, skip};
+
+const RELEASES: &[&str] = &["0.1.0"];
+
+fn kept(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("releases").join(name)
+}
+
+/// Records a skip for the first program that is missing.
+fn has_programs(test: &str, programs: &[&str]) -> bool {
+    let missing = programs.iter().find(|name| Command::new(name).arg("-V").output().is_err());
+    missing.inspect(|name| skip(test, &format!("{name} is not installed"))).is_none()
+}
+
+#[test]
+fn what_earlier_releases_stored_opens_whole() {
+    let test = "stored data of earlier releases";
+    if !has_programs(test, &["python3", "kcat", "zstd", "curl"]) {
+        return;
+    }
+    let Some(server) = Server::start(test) else { return };
+    for release in RELEASES {
+        let mut check = Command::new(kept("check-fixture.sh"));
+        let checked = finish(check.arg(kept(release)).arg(server.program()), b"");
+        let said = String::from_utf8_lossy(&checked.stdout);
+        assert!(checked.status.success(), "{release}: {said}{}", checked.stderr);
+    }
+}
+
+#[test]
+fn what_earlier_releases_offered_is_still_offered() {
+    let test = "the surface of earlier releases";
+    let Some(server) = Server::start(test).filter(|_| has_programs(test, &["python3"])) else {
+        return;
+    };
+    let mut list = Command::new("python3");
+    list.arg(kept("surface.py"))
+        .arg(server.program())
+        .arg(kept("../../.."))
+        .arg(server.http().to_string());
+    let listed = finish(&mut list, b"").expect_success();
+    let offered: BTreeSet<_> = listed.lines().collect();
+    for release in RELEASES {
+        let promised = fs::read_to_string(kept(release).join("surface.txt")).unwrap();
+        let gone: Vec<_> = promised.lines().filter(|line| !offered.contains(line)).collect();
+        assert!(gone.is_empty(), "{release} offered, and this build does not: {gone:#?}");
+    }
+}
+
+#[test]
+fn a_cluster_of_the_last_release_is_upgraded_under_load_and_loses_nothing() {
+    let test = "a rolling upgrade";
+    // Nothing can install old programs, so their absence is no skip that fails a run; scripts/test names it.
+    let Some(programs) = std::env::var_os("THALWEG_RELEASES") else {
+        return eprintln!("not run without THALWEG_RELEASES: see {}", kept("README.md").display());
+    };
+    let Some(client) = Client::find(Library::Librdkafka, test) else { return };
+    let shape = Shape::new(3, 3, 1)
+        .coordinators(1)
+        .with("coordinator.groups.initial_rebalance_delay_ms", "0")
+        .with("broker.offsets_topic_partitions", "2")
+        .with("broker.default_replication_factor", "3");
+    let place = tempfile::tempdir().unwrap();
+    let Some(mut cluster) = Cluster::prepare(test, &shape) else { return };
+    let release = Path::new(&programs).join(RELEASES.last().unwrap());
+    let packed = release.join(format!("thalweg-{}.zst", std::env::consts::ARCH));
+    let old = place.path().join("thalweg");
+    finish(Command::new("zstd").arg("-d").arg(packed).arg("-o").arg(&old), b"").expect_success();
+    fs::set_permissions(&old, fs::Permissions::from_mode(0o755)).unwrap();
+
+    // Beside the load, a group reads one more record at every stage.
+    let (mut group, mut stages) = (Vec::new(), 0);
+    let verdict = rolling_upgrade(&mut cluster, client, &old, |cluster| {
+        if group.is_empty() {
+            finish(&mut cluster.command(&["topic", "create", "stages"]), b"").expect_success();
+            group.push(Member::join(&client, cluster.bootstrap(), "stages", "readers", "range"));
+        }
+        finish(&mut cluster.command(&["produce", "stages"]), b"next\n").expect_success();
+        stages += 1;
+        wait_until_read(&group, 1, stages);
+    });
+
+    println!("{verdict}");
+    verdict.expect_sound();
+    assert!(verdict.acknowledged > 200, "{verdict}");
+    group[0].leave();
+    assert_commits_never_go_back(&group);
+}
