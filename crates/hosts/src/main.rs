@@ -2,11 +2,12 @@
 //!
 //! A process of its own, because libraries draw from the operating system: tokio chooses by chance which waiter is woken first, and hash maps
 //! are ordered by it. Here that chance follows from the seed as well: this program has its own `getrandom`, which the standard library
-//! takes if there is one.
+//! takes if there is one. So it has its own `clock_gettime`, which stands still: libraries that ask the machine for the time, as h2 does for
+//! streams that were reset, would do otherwise on a machine that is busy.
 
 #![expect(clippy::print_stdout, reason = "this is a command-line tool")]
 
-use std::ffi::{c_uint, c_void};
+use std::ffi::{c_int, c_long, c_uint, c_void};
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -59,6 +60,15 @@ extern "C" fn getrandom(buffer: *mut c_void, length: usize, _flags: c_uint) -> i
         chunk.copy_from_slice(&drawn.to_le_bytes()[..chunk.len()]);
     }
     isize::try_from(length).unwrap_or(isize::MAX)
+}
+
+/// In place of the C library's. The hosts' own time is counted from this by their runtimes.
+#[expect(unsafe_code, reason = "a C function is given its result by its address")]
+#[unsafe(no_mangle)]
+extern "C" fn clock_gettime(_clock: c_int, time: *mut [c_long; 2]) -> c_int {
+    // SAFETY: the caller gives a `timespec` to be written: seconds and nanoseconds.
+    unsafe { time.write([1_700_000_000, 0]) };
+    0
 }
 
 fn splitmix(state: u64) -> u64 {

@@ -20,7 +20,7 @@ pub(crate) use open::{Opened, open};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver as _;
@@ -28,6 +28,7 @@ use openraft::{Config, Raft, RaftMetrics, SnapshotPolicy};
 use thalweg_env::fs::Fs;
 use thalweg_types::{DirId, LogIndex, NodeId};
 use tokio::sync::{Semaphore, watch};
+use tokio::time::Instant;
 
 use self::engine::{Engine, Metrics};
 use crate::apply::Progress;

@@ -9,13 +9,13 @@
 //! ```
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
 
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use thalweg_proto::internal::raft::v1 as proto;
 use thalweg_types::DirId;
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
 
 use super::Quorum;
 use crate::codec::{CodecError, membership_to_proto, peer_from_proto};
