@@ -18,7 +18,7 @@ pub struct Server {
     addresses: Addresses,
     /// Where the data is when it is not in `directory`.
     data: Option<PathBuf>,
-    /// Settings other than the addresses, as environment variables.
+    /// The environment of the process, which holds the settings other than the addresses.
     variables: Vec<(String, String)>,
 }
 
@@ -46,6 +46,21 @@ impl Server {
     /// When it does not become ready.
     pub fn start_with(test: &str, settings: &[(&str, &str)]) -> Option<Self> {
         let mut server = Self::prepare(test, settings)?;
+        server.restart();
+        Some(server)
+    }
+
+    /// The same with environment variables that are not settings.
+    ///
+    /// # Panics
+    /// When it does not become ready.
+    pub fn start_with_environment(
+        test: &str,
+        settings: &[(&str, &str)],
+        variables: &[(&str, &str)],
+    ) -> Option<Self> {
+        let mut server = Self::prepare(test, settings)?;
+        server.variables.extend(variables.iter().map(|&(name, value)| (name.into(), value.into())));
         server.restart();
         Some(server)
     }

@@ -35,6 +35,11 @@ const SETTINGS: [(&str, &str); 3] = [
     ("broker.journal.space_bytes_max", "33554432"),
 ];
 
+/// The program under test is built without jemalloc, which keeps freed pages for some seconds. glibc returns them at once if they happen
+/// to lie at the top of its heap, so the count of new pages would differ from run to run. These make it keep them too.
+const ALLOCATOR: [(&str, &str); 2] =
+    [("MALLOC_TRIM_THRESHOLD_", "268435456"), ("MALLOC_MMAP_THRESHOLD_", "33554432")];
+
 /// What the kernel has counted for a process so far.
 #[derive(Debug, Clone, Copy)]
 struct Account {
@@ -96,7 +101,7 @@ impl fmt::Display for PerBatch {
 #[test]
 fn a_durable_batch_costs_few_system_calls_little_new_memory_and_two_writes_of_its_bytes() {
     const TEST: &str = "the cost of a batch";
-    let Some(server) = Server::start_with(TEST, &SETTINGS) else { return };
+    let Some(server) = Server::start_with_environment(TEST, &SETTINGS, &ALLOCATOR) else { return };
     if Account::of(server.process_id()).is_none() {
         return skip(TEST, "/proc/PID/io cannot be read here");
     }
@@ -125,7 +130,7 @@ fn a_durable_batch_costs_few_system_calls_little_new_memory_and_two_writes_of_it
     // indexes and checkpoints: 2.06 was measured with a few batches in a flush. A third writing of the bytes is far beyond the bound.
     assert!(cost.disk_bytes >= sent, "a batch is on the disk before it is acknowledged; {figures}");
     assert!(cost.disk_bytes * 10 <= sent * 22, "{figures}");
-    // A batch has 16 pages. Buffers are used again, and 0.04 was measured; when they are not, all 16 are new.
+    // A batch has 16 pages. Its memory is used again, and 0.04 was measured; when it is held on to, all 16 are new.
     assert!(cost.faults <= batches * 2, "{figures}");
 }
 
