@@ -2,10 +2,10 @@
 //!
 //! | codec  | stream in a batch |
 //! |--------|-------------------|
-//! | gzip   | one member (RFC 1952) |
+//! | gzip   | members (RFC 1952), one when written |
 //! | snappy | xerial framing (written, read) or one raw block (read: librdkafka and others send it) |
 //! | lz4    | one frame, 64 KiB independent blocks when written |
-//! | zstd   | one frame |
+//! | zstd   | frames, one when written |
 //!
 //! A compressed stream is the cheapest way to make a server allocate, so decompression goes chunk by chunk and stops
 //! at a limit, whatever size the stream declares. Exactly one stream is read; bytes behind it are an error.
@@ -103,7 +103,7 @@ pub(crate) struct Decoder<'a> {
 
 enum Stream<'a> {
     Plain(&'a [u8]),
-    Gzip(flate2::bufread::GzDecoder<&'a [u8]>),
+    Gzip(flate2::bufread::MultiGzDecoder<&'a [u8]>),
     Snappy(snappy::Blocks<'a>),
     Lz4(lz4_flex::frame::FrameDecoder<&'a [u8]>),
     Zstd(zstd::Decoder<'static, &'a [u8]>),
@@ -153,7 +153,7 @@ impl<'a> Stream<'a> {
         const LZ4_MAGIC: [u8; 4] = 0x184d_2204_u32.to_le_bytes();
         Ok(match codec {
             CompressionType::None => Self::Plain(bytes),
-            CompressionType::Gzip => Self::Gzip(flate2::bufread::GzDecoder::new(bytes)),
+            CompressionType::Gzip => Self::Gzip(flate2::bufread::MultiGzDecoder::new(bytes)),
             CompressionType::Snappy => Self::Snappy(snappy::Blocks::new(bytes)?),
             // The decoder also knows the legacy frame, whose block size is not bounded by its header; no Kafka client sends that.
             CompressionType::Lz4 if !bytes.starts_with(&LZ4_MAGIC) => {
@@ -161,7 +161,7 @@ impl<'a> Stream<'a> {
             }
             CompressionType::Lz4 => Self::Lz4(lz4_flex::frame::FrameDecoder::new(bytes)),
             CompressionType::Zstd => {
-                let mut decoder = zstd::Decoder::with_buffer(bytes)?.single_frame();
+                let mut decoder = zstd::Decoder::with_buffer(bytes)?;
                 decoder.window_log_max(limits.zstd_window_log_max)?;
                 Self::Zstd(decoder)
             }

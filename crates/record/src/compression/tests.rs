@@ -117,12 +117,28 @@ fn legacy_lz4_frames_are_refused() {
 }
 
 #[test]
-fn bytes_behind_the_stream_and_second_streams_are_refused() {
+fn gzip_members_and_zstd_frames_are_one_stream_with_one_limit() {
+    for codec in [CompressionType::Gzip, CompressionType::Zstd] {
+        let parts = ["rec", "", "ords", ""].map(|part| compressed(codec, part.as_bytes())).concat();
+        assert_eq!(decompress(codec, &parts, &SMALL), Ok(b"records".to_vec()), "{codec}");
+        assert!(decompress(codec, &parts[..parts.len() - 1], &SMALL).is_err(), "{codec}");
+        let half = compressed(codec, &vec![0; SMALL.output_bytes_max / 2]);
+        let refused = decompress(codec, &half.repeat(3), &SMALL);
+        assert!(matches!(refused, Err(BatchError::Expansion { .. })), "{codec}");
+    }
+}
+
+#[test]
+fn a_second_lz4_frame_is_refused() {
+    let two = compressed(CompressionType::Lz4, b"records").repeat(2);
+    assert!(decompress(CompressionType::Lz4, &two, &SMALL).is_err());
+}
+
+#[test]
+fn bytes_behind_the_stream_are_refused() {
     for codec in [CompressionType::Gzip, CompressionType::Lz4, CompressionType::Zstd] {
         let one = compressed(codec, b"records");
         assert_eq!(decompress(codec, &one, &SMALL), Ok(b"records".to_vec()));
-        let two = [&one[..], &one[..]].concat();
-        assert!(decompress(codec, &two, &SMALL).is_err(), "{codec}");
         let trailing = [&one[..], b"x"].concat();
         assert!(decompress(codec, &trailing, &SMALL).is_err(), "{codec}");
     }
