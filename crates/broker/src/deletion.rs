@@ -82,8 +82,8 @@ mod tests {
         let partition = bench.leading();
         for records in [4, 1] {
             let batch = batch(records);
-            let header = crate::bench::checked(&batch);
-            partition.append(batch, &header, Acks::Leader, None).unwrap();
+            let produced = crate::bench::checked(&batch);
+            partition.append(batch, &produced, Acks::Leader, None).unwrap();
             if records == 4 {
                 bench.log_dir.step_flush().unwrap();
             }

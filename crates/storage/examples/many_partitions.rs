@@ -92,8 +92,8 @@ fn append(log: &thalweg_storage::Log, number: i32) -> Result<(), Failure> {
     let mut builder = builder.producer(ProducerId(9), ProducerEpoch(0), Sequence(number));
     builder.push(Timestamp(1), None, Some(&[0x5a; 100]), &[])?;
     let batch = builder.finish()?;
-    let header = check_produced(&batch, &ProduceLimits::default())?;
-    log.append_as_leader(BytesMut::from(&batch[..]), &header, LeaderEpoch(0))?;
+    let produced = check_produced(&batch, &ProduceLimits::default())?;
+    log.append_as_leader(BytesMut::from(&batch[..]), &produced, LeaderEpoch(0))?;
     Ok(())
 }
 

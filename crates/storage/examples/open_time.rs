@@ -66,12 +66,12 @@ fn fill(options: &LogDirOptions) -> Result<usize, Failure> {
     let mut builder = BatchBuilder::new(CompressionType::None);
     builder.push(Timestamp(1), None, Some(&vec![0x5a; BATCH_BYTES]), &[])?;
     let batch = builder.finish()?;
-    let header = check_produced(&batch, &ProduceLimits::default())?;
+    let produced = check_produced(&batch, &ProduceLimits::default())?;
     let mut bytes = 0;
     for log in logs.iter().cycle() {
         let append = || {
             let copy = BytesMut::from(&batch[..]);
-            log.append_as_leader(copy, &header, LeaderEpoch(0))
+            log.append_as_leader(copy, &produced, LeaderEpoch(0))
         };
         // What waits to be flushed has a bound of its own.
         if append().is_err() && (!dir.step_flush()? || append().is_err()) {

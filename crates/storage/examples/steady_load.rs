@@ -91,11 +91,11 @@ fn run(path: &Path, partitions: i32, bytes: usize) -> Result<Outcome, Failure> {
         logs.push(log);
     }
     let batch = batch()?;
-    let header = check_produced(&batch, &ProduceLimits::default())?;
+    let produced = check_produced(&batch, &ProduceLimits::default())?;
     let batches = bytes / batch.len();
-    append_in_turn(&logs, &batch, &header, batches / 2)?;
+    append_in_turn(&logs, &batch, &produced, batches / 2)?;
     let (begun, cpu_before) = (Instant::now(), cpu_time()?);
-    append_in_turn(&logs, &batch, &header, batches)?;
+    append_in_turn(&logs, &batch, &produced, batches)?;
     dir.write_all_behind()?;
     let (elapsed, cpu) = (begun.elapsed(), cpu_time()?.saturating_sub(cpu_before));
     let written = (batches * batch.len()) as f64;
@@ -117,12 +117,12 @@ fn batch() -> Result<Vec<u8>, Failure> {
 fn append_in_turn(
     logs: &[Arc<Log>],
     batch: &[u8],
-    header: &Produced,
+    produced: &Produced,
     batches: usize,
 ) -> Result<(), Failure> {
     for log in logs.iter().cycle().take(batches) {
         loop {
-            match log.append_as_leader(BytesMut::from(batch), header, LeaderEpoch(0)) {
+            match log.append_as_leader(BytesMut::from(batch), produced, LeaderEpoch(0)) {
                 Err(AppendError::Throttled) => std::thread::sleep(PAUSE),
                 Err(error) => return Err(error.into()),
                 Ok(_) => break,

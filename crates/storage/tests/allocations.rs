@@ -86,8 +86,8 @@ fn a_batch_is_appended_flushed_and_written_with_few_allocations() {
         let before = ALLOCATIONS.load(Ordering::Relaxed);
         for _ in 0..FLUSHES {
             for batch in waiting.drain(..BATCHES_PER_FLUSH) {
-                let header = check_produced(&batch, &ProduceLimits::default()).unwrap();
-                log.append_as_leader(batch, &header, LeaderEpoch(0)).unwrap();
+                let produced = check_produced(&batch, &ProduceLimits::default()).unwrap();
+                log.append_as_leader(batch, &produced, LeaderEpoch(0)).unwrap();
             }
             assert!(dir.step_flush().unwrap());
         }

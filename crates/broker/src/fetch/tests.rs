@@ -10,8 +10,8 @@ use crate::bench::{Bench, batch};
 
 fn produce(partition: &Partition, records: usize) {
     let batch = batch(records);
-    let header = check_produced(&batch, &ProduceLimits::default()).unwrap();
-    partition.append(batch, &header, Acks::All, None).unwrap();
+    let produced = check_produced(&batch, &ProduceLimits::default()).unwrap();
+    partition.append(batch, &produced, Acks::All, None).unwrap();
 }
 
 fn call(partition: &Arc<Partition>, offset: i64) -> FetchCall {

@@ -56,8 +56,8 @@ mod tests {
 
     fn append(partition: &Partition, records: usize) {
         let batch = batch(records);
-        let header = crate::bench::checked(&batch);
-        partition.append(batch, &header, Acks::Leader, None).unwrap();
+        let produced = crate::bench::checked(&batch);
+        partition.append(batch, &produced, Acks::Leader, None).unwrap();
     }
 
     /// What a reader that believes in `current_leader_epoch` is told of `leader_epoch`: error code, epoch, end.

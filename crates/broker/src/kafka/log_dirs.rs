@@ -152,8 +152,8 @@ mod tests {
         let partition = bench.leading();
         let batch = batch(3);
         let size = i64::try_from(batch.len()).unwrap();
-        let header = crate::bench::checked(&batch);
-        partition.append(batch, &header, Acks::Leader, None).unwrap();
+        let produced = crate::bench::checked(&batch);
+        partition.append(batch, &produced, Acks::Leader, None).unwrap();
 
         let result = described(&bench, false, &None);
 

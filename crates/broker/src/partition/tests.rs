@@ -3,21 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_record::{ProduceLimits, Produced, check_produced};
 use thalweg_replication_core::Partition as Registration;
 use thalweg_types::{Acks, LeaderEpoch, NodeId, Offset};
 
 use super::*;
-use crate::bench::{Bench, batch, follow, lead, led_by, take_over};
-
-fn header(batch: &[u8]) -> Produced {
-    check_produced(batch, &ProduceLimits::default()).unwrap()
-}
+use crate::bench::{Bench, batch, checked, follow, lead, led_by, take_over};
 
 fn append(partition: &Partition, records: usize, acks: Acks) -> Result<Pending, AppendError> {
     let batch = batch(records);
-    let header = header(&batch);
-    partition.append(batch, &header, acks, None)
+    let produced = checked(&batch);
+    partition.append(batch, &produced, acks, None)
 }
 
 #[tokio::test]
@@ -177,10 +172,10 @@ async fn a_retried_batch_is_acknowledged_with_the_original_offsets_and_not_befor
     let bench = Bench::stepped();
     let partition = bench.leading();
     let batch = crate::bench::idempotent_batch(7, 0, 2);
-    let header = header(&batch);
-    partition.append(batch.clone(), &header, Acks::All, None).unwrap();
+    let produced = checked(&batch);
+    partition.append(batch.clone(), &produced, Acks::All, None).unwrap();
 
-    let retried = partition.append(batch, &header, Acks::All, None).unwrap();
+    let retried = partition.append(batch, &produced, Acks::All, None).unwrap();
     assert!(retried.appended.duplicate);
     let waiting = tokio::spawn(retried.acknowledged());
     tokio::time::sleep(Duration::from_millis(5)).await;

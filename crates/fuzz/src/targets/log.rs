@@ -114,8 +114,8 @@ impl World {
     fn append(&mut self, producer: usize, sent: BytesMut) {
         let mut expected = sent.clone();
         stamp(&mut expected, self.end(), self.epoch);
-        let sent_header = check_produced(&sent, &ProduceLimits::default()).expect("our own batch");
-        match self.log.append_as_leader(sent, &sent_header, self.epoch) {
+        let produced = check_produced(&sent, &ProduceLimits::default()).expect("our own batch");
+        match self.log.append_as_leader(sent, &produced, self.epoch) {
             Ok(appended) => {
                 assert!(!appended.duplicate, "a new batch was taken for a repetition");
                 assert_eq!(appended.base_offset, self.end());
@@ -138,8 +138,8 @@ impl World {
         let original = header(stored);
         let mut sent = BytesMut::from(&stored[..]);
         stamp(&mut sent, Offset(0), LeaderEpoch::NONE);
-        let sent_header = check_produced(&sent, &ProduceLimits::default()).expect("our own batch");
-        match self.log.append_as_leader(sent, &sent_header, self.epoch) {
+        let produced = check_produced(&sent, &ProduceLimits::default()).expect("our own batch");
+        match self.log.append_as_leader(sent, &produced, self.epoch) {
             Ok(again) => {
                 assert!(again.duplicate, "a repetition was appended");
                 assert_eq!(again.base_offset, original.base_offset);
@@ -160,8 +160,8 @@ impl World {
         }
         let gap = 1 + i32::from(choices.below(100));
         let sent = produced(producer as i64, next + gap, b"too early");
-        let sent_header = check_produced(&sent, &ProduceLimits::default()).expect("our own batch");
-        let refused = self.log.append_as_leader(sent, &sent_header, self.epoch);
+        let produced = check_produced(&sent, &ProduceLimits::default()).expect("our own batch");
+        let refused = self.log.append_as_leader(sent, &produced, self.epoch);
         assert!(
             matches!(
                 refused,

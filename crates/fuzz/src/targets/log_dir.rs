@@ -89,8 +89,8 @@ pub(super) fn produced(producer: i64, sequence: i32, value: &[u8]) -> BytesMut {
 }
 
 pub(super) fn append(log: &Log, batch: BytesMut) -> Result<Offset, AppendError> {
-    let header = check_produced(&batch, &ProduceLimits::default()).expect("our own batch");
-    log.append_as_leader(batch, &header, log.leader_epoch()).map(|appended| appended.base_offset)
+    let produced = check_produced(&batch, &ProduceLimits::default()).expect("our own batch");
+    log.append_as_leader(batch, &produced, log.leader_epoch()).map(|appended| appended.base_offset)
 }
 
 impl Sample {

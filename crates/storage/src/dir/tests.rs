@@ -122,8 +122,8 @@ pub(crate) fn batch(
 }
 
 pub(crate) fn append(log: &Log, batch: BytesMut) -> Result<crate::Appended, AppendError> {
-    let header = check_produced(&batch, &ProduceLimits::default()).unwrap();
-    log.append_as_leader(batch, &header, log.leader_epoch())
+    let produced = check_produced(&batch, &ProduceLimits::default()).unwrap();
+    log.append_as_leader(batch, &produced, log.leader_epoch())
 }
 
 /// All batches from an offset to the log end: base offset and bytes.

@@ -14,8 +14,8 @@ fn append(
     batch: bytes::BytesMut,
     condition: &Condition,
 ) -> Result<Pending, AppendError> {
-    let header = check_produced(&batch, &ProduceLimits::default()).unwrap();
-    partition.append(batch, &header, Acks::All, Some(condition))
+    let produced = check_produced(&batch, &ProduceLimits::default()).unwrap();
+    partition.append(batch, &produced, Acks::All, Some(condition))
 }
 
 /// In leader epoch 1.

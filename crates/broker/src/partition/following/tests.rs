@@ -25,8 +25,8 @@ fn answer(partition: &Partition, verdict: Verdict) {
 
 fn append(partition: &Partition) -> Result<(), AppendError> {
     let batch = batch(3);
-    let header = crate::bench::checked(&batch);
-    partition.append(batch, &header, Acks::None, None).map(drop)
+    let produced = crate::bench::checked(&batch);
+    partition.append(batch, &produced, Acks::None, None).map(drop)
 }
 
 /// I17: the batch in which the leader's log begins comes whole.
@@ -121,8 +121,8 @@ fn a_deletion_that_finds_the_journal_full_is_made_when_there_is_room() {
     let other = bench.partition_at(1);
     lead(&other, 1);
     let large = batch(20_000);
-    let header = crate::bench::checked(&large);
-    while other.append(large.clone(), &header, Acks::None, None).is_ok() {}
+    let produced = crate::bench::checked(&large);
+    while other.append(large.clone(), &produced, Acks::None, None).is_ok() {}
     bench.log_dir.step_flush().unwrap();
     // Notes of deletions take what batches leave.
     assert!((1..20_000).any(|to| other.log().delete_records(Offset(to)).is_err()));

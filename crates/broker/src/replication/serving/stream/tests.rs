@@ -28,8 +28,8 @@ fn partition_with(bench: &Bench, index: i32, batch: BytesMut) -> Arc<Partition> 
     let partition = bench.partition_at(index);
     let replicas = vec![NodeId(1), FOLLOWER];
     bench::take_over(&partition, &Registration { replicas, ..bench::led_by(1, 1) });
-    let header = crate::bench::checked(&batch);
-    partition.append(batch, &header, Acks::Leader, None).unwrap();
+    let produced = crate::bench::checked(&batch);
+    partition.append(batch, &produced, Acks::Leader, None).unwrap();
     partition
 }
 
