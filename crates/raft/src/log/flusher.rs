@@ -6,10 +6,9 @@
 //! When nothing has come for a while, a seal is written: a frame that says that everything before it is durable. Without it, damage to
 //! the very last group could be taken for a torn tail, and an acknowledged vote would be cut off.
 //!
-//! A write that finds no space gives up ballast, and without any is tried again until there is space:
-//! an entry that was taken over cannot be given back, and a full disk is no
-//! damage. The first write or flush that fails otherwise is final. What is on disk is not known after it, and trying again would prove nothing; every job
-//! from then on is refused, until a restart reads the files again.
+//! A write that finds no space gives up ballast, and without any is tried again until there is space: an entry that was taken over cannot be
+//! given back, and a full disk is no damage. The first write or flush that fails otherwise is final. What is on disk is not known after it, and
+//! trying again would prove nothing; every job from then on is refused, until a restart reads the files again.
 
 use std::io;
 use std::sync::Arc;
