@@ -85,8 +85,8 @@ pub trait Backend: Send + Sync + 'static {
         false
     }
 
-    /// Answers one request. Requests of one connection are first polled in the order of their arrival, so whatever happens before the
-    /// first `await` happens in that order; after it they overlap. Only a fetch behind another fetch begins later.
+    /// Answers one request. Requests of one connection are handled one after another, except that Produce overlaps with Produce and
+    /// OffsetCommit with OffsetCommit. Those are first polled in the order of their arrival and must fix their order before the first `await`.
     fn handle(
         self: &Arc<Self>,
         context: RequestContext,

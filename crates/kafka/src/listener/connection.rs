@@ -4,9 +4,8 @@
 //! socket ─► Frames ─► slots: [waiting][ready][waiting] ... ─► WriteQueue ─► socket
 //! ```
 //!
-//! All of it is one task that is polled as a whole. A request is polled for the first time as soon as it is read, so requests begin in
-//! order; what does not finish at once waits in its slot while later ones are read, and answers leave from the front only. Fetches are
-//! the exception: one begins when the client has taken the answer to the one before, so a slow reader holds one answer and no more.
+//! All of it is one task that is polled as a whole. Requests take effect as if one after another, which Kafka's protocol promises: each is
+//! deferred in its slot until those before it are done, and answers leave from the front only. [`Slot::admits`] has the two exceptions.
 //! Limits: unanswered requests and their bytes, and answers that the client does not take; at a limit nothing more is read. Two more are
 //! shared by all connections: memory for requests ([`RequestMemory`](super::memory::RequestMemory)) and bytes of answers that clients do
 //! not take ([`Unsent`](super::unsent::Unsent)). Whoever holds some of these while others wait must get on: a client that sends or takes
@@ -29,7 +28,7 @@ use tokio::time::Sleep;
 use super::frames::Frames;
 use super::log_limit::escaped;
 use super::memory::{Granted, Share, UNCOUNTED_BYTES_MAX};
-use super::requests::{self, Client, Question, Refused};
+use super::requests::{self, Client, Parsed, Question, Refused};
 use super::unsent::{UnsentShare, has_small_answer};
 use super::write_queue::WriteQueue;
 use super::{Accepted, Shared};
@@ -83,15 +82,34 @@ struct Slot {
 }
 
 enum SlotState {
-    /// A fetch behind another one: not polled yet.
+    /// Not polled yet. Every slot after a deferred one is deferred too.
     Deferred(Answer),
     Waiting(Answer),
     Ready(Reply),
 }
 
 impl Slot {
-    fn is_fetch(&self) -> bool {
-        self.question.key == ApiKey::Fetch
+    /// Whether a later request of this kind may begin while this one is in its slot.
+    fn admits(&self, later: ApiKey) -> bool {
+        let is_alike = self.question.key == later;
+        match self.state {
+            SlotState::Deferred(_) | SlotState::Ready(Reply::Close) => false,
+            // These take their place in the log's order when they are first polled, and then share a flush.
+            SlotState::Waiting(_) => {
+                is_alike && matches!(later, ApiKey::Produce | ApiKey::OffsetCommit)
+            }
+            // A slow reader holds one answer and no more.
+            SlotState::Ready(_) => !(is_alike && later == ApiKey::Fetch),
+        }
+    }
+}
+
+impl SlotState {
+    fn begin(mut answer: Answer, context: &mut Context<'_>) -> Self {
+        match answer.as_mut().poll(context) {
+            Poll::Ready(reply) => Self::Ready(reply),
+            Poll::Pending => Self::Waiting(answer),
+        }
     }
 }
 
@@ -165,7 +183,7 @@ impl<B: Backend> Connection<B> {
             if !self.is_reading && self.slots.is_empty() && self.queue.is_empty() {
                 return Poll::Ready(Ok(()));
             }
-            if self.begin_deferred() {
+            if self.begin_deferred(context) {
                 continue;
             }
             // Reading stopped at a limit that the answers just sent have lifted.
@@ -292,48 +310,54 @@ impl<B: Backend> Connection<B> {
                 return;
             }
         };
-        let question = parsed.question;
-        self.shared.counters.request(question.key);
-        if let Request::ApiVersions(request) = &parsed.request {
-            self.client.software =
-                requests::client_software(request).or_else(|| self.client.software.take());
-            let (question, response) =
-                requests::api_versions(question, apis, self.shared.backend.features());
-            let state = SlotState::Ready(Reply::Response(response));
-            return self.push_slot(Slot { question, request_bytes, _share: share, state });
-        }
-        let request_context = self.client.context(question, parsed.client_id, received_at);
-        let backend = Arc::clone(&self.shared.backend);
-        let mut answer: Answer =
-            Box::pin(async move { backend.handle(request_context, parsed.request).await });
-        let state = if question.key == ApiKey::Fetch && self.slots.iter().any(Slot::is_fetch) {
-            SlotState::Deferred(answer)
-        } else {
-            match answer.as_mut().poll(context) {
-                Poll::Ready(reply) => SlotState::Ready(reply),
-                Poll::Pending => SlotState::Waiting(answer),
-            }
+        self.shared.counters.request(parsed.question.key);
+        let (question, answer) = self.answer_to(parsed, received_at);
+        let state = match self.slots.iter().all(|earlier| earlier.admits(question.key)) {
+            true => SlotState::begin(answer, context),
+            false => SlotState::Deferred(answer),
         };
-        self.push_slot(Slot { question, request_bytes, _share: share, state });
+        self.slots_bytes += request_bytes;
+        self.slots.push_back(Slot { question, request_bytes, _share: share, state });
     }
 
-    fn push_slot(&mut self, slot: Slot) {
-        self.slots_bytes += slot.request_bytes;
-        self.slots.push_back(slot);
+    /// The question as it will be answered, and the work of answering, which has not begun.
+    fn answer_to(&mut self, parsed: Parsed, received_at: Instant) -> (Question, Answer) {
+        let Parsed { question, client_id, request } = parsed;
+        let backend = Arc::clone(&self.shared.backend);
+        if let Request::ApiVersions(request) = &request {
+            self.client.software =
+                requests::client_software(request).or_else(|| self.client.software.take());
+            let answered = requests::in_known_version(question, backend.apis());
+            let answer = async move {
+                Reply::Response(requests::api_versions(
+                    question,
+                    backend.apis(),
+                    backend.features(),
+                ))
+            };
+            return (answered, Box::pin(answer));
+        }
+        let context = self.client.context(question, client_id, received_at);
+        (question, Box::pin(async move { backend.handle(context, request).await }))
     }
 
     // ---- out ----
 
-    /// Lets the first fetch begin, if it was deferred and the client has caught up. Says whether it did.
-    fn begin_deferred(&mut self) -> bool {
-        let first = self.slots.iter_mut().find(|slot| slot.is_fetch());
-        let Some(Slot { state: state @ SlotState::Deferred(_), .. }) = first else { return false };
-        if self.queue.bytes() >= UNSENT_BYTES_MAX {
+    /// Begins the first deferred request, if its turn has come and the client has caught up. Says whether it did.
+    fn begin_deferred(&mut self, context: &mut Context<'_>) -> bool {
+        let first =
+            self.slots.partition_point(|slot| !matches!(slot.state, SlotState::Deferred(_)));
+        let has_turn = self.slots.get(first).is_some_and(|slot| {
+            self.slots.range(..first).all(|earlier| earlier.admits(slot.question.key))
+        });
+        if !has_turn || self.queue.bytes() >= UNSENT_BYTES_MAX {
             return false;
         }
-        if let SlotState::Deferred(answer) = std::mem::replace(state, SlotState::Ready(Reply::None))
+        if let Some(Slot { state, .. }) = self.slots.get_mut(first)
+            && let SlotState::Deferred(answer) =
+                std::mem::replace(state, SlotState::Ready(Reply::None))
         {
-            *state = SlotState::Waiting(answer);
+            *state = SlotState::begin(answer, context);
         }
         true
     }

@@ -15,7 +15,8 @@ pub fn frame(input: &[u8]) {
     assert_eq!(request.api_key(), question.key);
     if let Request::ApiVersions(request) = request {
         let _ = requests::client_software(&request);
-        let (question, response) = requests::api_versions(question, &apis, Features::default());
+        let response = requests::api_versions(question, &apis, Features::default());
+        let question = requests::in_known_version(question, &apis);
         let answer = requests::encode(question, response).expect("an answer to ApiVersions");
         let length = answer.to_bytes().first_chunk().map(|length| i32::from_be_bytes(*length));
         assert_eq!(length, i32::try_from(answer.to_bytes().len() - 4).ok());

@@ -129,17 +129,17 @@ pub(super) fn encode(question: Question, response: Response) -> Result<Segments,
     writer.finish_frame()
 }
 
-/// The listener's own answer to ApiVersions; in version 0 and with the ranges when the version asked for is unknown (KIP-511).
-pub(super) fn api_versions(
-    mut question: Question,
-    apis: &ApiTable,
-    features: Features,
-) -> (Question, Response) {
+/// ApiVersions of an unknown version is answered in version 0 (KIP-511).
+pub(super) fn in_known_version(question: Question, apis: &ApiTable) -> Question {
     let is_known = apis.get(ApiKey::ApiVersions).is_some_and(|all| all.contains(question.version));
+    if is_known { question } else { Question { version: 0, ..question } }
+}
+
+/// The listener's own answer to ApiVersions. It has the ranges even when the version asked for is unknown.
+pub(super) fn api_versions(asked: Question, apis: &ApiTable, features: Features) -> Response {
+    let question = in_known_version(asked, apis);
+    let is_known = question.version == asked.version;
     let error = if is_known { ErrorCode::None } else { ErrorCode::UnsupportedVersion };
-    if !is_known {
-        question.version = 0;
-    }
     let api_keys = apis.ranges().iter().map(|range| ApiVersion {
         api_key: range.key as i16,
         min_version: range.versions.min,
@@ -153,7 +153,7 @@ pub(super) fn api_versions(
         finalized_features: features.finalized.into_iter().map(finalized).collect(),
         ..ApiVersionsResponse::default()
     };
-    (question, response.into())
+    response.into()
 }
 
 /// Clients of older versions cannot read a feature that may be at level 0.
@@ -232,7 +232,7 @@ mod tests {
                 epoch: 9,
                 finalized: vec![("group.version".to_owned(), 1)],
             };
-            let (question, response) = api_versions(question, &apis, features);
+            let response = api_versions(question, &apis, features);
             encode(question, response.clone()).expect("encodes");
             let Response::ApiVersions(response) = response else { panic!("another answer") };
             let names = response.supported_features.iter().map(|key| key.name.to_string());
@@ -247,7 +247,8 @@ mod tests {
     fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
         let apis = ApiTable::of(&[ApiKey::Produce]);
         let question = Question { key: ApiKey::ApiVersions, version: 99, correlation_id: 7 };
-        let (question, response) = api_versions(question, &apis, Features::default());
+        let response = api_versions(question, &apis, Features::default());
+        let question = in_known_version(question, &apis);
         let bytes = encode(question, response).expect("encodes").to_bytes();
         // Length, correlation id, error 35, two ranges: Produce 0-13 and ApiVersions 0-4.
         let expected =

@@ -27,7 +27,7 @@ const LOOPBACK: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0)
 /// Long enough for a slow machine; reached only when something is broken.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Echoes what tells requests apart, and parks fetches until released.
+/// Echoes what tells requests apart, and parks fetches and produce requests with `acks=-1` until released.
 struct Echo {
     apis: ApiTable,
     /// One permit lets one parked fetch go.
@@ -59,6 +59,9 @@ impl Backend for Echo {
                 Request::Fetch(fetch) => echo.fetch(fetch).await,
                 Request::Produce(produce) if produce.acks == 0 => Reply::None,
                 Request::Produce(produce) => {
+                    if produce.acks == -1 {
+                        echo.park().await;
+                    }
                     let bytes = produce.topic_data[0].partition_data[0].records.as_ref();
                     let bytes = bytes.map_or(0, BytesMut::len);
                     ProduceResponse {
@@ -79,10 +82,14 @@ impl Backend for Echo {
 }
 
 impl Echo {
+    async fn park(&self) {
+        self.parked.fetch_add(1, Ordering::SeqCst);
+        self.release.acquire().await.expect("never closed").forget();
+    }
+
     async fn fetch(&self, fetch: FetchRequest) -> Reply {
         if fetch.max_wait_ms > 0 {
-            self.parked.fetch_add(1, Ordering::SeqCst);
-            self.release.acquire().await.expect("never closed").forget();
+            self.park().await;
         }
         let size = usize::try_from(fetch.max_bytes).expect("positive");
         let pieces =
@@ -146,6 +153,14 @@ impl Served {
             assert!(Instant::now() < deadline, "{what}");
             std::thread::sleep(Duration::from_millis(2));
         }
+    }
+
+    /// So many requests begin, and no more.
+    fn assert_begun(&self, count: usize) {
+        let begun = || self.echo.handled.load(Ordering::SeqCst);
+        self.wait_until("requests begin", |_| begun() >= count);
+        std::thread::sleep(Duration::from_millis(50));
+        assert_eq!(begun(), count);
     }
 
     /// The listener is still well: a new connection is answered.
@@ -237,9 +252,7 @@ fn pipelined_answers_come_in_the_order_of_their_requests() {
     let mut socket = served.connect();
     let requests = [fetch(1, 1000, 10), metadata(2), produce(3, 1, 100), metadata(4)].concat();
     socket.write_all(&requests).expect("writes");
-    served.wait_until("all four have begun", |served| {
-        served.echo.handled.load(Ordering::SeqCst) == 4
-    });
+    served.assert_begun(1);
     socket.set_read_timeout(Some(Duration::from_millis(50))).expect("settable");
     let early = socket.read(&mut [0]).expect_err("the parked fetch holds back the others");
     assert!(matches!(early.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut));
@@ -250,6 +263,22 @@ fn pipelined_answers_come_in_the_order_of_their_requests() {
     let (id, produced) = answer::<ProduceResponse>(&mut socket, 7, 0);
     assert_eq!((id, produced.throttle_time_ms), (3, 100));
     assert_eq!(answer::<MetadataResponse>(&mut socket, 9, 1).0, 4);
+}
+
+#[test]
+fn produce_requests_overlap_with_each_other_and_with_nothing_else() {
+    let served = serve(|_| {});
+    let mut socket = served.connect();
+    let slow = |id| produce(id, -1, 1);
+    let requests = [slow(1), slow(2), metadata(3), slow(4), slow(5), fetch(6, 0, 10)];
+    socket.write_all(&requests.concat()).expect("writes");
+    for begun in [2, 2, 5, 5] {
+        served.assert_begun(begun);
+        served.echo.release.add_permits(1);
+    }
+    for id in 1_i32..=6 {
+        assert_eq!(raw_answer(&mut socket)[..4], id.to_be_bytes());
+    }
 }
 
 #[test]
@@ -287,9 +316,8 @@ fn requests_begin_in_order_and_wait_in_the_socket_beyond_the_limit() {
     let mut socket = served.connect();
     let requests: Vec<u8> = (1..10).flat_map(metadata).collect();
     socket.write_all(&[fetch(0, 1000, 10), requests].concat()).expect("writes");
-    served.wait_until("four have begun", |served| served.echo.handled.load(Ordering::SeqCst) == 4);
-    std::thread::sleep(Duration::from_millis(50));
-    assert_eq!(served.echo.handled.load(Ordering::SeqCst), 4);
+    served.assert_begun(1);
+    assert_eq!(served.handle.counters().requests(ApiKey::Metadata), 3);
     served.echo.release.add_permits(1);
     assert_eq!(answer::<FetchResponse>(&mut socket, 12, 1).0, 0);
     for id in 1..10 {
@@ -302,9 +330,8 @@ fn requests_wait_in_the_socket_beyond_the_byte_limit() {
     let served = serve(|options| options.in_flight_bytes_max = 1);
     let mut socket = served.connect();
     socket.write_all(&[fetch(1, 1000, 10), metadata(2)].concat()).expect("writes");
-    served.wait_until("one is parked", |served| served.echo.parked.load(Ordering::SeqCst) == 1);
-    std::thread::sleep(Duration::from_millis(50));
-    assert_eq!(served.echo.handled.load(Ordering::SeqCst), 1);
+    served.assert_begun(1);
+    assert_eq!(served.handle.counters().requests(ApiKey::Metadata), 0);
     served.echo.release.add_permits(1);
     assert_eq!(answer::<FetchResponse>(&mut socket, 12, 1).0, 1);
     assert_eq!(answer::<MetadataResponse>(&mut socket, 9, 1).0, 2);
@@ -332,7 +359,7 @@ fn ten_thousand_tiny_pipelined_requests_are_all_answered_in_order() {
 fn produce_without_acks_is_not_answered() {
     let served = serve(|_| {});
     let mut socket = served.connect();
-    let requests = [produce(1, 0, 10), produce(2, 0, 10), produce(3, -1, 20)].concat();
+    let requests = [produce(1, 0, 10), produce(2, 0, 10), produce(3, 1, 20)].concat();
     socket.write_all(&requests).expect("writes");
     let (id, response) = answer::<ProduceResponse>(&mut socket, 7, 0);
     assert_eq!((id, response.throttle_time_ms), (3, 20));
