@@ -47,8 +47,8 @@ impl Default for Limits {
             batch_bytes_max: 900 << 10,
             waiting_bytes_max: 16 << 20,
             calls_max: 50_000,
-            // A flush that stalls takes less; clients wait for some seconds more.
-            silence_ms_max: 2_000,
+            // A flush that stalls takes less. A member with the shortest session needs the rest of it to find the next coordinator.
+            silence_ms_max: 1_500,
         }
     }
 }

@@ -12,6 +12,9 @@
 //! A node holds its session as well, by a stream to the controller that ends when its process does. That is a hint, not a proof: who is
 //! heard of again in time goes on as before. Without it, or when it comes late, the timeout counts.
 //!
+//! A coordinator that is silent for `return_ms` while another one is heard counts as if its hold had ended. It has lost its lease by then,
+//! and the members of its groups may have sessions shorter than the timeout.
+//!
 //! R11: what a heartbeat makes its node sure of is over before the node can be given up, whoever sees a stream end. So nobody is given up
 //! within `return_ms` of a heartbeat that was answered, by this controller or the last one; and who comes back after it was given up is
 //! sure of nothing until it has learned what others were given meanwhile.
@@ -24,6 +27,7 @@ use thalweg_types::{BrokerEpoch, LogIndex, Moment, NodeId};
 use crate::decide::RegisterNode;
 use crate::error::Error;
 use crate::image::{Image, Node};
+use crate::record::NodeRole;
 
 /// The sessions of all unfenced brokers and of everyone heard of.
 #[derive(Debug, Clone)]
@@ -106,7 +110,23 @@ impl Sessions {
         };
         let left_at = known.left_at.filter(|_| mutant!(Mutant::M31));
         *known = Session { applied: Some(applied), began_at, left_at, ..new };
+        if image.node(node).is_some_and(|node| node.role == NodeRole::Coordinator && node.is_live())
+        {
+            self.miss_silent_coordinators(image, now);
+        }
         applied >= began_at
+    }
+
+    /// Only those heard of here: the others may still be looking for this controller.
+    fn miss_silent_coordinators(&mut self, image: &Image, now: Moment) {
+        for node in image.live_coordinators() {
+            if let Some(session) = self.by_node.get_mut(&node.id)
+                && session.applied.is_some()
+                && now.ms_since(session.since) >= self.timing.return_ms
+            {
+                session.left_at.get_or_insert(now);
+            }
+        }
     }
 
     /// A node that keeps no data registers: unless it is heard of within a timeout, it is forgotten, and nothing is left of it.

@@ -26,7 +26,7 @@ use crate::message::{
     Ask, CLIENTS, CONTROLLERS, Call, CallResult, FIRST_CONTROLLER, Host, Message, Told,
 };
 use crate::network::{MS, Time};
-use crate::quorum::{SESSION_MS, catch_up};
+use crate::quorum::{RETURN_MS, catch_up};
 use crate::rng::Rng;
 
 pub(crate) use batches::{Batches, Said};
@@ -242,7 +242,7 @@ impl Coordinator {
                 if may_shut_down && self.wants_to_leave {
                     self.kill(env);
                 } else if !fenced {
-                    self.lease_until = sent_at.saturating_add_ms(SESSION_MS);
+                    self.lease_until = sent_at.saturating_add_ms(RETURN_MS);
                     for (_, machine) in self.hosted.values_mut() {
                         machine.handle_lease(self.lease_until);
                     }

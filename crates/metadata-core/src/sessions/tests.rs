@@ -43,11 +43,17 @@ fn commit(image: &mut Image, records: &[Record]) {
 
 /// Nodes 1 and 2, unfenced, registered by processes 11 and 12.
 fn cluster() -> Image {
+    cluster_of(NodeRole::Broker)
+}
+
+fn cluster_of(role: NodeRole) -> Image {
     let mut image = Image::default();
     let created = image.decide_activate(ClusterId(uuid(1)), &Policy::default());
     commit(&mut image, &created.records);
     for disk in [1, 2] {
-        let registered = image.decide_register_node(&registration(disk, disk + 10)).unwrap();
+        let registered = image
+            .decide_register_node(&RegisterNode { role, ..registration(disk, disk + 10) })
+            .unwrap();
         commit(&mut image, &registered.records);
         let node = image.node(registered.response.node_id).unwrap();
         let heartbeat = Heartbeat {
@@ -167,6 +173,22 @@ fn a_node_without_data_that_is_never_heard_of_is_to_be_forgotten() {
     hear(&mut sessions, &image, 1, 5, 8_000);
     hear(&mut sessions, &image, 2, 5, 8_000);
     assert_eq!(sessions.take_expired(&image, Moment(9_000)), [NodeId(3)]);
+}
+
+#[test]
+fn a_silent_coordinator_is_replaced_early_only_if_another_is_heard() {
+    for (role, deadline) in [(NodeRole::Coordinator, 6_000), (NodeRole::Broker, 9_100)] {
+        let image = cluster_of(role);
+        let mut sessions = Sessions::take_over(&image, TIMING, Moment(0));
+        hear(&mut sessions, &image, 1, 5, 100);
+        hear(&mut sessions, &image, 2, 5, 100);
+        assert_eq!(sessions.take_expired(&image, Moment(5_000)), [], "both are silent");
+        hear(&mut sessions, &image, 1, 5, 5_000);
+        hear(&mut sessions, &image, 1, 5, 5_500);
+        assert_eq!(sessions.next_deadline(), Some(Moment(deadline)), "{role}");
+        hear(&mut sessions, &image, 2, 5, 5_900);
+        assert_eq!(sessions.next_deadline(), Some(Moment(14_500)), "it is back in time");
+    }
 }
 
 fn hold(sessions: &mut Sessions, image: &Image, node: i32, hold: u64) {

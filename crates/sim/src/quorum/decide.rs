@@ -38,7 +38,9 @@ impl Quorum {
                     // Nothing that anybody asks comes between the look and what follows from it.
                     let expired = active.sessions.take_expired(&controller.image, now);
                     for node in expired.into_iter().rev() {
-                        active.contacts.check_silent(env, node);
+                        let is_coordinator =
+                            controller.image.node(node).is_some_and(|node| !node.role.keeps_data());
+                        active.contacts.check_silent(env, node, is_coordinator);
                         active.waiting.push_front(Work::Fence(node));
                     }
                     continue;

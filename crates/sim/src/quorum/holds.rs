@@ -34,11 +34,13 @@ impl Contacts {
     }
 
     /// R11: who is given up has been silent for a session, or since its stream ended, and that was long enough ago.
-    pub(super) fn check_silent(&self, env: &mut Env, node: NodeId) {
+    /// A coordinator may go sooner, but only well after its lease.
+    pub(super) fn check_silent(&self, env: &mut Env, node: NodeId, is_coordinator: bool) {
         let now = ms(env.now);
         let heard = self.heard_ms.get(&node).copied().unwrap_or(self.since_ms);
         let left = self.left_ms.get(&node);
-        if now < heard + SESSION_MS && left.is_none_or(|left| now < left + RETURN_MS) {
+        let silence_ms = if is_coordinator { 2 * RETURN_MS } else { SESSION_MS };
+        if now < heard + silence_ms && left.is_none_or(|left| now < left + RETURN_MS) {
             env.oracle.violated("R11", || {
                 format!("node {node} is given up at {now} ms, and was heard of at {heard} ms")
             });

@@ -1,16 +1,20 @@
 //! Coordinators that die, stand still and are cut off while groups read and commit: another one takes over, nothing is read by nobody, and
 //! nothing committed is lost.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use thalweg_testkit::members::{
-    Member, assert_commits_never_go_back, assert_owned_by_one, wait_until_read,
+    Member, What, assert_commits_never_go_back, assert_owned_by_one, wait_until_read,
+    wait_until_shared,
 };
 use thalweg_testkit::network::{Fault, Party};
 use thalweg_testkit::{Client, Cluster, Library, RecordLine, Shape};
 
 const PARTITIONS: i32 = 4;
 const RECORDS_PER_ROUND: i64 = 50;
+
+/// Of the members: the shortest that is allowed.
+const SESSION: Duration = Duration::from_secs(6);
 
 /// Two coordinators, and several groups that read one topic, so that each coordinator has some.
 struct Trial {
@@ -26,6 +30,8 @@ impl Trial {
         let client = Client::find(Library::Librdkafka, test)?;
         let shape = Shape::new(1, 1, 0)
             .coordinators(2)
+            // The default, which is longer than the members' sessions.
+            .with("broker.session_timeout_ms", "9000")
             .with("coordinator.groups.initial_rebalance_delay_ms", "300")
             .with("broker.offsets_topic_partitions", "4");
         let cluster = Cluster::start(test, &shape)?;
@@ -51,6 +57,12 @@ impl Trial {
         for members in &self.groups {
             wait_until_read(members, PARTITIONS, self.end);
         }
+    }
+
+    /// How often a member has lost a partition so far.
+    fn losses(&self) -> usize {
+        let events = self.groups.iter().flatten().flat_map(Member::events);
+        events.filter(|event| event.what == What::Lost).count()
     }
 
     fn end(mut self) {
@@ -93,14 +105,20 @@ fn groups_survive_coordinators_that_die_and_stand_still() {
 #[test]
 fn a_coordinator_that_is_cut_off_sends_its_clients_on() {
     let Some(mut trial) = Trial::start("a coordinator is cut off") else { return };
+    trial.groups.iter().for_each(|members| wait_until_shared(members));
+    let losses = trial.losses();
     for (number, fault) in [(1, Fault::Hold), (2, Fault::Cut)] {
         let party = Party::Coordinator(number);
         trial.cluster.isolate(party, fault);
+        let sessions_end = Instant::now() + SESSION + Duration::from_secs(1);
         trial.read_on();
         // A producer needs an id, and may ask for it at any node that it knows.
         let cut_off = trial.cluster.kafka_itself(party);
         trial.read_on_after_producing_at(&format!("{cut_off},{}", trial.cluster.bootstrap()));
+        std::thread::sleep(sessions_end.saturating_duration_since(Instant::now()));
+        assert_eq!(trial.losses(), losses, "members lost their sessions: {fault:?}");
         trial.cluster.network().heal();
+        trial.cluster.wait_ready(party);
         trial.read_on();
     }
     trial.end();
