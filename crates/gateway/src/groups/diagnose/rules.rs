@@ -282,11 +282,10 @@ fn capacity(watched: &Watched, behind: &[&proto::PartitionLag]) -> proto::Diagno
     let partitions = last.partitions.iter().filter(|row| !row.member_id.is_empty()).count();
     let waiting: i64 = behind.iter().filter_map(|row| row.lag_records).sum();
     let oldest = behind.iter().filter_map(|row| row.lag_ms).max();
-    let change = last.lag_records - watched.first.lag_records;
     let finding = format!(
-        "{readers} members read {partitions} partitions; {waiting} records wait{}, {change:+} in {}.",
+        "{readers} members read {partitions} partitions; {waiting} records wait{}. {}.",
         age(oldest),
-        seconds(watched.time),
+        trend(watched),
     );
     match readers < partitions {
         true => told(Kind::TooFewMembers, finding, "Add members: up to one for each partition."),
@@ -335,12 +334,11 @@ fn idle_members(lag: &proto::GroupLag) -> Option<proto::Diagnosis> {
 
 fn keeps_up(watched: &Watched) -> proto::Diagnosis {
     let last = &watched.last;
-    let change = last.lag_records - watched.first.lag_records;
     let finding = format!(
-        "{} records wait{}, {change:+} in {}, while {} were committed.",
+        "{} records wait{}. {}, and {} records were committed.",
         last.lag_records,
         age(last.lag_ms),
-        seconds(watched.time),
+        trend(watched),
         committed(watched),
     );
     told(Kind::KeepsUp, finding, "Nothing to do.")
@@ -355,6 +353,15 @@ fn told(kind: Kind, finding: String, advice: &str) -> proto::Diagnosis {
 fn name(member: &proto::MemberLag) -> String {
     let id = if member.instance_id.is_empty() { &member.member_id } else { &member.instance_id };
     format!("{} ({id} at {})", member.client_id, member.client_host)
+}
+
+fn trend(watched: &Watched) -> String {
+    let time = seconds(watched.time);
+    match watched.last.lag_records - watched.first.lag_records {
+        0 => format!("In {time} the lag did not change"),
+        change @ 1.. => format!("In {time} the lag grew by {change}"),
+        change => format!("In {time} the lag shrank by {}", change.unsigned_abs()),
+    }
 }
 
 fn seconds(time: Duration) -> String {

@@ -245,3 +245,12 @@ fn what_was_committed_is_counted_from_the_first_to_the_last_look() {
     let rows = [row(0, "a", (100, 500), (150, 900)), row(1, "b", (7, 9), (9, 9))];
     assert_eq!(rules::committed(&watched(&rows, &["a", "b"])), 52);
 }
+
+#[test]
+fn a_lag_that_shrinks_is_told_in_words() {
+    let rows = [row(0, "a", (0, 5_000_000), (3_000_007, 5_000_000))];
+    assert_eq!(
+        rules::judge(&watched(&rows, &["a"]))[0].finding,
+        "1999993 records wait, the first for 60.0 s. In 12 s the lag shrank by 3000007, and 3000007 records were committed."
+    );
+}
