@@ -179,7 +179,12 @@ impl Running {
                 },
             );
             match made {
-                Ok(()) => return Ok(self.started.elapsed()),
+                Ok(()) => {
+                    let ready_after = self.started.elapsed();
+                    kafka::Connection::open(self.address(Protocol::Kafka))?
+                        .await_partitions(topic, partitions)?;
+                    return Ok(ready_after);
+                }
                 Err(_) if self.started.elapsed().as_secs() < START_SECONDS_MAX => {
                     thread::sleep(PAUSE);
                 }

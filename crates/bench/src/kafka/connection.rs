@@ -2,7 +2,7 @@
 
 use std::io::{BufReader, IoSlice, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::{BufMut, BytesMut};
 use thalweg_types::ErrorCode;
@@ -13,8 +13,9 @@ use crate::error::Error;
 /// A broker that is silent for longer is taken to be gone.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
-/// A partition that has no leader for longer is not merely new. Tries, and the pause between them.
-const LEADER_TRIES_MAX: u32 = 200;
+/// How long a partition may be without a leader, and how long one that was just made: Apache Kafka can take minutes for a thousand.
+const LEADER_WAIT_MAX: Duration = Duration::from_secs(10);
+const CREATION_WAIT_MAX: Duration = Duration::from_secs(600);
 const LEADER_PAUSE: Duration = Duration::from_millis(50);
 
 /// Largest answer accepted, well above anything that is asked for.
@@ -39,12 +40,20 @@ impl Connection {
 
     /// The partition's end, once the broker leads it: a topic is known a moment before its partitions are served.
     pub(crate) fn end_of(&mut self, topic: &str, partition: i32) -> Result<i64, Error> {
+        self.end_by(topic, partition, Instant::now() + LEADER_WAIT_MAX)
+    }
+
+    /// Waits until all partitions of a new topic are served.
+    pub(crate) fn await_partitions(&mut self, topic: &str, count: i32) -> Result<(), Error> {
+        let deadline = Instant::now() + CREATION_WAIT_MAX;
+        (0..count).try_for_each(|partition| self.end_by(topic, partition, deadline).map(drop))
+    }
+
+    fn end_by(&mut self, topic: &str, partition: i32, deadline: Instant) -> Result<i64, Error> {
         let request = wire::list_latest(topic, partition);
-        let mut tries = 0;
         loop {
-            tries += 1;
             match wire::read_offset(self.call(wire::LIST_OFFSETS, &request)?) {
-                Err(Error::Broker(code)) if tries < LEADER_TRIES_MAX && may_pass(code) => {
+                Err(Error::Broker(code)) if Instant::now() < deadline && may_pass(code) => {
                     std::thread::sleep(LEADER_PAUSE);
                 }
                 end => return end,
@@ -109,4 +118,40 @@ fn write_all(stream: &mut TcpStream, parts: [&[u8]; 3]) -> Result<(), Error> {
         IoSlice::advance_slices(&mut rest, written);
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    /// Answers ListOffsets, and does not know the topic before `known_at`.
+    fn slow_broker(listener: &TcpListener, known_at: Instant) {
+        let (mut socket, _) = listener.accept().unwrap();
+        let mut length = [0; 4];
+        while socket.read_exact(&mut length).is_ok() {
+            let mut request = vec![0; u32::from_be_bytes(length) as usize];
+            socket.read_exact(&mut request).unwrap();
+            let mut answer = BytesMut::from(&request[4..8]);
+            wire::put_partition(&mut answer, "t", 0);
+            answer.put_i16(if Instant::now() < known_at {
+                ErrorCode::UnknownTopicOrPartition.code()
+            } else {
+                0
+            });
+            answer.put_bytes(0, 16);
+            write_all(&mut socket, [&(answer.len() as u32).to_be_bytes(), &answer, &[]]).unwrap();
+        }
+    }
+
+    #[test]
+    fn new_partitions_are_waited_for_longer_than_a_leader() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut connection = Connection::open(listener.local_addr().unwrap()).unwrap();
+        let known_at = Instant::now() + LEADER_WAIT_MAX + 10 * LEADER_PAUSE;
+        std::thread::spawn(move || slow_broker(&listener, known_at));
+        connection.await_partitions("t", 3).unwrap();
+        assert!(Instant::now() >= known_at);
+    }
 }
