@@ -6,11 +6,14 @@
 
 pub mod ops;
 
+mod exposition;
+mod levels;
 mod logs;
 mod process;
 mod readiness;
 mod registry;
 
+pub use levels::{LevelError, log_levels, set_log_levels};
 pub use logs::{InitLogsError, LogFormat, init_logs};
 pub use readiness::{Check, Readiness};
 pub use registry::Registry;

@@ -6,7 +6,7 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::ParseError;
 use tracing_subscriber::util::TryInitError;
 use tracing_subscriber::{
-    Layer as _, fmt, layer::SubscriberExt as _, util::SubscriberInitExt as _,
+    Layer as _, fmt, layer::SubscriberExt as _, reload, util::SubscriberInitExt as _,
 };
 
 /// Form of the log lines.
@@ -32,8 +32,9 @@ pub enum InitLogsError {
 /// # Errors
 /// A filter that does not parse, or a second call.
 pub fn init_logs(format: LogFormat, filter: &str) -> Result<(), InitLogsError> {
-    let filter = EnvFilter::try_new(filter)
+    let parsed = EnvFilter::try_new(filter)
         .map_err(|source| InitLogsError::Filter { filter: filter.to_owned(), source })?;
+    let (reloadable, handle) = reload::Layer::new(parsed);
     let lines = match format {
         LogFormat::Text => {
             fmt::layer().with_writer(stderr).with_ansi(stderr().is_terminal()).boxed()
@@ -42,6 +43,7 @@ pub fn init_logs(format: LogFormat, filter: &str) -> Result<(), InitLogsError> {
             fmt::layer().json().flatten_event(true).with_ansi(false).with_writer(stderr).boxed()
         }
     };
-    tracing_subscriber::registry().with(filter).with(lines).try_init()?;
+    tracing_subscriber::registry().with(reloadable).with(lines).try_init()?;
+    crate::levels::install(filter, handle);
     Ok(())
 }
