@@ -64,17 +64,7 @@ impl Broker {
 }
 
 /// What the settings file says, and what only the running broker knows of itself.
-pub(crate) fn own_configs(
-    configs: StaticConfigs,
-    node_id: NodeId,
-    log_dir: &std::path::Path,
-    rack: Option<&str>,
-) -> StaticConfigs {
-    let mut own =
-        vec![("node.id", node_id.to_string()), ("log.dirs", log_dir.display().to_string())];
-    own.extend(rack.map(|rack| ("broker.rack", rack.to_owned())));
-    own.into_iter().fold(configs, |configs, (name, value)| {
-        // A path can be longer than configs may be; it is left out then.
-        configs.clone().with(name, value).unwrap_or(configs)
-    })
+pub(crate) fn own_configs(configs: StaticConfigs, log_dir: &std::path::Path) -> StaticConfigs {
+    // A path can be longer than configs may be; it is left out then.
+    configs.clone().with("log.dirs", log_dir.display().to_string()).unwrap_or(configs)
 }

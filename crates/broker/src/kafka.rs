@@ -20,17 +20,6 @@ use crate::broker::{Broker, TopicRef};
 use crate::fetch::FetchMemory;
 use fetch::Sessions;
 
-/// The calls about this broker's own partitions, each in every version the protocol crate knows; the others are every node's.
-const APIS: &[ApiKey] = &[
-    ApiKey::Produce,
-    ApiKey::Fetch,
-    ApiKey::ListOffsets,
-    ApiKey::ApiVersions,
-    ApiKey::DeleteRecords,
-    ApiKey::OffsetForLeaderEpoch,
-    ApiKey::DescribeLogDirs,
-];
-
 /// A [`Broker`] as the Kafka listener sees it.
 #[derive(Debug)]
 pub struct KafkaBackend {
@@ -53,7 +42,7 @@ impl KafkaBackend {
             sessions: fetch::new_sessions(options.fetch_sessions_max, random),
             memory: FetchMemory::new(options.fetch_memory_bytes_max),
         };
-        Self { broker, apis: ApiTable::of(&[APIS, kafka_cluster::APIS].concat()), readers }
+        Self { broker, apis: ApiTable::of(ApiKey::ALL), readers }
     }
 }
 
@@ -89,7 +78,6 @@ impl Backend for KafkaBackend {
             Request::DescribeLogDirs(request) => {
                 log_dirs::describe_log_dirs(broker, request).await.into()
             }
-            // The listener answers ApiVersions itself and passes on nothing that is not in the table.
             request => kafka_cluster::answer(broker, version, request).await,
         }
     }

@@ -88,8 +88,7 @@ impl Broker {
         adopt(&log_dir, meta, registered)?;
         log_dir.begin_session(registered.broker_epoch);
         let configs = std::mem::take(&mut options.static_configs);
-        options.static_configs =
-            own_configs(configs, registered.node_id, log_dir.path(), options.rack.as_deref());
+        options.static_configs = own_configs(configs, log_dir.path());
 
         let hub = Arc::new(hub(registered, &meta, &options, clock.clone()));
         let session = Session {

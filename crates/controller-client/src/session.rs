@@ -84,7 +84,6 @@ pub enum Standing {
 pub struct NodeSession {
     shared: Arc<Shared>,
     standing: watch::Receiver<Standing>,
-    shutdown_requested: watch::Receiver<bool>,
     task: JoinHandle<()>,
 }
 
@@ -117,7 +116,6 @@ struct Keeper<C> {
     options: SessionOptions,
     shared: Arc<Shared>,
     standing: watch::Sender<Standing>,
-    shutdown_requested: watch::Sender<bool>,
 }
 
 /// How a session came to its end.
@@ -139,18 +137,11 @@ impl NodeSession {
 
     fn start_with(calls: impl Calls, feed: Feed, options: SessionOptions) -> Self {
         let (standing_sender, standing) = watch::channel(Standing::Registering);
-        let (shutdown_sender, shutdown_requested) = watch::channel(false);
         let (leaving, _) = watch::channel(false);
         let shared = Arc::new(Shared { lease_until: AtomicU64::new(0), leaving });
-        let keeper = Keeper {
-            calls,
-            feed,
-            options,
-            shared: Arc::clone(&shared),
-            standing: standing_sender,
-            shutdown_requested: shutdown_sender,
-        };
-        Self { shared, standing, shutdown_requested, task: tokio::spawn(keeper.run()) }
+        let keeper =
+            Keeper { calls, feed, options, shared: Arc::clone(&shared), standing: standing_sender };
+        Self { shared, standing, task: tokio::spawn(keeper.run()) }
     }
 
     /// What this node is to the cluster, and what it becomes.
@@ -186,11 +177,6 @@ impl NodeSession {
             0 => None,
             at => Some(Moment(at)),
         }
-    }
-
-    /// Turns true when an operator has asked for this node to stop.
-    pub fn shutdown_requested(&self) -> watch::Receiver<bool> {
-        self.shutdown_requested.clone()
     }
 
     /// Asks to be let go, and waits until what this node did was given to others and the brokers know. The caller bounds the wait.
@@ -368,9 +354,6 @@ impl<C: Calls> Keeper<C> {
             let trusted_ms = u64::try_from(trusted.as_millis()).unwrap_or(u64::MAX);
             let until = sent_at.saturating_add_ms(trusted_ms);
             self.shared.lease_until.store(until.0, Ordering::Release);
-        }
-        if answer.shutdown_requested {
-            self.shutdown_requested.send_replace(true);
         }
     }
 }

@@ -231,10 +231,14 @@ impl Controller for Server {
         let node_id = NodeId(request.into_inner().node_id);
         let session = move |image: &Image| {
             let node = image.node(node_id).ok_or(Refusal::UnknownNode(node_id))?;
-            Ok(Decision { records: Vec::new(), response: node.broker_epoch })
+            Ok(Decision { records: Vec::new(), response: (node.role, node.broker_epoch) })
         };
         let decided = self.calls.decide(session).await;
-        let (_, broker_epoch) = decided.map_err(|error| self.status(error))?;
+        let (_, (role, broker_epoch)) = decided.map_err(|error| self.status(error))?;
+        if !role.keeps_data() {
+            let message = format!("node {node_id} is a {role}, not a broker");
+            return Err(thalweg_rpc::Error::invalid_request(message).not_applied().into());
+        }
         self.stop_requests.lock().insert(node_id, broker_epoch);
         tracing::info!(%node_id, "the node is asked to stop");
         Ok(Response::new(proto::RequestShutdownResponse { broker_epoch: broker_epoch.0 }))

@@ -11,7 +11,7 @@ use thalweg_env::{Clock, Random};
 use thalweg_group_core::request::ListGroups;
 use thalweg_group_core::response::ListedGroups;
 use thalweg_group_core::{Client, GroupConfig, Request, Response};
-use thalweg_kafka_cluster as kafka_cluster;
+use thalweg_metadata_core::StaticConfigs;
 use thalweg_metadata_feed::Feed;
 use thalweg_types::{ErrorCode, GroupId, Moment, NodeId, TopicId, Uuid};
 use tokio::task::JoinHandle;
@@ -30,12 +30,17 @@ const SESSION_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const READY_WAIT_MAX: Duration = Duration::from_secs(10);
 const READY_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
+/// How long a consumer's first call is held while its partition loads: less than the shortest session.
+const HOLD_MAX: Duration = Duration::from_secs(5);
+
 #[derive(Debug, Clone, Default)]
 pub struct CoordinatorOptions {
     /// Limits and times of groups.
     pub groups: GroupConfig,
     /// Whether asking for the metadata of a topic may create it.
     pub auto_create_topics: bool,
+    /// The settings, under the names of Kafka's broker configs.
+    pub static_configs: StaticConfigs,
 }
 
 /// What a coordinator is made of.
@@ -168,10 +173,23 @@ impl Coordinator {
         if group.is_empty() && needs_name(&request) {
             return refused(ErrorCode::InvalidGroupId);
         }
+        if is_first_call(&request) {
+            self.hold_while_loading(group).await;
+        }
         let ask = self.ask(client, request.clone());
         match self.shards.ask(group, ask).await {
             Ok(response) => response,
             Err(error) => refused(refusal_of(&request, error)),
+        }
+    }
+
+    /// Clients back off for seconds when they hear of a load, which mostly takes a fraction of one.
+    async fn hold_while_loading(&self, group: &str) {
+        let deadline = tokio::time::Instant::now() + HOLD_MAX;
+        while self.shards.is_about_to_serve(group, self.node_id())
+            && tokio::time::Instant::now() < deadline
+        {
+            tokio::time::sleep(READY_CHECK_INTERVAL).await;
         }
     }
 
@@ -267,10 +285,16 @@ impl Drop for Coordinator {
     }
 }
 
+/// Whether a consumer needs the answer before it can read.
+fn is_first_call(request: &Request) -> bool {
+    match request {
+        Request::Join(_) | Request::FetchOffsets(_) => true,
+        Request::ConsumerHeartbeat(heartbeat) => heartbeat.member_epoch.0 == 0,
+        _ => false,
+    }
+}
+
 /// Consumers that assign their partitions themselves may commit and fetch under the empty name, which older clients do.
 fn needs_name(request: &Request) -> bool {
     !matches!(request, Request::CommitOffsets(_) | Request::FetchOffsets(_))
 }
-
-/// The calls that every node answers.
-pub(crate) const CLUSTER_APIS: &[thalweg_kafka::ApiKey] = kafka_cluster::APIS;

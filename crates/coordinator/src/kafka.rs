@@ -20,7 +20,7 @@ use thalweg_kafka::{
 use thalweg_kafka_cluster as kafka_cluster;
 use thalweg_types::ErrorCode;
 
-use crate::coordinator::{CLUSTER_APIS, Coordinator};
+use crate::coordinator::Coordinator;
 
 /// Of each thread; a few hundred KiB.
 const KNOWN_HOSTS_MAX: usize = 4_096;
@@ -49,8 +49,7 @@ pub struct KafkaBackend {
 
 impl KafkaBackend {
     pub fn new(coordinator: Arc<Coordinator>) -> Self {
-        let apis = [&[ApiKey::ApiVersions], GROUP_APIS, CLUSTER_APIS].concat();
-        Self { coordinator, apis: ApiTable::of(&apis) }
+        Self { coordinator, apis: ApiTable::of(ApiKey::ALL) }
     }
 }
 

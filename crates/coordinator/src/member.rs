@@ -6,11 +6,11 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use thalweg_controller_client::ControllerClient;
 use thalweg_kafka_cluster::{Member, Refusal, View, entries_told};
-use thalweg_metadata_core::config::{Entry, StaticConfigs, describe_all_brokers, describe_topic};
+use thalweg_metadata_core::config::{Entry, StaticConfigs, describe_all_brokers};
 use thalweg_metadata_core::{ConfigTarget, Image};
 use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_rpc::Error;
-use thalweg_types::{ErrorCode, LogIndex, ProducerId, TopicId};
+use thalweg_types::{ErrorCode, LogIndex, ProducerId};
 use tokio::time::timeout;
 
 use crate::coordinator::Coordinator;
@@ -41,9 +41,8 @@ impl Member for Coordinator {
         self.options.auto_create_topics
     }
 
-    /// What brokers have in their settings files is not known here.
-    fn topic_configs(&self, topic: TopicId) -> Vec<Entry> {
-        describe_topic(&self.feed.image(), topic, None, &StaticConfigs::default())
+    fn settings(&self) -> &StaticConfigs {
+        &self.options.static_configs
     }
 
     /// From any broker that lives, or of a broker from itself.

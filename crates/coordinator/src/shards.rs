@@ -15,8 +15,8 @@ use thalweg_group_core::{GroupConfig, Response};
 use thalweg_metadata_core::{Image, Record};
 use thalweg_metadata_feed::{Change, Feed, FeedStopped};
 use thalweg_types::{
-    CoordinatorEpoch, ErrorCode, NodeId, PartitionIndex, TopicId, TopicName, TopicPartition,
-    coordinator_partition,
+    CoordinatorEpoch, ErrorCode, Moment, NodeId, PartitionIndex, TopicId, TopicName,
+    TopicPartition, coordinator_partition,
 };
 use tokio::sync::watch;
 use tokio::time::interval;
@@ -116,6 +116,16 @@ impl Shards {
         let hosted = self.hosted.read();
         let shard = self.partition_of(group).and_then(|partition| hosted.get(&partition));
         shard.is_some_and(|shard| shard.shell.standing() == Phase::Serving)
+    }
+
+    /// Whether the metadata gives the group's partition to `node`, whose session holds, and it is not loaded yet.
+    pub(crate) fn is_about_to_serve(&self, group: &str, node: NodeId) -> bool {
+        let image = self.feed.image();
+        let assigned = image.group_partition(group).and_then(|id| image.coordinator_node(id));
+        let now = Moment(self.clock.monotonic_ns() / 1_000_000);
+        assigned.is_some_and(|assigned| assigned.id == node)
+            && !self.serves(group)
+            && (self.lease)().is_some_and(|until| now < until)
     }
 
     /// Gives everything up: whoever waits is told that another coordinator serves.
@@ -256,7 +266,7 @@ mod tests {
     use std::sync::atomic::AtomicBool;
 
     use thalweg_controller_client::Registered;
-    use thalweg_types::{BrokerEpoch, ClusterId, Moment};
+    use thalweg_types::{BrokerEpoch, ClusterId};
     use tokio::time::sleep;
 
     use super::*;

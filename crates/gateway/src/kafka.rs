@@ -27,6 +27,7 @@ use thalweg_env::{Clock, Random};
 use thalweg_kafka::fetch::{BYTES_MAX, FetchMemory, Sessions};
 use thalweg_kafka::{ApiKey, ApiTable, Backend, Features, Reply, Request, RequestContext};
 use thalweg_kafka_cluster as kafka_cluster;
+use thalweg_metadata_core::StaticConfigs;
 use thalweg_metadata_feed::Feed;
 use thalweg_types::NodeId;
 use tokio::sync::watch;
@@ -35,22 +36,13 @@ use crate::port::CoordinatorPort;
 use crate::routed::RoutedBrokers;
 use turns::Turns;
 
-/// The calls that go to the leaders of partitions, each in every version the protocol crate knows.
-const APIS: &[ApiKey] = &[
-    ApiKey::Produce,
-    ApiKey::Fetch,
-    ApiKey::ListOffsets,
-    ApiKey::ApiVersions,
-    ApiKey::DeleteRecords,
-    ApiKey::OffsetForLeaderEpoch,
-    ApiKey::DescribeLogDirs,
-];
-
 /// What this listener allows itself and its clients.
 #[derive(Debug, Clone)]
 pub struct KafkaOptions {
     /// Whether asking for the metadata of a topic may create it.
     pub auto_create_topics: bool,
+    /// The settings, under the names of Kafka's broker configs.
+    pub static_configs: StaticConfigs,
     /// Bound of one fetch answer.
     pub fetch_bytes_max: usize,
     /// Bytes of records in answers that consumers have not taken yet.
@@ -99,7 +91,7 @@ impl KafkaBackend {
         let sessions =
             Sessions::new(options.fetch_sessions_max, BYTES_MAX, Arc::clone(&parts.random));
         let memory = FetchMemory::new(options.fetch_memory_bytes_max);
-        let apis = ApiTable::of(&[APIS, groups::APIS, kafka_cluster::APIS].concat());
+        let apis = ApiTable::of(ApiKey::ALL);
         let last_node_id = AtomicI32::new(NodeId::NONE.0);
         let commits = Turns::default();
         Self { parts, options, apis, sessions, memory, commits, last_node_id }
@@ -150,7 +142,6 @@ impl Backend for KafkaBackend {
             request if groups::APIS.contains(&context.api_key) => {
                 groups::answer(self, &context, request).await
             }
-            // The listener answers ApiVersions itself and passes on nothing that is not in the table.
             request => kafka_cluster::answer(&**self, version, request).await,
         }
     }

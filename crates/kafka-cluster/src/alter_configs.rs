@@ -3,6 +3,8 @@
 //! What a list becomes is decided by the controller, on the newest image: two clients that append at once both count. An answer that
 //! reports success is sent when this node has taken the change over: the next batch it gets is measured by it.
 
+use std::collections::BTreeMap;
+
 use thalweg_kafka::KafkaString;
 use thalweg_kafka::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
@@ -11,8 +13,9 @@ use thalweg_kafka::messages::{
 use thalweg_rpc::Error;
 use thalweg_types::ErrorCode;
 
-use crate::configs::target;
-use crate::{Member, Refusal};
+use crate::broker_configs::definition;
+use crate::configs::{BROKER_LOGGER, target};
+use crate::{Member, Refusal, loggers};
 use thalweg_controller_client::{Alteration, ConfigEdit};
 
 /// Numbers of the operations of IncrementalAlterConfigs (KIP-339).
@@ -61,8 +64,20 @@ pub(crate) async fn incremental_alter_configs<M: Member>(
     member: &M,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    let wanted = request.resources.into_iter().map(Wanted::single).collect();
+    let (local, stored): (Vec<_>, Vec<_>) = request
+        .resources
+        .into_iter()
+        .enumerate()
+        .partition(|(_, resource)| resource.resource_type == BROKER_LOGGER);
+    let (places, wanted): (Vec<_>, _) =
+        stored.into_iter().map(|(at, resource)| (at, Wanted::single(resource))).unzip();
     let altered = alter(member, wanted, request.validate_only).await;
+    let mut altered: BTreeMap<_, _> = places.into_iter().zip(altered).collect();
+    for (at, single::AlterConfigsResource { resource_type, resource_name, configs }) in local {
+        let result = edits(configs)
+            .and_then(|edits| loggers::alter(member, &resource_name, edits, request.validate_only));
+        altered.insert(at, Altered { resource_type, resource_name, result });
+    }
     let response = |altered: Altered| {
         let (error_code, error_message) = told(altered.result);
         single::AlterConfigsResourceResponse {
@@ -73,7 +88,7 @@ pub(crate) async fn incremental_alter_configs<M: Member>(
         }
     };
     IncrementalAlterConfigsResponse {
-        responses: altered.into_iter().map(response).collect(),
+        responses: altered.into_values().map(response).collect(),
         ..Default::default()
     }
 }
@@ -120,11 +135,7 @@ impl Wanted {
     }
 
     fn single(resource: single::AlterConfigsResource) -> Self {
-        let edit = |config: single::AlterableConfig| {
-            edit(config.config_operation, config.name, config.value)
-        };
-        let edits = resource.configs.into_iter().map(edit).collect();
-        Self::new(resource.resource_type, resource.resource_name, edits, false)
+        Self::new(resource.resource_type, resource.resource_name, edits(resource.configs), false)
     }
 
     fn new(
@@ -133,10 +144,23 @@ impl Wanted {
         edits: Result<Vec<(String, ConfigEdit)>, Refusal>,
         replace: bool,
     ) -> Self {
-        let alteration = target(resource_type, &resource_name)
-            .and_then(|owner| Ok(Alteration { owner, edits: edits?, replace }));
+        let alteration = target(resource_type, &resource_name).and_then(|owner| {
+            let mut edits = edits?;
+            // MirrorMaker deletes every config that has its default at the source, whether or not the target knows it.
+            edits.retain(|(name, edit)| {
+                *edit != ConfigEdit::Delete || definition(&owner, name).is_some()
+            });
+            Ok(Alteration { owner, edits, replace })
+        });
         Self { resource_type, resource_name, alteration }
     }
+}
+
+fn edits(configs: Vec<single::AlterableConfig>) -> Result<Vec<(String, ConfigEdit)>, Refusal> {
+    configs
+        .into_iter()
+        .map(|config| edit(config.config_operation, config.name, config.value))
+        .collect()
 }
 
 fn edit(

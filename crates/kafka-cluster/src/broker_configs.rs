@@ -8,12 +8,18 @@ use thalweg_proto::internal::broker::v1 as proto;
 
 /// The entries of a broker's answer about `target`. What this node's catalogue does not know is left out: a newer broker's configs cannot be explained here.
 pub fn entries_told(target: &ConfigTarget, configs: Vec<proto::Config>) -> Vec<Entry> {
-    let definition = match target {
-        ConfigTarget::Topic(_) => topic_config,
-        ConfigTarget::Group(_) => group_config,
-        ConfigTarget::Broker(_) | ConfigTarget::Cluster => broker_config,
-    };
-    configs.into_iter().filter_map(|config| entry(definition(&config.name)?, config)).collect()
+    configs
+        .into_iter()
+        .filter_map(|config| entry(definition(target, &config.name)?, config))
+        .collect()
+}
+
+pub(crate) fn definition(target: &ConfigTarget, name: &str) -> Option<&'static Definition> {
+    match target {
+        ConfigTarget::Topic(_) => topic_config(name),
+        ConfigTarget::Group(_) => group_config(name),
+        ConfigTarget::Broker(_) | ConfigTarget::Cluster => broker_config(name),
+    }
 }
 
 fn entry(definition: &'static Definition, config: proto::Config) -> Option<Entry> {

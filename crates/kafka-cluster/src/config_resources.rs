@@ -1,7 +1,6 @@
 //! ListConfigResources: what has configs, or can have them, by kind (KIP-1142).
 //!
-//! Topics and nodes are listed whether or not something is set on them, groups only when it is. There are no client metrics and no loggers
-//! to configure.
+//! Topics and nodes are listed whether or not something is set on them, groups only when it is. There are no client metrics.
 
 use std::collections::BTreeSet;
 
@@ -11,10 +10,9 @@ use thalweg_kafka::messages::{ListConfigResourcesRequest, ListConfigResourcesRes
 use thalweg_types::ErrorCode;
 
 use crate::View;
-use crate::configs::{BROKER, GROUP, TOPIC};
+use crate::configs::{BROKER, BROKER_LOGGER, GROUP, TOPIC};
 
-/// Kafka's numbers of the kinds that have nothing here.
-const BROKER_LOGGER: i8 = 8;
+/// Kafka's number of the kind that has nothing here.
 const CLIENT_METRICS: i8 = 16;
 
 /// First version that knows more than client metrics.
@@ -47,7 +45,7 @@ fn resources(view: &View<'_>, kind: i8) -> Vec<ConfigResource> {
     let image = view.image();
     let names: Vec<KafkaString> = match kind {
         TOPIC => image.topics().map(|topic| topic.name.as_str().into()).collect(),
-        BROKER => view.nodes().map(|node| node.id.to_string().into()).collect(),
+        BROKER | BROKER_LOGGER => view.nodes().map(|node| node.id.to_string().into()).collect(),
         GROUP => image.configured_groups().map(|group| group.as_str().into()).collect(),
         _ => Vec::new(),
     };
@@ -89,7 +87,7 @@ mod tests {
         let all = listed(&[], 1).unwrap();
         assert!(all.contains(&(TOPIC, "__consumer_offsets".to_owned())), "{all:?}");
         assert!(all.contains(&(GROUP, "g".to_owned())), "{all:?}");
-        assert_eq!(listed(&[CLIENT_METRICS, BROKER_LOGGER], 1), Ok(vec![]));
+        assert_eq!(listed(&[CLIENT_METRICS], 1), Ok(vec![]));
     }
 
     #[test]

@@ -7,14 +7,15 @@ use thalweg_kafka::messages::describe_configs::{
 };
 use thalweg_kafka::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use thalweg_metadata_core::ConfigTarget;
-use thalweg_metadata_core::config::{Entry, Source, SourcedValue};
+use thalweg_metadata_core::config::{Entry, Source, SourcedValue, describe_broker, topic_config};
 use thalweg_types::{ErrorCode, NodeId};
 
-use crate::{Member, Refusal};
+use crate::{Member, Refusal, loggers};
 
 /// Kafka's numbers for what a config can belong to.
 pub(crate) const TOPIC: i8 = 2;
 pub(crate) const BROKER: i8 = 4;
+pub(crate) const BROKER_LOGGER: i8 = 8;
 pub(crate) const GROUP: i8 = 32;
 
 pub(crate) async fn describe_configs<M: Member>(
@@ -23,8 +24,8 @@ pub(crate) async fn describe_configs<M: Member>(
 ) -> DescribeConfigsResponse {
     let mut results = Vec::with_capacity(request.resources.len());
     for resource in &request.resources {
-        let (error_code, error_message, configs) = match entries(member, resource).await {
-            Ok(entries) => (ErrorCode::None, None, select(entries, resource, request)),
+        let (error_code, error_message, configs) = match describe(member, resource, request).await {
+            Ok(configs) => (ErrorCode::None, None, configs),
             Err((code, message)) => (code, Some(KafkaString::from(message)), Vec::new()),
         };
         results.push(DescribeConfigsResult {
@@ -38,19 +39,57 @@ pub(crate) async fn describe_configs<M: Member>(
     DescribeConfigsResponse { results, ..Default::default() }
 }
 
-async fn entries<M: Member>(
+async fn describe<M: Member>(
     member: &M,
     resource: &DescribeConfigsResource,
-) -> Result<Vec<Entry>, Refusal> {
-    let target = target(resource.resource_type, &resource.resource_name)?;
-    let mut entries = member.describe_configs(&target).await?;
-    if target == ConfigTarget::Cluster {
+    request: &DescribeConfigsRequest,
+) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
+    let mut configs = match resource.resource_type {
+        BROKER_LOGGER => loggers::describe(member, &resource.resource_name)?,
+        kind => {
+            let target = target(kind, &resource.resource_name)?;
+            let entries = entries(member, &target).await?.into_iter();
+            entries.map(|entry| result(with_kafkas_synonyms(entry, &target), request)).collect()
+        }
+    };
+    // Old clients ask for everything by an empty list, newer ones by null.
+    if let Some(names) = resource.configuration_keys.as_ref().filter(|names| !names.is_empty()) {
+        configs.retain(|config| names.contains(&config.name));
+    }
+    Ok(configs)
+}
+
+async fn entries<M: Member>(member: &M, target: &ConfigTarget) -> Result<Vec<Entry>, Refusal> {
+    let image = member.image();
+    let me = member.view(&image).me();
+    if *target == ConfigTarget::Broker(me) {
+        return Ok(describe_broker(&image, Some(me), member.settings()));
+    }
+    let mut entries = member.describe_configs(target).await?;
+    if *target == ConfigTarget::Cluster {
         // Kafka's tools take everything that is told of all brokers for set.
         let is_set = |value: &SourcedValue| value.source == Source::DynamicDefaultBroker;
         entries.retain(|entry| entry.source == Source::DynamicDefaultBroker);
         entries.iter_mut().for_each(|entry| entry.synonyms.retain(is_set));
     }
     Ok(entries)
+}
+
+/// Kafka lists a broker config in another unit, such as `log.retention.hours`, only behind a value of the main one.
+fn with_kafkas_synonyms(mut entry: Entry, target: &ConfigTarget) -> Entry {
+    let main = match target {
+        ConfigTarget::Topic(_) => {
+            topic_config(entry.name).and_then(|topic| topic.synonyms.first()).map(|main| main.name)
+        }
+        ConfigTarget::Broker(_) | ConfigTarget::Cluster => Some(entry.name),
+        ConfigTarget::Group(_) => return entry,
+    };
+    let mut is_behind_main = false;
+    entry.synonyms.retain(|value| {
+        is_behind_main |= Some(value.name) == main;
+        is_behind_main || value.source == Source::Topic
+    });
+    entry
 }
 
 /// The resource that a request names by a number and a text. An empty broker name stands for the defaults of all brokers.
@@ -62,26 +101,17 @@ pub(crate) fn target(resource_type: i8, name: &str) -> Result<ConfigTarget, Refu
             (ErrorCode::InvalidRequest, format!("{name:?} is not the number of a broker"))
         }),
         GROUP => Ok(ConfigTarget::Group(name.into())),
+        BROKER_LOGGER => Err((
+            ErrorCode::InvalidRequest,
+            "log levels are changed by IncrementalAlterConfigs".to_owned(),
+        )),
         other => Err((
             ErrorCode::InvalidRequest,
             format!(
-                "resource type {other} has no configs here; 2 (topic), 4 (broker) and 32 (group) have"
+                "resource type {other} has no configs here; 2 (topic), 4 (broker), 8 (broker logger) and 32 (group) have"
             ),
         )),
     }
-}
-
-fn select(
-    entries: Vec<Entry>,
-    resource: &DescribeConfigsResource,
-    request: &DescribeConfigsRequest,
-) -> Vec<DescribeConfigsResourceResult> {
-    let wanted = |entry: &Entry| match &resource.configuration_keys {
-        // Old clients ask for everything by an empty list, newer ones by null.
-        Some(names) if !names.is_empty() => names.iter().any(|name| name == entry.name),
-        _ => true,
-    };
-    entries.into_iter().filter(wanted).map(|entry| result(entry, request)).collect()
 }
 
 fn result(entry: Entry, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {

@@ -24,7 +24,12 @@ const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// What a client is told when it may ask again.
 const NO_COORDINATOR: &str = "no coordinator serves this group at present";
-const NO_TRANSACTIONS: &str = "no coordinator serves transactions or share groups in this cluster";
+
+/// Clients try again for ever after most codes. On this one librdkafka and Java both give up and show the message.
+const FINAL: ErrorCode = ErrorCode::ClusterAuthorizationFailed;
+const NO_TRANSACTIONS: &str =
+    "Thalweg does not support transactions: remove transactional.id (idempotence works without it)";
+const NO_SHARE_GROUPS: &str = "Thalweg does not support share groups";
 
 pub(crate) async fn find_coordinator<M: Member>(
     member: &M,
@@ -86,9 +91,8 @@ fn find(view: &View<'_>, key_type: i8, key: KafkaString) -> Coordinator {
     };
     match key_type {
         GROUP => {}
-        TRANSACTION | SHARE => {
-            return refused(key, ErrorCode::CoordinatorNotAvailable, NO_TRANSACTIONS);
-        }
+        TRANSACTION => return refused(key, FINAL, NO_TRANSACTIONS),
+        SHARE => return refused(key, FINAL, NO_SHARE_GROUPS),
         _ => return refused(key, ErrorCode::InvalidRequest, "unknown kind of coordinator"),
     }
     let partition = view.image().group_partition(&key);
@@ -155,7 +159,7 @@ mod tests {
         let stopping = sample::coordinated(50, &[coordinator(7, true)]);
         assert_eq!(found(&View::direct(&stopping, NodeId(1)), "g"), (-1, unavailable));
         let view = View::direct(&nobody, NodeId(1));
-        assert_eq!(find(&view, TRANSACTION, "t".into()).error_code, unavailable);
+        assert_eq!(find(&view, TRANSACTION, "t".into()).error_code, FINAL.code());
         assert_eq!(find(&view, 9, "t".into()).error_code, ErrorCode::InvalidRequest.code());
     }
 }

@@ -12,12 +12,16 @@ mod configs;
 mod coordinators;
 mod elections;
 mod features;
+mod log_dirs;
+mod loggers;
 mod metadata;
 mod producers;
 mod quorum;
 mod reassignments;
+mod refused;
 #[cfg(test)]
 mod sample;
+mod security;
 mod topic_partitions;
 mod topics;
 mod view;
@@ -25,37 +29,18 @@ mod view;
 use std::sync::Arc;
 
 use thalweg_controller_client::ControllerClient;
-use thalweg_kafka::{ApiKey, Reply, Request};
+use thalweg_kafka::messages::{DescribeLogDirsResponse, ListGroupsResponse};
+use thalweg_kafka::{Reply, Request};
 use thalweg_metadata_core::config::Entry;
-use thalweg_metadata_core::{ConfigTarget, Image};
+use thalweg_metadata_core::{ConfigTarget, Image, StaticConfigs};
 use thalweg_rpc::Error;
-use thalweg_types::{ErrorCode, LogIndex, ProducerId, TopicId};
+use thalweg_types::{ErrorCode, LogIndex, NodeId, ProducerId};
 
 pub use broker_configs::entries_told;
 pub use features::features;
+pub use refused::refuse_group_call;
+pub use security::Resource;
 pub use view::{Listed, View};
-
-/// The calls that [`answer`] answers.
-pub const APIS: &[ApiKey] = &[
-    ApiKey::Metadata,
-    ApiKey::FindCoordinator,
-    ApiKey::CreateTopics,
-    ApiKey::DeleteTopics,
-    ApiKey::CreatePartitions,
-    ApiKey::InitProducerId,
-    ApiKey::DescribeConfigs,
-    ApiKey::AlterConfigs,
-    ApiKey::IncrementalAlterConfigs,
-    ApiKey::ListConfigResources,
-    ApiKey::ElectLeaders,
-    ApiKey::AlterPartitionReassignments,
-    ApiKey::ListPartitionReassignments,
-    ApiKey::DescribeQuorum,
-    ApiKey::UpdateFeatures,
-    ApiKey::DescribeCluster,
-    ApiKey::UnregisterBroker,
-    ApiKey::DescribeTopicPartitions,
-];
 
 /// A request that cannot be answered, and what the client is told.
 pub type Refusal = (ErrorCode, String);
@@ -81,8 +66,13 @@ pub trait Member: Send + Sync {
     /// Whether asking for the metadata of a topic may create it (`auto.create.topics.enable`).
     fn auto_create_topics(&self) -> bool;
 
-    /// Every config of a topic that was just created; none if it is gone again.
-    fn topic_configs(&self, topic: TopicId) -> Vec<Entry>;
+    /// The broker configs that this node's settings give.
+    fn settings(&self) -> &StaticConfigs;
+
+    /// The log directories that this node describes, as it names them, each with its broker.
+    fn log_dirs(&self) -> impl Future<Output = Vec<(NodeId, String)>> + Send {
+        async { Vec::new() }
+    }
 
     /// Every config of a resource, set or not.
     fn describe_configs(
@@ -97,7 +87,7 @@ pub trait Member: Send + Sync {
     fn now_ms(&self) -> i64;
 }
 
-/// Answers one of [`APIS`]; every other request closes the connection.
+/// Answers any call that the node does not serve itself. For those about records and groups, the client is sent elsewhere.
 pub async fn answer<M: Member>(member: &M, version: i16, request: Request) -> Reply {
     match request {
         Request::Metadata(request) => metadata::metadata(member, version, request).await.into(),
@@ -146,6 +136,18 @@ pub async fn answer<M: Member>(member: &M, version: i16, request: Request) -> Re
         Request::UnregisterBroker(request) => {
             quorum::unregister_broker(member, &request).await.into()
         }
-        _ => Reply::Close,
+        Request::AlterReplicaLogDirs(request) => {
+            log_dirs::alter_replica_log_dirs(member, request).await.into()
+        }
+        Request::SaslHandshake(_) => security::sasl_handshake().into(),
+        Request::DescribeAcls(_) => security::describe_acls().into(),
+        Request::CreateAcls(request) => security::create_acls(&request).into(),
+        Request::DeleteAcls(request) => security::delete_acls(&request).into(),
+        Request::DescribeLogDirs(_) => DescribeLogDirsResponse::default().into(),
+        Request::ListGroups(_) => ListGroupsResponse::default().into(),
+        request => match refuse_group_call(&request, ErrorCode::NotCoordinator) {
+            Some(response) => Reply::Response(response),
+            None => refused::refuse_partition_call(request),
+        },
     }
 }

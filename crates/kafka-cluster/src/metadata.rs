@@ -18,7 +18,7 @@ use thalweg_kafka::messages::{
 use thalweg_metadata_core::{Image, Partition, Topic};
 use thalweg_types::{ErrorCode, NodeId, PartitionIndex, TopicId, TopicName};
 
-use crate::{Listed, Member, View};
+use crate::{Listed, Member, Resource, View};
 
 /// The endpoint type that a client asks DescribeCluster for: brokers are 1, controllers 2 (KIP-919).
 const ENDPOINT_BROKERS: i8 = 1;
@@ -42,11 +42,16 @@ pub(crate) async fn metadata<M: Member>(
 
     let image = member.image();
     let view = member.view(&image);
-    let topics = match topics {
+    let mut topics: Vec<_> = match topics {
         None => image.topics().map(|topic| describe(&view, topic)).collect(),
         Some(topics) => topics.iter().map(|wanted| answer(&view, wanted)).collect(),
     };
+    let operations =
+        Resource::Topic.authorized_operations(request.include_topic_authorized_operations);
+    topics.iter_mut().for_each(|topic| topic.topic_authorized_operations = operations);
     MetadataResponse {
+        cluster_authorized_operations: Resource::Cluster
+            .authorized_operations(request.include_cluster_authorized_operations),
         brokers: view.live_nodes().map(metadata_node).collect(),
         cluster_id: cluster_id(&image),
         controller_id: view.controller_id().0,
@@ -68,7 +73,7 @@ pub(crate) fn describe_cluster<M: Member>(
         };
     }
     let image = member.image();
-    let view = member.view(&image);
+    let view = member.view(&image).without_coordinators();
     let brokers = view
         .nodes()
         .filter(|node| request.include_fenced_brokers || !node.fenced)
@@ -85,6 +90,8 @@ pub(crate) fn describe_cluster<M: Member>(
         cluster_id: cluster_id(&image).unwrap_or_default(),
         controller_id: view.controller_id().0,
         brokers,
+        cluster_authorized_operations: Resource::Cluster
+            .authorized_operations(request.include_cluster_authorized_operations),
         ..Default::default()
     }
 }

@@ -16,7 +16,8 @@ pub(crate) async fn init_producer_id<M: Member>(
         ..Default::default()
     };
     if request.transactional_id.is_some() {
-        return refused(ErrorCode::CoordinatorNotAvailable);
+        // There are no transactions, and this code is final for every client.
+        return refused(ErrorCode::TransactionalIdAuthorizationFailed);
     }
     match member.new_producer_id().await {
         Ok(id) => {

@@ -11,8 +11,8 @@ use thalweg_kafka::messages::{DescribeTopicPartitionsRequest, DescribeTopicParti
 use thalweg_metadata_core::{Partition, Topic};
 use thalweg_types::{ErrorCode, NodeId, PartitionIndex, TopicId, TopicName};
 
-use crate::View;
 use crate::metadata::{node_numbers, offline_replicas};
+use crate::{Resource, View};
 
 /// Partitions in one answer, whatever the client would take: Kafka's default of `max.request.partition.size.limit`.
 const PARTITIONS_MAX: usize = 2000;
@@ -86,7 +86,7 @@ impl<'a> Page<'a> {
             topic_id: topic.id.0,
             is_internal: topic.name.is_internal(),
             partitions,
-            ..Default::default()
+            topic_authorized_operations: Resource::Topic.authorized_operations(true),
         });
     }
 }

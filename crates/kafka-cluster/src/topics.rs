@@ -15,6 +15,7 @@ use thalweg_kafka::messages::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse,
     DeleteTopicsRequest, DeleteTopicsResponse,
 };
+use thalweg_metadata_core::config::describe_new_topic;
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, NodeId, PartitionIndex, TopicId};
 
@@ -23,6 +24,9 @@ use thalweg_controller_client::{Created, NewPartitions, NewTopic, TopicSelector}
 
 /// First version of DeleteTopics that may name topics by id.
 const DELETE_BY_ID_SINCE: i16 = 6;
+
+/// Names and values, as the client gave them.
+type Configs = Vec<(String, Option<String>)>;
 
 pub(crate) async fn create_topics<M: Member>(
     member: &M,
@@ -40,6 +44,7 @@ pub(crate) async fn create_topics<M: Member>(
         }
     }
     let asked = topics.len();
+    let configs: Vec<_> = topics.iter().map(|topic| topic.configs.clone()).collect();
     let results = match member.controller().create_topics(topics, request.validate_only).await {
         Ok(answer) => {
             member.served(answer.index).await;
@@ -47,7 +52,8 @@ pub(crate) async fn create_topics<M: Member>(
         }
         Err(error) => vec![Err(error); asked],
     };
-    let mut results = results.into_iter();
+    let mut results =
+        results.into_iter().zip(configs).map(|(result, configs)| Ok((result?, configs)));
     let topics = names.into_iter().zip(refused).filter_map(|(name, refused)| {
         let result = refused.map_or_else(|| results.next(), |error| Some(Err(error)))?;
         let result = unless_unhosted(member, &name, result);
@@ -197,15 +203,16 @@ fn nodes(ids: &[i32]) -> Vec<NodeId> {
 fn creatable_result<M: Member>(
     member: &M,
     name: KafkaString,
-    result: Result<Created, Error>,
+    result: Result<(Created, Configs), Error>,
 ) -> CreatableTopicResult {
     match result {
-        Ok(created) => CreatableTopicResult {
+        Ok((created, configs)) => CreatableTopicResult {
             name,
             topic_id: created.topic_id.0,
             num_partitions: created.partition_count,
             replication_factor: created.replication_factor,
-            configs: Some(effective_configs(member, created.topic_id)),
+            configs: Some(effective_configs(member, &created, &configs)),
+            error_message: None,
             ..Default::default()
         },
         Err(error) => CreatableTopicResult {
@@ -218,10 +225,16 @@ fn creatable_result<M: Member>(
     }
 }
 
-/// What the new topic's configs came to (KIP-525).
-fn effective_configs<M: Member>(member: &M, topic_id: TopicId) -> Vec<CreatableTopicConfigs> {
-    member
-        .topic_configs(topic_id)
+/// The configs that the new topic has, or would have if it was only validated (KIP-525).
+fn effective_configs<M: Member>(
+    member: &M,
+    created: &Created,
+    configs: &Configs,
+) -> Vec<CreatableTopicConfigs> {
+    let replica_count = usize::try_from(created.replication_factor).unwrap_or(0);
+    let image = member.image();
+    let me = Some(member.view(&image).me());
+    describe_new_topic(&image, created.topic_id, configs, replica_count, me, member.settings())
         .into_iter()
         .map(|entry| CreatableTopicConfigs {
             name: entry.name.into(),

@@ -74,6 +74,24 @@ impl<'a> View<'a> {
         self.image
     }
 
+    /// The node that answers, as clients know it.
+    pub fn me(&self) -> NodeId {
+        self.me
+    }
+
+    /// Without the coordinators: tools place replicas on the nodes that DescribeCluster names.
+    #[must_use]
+    pub fn without_coordinators(mut self) -> Self {
+        let image = self.image;
+        let coordinates =
+            |id| image.node(id).is_some_and(|node| node.role == NodeRole::Coordinator);
+        self.nodes.retain(|node| !coordinates(node.id));
+        if coordinates(self.me) {
+            self.me = image.live_brokers().next().map_or(NodeId::NONE, |broker| broker.id);
+        }
+        self
+    }
+
     /// Every node that may be shown, whether or not it lives.
     pub fn nodes(&self) -> impl Iterator<Item = &Listed<'a>> {
         self.nodes.iter()

@@ -13,19 +13,22 @@ mod definition;
 mod describe;
 mod group;
 mod topic;
+mod unknown;
 
 use std::collections::BTreeMap;
 
 pub use broker::BrokerConfig;
-pub use definition::{Definition, Elsewhere, InvalidConfig, Kind, Scope, Synonym};
+pub use definition::{Definition, InvalidConfig, Kind, Scope, Synonym};
 pub(crate) use definition::{list_with, list_without};
 pub use describe::{
-    Entry, Source, SourcedValue, describe_all_brokers, describe_broker, describe_topic,
+    Entry, Source, SourcedValue, describe_all_brokers, describe_broker, describe_new_topic,
+    describe_topic,
 };
 pub(crate) use describe::{default_min_in_sync, value_on};
 pub(crate) use group::check_group;
 pub use group::{GroupConfig, describe_group};
 pub use topic::TopicConfig;
+pub use unknown::Hint;
 
 /// Every topic config, in order of name.
 pub fn topic_configs() -> &'static [Definition] {
@@ -76,9 +79,7 @@ impl StaticConfigs {
     pub fn with(mut self, name: &str, value: impl Into<String>) -> Result<Self, InvalidConfig> {
         let definition =
             broker_config(name).ok_or_else(|| InvalidConfig::unknown_of_brokers(name))?;
-        let value = value.into();
-        definition.check(&value)?;
-        self.0.insert(definition.name, value);
+        self.0.insert(definition.name, definition.normalize(&value.into())?);
         Ok(self)
     }
 

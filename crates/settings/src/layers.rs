@@ -166,7 +166,35 @@ impl Loaded {
                 let name = key.broker_config?;
                 (*source != Source::Default).then(|| (name, value.plain()))
             })
+            .chain(self.derived_configs())
             .collect()
+    }
+
+    /// Those that have another unit or form in Kafka, or a second name.
+    fn derived_configs(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let groups = &self.settings.coordinator.groups;
+        let minutes = groups.offsets_retention_ms.div_ceil(60_000).min(i32::MAX as u64);
+        let address = match self.service {
+            Service::Coordinator => self.settings.coordinator.kafka.address,
+            Service::Gateway => self.settings.gateway.kafka.address,
+            _ => self.settings.broker.kafka.address,
+        };
+        let derived = [
+            (
+                "coordinator.groups.members_max",
+                "group.consumer.max.size",
+                groups.members_max.to_string(),
+            ),
+            (
+                "coordinator.groups.offsets_retention_ms",
+                "offsets.retention.minutes",
+                minutes.to_string(),
+            ),
+        ];
+        let set =
+            derived.into_iter().filter(|(key, ..)| self.source(key) != Some(&Source::Default));
+        set.map(|(_, name, value)| (name, value))
+            .chain([("listeners", format!("PLAINTEXT://{address}"))])
     }
 }
 

@@ -36,7 +36,7 @@ fn defaults_fill_every_setting_but_the_data_directory() {
     assert_eq!(loaded.settings.broker.kafka.advertised_host, "127.0.0.1");
     assert!(loaded.settings.broker.kafka.runtimes >= 1);
     assert_eq!(loaded.source("broker.log.segment_bytes"), Some(&Source::Default));
-    assert!(loaded.broker_configs().is_empty());
+    assert_eq!(loaded.broker_configs(), [("listeners", "PLAINTEXT://127.0.0.1:9092".to_owned())]);
 }
 
 #[test]
@@ -94,6 +94,7 @@ fn each_layer_overrides_the_one_below_it() {
             ("log.segment.bytes", "4000000".to_owned()),
             ("log.index.interval.bytes", "100".to_owned()),
             ("log.retention.ms", "-1".to_owned()),
+            ("listeners", "PLAINTEXT://127.0.0.1:9092".to_owned()),
         ]
     );
 }

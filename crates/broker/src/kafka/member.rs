@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use thalweg_controller_client::ControllerClient;
 use thalweg_kafka_cluster::{Member, Refusal, View};
-use thalweg_metadata_core::config::{Entry, describe_topic};
+use thalweg_metadata_core::config::{Entry, StaticConfigs};
 use thalweg_metadata_core::{ConfigTarget, Image};
 use thalweg_rpc::Error;
-use thalweg_types::{LogIndex, ProducerId, TopicId};
+use thalweg_types::{LogIndex, NodeId, ProducerId};
 
+use super::log_dirs::absolute;
 use crate::broker::Broker;
 
 impl Member for Broker {
@@ -37,9 +38,12 @@ impl Member for Broker {
         self.options().auto_create_topics
     }
 
-    fn topic_configs(&self, topic: TopicId) -> Vec<Entry> {
-        let settings = &self.options().static_configs;
-        describe_topic(&Self::image(self), topic, Some(self.node_id()), settings)
+    fn settings(&self) -> &StaticConfigs {
+        &self.options.static_configs
+    }
+
+    async fn log_dirs(&self) -> Vec<(NodeId, String)> {
+        vec![(self.node_id(), absolute(self.log_dir.path()))]
     }
 
     async fn describe_configs(&self, target: &ConfigTarget) -> Result<Vec<Entry>, Refusal> {

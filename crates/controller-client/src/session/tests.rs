@@ -196,10 +196,8 @@ async fn a_registration_is_tried_until_it_is_granted_or_never_will_be() {
 
 #[tokio::test]
 async fn leaving_waits_until_the_node_may_go() {
-    let heartbeats = VecDeque::from([Ok(BeatAnswer { shutdown_requested: true, ..alive() })]);
-    let (controller, _clock, session) = start(Script { heartbeats, ..Script::default() });
-    let mut asked = session.shutdown_requested();
-    timeout(PATIENCE, asked.wait_for(|asked| *asked)).await.unwrap().unwrap();
+    let (controller, _clock, session) = start(Script::default());
+    timeout(PATIENCE, session.registered()).await.unwrap().unwrap();
     controller.with(|script| script.heartbeats.extend([Ok(alive()), Ok(alive()), Ok(alive())]));
     timeout(PATIENCE, session.leave()).await.unwrap();
     assert_eq!(*session.standing().borrow(), Standing::Left);

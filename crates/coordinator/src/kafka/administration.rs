@@ -17,15 +17,13 @@ use thalweg_kafka::messages::{
     DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse, ListGroupsRequest,
     ListGroupsResponse,
 };
+use thalweg_kafka_cluster::Resource;
 use thalweg_types::{ErrorCode, GroupId};
 
 use super::{To, text};
 
 /// First version of DescribeGroups in which a group that is not there is an error (KIP-1043); before, it is a dead group.
 const NOT_FOUND_SINCE: i16 = 6;
-
-/// "Not asked for": there is no authorisation yet that could be told.
-const NO_OPERATIONS: i32 = i32::MIN;
 
 impl To<'_> {
     pub(super) async fn list(self, request: ListGroupsRequest) -> ListGroupsResponse {
@@ -76,7 +74,7 @@ impl To<'_> {
                 protocol_type: group.protocol_type.into(),
                 protocol_data: group.protocol.into(),
                 members: members.collect(),
-                authorized_operations: NO_OPERATIONS,
+                authorized_operations: operations(request.include_authorized_operations, error),
             }
         });
         let groups = in_order(&request.groups, described, |group| &group.group_id);
@@ -94,7 +92,9 @@ impl To<'_> {
             Response::ConsumerDescribe(groups) => Some(groups),
             _ => None,
         });
-        let described = described.flatten().map(consumer_group);
+        let described = described
+            .flatten()
+            .map(|group| consumer_group(group, request.include_authorized_operations));
         let groups = in_order(&request.group_ids, described, |group| &group.group_id);
         ConsumerGroupDescribeResponse { groups, ..Default::default() }
     }
@@ -115,7 +115,14 @@ impl To<'_> {
     }
 }
 
-fn consumer_group(group: DescribedConsumerGroup) -> consumer::DescribedGroup {
+fn operations(is_asked: bool, error: ErrorCode) -> i32 {
+    Resource::Group.authorized_operations(is_asked && error == ErrorCode::None)
+}
+
+fn consumer_group(
+    group: DescribedConsumerGroup,
+    with_operations: bool,
+) -> consumer::DescribedGroup {
     // Offsets alone may be kept under the empty name.
     let (error, message) = match group.group.is_empty() {
         true => (ErrorCode::InvalidGroupId, None),
@@ -130,7 +137,7 @@ fn consumer_group(group: DescribedConsumerGroup) -> consumer::DescribedGroup {
         assignment_epoch: group.assignment_epoch.0,
         assignor_name: group.assignor.into(),
         members: group.members.into_iter().map(consumer_member).collect(),
-        authorized_operations: NO_OPERATIONS,
+        authorized_operations: operations(with_operations, error),
     }
 }
 

@@ -216,10 +216,10 @@ impl To<'_> {
         if request.group_id.is_empty() {
             return Err("the group id must not be empty".to_owned());
         }
-        let names = request.subscribed_topic_names.map(|names| {
-            let names = names.iter().map(|name| TopicName::new(name));
-            names.collect::<Result<Vec<_>, _>>()
-        });
+        // No topic can have an invalid name, so it matches nothing. An error would be fatal to the consumer.
+        let names = request
+            .subscribed_topic_names
+            .map(|names| names.iter().filter_map(|name| TopicName::new(name).ok()).collect());
         let owned = request.topic_partitions.map(|topics| {
             let of_topic = topics.into_iter().map(|topic| {
                 let partitions = topic.partitions.into_iter().map(PartitionIndex).collect();
@@ -234,7 +234,7 @@ impl To<'_> {
             instance: instance_id(request.instance_id),
             rack: request.rack_id.as_ref().map(text),
             rebalance_timeout_ms: Some(request.rebalance_timeout_ms).filter(|ms| *ms != -1),
-            subscribed_names: names.transpose().map_err(|invalid| invalid.to_string())?,
+            subscribed_names: names,
             subscribed_regex: request.subscribed_topic_regex.as_ref().map(text),
             server_assignor: request.server_assignor.as_ref().map(text),
             owned,

@@ -6,18 +6,13 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _};
-use thalweg_kafka::messages::offset_fetch::OffsetFetchResponseGroup;
 use thalweg_kafka::messages::{
-    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatResponse,
-    DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse,
-    HeartbeatResponse, JoinGroupResponse, LeaveGroupResponse, ListGroupsRequest,
-    ListGroupsResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteResponse,
-    OffsetFetchRequest, OffsetFetchResponse, SyncGroupResponse, consumer_group_describe,
-    delete_groups, describe_groups, offset_commit, offset_fetch,
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DeleteGroupsRequest,
+    DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse, ListGroupsRequest,
+    ListGroupsResponse, OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse,
 };
 use thalweg_kafka::{ApiKey, KafkaString, Reply, Request, RequestContext, Response};
-use thalweg_kafka_cluster::Member as _;
-use thalweg_rpc::Error;
+use thalweg_kafka_cluster::{Member as _, refuse_group_call};
 use thalweg_types::ErrorCode;
 use tokio::time::timeout;
 
@@ -70,7 +65,7 @@ pub(super) async fn answer(
         },
         version: context.api_version,
     };
-    let response = match request {
+    match request {
         Request::OffsetFetch(request) if caller.version >= FETCHES_MANY_SINCE => {
             caller.fetch_offsets(request).await.into()
         }
@@ -79,41 +74,33 @@ pub(super) async fn answer(
         Request::ConsumerGroupDescribe(request) => caller.describe_consumer(request).await.into(),
         Request::DeleteGroups(request) => caller.delete(request).await.into(),
         Request::ListGroups(request) => caller.list(request).await.into(),
-        request => caller.of_one_group(request).await,
-    };
-    Reply::Response(response)
+        request => match group_of(&request) {
+            Some(group) => caller.ask(&group, request).await,
+            None => Reply::Close,
+        },
+    }
 }
 
 impl Caller<'_> {
-    async fn ask(&self, group: &str, request: Request) -> Result<Response, Error> {
+    /// Passes on a call about one group.
+    async fn ask(&self, group: &str, request: Request) -> Reply {
+        let unanswered = unanswered(&request);
         let coordinators = &self.backend.parts.coordinators;
-        coordinators.call(group, self.client.clone(), request, self.version).await
-    }
-
-    /// A call that names one group is passed on as it is.
-    async fn of_one_group(&self, request: Request) -> Response {
-        let Some((group, unanswered)) = one_group(&request) else {
-            // `answer` has taken all others.
-            return HeartbeatResponse {
-                error_code: ErrorCode::InvalidRequest.code(),
-                ..Default::default()
-            }
-            .into();
-        };
-        match self.ask(&group, request).await {
-            Ok(response) => response,
+        match coordinators.call(group, self.client.clone(), request, self.version).await {
+            Ok(response) => Reply::Response(response),
             Err(error) => {
-                tracing::debug!(%error, group = &*group, "no coordinator answered");
+                tracing::debug!(%error, group, "no coordinator answered");
                 unanswered
             }
         }
     }
 
-    async fn commit(&self, connection: u64, request: OffsetCommitRequest) -> Response {
-        let place = self.backend.commits.join(connection, request.group_id.clone());
+    async fn commit(&self, connection: u64, request: OffsetCommitRequest) -> Reply {
+        let group = request.group_id.clone();
+        let place = self.backend.commits.join(connection, group.clone());
         match timeout(TURN_WAIT_MAX, place.called()).await {
-            Ok(()) => self.of_one_group(request.into()).await,
-            Err(_) => not_committed(&request).into(),
+            Ok(()) => self.ask(&group, request.into()).await,
+            Err(_) => unanswered(&request.into()),
         }
     }
 
@@ -125,12 +112,8 @@ impl Caller<'_> {
                 OffsetFetchRequest { groups: vec![group], require_stable, ..Default::default() };
             async move {
                 match self.ask(&name, one.into()).await {
-                    Ok(Response::OffsetFetch(answer)) => answer.groups,
-                    _ => vec![OffsetFetchResponseGroup {
-                        group_id: name,
-                        error_code: NOT_FETCHED,
-                        ..Default::default()
-                    }],
+                    Reply::Response(Response::OffsetFetch(answer)) => answer.groups,
+                    _ => Vec::new(),
                 }
             }
         });
@@ -144,12 +127,8 @@ impl Caller<'_> {
             let one = DescribeGroupsRequest { groups, include_authorized_operations };
             async move {
                 match self.ask(&name, one.into()).await {
-                    Ok(Response::DescribeGroups(answer)) => answer.groups,
-                    _ => vec![describe_groups::DescribedGroup {
-                        group_id: name,
-                        error_code: NOT_AVAILABLE,
-                        ..Default::default()
-                    }],
+                    Reply::Response(Response::DescribeGroups(answer)) => answer.groups,
+                    _ => Vec::new(),
                 }
             }
         });
@@ -166,12 +145,8 @@ impl Caller<'_> {
             let one = ConsumerGroupDescribeRequest { group_ids, include_authorized_operations };
             async move {
                 match self.ask(&name, one.into()).await {
-                    Ok(Response::ConsumerGroupDescribe(answer)) => answer.groups,
-                    _ => vec![consumer_group_describe::DescribedGroup {
-                        group_id: name,
-                        error_code: NOT_AVAILABLE,
-                        ..Default::default()
-                    }],
+                    Reply::Response(Response::ConsumerGroupDescribe(answer)) => answer.groups,
+                    _ => Vec::new(),
                 }
             }
         });
@@ -183,11 +158,8 @@ impl Caller<'_> {
             let one = DeleteGroupsRequest { groups_names: vec![name.clone()] };
             async move {
                 match self.ask(&name, one.into()).await {
-                    Ok(Response::DeleteGroups(answer)) => answer.results,
-                    _ => vec![delete_groups::DeletableGroupResult {
-                        group_id: name,
-                        error_code: NOT_AVAILABLE,
-                    }],
+                    Reply::Response(Response::DeleteGroups(answer)) => answer.results,
+                    _ => Vec::new(),
                 }
             }
         });
@@ -210,7 +182,7 @@ impl Caller<'_> {
                         whole.error_code = share.error_code;
                     }
                 }
-                _ => whole.error_code = NOT_AVAILABLE,
+                _ => whole.error_code = ErrorCode::CoordinatorNotAvailable.code(),
             }
         }
         whole
@@ -225,10 +197,6 @@ impl Caller<'_> {
     }
 }
 
-const NOT_AVAILABLE: i16 = ErrorCode::CoordinatorNotAvailable as i16;
-/// Java consumers before 3.9 look for another coordinator on this answer to OffsetFetch, and give up on the other.
-const NOT_FETCHED: i16 = ErrorCode::NotCoordinator as i16;
-
 /// Each name where it stands first: a group that is named very often is not described as often.
 fn each_once(mut names: Vec<KafkaString>) -> Vec<KafkaString> {
     let mut known = HashSet::new();
@@ -236,80 +204,22 @@ fn each_once(mut names: Vec<KafkaString>) -> Vec<KafkaString> {
     names
 }
 
-/// The group of a call about one, and what is answered if its coordinator does not.
-fn one_group(request: &Request) -> Option<(KafkaString, Response)> {
-    let error_code = NOT_AVAILABLE;
-    Some(match request {
-        Request::JoinGroup(request) => {
-            let member_id = request.member_id.clone();
-            let response = JoinGroupResponse { error_code, member_id, ..Default::default() };
-            (request.group_id.clone(), response.into())
-        }
-        Request::SyncGroup(request) => {
-            let response = SyncGroupResponse { error_code, ..Default::default() };
-            (request.group_id.clone(), response.into())
-        }
-        Request::Heartbeat(request) => {
-            let response = HeartbeatResponse { error_code, ..Default::default() };
-            (request.group_id.clone(), response.into())
-        }
-        Request::LeaveGroup(request) => {
-            let response = LeaveGroupResponse { error_code, ..Default::default() };
-            (request.group_id.clone(), response.into())
-        }
-        Request::ConsumerGroupHeartbeat(request) => {
-            let response = ConsumerGroupHeartbeatResponse {
-                error_code,
-                error_message: Some("no coordinator answers".into()),
-                ..Default::default()
-            };
-            (request.group_id.clone(), response.into())
-        }
-        Request::OffsetDelete(request) => {
-            let response = OffsetDeleteResponse { error_code, ..Default::default() };
-            (request.group_id.clone(), response.into())
-        }
-        Request::OffsetCommit(request) => (request.group_id.clone(), not_committed(request).into()),
-        Request::OffsetFetch(request) => (request.group_id.clone(), not_fetched(request).into()),
+fn unanswered(request: &Request) -> Reply {
+    refuse_group_call(request, ErrorCode::CoordinatorNotAvailable)
+        .map_or(Reply::Close, Reply::Response)
+}
+
+/// The group of a call that is passed on as it is.
+fn group_of(request: &Request) -> Option<KafkaString> {
+    let group = match request {
+        Request::JoinGroup(request) => &request.group_id,
+        Request::SyncGroup(request) => &request.group_id,
+        Request::Heartbeat(request) => &request.group_id,
+        Request::LeaveGroup(request) => &request.group_id,
+        Request::ConsumerGroupHeartbeat(request) => &request.group_id,
+        Request::OffsetDelete(request) => &request.group_id,
+        Request::OffsetFetch(request) => &request.group_id,
         _ => return None,
-    })
-}
-
-fn not_committed(request: &OffsetCommitRequest) -> OffsetCommitResponse {
-    let topic = |topic: &offset_commit::OffsetCommitRequestTopic| {
-        let partition = |one: &offset_commit::OffsetCommitRequestPartition| {
-            offset_commit::OffsetCommitResponsePartition {
-                partition_index: one.partition_index,
-                error_code: NOT_AVAILABLE,
-            }
-        };
-        offset_commit::OffsetCommitResponseTopic {
-            name: topic.name.clone(),
-            topic_id: topic.topic_id,
-            partitions: topic.partitions.iter().map(partition).collect(),
-        }
     };
-    OffsetCommitResponse {
-        topics: request.topics.iter().map(topic).collect(),
-        ..Default::default()
-    }
-}
-
-/// Before version 2 there is no place but the partitions for an error.
-fn not_fetched(request: &OffsetFetchRequest) -> OffsetFetchResponse {
-    let topic = |topic: &offset_fetch::OffsetFetchRequestTopic| {
-        let partition = |index: &i32| offset_fetch::OffsetFetchResponsePartition {
-            partition_index: *index,
-            committed_offset: -1,
-            metadata: Some(KafkaString::default()),
-            error_code: NOT_FETCHED,
-            ..Default::default()
-        };
-        offset_fetch::OffsetFetchResponseTopic {
-            name: topic.name.clone(),
-            partitions: topic.partition_indexes.iter().map(partition).collect(),
-        }
-    };
-    let topics = request.topics.iter().flatten().map(topic).collect();
-    OffsetFetchResponse { topics, error_code: NOT_FETCHED, ..Default::default() }
+    Some(group.clone())
 }

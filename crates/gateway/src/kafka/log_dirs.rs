@@ -32,17 +32,24 @@ pub(super) async fn describe_log_dirs(
     backend: &KafkaBackend,
     request: DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {
+    let described = of_brokers(backend, &request.topics.map(by_topic)).await;
+    let results = described.into_iter().map(|(_, result)| result).collect();
+    DescribeLogDirsResponse { results, ..Default::default() }
+}
+
+pub(super) async fn of_brokers(
+    backend: &KafkaBackend,
+    wanted: &Wanted,
+) -> Vec<(NodeId, DescribeLogDirsResult)> {
     let image = backend.image();
     let view = backend.view(&image);
     let brokers: Vec<_> =
         image.live_brokers().map(|node| node.id).filter(|id| view.stands_for(*id)).collect();
-    let wanted = request.topics.map(by_topic);
     let asked = brokers
         .into_iter()
         .map(|id| async move { (id, backend.parts.brokers.describe_storage(id, true).await) });
     let answers: Vec<_> = stream::iter(asked).buffered(ASKED_AT_ONCE).collect().await;
-    let results = answers.into_iter().map(|(id, answer)| described(id, answer, &wanted));
-    DescribeLogDirsResponse { results: results.collect(), ..Default::default() }
+    answers.into_iter().map(|(id, answer)| (id, described(id, answer, wanted))).collect()
 }
 
 fn described(

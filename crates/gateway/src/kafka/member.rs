@@ -1,15 +1,16 @@
 //! The gateway as one of the nodes that answer for the whole cluster. Its clients are shown gateways only.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use thalweg_controller_client::ControllerClient;
 use thalweg_kafka_cluster::{Listed, Member, Refusal, View};
-use thalweg_metadata_core::config::{Entry, describe_topic};
-use thalweg_metadata_core::{ConfigTarget, Image, NodeRole, StaticConfigs};
+use thalweg_metadata_core::config::Entry;
+use thalweg_metadata_core::{ConfigTarget, Image, StaticConfigs};
 use thalweg_rpc::Error;
-use thalweg_types::{ErrorCode, LogIndex, ProducerId, TopicId};
+use thalweg_types::{LogIndex, NodeId, ProducerId};
 
-use super::{Advertised, KafkaBackend};
+use super::{Advertised, KafkaBackend, log_dirs};
 use crate::port::BrokerPort as _;
 
 impl Member for KafkaBackend {
@@ -42,18 +43,17 @@ impl Member for KafkaBackend {
         self.options.auto_create_topics
     }
 
-    /// As the cluster decides them; what a single broker's settings file adds is known to that broker.
-    fn topic_configs(&self, topic: TopicId) -> Vec<Entry> {
-        describe_topic(&self.image(), topic, None, &StaticConfigs::default())
+    fn settings(&self) -> &StaticConfigs {
+        &self.options.static_configs
+    }
+
+    async fn log_dirs(&self) -> Vec<(NodeId, String)> {
+        let none = Some(HashMap::new());
+        let described = log_dirs::of_brokers(self, &none).await;
+        described.into_iter().map(|(id, dir)| (id, dir.log_dir.to_string())).collect()
     }
 
     async fn describe_configs(&self, target: &ConfigTarget) -> Result<Vec<Entry>, Refusal> {
-        if let ConfigTarget::Broker(id) = target
-            && self.image().node(*id).is_some_and(|node| node.role == NodeRole::Gateway)
-        {
-            let message = format!("node {id} is a gateway and has no configs: ask for a broker's");
-            return Err((ErrorCode::InvalidRequest, message));
-        }
         let entries = self.parts.brokers.describe_configs(target.clone()).await;
         entries.map_err(|error| (error.code, error.message))
     }

@@ -16,7 +16,7 @@ use crate::record::leading_texts;
 /// Topics of one member's metadata; `None` when these bytes are something else.
 fn topics(metadata: &Bytes) -> Option<Vec<TopicName>> {
     let texts = leading_texts(metadata).ok()?;
-    texts.iter().map(|text| TopicName::new(text).ok()).collect()
+    Some(texts.iter().filter_map(|text| TopicName::new(text).ok()).collect())
 }
 
 impl Group {

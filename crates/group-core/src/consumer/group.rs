@@ -150,7 +150,7 @@ impl Group {
 
     fn set_current(&mut self, id: &MemberId, current: Current) {
         let member = self.members.entry(id.clone()).or_insert_with(Member::new);
-        let old = std::mem::replace(&mut member.current, current.clone());
+        let old = member.advance(current.clone());
         self.release(id, &old);
         for (topic, partition) in current.assigned.iter().chain(current.revoking.iter()) {
             self.owners.insert((topic, partition), id.clone());

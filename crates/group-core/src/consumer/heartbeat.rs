@@ -31,6 +31,7 @@ enum Sender {
 }
 
 /// Whether the member's epoch, and what it says it owns, are those of its last answer or of the one before, which may have been the last to arrive.
+/// Epoch 0 always passes: a fenced member gives up its partitions and joins again under its id (KAFKA-19233).
 fn check_epoch(
     member: &Member,
     received: MemberEpoch,
@@ -40,7 +41,7 @@ fn check_epoch(
     let is_repeated = received == *previous_epoch
         && received < *epoch
         && owned.is_some_and(|owned| owned.is_subset(assigned));
-    if received == *epoch || is_repeated || mutant!(Mutant::M21) {
+    if received == *epoch || received.0 == 0 || is_repeated || mutant!(Mutant::M21) {
         return Ok(());
     }
     let message = format!(
@@ -127,7 +128,7 @@ impl Group {
         let joins = request.member_epoch.0 == 0;
         let members_max = step.config.consumer_members_max;
         if self.members.len() >= members_max && !self.members.contains_key(id) {
-            let message = format!("the group has its {members_max} members");
+            let message = format!("group is full: at most {members_max} members");
             // A static member that returns takes its own place.
             let instance = request.instance.as_ref();
             if !instance.is_some_and(|instance| self.instances.contains_key(instance)) {

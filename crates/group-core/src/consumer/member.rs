@@ -1,8 +1,9 @@
 //! One member of a group of the consumer protocol.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use thalweg_types::{InstanceId, MemberEpoch, Moment};
+use thalweg_types::{InstanceId, MemberEpoch, Moment, PartitionIndex, TopicId};
 
 use super::partitions::PartitionSet;
 use super::reconcile::{Current, MemberState};
@@ -19,6 +20,8 @@ pub(crate) const AWAY: MemberEpoch = MemberEpoch(-2);
 pub(crate) struct Member {
     pub(crate) metadata: MemberMetadata,
     pub(crate) current: Current,
+    /// The epoch from which it is known to have owned each partition without a break. It follows from the succession of its records.
+    pub(crate) owned_since: BTreeMap<(TopicId, PartitionIndex), MemberEpoch>,
     pub(crate) deadlines: Deadlines,
 }
 
@@ -49,7 +52,25 @@ impl Member {
             server_assignor: None,
             classic: None,
         };
-        Self { metadata, current: Current::NEW, deadlines: Deadlines::default() }
+        Self {
+            metadata,
+            current: Current::NEW,
+            owned_since: BTreeMap::new(),
+            deadlines: Deadlines::default(),
+        }
+    }
+
+    /// Moves on to `next`, and returns what was current before.
+    pub(crate) fn advance(&mut self, next: Current) -> Current {
+        // A compacted log may lack an epoch, in which another member had the partitions.
+        let epoch = self.current.epoch;
+        let is_unbroken = epoch.0 > 0 && (next.epoch == epoch || next.previous_epoch == epoch);
+        let since = |partition| {
+            let before = self.owned_since.get(&partition).filter(|_| is_unbroken);
+            (partition, before.copied().unwrap_or(next.epoch))
+        };
+        self.owned_since = next.assigned.iter().chain(next.revoking.iter()).map(since).collect();
+        std::mem::replace(&mut self.current, next)
     }
 
     pub(crate) fn instance(&self) -> Option<&InstanceId> {

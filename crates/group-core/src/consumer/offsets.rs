@@ -1,7 +1,7 @@
 //! Who may commit and fetch the offsets of a group of the consumer protocol (G2), and what they expire by.
 
 use thalweg_invariants::{Mutant, mutant};
-use thalweg_types::{ErrorCode, MemberEpoch};
+use thalweg_types::{ErrorCode, MemberEpoch, PartitionIndex, TopicId};
 
 use super::group::Group;
 use super::member::Member;
@@ -27,7 +27,20 @@ impl Group {
         check_epoch(member, MemberEpoch(request.generation_or_epoch))
     }
 
-    /// Whoever does not say who it is may read.
+    /// Whether the commit names an earlier epoch of its member, which has owned all of `partitions` ever since.
+    pub(crate) fn has_kept(
+        &self,
+        commit: &CommitOffsets,
+        partitions: &[(TopicId, PartitionIndex)],
+    ) -> bool {
+        let Some(member) = self.members.get(&commit.member) else { return false };
+        let epoch = MemberEpoch(commit.generation_or_epoch);
+        let is_kept =
+            |partition| member.owned_since.get(partition).is_some_and(|since| *since <= epoch);
+        epoch < member.current.epoch && partitions.iter().all(is_kept)
+    }
+
+    /// A caller that names no member may read.
     pub(crate) fn check_fetch(&self, request: &FetchOffsets) -> Result<(), ErrorCode> {
         let Some(id) = &request.member else { return Ok(()) };
         if id.is_empty() && request.member_epoch.0 < 0 {

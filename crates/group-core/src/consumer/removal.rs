@@ -71,6 +71,10 @@ impl Group {
         if is_any {
             self.empty_since = step.now.wall;
             self.raise_epoch_if_changed(true, step);
+            // No heartbeat will come to do it.
+            if self.is_empty() {
+                self.assign_if_outdated(step);
+            }
         }
     }
 

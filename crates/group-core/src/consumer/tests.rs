@@ -2,6 +2,7 @@
 
 mod heartbeat;
 mod histories;
+mod late_commits;
 mod membership;
 mod migration;
 mod mixed;

@@ -1,6 +1,6 @@
 //! OffsetCommit, once it is known that the caller may.
 
-use thalweg_types::{ErrorCode, LeaderEpoch, Offset, Timestamp, TopicId, TopicName};
+use thalweg_types::{ErrorCode, LeaderEpoch, PartitionIndex, Timestamp, TopicId, TopicName};
 
 use super::{Offsets, resolve};
 use crate::record::{CommittedOffset, OffsetKey, Record};
@@ -43,6 +43,26 @@ impl Offsets {
         }
         answer
     }
+
+    /// The partitions of a commit; `None` if one is unknown or would be set back.
+    pub(crate) fn advanced_by(
+        &self,
+        step: &Step<'_>,
+        commit: &CommitOffsets,
+    ) -> Option<Vec<(TopicId, PartitionIndex)>> {
+        let mut advanced = Vec::new();
+        for topic in &commit.topics {
+            let (name, facts) = find(&topic.topic, step).ok()?;
+            for item in &topic.partitions {
+                let stored = self.get(&commit.group, &name, item.partition);
+                if stored.is_some_and(|stored| item.offset < stored.offset) {
+                    return None;
+                }
+                advanced.push((facts.id, item.partition));
+            }
+        }
+        Some(advanced)
+    }
 }
 
 fn find(topic: &TopicRef, step: &Step<'_>) -> Result<(TopicName, TopicFacts), ErrorCode> {
@@ -62,10 +82,7 @@ fn check(item: &PartitionCommit, facts: &TopicFacts, step: &Step<'_>) -> Result<
     if item.metadata.len() > step.config.offset_metadata_bytes_max {
         return Err(ErrorCode::OffsetMetadataTooLarge);
     }
-    // Below zero there is nothing to read; stored, it would later be taken for "nothing committed".
-    if item.offset < Offset::ZERO {
-        return Err(ErrorCode::OffsetOutOfRange);
-    }
+    // A negative offset is stored like any other: KafkaJS commits one to start over, and readers take it for "none".
     Ok(())
 }
 

@@ -3,6 +3,7 @@
 //! The tables are in order of name: look-up is by binary search.
 
 use super::definition::{Allowed, Definition, Kind, Scope, Synonym};
+use super::unknown::NO_TIERS;
 
 const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
@@ -18,8 +19,19 @@ const SELECTORS: &[&str] = &[super::broker::LEADER_ONLY, super::broker::RACK_AWA
 const TIMESTAMP_TYPES: &[&str] = &["CreateTime", "LogAppendTime"];
 const DURABILITIES: &[&str] = &["fsync", "replicated"];
 
+// Why a config takes one value only.
+const OWN_EXPANSION_LIMIT: &str = "batches have a fixed limit of expansion";
+const UNCLEAN_BY_COMMAND: &str = "an unclean election takes an explicit command for each partition";
+
+// Documentation of configs that are accepted because tools set them and ignoring them does no harm.
+const ASSIGNED_AT_ONCE: &str = "No effect: assignments are computed at once.";
+const KAFKA_TUNING: &str = "No effect: it tunes a thread pool or buffer of Apache Kafka.";
+const WITHOUT_CLEANER: &str = "No effect: logs are not compacted.";
+const WITHOUT_LOGIN: &str = "No effect: brokers do not log in anywhere.";
+const WITHOUT_TIERS: &str = "No effect: there is no tiered storage.";
+
 macro_rules! configs {
-    ($($name:literal $kind:ident $default:expr, $allowed:expr, [$($synonym:literal $(* $factor:expr)?),*], $scope:ident, $doc:literal;)+) => {
+    ($($name:literal $kind:ident $default:expr, $allowed:expr, [$($synonym:literal $(* $factor:expr)?),*], $scope:ident, $doc:expr;)+) => {
         &[$(Definition {
             name: $name,
             kind: Kind::$kind,
@@ -34,7 +46,7 @@ macro_rules! configs {
 
 pub(super) const TOPIC: &[Definition] = configs! {
     "cleanup.policy" List Some("delete"), Allowed::Among(POLICIES), ["log.cleanup.policy"], Dynamic,
-        "What happens to old records: whole segments are deleted by age and size, the last record of every key is kept, or both.";
+        "What happens to old records: whole segments are deleted by age and size, the last record of every key is kept, or both. Empty keeps everything.";
     "compression.gzip.level" Int Some("-1"), Allowed::RangeOr(1, 9, -1), ["compression.gzip.level"], Dynamic,
         "Level used when the broker compresses with gzip; -1 is the codec's default.";
     "compression.lz4.level" Int Some("9"), Allowed::Range(1, 17), ["compression.lz4.level"], Dynamic,
@@ -45,6 +57,8 @@ pub(super) const TOPIC: &[Definition] = configs! {
         "Level used when the broker compresses with zstd.";
     "delete.retention.ms" Long Some("86400000"), Allowed::Range(0, LONG_MAX), ["log.cleaner.delete.retention.ms"], Dynamic,
         "How long a compacted topic keeps tombstones, in milliseconds.";
+    "errors.deadletterqueue.group.enable" Boolean Some("false"), Allowed::Any, [], Dynamic,
+        "No effect: there are no share groups.";
     "file.delete.delay.ms" Long Some("60000"), Allowed::Range(0, LONG_MAX), ["log.segment.delete.delay.ms"], Dynamic,
         "How long a deleted segment's file stays on disk, in milliseconds.";
     "flush.messages" Long Some(LONG_MAX_TEXT), Allowed::Range(1, LONG_MAX), ["log.flush.interval.messages"], Dynamic,
@@ -57,8 +71,12 @@ pub(super) const TOPIC: &[Definition] = configs! {
         "Log bytes between two entries of the offset index.";
     "leader.replication.throttled.replicas" List Some(""), Allowed::Any, [], Dynamic,
         "Replicas, as partition:node pairs or *, whose replication is throttled on the leader.";
+    "local.retention.bytes" Long Some("-2"), Allowed::Range(-2, LONG_MAX), ["log.local.retention.bytes"], Dynamic, WITHOUT_TIERS;
+    "local.retention.ms" Long Some("-2"), Allowed::Range(-2, LONG_MAX), ["log.local.retention.ms"], Dynamic, WITHOUT_TIERS;
     "max.compaction.lag.ms" Long Some(LONG_MAX_TEXT), Allowed::Range(1, LONG_MAX), ["log.cleaner.max.compaction.lag.ms"], Dynamic,
         "Longest time a record of a compacted topic stays out of compaction, in milliseconds.";
+    "max.decompressed.message.bytes" Int Some("2147483639"), Allowed::Only("2147483639", OWN_EXPANSION_LIMIT), ["max.decompressed.message.bytes"], Dynamic,
+        "Accepted at its default: batches have a fixed limit of expansion.";
     "max.message.bytes" Int Some("1048588"), Allowed::Range(0, BATCH_BYTES_MAX), ["message.max.bytes"], Dynamic,
         "Largest record batch, as it is stored, in bytes.";
     "message.timestamp.after.max.ms" Long Some("3600000"), Allowed::Range(0, LONG_MAX), ["log.message.timestamp.after.max.ms"], Dynamic,
@@ -75,6 +93,12 @@ pub(super) const TOPIC: &[Definition] = configs! {
         "In-sync replicas without which acks=all is refused; never more than the topic has replicas. By default 2 for topics with three replicas and more.";
     "preallocate" Boolean Some("false"), Allowed::Any, ["log.preallocate"], Dynamic,
         "Whether a segment's file is allocated in full when it is made.";
+    "remote.copy.lag.bytes" Long Some("-1"), Allowed::Range(-1, LONG_MAX), ["log.remote.copy.lag.bytes"], Dynamic, WITHOUT_TIERS;
+    "remote.copy.lag.ms" Long Some("0"), Allowed::Range(-1, LONG_MAX), ["log.remote.copy.lag.ms"], Dynamic, WITHOUT_TIERS;
+    "remote.log.copy.disable" Boolean Some("false"), Allowed::Any, [], Dynamic, WITHOUT_TIERS;
+    "remote.log.delete.on.disable" Boolean Some("false"), Allowed::Any, [], Dynamic, WITHOUT_TIERS;
+    "remote.storage.enable" Boolean Some("false"), Allowed::Only("false", NO_TIERS), [], Dynamic,
+        "Always false: there is no tiered storage.";
     "retention.bytes" Long Some("-1"), Allowed::Range(-1, LONG_MAX), ["log.retention.bytes"], Dynamic,
         "Size per partition above which old segments are deleted, in bytes; -1 sets no limit.";
     "retention.ms" Long Some("604800000"), Allowed::Range(-1, LONG_MAX),
@@ -90,11 +114,13 @@ pub(super) const TOPIC: &[Definition] = configs! {
         "Age above which the active segment ends, in milliseconds.";
     "thalweg.durability" String Some("fsync"), Allowed::OneOf(DURABILITIES), ["thalweg.durability"], Dynamic,
         "When a record counts as safe: on the disk (fsync) or in the memory (replicated) of every in-sync replica.";
-    "unclean.leader.election.enable" Boolean Some("false"), Allowed::OneOf(&["false"]), ["unclean.leader.election.enable"], Dynamic,
+    "unclean.leader.election.enable" Boolean Some("false"), Allowed::Only("false", UNCLEAN_BY_COMMAND), ["unclean.leader.election.enable"], Dynamic,
         "Always false: electing a replica that lost records takes an explicit command per partition.";
 };
 
 pub(super) const GROUP: &[Definition] = configs! {
+    "consumer.assignment.interval.ms" Int None, Allowed::Range(0, INT_MAX), ["group.consumer.assignment.interval.ms"], Dynamic, ASSIGNED_AT_ONCE;
+    "consumer.assignor.offload.enable" Boolean None, Allowed::Any, ["group.consumer.assignor.offload.enable"], Dynamic, ASSIGNED_AT_ONCE;
     "consumer.heartbeat.interval.ms" Int None, Allowed::Range(1, INT_MAX), ["group.consumer.heartbeat.interval.ms"], Dynamic,
         "Time between two heartbeats of a member of the consumer protocol, in milliseconds.";
     "consumer.session.timeout.ms" Int None, Allowed::Range(1, INT_MAX), ["group.consumer.session.timeout.ms"], Dynamic,
@@ -102,10 +128,19 @@ pub(super) const GROUP: &[Definition] = configs! {
 };
 
 pub(super) const BROKER: &[Definition] = configs! {
+    "advertised.listeners" List None, Allowed::Any, [], ReadOnly,
+        "The address that Kafka clients are given for this node.";
+    "authorizer.class.name" String Some(""), Allowed::Any, [], ReadOnly,
+        "Empty: every client may do everything.";
     "auto.create.topics.enable" Boolean Some("true"), Allowed::Any, [], ReadOnly,
         "Whether asking for an unknown topic's metadata creates it.";
+    "auto.leader.rebalance.enable" Boolean Some("false"), Allowed::Any, [], ReadOnly,
+        "Whether leadership returns to the preferred leaders by itself.";
+    "background.threads" Int Some("10"), Allowed::Range(1, INT_MAX), [], Dynamic, KAFKA_TUNING;
     "broker.heartbeat.interval.ms" Int Some("2000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "Time between two heartbeats of a broker, in milliseconds.";
+    "broker.id" Int None, Allowed::Any, [], ReadOnly,
+        "The same as node.id.";
     "broker.rack" String None, Allowed::Any, [], ReadOnly,
         "Rack of the broker; replicas of a partition are spread over racks.";
     "broker.session.timeout.ms" Int Some("9000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
@@ -120,6 +155,8 @@ pub(super) const BROKER: &[Definition] = configs! {
         "Default of the topic config of the same name.";
     "connections.max.idle.ms" Long Some("600000"), Allowed::Range(1, LONG_MAX), [], ReadOnly,
         "A connection on which nothing moves for this long is closed.";
+    "controlled.shutdown.enable" Boolean Some("true"), Allowed::Any, [], ReadOnly,
+        "A broker hands over what it leads before it stops.";
     "cordoned.log.dirs" List None, Allowed::Among(&["*"]), [], Dynamic,
         "With *, the broker gets no new partitions; what it has stays (KIP-1066).";
     "default.replication.factor" Int Some("1"), Allowed::Range(1, 32_767), [], ReadOnly,
@@ -130,28 +167,57 @@ pub(super) const BROKER: &[Definition] = configs! {
         "Largest answer to one fetch request, in bytes.";
     "follower.replication.throttled.rate" Long Some(LONG_MAX_TEXT), Allowed::Range(0, LONG_MAX), [], Dynamic,
         "Bytes a second that each leader pushes to this broker's replicas while they are not in sync; the throttled replicas need not be named.";
+    "group.consumer.assignment.interval.ms" Int Some("0"), Allowed::Range(0, INT_MAX), [], Dynamic, ASSIGNED_AT_ONCE;
+    "group.consumer.assignor.offload.enable" Boolean Some("false"), Allowed::Any, [], Dynamic, ASSIGNED_AT_ONCE;
     "group.consumer.heartbeat.interval.ms" Int Some("5000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "Default of the group config consumer.heartbeat.interval.ms.";
     "group.consumer.max.heartbeat.interval.ms" Int Some("15000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "Longest consumer.heartbeat.interval.ms that a group may be given.";
     "group.consumer.max.session.timeout.ms" Int Some("60000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "Longest consumer.session.timeout.ms that a group may be given.";
+    "group.consumer.max.size" Int Some("10000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
+        "Most members of a group of the consumer protocol.";
+    "group.consumer.migration.policy" String Some("bidirectional"), Allowed::Any, [], ReadOnly,
+        "In which directions a group with members may change its protocol.";
     "group.consumer.min.heartbeat.interval.ms" Int Some("5000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "Shortest consumer.heartbeat.interval.ms that a group may be given.";
     "group.consumer.min.session.timeout.ms" Int Some("45000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "Shortest consumer.session.timeout.ms that a group may be given.";
     "group.consumer.session.timeout.ms" Int Some("45000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "Default of the group config consumer.session.timeout.ms.";
+    "group.coordinator.cached.buffer.max.bytes" Int Some("1048588"), Allowed::Range(0, INT_MAX), [], Dynamic, KAFKA_TUNING;
+    "group.coordinator.rebalance.protocols" List Some("classic,consumer"), Allowed::Any, [], ReadOnly,
+        "The protocols that groups may use.";
+    "group.initial.rebalance.delay.ms" Int Some("3000"), Allowed::Range(0, INT_MAX), [], ReadOnly,
+        "How long a new classic group waits for more members, in milliseconds.";
+    "group.max.session.timeout.ms" Int Some("1800000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
+        "Longest session that a classic member may ask for, in milliseconds.";
+    "group.max.size" Int Some("10000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
+        "Most members of a group of the classic protocol.";
+    "group.min.session.timeout.ms" Int Some("6000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
+        "Shortest session that a classic member may ask for, in milliseconds.";
     "leader.replication.throttled.rate" Long Some(LONG_MAX_TEXT), Allowed::Range(0, LONG_MAX), [], Dynamic,
         "Bytes a second that this broker pushes to all replicas that are not in sync; the throttled replicas need not be named.";
+    "listener.security.protocol.map" String Some("PLAINTEXT:PLAINTEXT"), Allowed::Any, [], ReadOnly,
+        "Security protocol of each listener.";
+    "listeners" List None, Allowed::Any, [], ReadOnly,
+        "The address that this node's Kafka listener binds.";
+    "log.cleaner.backoff.ms" Long Some("15000"), Allowed::Range(0, LONG_MAX), [], Dynamic, WITHOUT_CLEANER;
+    "log.cleaner.dedupe.buffer.size" Long Some("134217728"), Allowed::Range(0, LONG_MAX), [], Dynamic, WITHOUT_CLEANER;
     "log.cleaner.delete.retention.ms" Long Some("86400000"), Allowed::Range(0, LONG_MAX), [], Dynamic,
         "Default of the topic config delete.retention.ms.";
+    "log.cleaner.enable" Boolean Some("false"), Allowed::Any, [], ReadOnly,
+        "Whether topics with cleanup.policy=compact are compacted.";
+    "log.cleaner.io.buffer.load.factor" Double Some("0.9"), Allowed::Fraction(0.0, 1.0), [], Dynamic, WITHOUT_CLEANER;
+    "log.cleaner.io.buffer.size" Int Some("524288"), Allowed::Range(0, INT_MAX), [], Dynamic, WITHOUT_CLEANER;
+    "log.cleaner.io.max.bytes.per.second" Double Some("1.7976931348623157E308"), Allowed::Any, [], Dynamic, WITHOUT_CLEANER;
     "log.cleaner.max.compaction.lag.ms" Long Some(LONG_MAX_TEXT), Allowed::Range(1, LONG_MAX), [], Dynamic,
         "Default of the topic config max.compaction.lag.ms.";
     "log.cleaner.min.cleanable.ratio" Double Some("0.5"), Allowed::Fraction(0.0, 1.0), [], Dynamic,
         "Default of the topic config min.cleanable.dirty.ratio.";
     "log.cleaner.min.compaction.lag.ms" Long Some("0"), Allowed::Range(0, LONG_MAX), [], Dynamic,
         "Default of the topic config min.compaction.lag.ms.";
+    "log.cleaner.threads" Int Some("1"), Allowed::Range(0, INT_MAX), [], Dynamic, WITHOUT_CLEANER;
     "log.cleanup.policy" List Some("delete"), Allowed::Among(POLICIES), [], Dynamic,
         "Default of the topic config cleanup.policy.";
     "log.dirs" String None, Allowed::Any, [], ReadOnly,
@@ -166,6 +232,8 @@ pub(super) const BROKER: &[Definition] = configs! {
         "Default of the topic config index.interval.bytes.";
     "log.index.size.max.bytes" Int Some("10485760"), Allowed::Range(4, INT_MAX), [], Dynamic,
         "Default of the topic config segment.index.bytes.";
+    "log.local.retention.bytes" Long Some("-2"), Allowed::Range(-2, LONG_MAX), [], Dynamic, WITHOUT_TIERS;
+    "log.local.retention.ms" Long Some("-2"), Allowed::Range(-2, LONG_MAX), [], Dynamic, WITHOUT_TIERS;
     "log.message.timestamp.after.max.ms" Long Some("3600000"), Allowed::Range(0, LONG_MAX), [], Dynamic,
         "Default of the topic config message.timestamp.after.max.ms.";
     "log.message.timestamp.before.max.ms" Long Some(LONG_MAX_TEXT), Allowed::Range(0, LONG_MAX), [], Dynamic,
@@ -174,6 +242,8 @@ pub(super) const BROKER: &[Definition] = configs! {
         "Default of the topic config message.timestamp.type.";
     "log.preallocate" Boolean Some("false"), Allowed::Any, [], Dynamic,
         "Default of the topic config preallocate.";
+    "log.remote.copy.lag.bytes" Long Some("-1"), Allowed::Range(-1, LONG_MAX), [], Dynamic, WITHOUT_TIERS;
+    "log.remote.copy.lag.ms" Long Some("0"), Allowed::Range(-1, LONG_MAX), [], Dynamic, WITHOUT_TIERS;
     "log.retention.bytes" Long Some("-1"), Allowed::Range(-1, LONG_MAX), [], Dynamic,
         "Default of the topic config retention.bytes.";
     "log.retention.check.interval.ms" Long Some("300000"), Allowed::Range(1, LONG_MAX), [], ReadOnly,
@@ -201,6 +271,8 @@ pub(super) const BROKER: &[Definition] = configs! {
         "Connections open at a time.";
     "max.connections.per.ip" Int Some("2147483647"), Allowed::Range(0, INT_MAX), [], ReadOnly,
         "Connections of one address open at a time.";
+    "max.decompressed.message.bytes" Int Some("2147483639"), Allowed::Only("2147483639", OWN_EXPANSION_LIMIT), [], Dynamic,
+        "Accepted at its default: batches have a fixed limit of expansion.";
     "max.incremental.fetch.session.cache.slots" Int Some("1000"), Allowed::Range(0, INT_MAX), [], ReadOnly,
         "Fetch sessions kept at a time.";
     "message.max.bytes" Int Some("1048588"), Allowed::Range(0, BATCH_BYTES_MAX), [], Dynamic,
@@ -209,12 +281,22 @@ pub(super) const BROKER: &[Definition] = configs! {
         "Default of the topic config of the same name.";
     "node.id" Int None, Allowed::Any, [], ReadOnly,
         "The node's id; allocated by the controller, never configured.";
+    "num.io.threads" Int Some("8"), Allowed::Range(1, INT_MAX), [], Dynamic, KAFKA_TUNING;
+    "num.network.threads" Int Some("3"), Allowed::Range(1, INT_MAX), [], Dynamic, KAFKA_TUNING;
     "num.partitions" Int Some("1"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "Partitions of a topic created without a number of them.";
+    "num.recovery.threads.per.data.dir" Int Some("2"), Allowed::Range(1, INT_MAX), [], Dynamic, KAFKA_TUNING;
+    "num.replica.fetchers" Int Some("1"), Allowed::Range(1, INT_MAX), [], Dynamic, KAFKA_TUNING;
+    "offset.metadata.max.bytes" Int Some("4096"), Allowed::Range(0, INT_MAX), [], ReadOnly,
+        "Longest metadata of a committed offset, in bytes.";
+    "offsets.retention.minutes" Int Some("10080"), Allowed::Range(1, INT_MAX), [], ReadOnly,
+        "How long the offsets of an empty group are kept, in minutes.";
     "offsets.topic.num.partitions" Int Some("50"), Allowed::Range(1, 10_000), [], ReadOnly,
         "Partitions of the topic that holds groups and their offsets, which is made when it is first used.";
     "offsets.topic.replication.factor" Int Some("3"), Allowed::Range(1, 32_767), [], ReadOnly,
         "Replicas of the topic that holds groups and their offsets; fewer when it is made while fewer brokers are live.";
+    "process.roles" List None, Allowed::Any, [], ReadOnly,
+        "What this node is: broker, coordinator or gateway. Only brokers store replicas.";
     "producer.id.expiration.ms" Int Some("86400000"), Allowed::Range(1, INT_MAX), [], Dynamic,
         "An idempotent producer not heard of for this long is forgotten, in milliseconds.";
     "replica.alter.log.dirs.io.max.bytes.per.second" Long Some(LONG_MAX_TEXT), Allowed::Range(0, LONG_MAX), [], Dynamic,
@@ -223,12 +305,19 @@ pub(super) const BROKER: &[Definition] = configs! {
         "A follower that has not caught up for this long leaves the in-sync replicas, in milliseconds.";
     "replica.selector.class" String None, Allowed::OneOf(SELECTORS), [], Dynamic,
         "With RackAwareReplicaSelector, consumers that name their rack are sent to an in-sync replica there; otherwise all read from leaders.";
+    "sasl.kerberos.min.time.before.relogin" Long Some("60000"), Allowed::Any, [], Dynamic, WITHOUT_LOGIN;
+    "sasl.kerberos.ticket.renew.jitter" Double Some("0.05"), Allowed::Any, [], Dynamic, WITHOUT_LOGIN;
+    "sasl.kerberos.ticket.renew.window.factor" Double Some("0.8"), Allowed::Any, [], Dynamic, WITHOUT_LOGIN;
+    "sasl.login.refresh.buffer.seconds" Short Some("300"), Allowed::Any, [], Dynamic, WITHOUT_LOGIN;
+    "sasl.login.refresh.min.period.seconds" Short Some("60"), Allowed::Any, [], Dynamic, WITHOUT_LOGIN;
+    "sasl.login.refresh.window.factor" Double Some("0.8"), Allowed::Any, [], Dynamic, WITHOUT_LOGIN;
+    "sasl.login.refresh.window.jitter" Double Some("0.05"), Allowed::Any, [], Dynamic, WITHOUT_LOGIN;
     "socket.request.max.bytes" Int Some("104857600"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "Largest request, in bytes.";
     "thalweg.durability" String Some("fsync"), Allowed::OneOf(DURABILITIES), [], AllBrokers,
         "Default of the topic config of the same name.";
     "transaction.max.timeout.ms" Int Some("900000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "Longest transaction timeout a producer may ask for, in milliseconds.";
-    "unclean.leader.election.enable" Boolean Some("false"), Allowed::OneOf(&["false"]), [], Dynamic,
+    "unclean.leader.election.enable" Boolean Some("false"), Allowed::Only("false", UNCLEAN_BY_COMMAND), [], Dynamic,
         "Always false: electing a replica that lost records takes an explicit command per partition.";
 };

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::str::FromStr;
 
-use super::{group_configs, topic_config, topic_configs};
+use super::unknown::Hint;
 
 /// One config of the catalogue.
 #[derive(Debug)]
@@ -62,7 +63,9 @@ pub enum Allowed {
     /// Inclusive range, or one more value outside of it.
     RangeOr(i64, i64, i64),
     OneOf(&'static [&'static str]),
-    /// Any of these, each at most once; for [`Kind::List`].
+    /// This value, and why no other.
+    Only(&'static str, &'static str),
+    /// Any number of these; for [`Kind::List`].
     Among(&'static [&'static str]),
 }
 
@@ -74,8 +77,10 @@ pub enum InvalidConfig {
         what: &'static str,
         name: String,
         /// What may have been meant.
-        hint: Option<Elsewhere>,
+        hint: Option<Hint>,
     },
+    #[error("config {name} is not supported: {reason}")]
+    Unsupported { name: String, reason: &'static str },
     #[error("invalid value {value:?} for config {name}: {allowed}")]
     Value { name: &'static str, value: String, allowed: String },
     #[error("config {name} is no list: nothing can be appended to it or subtracted from it")]
@@ -101,48 +106,37 @@ pub enum InvalidConfig {
     NotPerBroker { name: &'static str },
 }
 
-/// The config of another kind of resource that a name, or what it means, belongs to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Elsewhere {
-    /// `topics`, `brokers` or `groups`.
-    pub of: &'static str,
-    pub name: &'static str,
-}
-
-impl fmt::Display for Elsewhere {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "of {} it is {}", self.of, self.name)
-    }
-}
-
 /// Every node holds every value in memory and in its metadata: the longest that make sense are lists of some thousand partitions.
 const VALUE_BYTES_MAX: usize = 256 << 10;
 
 /// Longest value that an error message repeats.
-const SHOWN_CHARS_MAX: usize = 100;
+pub(super) const SHOWN_CHARS_MAX: usize = 100;
 
 impl Definition {
-    /// Whether `value` may be written to this config.
-    pub fn check(&self, value: &str) -> Result<(), InvalidConfig> {
+    /// `value` as it is stored and shown, if the config takes it: without blanks, in one spelling, each item of a list once.
+    pub fn normalize(&self, value: &str) -> Result<String, InvalidConfig> {
         if value.len() > VALUE_BYTES_MAX {
             return Err(InvalidConfig::TooLong { name: self.name, bytes: value.len() });
         }
-        let fits = match self.kind {
-            Kind::Boolean => boolean(value)
-                .is_some_and(|flag| self.allowed.admits_text(if flag { "true" } else { "false" })),
-            Kind::String => self.allowed.admits_text(value),
-            Kind::Int => integer(value, i64::from(i32::MIN), i64::from(i32::MAX))
-                .is_some_and(|number| self.allowed.admits_integer(number)),
-            Kind::Short => integer(value, i64::from(i16::MIN), i64::from(i16::MAX))
-                .is_some_and(|number| self.allowed.admits_integer(number)),
-            Kind::Long => integer(value, i64::MIN, i64::MAX)
-                .is_some_and(|number| self.allowed.admits_integer(number)),
+        let text = value.trim();
+        let normal = match self.kind {
+            Kind::Boolean => boolean(text).map(|flag| flag.to_string()),
+            Kind::String => Some(text.to_owned()),
+            Kind::Short => self.integer::<i16>(text),
+            Kind::Int => self.integer::<i32>(text),
+            Kind::Long => self.integer::<i64>(text),
             Kind::Double => {
-                value.trim().parse().is_ok_and(|number| self.allowed.admits_double(number))
+                let number = text.parse().ok().filter(|number| self.allowed.admits_double(*number));
+                number.map(|number| format!("{number:?}").to_uppercase())
             }
-            Kind::List => self.allowed.admits_list(value),
+            Kind::List => self.allowed.admits_list(text).then(|| list_with(text, "")),
         };
-        if fits { Ok(()) } else { Err(self.refusal(value)) }
+        normal.filter(|normal| self.allowed.admits_text(normal)).ok_or_else(|| self.refusal(value))
+    }
+
+    fn integer<T: FromStr + Into<i64>>(&self, text: &str) -> Option<String> {
+        let number = text.parse::<T>().ok()?.into();
+        self.allowed.admits_integer(number).then(|| number.to_string())
     }
 
     fn refusal(&self, value: &str) -> InvalidConfig {
@@ -151,42 +145,10 @@ impl Definition {
             value: value.chars().take(SHOWN_CHARS_MAX).collect(),
             allowed: match self.allowed {
                 Allowed::Any => format!("it must be {}", self.kind),
-                Allowed::OneOf(_) => format!("it must be {}", self.allowed),
+                Allowed::OneOf(_) | Allowed::Only(..) => format!("it must be {}", self.allowed),
                 _ => format!("it must be {} {}", self.kind, self.allowed),
             },
         }
-    }
-}
-
-impl InvalidConfig {
-    pub(crate) fn unknown_of_topics(name: &str) -> Self {
-        let means = |topic: &&Definition| topic.synonyms.iter().any(|broker| broker.name == name);
-        let meant = topic_configs().iter().find(means);
-        Self::unknown(
-            "topic",
-            name,
-            meant.map(|topic| Elsewhere { of: "topics", name: topic.name }),
-        )
-    }
-
-    pub(crate) fn unknown_of_brokers(name: &str) -> Self {
-        let meant = topic_config(name).and_then(|topic| topic.synonyms.first());
-        let hint = meant.map(|broker| Elsewhere { of: "brokers", name: broker.name });
-        Self::unknown("broker", name, hint)
-    }
-
-    pub(crate) fn unknown_of_groups(name: &str) -> Self {
-        let means = |group: &&Definition| group.synonyms.iter().any(|broker| broker.name == name);
-        let meant = group_configs().iter().find(means);
-        Self::unknown(
-            "group",
-            name,
-            meant.map(|group| Elsewhere { of: "groups", name: group.name }),
-        )
-    }
-
-    fn unknown(what: &'static str, name: &str, hint: Option<Elsewhere>) -> Self {
-        Self::Unknown { what, name: name.chars().take(SHOWN_CHARS_MAX).collect(), hint }
     }
 }
 
@@ -209,16 +171,16 @@ impl Allowed {
     fn admits_text(&self, value: &str) -> bool {
         match self {
             Self::OneOf(choices) => choices.contains(&value),
+            Self::Only(only, _) => value == *only,
             _ => true,
         }
     }
 
     fn admits_list(&self, value: &str) -> bool {
         let Self::Among(choices) = self else { return true };
-        let items: Vec<&str> = list(value).collect();
-        !items.is_empty()
-            && items.iter().all(|item| choices.contains(item))
-            && items.iter().enumerate().all(|(at, item)| !items[..at].contains(item))
+        // Commas alone are a slip, not a way to write the empty list.
+        (value.is_empty() || list(value).next().is_some())
+            && list(value).all(|item| choices.contains(&item))
     }
 }
 
@@ -258,7 +220,8 @@ impl fmt::Display for Allowed {
             Self::Fraction(min, max) => write!(f, "from {min} to {max}"),
             Self::RangeOr(min, max, other) => write!(f, "from {min} to {max}, or {other}"),
             Self::OneOf(choices) => write!(f, "one of {}", choices.join(", ")),
-            Self::Among(choices) => write!(f, "of one or more of {}", choices.join(", ")),
+            Self::Only(only, reason) => write!(f, "{only}, because {reason}"),
+            Self::Among(choices) => write!(f, "of any of {}", choices.join(", ")),
         }
     }
 }
@@ -270,10 +233,6 @@ pub(super) fn boolean(value: &str) -> Option<bool> {
         _ if value.eq_ignore_ascii_case("false") => Some(false),
         _ => None,
     }
-}
-
-pub(super) fn integer(value: &str, min: i64, max: i64) -> Option<i64> {
-    value.trim().parse().ok().filter(|number| (min..=max).contains(number))
 }
 
 /// Items of a list, without the blanks around them; empty items do not count.

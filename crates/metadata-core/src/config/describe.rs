@@ -4,8 +4,8 @@ use thalweg_types::{NodeId, TopicId};
 
 use super::definition::{Definition, Kind, Scope, Synonym};
 use super::{StaticConfigs, broker_config, broker_configs, topic_configs};
-use crate::image::Image;
-use crate::record::ConfigResource;
+use crate::image::{Image, Node};
+use crate::record::{ConfigResource, Endpoint};
 
 const MIN_IN_SYNC_REPLICAS: &str = "min.insync.replicas";
 
@@ -67,14 +67,57 @@ pub fn describe_topic(
     topic_configs().iter().map(|definition| resolver.entry(definition)).collect()
 }
 
+/// The same for a topic with these `configs`, which the image need not have: it may only have been validated. Synonyms are left out.
+pub fn describe_new_topic(
+    image: &Image,
+    topic: TopicId,
+    configs: &[(String, Option<String>)],
+    replica_count: usize,
+    broker: Option<NodeId>,
+    settings: &StaticConfigs,
+) -> Vec<Entry> {
+    let resolver = Resolver { image, topic: Some(topic), broker, settings };
+    let entry = |definition: &'static Definition| {
+        let entry = Entry { synonyms: Vec::new(), ..resolver.entry(definition) };
+        let given = configs.iter().find(|(name, _)| name == definition.name);
+        match given.and_then(|(_, value)| definition.normalize(value.as_ref()?).ok()) {
+            Some(value) => Entry { value: Some(value), source: Source::Topic, ..entry },
+            None if entry.name == MIN_IN_SYNC_REPLICAS && entry.source == Source::Default => {
+                Entry { value: Some(default_min_in_sync(replica_count).to_string()), ..entry }
+            }
+            None => entry,
+        }
+    };
+    topic_configs().iter().map(entry).collect()
+}
+
 /// Every broker config as it holds on `broker` (`None`: on a broker without configs of its own).
 pub fn describe_broker(
     image: &Image,
     broker: Option<NodeId>,
     settings: &StaticConfigs,
 ) -> Vec<Entry> {
-    let resolver = Resolver { image, topic: None, broker, settings };
+    let mut settings = settings.clone();
+    settings
+        .0
+        .extend(broker.and_then(|id| image.node(id)).into_iter().flat_map(|node| registered(node)));
+    let resolver = Resolver { image, topic: None, broker, settings: &settings };
     broker_configs().iter().map(|definition| resolver.entry(definition)).collect()
+}
+
+/// The configs that a node's registration tells.
+fn registered(node: &Node) -> Vec<(&'static str, String)> {
+    let mut configs = vec![
+        ("node.id", node.id.to_string()),
+        ("broker.id", node.id.to_string()),
+        ("process.roles", node.role.to_string()),
+    ];
+    configs.extend(node.rack.clone().map(|rack| ("broker.rack", rack)));
+    if let Some(Endpoint { host, port, .. }) = node.endpoint(Endpoint::KAFKA) {
+        let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
+        configs.push(("advertised.listeners", format!("PLAINTEXT://{host}:{port}")));
+    }
+    configs
 }
 
 /// Every broker config that can be set for all brokers, with what is set and what holds where nothing is. What a broker's settings
@@ -122,7 +165,10 @@ impl Resolver<'_> {
         Entry {
             name: definition.name,
             value: match shown {
-                Some(value) => value.in_unit_of(definition),
+                // 0.1.0 stored values as they were typed.
+                Some(value) => value
+                    .in_unit_of(definition)
+                    .map(|text| definition.normalize(&text).unwrap_or(text)),
                 None => definition.default.map(str::to_owned),
             },
             source: synonyms.first().map_or(Source::Default, |first| first.source),
@@ -146,7 +192,7 @@ impl Resolver<'_> {
         self.chain(definition).first().is_some_and(|first| first.source != Source::Default)
     }
 
-    fn chain(&self, definition: &'static Definition) -> Vec<SourcedValue> {
+    pub(super) fn chain(&self, definition: &'static Definition) -> Vec<SourcedValue> {
         let mut chain = Vec::new();
         let mut push = |name, value: Option<&str>, source| {
             if let Some(value) = value {

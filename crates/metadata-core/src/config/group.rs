@@ -13,6 +13,7 @@
 use thalweg_types::GroupId;
 
 use super::definition::InvalidConfig;
+use super::describe::Resolver;
 use super::{Entry, Source, SourcedValue, StaticConfigs, broker_config, group_configs};
 use crate::image::Image;
 use crate::record::ConfigResource;
@@ -59,19 +60,20 @@ impl GroupConfig {
 /// Every config of a group; whether it exists does not matter.
 pub fn describe_group(image: &Image, group: &GroupId, settings: &StaticConfigs) -> Vec<Entry> {
     let resource = ConfigResource::Group(group.clone());
+    let resolver = Resolver { image, topic: None, broker: None, settings };
     let entry = |definition: &'static super::Definition| {
-        let set = image.config(&resource, definition.name).map(str::to_owned);
-        let synonym = |value: &String| SourcedValue {
-            name: definition.name,
-            value: Some(value.clone()),
-            source: Source::Group,
-        };
-        let default = definition.synonyms.first().and_then(|of| broker_value(of.name, settings));
+        let mut synonyms = Vec::new();
+        if let Some(value) = image.config(&resource, definition.name) {
+            let value = definition.normalize(value).ok();
+            synonyms.push(SourcedValue { name: definition.name, value, source: Source::Group });
+        }
+        let of_brokers = definition.synonyms.iter().filter_map(|of| broker_config(of.name));
+        synonyms.extend(of_brokers.flat_map(|of| resolver.chain(of)));
         Entry {
             name: definition.name,
-            source: if set.is_some() { Source::Group } else { Source::Default },
-            synonyms: set.iter().map(synonym).collect(),
-            value: set.or_else(|| default.map(str::to_owned)),
+            source: synonyms.first().map_or(Source::Default, |first| first.source),
+            value: synonyms.first().and_then(|first| first.value.clone()),
+            synonyms,
             kind: definition.kind,
             read_only: false,
             documentation: definition.doc,

@@ -30,7 +30,12 @@ fn the_catalogue_is_in_order_of_name_and_every_default_is_valid() {
         assert!(table.windows(2).all(|pair| pair[0].name < pair[1].name));
         for definition in table {
             if let Some(default) = definition.default {
-                assert_eq!(definition.check(default), Ok(()), "{}", definition.name);
+                assert_eq!(
+                    definition.normalize(default).as_deref(),
+                    Ok(default),
+                    "{}",
+                    definition.name
+                );
             }
             assert!(!definition.doc.is_empty());
         }
@@ -53,7 +58,7 @@ fn every_synonym_is_a_broker_config_whose_default_agrees() {
 #[test]
 fn values_outside_their_range_are_refused_with_name_value_and_range() {
     let refusal = |name: &str, value: &str| {
-        topic_config(name).unwrap().check(value).expect_err(value).to_string()
+        topic_config(name).unwrap().normalize(value).expect_err(value).to_string()
     };
     assert_eq!(
         refusal("min.insync.replicas", "0"),
@@ -61,10 +66,10 @@ fn values_outside_their_range_are_refused_with_name_value_and_range() {
     );
     assert_eq!(
         refusal("cleanup.policy", "delete,shred"),
-        "invalid value \"delete,shred\" for config cleanup.policy: it must be a list of one or more of compact, delete"
+        "invalid value \"delete,shred\" for config cleanup.policy: it must be a list of any of compact, delete"
     );
-    refusal("cleanup.policy", "");
-    refusal("cleanup.policy", "delete,delete");
+    refusal("cleanup.policy", ",");
+    assert!(refusal("remote.storage.enable", "true").ends_with("there is no tiered storage"));
     refusal("retention.ms", "-2");
     refusal("retention.ms", "soon");
     refusal("segment.bytes", "99999999999");
@@ -72,15 +77,46 @@ fn values_outside_their_range_are_refused_with_name_value_and_range() {
     refusal("unclean.leader.election.enable", "true");
     refusal("compression.gzip.level", "0");
     refusal("thalweg.durability", "maybe");
-    assert_eq!(topic_config("cleanup.policy").unwrap().check("compact, delete"), Ok(()));
-    assert_eq!(topic_config("compression.gzip.level").unwrap().check("-1"), Ok(()));
+}
+
+#[test]
+fn values_have_one_spelling() {
+    for (name, typed, normal) in [
+        ("retention.ms", " +086400000\r\n", "86400000"),
+        ("preallocate", "TRUE", "true"),
+        ("compression.type", "lz4 ", "lz4"),
+        ("compression.gzip.level", "-1", "-1"),
+        ("min.cleanable.dirty.ratio", " .30", "0.3"),
+        ("cleanup.policy", "compact, delete,compact", "compact,delete"),
+        // 0.1.0 stored this. Were it invalid, the default would stand in and delete the topic's records.
+        ("cleanup.policy", "compact,", "compact"),
+        ("cleanup.policy", " ", ""),
+    ] {
+        assert_eq!(
+            topic_config(name).unwrap().normalize(typed).as_deref(),
+            Ok(normal),
+            "{typed:?}"
+        );
+    }
+}
+
+#[test]
+fn an_unknown_name_gets_the_name_meant_or_the_reason() {
+    for typed in ["retentoin.ms", "RETENTION.MS", "retention_ms", " retention.ms"] {
+        let message = InvalidConfig::unknown_of_topics(typed).to_string();
+        assert!(message.ends_with("did you mean retention.ms?"), "{message}");
+    }
+    assert_eq!(
+        InvalidConfig::unknown_of_brokers("ssl.client.auth").to_string(),
+        "config ssl.client.auth is not supported: there is no TLS, authentication or authorization"
+    );
 }
 
 #[test]
 fn no_config_lets_a_batch_in_that_nodes_cannot_send_to_each_other() {
     let largest = thalweg_types::BATCH_BYTES_MAX;
     for limit in [topic_config("max.message.bytes"), broker_config("message.max.bytes")] {
-        let check = |bytes: usize| limit.unwrap().check(&bytes.to_string());
+        let check = |bytes: usize| limit.unwrap().normalize(&bytes.to_string()).map(drop);
         assert_eq!(check(largest), Ok(()));
         assert!(check(largest + 1).is_err());
     }
@@ -236,10 +272,14 @@ fn a_group_has_what_is_set_for_it_or_what_the_settings_say() {
     let described = |group: &str| {
         let entries = describe_group(&image, &group.into(), &settings);
         let told = |entry: Entry| (entry.value.unwrap(), entry.source, entry.synonyms.len());
-        entries.into_iter().map(told).collect::<Vec<_>>()
+        entries
+            .into_iter()
+            .filter(|entry| !entry.name.contains("assign"))
+            .map(told)
+            .collect::<Vec<_>>()
     };
-    let heartbeat = ("700".to_owned(), Source::Default, 0);
-    let session = ("50000".to_owned(), Source::Group, 1);
+    let heartbeat = ("700".to_owned(), Source::StaticBroker, 2);
+    let session = ("50000".to_owned(), Source::Group, 2);
     assert_eq!(described("g"), [heartbeat.clone(), session]);
-    assert_eq!(described("h"), [heartbeat, ("45000".to_owned(), Source::Default, 0)]);
+    assert_eq!(described("h"), [heartbeat, ("45000".to_owned(), Source::Default, 1)]);
 }

@@ -112,12 +112,12 @@ impl Values<'_> {
         let default = || definition.default.unwrap_or_default().to_owned();
         self.0
             .value(definition)
-            .filter(|value| definition.check(value).is_ok())
+            .and_then(|value| definition.normalize(&value).ok())
             .unwrap_or_else(default)
     }
 
     pub(super) fn number(&self, name: &'static str) -> i64 {
-        self.text(name).trim().parse().expect("checked values of numeric configs are numbers")
+        self.text(name).parse().expect("checked values of numeric configs are numbers")
     }
 
     /// `None`: it has its default.

@@ -116,7 +116,7 @@ impl Image {
             let name = name.to_owned();
             match self.changed_value(change, &resource, definition, policy)? {
                 Some(value) => {
-                    definition.check(&value)?;
+                    let value = definition.normalize(&value)?;
                     if self.config(&resource, &name) != Some(&value) {
                         let resource = resource.clone();
                         records.push(Record::ConfigSet { resource, name, value });

@@ -150,7 +150,7 @@ impl Judge {
         }
     }
 
-    /// G2: whoever commits is in the group, in the generation or epoch that it says, and has the partition. G4: and has sent that.
+    /// G2: the committer is in the group and has had the partition since the generation or epoch that it names. G4: it has sent that offset.
     fn check_commit(&mut self, key: &OffsetKey, value: &CommittedOffset) -> Result<(), String> {
         let (group, partition, offset) = (&key.group, key.partition, value.offset);
         let token = Token(value.metadata.parse().unwrap_or(0));
@@ -168,9 +168,11 @@ impl Judge {
             return Err(format!("I10: {group} {partition}: {offset} was refused: {commit:?}"));
         }
         *state = State::Landed;
+        let since = self.view.given_in(group, &commit.member, partition.0);
         match self.view.place(group, &commit.member) {
             Some(place)
-                if place.epoch == commit.generation_or_epoch
+                if (since.unwrap_or(place.epoch)..=place.epoch)
+                    .contains(&commit.generation_or_epoch)
                     && place.owns.contains(&partition.0) =>
             {
                 Ok(())

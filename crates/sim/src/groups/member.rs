@@ -225,14 +225,10 @@ impl Member {
         self.epoch = epoch;
     }
 
-    /// What may be left of this moment when it is long over: a commit of everything, a little ahead.
+    /// What may be left of this moment when it is long over: a commit of everything that it has read.
     pub(super) fn leftover(&self) -> Option<Request> {
-        let mut ahead = self.reads.clone();
-        ahead.values_mut().for_each(|reading| {
-            reading.position = reading.position.map(|position| position + 3);
-        });
         let then = Self {
-            reads: ahead,
+            reads: self.reads.clone(),
             id: self.id.clone(),
             epoch: self.epoch,
             instance: self.instance.clone(),

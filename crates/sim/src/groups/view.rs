@@ -21,6 +21,8 @@ pub(crate) struct View {
 struct Group {
     classic: Option<GroupMetadata>,
     current: BTreeMap<MemberId, CurrentAssignment>,
+    /// The last member that was given each partition, and in which epoch.
+    given: BTreeMap<i32, (MemberId, i32)>,
 }
 
 /// Who has a partition, with the generation or epoch in which it has it.
@@ -51,6 +53,10 @@ impl View {
                         owned(theirs)
                     ));
                 }
+                let before = group.current.get(&key.member).map(owned).unwrap_or_default();
+                for partition in own.difference(&before) {
+                    group.given.insert(*partition, (key.member.clone(), current.epoch.0));
+                }
                 group.current.insert(key.member.clone(), current.clone());
             }
             Record::Offset(key, value) => {
@@ -80,6 +86,18 @@ impl View {
         let member = classic.members.iter().find(|known| known.member == *member)?;
         let owns = read_share(&member.assignment).unwrap_or_default();
         Some(Place { epoch: classic.generation.0, owns })
+    }
+
+    /// The epoch in which a member of a group of the consumer protocol was given a partition that nobody was given since.
+    pub(super) fn given_in(
+        &self,
+        group: &GroupId,
+        member: &MemberId,
+        partition: i32,
+    ) -> Option<i32> {
+        let group = self.groups.get(group).filter(|group| group.current.contains_key(member))?;
+        let (owner, epoch) = group.given.get(&partition)?;
+        (owner == member).then_some(*epoch)
     }
 
     /// Whether the group goes by the consumer protocol, and this is one of its members.

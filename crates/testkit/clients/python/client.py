@@ -164,6 +164,15 @@ def group(bootstrap, topic, name, strategy):
     consumer.close()
 
 
+def transact(bootstrap):
+    try:
+        Producer({"bootstrap.servers": bootstrap, "transactional.id": "t"}).init_transactions(PATIENCE)
+    except KafkaException as failure:
+        if not failure.args[0].fatal():
+            raise
+        print(failure.args[0].str())
+
+
 def offsets(bootstrap, topic, partition, timestamp):
     consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "unused"})
     earliest, latest = consumer.get_watermark_offsets(TopicPartition(topic, int(partition)), timeout=PATIENCE)
@@ -231,7 +240,7 @@ def split_headers(text):
 
 VERBS = {
     "produce": produce, "consume": consume, "offsets": offsets, "create": create, "describe": describe,
-    "configs": configs, "grow": grow, "delete": delete, "list": list_topics, "group": group,
+    "configs": configs, "grow": grow, "delete": delete, "list": list_topics, "group": group, "transact": transact,
 }
 
 if __name__ == "__main__":

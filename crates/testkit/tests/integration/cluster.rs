@@ -4,6 +4,7 @@ mod coordinators;
 mod decommission;
 mod doctor;
 mod documents;
+mod every_node;
 mod load;
 mod nearest;
 mod quorum;

@@ -1,11 +1,14 @@
-//! What group calls are answered, by a broker of ours and by Apache Kafka: the same talk with both, word by word.
+//! Calls about groups, topics and configs, answered by a server of ours and by Apache Kafka: the same talk with both, word by word.
 //!
-//! `apache-kafka-4.1.1.txt` is that talk as Apache Kafka had it. To have it again, with a fresh broker whose `group.initial.rebalance.delay.ms`
-//! is 0: `LIKENESS_KAFKA=HOST:PORT cargo test -p thalweg-testkit --test integration likeness`. What is answered otherwise on purpose is in `ours.txt`:
-//! the lines that differ, and why.
+//! `apache-kafka.txt` is that talk with the version that `scripts/install-kafka` fetches. To record it again, start a fresh broker with
+//! `node.id=1`, `offsets.topic.num.partitions=1`, `group.initial.rebalance.delay.ms=0`, `group.consumer.assignment.interval.ms=0` and
+//! `group.consumer.assignor.offload.enable=false`, and run `LIKENESS_KAFKA=HOST:PORT scripts/test thalweg-testkit -- likeness`.
+//! `ours.txt` has the lines that differ on purpose, and why.
 
 mod administration;
 mod classic;
+mod cluster;
+mod configs;
 mod consumer;
 mod offsets;
 mod talk;
@@ -35,15 +38,15 @@ fn file(name: &str) -> PathBuf {
 }
 
 #[tokio::test]
-async fn groups_are_answered_as_by_apache_kafka() {
+async fn calls_are_answered_as_by_apache_kafka() {
     if let Ok(reference) = std::env::var("LIKENESS_KAFKA") {
         let said = whole_talk(reference).await;
-        std::fs::write(file("apache-kafka-4.1.1.txt"), said).expect("the file can be written");
+        std::fs::write(file("apache-kafka.txt"), said).expect("the file can be written");
         return;
     }
     let Some(server) = Server::start_with("likeness", &SETTINGS) else { return };
     let ours = whole_talk(server.kafka().to_string()).await;
-    let reference = std::fs::read_to_string(file("apache-kafka-4.1.1.txt")).expect("it is there");
+    let reference = std::fs::read_to_string(file("apache-kafka.txt")).expect("it is there");
     let explained = explained();
 
     let mut differences = Vec::new();
@@ -85,8 +88,11 @@ async fn whole_talk(address: String) -> String {
     until_served(&mut talk).await;
     classic::talk(&mut talk).await;
     offsets::talk(&mut talk).await;
+    offsets::by_topic_id(&mut talk, topic_id).await;
     consumer::talk(&mut talk, topic_id).await;
     administration::talk(&mut talk).await;
+    configs::talk(&mut talk).await;
+    cluster::talk(&mut talk).await;
     talk.into_text()
 }
 

@@ -11,10 +11,8 @@ use thalweg_coordinator::{
 };
 use thalweg_gateway::port::{ClientRef, CoordinatorPort};
 use thalweg_group_core::{Assignor, Client, GroupConfig, Migration};
-use thalweg_kafka::{
-    ApiKey, ApiTable, Backend, Features, Reply, Request, RequestContext, Response,
-};
-use thalweg_metadata_core::{Endpoint, NodeRole};
+use thalweg_kafka::{ApiTable, Backend, Features, Reply, Request, RequestContext, Response};
+use thalweg_metadata_core::{Endpoint, NodeRole, StaticConfigs};
 use thalweg_metadata_feed::Feed;
 use thalweg_rpc::Error;
 use thalweg_settings::{GroupAssignor, GroupMigration, Groups, Settings};
@@ -27,6 +25,7 @@ pub(super) struct Node {
     /// The same in every life, or one for this life.
     pub(super) identity: DirId,
     pub(super) endpoints: Vec<Endpoint>,
+    pub(super) configs: StaticConfigs,
 }
 
 /// Registers a node that coordinates, and serves what it is given.
@@ -56,6 +55,7 @@ pub(super) fn start(
         options: CoordinatorOptions {
             groups: group_config(&own.groups),
             auto_create_topics: own.auto_create_topics,
+            static_configs: node.configs,
         },
         feed: feed.clone(),
         controller: controller.clone(),
@@ -108,26 +108,17 @@ fn group_config(groups: &Groups) -> GroupConfig {
 pub(super) struct BothBackends {
     broker: Arc<broker::KafkaBackend>,
     coordinator: Arc<KafkaBackend>,
-    apis: ApiTable,
 }
 
 impl BothBackends {
     pub(super) fn new(broker: broker::KafkaBackend, coordinator: KafkaBackend) -> Self {
-        let ranges = broker.apis().ranges().iter().chain(coordinator.apis().ranges());
-        let mut keys: Vec<ApiKey> = ranges.map(|range| range.key).collect();
-        keys.sort_unstable();
-        keys.dedup();
-        Self {
-            broker: Arc::new(broker),
-            coordinator: Arc::new(coordinator),
-            apis: ApiTable::of(&keys),
-        }
+        Self { broker: Arc::new(broker), coordinator: Arc::new(coordinator) }
     }
 }
 
 impl Backend for BothBackends {
     fn apis(&self) -> &ApiTable {
-        &self.apis
+        self.broker.apis()
     }
 
     fn features(&self) -> Features {

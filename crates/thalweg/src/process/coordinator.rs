@@ -9,10 +9,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_controller_client::{ControllerClient, NodeSession};
+use thalweg_controller_client::ControllerClient;
 use thalweg_coordinator::{Brokers, CALLS_MAX, InternalService, KafkaBackend};
 use thalweg_kafka::listener::{Bound, ListenerHandle, ListenerOptions};
-use thalweg_metadata_core::Endpoint;
+use thalweg_metadata_core::{Endpoint, StaticConfigs};
 use thalweg_metadata_feed::{Feed, FeedOptions, controllers};
 use thalweg_rpc::{Routes, Server, ServerHandle, ServerOptions};
 use thalweg_settings::{Loaded, Service, Settings};
@@ -34,7 +34,6 @@ pub(super) struct Coordinator {
     kafka: ListenerHandle,
     internal: ServerHandle,
     coordinator: Arc<thalweg_coordinator::Coordinator>,
-    session: Arc<NodeSession>,
     operations: Operations,
 }
 
@@ -60,6 +59,7 @@ impl Composition for Coordinator {
         // The feed goes on for as long as it is held here.
         let _ = feed.wait_for(LogIndex(1)).await;
         let node = Node {
+            configs: StaticConfigs::new(loaded.broker_configs())?,
             identity: DirId(Uuid::from_random_bits(machine.random.next_u128())),
             endpoints: advertised(settings, &kafka, listener.local_addr()?.port()),
         };
@@ -76,16 +76,7 @@ impl Composition for Coordinator {
         session.registered().await.map_err(StartError::Registration)?;
         machine.check_session(&session);
         Operations::started(&machine);
-        Ok(Self { kafka, internal, coordinator, session, operations })
-    }
-
-    async fn stop_requested(&self) -> &'static str {
-        let mut requested = self.session.shutdown_requested();
-        match requested.wait_for(|requested| *requested).await {
-            Ok(_) => "asked for by an operator",
-            // Nobody is left who could ask.
-            Err(_) => std::future::pending().await,
-        }
+        Ok(Self { kafka, internal, coordinator, operations })
     }
 
     async fn shutdown(self) {

@@ -18,7 +18,7 @@ use thalweg_gateway::{
     Parts, RoutedBrokers, RoutedCoordinators, RoutedOptions, register_cluster_figures,
 };
 use thalweg_kafka::listener::{Bound, ListenerHandle};
-use thalweg_metadata_core::{Endpoint, NodeRole};
+use thalweg_metadata_core::{Endpoint, NodeRole, StaticConfigs};
 use thalweg_metadata_feed::{Feed, FeedOptions, controllers};
 use thalweg_rpc::{LeaderChannel, ServerOptions};
 use thalweg_settings::{Loaded, Service, Settings};
@@ -87,22 +87,14 @@ impl Composition for Gateway {
             clock: Arc::clone(&machine.clock),
             random: Arc::clone(&machine.random),
         };
-        let backend = KafkaBackend::new(parts, kafka_options(settings));
+        let configs = StaticConfigs::new(loaded.broker_configs())?;
+        let backend = KafkaBackend::new(parts, kafka_options(settings, configs));
         let kafka = kafka::serve(&settings.gateway.kafka, kafka, backend, &machine)?;
         let grpc = listen(settings, grpc)?;
         let gateway =
             serve(settings, grpc, controllers, feed, brokers, coordinators, &machine).await?;
         Operations::started(&machine);
         Ok(Self { session, kafka, gateway, operations })
-    }
-
-    async fn stop_requested(&self) -> &'static str {
-        let mut requested = self.session.shutdown_requested();
-        match requested.wait_for(|requested| *requested).await {
-            Ok(_) => "asked for by an operator",
-            // The session is kept as long as this lives; without it nobody could ask.
-            Err(_) => std::future::pending().await,
-        }
     }
 
     async fn shutdown(self) {
@@ -135,10 +127,11 @@ fn session_options(settings: &Settings, endpoint: Endpoint, machine: &Machine) -
     }
 }
 
-fn kafka_options(settings: &Settings) -> KafkaOptions {
+fn kafka_options(settings: &Settings, static_configs: StaticConfigs) -> KafkaOptions {
     let gateway = &settings.gateway;
     KafkaOptions {
         auto_create_topics: gateway.auto_create_topics,
+        static_configs,
         fetch_bytes_max: gateway.fetch_bytes_max,
         // What is left is for other answers.
         fetch_memory_bytes_max: gateway.kafka.unsent_bytes_max / 4 * 3,

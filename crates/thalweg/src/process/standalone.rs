@@ -84,7 +84,7 @@ impl Composition for Standalone {
         let endpoints = endpoints(settings, &addresses)?;
         let identity = coordination::identity_beside(log_dir.meta().dir_id);
         let broker = Broker::start(Parts {
-            options: broker::options(settings, configs, endpoints, &machine),
+            options: broker::options(settings, configs.clone(), endpoints, &machine),
             log_dir,
             events,
             feed: feed.clone(),
@@ -106,6 +106,7 @@ impl Composition for Standalone {
             &ControllerClient::new(channel.clone()),
             Brokers::local(channel_in_memory(connector)),
             Node {
+                configs,
                 identity,
                 endpoints: vec![kafka::endpoint(&settings.broker.kafka, &addresses.kafka)],
             },

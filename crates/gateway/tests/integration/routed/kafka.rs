@@ -54,6 +54,7 @@ pub(crate) fn backend_with(
         random: Arc::new(OsRandom),
     };
     let options = KafkaOptions {
+        static_configs: Default::default(),
         auto_create_topics: false,
         fetch_bytes_max: 1 << 20,
         fetch_memory_bytes_max: 1 << 22,

@@ -451,7 +451,7 @@ fn an_epoch_that_is_not_compared_is_found_out() {
 }
 
 #[test]
-fn a_first_heartbeat_that_comes_again_later_takes_nothing_away() {
+fn a_fenced_member_joins_again_at_once_and_takes_nothing_from_others() {
     let mut world = World::new(&[(TOPICS[0], 2)]);
     let first = join("a", &[TOPICS[0]]);
     world.accepted(&first);
@@ -460,5 +460,9 @@ fn a_first_heartbeat_that_comes_again_later_takes_nothing_away() {
     let owned = world.group().unwrap().members["a"].current.assigned.to_lists();
     world.accepted(&ConsumerHeartbeat { owned: Some(owned), ..beat("a", 1) });
     world.accepted(&beat("b", 2));
-    assert_eq!(world.refused(&first), ErrorCode::FencedMemberEpoch);
+    assert_eq!(world.refused(&beat("a", 7)), ErrorCode::FencedMemberEpoch);
+    let before = world.durable();
+    let share = world.group().unwrap().members["a"].current.assigned.to_lists();
+    assert_eq!(world.accepted(&first).assignment, Some(share));
+    assert_eq!(world.durable(), before);
 }

@@ -85,9 +85,9 @@ fn a_list_is_appended_to_and_subtracted_from_as_it_holds_now() {
     let compact = Some("compact".to_owned());
     assert_eq!(edit(subtract("cleanup.policy", "delete,nothing")), (None, compact.clone()));
     let refused = (Some(ErrorCode::InvalidConfig), compact);
-    assert_eq!(edit(subtract("cleanup.policy", "compact")), refused, "it must not be empty");
     assert_eq!(edit(append("cleanup.policy", "shred")), refused);
     assert_eq!(edit(append("retention.ms", "1")), refused, "no list");
+    assert_eq!(edit(subtract("cleanup.policy", "compact")), (None, Some(String::new())));
 }
 
 #[test]

@@ -26,13 +26,24 @@ pub(in crate::decide) fn check(
             return refuse(format!("broker {id} is named more than once"));
         }
         if image.node(*id).is_none_or(|node| node.role != NodeRole::Broker) {
-            return refuse(format!("there is no broker {id}"));
+            return refuse(no_broker(image, *id));
         }
     }
     if !replicas.iter().any(|id| image.is_live(*id)) {
         return refuse("all of its brokers are fenced".to_owned());
     }
     Ok(())
+}
+
+/// Kafka clients see coordinators and gateways among the brokers, so the refusal says which nodes store.
+fn no_broker(image: &Image, id: NodeId) -> String {
+    let Some(node) = image.node(id) else { return format!("there is no broker {id}") };
+    let brokers: Vec<_> = image.live_brokers().map(|broker| broker.id.to_string()).collect();
+    format!(
+        "node {id} is a {} and stores nothing; the brokers are {}",
+        node.role,
+        brokers.join(", ")
+    )
 }
 
 /// Places new partitions on live brokers.

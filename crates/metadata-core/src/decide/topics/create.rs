@@ -194,7 +194,7 @@ fn config_records(request: &CreateTopic) -> ItemResult<Vec<Record>> {
         let definition =
             topic_config(name).ok_or_else(|| InvalidConfig::unknown_of_topics(name))?;
         let value = value.clone().ok_or(InvalidConfig::Missing { name: definition.name })?;
-        definition.check(&value)?;
+        let value = definition.normalize(&value)?;
         if !names.insert(definition.name) {
             return Err(Error::DuplicateConfig(name.clone()));
         }

@@ -69,6 +69,8 @@ fn owned(id: Uuid, partitions: &[i32]) -> Option<Vec<OwnedTopicPartitions>> {
 }
 
 pub(crate) async fn talk(talk: &mut Talk, topic_id: Uuid) {
+    let joined: ConsumerGroupHeartbeatResponse = talk.ask(1, first("first-epoch", "member")).await;
+    talk.first_epoch = joined.member_epoch;
     invalid(talk, topic_id).await;
     one_member(talk, topic_id).await;
     static_members(talk).await;
@@ -174,6 +176,16 @@ async fn one_member(talk: &mut Talk, topic_id: Uuid) {
     beats(talk, "an epoch of before", 1, next(group, "member", epoch)).await;
     beats(talk, "an epoch of before, has it", 1, has(epoch)).await;
     beats(talk, "the new epoch", 1, has(news.member_epoch)).await;
+    beats(
+        talk,
+        "joins again after it was fenced",
+        1,
+        Beat {
+            subscribed_topic_names: Some(vec!["topic".into(), "unknown".into()]),
+            ..first(group, "member")
+        },
+    )
+    .await;
     describe(talk, "stable", group).await;
     let epoch = news.member_epoch;
     for version in [2, 8, 9] {

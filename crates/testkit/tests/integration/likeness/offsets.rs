@@ -1,4 +1,4 @@
-//! Committing, fetching and deleting offsets, in every version but those by topic id.
+//! Committing, fetching and deleting offsets, in every version.
 
 use thalweg_kafka::KafkaString;
 use thalweg_kafka::messages::offset_commit::{
@@ -14,10 +14,11 @@ use thalweg_kafka::messages::{
     OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
     OffsetFetchRequest, OffsetFetchResponse,
 };
+use thalweg_types::Uuid;
 
 use crate::likeness::talk::Talk;
 
-/// First version of both calls that names topics by id: Apache Kafka 4.1 has it switched off.
+/// First version of both calls that names topics by id.
 const BY_ID_SINCE: i16 = 10;
 /// First version of OffsetFetch for several groups.
 const MANY_GROUPS_SINCE: i16 = 8;
@@ -168,6 +169,13 @@ pub(crate) async fn talk(talk: &mut Talk) {
     let request = OffsetFetchRequest { groups: groups.into(), ..Default::default() };
     let _: OffsetFetchResponse = talk.call("several groups", 9, request).await;
 
+    for offset in [-1, -2] {
+        let mut request = commit("negative", -1, "");
+        request.topics[0].partitions[0].committed_offset = offset;
+        commits(talk, "a negative offset", 2, request).await;
+        fetch(talk, "a negative offset", 9, "negative", None).await;
+    }
+
     talk.scene("deleting offsets");
     delete_offset(talk, "of nothing", "nothing", "topic", 0).await;
     delete_offset(talk, "no group id", "", "topic", 0).await;
@@ -179,6 +187,29 @@ pub(crate) async fn talk(talk: &mut Talk) {
     fetch(talk, "after that", 9, "fetch", None).await;
     let request = OffsetDeleteRequest { group_id: "offsets".into(), ..Default::default() };
     let _: OffsetDeleteResponse = talk.call("nothing of it", 0, request).await;
+}
+
+pub(crate) async fn by_topic_id(talk: &mut Talk, known: Uuid) {
+    talk.scene("offsets by topic id");
+    let fetch = |topics| {
+        let group =
+            OffsetFetchRequestGroup { group_id: "by-id".into(), topics, ..Default::default() };
+        OffsetFetchRequest { groups: vec![group], ..Default::default() }
+    };
+    for (what, topic_id) in
+        [("known", known), ("unknown", Uuid::from_bytes([7; 16])), ("zero", Uuid::ZERO)]
+    {
+        let mut request = commit("by-id", -1, "");
+        request.topics[0].topic_id = topic_id;
+        commits(talk, what, BY_ID_SINCE, request).await;
+        let topic = OffsetFetchRequestTopics {
+            topic_id,
+            partition_indexes: vec![0, 9],
+            ..Default::default()
+        };
+        let _: OffsetFetchResponse = talk.call(what, BY_ID_SINCE, fetch(Some(vec![topic]))).await;
+    }
+    let _: OffsetFetchResponse = talk.call("all", BY_ID_SINCE, fetch(None)).await;
 }
 
 type Change = fn(&mut OffsetCommitRequest);

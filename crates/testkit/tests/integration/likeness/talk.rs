@@ -23,12 +23,14 @@ pub(crate) struct Talk {
     names: Vec<(String, String, &'static str)>,
     scene: &'static str,
     lines: Vec<String>,
+    /// Of a new group: 2 in Apache Kafka, 1 here. Clients only compare epochs, so they are written as if counted from 1.
+    pub(crate) first_epoch: i32,
 }
 
 impl Talk {
     pub(crate) fn new(address: String) -> Self {
         let (callers, names, lines) = (BTreeMap::new(), Vec::new(), Vec::new());
-        Self { address, callers, names, scene: "", lines }
+        Self { address, callers, names, scene: "", lines, first_epoch: 1 }
     }
 
     /// What follows belongs together.
@@ -114,6 +116,11 @@ impl Talk {
         self.lines.push(format!("{name} v{version}, {what}: {answer}"));
     }
 
+    /// A line of the caller's own, for a part of a large answer.
+    pub(crate) fn write(&mut self, line: String) {
+        self.lines.push(self.in_names(line));
+    }
+
     pub(crate) fn into_text(self) -> String {
         self.lines.join("\n").trim_start().to_owned() + "\n"
     }
@@ -126,6 +133,12 @@ impl Talk {
             text = text.replace(nothing, "");
         }
         text = text.replace("\\\"", "'");
+        for field in ["member_epoch: ", "group_epoch: ", "assignment_epoch: "] {
+            text = replaced(&text, field, ", ", |epoch| match epoch.parse::<i32>() {
+                Ok(epoch @ 1..) => format!("{field}{}", (epoch - self.first_epoch).max(0) + 1),
+                _ => format!("{field}{epoch}"),
+            });
+        }
         // The words of messages are everybody's own.
         text =
             replaced(&text, "error_message: Some(\"", "\"", |_| "error_message: Some(\"...".into());

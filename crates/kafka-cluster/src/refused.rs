@@ -1,0 +1,10 @@
+//! Answers to calls that are another node's: about groups at a broker, about records at a coordinator.
+//!
+//! Clients take every node that they are shown for a Kafka broker. They judge the cluster by the calls that any one of them offers, and
+//! send some calls to all. So every node offers every call, and answers like a broker that leads or coordinates nothing.
+
+mod groups;
+mod partitions;
+
+pub use groups::refuse_group_call;
+pub(crate) use partitions::refuse_partition_call;

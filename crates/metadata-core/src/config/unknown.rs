@@ -1,0 +1,116 @@
+//! What is said of a config name that is not in the catalogue: why it is not supported, or which name was probably meant.
+
+use std::fmt;
+
+use super::definition::{Definition, InvalidConfig, SHOWN_CHARS_MAX};
+use super::{broker_configs, group_configs, topic_config, topic_configs};
+
+pub(super) const NO_TIERS: &str = "there is no tiered storage";
+
+/// Kafka's configs that would mislead if they were accepted, by how their names begin.
+const UNSUPPORTED: &[(&[&str], &str)] = &[
+    (
+        &[
+            "ssl.",
+            "sasl.",
+            "listener.name.",
+            "security.",
+            "principal.",
+            "delegation.",
+            "super.users",
+        ],
+        "there is no TLS, authentication or authorization",
+    ),
+    (&["remote.", "follower.fetch.last.tiered."], NO_TIERS),
+    (&["transaction.", "transactional."], "there are no transactions"),
+    (&["share.", "group.share.", "errors.deadletterqueue."], "there are no share groups"),
+    (&["streams.", "group.streams."], "there are no streams groups"),
+    (&["metric.reporters", "config.providers"], "Java plugins cannot be loaded"),
+    (
+        &["max.connection.creation.rate", "max.connections.per.ip.overrides"],
+        "connections are limited by the settings connections_max and connections_per_ip_max",
+    ),
+    (
+        &[
+            "message.format.",
+            "message.downconversion.",
+            "log.message.format.",
+            "log.message.downconversion.",
+        ],
+        "message format 2 is the only one",
+    ),
+    (
+        &["message.timestamp.difference.", "log.message.timestamp.difference."],
+        "message.timestamp.before.max.ms and message.timestamp.after.max.ms replace it",
+    ),
+];
+
+/// Most typing errors in a name that is still recognised.
+const EDITS_MAX: usize = 2;
+
+/// The config that an unknown name probably means.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Hint {
+    /// The name is that of another kind of resource; `of` is `topic`, `broker` or `group`.
+    Synonym {
+        of: &'static str,
+        name: &'static str,
+    },
+    Spelling(&'static str),
+}
+
+impl InvalidConfig {
+    pub(crate) fn unknown_of_topics(name: &str) -> Self {
+        Self::unknown("topic", topic_configs(), name, with_synonym(topic_configs(), name))
+    }
+
+    pub(crate) fn unknown_of_brokers(name: &str) -> Self {
+        let synonym = topic_config(name).and_then(|topic| topic.synonyms.first());
+        Self::unknown("broker", broker_configs(), name, synonym.map(|broker| broker.name))
+    }
+
+    pub(crate) fn unknown_of_groups(name: &str) -> Self {
+        Self::unknown("group", group_configs(), name, with_synonym(group_configs(), name))
+    }
+
+    fn unknown(
+        what: &'static str,
+        known: &[Definition],
+        name: &str,
+        synonym: Option<&'static str>,
+    ) -> Self {
+        let name: String = name.chars().take(SHOWN_CHARS_MAX).collect();
+        let hint = synonym
+            .map(|name| Hint::Synonym { of: what, name })
+            .or_else(|| nearest(known, &name).map(Hint::Spelling));
+        let unsupported = UNSUPPORTED
+            .iter()
+            .find(|(prefixes, _)| prefixes.iter().any(|prefix| name.starts_with(prefix)));
+        match unsupported {
+            Some((_, reason)) if hint.is_none() => Self::Unsupported { name, reason },
+            _ => Self::Unknown { what, name, hint },
+        }
+    }
+}
+
+fn with_synonym(known: &[Definition], name: &str) -> Option<&'static str> {
+    let has_it = |one: &&Definition| one.synonyms.iter().any(|broker| broker.name == name);
+    known.iter().find(has_it).map(|one| one.name)
+}
+
+fn nearest(known: &[Definition], name: &str) -> Option<&'static str> {
+    let name = name.trim().to_lowercase().replace(['_', '-', ' '], ".");
+    let alike = known.iter().filter(|one| one.name.len().abs_diff(name.len()) <= EDITS_MAX);
+    let (edits, nearest) =
+        alike.map(|one| (strsim::osa_distance(&name, one.name), one.name)).min()?;
+    (edits <= EDITS_MAX).then_some(nearest)
+}
+
+impl fmt::Display for Hint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Synonym { of, name } => write!(f, "of {of}s it is {name}"),
+            Self::Spelling(name) => write!(f, "did you mean {name}?"),
+        }
+    }
+}
