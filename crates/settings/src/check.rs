@@ -1,6 +1,7 @@
 //! Whether a value is what its key allows, alone and beside the others.
 
 use std::net::SocketAddr;
+use std::path::Path;
 
 use config::{Value, ValueKind};
 
@@ -26,9 +27,12 @@ pub(crate) fn value(key: &Key, raw: &Value) -> Result<Checked, String> {
             integer(kind).filter(|n| (min..=max).contains(n)).map(Checked::Integer)
         }
         (Kind::Boolean, ValueKind::Boolean(yes)) => Some(Checked::Boolean(*yes)),
-        (Kind::Boolean, ValueKind::String(text)) => text.parse().ok().map(Checked::Boolean),
-        (kind, ValueKind::String(text)) if text_fits(kind, text) => {
-            Some(Checked::Text(text.clone()))
+        (Kind::Boolean, ValueKind::String(text)) => {
+            text.trim().to_lowercase().parse().ok().map(Checked::Boolean)
+        }
+        (kind, ValueKind::String(text)) => {
+            let text = tidied(kind, text);
+            text_fits(kind, text).then(|| Checked::Text(text.to_owned()))
         }
         _ => None,
     };
@@ -107,6 +111,19 @@ fn integer(kind: &ValueKind) -> Option<i64> {
         ValueKind::U128(number) => i64::try_from(*number).ok(),
         ValueKind::String(text) => text.trim().replace('_', "").parse().ok(),
         _ => None,
+    }
+}
+
+/// Without blanks around it, such as the carriage return of an environment file, and a choice in its own letter case.
+fn tidied(kind: Kind, text: &str) -> &str {
+    let trimmed = text.trim();
+    match kind {
+        Kind::Choice(words) => {
+            words.iter().find(|word| word.eq_ignore_ascii_case(trimmed)).unwrap_or(&trimmed)
+        }
+        // A node that has stored its data under such a name must find it again.
+        Kind::Path if trimmed != text && Path::new(&text.replace("{n}", "1")).exists() => text,
+        _ => trimmed,
     }
 }
 

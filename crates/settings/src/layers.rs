@@ -5,13 +5,14 @@ use std::ffi::OsString;
 use std::fmt;
 use std::path::PathBuf;
 
-use config::{Config, Environment, File, FileFormat, Source as _, Value, ValueKind};
+use config::{Config, Environment, Source as _, Value, ValueKind};
 
-use crate::advertised;
 use crate::catalogue::{self, Default, KEYS, Key, Kind, PREFIX, RELATIONS, Relation, Service};
 use crate::check::{self, Checked};
 use crate::error::{Problem, SettingsError};
 use crate::sections::Settings;
+use crate::spelling::{nearest, variable_meant};
+use crate::{advertised, file};
 
 /// Where a value is from.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -85,6 +86,15 @@ impl Layers {
         self
     }
 
+    /// A line for each variable that is ignored because it is misspelt.
+    pub fn warnings(&self) -> Vec<String> {
+        let names = self.variables.iter().filter_map(|(name, _)| name.to_str());
+        let warning = |name| {
+            Some(format!("variable {name} is ignored; did you mean {}?", variable_meant(name)?))
+        };
+        names.filter(|name| !name.starts_with("THALWEG__")).filter_map(warning).collect()
+    }
+
     /// Merges and checks everything, for one service. What others read is checked too, so that one file serves them all, but may be missing.
     ///
     /// # Errors
@@ -120,9 +130,9 @@ impl Layers {
         let mut raw = Raw::new();
         if let Some(path) = self.file {
             let source = Source::File(path.clone());
-            match File::from(path.clone()).format(FileFormat::Toml).collect() {
+            match file::read(&path) {
                 Ok(table) => flatten("", table, &source, &mut raw),
-                Err(error) => problems.push(Problem::File { path, reason: error.to_string() }),
+                Err(reason) => problems.push(Problem::File { path, reason }),
             }
         }
         match variables(self.variables) {
@@ -292,7 +302,7 @@ fn fill_defaults(
             Default::Text(text) => Checked::Text(text.to_owned()),
             Default::Processors => Checked::Integer(processors(key)),
             Default::HostOf(listener) => match listening_on(values, listener) {
-                Some(address) => Checked::Text(advertised::host(address)),
+                Some(address) => Checked::Text(advertised::host(address, service)),
                 // Only when the address is wrong, which is reported already.
                 None => continue,
             },
@@ -383,44 +393,6 @@ fn typed(
     builder.build()?.try_deserialize()
 }
 
-/// The known key a misspelt one most probably means: the fewest edits, if they are few.
-fn nearest(path: &str) -> Option<&'static str> {
-    const EDITS_MAX: usize = 4;
-    if path.len() > 120 {
-        return None;
-    }
-    let same_last = |key: &&Key| {
-        let last = |path: &str| path.rsplit('.').next().unwrap_or_default().to_owned();
-        last(key.path) == last(path)
-    };
-    KEYS.iter()
-        .map(|key| (edits(path, key.path), key))
-        .min_by_key(|(distance, _)| *distance)
-        .filter(|(distance, _)| *distance <= EDITS_MAX)
-        .map(|(_, key)| key)
-        .or_else(|| KEYS.iter().find(same_last))
-        .map(|key| key.path)
-}
-
-/// Levenshtein distance in bytes.
-fn edits(a: &str, b: &str) -> usize {
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.bytes().enumerate() {
-        let mut diagonal = i;
-        let mut left = i + 1;
-        for (cell, y) in row.iter_mut().skip(1).zip(b.bytes()) {
-            let replaced = diagonal + usize::from(x != y);
-            diagonal = *cell;
-            left = replaced.min(diagonal + 1).min(left + 1);
-            *cell = left;
-        }
-        if let Some(first) = row.first_mut() {
-            *first = i + 1;
-        }
-    }
-    row.last().copied().unwrap_or_default()
-}
-
 impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -429,17 +401,5 @@ impl fmt::Display for Source {
             Self::Environment(variable) => write!(f, "environment {variable}"),
             Self::Flag(flag) => write!(f, "flag {flag}"),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn edit_distance_counts_insertions_deletions_and_replacements() {
-        assert_eq!(edits("kitten", "sitting"), 3);
-        assert_eq!(edits("", "abc"), 3);
-        assert_eq!(edits("same", "same"), 0);
     }
 }

@@ -9,16 +9,19 @@
 //! problems are reported at once.
 
 pub mod catalogue;
+pub mod text;
 
 mod advertised;
 mod check;
 mod documentation;
 mod endpoint;
 mod error;
+mod file;
 mod layers;
 mod memory;
 mod print;
 mod sections;
+mod spelling;
 
 pub use catalogue::Service;
 pub use documentation::reference;

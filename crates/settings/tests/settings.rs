@@ -359,3 +359,63 @@ fn the_reference_in_the_documentation_is_the_catalogue() {
         "docs/configuration.md is behind the catalogue: run the tests of thalweg-settings with UPDATE_DOCS=1"
     );
 }
+
+fn load_bytes(bytes: &[u8]) -> Result<String, String> {
+    let saved = file("");
+    std::fs::write(saved.path(), bytes).expect("a file that can be written");
+    let loaded =
+        Layers::new().file(Some(saved.path().with_extension(""))).load(Service::Standalone);
+    let settings = loaded.map_err(|error| error.to_string())?.settings;
+    Ok(settings.standalone.data_dir.display().to_string())
+}
+
+#[test]
+fn a_file_means_the_same_however_it_was_saved() {
+    let clean = "[standalone]\ndata_dir = \"/srv/müller\"\n";
+    for text in [clean.to_owned(), format!("\u{feff}{}\r\n", clean.replace('\n', " \r\n"))] {
+        let wide =
+            |order: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(order).collect::<Vec<_>>();
+        for bytes in [wide(u16::to_le_bytes), wide(u16::to_be_bytes), text.clone().into_bytes()] {
+            assert_eq!(load_bytes(&bytes).as_deref(), Ok("/srv/müller"), "{bytes:?}");
+        }
+    }
+}
+
+#[test]
+fn a_legacy_code_page_is_refused_with_its_line_unless_it_is_in_a_comment() {
+    let error = load_bytes(b"# f\xfcr\n[standalone]\ndata_dir = \"/srv/m\xfcller\"").unwrap_err();
+    assert!(error.contains("not UTF-8, line 3"), "{error}");
+    assert!(load_bytes(b"standalone.data_dir = \"/srv/#\xfc\"").unwrap_err().contains("line 1"));
+    assert_eq!(load_bytes(b"standalone.data_dir = \"/srv\" # f\xfcr").as_deref(), Ok("/srv"));
+}
+
+#[test]
+fn values_lose_their_blanks_but_an_existing_directory_keeps_its_name() {
+    let parent = tempfile::tempdir().unwrap();
+    let typed = format!("{}/data\r", parent.path().display());
+    let set = [
+        ("THALWEG__STANDALONE__DATA_DIR", &*typed),
+        ("THALWEG__BROKER__DURABILITY", "Replicated\r"),
+        ("THALWEG__BROKER__AUTO_CREATE_TOPICS", " FALSE"),
+    ];
+    let load =
+        || Layers::new().environment(variables(&set)).load(Service::Standalone).unwrap().settings;
+    assert_eq!(
+        (load().broker.durability, load().broker.auto_create_topics),
+        (Durability::Replicated, false)
+    );
+    assert_eq!(load().standalone.data_dir, parent.path().join("data"));
+    std::fs::create_dir(&typed).unwrap();
+    assert_eq!(load().standalone.data_dir, Path::new(&typed));
+}
+
+#[test]
+fn a_variable_with_single_underscores_is_named_with_its_right_spelling() {
+    let names = ["THALWEG_BROKER_NUM_PARTITIONS", "THALWEG_BROKER_PORT", "THALWEG__BROKER__RACK"];
+    assert_eq!(
+        Layers::new().environment(variables(&names.map(|name| (name, "3")))).warnings(),
+        [
+            "variable THALWEG_BROKER_NUM_PARTITIONS is ignored; did you mean THALWEG__BROKER__NUM_PARTITIONS?"
+        ]
+    );
+}

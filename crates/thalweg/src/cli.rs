@@ -14,11 +14,12 @@ pub(crate) mod group;
 pub(crate) mod services;
 pub(crate) mod values;
 
-use values::{Bootstrap, Config, Delimiter, Span, StartAt};
+use values::{Bootstrap, Config, Delimiter, Header, Span, StartAt};
 
 /// Thalweg: a durable commit log that speaks Kafka's protocol and gRPC.
 #[derive(Debug, Parser)]
 #[command(name = "thalweg", version, propagate_version = true, arg_required_else_help = true)]
+#[command(max_term_width = 80)]
 #[command(after_help = "Examples:
   thalweg standalone --data-dir /var/lib/thalweg
   thalweg topic create orders --partitions 3
@@ -144,7 +145,7 @@ pub(crate) enum Topic {
         #[command(flatten)]
         output: Output,
     },
-    /// Show the partitions, replicas and configs of topics.
+    /// Show the partitions, replicas, offsets, sizes and configs of topics.
     #[command(after_help = "Example:
   thalweg topic describe orders")]
     Describe {
@@ -183,15 +184,23 @@ pub(crate) enum OutputFormat {
 #[command(after_help = "Examples:
   thalweg produce orders --file orders.txt --compression lz4
   printf 'alice:12\\nbob:7\\n' | thalweg produce orders --key-separator :
+  thalweg consume orders --output json | thalweg produce copy --input json
 
-Each line is one record, without its newline; empty lines and a last line without newline are records too.
-Records with a key go to the partition of the key's hash, as with Kafka's clients; records without one go
-to all partitions in turn, a batch at a time.")]
+Each line is one record, without its line end; empty lines and a last line
+without newline are records too. Records with a key go to the partition of the
+key's hash, as with Kafka's clients; records without one go to all partitions in
+turn, a batch at a time.")]
 pub(crate) struct Produce {
     pub(crate) topic: TopicName,
     /// File to read instead of standard input.
     #[arg(long, value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,
+    /// What the lines are.
+    #[arg(long, value_enum, default_value_t = InputFormat::Text, value_name = "FORMAT")]
+    pub(crate) input: InputFormat,
+    /// A header for every record; may be repeated.
+    #[arg(long = "header", short = 'H', value_name = "NAME=VALUE")]
+    pub(crate) headers: Vec<Header>,
     /// What ends the key in each line; a line without it has no key. Escapes: \t \n \r \0 \\ \xNN.
     #[arg(long, value_name = "TEXT")]
     pub(crate) key_separator: Option<Delimiter>,
@@ -232,16 +241,30 @@ pub(crate) struct Produce {
     pub(crate) output: OutputFormat,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum InputFormat {
+    /// Without a byte-order mark, and without the CR of each line if the first line ends in CRLF.
+    Text,
+    /// Every byte between two newlines.
+    Raw,
+    /// Objects as `consume --output json` writes them. Key, value, headers and timestamp are kept; topic, partition and offset are ignored.
+    Json,
+}
+
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   thalweg consume orders --from earliest > orders.txt
   thalweg consume orders --partition 0 --from 1200 --count 5 --output table
   thalweg consume orders --from 2026-01-31T12:00:00Z --output json --follow
+  thalweg consume orders --from -10
+  thalweg consume orders --from 1h
   thalweg consume orders --group billing
 
-Without --follow it ends at the end of the topic as it was at the start. Records of one partition come in
-order; those of several partitions are interleaved. As a member of a group it goes on until --count or an
-interrupt; what was written out is committed, and --from says where the group begins that has committed nothing.")]
+Without --follow it ends at the end of the topic as it was at the start. Records
+of one partition come in order; those of several partitions are interleaved. As
+a member of a group it goes on until --count or an interrupt; what was written
+out is committed, and --from says where the group begins that has committed
+nothing.")]
 pub(crate) struct Consume {
     pub(crate) topic: TopicName,
     /// Partition to read; may be repeated [default: all].
@@ -261,8 +284,9 @@ pub(crate) struct Consume {
     /// By which rule: uniform or range; with --protocol classic range, roundrobin, sticky, cooperative-sticky, or several with commas.
     #[arg(long, value_name = "NAME", requires = "group")]
     pub(crate) assignor: Option<String>,
-    /// Where to begin: earliest, latest, an offset, or a time as RFC 3339 or @ and milliseconds since 1970.
-    #[arg(long, default_value = "earliest", value_name = "POSITION")]
+    /// Where to begin: earliest or beginning, latest or end, an offset, -10 for the last ten of each partition, a time ago (1h), a date or time (UTC
+    /// unless it has a zone), or @ and milliseconds since 1970.
+    #[arg(long, default_value = "earliest", value_name = "POSITION", allow_hyphen_values = true)]
     pub(crate) from: StartAt,
     /// End after this many records.
     #[arg(long, value_name = "RECORDS")]
@@ -304,11 +328,14 @@ pub(crate) enum Log {
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   thalweg log dump /var/lib/thalweg/logs/orders-0
-  thalweg log dump /var/lib/thalweg/logs/orders-0/00000000000000000000.log --records --output json
+  thalweg log dump /var/lib/thalweg/logs/orders-0/00000000000000000000.log \\
+      --records --output json
 
-Reads only, and takes no lock: it works on a copy and beside a running server, whose newest records may be in
-its journal only. JSON is an object for each line. PRODUCER is id/epoch/first sequence.
-Exit code: 0 when all batches are sound, 1 when some are damaged, 2 for wrong usage.")]
+Reads only, and takes no lock: it works on a copy and beside a running server,
+whose newest records may be in its journal only. JSON is an object for each
+line. PRODUCER is id/epoch/first sequence.
+Exit code: 0 when all batches are sound, 1 when some are damaged, 2 for wrong
+usage.")]
 pub(crate) struct LogDump {
     /// A partition's folder, or a segment (00000000000000000000.log) in one.
     #[arg(value_name = "FOLDER|SEGMENT")]
@@ -325,8 +352,9 @@ pub(crate) struct LogDump {
   thalweg log verify /var/lib/thalweg
   thalweg log verify /var/lib/thalweg/logs/orders-0 --output json
 
-Compares checksums, offsets, leader epochs and indexes, reads only, and takes no lock. What a crash or a running
-server leaves behind the durable end is told as unfinished and is no damage: the journal has it.
+Compares checksums, offsets, leader epochs and indexes, reads only, and takes no
+lock. What a crash or a running server leaves behind the durable end is told as
+unfinished and is no damage: the journal has it.
 Exit code: 0 when all is sound, 1 when something is damaged, 2 for wrong usage.")]
 pub(crate) struct LogVerify {
     /// A partition's folder, or a data directory.

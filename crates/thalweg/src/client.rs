@@ -1,5 +1,6 @@
 //! The client commands: what they share.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -21,6 +22,7 @@ pub(crate) mod produce;
 pub(crate) mod topic;
 
 mod failure;
+mod wrong_port;
 
 pub(crate) use failure::Failure;
 
@@ -44,6 +46,7 @@ pub(crate) fn run(command: impl Future<Output = Result<(), Failure>>) -> ExitCod
         // Whoever read our output has had enough (`| head`).
         Err(failure) if failure.is_closed_pipe() => ExitCode::SUCCESS,
         Err(failure) => {
+            let failure = wrong_port::explain(failure);
             eprintln!("thalweg: {failure}");
             ExitCode::from(failure.exit_code())
         }
@@ -76,6 +79,25 @@ impl Server {
     /// A failed call, told with the address it went to.
     pub(crate) fn failed(&self, status: tonic::Status) -> Failure {
         Failure::from_status(&self.uri, status)
+    }
+
+    /// The log directory of every live broker, with the size of each replica.
+    pub(crate) async fn storage(&self) -> Result<Vec<admin::BrokerStorage>, Failure> {
+        let request = admin::DescribeStorageRequest { node_ids: Vec::new(), sizes: true };
+        let response =
+            self.admin().describe_storage(request).await.map_err(|status| self.failed(status))?;
+        Ok(response.into_inner().brokers)
+    }
+
+    /// Bytes of the largest replica, by topic and partition.
+    pub(crate) async fn partition_sizes(&self) -> Result<BTreeMap<(String, i32), u64>, Failure> {
+        let mut sizes = BTreeMap::new();
+        for size in self.storage().await?.into_iter().flat_map(|broker| broker.replicas) {
+            let name = size.partition.unwrap_or_default();
+            let largest = sizes.entry((name.topic, name.partition)).or_default();
+            *largest = size.size_bytes.max(*largest);
+        }
+        Ok(sizes)
     }
 
     /// Partitions, replicas and configs of one topic.

@@ -26,6 +26,13 @@ pub(crate) enum Cluster {
         #[command(flatten)]
         output: Output,
     },
+    /// List the log directory of each live broker, what it holds and what is free.
+    #[command(after_help = "Example:
+  thalweg cluster log-dirs")]
+    LogDirs {
+        #[command(flatten)]
+        output: Output,
+    },
     /// List the controllers that keep the metadata, and how far each of them is.
     #[command(after_help = "Example:
   thalweg cluster quorum")]
@@ -73,7 +80,8 @@ Level 0 is off. Raise a level when every node runs a version that supports it.")
   thalweg cluster shutdown-broker 3
   thalweg cluster shutdown-broker 3 --timeout 10m
 
-Returns when the broker is gone. Its process ends; a supervisor may start it again.")]
+Returns when the broker is gone. Its process ends; a supervisor may start it
+again.")]
     ShutdownBroker {
         #[arg(value_name = "ID", value_parser = clap::value_parser!(i32).range(1..))]
         node_id: i32,
@@ -85,7 +93,8 @@ Returns when the broker is gone. Its process ends; a supervisor may start it aga
     },
     /// Forget a broker that is gone for good.
     #[command(after_help = "Example:
-  thalweg cluster reassign --empty-broker 3 --wait && thalweg cluster shutdown-broker 3 \\
+  thalweg cluster reassign --empty-broker 3 \\
+      --wait && thalweg cluster shutdown-broker 3 \\
     && thalweg cluster unregister-broker 3
 
 A replica that is still assigned to it stays so, and counts as missing.")]
@@ -104,11 +113,14 @@ A replica that is still assigned to it stays so, and counts as missing.")]
   thalweg cluster elect --unclean orders:0
   thalweg cluster elect --unclean --accept-data-loss orders:0
 
-Without partitions: all that their preferred leader does not lead, though it is in sync.
+Without partitions: all that their preferred leader does not lead, though it is
+in sync.
 
-With --unclean, the longest log that can be reached leads a partition that nobody leads. What only others have is LOST FOR GOOD,
-even if they come back. First wait for the replicas that are gone, if they may return. Without --accept-data-loss nothing is
-changed: what every replica has is shown, and who would lead.")]
+With --unclean, the longest log that can be reached leads a partition that
+nobody leads. What only others have is LOST FOR GOOD, even if they come back.
+First wait for the replicas that are gone, if they may return. Without
+--accept-data-loss nothing is changed: what every replica has is shown, and who
+would lead.")]
 pub(crate) struct Elect {
     #[arg(value_name = "TOPIC:PARTITION", required_if_eq("unclean", "true"))]
     pub(crate) partitions: Vec<Partition>,
@@ -130,9 +142,10 @@ pub(crate) struct Elect {
   thalweg cluster reassign --file moves.json
   thalweg cluster reassign --cancel orders:0
 
-The first broker of a partition is its preferred leader. A file is JSON as Kafka's kafka-reassign-partitions takes it:
-{\"partitions\": [{\"topic\": \"orders\", \"partition\": 0, \"replicas\": [1, 2, 3]}]}. Data is copied first; a replica that
-is to go serves until every new one is in sync.")]
+The first broker of a partition is its preferred leader. A file is JSON as
+Kafka's kafka-reassign-partitions takes it: {\"partitions\": [{\"topic\":
+\"orders\", \"partition\": 0, \"replicas\": [1, 2, 3]}]}. Data is copied first;
+a replica that is to go serves until every new one is in sync.")]
 pub(crate) struct Reassign {
     /// Partitions and their brokers to be.
     #[arg(value_name = "TOPIC:PARTITION=ID,ID", group = "choice")]
@@ -172,10 +185,12 @@ pub(crate) struct Reassign {
   thalweg cluster rebalance --execute --throttle 50MB
   thalweg cluster rebalance --cancel
 
-Without --execute nothing is changed: the moves are shown, what each copies, how even brokers would be, and how long it would
-take. With it, moves are begun a few at a time until all have ended, and then leadership goes to the preferred leaders. Broken
-off, it leaves what was begun going on: give it again, or --cancel. The throttle is the broker config
-leader.replication.throttled.rate of all brokers while it goes on; what was there before is put back.")]
+Without --execute nothing is changed: the moves are shown, what each copies, how
+even brokers would be, and how long it would take. With it, moves are begun a
+few at a time until all have ended, and then leadership goes to the preferred
+leaders. Broken off, it leaves what was begun going on: give it again, or
+--cancel. The throttle is the broker config leader.replication.throttled.rate of
+all brokers while it goes on; what was there before is put back.")]
 pub(crate) struct Rebalance {
     /// Carry the plan out.
     #[arg(long)]
@@ -204,10 +219,11 @@ pub(crate) struct Rebalance {
   thalweg cluster decommission 4 --wait
   thalweg cluster decommission 4 5 --wait --keep-running
 
-Nothing is begun unless the others can hold every replica. From then on the brokers get nothing new (their config
-cordoned.log.dirs is *; take it back with thalweg config unset), and what they have is copied before it goes. Can be
-broken off and given again. Where something starts stopped processes again, use --keep-running, remove them, and then
-thalweg cluster unregister-broker.")]
+Nothing is begun unless the others can hold every replica. From then on the
+brokers get nothing new (their config cordoned.log.dirs is *; take it back with
+thalweg config unset), and what they have is copied before it goes. Can be
+broken off and given again. Where something starts stopped processes again, use
+--keep-running, remove them, and then thalweg cluster unregister-broker.")]
 pub(crate) struct Decommission {
     #[arg(value_name = "ID", required = true, value_parser = clap::value_parser!(i32).range(1..))]
     pub(crate) node_ids: Vec<i32>,

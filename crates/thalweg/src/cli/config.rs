@@ -15,9 +15,10 @@ pub(crate) enum Config {
   thalweg config describe group billing --all
   thalweg config describe cluster --output json
 
-What is not set is at its default and left out, unless --all asks for it. Values come from, the strongest first:
-the topic, its broker, all brokers (`cluster`), the broker's settings file, the default. What is not set for a
-group is as the coordinators' settings file says.")]
+What is not set is at its default and left out, unless --all asks for it. Values
+come from, the strongest first: the topic, its broker, all brokers (`cluster`),
+the broker's settings file, the default. What is not set for a group is as the
+coordinators' settings file says.")]
     Describe(Describe),
     /// Set configs; they take effect at once.
     #[command(after_help = "Examples:
@@ -26,8 +27,9 @@ group is as the coordinators' settings file says.")]
   thalweg config set cluster log.retention.ms=7d --dry-run
   thalweg config set group billing consumer.session.timeout.ms=1m
 
-Values of .ms configs may have a unit (ms, s, m, h, d, w), those of .bytes configs too (kB, MB, GB, TB, KiB, MiB,
-GiB, TiB). All changes of one call happen, or none.")]
+Values of .ms configs may have a unit (ms, s, m, h, d, w), those of .bytes
+configs too (kB, MB, GB, TB, KiB, MiB, GiB, TiB). All changes of one call
+happen, or none.")]
     Set(Change),
     /// Take configs back to their defaults.
     #[command(after_help = "Example:

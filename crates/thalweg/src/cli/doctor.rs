@@ -14,11 +14,13 @@ use super::values::{Bootstrap, Span};
   thalweg doctor --config /etc/thalweg/broker.toml
   thalweg doctor --config node.toml --service gateway --json
 
-With --config or --service it looks at this machine as the node that shall start here would find it: disk, ports, limits,
-clock, the way to the controllers, and whose data directory it is. Nothing is changed, but for a small file that is written to
-measure the disk and deleted. Otherwise it asks a running cluster through a gateway.
-Each finding says how bad it is, what it is, and what to do. Exit code: 0 unless there is an error (with --strict: or a
-warning), then 1; 2 for wrong usage or settings that are no good.")]
+With --config or --service it looks at this machine as the node that shall start
+here would find it: disk, ports, limits, clock, the way to the controllers, and
+whose data directory it is. Nothing is changed, but for a small file that is
+written to measure the disk and deleted. Otherwise it asks a running cluster
+through a gateway. Each finding says how bad it is, what it is, and what to do.
+Exit code: 0 unless there is an error (with --strict: or a warning), then 1; 2
+for wrong usage or settings that are no good.")]
 pub(crate) struct Doctor {
     /// A gateway of the cluster to look at [default: --bootstrap].
     #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["config", "service"])]

@@ -34,14 +34,16 @@ pub(crate) enum Group {
     },
     /// Show how far groups are behind, in records and in time.
     #[command(after_help = "Examples:
-  thalweg group lag billing
+  thalweg group lag
   thalweg group lag billing --members
   thalweg group lag billing shipping --output json
 
-BEHIND is how long the first unread record has been there. A dash: not known, or nothing was committed.")]
+BEHIND is how long the first unread record has been there. A dash: not known, or
+nothing was committed.")]
     Lag {
-        #[command(flatten)]
-        groups: Groups,
+        /// Groups to show [default: all].
+        #[arg(value_name = "GROUP", value_parser = NonEmptyStringValueParser::new())]
+        groups: Vec<String>,
         /// A row for each member instead of each partition.
         #[arg(long)]
         members: bool,
@@ -64,7 +66,8 @@ BEHIND is how long the first unread record has been there. A dash: not known, or
   thalweg group diagnose billing
   thalweg group diagnose billing --watch 30s --output json
 
-Exit code: 0 when the group keeps up, 1 when something is found, 2 for wrong usage.")]
+Exit code: 0 when the group keeps up, 1 when something is found, 2 for wrong
+usage.")]
     Diagnose {
         #[arg(value_name = "GROUP", value_parser = NonEmptyStringValueParser::new())]
         group: String,
@@ -93,12 +96,13 @@ pub(crate) struct Groups {
   thalweg group reset billing --to 2026-01-31T12:00:00Z --topic orders
   thalweg group reset billing --shift -100 --partition orders:0
 
-Without --topic and --partition: every partition that the group has committed an offset of. A group that does not
-exist yet is made by it. Positions before or behind the log are moved to its start or end.")]
+Without --topic and --partition: every partition that the group has committed an
+offset of. A group that does not exist yet is made by it. Positions before or
+behind the log are moved to its start or end.")]
 pub(crate) struct Reset {
     #[arg(value_name = "GROUP", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) group: String,
-    /// Where to: earliest, latest, an offset, or a time as RFC 3339 or @ and milliseconds since 1970.
+    /// Where to: earliest, latest, an offset, a time ago (1h), a date or time (UTC unless it has a zone), or @ and milliseconds since 1970.
     #[arg(long, value_name = "POSITION", required_unless_present = "shift")]
     pub(crate) to: Option<StartAt>,
     /// Records forward, or back with a minus.

@@ -26,7 +26,8 @@ pub(crate) struct Common {
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   thalweg standalone --data-dir /var/lib/thalweg
-  thalweg standalone --data-dir ./data --kafka-address 0.0.0.0:9092 --log-format json
+  thalweg standalone --data-dir ./data --kafka-address 0.0.0.0:9092 \\
+      --log-format json
   thalweg standalone --data-dir ./data --print-config
 
 Every setting can also come from a TOML file (--config) or from the environment
@@ -48,12 +49,14 @@ pub(crate) struct Standalone {
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example, on the first of three machines; the list of voters is the same on each:
-  thalweg controller --node-id 1 --data-dir /var/lib/thalweg --internal-address 0.0.0.0:9190 \\
+  thalweg controller --node-id 1 --data-dir /var/lib/thalweg \\
+      --internal-address 0.0.0.0:9190 \\
       --voters 1@controller-1:9190,2@controller-2:9190,3@controller-3:9190
 
-It is ready when it has a part in the quorum and an active controller is known, which takes a majority of the voters.
-Every setting can also come from a TOML file (--config) or from the environment
-(THALWEG__CONTROLLER__NODE_ID=1); see docs/configuration.md."
+It is ready when it has a part in the quorum and an active controller is known,
+which takes a majority of the voters. Every setting can also come from a TOML
+file (--config) or from the environment (THALWEG__CONTROLLER__NODE_ID=1); see
+docs/configuration.md."
 )]
 pub(crate) struct Controller {
     /// Which of the voters this is; belongs to its data directory for good.
@@ -74,12 +77,16 @@ pub(crate) struct Controller {
 
 #[derive(Debug, Args)]
 #[command(after_help = "Example:
-  thalweg broker --controllers controller-1:9190,controller-2:9190,controller-3:9190 \\
-      --data-dir /var/lib/thalweg --internal-address 0.0.0.0:9190 --kafka-address 0.0.0.0:9092
+  thalweg broker \\
+      --controllers controller-1:9190,controller-2:9190,controller-3:9190 \\
+      --data-dir /var/lib/thalweg --internal-address 0.0.0.0:9190 \\
+      --kafka-address 0.0.0.0:9092
 
-It gets its number from the controllers at its first start and keeps it in its data directory. It is ready when it may
-lead partitions and serves those it leads. Every setting can also come from a TOML file (--config) or from the
-environment (THALWEG__CLUSTER__CONTROLLERS=controller-1:9190); see docs/configuration.md.")]
+It gets its number from the controllers at its first start and keeps it in its
+data directory. It is ready when it may lead partitions and serves those it
+leads. Every setting can also come from a TOML file (--config) or from the
+environment (THALWEG__CLUSTER__CONTROLLERS=controller-1:9190); see
+docs/configuration.md.")]
 pub(crate) struct Broker {
     /// Where controllers are reached, comma-separated; some of them are enough.
     #[arg(long, value_name = "HOST:PORT,...")]
@@ -102,11 +109,13 @@ pub(crate) struct Broker {
 
 #[derive(Debug, Args)]
 #[command(after_help = "Example:
-  thalweg coordinator --controllers controller-1:9190,controller-2:9190,controller-3:9190 \\
+  thalweg coordinator \\
+      --controllers controller-1:9190,controller-2:9190,controller-3:9190 \\
       --internal-address 0.0.0.0:9190 --kafka-address 0.0.0.0:9092
 
-It keeps nothing on disk; run two or more, which share the groups and take over from each other. It is ready when the
-controllers know it. Every setting can also come from a TOML file (--config) or from the environment
+It keeps nothing on disk; run two or more, which share the groups and take over
+from each other. It is ready when the controllers know it. Every setting can
+also come from a TOML file (--config) or from the environment
 (THALWEG__CLUSTER__CONTROLLERS=controller-1:9190); see docs/configuration.md.")]
 pub(crate) struct Coordinator {
     /// Where controllers are reached, comma-separated; some of them are enough.
@@ -124,13 +133,15 @@ pub(crate) struct Coordinator {
 
 #[derive(Debug, Args)]
 #[command(after_help = "Example:
-  thalweg gateway --controllers controller-1:9190,controller-2:9190,controller-3:9190 \\
+  thalweg gateway \\
+      --controllers controller-1:9190,controller-2:9190,controller-3:9190 \\
       --grpc-address 0.0.0.0:50051 --kafka-address 0.0.0.0:9092
 
-It keeps nothing; run as many as there is work for. Kafka clients are told to connect to gateway.kafka.advertised_host,
-by default this machine's name. It is ready when it knows the cluster and the cluster knows it. Every setting can also come
-from a TOML file (--config) or from the environment (THALWEG__CLUSTER__CONTROLLERS=controller-1:9190); see
-docs/configuration.md.")]
+It keeps nothing; run as many as there is work for. Kafka clients are told to
+connect to gateway.kafka.advertised_host, by default this machine's name. It is
+ready when it knows the cluster and the cluster knows it. Every setting can also
+come from a TOML file (--config) or from the environment
+(THALWEG__CLUSTER__CONTROLLERS=controller-1:9190); see docs/configuration.md.")]
 pub(crate) struct Gateway {
     /// Where controllers are reached, comma-separated; some of them are enough.
     #[arg(long, value_name = "HOST:PORT,...")]
@@ -150,8 +161,10 @@ pub(crate) struct Gateway {
   thalweg edge --kafka-address 0.0.0.0:9092 --kafka-gateways gateway:9092 \\
       --grpc-address 0.0.0.0:50051 --grpc-gateways gateway:50051
 
-Each connection goes to the gateway that has the fewest; gateways may come and go. Every setting can also come from a
-TOML file (--config) or from the environment (THALWEG__EDGE__KAFKA__GATEWAYS=gateway:9092); see docs/configuration.md.")]
+Each connection goes to the gateway that has the fewest; gateways may come and
+go. Every setting can also come from a TOML file (--config) or from the
+environment (THALWEG__EDGE__KAFKA__GATEWAYS=gateway:9092); see
+docs/configuration.md.")]
 pub(crate) struct Edge {
     /// Address for Kafka clients [default: 127.0.0.1:9092].
     #[arg(long, value_name = "ADDRESS")]

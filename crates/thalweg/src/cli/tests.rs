@@ -28,6 +28,22 @@ fn every_command_has_help_with_an_example() {
 }
 
 #[test]
+fn help_fits_80_columns() {
+    fn check(command: &mut clap::Command) {
+        // Examples must fit as they are written: a wrapped one cannot be copied.
+        let examples = command.get_after_help().cloned().unwrap_or_default();
+        for text in [examples, command.render_help(), command.render_long_help()] {
+            let text = text.to_string();
+            assert_eq!(text.lines().find(|line| line.chars().count() > 80), None);
+        }
+        command.get_subcommands_mut().for_each(check);
+    }
+    let mut command = Cli::command();
+    command.build();
+    check(&mut command);
+}
+
+#[test]
 fn bootstrap_may_stand_before_or_behind_the_command_and_loopback_is_an_address() {
     for line in [
         "thalweg --bootstrap localhost:1234 topic list",
@@ -51,7 +67,22 @@ fn a_start_is_a_word_an_offset_or_a_time() {
     assert_eq!(start("@42"), Ok(StartAt::Timestamp(Timestamp(42))));
     assert_eq!(start("1970-01-01T00:00:01Z"), Ok(StartAt::Timestamp(Timestamp(1000))));
     assert_eq!(start("1970-01-01T01:00:01.5+01:00"), Ok(StartAt::Timestamp(Timestamp(1500))));
-    for wrong in ["", "-1", "@", "@-1", "@x", "yesterday", "1969-01-01T00:00:00Z"] {
+    assert_eq!((start("beginning"), start("END")), (start("earliest"), start("latest")));
+    assert_eq!(start("-10"), Ok(StartAt::BeforeEnd(10)));
+    assert_eq!(start("2026-01-05"), start("2026-01-05T00:00:00Z"));
+    assert_eq!(start("2026-01-05 12:30"), start("2026-01-05T12:30:00Z"));
+    let Ok(StartAt::Timestamp(Timestamp(then))) = start("1h") else { panic!("no time") };
+    assert!((3_600_000..3_660_000).contains(&(jiff::Timestamp::now().as_millisecond() - then)));
+    for wrong in [
+        "",
+        "01/02/2026",
+        "2026-01-05T12:00[Europe/Paris]",
+        "@",
+        "@-1",
+        "@x",
+        "yesterday",
+        "1969-01-01T00:00:00Z",
+    ] {
         assert!(start(wrong).is_err(), "{wrong}");
     }
 }
@@ -76,6 +107,9 @@ fn configs_take_times_and_sizes_with_units() {
     assert_eq!(value("segment.bytes=256MiB"), "268435456");
     assert_eq!(value("retention.bytes=5GB"), "5000000000");
     assert_eq!(value("retention.bytes=1000"), "1000");
+    for (typed, meant) in [("retention.ms=7 days", "7d?"), ("segment.bytes=1 gb", "1GB?")] {
+        assert!(typed.parse::<Config>().unwrap_err().ends_with(meant), "{typed}");
+    }
     // What makes no sense is the server's to refuse, with the range.
     for strange in ["retention.ms=soon", "retention.ms=1y", "cleanup.policy=1d", "segment.bytes=d"]
     {

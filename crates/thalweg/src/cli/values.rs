@@ -4,6 +4,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use jiff::Timestamp as Instant;
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
 use thalweg_types::{Offset, Timestamp};
 
 /// Units of configs that count milliseconds, and what they are worth.
@@ -45,6 +47,13 @@ pub(crate) struct Config {
     pub(crate) value: String,
 }
 
+/// A header of records: `name=value`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Header {
+    pub(crate) name: String,
+    pub(crate) value: String,
+}
+
 /// A stretch of time, given with its unit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Span(pub(crate) Duration);
@@ -63,6 +72,8 @@ pub(crate) enum StartAt {
     Earliest,
     Latest,
     Offset(Offset),
+    /// So many offsets before the end of each partition.
+    BeforeEnd(i64),
     /// The first record that is not older.
     Timestamp(Timestamp),
 }
@@ -98,7 +109,8 @@ impl FromStr for Config {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         match text.split_once('=') {
             Some((name, value)) if !name.is_empty() => {
-                Ok(Self { name: name.to_owned(), value: without_unit(name, value) })
+                let name = name.trim();
+                Ok(Self { name: name.to_owned(), value: without_unit(name, value.trim())? })
             }
             _ => Err(format!("{text:?} is not NAME=VALUE, such as retention.ms=1d")),
         }
@@ -118,16 +130,37 @@ impl FromStr for Span {
 }
 
 /// A time or size in the unit that the config counts in. What is no number with a unit stays: the server says what is wrong with it.
-fn without_unit(name: &str, value: &str) -> String {
+fn without_unit(name: &str, value: &str) -> Result<String, String> {
     let units = match name.rsplit_once('.') {
         Some((_, "ms")) => MS_UNITS,
         Some((_, "bytes")) => BYTES_UNITS,
-        _ => return value.to_owned(),
+        _ => return Ok(value.to_owned()),
     };
-    match scaled(value, units) {
-        Some(scaled) => scaled.to_string(),
-        None => value.to_owned(),
+    match (scaled(value, units), respelled(value, units)) {
+        (Some(scaled), _) => Ok(scaled.to_string()),
+        (None, Some(meant)) => {
+            Err(format!("invalid value {value:?} for config {name}; did you mean {meant}?"))
+        }
+        (None, None) => Ok(value.to_owned()),
     }
+}
+
+/// `7d` for "7 days", `1GB` for "1 gb".
+fn respelled(text: &str, units: &[(&str, u64)]) -> Option<String> {
+    let (number, word) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
+    let word = word.trim().to_lowercase();
+    let short = match word.trim_end_matches('s') {
+        "milli" | "millisecond" => "ms",
+        "sec" | "second" => "s",
+        "min" | "minute" => "m",
+        "hr" | "hour" => "h",
+        "day" => "d",
+        "week" => "w",
+        "byte" => "b",
+        _ => &word,
+    };
+    let (unit, _) = units.iter().find(|(unit, _)| unit.eq_ignore_ascii_case(short))?;
+    Some(format!("{number}{unit}")).filter(|meant| scaled(meant, units).is_some())
 }
 
 /// A number with one of the units.
@@ -195,21 +228,42 @@ impl FromStr for StartAt {
                 _ => Err(format!("{text:?}: @ must be followed by milliseconds since 1970")),
             };
         }
-        match text {
-            "earliest" => return Ok(Self::Earliest),
-            "latest" => return Ok(Self::Latest),
-            _ => {}
-        }
-        if let Ok(offset @ 0..) = text.parse() {
-            return Ok(Self::Offset(Offset(offset)));
-        }
-        match text.parse::<Instant>() {
-            Ok(instant) if instant.as_millisecond() >= 0 => {
-                Ok(Self::Timestamp(Timestamp(instant.as_millisecond())))
-            }
-            _ => Err(format!(
-                "{text:?} is none of: earliest, latest, an offset, a time such as 2026-01-31T12:00:00Z, @ and milliseconds"
+        let word = text.trim().to_lowercase();
+        match (word.as_str(), word.parse::<i64>()) {
+            ("earliest" | "beginning", _) => Ok(Self::Earliest),
+            ("latest" | "end", _) => Ok(Self::Latest),
+            (_, Ok(count)) if word.starts_with('-') => Ok(Self::BeforeEnd(count.saturating_neg())),
+            (_, Ok(offset)) => Ok(Self::Offset(Offset(offset))),
+            _ => time(text.trim()).map(Self::Timestamp).ok_or_else(|| format!(
+                "{text:?} is none of: earliest, latest, an offset, -10 for the last ten, 1h for an hour ago, 2026-01-31, \
+                 2026-01-31T12:00:00Z, @ and milliseconds"
             )),
         }
+    }
+}
+
+/// So long ago, or a date or time since 1970, in UTC unless it has an offset.
+fn time(text: &str) -> Option<Timestamp> {
+    if let Some(ago_ms) = scaled(text.strip_prefix('-').unwrap_or(text), MS_UNITS) {
+        return Some(Timestamp(
+            Instant::now().as_millisecond().saturating_sub_unsigned(ago_ms).max(0),
+        ));
+    }
+    let instant = match text.parse::<Instant>() {
+        Ok(instant) => instant,
+        // The name of a zone would be ignored.
+        Err(_) if text.contains('[') => return None,
+        Err(_) => TimeZone::UTC.to_timestamp(text.parse::<DateTime>().ok()?).ok()?,
+    };
+    Some(Timestamp(instant.as_millisecond())).filter(|time| time.0 >= 0)
+}
+
+impl FromStr for Header {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (name, value) =
+            text.split_once('=').ok_or_else(|| format!("{text:?} is not NAME=VALUE"))?;
+        Ok(Self { name: name.to_owned(), value: value.to_owned() })
     }
 }

@@ -2,6 +2,7 @@
 
 mod decommission;
 mod features;
+mod log_dirs;
 mod nodes;
 mod reassign;
 mod rebalance;
@@ -22,6 +23,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Cluster) -> Result<(), F
     match command {
         Cluster::Status { output } => nodes::status(&server, output.format).await,
         Cluster::Nodes { output } => nodes::list(&server, output.format).await,
+        Cluster::LogDirs { output } => log_dirs::run(&server, output.format).await,
         Cluster::Quorum { output } => nodes::quorum(&server, output.format).await,
         Cluster::Rebalance(arguments) => rebalance::run(&server, arguments).await,
         Cluster::Reassign(arguments) => reassign::run(&server, arguments).await,
@@ -67,6 +69,19 @@ async fn describe(server: &Server) -> Result<proto::DescribeClusterResponse, Fai
     let response =
         server.admin().describe_cluster(request).await.map_err(|status| server.failed(status))?;
     Ok(response.into_inner())
+}
+
+/// A plan leaves the replicas of dead brokers where they are, unless those are `leaving`.
+async fn warn_of_gone_brokers(server: &Server, leaving: &[i32]) -> Result<(), Failure> {
+    for proto::Node { node_id, fenced, replica_count, .. } in describe(server).await?.nodes {
+        if fenced && replica_count > 0 && !leaving.contains(&node_id) {
+            eprintln!(
+                "thalweg: broker {node_id} is gone and holds {replica_count} replicas. Start it again, or give it up: \
+                 `thalweg cluster reassign --empty-broker {node_id} --wait`, then `thalweg cluster unregister-broker {node_id}`"
+            );
+        }
+    }
+    Ok(())
 }
 
 /// What became of one partition of a call about several.

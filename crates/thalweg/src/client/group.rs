@@ -28,7 +28,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Group) -> Result<(), Fai
         }
         Group::Describe { groups, output } => describe(&server, groups.ids, output.format).await,
         Group::Lag { groups, members, output } => {
-            lag::run(&server, groups.ids, members, output.format).await
+            lag::run(&server, groups, members, output.format).await
         }
         Group::Reset(arguments) => reset::run(&server, arguments).await,
         Group::Delete { groups, output } => delete(&server, groups.ids, output.format).await,
@@ -44,12 +44,12 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Group) -> Result<(), Fai
 
 // ------------------------------------------------------------------- List
 
-async fn list(
+/// All pages as one.
+async fn listed(
     server: &Server,
     states: &[State],
     types: &[Type],
-    format: OutputFormat,
-) -> Result<(), Failure> {
+) -> Result<proto::ListGroupsResponse, Failure> {
     let mut request = proto::ListGroupsRequest {
         states: states.iter().map(|state| words::state_of(*state).into()).collect(),
         types: types.iter().map(|r#type| words::type_of(*r#type).into()).collect(),
@@ -75,6 +75,17 @@ async fn list(
         }
         request.page_token = page.next_page_token;
     }
+    Ok(proto::ListGroupsResponse { groups, unreached, next_page_token: String::new() })
+}
+
+async fn list(
+    server: &Server,
+    states: &[State],
+    types: &[Type],
+    format: OutputFormat,
+) -> Result<(), Failure> {
+    let listed = listed(server, states, types).await?;
+    let groups = &listed.groups;
     let facts: Vec<_> = groups
         .iter()
         .map(|group| {
@@ -94,12 +105,16 @@ async fn list(
         ]
     });
     output::write(format, &facts, &["group", "type", "state"], rows.collect())?;
-    for missing in &unreached {
+    all_listed(&listed)
+}
+
+fn all_listed(listed: &proto::ListGroupsResponse) -> Result<(), Failure> {
+    for missing in &listed.unreached {
         let error = missing.error.clone().map(Error::from_detail);
         let error = error.map(|error| error.to_string()).unwrap_or_default();
         eprintln!("thalweg: the groups of coordinator {} are missing: {error}", missing.node_id);
     }
-    match unreached.len() {
+    match listed.unreached.len() {
         0 => Ok(()),
         count => Err(Failure::Protocol(format!("{count} coordinators did not answer"))),
     }

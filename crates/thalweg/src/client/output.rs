@@ -1,12 +1,14 @@
 //! Tables for people, JSON for programs, sizes and times in words.
 
+mod table;
+
 use std::io::{self, Write as _};
 use std::time::Duration;
 
-use comfy_table::{ContentArrangement, Table, presets};
 use serde::Serialize;
 
 use crate::cli::OutputFormat;
+pub(crate) use table::table;
 
 /// Writes rows as a table with a heading, or the same facts as JSON.
 pub(crate) fn write<T: Serialize>(
@@ -33,17 +35,9 @@ pub(crate) fn write_json<T: Serialize>(facts: &T) -> io::Result<()> {
     out.flush()
 }
 
-/// A plain table: no frame, a heading in capitals, columns two spaces apart, so that `awk` and `cut` work on it.
-pub(crate) fn table(heading: &[&str], rows: Vec<Vec<String>>) -> String {
-    let mut table = Table::new();
-    table.load_preset(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
-    table.set_header(heading.iter().map(|name| name.to_uppercase()));
-    table.add_rows(rows);
-    for column in table.column_iter_mut() {
-        column.set_padding((0, 2));
-    }
-    let text = table.to_string();
-    text.lines().map(str::trim_end).collect::<Vec<_>>().join("\n")
+/// A dash where it is not.
+pub(crate) fn known(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
 /// Bytes with a decimal unit: `1.25 GB`.
@@ -93,15 +87,5 @@ mod tests {
         assert_eq!(count(12), "12");
         assert_eq!(count(3_100_000), "3.10 M");
         assert_eq!(rate(1000, Duration::from_millis(500)), 2000);
-    }
-
-    #[test]
-    fn tables_have_a_heading_and_aligned_columns() {
-        let rows =
-            vec![vec!["orders".to_owned(), "3".to_owned()], vec!["r".to_owned(), "12".to_owned()]];
-        assert_eq!(
-            table(&["name", "partitions"], rows),
-            "NAME    PARTITIONS\norders  3\nr       12"
-        );
     }
 }

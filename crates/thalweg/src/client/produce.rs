@@ -11,10 +11,13 @@
 //! stored once all the same.
 
 mod delivery;
+mod json;
 mod lines;
 mod packer;
 mod partitioner;
 mod progress;
+mod records;
+mod text;
 
 use std::path::Path;
 use std::thread;
@@ -27,11 +30,12 @@ use thalweg_types::{Acks, ErrorCode, PartitionIndex, ProducerEpoch, ProducerId};
 use tokio::sync::mpsc;
 
 use crate::cli::values::Bootstrap;
-use crate::cli::{OutputFormat, Produce};
+use crate::cli::{InputFormat, OutputFormat, Produce};
 use crate::client::{Failure, Server, output, topic};
 use delivery::{Delivery, Totals};
 use packer::{Identity, Packer, Target};
 use progress::Progress;
+use records::Records;
 
 /// Finished batches that wait for the network. Beyond these the packer waits; the server holds its own share.
 const BATCHES_AHEAD_MAX: usize = 8;
@@ -42,19 +46,25 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Produce) -> Result<(),
             "--expected-offset needs answers, which --acks 0 does not wait for".to_owned(),
         ));
     }
+    if arguments.key_separator.is_some() && arguments.input == InputFormat::Json {
+        return Err(Failure::Usage(
+            "--key-separator does not go with --input json, whose lines name their keys".to_owned(),
+        ));
+    }
     let server = Server::at(bootstrap)?;
     // Before anything is made on the server: a file that cannot be read is a mistake of the caller.
     let input = lines::Input::open(arguments.file.as_deref())?;
     let target = target(&server, &arguments).await?;
-    let progress = Progress::new(input.size_bytes());
+    let progress = Progress::new(&input);
     let started = Instant::now();
 
     let (batches, to_send) = mpsc::channel(BATCHES_AHEAD_MAX);
     let identity = identity(&server, arguments.acks).await?;
     let packer = Packer::new(&arguments, target, identity, batches);
+    let records = Records::new(&arguments, packer);
     let packing = thread::Builder::new()
         .name("packer".to_owned())
-        .spawn(move || lines::read_all(input, packer))?;
+        .spawn(move || lines::read_all(input, records))?;
 
     let (topic, acks) = (arguments.topic.clone(), arguments.acks);
     let limits = (arguments.delivery_timeout.0, arguments.expected_offset);

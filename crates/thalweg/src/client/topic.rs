@@ -1,5 +1,7 @@
 //! `thalweg topic`: create, delete, list, describe, add partitions.
 
+mod describe;
+
 use serde::Serialize;
 use serde_json::json;
 use thalweg_proto::admin::v1 as proto;
@@ -22,7 +24,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Topic) -> Result<(), Fai
         }
         Topic::Delete { names, output } => delete(&server, &names, output.format).await,
         Topic::List { internal, output } => list(&server, internal, output.format).await,
-        Topic::Describe { names, output } => describe(&server, &names, output.format).await,
+        Topic::Describe { names, output } => describe::run(&server, &names, output.format).await,
         Topic::AddPartitions { name, partitions, output } => {
             add_partitions(&server, &name, partitions, output.format).await
         }
@@ -184,92 +186,6 @@ async fn list(server: &Server, internal: bool, format: OutputFormat) -> Result<(
         .collect();
     let heading = ["name", "partitions", "replication factor", "topic id"];
     Ok(output::write(format, &facts, &heading, rows)?)
-}
-
-async fn describe(
-    server: &Server,
-    names: &[TopicName],
-    format: OutputFormat,
-) -> Result<(), Failure> {
-    let request = proto::DescribeTopicsRequest {
-        names: names.iter().map(ToString::to_string).collect(),
-        topic_ids: Vec::new(),
-    };
-    let response =
-        server.admin().describe_topics(request).await.map_err(|status| server.failed(status))?;
-    let topics = response.into_inner().topics;
-    let asked = topics.len();
-    let mut known = Vec::new();
-    for mut topic in topics {
-        match topic.error.take() {
-            Some(error) => {
-                eprintln!("thalweg: topic {}: {}", topic.name, Error::from_detail(error));
-            }
-            None => known.push(topic),
-        }
-    }
-    let facts: Vec<_> = known.iter().map(description_facts).collect();
-    let rows = known.iter().flat_map(description_rows).collect();
-    let heading =
-        ["topic", "partition", "leader", "leader epoch", "replicas", "in sync", "configs"];
-    if !known.is_empty() {
-        output::write(format, &facts, &heading, rows)?;
-    }
-    match asked - known.len() {
-        0 => Ok(()),
-        failed => Err(Failure::Partly { failed, asked }),
-    }
-}
-
-fn description_facts(topic: &proto::TopicDescription) -> serde_json::Value {
-    let partitions: Vec<_> = topic
-        .partitions
-        .iter()
-        .map(|partition| {
-            json!({
-                "partition": partition.partition,
-                "leader": partition.leader,
-                "leader_epoch": partition.leader_epoch,
-                "partition_epoch": partition.partition_epoch,
-                "replicas": partition.replicas,
-                "in_sync_replicas": partition.in_sync_replicas,
-                "eligible_leader_replicas": partition.eligible_leader_replicas,
-            })
-        })
-        .collect();
-    let configs: serde_json::Map<_, _> =
-        topic.configs.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
-    json!({
-        "name": topic.name,
-        "topic_id": topic.topic_id,
-        "internal": topic.internal,
-        "partitions": partitions,
-        "configs": configs,
-    })
-}
-
-/// One row for each partition; the configs stand in the first one.
-fn description_rows(topic: &proto::TopicDescription) -> Vec<Vec<String>> {
-    let ids = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-    let mut configs: Vec<_> =
-        topic.configs.iter().map(|(name, value)| format!("{name}={value}")).collect();
-    configs.sort_unstable();
-    topic
-        .partitions
-        .iter()
-        .enumerate()
-        .map(|(row, partition)| {
-            vec![
-                topic.name.clone(),
-                partition.partition.to_string(),
-                if partition.leader < 0 { "none".to_owned() } else { partition.leader.to_string() },
-                partition.leader_epoch.to_string(),
-                ids(&partition.replicas),
-                ids(&partition.in_sync_replicas),
-                if row == 0 { configs.join(" ") } else { String::new() },
-            ]
-        })
-        .collect()
 }
 
 /// What became of one topic of a call about several.

@@ -60,6 +60,7 @@ pub(super) async fn examine(
     service: Option<arguments::Service>,
 ) -> Result<(String, Vec<Finding>), Failure> {
     let layers = Layers::new().file(config).environment(std::env::vars_os());
+    layers.warnings().iter().for_each(|warning| eprintln!("thalweg: {warning}"));
     let loaded = load(layers, service.map(Service::from))?;
     let (service, settings) = loaded;
     let facts = gather(service, &settings.settings).await;

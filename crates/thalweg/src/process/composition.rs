@@ -56,7 +56,12 @@ pub(super) fn run<C: Composition>(layers: Layers, print_config: bool) -> ExitCod
 }
 
 fn load_and_serve<C: Composition>(layers: Layers, print_config: bool) -> Result<(), Error> {
-    let loaded = layers.memory(memory_limit()).load(C::SERVICE)?;
+    let warnings = layers.warnings();
+    let loaded = layers.memory(memory_limit()).load(C::SERVICE);
+    if print_config || loaded.is_err() {
+        warnings.iter().for_each(|warning| eprintln!("thalweg: {warning}"));
+    }
+    let loaded = loaded?;
     if print_config {
         print!("{loaded}");
         return Ok(());
@@ -67,6 +72,7 @@ fn load_and_serve<C: Composition>(layers: Layers, print_config: bool) -> Result<
         LogFormat::Json => thalweg_telemetry::LogFormat::Json,
     };
     init_logs(format, &operations.log_filter)?;
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let runtime = runtime::Builder::new_multi_thread().enable_all().build()?;
     let outcome = runtime.block_on(serve::<C>(&loaded));
     // Whatever is left has been given its time.

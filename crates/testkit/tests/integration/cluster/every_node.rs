@@ -39,7 +39,7 @@ async fn every_node_answers_like_a_broker() {
         .coordinators(1)
         .with(NO_DELAY.0, NO_DELAY.1)
         .with("broker.offsets_topic_partitions", "1");
-    let Some(cluster) = Cluster::start("every node answers", &shape) else { return };
+    let Some(mut cluster) = Cluster::start("every node answers", &shape) else { return };
     let mut broker = Node::at(&cluster, Party::Broker(1), "broker").await;
     let mut coordinator = Node::at(&cluster, Party::Coordinator(1), "coordinator").await;
     let mut gateway = Node::at(&cluster, Party::Gateway(1), "gateway").await;
@@ -70,6 +70,19 @@ async fn every_node_answers_like_a_broker() {
         let refused = client.run(cluster.gateway_bootstrap(), "transact", &[]).expect_success();
         assert!(refused.contains("does not support transactions"), "{refused:?}");
     }
+    cluster.terminate(Party::Broker(1));
+    assert_gone_broker_is_named(&cluster, broker.id);
+}
+
+/// A topic is still described, and a plan of moves does not pass over the broker in silence.
+fn assert_gone_broker_is_named(cluster: &Cluster, id: i32) {
+    let run = |arguments| finish(&mut cluster.command(arguments), b"");
+    let is_named = (0..100).any(|_| {
+        std::thread::sleep(Duration::from_millis(100));
+        run(&["cluster", "rebalance"]).stderr.contains(&format!("broker {id} is gone and holds"))
+    });
+    assert!(is_named);
+    assert!(run(&["topic", "describe", "broker"]).expect_success().contains("none"));
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@ use thalweg_proto::admin::v1 as proto;
 
 use super::describe;
 use crate::cli::OutputFormat;
+use crate::client::output::known;
 use crate::client::{Failure, Server, output};
 
 pub(super) async fn status(server: &Server, format: OutputFormat) -> Result<(), Failure> {
@@ -125,12 +126,11 @@ pub(super) async fn quorum(server: &Server, format: OutputFormat) -> Result<(), 
         "answering_id": quorum.answering_id,
         "members": members,
     });
-    let known = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
     let rows = quorum.members.iter().map(|member| {
         vec![
             member.controller_id.to_string(),
             role(member).to_owned(),
-            known(member.lag.map(|lag| lag.to_string())),
+            known(member.lag),
             known(member.last_heard_ms.map(|ms| format!("{ms} ms ago"))),
             known(Some(member.endpoint.clone()).filter(|endpoint| !endpoint.is_empty())),
             member.dir_id.clone(),

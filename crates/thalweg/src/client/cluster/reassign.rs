@@ -9,9 +9,10 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Deserialize;
 use serde_json::json;
 use thalweg_proto::admin::v1 as proto;
+use thalweg_settings::text::{self, ReadError};
 use tokio::time::{Instant, sleep};
 
-use super::{ids, named, write_results};
+use super::{ids, named, warn_of_gone_brokers, write_results};
 use crate::cli::OutputFormat;
 use crate::cli::cluster::Reassign;
 use crate::client::{Failure, Server, output};
@@ -96,6 +97,7 @@ async fn planned(
             .await
             .map_err(|status| server.failed(status))?;
         let proto::PlanReassignmentResponse { reassignments, staying } = response.into_inner();
+        warn_of_gone_brokers(server, &arguments.leaving).await?;
         for line in remarks(arguments, &reassignments, &staying) {
             eprintln!("thalweg: {line}");
         }
@@ -134,7 +136,9 @@ fn remarks(
         .collect();
     if moves.is_empty() && staying.is_empty() {
         lines.push(match arguments.even_out {
-            true => "nothing to move: the brokers hold as many replicas as each other".to_owned(),
+            true => {
+                "nothing to move: the live brokers hold as many replicas as each other".to_owned()
+            }
             false => format!("nothing to move: no replica is on {}", ids(&arguments.leaving)),
         });
     }
@@ -142,13 +146,11 @@ fn remarks(
 }
 
 fn read_file(path: &Path) -> Result<Vec<proto::Reassignment>, Failure> {
-    let failed = |source| Failure::File { path: path.display().to_string(), source };
-    let size = std::fs::metadata(path).map_err(failed)?.len();
-    if size > FILE_BYTES_MAX {
-        return Err(Failure::Usage(format!("{} has {size} bytes", path.display())));
-    }
-    let text = std::fs::read(path).map_err(failed)?;
-    let file: MovesFile = serde_json::from_slice(&text)
+    let text = text::read(path, FILE_BYTES_MAX).map_err(|error| match error {
+        ReadError::Io(source) => Failure::File { path: path.display().to_string(), source },
+        error => Failure::Usage(format!("{}: {error}", path.display())),
+    })?;
+    let file: MovesFile = serde_json::from_str(&text)
         .map_err(|error| Failure::Usage(format!("{}: {error}", path.display())))?;
     let entry = |entry: MoveEntry| {
         let MoveEntry { topic, partition, replicas } = entry;
@@ -158,7 +160,7 @@ fn read_file(path: &Path) -> Result<Vec<proto::Reassignment>, Failure> {
             return Err(Failure::Usage(what));
         }
         Ok(proto::Reassignment {
-            partition: Some(proto::TopicPartition { topic, partition }),
+            partition: Some(proto::TopicPartition { topic: topic.trim().to_owned(), partition }),
             replicas,
         })
     };

@@ -7,14 +7,14 @@
 mod plan;
 mod throttle;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use thalweg_proto::admin::v1 as proto;
 use tokio::time::{Instant, sleep};
 
-use super::{describe, ids, reassign, write_results};
+use super::{describe, ids, reassign, warn_of_gone_brokers, write_results};
 use crate::cli::OutputFormat;
 use crate::cli::cluster::Rebalance;
 use crate::client::{Failure, Server, output};
@@ -31,6 +31,7 @@ pub(super) async fn run(server: &Server, arguments: Rebalance) -> Result<(), Fai
     if arguments.cancel {
         return cancel(server, format).await;
     }
+    warn_of_gone_brokers(server, &[]).await?;
     let plan = make(server, arguments.moves.unwrap_or_default()).await?;
     if !arguments.execute {
         return show(&arguments, &plan, false);
@@ -64,15 +65,7 @@ async fn make(server: &Server, moves_max: u32) -> Result<Plan, Failure> {
 
 /// Every partition, with the size that its leader tells.
 async fn partitions(server: &Server) -> Result<Partitions, Failure> {
-    let request = proto::DescribeStorageRequest { node_ids: Vec::new(), sizes: true };
-    let storage =
-        server.admin().describe_storage(request).await.map_err(|status| server.failed(status))?;
-    let mut sizes: BTreeMap<(String, i32), u64> = BTreeMap::new();
-    for size in storage.into_inner().brokers.into_iter().flat_map(|broker| broker.replicas) {
-        let name = size.partition.unwrap_or_default();
-        let largest = sizes.entry((name.topic, name.partition)).or_default();
-        *largest = size.size_bytes.max(*largest);
-    }
+    let sizes = server.partition_sizes().await?;
     let mut partitions = Partitions::new();
     let mut page_token = String::new();
     loop {
@@ -169,7 +162,7 @@ fn show(arguments: &Rebalance, plan: &Plan, is_done: bool) -> Result<(), Failure
         return Ok(output::write_json(&facts(arguments, plan, is_done))?);
     }
     if plan.steps.is_empty() {
-        println!("nothing to move: brokers hold and lead as much as each other");
+        println!("nothing to move: the live brokers hold and lead as much as each other");
         return Ok(());
     }
     let steps = plan.steps.iter().map(|step| {

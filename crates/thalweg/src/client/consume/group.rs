@@ -75,7 +75,7 @@ fn start(arguments: &Consume, group: &str) -> Result<proto::SubscribeStart, Fail
     let offset_reset = match arguments.from {
         StartAt::Earliest => proto::OffsetReset::Earliest,
         StartAt::Latest => proto::OffsetReset::Latest,
-        StartAt::Offset(_) | StartAt::Timestamp(_) => {
+        StartAt::Offset(_) | StartAt::BeforeEnd(_) | StartAt::Timestamp(_) => {
             let message = "a group goes on where it has committed; --from can only be earliest or latest, for where it has \
                            not. To move it: thalweg group reset";
             return Err(Failure::Usage(message.to_owned()));

@@ -101,6 +101,14 @@ async fn offsets(
         StartAt::Offset(offset) => {
             return Ok(partitions.iter().map(|partition| (*partition, offset)).collect());
         }
+        StartAt::BeforeEnd(count) => {
+            let starts = Box::pin(offsets(server, topic, partitions, StartAt::Earliest)).await?;
+            let ends = Box::pin(offsets(server, topic, partitions, StartAt::Latest)).await?;
+            let from = |((partition, start), end): ((i32, Offset), Offset)| {
+                (partition, start.max(Offset(end.0.saturating_sub(count))))
+            };
+            return Ok(starts.into_iter().zip(ends.into_values()).map(from).collect());
+        }
         StartAt::Earliest => (proto::OffsetSpec::Earliest, 0),
         StartAt::Latest => (proto::OffsetSpec::Latest, 0),
         StartAt::Timestamp(timestamp) => (proto::OffsetSpec::Timestamp, timestamp.0),

@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use jiff::Timestamp as Instant;
 use serde::ser::{Serialize, SerializeMap, Serializer};
 use thalweg_record::{Record, RecordHeader};
@@ -73,14 +74,19 @@ impl Renderer {
                 serde_json::to_writer(&mut *out, &Facts { topic, partition, record })?;
                 out.write_all(b"\n")
             }
-            Self::Table => writeln!(
-                out,
-                "{partition:<9}  {:>12}  {:<24}  {:<KEY_COLUMN$}  {}",
-                record.offset,
-                time(record.timestamp),
-                shortened(&text(record.key)),
-                text(record.value)
-            ),
+            Self::Table => {
+                writeln!(
+                    out,
+                    "{partition:<9}  {:>12}  {:<24}  {:<KEY_COLUMN$}  {}",
+                    record.offset,
+                    time(record.timestamp),
+                    shortened(&text(record.key)),
+                    text(record.value)
+                )?;
+                record.headers.clone().try_for_each(|header| {
+                    writeln!(out, "    header {}: {}", text(Some(header.key)), text(header.value))
+                })
+            }
         }
     }
 }
@@ -129,26 +135,9 @@ fn bytes_entry<M: SerializeMap>(
         None => map.serialize_entry(name, &()),
         Some(bytes) => match str::from_utf8(bytes) {
             Ok(text) => map.serialize_entry(name, text),
-            Err(_) => map.serialize_entry(base64_name, &base64(bytes)),
+            Err(_) => map.serialize_entry(base64_name, &BASE64_STANDARD.encode(bytes)),
         },
     }
-}
-
-/// RFC 4648 with padding.
-fn base64(bytes: &[u8]) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for group in bytes.chunks(3) {
-        let bits = (0..3).fold(0_u32, |bits, position| {
-            (bits << 8) | u32::from(group.get(position).copied().unwrap_or_default())
-        });
-        for position in 0..4 {
-            let sextet = (bits >> (18 - 6 * position)) & 0x3f;
-            let padding = position > group.len();
-            text.push(if padding { '=' } else { char::from(ALPHABET[sextet as usize]) });
-        }
-    }
-    text
 }
 
 /// Text that cannot upset a terminal: control characters and broken UTF-8 are shown, not sent.
@@ -234,15 +223,6 @@ mod tests {
             row,
             "2                     0  1970-01-01T00:00:01.500Z  kkkkkkkkkkkkk...  a\\u{1b}[2J\\nb"
         );
-        assert_eq!(text.lines().count(), 2);
-    }
-
-    #[test]
-    fn base64_pads_every_length() {
-        for (bytes, expected) in
-            [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foob", "Zm9vYg==")]
-        {
-            assert_eq!(base64(bytes.as_bytes()), expected);
-        }
+        assert_eq!(text.lines().skip(2).collect::<Vec<_>>(), ["    header h: \u{fffd}\\u{0}"]);
     }
 }

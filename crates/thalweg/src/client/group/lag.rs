@@ -8,16 +8,39 @@ use super::words;
 use crate::cli::OutputFormat;
 use crate::client::{Failure, Server, output};
 
+/// The server's limit.
+const GROUPS_PER_CALL: usize = 100;
+
+/// Of all groups if `ids` is empty.
 pub(super) async fn run(
     server: &Server,
     ids: Vec<String>,
     by_member: bool,
     format: OutputFormat,
 ) -> Result<(), Failure> {
-    let request = proto::GroupLagRequest { group_ids: ids, records_only: false };
-    let response =
-        server.admin().group_lag(request).await.map_err(|status| server.failed(status))?;
-    let asked = response.into_inner().groups;
+    if !ids.is_empty() {
+        return show(server, ids, by_member, format).await;
+    }
+    let listed = super::listed(server, &[], &[]).await?;
+    // Old clients commit under the empty name, which this call cannot ask for.
+    let ids = listed.groups.iter().map(|group| group.group_id.clone()).filter(|id| !id.is_empty());
+    show(server, ids.collect(), by_member, format).await?;
+    super::all_listed(&listed)
+}
+
+async fn show(
+    server: &Server,
+    ids: Vec<String>,
+    by_member: bool,
+    format: OutputFormat,
+) -> Result<(), Failure> {
+    let mut asked = Vec::new();
+    for some in ids.chunks(GROUPS_PER_CALL) {
+        let request = proto::GroupLagRequest { group_ids: some.to_vec(), records_only: false };
+        let response =
+            server.admin().group_lag(request).await.map_err(|status| server.failed(status))?;
+        asked.extend(response.into_inner().groups);
+    }
     let count = asked.len();
     let known = super::answered(asked, |group| (group.group_id.clone(), group.error.take()));
     let facts: Vec<_> = known.iter().map(facts).collect();
@@ -31,7 +54,7 @@ pub(super) async fn run(
             known.iter().flat_map(partition_rows).collect(),
         ),
     };
-    if !known.is_empty() {
+    if !known.is_empty() || count == 0 {
         output::write(format, &facts, heading, rows)?;
     }
     let mut failed = 0;

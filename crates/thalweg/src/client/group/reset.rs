@@ -15,7 +15,7 @@ use proto::reset_group_offsets_request::To;
 pub(super) async fn run(server: &Server, arguments: Reset) -> Result<(), Failure> {
     let Reset { group, to, shift, topics, partitions, dry_run, output } = arguments;
     let to = match (to, shift) {
-        (Some(to), None) => target(to),
+        (Some(to), None) => target(to)?,
         (None, Some(records)) => To::Shift(records),
         _ => return Err(Failure::Usage("give one of --to and --shift".to_owned())),
     };
@@ -82,11 +82,15 @@ pub(super) async fn run(server: &Server, arguments: Reset) -> Result<(), Failure
     super::all_answered(rows.len() - failed, rows.len())
 }
 
-fn target(to: StartAt) -> To {
-    match to {
+fn target(to: StartAt) -> Result<To, Failure> {
+    Ok(match to {
         StartAt::Earliest => To::Earliest(true),
         StartAt::Latest => To::Latest(true),
         StartAt::Offset(offset) => To::Offset(offset.0),
         StartAt::Timestamp(timestamp) => To::TimestampMs(timestamp.0),
-    }
+        StartAt::BeforeEnd(count) => {
+            let advice = format!("reset with --to latest, and then with --shift -{count}");
+            return Err(Failure::Usage(format!("--to does not count from the end: {advice}")));
+        }
+    })
 }

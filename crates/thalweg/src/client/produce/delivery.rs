@@ -278,7 +278,13 @@ impl<'a> Delivery<'a> {
             return Err(Broken::Final(failure));
         };
         if let Err(error) = check(answer) {
-            let what = format!("partition {}", packed.partition);
+            let Packed { partition, first_line, records, .. } = packed;
+            let what = match records {
+                1 => format!("line {first_line}, partition {partition}"),
+                _ => format!(
+                    "a batch of {records} lines from line {first_line} on, partition {partition}"
+                ),
+            };
             return Err(broken(what, error));
         }
         let flow = self.flows.entry(packed.partition).or_default();

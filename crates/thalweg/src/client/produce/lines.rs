@@ -4,14 +4,15 @@
 //! what has been gathered is sent: a person typing sees each line go.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, IsTerminal as _, Read};
 use std::path::Path;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread;
 use std::time::Duration;
 
 use crate::client::Failure;
-use crate::client::produce::packer::{Packer, Stopped};
+use crate::client::produce::packer::Stopped;
+use crate::client::produce::records::Records;
 
 /// Bytes read at a time.
 const CHUNK_BYTES: usize = 1024 * 1024;
@@ -28,7 +29,10 @@ const LINE_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Standard input or a file.
 pub(super) struct Input {
     reader: Box<dyn Read + Send>,
-    size_bytes: Option<u64>,
+    /// `None` when it cannot be known in advance.
+    pub(super) size_bytes: Option<u64>,
+    /// It is a terminal.
+    pub(super) is_typed: bool,
 }
 
 /// What one `read` gave.
@@ -37,64 +41,61 @@ type Chunk = io::Result<Vec<u8>>;
 impl Input {
     pub(super) fn open(file: Option<&Path>) -> Result<Self, Failure> {
         let Some(path) = file else {
-            return Ok(Self { reader: Box::new(io::stdin()), size_bytes: None });
+            return Ok(Self {
+                reader: Box::new(io::stdin()),
+                size_bytes: None,
+                is_typed: io::stdin().is_terminal(),
+            });
         };
         let named = |source| Failure::File { path: path.display().to_string(), source };
         let file = File::open(path).map_err(named)?;
         let metadata = file.metadata().map_err(named)?;
         let size_bytes = metadata.is_file().then_some(metadata.len());
-        Ok(Self { reader: Box::new(file), size_bytes })
-    }
-
-    /// `None` when it cannot be known in advance.
-    pub(super) fn size_bytes(&self) -> Option<u64> {
-        self.size_bytes
+        Ok(Self { is_typed: file.is_terminal(), reader: Box::new(file), size_bytes })
     }
 }
 
 /// Packs every line of the input. Ends early, without an error of its own, when nobody takes the batches any more.
-pub(super) fn read_all(input: Input, mut packer: Packer) -> Result<(), Failure> {
+pub(super) fn read_all(input: Input, mut records: Records) -> Result<(), Failure> {
     let (chunks, incoming) = sync_channel(CHUNKS_AHEAD_MAX);
     let (used, spare) = sync_channel(CHUNKS_AHEAD_MAX + 2);
     thread::Builder::new()
         .name("reader".to_owned())
         .spawn(move || read_chunks(input.reader, &chunks, &spare))?;
 
-    let mut splitter = Splitter::default();
-    while let Some(chunk) = next_chunk(&incoming, &mut packer)? {
-        let chunk = match chunk {
-            Ok(chunk) => chunk,
-            Err(error) => {
-                // What was read before is still sent; the caller reports the error afterwards.
-                let _ = packer.flush();
-                return Err(error.into());
-            }
-        };
-        match splitter.split(&chunk, |line| packer.push(line)) {
-            Ok(()) => {}
-            Err(Stopped::NobodyListens) => return Ok(()),
-            Err(Stopped::Failed(failure)) => return Err(failure),
-        }
-        // No room means that enough spare buffers are around.
-        let _ = used.try_send(chunk);
-    }
-    let ended = splitter.finish(|line| packer.push_unterminated(line));
-    match ended.and_then(|()| packer.flush()) {
+    let packed = pack_chunks(&incoming, &used, &mut records);
+    // The lines before a bad one are sent all the same.
+    let flushed = records.flush();
+    match packed.and(flushed) {
         Ok(()) | Err(Stopped::NobodyListens) => Ok(()),
+        Err(Stopped::BadLine(reason)) => {
+            Err(Failure::Records(format!("line {}: {reason}", records.line_number())))
+        }
         Err(Stopped::Failed(failure)) => Err(failure),
     }
 }
 
-/// The next chunk; flushes the packer when none comes for a while. `None` at the end of the input.
-fn next_chunk(incoming: &Receiver<Chunk>, packer: &mut Packer) -> Result<Option<Chunk>, Failure> {
+fn pack_chunks(
+    incoming: &Receiver<Chunk>,
+    used: &SyncSender<Vec<u8>>,
+    records: &mut Records,
+) -> Result<(), Stopped> {
+    let mut splitter = Splitter::default();
+    while let Some(chunk) = next_chunk(incoming, records)? {
+        let chunk = chunk.map_err(|error| Stopped::Failed(error.into()))?;
+        splitter.split(&chunk, |line| records.push(line, true))?;
+        // No room means that enough spare buffers are around.
+        let _ = used.try_send(chunk);
+    }
+    splitter.finish(|line| records.push(line, false))
+}
+
+/// The next chunk; sends what is gathered when none comes for a while. `None` at the end of the input.
+fn next_chunk(incoming: &Receiver<Chunk>, records: &mut Records) -> Result<Option<Chunk>, Stopped> {
     match incoming.recv_timeout(LINGER) {
         Ok(chunk) => Ok(Some(chunk)),
         Err(RecvTimeoutError::Disconnected) => Ok(None),
-        Err(RecvTimeoutError::Timeout) => match packer.flush() {
-            Ok(()) => Ok(incoming.recv().ok()),
-            Err(Stopped::NobodyListens) => Ok(None),
-            Err(Stopped::Failed(failure)) => Err(failure),
-        },
+        Err(RecvTimeoutError::Timeout) => records.flush().map(|()| incoming.recv().ok()),
     }
 }
 
@@ -157,8 +158,7 @@ impl Splitter {
 
     fn gather(&mut self, part: &[u8]) -> Result<(), Stopped> {
         if self.begun.len() + part.len() > LINE_BYTES_MAX {
-            let limit = format!("a line is longer than {LINE_BYTES_MAX} bytes");
-            return Err(Stopped::Failed(Failure::Records(limit)));
+            return Err(Stopped::BadLine(format!("longer than {LINE_BYTES_MAX} bytes")));
         }
         self.begun.extend_from_slice(part);
         Ok(())
@@ -216,6 +216,6 @@ mod tests {
         let mut splitter = Splitter::default();
         let refused = (0..=LINE_BYTES_MAX / CHUNK_BYTES)
             .find_map(|_| splitter.split(&chunk, |_| Ok(())).err());
-        assert!(matches!(refused, Some(Stopped::Failed(_))));
+        assert!(matches!(refused, Some(Stopped::BadLine(_))));
     }
 }

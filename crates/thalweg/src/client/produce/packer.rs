@@ -1,10 +1,9 @@
-//! Lines to record batches.
+//! Records to batches.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use memchr::memmem;
-use thalweg_record::BatchBuilder;
+use thalweg_record::{BatchBuilder, RecordHeader};
 use thalweg_types::{
     CompressionType, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,
 };
@@ -34,11 +33,24 @@ pub(super) struct Identity {
     pub(super) epoch: ProducerEpoch,
 }
 
+/// A line of the input, as the record that it stands for.
+#[derive(Debug, Default)]
+pub(super) struct Line<'a> {
+    pub(super) number: u64,
+    pub(super) input_bytes: u64,
+    /// `None` for now.
+    pub(super) timestamp: Option<Timestamp>,
+    pub(super) key: Option<&'a [u8]>,
+    pub(super) value: Option<&'a [u8]>,
+    pub(super) headers: &'a [RecordHeader<'a>],
+}
+
 /// A finished batch.
 #[derive(Debug)]
 pub(super) struct Packed {
     pub(super) partition: PartitionIndex,
     pub(super) records: u64,
+    pub(super) first_line: u64,
     /// Bytes of the input in it, newlines included.
     pub(super) input_bytes: u64,
     pub(super) batch: Bytes,
@@ -49,12 +61,13 @@ pub(super) struct Packed {
 pub(super) enum Stopped {
     /// The sending side is gone; it knows why.
     NobodyListens,
+    /// What is wrong with the line that is being read.
+    BadLine(String),
     Failed(Failure),
 }
 
 /// Gathers records, one open batch for each partition.
 pub(super) struct Packer {
-    key_separator: Option<memmem::Finder<'static>>,
     compression: CompressionType,
     batch_bytes: usize,
     /// By partition, or the one partition's alone.
@@ -71,6 +84,7 @@ pub(super) struct Packer {
 /// A batch that still takes records.
 struct Open {
     builder: BatchBuilder,
+    first_line: u64,
     input_bytes: u64,
     /// Of its first record, among the partition's.
     base_sequence: Sequence,
@@ -87,9 +101,7 @@ impl Packer {
             Target::One(partition) => (1, Some(partition)),
             Target::Spread { partitions } => (partitions, None),
         };
-        let separator = arguments.key_separator.as_ref();
         Self {
-            key_separator: separator.map(|text| memmem::Finder::new(&text.0).into_owned()),
             compression: arguments.compression,
             batch_bytes: usize::try_from(arguments.batch_bytes).unwrap_or(usize::MAX),
             open: (0..count).map(|_| Open::new(arguments.compression, Sequence::ZERO)).collect(),
@@ -102,49 +114,39 @@ impl Packer {
         }
     }
 
-    /// Takes a line that a newline followed.
-    pub(super) fn push(&mut self, line: &[u8]) -> Result<(), Stopped> {
-        self.add(line, 1)
-    }
-
-    /// Takes the last line of an input that does not end in a newline.
-    pub(super) fn push_unterminated(&mut self, line: &[u8]) -> Result<(), Stopped> {
-        self.add(line, 0)
-    }
-
     /// Sends every batch that has records. The next ones take the time of their own first record.
     pub(super) fn flush(&mut self) -> Result<(), Stopped> {
         self.until_clock_read = 0;
         (0..self.open.len()).try_for_each(|position| self.send(position))
     }
 
-    fn add(&mut self, line: &[u8], newline_bytes: u64) -> Result<(), Stopped> {
-        let (key, value) = self.split_key(line);
-        let position = match key {
+    pub(super) fn push(&mut self, line: &Line<'_>) -> Result<(), Stopped> {
+        let bytes = line.record_bytes();
+        if bytes >= self.batch_bytes {
+            // The server may refuse it for its size, so all earlier lines go first.
+            self.flush()?;
+        }
+        let position = match line.key {
             Some(key) if self.open.len() > 1 => partitioner::position(key, self.open.len()),
             _ => self.keyless,
         };
-        let now = self.now();
+        let timestamp = line.timestamp.unwrap_or_else(|| self.now());
         let builder = &self.open[position].builder;
-        if !builder.is_empty() && builder.size_estimate() + line.len() >= self.batch_bytes {
+        if !builder.is_empty() && builder.size_estimate() + bytes >= self.batch_bytes {
             self.send(position)?;
-            if key.is_none() {
-                return self.add(line, newline_bytes);
+            if line.key.is_none() {
+                return self.push(line);
             }
         }
         let open = &mut self.open[position];
+        if open.builder.is_empty() {
+            open.first_line = line.number;
+        }
         open.builder
-            .push(now, key, Some(value), &[])
-            .map_err(|error| Stopped::Failed(Failure::Records(error.to_string())))?;
-        open.input_bytes += line.len() as u64 + newline_bytes;
+            .push(timestamp, line.key, line.value, line.headers)
+            .map_err(|error| Stopped::BadLine(error.to_string()))?;
+        open.input_bytes += line.input_bytes;
         Ok(())
-    }
-
-    fn split_key<'a>(&self, line: &'a [u8]) -> (Option<&'a [u8]>, &'a [u8]) {
-        let Some(separator) = &self.key_separator else { return (None, line) };
-        let Some(end) = separator.find(line) else { return (None, line) };
-        let (key, rest) = line.split_at(end);
-        (Some(key), rest.get(separator.needle().len()..).unwrap_or_default())
     }
 
     /// The time, read anew every few records.
@@ -183,14 +185,33 @@ impl Packer {
             .finish()
             .map_err(|error| Stopped::Failed(Failure::Records(error.to_string())))?
             .freeze();
-        let packed = Packed { partition, records, input_bytes: full.input_bytes, batch };
+        let packed = Packed {
+            partition,
+            records,
+            first_line: full.first_line,
+            input_bytes: full.input_bytes,
+            batch,
+        };
         self.batches.blocking_send(packed).map_err(|_| Stopped::NobodyListens)
+    }
+}
+
+impl Line<'_> {
+    fn record_bytes(&self) -> usize {
+        let length = |part: Option<&[u8]>| part.map_or(0, <[u8]>::len);
+        let headers = self.headers.iter().map(|header| header.key.len() + length(header.value));
+        length(self.key) + length(self.value) + headers.sum::<usize>()
     }
 }
 
 impl Open {
     fn new(compression: CompressionType, base_sequence: Sequence) -> Self {
-        Self { builder: BatchBuilder::new(compression), input_bytes: 0, base_sequence }
+        Self {
+            builder: BatchBuilder::new(compression),
+            first_line: 0,
+            input_bytes: 0,
+            base_sequence,
+        }
     }
 }
 
@@ -201,6 +222,7 @@ mod tests {
 
     use super::*;
     use crate::cli::{Cli, Command};
+    use crate::client::produce::records::Records;
 
     fn arguments(line: &str) -> Produce {
         match Cli::try_parse_from(line.split_whitespace()).unwrap().command {
@@ -212,9 +234,10 @@ mod tests {
     /// (partition, key, value) of every record, in the order of the batches.
     fn pack(line: &str, target: Target, lines: &[&str]) -> Vec<(i32, Option<String>, String)> {
         let (sender, mut receiver) = mpsc::channel(1000);
-        let mut packer = Packer::new(&arguments(line), target, None, sender);
+        let mut packer =
+            Records::new(&arguments(line), Packer::new(&arguments(line), target, None, sender));
         for line in lines {
-            packer.push(line.as_bytes()).unwrap();
+            packer.push(line.as_bytes(), true).unwrap();
         }
         packer.flush().unwrap();
         drop(packer);
@@ -283,9 +306,9 @@ mod tests {
         let identity = Identity { id: ProducerId(7), epoch: ProducerEpoch(2) };
         let line = arguments("thalweg produce t --batch-bytes 80");
         let target = Target::Spread { partitions: 2 };
-        let mut packer = Packer::new(&line, target, Some(identity), sender);
+        let mut packer = Records::new(&line, Packer::new(&line, target, Some(identity), sender));
         for line in ["1", "2", "a line too long for one batch", "3", "4", "another line as long"] {
-            packer.push(line.as_bytes()).unwrap();
+            packer.push(line.as_bytes(), true).unwrap();
         }
         packer.flush().unwrap();
         let mut next = [Sequence::ZERO; 2];

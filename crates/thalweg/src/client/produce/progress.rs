@@ -1,9 +1,11 @@
-//! A bar on the terminal while records go out; nothing when nobody watches.
+//! A bar on the terminal while records go out; nothing when nobody watches or somebody types.
 
 use std::io::{IsTerminal as _, stderr};
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+
+use super::lines::Input;
 
 /// How much of the input has been acknowledged.
 pub(super) struct Progress {
@@ -11,17 +13,16 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// `size_bytes` of the input, where it is known.
-    pub(super) fn new(size_bytes: Option<u64>) -> Self {
-        if !stderr().is_terminal() {
+    pub(super) fn new(input: &Input) -> Self {
+        if input.is_typed || !stderr().is_terminal() {
             return Self { bar: ProgressBar::hidden() };
         }
-        let template = match size_bytes {
+        let template = match input.size_bytes {
             Some(_) => "{wide_bar} {bytes} of {total_bytes}, {bytes_per_sec}, {eta} left",
             None => "{spinner} {bytes}, {bytes_per_sec}",
         };
         let target = ProgressDrawTarget::stderr_with_hz(5);
-        let bar = ProgressBar::with_draw_target(size_bytes, target);
+        let bar = ProgressBar::with_draw_target(input.size_bytes, target);
         if let Ok(style) = ProgressStyle::with_template(template) {
             bar.set_style(style);
         }

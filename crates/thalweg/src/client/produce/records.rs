@@ -1,0 +1,97 @@
+//! Lines to records, by the format of the input.
+
+use memchr::memmem;
+use thalweg_record::RecordHeader;
+
+use super::json;
+use super::packer::{Line, Packer, Stopped};
+use super::text::Text;
+use crate::cli::values::Header;
+use crate::cli::{InputFormat, Produce};
+
+pub(super) struct Records {
+    format: InputFormat,
+    key_separator: Option<memmem::Finder<'static>>,
+    /// Of every record, behind its own.
+    headers: Vec<Header>,
+    text: Text,
+    line_number: u64,
+    packer: Packer,
+}
+
+impl Records {
+    pub(super) fn new(arguments: &Produce, packer: Packer) -> Self {
+        let separator = arguments.key_separator.as_ref();
+        Self {
+            format: arguments.input,
+            key_separator: separator.map(|text| memmem::Finder::new(&text.0).into_owned()),
+            headers: arguments.headers.clone(),
+            text: Text::default(),
+            line_number: 1,
+            packer,
+        }
+    }
+
+    /// Takes a line without its newline, which the last one may lack.
+    pub(super) fn push(&mut self, bytes: &[u8], had_newline: bool) -> Result<(), Stopped> {
+        let number = self.line_number;
+        let content = match self.format {
+            InputFormat::Raw => bytes,
+            InputFormat::Text | InputFormat::Json => {
+                self.text.content(number, bytes).map_err(Stopped::BadLine)?
+            }
+        };
+        if self.format == InputFormat::Text {
+            self.text.warn_if_odd(number, content);
+        }
+        let common = self.headers.iter().map(|header| RecordHeader {
+            key: header.name.as_bytes(),
+            value: Some(header.value.as_bytes()),
+        });
+        let input_bytes = bytes.len() as u64 + u64::from(had_newline);
+        let line = Line { number, input_bytes, ..Line::default() };
+        match self.format {
+            InputFormat::Json if content.trim_ascii().is_empty() => {}
+            InputFormat::Json => {
+                let json::Record { timestamp, key, value, headers } =
+                    json::parse(content).map_err(Stopped::BadLine)?;
+                let own = headers
+                    .iter()
+                    .map(|(key, value)| RecordHeader { key, value: value.as_deref() });
+                let headers: Vec<_> = own.chain(common).collect();
+                self.packer.push(&Line {
+                    timestamp,
+                    key: key.as_deref(),
+                    value: value.as_deref(),
+                    headers: &headers,
+                    ..line
+                })?;
+            }
+            // An empty file, saved with a byte-order mark.
+            InputFormat::Text if content.is_empty() && !had_newline => {}
+            InputFormat::Text | InputFormat::Raw => {
+                let (key, value) = self.split_key(content);
+                let headers: Vec<_> = common.collect();
+                self.packer.push(&Line { key, value: Some(value), headers: &headers, ..line })?;
+            }
+        }
+        self.line_number += 1;
+        Ok(())
+    }
+
+    pub(super) fn flush(&mut self) -> Result<(), Stopped> {
+        self.packer.flush()
+    }
+
+    /// Of the line that is being read, counted from 1.
+    pub(super) fn line_number(&self) -> u64 {
+        self.line_number
+    }
+
+    fn split_key<'a>(&self, line: &'a [u8]) -> (Option<&'a [u8]>, &'a [u8]) {
+        let Some(separator) = &self.key_separator else { return (None, line) };
+        let Some(end) = separator.find(line) else { return (None, line) };
+        let (key, rest) = line.split_at(end);
+        (Some(key), rest.get(separator.needle().len()..).unwrap_or_default())
+    }
+}
