@@ -104,6 +104,10 @@ impl Layers {
         let memory_bytes = self.memory_bytes;
         let raw = self.gather(&mut problems);
         let mut values = check_all(&raw, &mut problems);
+        if problems.iter().any(|problem| matches!(problem, Problem::File { .. })) {
+            // A key that seems to be missing may well be in that file.
+            return Err(SettingsError { problems });
+        }
         fill_defaults(service, &mut values, &raw, &mut problems);
         if let Some(memory_bytes) = memory_bytes {
             fit_defaults(&mut values, memory_bytes);

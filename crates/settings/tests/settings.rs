@@ -384,7 +384,7 @@ fn a_file_means_the_same_however_it_was_saved() {
 #[test]
 fn a_legacy_code_page_is_refused_with_its_line_unless_it_is_in_a_comment() {
     let error = load_bytes(b"# f\xfcr\n[standalone]\ndata_dir = \"/srv/m\xfcller\"").unwrap_err();
-    assert!(error.contains("not UTF-8, line 3"), "{error}");
+    assert!(error.ends_with("not UTF-8, line 3: save the file as UTF-8"), "{error}");
     assert!(load_bytes(b"standalone.data_dir = \"/srv/#\xfc\"").unwrap_err().contains("line 1"));
     assert_eq!(load_bytes(b"standalone.data_dir = \"/srv\" # f\xfcr").as_deref(), Ok("/srv"));
 }

@@ -54,12 +54,17 @@ impl Client {
         self.library
     }
 
+    /// The Python that has the client libraries.
+    pub fn python() -> Command {
+        Command::new(clients_directory().join("python/bin/python"))
+    }
+
     /// The program with a verb of `clients/README.md` and its arguments, on the cluster that one of the addresses of `kafka` is of.
     pub fn command(&self, kafka: impl ToString, verb: &str, arguments: &[&str]) -> Command {
         let directory = clients_directory();
         let mut command = match self.library {
             Library::Librdkafka => {
-                let mut command = Command::new(directory.join("python/bin/python"));
+                let mut command = Self::python();
                 command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/python/client.py"));
                 command
             }
@@ -77,7 +82,7 @@ impl Client {
             }
             Library::FranzGo => Command::new(directory.join("go-client")),
             Library::PythonGrpc => {
-                let mut command = Command::new(directory.join("python/bin/python"));
+                let mut command = Self::python();
                 let programs = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/python");
                 command.arg(programs.join("grpc_client.py"));
                 command.env("PYTHONPATH", directory.join("python-grpc"));

@@ -164,7 +164,8 @@ pub const KEYS: &[Key] = &[
         100,
         HOUR_MS,
         "How long the controller waits for a sign of life of a node whose connection to it has ended, as it does when the process dies. The \
-         same for all nodes: after three quarters of it without an answer of a controller, a broker no longer takes for granted that it leads.",
+         same for all nodes: after three quarters of it without an answer of a controller, a broker no longer takes for granted that it leads. \
+         A coordinator that is silent for twice as long while another one is heard is replaced.",
     ),
     Key::new(
         "broker.durability",
@@ -275,7 +276,7 @@ pub const KEYS: &[Key] = &[
         "broker.kafka.advertised_host",
         Kind::Host,
         Default::HostOf("broker.kafka.address"),
-        "Host that clients are told to connect to.",
+        "Host that clients are told to connect to. A standalone container on the default network tells them 127.0.0.1.",
     ),
     Key::integer(
         "broker.kafka.advertised_port",

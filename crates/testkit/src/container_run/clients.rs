@@ -1,5 +1,6 @@
 //! Clients of every kind through the published ports: what one has written the others read, byte for byte, and groups share what there is.
 
+use std::net::TcpListener;
 use std::process::Command;
 
 use serde_json::json;
@@ -21,6 +22,7 @@ const TEST: &str = "clients of containers";
 /// # Panics
 /// When a client is missing or sees something wrong.
 pub fn clients(containers: &Containers) {
+    nothing_starts_while_a_port_is_taken(containers);
     containers.up(&[]);
     let grpc = installed(Client::find(Library::PythonGrpc, TEST));
     let kafka = Library::ALL.map(|library| installed(Client::find(library, TEST)));
@@ -59,6 +61,13 @@ pub fn clients(containers: &Containers) {
         let topic = format!("by-{:?}", client.library());
         client.run(address(client), "delete", &[&topic]).expect_success();
     }
+}
+
+fn nothing_starts_while_a_port_is_taken(containers: &Containers) {
+    let _taken = TcpListener::bind(containers.grpc()).expect("the port was free");
+    let said = containers.run_script("cluster", &["up"]).expect_failure();
+    assert!(said.contains("is in use") && said.contains("THALWEG_GRPC_PORT"), "{said}");
+    assert!(containers.of("controller-1").is_empty());
 }
 
 fn installed<T>(found: Option<T>) -> T {

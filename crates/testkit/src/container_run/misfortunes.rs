@@ -32,11 +32,23 @@ const RECORDS_MAX: usize = 400;
 /// When a container is silent about what is wrong, or stays unwell.
 pub fn misfortunes(containers: &Containers) {
     containers.up(&[]);
+    scaled_away_by_compose(containers);
     no_route_to_controllers(containers);
     no_quorum(containers);
     id_given_twice(containers);
     another_disk(containers);
     full_disk(containers);
+}
+
+/// A broker is removed with its replicas still on it.
+fn scaled_away_by_compose(containers: &Containers) {
+    containers.thalweg(&["topic", "create", "left", "--replication-factor", "3"]).expect_success();
+    let scale = ["up", "--detach", "--no-recreate", "--no-deps", "--scale", "broker=2", "broker"];
+    containers.run_script("compose", &scale).expect_success();
+    let said = containers.run_script("scale-brokers", &["2"]).expect_failure();
+    assert!(said.contains("is gone and holds 1 replicas") && said.contains("dead ones"), "{said}");
+    containers.run_script("scale-brokers", &["3"]).expect_success();
+    containers.thalweg(&["topic", "delete", "left"]).expect_success();
 }
 
 /// A container beside those of the compose file; removed when dropped.

@@ -75,9 +75,10 @@ fn run(block: &Block, image: &str, directory: &TempDir) {
     let place = if is_of_the_clone { root.as_path() } else { directory.path() };
     let path =
         format!("{}:{}", clients_directory().display(), env::var("PATH").unwrap_or_default());
+    let text = block.text.replace("thalweg:latest", image).replace("thalweg-single", PROJECT);
     let mut command = Command::new("bash");
     command
-        .args(["-euo", "pipefail", "-c", &block.text])
+        .args(["-euo", "pipefail", "-c", &text])
         .current_dir(place)
         .env("PATH", path)
         .env("THALWEG_PROJECT", PROJECT)
@@ -101,6 +102,7 @@ struct Leftovers<'a> {
 
 impl Drop for Leftovers<'_> {
     fn drop(&mut self) {
+        let _ = Command::new("docker").args(["rm", "--force", PROJECT]).output();
         let _ = Command::new(repository().join("scripts/cluster"))
             .arg("destroy")
             .env("THALWEG_PROJECT", PROJECT)

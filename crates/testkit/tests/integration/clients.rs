@@ -8,6 +8,7 @@ mod grpc;
 mod kafka;
 mod kcat;
 mod kill_loop;
+mod readme;
 mod recompression;
 mod restart;
 

@@ -56,6 +56,7 @@ fn a_file_from_windows_gives_the_same_records_or_names_its_encoding() {
     shell.run("produce t --input raw", windows.as_bytes()).expect_success();
     assert_eq!(shell.ok("consume t --from -2"), windows);
     assert!(shell.run("produce t", b"a\nm\xfcller\n").stderr.contains("line 2 is not UTF-8"));
+    assert!(shell.run("produce t", b"a\r\n\r\n").stderr.contains("line 2 is blank"));
 
     let plan = r#"{"partitions": [{"topic": "t", "partition": 0, "replicas": [1]}]}"#;
     let read = |bytes: &[u8]| shell.run("cluster reassign --dry-run --file /dev/stdin", bytes);

@@ -10,6 +10,7 @@ use serde::Deserialize;
 use serde_json::json;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_settings::text::{self, ReadError};
+use thalweg_types::TopicName;
 use tokio::time::{Instant, sleep};
 
 use super::{ids, named, warn_of_gone_brokers, write_results};
@@ -154,13 +155,16 @@ fn read_file(path: &Path) -> Result<Vec<proto::Reassignment>, Failure> {
         .map_err(|error| Failure::Usage(format!("{}: {error}", path.display())))?;
     let entry = |entry: MoveEntry| {
         let MoveEntry { topic, partition, replicas } = entry;
+        let topic = TopicName::new(topic.trim()).map_err(|rule| {
+            Failure::Usage(format!("{}: topic {topic:?}: {rule}", path.display()))
+        })?;
         if replicas.is_empty() {
             // To the server it would mean to take a move back.
             let what = format!("{}: {topic}:{partition} has no replicas", path.display());
             return Err(Failure::Usage(what));
         }
         Ok(proto::Reassignment {
-            partition: Some(proto::TopicPartition { topic: topic.trim().to_owned(), partition }),
+            partition: Some(proto::TopicPartition { topic: topic.to_string(), partition }),
             replicas,
         })
     };

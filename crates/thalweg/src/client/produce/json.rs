@@ -25,7 +25,9 @@ struct Fields(Map<String, Value>);
 pub(super) fn parse(line: &[u8]) -> Result<Record, String> {
     let line = str::from_utf8(line).map_err(|_| "not UTF-8")?;
     let object = serde_json::from_str(line).map_err(|error| {
-        format!("not one JSON object on one line, at column {}", error.column())
+        // The parser has seen one line and calls it the first.
+        let reason = error.to_string().replace(" at line 1 ", " at ");
+        format!("not one JSON object on one line: {reason:.200}")
     })?;
     let mut fields = Fields(object);
     fields.0.retain(|name, _| !IGNORED.contains(&name.as_str()));

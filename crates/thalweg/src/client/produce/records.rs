@@ -41,9 +41,6 @@ impl Records {
                 self.text.content(number, bytes).map_err(Stopped::BadLine)?
             }
         };
-        if self.format == InputFormat::Text {
-            self.text.warn_if_odd(number, content);
-        }
         let common = self.headers.iter().map(|header| RecordHeader {
             key: header.name.as_bytes(),
             value: Some(header.value.as_bytes()),
@@ -70,6 +67,9 @@ impl Records {
             // An empty file, saved with a byte-order mark.
             InputFormat::Text if content.is_empty() && !had_newline => {}
             InputFormat::Text | InputFormat::Raw => {
+                if self.format == InputFormat::Text {
+                    self.text.warn_if_odd(number, content);
+                }
                 let (key, value) = self.split_key(content);
                 let headers: Vec<_> = common.collect();
                 self.packer.push(&Line { key, value: Some(value), headers: &headers, ..line })?;

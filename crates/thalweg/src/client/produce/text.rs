@@ -1,14 +1,14 @@
 //! Lines as editors save them: the byte-order mark and Windows line ends are not part of the records.
 //!
 //! The first line decides about line ends, so that binary input keeps every byte. Bytes that look like a mistake are sent as they are,
-//! with one warning.
+//! with one warning for each kind.
 
 use thalweg_settings::text::{UTF8_MARK, Wide};
 
 #[derive(Debug, Default)]
 pub(super) struct Text {
     has_crlf: bool,
-    has_warned: bool,
+    warned_of: Vec<&'static str>,
 }
 
 impl Text {
@@ -33,19 +33,20 @@ impl Text {
     }
 
     pub(super) fn warn_if_odd(&mut self, number: u64, content: &[u8]) {
-        if self.has_warned {
-            return;
-        }
         let oddity = if !content.is_ascii() && str::from_utf8(content).is_err() {
             "is not UTF-8"
         } else if memchr::memchr2(b'\r', 0, content).is_some() {
             "has a carriage return or a zero byte"
+        } else if content.trim_ascii_start().is_empty() {
+            "is blank"
         } else {
             return;
         };
-        eprintln!(
-            "thalweg: line {number} {oddity} and is sent as it is; if that is meant, use --input raw"
-        );
-        self.has_warned = true;
+        if !self.warned_of.contains(&oddity) {
+            eprintln!(
+                "thalweg: line {number} {oddity} and is sent as it is; if that is meant, use --input raw"
+            );
+            self.warned_of.push(oddity);
+        }
     }
 }
