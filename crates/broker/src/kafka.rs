@@ -64,7 +64,7 @@ impl Backend for KafkaBackend {
         match request {
             Request::Produce(request) => produce::produce(broker, version, request).await,
             Request::Fetch(request) => {
-                fetch::fetch(broker, &self.readers, version, request).await.into()
+                fetch::fetch(broker, &self.readers, version, request, context.hurry).await.into()
             }
             Request::ListOffsets(request) => {
                 list_offsets::list_offsets(broker, version, request).await.into()

@@ -128,7 +128,9 @@ impl Backend for KafkaBackend {
         let version = context.api_version;
         match request {
             Request::Produce(request) => produce::produce(self, version, request).await,
-            Request::Fetch(request) => fetch::fetch(self, version, request).await.into(),
+            Request::Fetch(request) => {
+                fetch::fetch(self, version, request, &context.hurry).await.into()
+            }
             Request::ListOffsets(request) => {
                 offsets::list_offsets(self, version, request).await.into()
             }

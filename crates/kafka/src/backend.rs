@@ -10,6 +10,7 @@ use futures_util::future::{join_all, maybe_done};
 
 use crate::api::ApiTable;
 use crate::codec::KafkaString;
+use crate::fetch::Hurry;
 use crate::messages::{ApiKey, Request, Response};
 
 /// Who asks what, and where. Cheap to clone.
@@ -28,6 +29,8 @@ pub struct RequestContext {
     pub connection: u64,
     /// When the last byte of the request had arrived.
     pub received_at: Instant,
+    /// Ends the wait of a fetch.
+    pub hurry: Hurry,
 }
 
 /// Name and version of a client library, as it gives them itself.

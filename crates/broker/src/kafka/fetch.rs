@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use thalweg_env::Random;
 use thalweg_kafka::fetch::{
-    BYTES_MAX, Bounds, Call, NEW_SESSION, NO_SESSION, Session, Topic, WITHOUT_SESSION, Wanted,
+    BYTES_MAX, Bounds, Call, Hurry, NEW_SESSION, NO_SESSION, Session, Topic, WITHOUT_SESSION,
+    Wanted,
 };
 use thalweg_kafka::messages::fetch::{LeaderIdAndEpoch, PartitionData};
 use thalweg_kafka::messages::{FetchRequest, FetchResponse};
@@ -40,6 +41,7 @@ pub(super) async fn fetch(
     readers: &Readers,
     version: i16,
     request: FetchRequest,
+    hurry: Hurry,
 ) -> FetchResponse {
     if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
         // Followers do not replicate over this listener; a client that poses as one must not move anything.
@@ -49,7 +51,7 @@ pub(super) async fn fetch(
         return refuse_all(ErrorCode::InvalidRequest);
     };
     let replicas = replicas(broker, version, &request);
-    let reading = Reading { isolation, replicas };
+    let reading = Reading { isolation, replicas, hurry };
     match request.session_epoch {
         NEW_SESSION | WITHOUT_SESSION => full(broker, readers, version, request, reading).await,
         _ => incremental(broker, readers, version, request, reading).await,
@@ -60,6 +62,7 @@ pub(super) async fn fetch(
 struct Reading {
     isolation: IsolationLevel,
     replicas: Replicas,
+    hurry: Hurry,
 }
 
 /// Who may answer (KIP-392): a client of such a version turns to the leader when a follower refuses it.
@@ -88,7 +91,7 @@ async fn full(
     session.call_mut().replicas = reading.replicas;
     drop(request);
     resolve(broker, &mut session);
-    let fetched = broker.fetch_within(session.call(), Some(&readers.memory)).await;
+    let fetched = read(broker, readers, session.call_mut(), &reading.hurry).await;
     let told = fetched.into_iter().map(|one| partition_data(broker.node_id(), one, version));
     let responses = session.answer(told, true);
     let session_id =
@@ -122,11 +125,25 @@ async fn incremental(
         return FetchResponse::default();
     }
     resolve(broker, session);
-    let fetched = broker.fetch_within(session.call(), Some(&readers.memory)).await;
+    let fetched = read(broker, readers, session.call_mut(), &reading.hurry).await;
     let told = fetched.into_iter().map(|one| partition_data(broker.node_id(), one, version));
     let responses = session.answer(told, false);
     let node_endpoints = hints::fetch_endpoints(broker, &responses);
     FetchResponse { session_id: lent.id(), responses, node_endpoints, ..Default::default() }
+}
+
+async fn read(
+    broker: &Broker,
+    readers: &Readers,
+    call: &mut FetchCall,
+    hurry: &Hurry,
+) -> Vec<Result<Fetched, FetchError>> {
+    let memory = Some(&readers.memory);
+    if let Some(fetched) = hurry.interrupt(broker.fetch_within(call, memory)).await {
+        return fetched;
+    }
+    call.max_wait = Duration::ZERO;
+    broker.fetch_within(call, memory).await
 }
 
 fn resolve(broker: &Broker, session: &mut Session<FetchCall>) {

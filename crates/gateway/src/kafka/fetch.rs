@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use thalweg_kafka::fetch::{
-    Bounds, Call, NEW_SESSION, NO_SESSION, Session, Topic, WITHOUT_SESSION, Wanted,
+    Bounds, Call, Hurry, NEW_SESSION, NO_SESSION, Session, Topic, WITHOUT_SESSION, Wanted,
 };
 use thalweg_kafka::messages::fetch::PartitionData;
 use thalweg_kafka::messages::{FetchRequest, FetchResponse};
@@ -44,6 +44,7 @@ pub(super) async fn fetch(
     backend: &KafkaBackend,
     version: i16,
     request: FetchRequest,
+    hurry: &Hurry,
 ) -> FetchResponse {
     if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
         // Followers do not replicate over this listener; a client that poses as one must not move anything.
@@ -53,8 +54,8 @@ pub(super) async fn fetch(
         return refuse_all(ErrorCode::InvalidRequest);
     };
     match request.session_epoch {
-        NEW_SESSION | WITHOUT_SESSION => full(backend, version, request, isolation).await,
-        _ => incremental(backend, version, request, isolation).await,
+        NEW_SESSION | WITHOUT_SESSION => full(backend, version, request, hurry, isolation).await,
+        _ => incremental(backend, version, request, hurry, isolation).await,
     }
 }
 
@@ -63,6 +64,7 @@ async fn full(
     backend: &KafkaBackend,
     version: i16,
     request: FetchRequest,
+    hurry: &Hurry,
     isolation: IsolationLevel,
 ) -> FetchResponse {
     if request.session_id != NO_SESSION {
@@ -75,7 +77,7 @@ async fn full(
     let rack = request.rack_id.to_string();
     drop(request);
     resolve(backend, &mut session);
-    let told = read(backend, session.call(), rack, version).await;
+    let told = read(backend, session.call(), rack, version, hurry).await;
     let responses = session.answer(told, true);
     let session_id =
         if is_new { backend.sessions.keep(session, by_id, Instant::now()) } else { NO_SESSION };
@@ -87,6 +89,7 @@ async fn incremental(
     backend: &KafkaBackend,
     version: i16,
     request: FetchRequest,
+    hurry: &Hurry,
     isolation: IsolationLevel,
 ) -> FetchResponse {
     let by_id = version >= TOPIC_IDS_SINCE;
@@ -106,7 +109,7 @@ async fn incremental(
         return FetchResponse::default();
     }
     resolve(backend, session);
-    let told = read(backend, session.call(), rack, version).await;
+    let told = read(backend, session.call(), rack, version, hurry).await;
     let responses = session.answer(told, false);
     FetchResponse { session_id: lent.id(), responses, ..Default::default() }
 }
@@ -136,10 +139,20 @@ async fn read(
     reading: &Reading,
     rack: String,
     version: i16,
+    hurry: &Hurry,
 ) -> Vec<PartitionData> {
     let mut told: Vec<_> = reading.partitions.iter().map(Asked::refusal).collect();
-    let (call, topic_ids, places) = reading.call(rack);
-    let fetched = backend.parts.brokers.fetch_within(call, topic_ids, &backend.memory).await;
+    let (call, topic_ids, places) = reading.call(rack.clone());
+    let (brokers, memory) = (&backend.parts.brokers, &backend.memory);
+    let fetched = match hurry.interrupt(brokers.fetch_within(call, topic_ids, memory)).await {
+        Some(fetched) => fetched,
+        None => {
+            let (call, topic_ids, _) = reading.call(rack);
+            brokers
+                .fetch_within(FetchCall { max_wait: Duration::ZERO, ..call }, topic_ids, memory)
+                .await
+        }
+    };
     for (place, fetched) in places.into_iter().zip(fetched) {
         if let Some(told) = told.get_mut(place) {
             *told = match fetched.result {

@@ -33,6 +33,7 @@ use super::unsent::{UnsentShare, has_small_answer};
 use super::write_queue::WriteQueue;
 use super::{Accepted, Shared};
 use crate::backend::{Backend, Reply};
+use crate::fetch::Hurry;
 use crate::messages::{ApiKey, Request};
 
 /// Bytes of answers that may wait for the client before no further request is read.
@@ -89,6 +90,10 @@ enum SlotState {
 }
 
 impl Slot {
+    fn is_deferred(&self) -> bool {
+        matches!(self.state, SlotState::Deferred(_))
+    }
+
     /// Whether a later request of this kind may begin while this one is in its slot.
     fn admits(&self, later: ApiKey) -> bool {
         let is_alike = self.question.key == later;
@@ -129,7 +134,13 @@ pub(super) async fn serve<B: Backend>(
     };
     let listener = socket.local_addr().unwrap_or(shared.options.address);
     let mut connection = Connection {
-        client: Client { peer, listener, connection: number, software: None },
+        client: Client {
+            peer,
+            listener,
+            connection: number,
+            software: None,
+            hurry: Hurry::default(),
+        },
         frames: Frames::new(shared.options.frame_bytes_max),
         slots: VecDeque::new(),
         slots_bytes: 0,
@@ -318,6 +329,15 @@ impl<B: Backend> Connection<B> {
         };
         self.slots_bytes += request_bytes;
         self.slots.push_back(Slot { question, request_bytes, _share: share, state });
+        self.update_hurry(question.key);
+    }
+
+    /// After a request of this kind has come or begun.
+    fn update_hurry(&self, key: ApiKey) {
+        if key == ApiKey::FindCoordinator {
+            let is_held_up = |slot: &Slot| slot.question.key == key && slot.is_deferred();
+            self.client.hurry.set(self.slots.iter().any(is_held_up));
+        }
     }
 
     /// The question as it will be answered, and the work of answering, which has not begun.
@@ -345,19 +365,20 @@ impl<B: Backend> Connection<B> {
 
     /// Begins the first deferred request, if its turn has come and the client has caught up. Says whether it did.
     fn begin_deferred(&mut self, context: &mut Context<'_>) -> bool {
-        let first =
-            self.slots.partition_point(|slot| !matches!(slot.state, SlotState::Deferred(_)));
+        let first = self.slots.partition_point(|slot| !slot.is_deferred());
         let has_turn = self.slots.get(first).is_some_and(|slot| {
             self.slots.range(..first).all(|earlier| earlier.admits(slot.question.key))
         });
         if !has_turn || self.queue.bytes() >= UNSENT_BYTES_MAX {
             return false;
         }
-        if let Some(Slot { state, .. }) = self.slots.get_mut(first)
+        if let Some(Slot { state, question, .. }) = self.slots.get_mut(first)
             && let SlotState::Deferred(answer) =
                 std::mem::replace(state, SlotState::Ready(Reply::None))
         {
             *state = SlotState::begin(answer, context);
+            let key = question.key;
+            self.update_hurry(key);
         }
         true
     }

@@ -10,6 +10,7 @@ use thalweg_types::ErrorCode;
 use crate::api::ApiTable;
 use crate::backend::{ClientSoftware, Features, RequestContext};
 use crate::codec::{DecodeError, EncodeError, KafkaString, Reader, Segments, Writer};
+use crate::fetch::Hurry;
 use crate::messages::api_versions::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use crate::messages::{
     ApiKey, ApiVersionsRequest, ApiVersionsResponse, Request, RequestHeader, Response,
@@ -53,6 +54,7 @@ pub(super) struct Client {
     pub(super) listener: SocketAddr,
     pub(super) connection: u64,
     pub(super) software: Option<ClientSoftware>,
+    pub(super) hurry: Hurry,
 }
 
 impl Client {
@@ -72,6 +74,7 @@ impl Client {
             listener: self.listener,
             connection: self.connection,
             received_at,
+            hurry: self.hurry.clone(),
         }
     }
 }

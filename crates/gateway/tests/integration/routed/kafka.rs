@@ -70,6 +70,7 @@ pub(crate) async fn ask(
 ) -> Reply {
     let request = request.into();
     let context = RequestContext {
+        hurry: Default::default(),
         api_key: request.api_key(),
         api_version: version,
         correlation_id: 1,

@@ -1,11 +1,12 @@
 //! Clients take every node that they are shown for a Kafka broker: brokers, coordinators and gateways each answer like one.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use thalweg_kafka::ApiKey;
 use thalweg_kafka::messages::create_topics::{CreatableReplicaAssignment, CreatableTopic};
 use thalweg_kafka::messages::describe_configs::DescribeConfigsResource;
+use thalweg_kafka::messages::fetch::{FetchPartition, FetchTopic};
 use thalweg_kafka::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use thalweg_kafka::messages::join_group::JoinGroupRequestProtocol;
 use thalweg_kafka::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
@@ -13,8 +14,8 @@ use thalweg_kafka::messages::produce::{PartitionProduceData, TopicProduceData};
 use thalweg_kafka::messages::{
     ApiVersionsRequest, ApiVersionsResponse, CreateTopicsRequest, CreateTopicsResponse,
     DescribeClusterRequest, DescribeClusterResponse, DescribeConfigsRequest,
-    DescribeConfigsResponse, DescribeLogDirsRequest, DescribeLogDirsResponse,
-    FindCoordinatorRequest, FindCoordinatorResponse, IncrementalAlterConfigsRequest,
+    DescribeConfigsResponse, DescribeLogDirsRequest, DescribeLogDirsResponse, FetchRequest,
+    FetchResponse, FindCoordinatorRequest, FindCoordinatorResponse, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse, JoinGroupRequest, JoinGroupResponse, ListGroupsRequest,
     ListGroupsResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse,
     ProduceRequest, ProduceResponse,
@@ -55,6 +56,8 @@ async fn every_node_answers_like_a_broker() {
         assert!(node.config("advertised.listeners").await.starts_with("PLAINTEXT://127."));
         node.sees_its_earlier_requests().await;
     }
+    broker.finds_a_coordinator_behind_a_waiting_fetch().await;
+    gateway.finds_a_coordinator_behind_a_waiting_fetch().await;
     coordinator.is_no_place_for_replicas(broker.id).await;
     for node in [&coordinator, &gateway] {
         let refused = finish(
@@ -216,6 +219,35 @@ impl Node {
         );
         let not_leader = (ErrorCode::NotLeaderOrFollower.code(), -1);
         assert_eq!(seen, if *role == "coordinator" { not_leader } else { (0, 1) }, "{role}");
+    }
+
+    async fn finds_a_coordinator_behind_a_waiting_fetch(&mut self) {
+        let Self { role, connection, .. } = self;
+        let partitions = vec![FetchPartition {
+            fetch_offset: 1,
+            partition_max_bytes: 1_000,
+            ..Default::default()
+        }];
+        let topics = vec![FetchTopic { topic: (*role).into(), partitions, ..Default::default() }];
+        let fetch =
+            FetchRequest { max_wait_ms: 20_000, min_bytes: 1, topics, ..Default::default() };
+        let began = Instant::now();
+        connection.send(12, fetch.clone()).await.expect("it is sent");
+        connection.send(3, FindCoordinatorRequest::default()).await.expect("it is sent");
+        let fetched: FetchResponse = connection.receive(12).await.expect("the node answers");
+        let _: FindCoordinatorResponse = connection.receive(3).await.expect("the node answers");
+        assert_eq!(fetched.responses[0].partitions[0].high_watermark, 1, "{role}");
+        assert!(began.elapsed() < Duration::from_secs(10), "{role}");
+
+        let began = Instant::now();
+        let _: FetchResponse = connection
+            .call(12, FetchRequest { max_wait_ms: 300, ..fetch })
+            .await
+            .expect("the node answers");
+        assert!(
+            began.elapsed() >= Duration::from_millis(250),
+            "{role}: the next fetch waits again"
+        );
     }
 
     async fn is_no_place_for_replicas(&mut self, broker: i32) {
