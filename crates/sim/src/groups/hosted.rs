@@ -68,7 +68,8 @@ impl Core for Hosted {
         at: runtime::Now,
     ) -> runtime::Effects<Response> {
         // Tokens are never given twice, so this is as good as random.
-        let fresh = Uuid::from_random_bits(u128::from(token.0) << 64);
+        // In the low bits, which the version of a UUID does not overwrite.
+        let fresh = Uuid::from_random_bits(u128::from(token.0));
         let client = Client { id: "sim".into(), host: "/sim".into() };
         let call = Call { token: core::Token(token.0), client, fresh, request };
         effects(self.0.handle(call, &Work, now(at)))
