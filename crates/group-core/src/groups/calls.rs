@@ -107,9 +107,7 @@ impl Groups {
     ) -> Vec<TopicErrors> {
         match self.check_commit(step, commit) {
             Ok(()) => self.offsets.commit(step, commit),
-            Err(ErrorCode::StaleMemberEpoch | ErrorCode::IllegalGeneration)
-                if self.is_merely_late(step, commit) =>
-            {
+            Err(ErrorCode::StaleMemberEpoch) if self.is_merely_late(step, commit) => {
                 self.offsets.commit(step, commit)
             }
             Err(error) => commit.refused(error),
@@ -117,7 +115,7 @@ impl Groups {
     }
 
     /// A commit was on its way while its member's epoch rose (KIP-1251). It counts if nobody else has had its partitions since (G2)
-    /// and it does not undo a later commit (G1).
+    /// and it does not undo a later commit (G1). This is not for classic members, which may give up all partitions at every join.
     fn is_merely_late(&self, step: &Step<'_>, commit: &CommitOffsets) -> bool {
         let Some(AnyGroup::Consumer(group)) = self.groups.get(&commit.group) else { return false };
         let partitions = self.offsets.advanced_by(step, commit);

@@ -21,6 +21,8 @@ pub(crate) struct View {
 struct Group {
     classic: Option<GroupMetadata>,
     current: BTreeMap<MemberId, CurrentAssignment>,
+    /// Those of `current` that speak the classic protocol.
+    classic_members: BTreeSet<MemberId>,
     /// The last member that was given each partition, and in which epoch.
     given: BTreeMap<i32, (MemberId, i32)>,
 }
@@ -38,6 +40,9 @@ impl View {
         let group = self.groups.entry(record.group().clone()).or_default();
         match record {
             Record::Group(_, metadata) => group.classic = metadata.clone(),
+            Record::ConsumerMember(key, Some(member)) if member.classic.is_some() => {
+                group.classic_members.insert(key.member.clone());
+            }
             Record::CurrentAssignment(key, None) => {
                 group.current.remove(&key.member);
             }
@@ -88,7 +93,7 @@ impl View {
         Some(Place { epoch: classic.generation.0, owns })
     }
 
-    /// The epoch in which a member of a group of the consumer protocol was given a partition that nobody was given since.
+    /// The epoch in which a member that speaks the consumer protocol was given a partition that nobody was given since.
     pub(super) fn given_in(
         &self,
         group: &GroupId,
@@ -97,7 +102,7 @@ impl View {
     ) -> Option<i32> {
         let group = self.groups.get(group).filter(|group| group.current.contains_key(member))?;
         let (owner, epoch) = group.given.get(&partition)?;
-        (owner == member).then_some(*epoch)
+        (owner == member && !group.classic_members.contains(member)).then_some(*epoch)
     }
 
     /// Whether the group goes by the consumer protocol, and this is one of its members.
