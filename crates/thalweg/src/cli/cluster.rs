@@ -93,8 +93,8 @@ again.")]
     },
     /// Forget a broker that is gone for good.
     #[command(after_help = "Example:
-  thalweg cluster reassign --empty-broker 3 \\
-      --wait && thalweg cluster shutdown-broker 3 \\
+  thalweg cluster reassign --empty-broker 3 --wait \\
+    && thalweg cluster shutdown-broker 3 \\
     && thalweg cluster unregister-broker 3
 
 A replica that is still assigned to it stays so, and counts as missing.")]
@@ -143,9 +143,10 @@ pub(crate) struct Elect {
   thalweg cluster reassign --cancel orders:0
 
 The first broker of a partition is its preferred leader. A file is JSON as
-Kafka's kafka-reassign-partitions takes it: {\"partitions\": [{\"topic\":
-\"orders\", \"partition\": 0, \"replicas\": [1, 2, 3]}]}. Data is copied first;
-a replica that is to go serves until every new one is in sync.")]
+Kafka's kafka-reassign-partitions takes it:
+  {\"partitions\": [{\"topic\": \"orders\", \"partition\": 0, \"replicas\": [1, 2, 3]}]}
+Data is copied first; a replica that is to go serves until every new one is in
+sync.")]
 pub(crate) struct Reassign {
     /// Partitions and their brokers to be.
     #[arg(value_name = "TOPIC:PARTITION=ID,ID", group = "choice")]

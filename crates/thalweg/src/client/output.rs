@@ -35,7 +35,7 @@ pub(crate) fn write_json<T: Serialize>(facts: &T) -> io::Result<()> {
     out.flush()
 }
 
-/// A dash where it is not.
+/// The value, or a dash if it is unknown.
 pub(crate) fn known(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }

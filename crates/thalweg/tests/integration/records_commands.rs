@@ -84,7 +84,7 @@ fn a_line_that_is_too_long_is_named_and_those_before_it_are_stored() {
 #[test]
 fn the_json_of_consume_is_produced_again_as_it_was() {
     let Some(shell) = Shell::start() else { return };
-    let input = br#"{"key_base64": "/g==", "value": null, "timestamp_ms": 5, "headers": [{"key": "h", "value": null}]}
+    let input = br#"{"key_base64": "/g==", "value": null, "timestamp_ms": -5, "headers": [{"key": "h", "value": null}]}
 
 {"value": "two\nlines"}"#;
     shell.run("produce t --input json --header from=a=b", input).expect_success();
@@ -93,7 +93,7 @@ fn the_json_of_consume_is_produced_again_as_it_was() {
         first["headers"],
         json!([{"key": "h", "value": null}, {"key": "from", "value": "a=b"}])
     );
-    assert_eq!((&first["key_base64"], &first["timestamp_ms"]), (&json!("/g=="), &json!(5)));
+    assert_eq!((&first["key_base64"], &first["timestamp_ms"]), (&json!("/g=="), &json!(-5)));
     let all = shell.ok("consume t --output json");
     shell.run("produce copy --create-topic --input json", all.as_bytes()).expect_success();
     assert_eq!(shell.ok("consume copy --output json").replace("copy", "t"), all);
@@ -132,6 +132,19 @@ fn a_terminal_gets_tables_that_fit_and_no_spinner_where_somebody_types() {
         let shown = shell.at_terminal(line, b"");
         assert!(shown.lines().all(|line| line.len() <= 80), "{shown}");
     }
+}
+
+#[test]
+fn a_pipe_gets_the_columns_that_scripts_rely_on() {
+    let Some(shell) = Shell::start() else { return };
+    let heading = |table: String| {
+        table.lines().next().expect("a heading").split_whitespace().collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(
+        heading(shell.ok("topic describe t")),
+        "TOPIC PARTITION LEADER LEADER EPOCH REPLICAS IN SYNC CONFIGS"
+    );
+    assert!(heading(shell.at_terminal("topic describe t", b"")).contains("START END SIZE"));
 }
 
 #[test]

@@ -33,11 +33,9 @@ pub(super) fn parse(line: &[u8]) -> Result<Record, String> {
     fields.0.retain(|name, _| !IGNORED.contains(&name.as_str()));
     let timestamp = match fields.0.remove("timestamp_ms") {
         None | Some(Value::Null) => None,
-        Some(ms) => Some(Timestamp(
-            ms.as_i64()
-                .filter(|ms| *ms >= -1)
-                .ok_or("`timestamp_ms` must be milliseconds since 1970")?,
-        )),
+        Some(ms) => {
+            Some(Timestamp(ms.as_i64().ok_or("`timestamp_ms` must be milliseconds since 1970")?))
+        }
     };
     let headers = match fields.0.remove("headers") {
         None | Some(Value::Null) => Vec::new(),

@@ -38,7 +38,7 @@ pub(super) struct Identity {
 pub(super) struct Line<'a> {
     pub(super) number: u64,
     pub(super) input_bytes: u64,
-    /// `None` for now.
+    /// `None` stands for the present time.
     pub(super) timestamp: Option<Timestamp>,
     pub(super) key: Option<&'a [u8]>,
     pub(super) value: Option<&'a [u8]>,

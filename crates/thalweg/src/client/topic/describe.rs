@@ -1,6 +1,7 @@
 //! `thalweg topic describe`: replicas and configs from the metadata, offsets and sizes from the brokers.
 
 use std::collections::BTreeMap;
+use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -20,6 +21,21 @@ const BROKERS_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// The server's limit.
 const QUERIES_PER_CALL: usize = 10_000;
+
+const HEADING: [&str; 7] =
+    ["topic", "partition", "leader", "leader epoch", "replicas", "in sync", "configs"];
+const TERMINAL_HEADING: [&str; 10] = [
+    "topic",
+    "partition",
+    "leader",
+    "epoch",
+    "replicas",
+    "in sync",
+    "start",
+    "end",
+    "size",
+    "configs",
+];
 
 type ByPartition<T> = BTreeMap<(String, i32), T>;
 
@@ -54,21 +70,12 @@ pub(super) async fn run(
     }
     let logs = Logs::of(server, &known).await;
     let facts: Vec<_> = known.iter().map(|topic| description_facts(topic, &logs)).collect();
-    let rows = known.iter().flat_map(|topic| description_rows(topic, &logs)).collect();
-    let heading = [
-        "topic",
-        "partition",
-        "leader",
-        "epoch",
-        "replicas",
-        "in sync",
-        "start",
-        "end",
-        "size",
-        "configs",
-    ];
+    // Scripts read the columns by position, so only a terminal gets those of the logs.
+    let shown = io::stdout().is_terminal().then_some(&logs);
+    let rows = known.iter().flat_map(|topic| description_rows(topic, shown)).collect();
+    let heading: &[&str] = if shown.is_some() { &TERMINAL_HEADING } else { &HEADING };
     if !known.is_empty() {
-        output::write(format, &facts, &heading, rows)?;
+        output::write(format, &facts, heading, rows)?;
     }
     match asked - known.len() {
         0 => Ok(()),
@@ -108,7 +115,7 @@ fn description_facts(topic: &proto::TopicDescription, logs: &Logs) -> serde_json
 }
 
 /// One row for each partition; the configs stand in the first one.
-fn description_rows(topic: &proto::TopicDescription, logs: &Logs) -> Vec<Vec<String>> {
+fn description_rows(topic: &proto::TopicDescription, logs: Option<&Logs>) -> Vec<Vec<String>> {
     let ids = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     let mut configs: Vec<_> =
         topic.configs.iter().map(|(name, value)| format!("{name}={value}")).collect();
@@ -119,20 +126,25 @@ fn description_rows(topic: &proto::TopicDescription, logs: &Logs) -> Vec<Vec<Str
         .enumerate()
         .map(|(row, partition)| {
             let name = (topic.name.clone(), partition.partition);
-            vec![
+            let mut cells = vec![
                 topic.name.clone(),
                 partition.partition.to_string(),
                 if partition.leader < 0 { "none".to_owned() } else { partition.leader.to_string() },
                 partition.leader_epoch.to_string(),
                 ids(&partition.replicas),
                 ids(&partition.in_sync_replicas),
-                output::known(logs.starts.get(&name)),
-                output::known(logs.ends.get(&name)),
-                output::known(
-                    logs.sizes.get(&name).map(|size| output::bytes(*size).replace(' ', "")),
-                ),
-                if row == 0 { configs.join(" ") } else { String::new() },
-            ]
+            ];
+            if let Some(logs) = logs {
+                cells.extend([
+                    output::known(logs.starts.get(&name)),
+                    output::known(logs.ends.get(&name)),
+                    output::known(
+                        logs.sizes.get(&name).map(|size| output::bytes(*size).replace(' ', "")),
+                    ),
+                ]);
+            }
+            cells.push(if row == 0 { configs.join(" ") } else { String::new() });
+            cells
         })
         .collect()
 }
