@@ -18,7 +18,7 @@ LABEL org.opencontainers.image.title="Thalweg" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}"
 
-# Every listener on every interface; the host name is what others are told, which in a container network is enough.
+# Listen on every interface. Nodes advertise their host name, which resolves inside a container network.
 ENV THALWEG__OPERATIONS__ADDRESS=0.0.0.0:8080 \
     THALWEG__CONTROLLER__INTERNAL__ADDRESS=0.0.0.0:9190 \
     THALWEG__BROKER__INTERNAL__ADDRESS=0.0.0.0:9190 \
@@ -55,8 +55,6 @@ RUN mv crates/base2histogram /base2histogram \
 # ---- Third-party crates ------------------------------------------------------------------------------------------------------------
 FROM ${RUST_IMAGE} AS dependencies
 WORKDIR /src
-# Symbols for backtraces stay; tables of line numbers would be four fifths of the binary.
-ENV CARGO_PROFILE_RELEASE_DEBUG=false CARGO_PROFILE_RELEASE_STRIP=debuginfo
 RUN apt-get update -q && apt-get install -y -q --no-install-recommends gcc libc6-dev make && rm -rf /var/lib/apt/lists/*
 COPY --from=manifests /src .
 RUN cargo build --release --locked --package thalweg
