@@ -1,17 +1,16 @@
 # A whole cluster on one machine: three controllers, three brokers, two coordinators, a gateway, and the edge, which gives the gateways one address.
 #
 #   make up          builds the image, starts everything, waits until it serves
-#   make down        stops everything; what was stored is kept
+#   make down        stops everything; keeps the data
 #
-# scripts/compose is docker compose with this file, in whichever generation is installed. Only the edge is reached from outside: Kafka
-# clients on 9092, gRPC on 50051, metrics and health of the gateways on 8080; from this machine alone, unless THALWEG_BIND=0.0.0.0, because nobody
-# is asked who they are. Brokers, coordinators and gateways are scaled without editing anything:
+# scripts/compose is docker compose with this file, in whichever generation is installed. Only the edge publishes ports: Kafka on
+# 9092, gRPC on 50051, the gateways' metrics and health on 8080. There is no authentication, so they are open to this machine only, unless
+# THALWEG_BIND=0.0.0.0. To scale brokers, coordinators and gateways:
 #
 #   scripts/scale-brokers 5
 #   scripts/cluster up --no-recreate --scale gateway=2
 #
-# Brokers share one volume, in which each takes a directory that no other has; so whoever comes back, under whatever host name, finds what
-# was stored.
+# Brokers share one volume. Each takes a directory in it that is not in use, so a recreated container finds its data under any host name.
 
 x-service: &service
   image: ${THALWEG_IMAGE:-thalweg:latest}
@@ -78,7 +77,7 @@ services:
     command: [gateway]
     environment:
       <<: *controllers
-      # Kafka clients are told to come back by the edge. Inside the network they may go to the brokers themselves.
+      # Advertise the edge's address. Clients inside the network can also connect to the brokers directly.
       THALWEG__GATEWAY__KAFKA__ADVERTISED_HOST: ${THALWEG_ADVERTISED_HOST:-127.0.0.1}
       THALWEG__GATEWAY__KAFKA__ADVERTISED_PORT: ${THALWEG_KAFKA_PORT:-9092}
     depends_on:
@@ -98,7 +97,7 @@ services:
       - "${THALWEG_BIND:-127.0.0.1}:${THALWEG_KAFKA_PORT:-9092}:9092"
       - "${THALWEG_BIND:-127.0.0.1}:${THALWEG_GRPC_PORT:-50051}:50051"
       - "${THALWEG_BIND:-127.0.0.1}:${THALWEG_HTTP_PORT:-8080}:8080"
-    # Whoever comes before a gateway serves is held for a moment.
+    # The edge holds early connections briefly until a gateway is ready.
     depends_on: [gateway]
 
 volumes:

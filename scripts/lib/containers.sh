@@ -64,7 +64,7 @@ wait_until() {
     local what="$1" end=$((SECONDS + wait_seconds_max))
     shift
     until "$@"; do
-        [ "$SECONDS" -lt "$end" ] || { say "not so after $wait_seconds_max seconds: $what" >&2; exit 1; }
+        [ "$SECONDS" -lt "$end" ] || { say "timed out after $wait_seconds_max seconds waiting until $what" >&2; exit 1; }
         sleep 0.5
     done
 }
