@@ -5,9 +5,11 @@
 //! - Unfinished code and debug output are not committed.
 //! - Nothing names a package registry's host or a path of one machine: both differ from reader to reader. The lock file names the
 //!   public index and nothing else.
+//! - The links, scripts and make targets that a document names exist (`references`).
 
 use std::path::{Path, PathBuf};
 
+mod references;
 #[cfg(test)]
 mod tests;
 
@@ -49,6 +51,9 @@ pub(crate) fn run(root: &Path) -> Result<String, Vec<String>> {
         let name = path.strip_prefix(root).unwrap_or(path);
         if let Some(text) = read_text(path) {
             violations.extend(check(name, &text));
+            if name.extension().is_some_and(|extension| extension == "md") {
+                violations.extend(references::check(root, name, &text));
+            }
         }
     }
     if violations.is_empty() {
