@@ -62,12 +62,11 @@ pub(crate) fn allowed(kind: Kind) -> String {
         Kind::Address => "an IP address and a port, such as 127.0.0.1:9092".to_owned(),
         Kind::Host => "a host name or an IP address, without a port".to_owned(),
         Kind::Endpoints => {
-            "different addresses such as controller-1:9190,controller-2:9190".to_owned()
+            "distinct addresses, such as controller-1:9190,controller-2:9190".to_owned()
         }
-        Kind::Voters => {
-            "different ids above 0 with different addresses, such as 1@controller-1:9190,2@controller-2:9190"
-                .to_owned()
-        }
+        Kind::Voters => "distinct ids above 0 with distinct addresses, such as \
+                         1@controller-1:9190,2@controller-2:9190"
+            .to_owned(),
         Kind::Name => "letters, digits, '.', '_' and '-'".to_owned(),
         Kind::Path => "a path".to_owned(),
         Kind::Filter => "a log filter, such as info or info,thalweg_storage=debug".to_owned(),

@@ -21,7 +21,9 @@ pub fn reference() -> String {
         }
         let _ = writeln!(text, "{}", row(key));
     }
-    text.push_str("\n### Together\n\nBesides its own range, this must hold between keys:\n\n");
+    text.push_str(
+        "\n### Constraints between keys\n\nThese apply in addition to each key's own range:\n\n",
+    );
     for relation in RELATIONS {
         let _ = writeln!(text, "- `{}` is {relation}", relation.small);
     }
@@ -39,7 +41,10 @@ fn row(key: &Key) -> String {
         }
         Default::Processors => "the number of processors".to_owned(),
         Default::HostOf(listener) => {
-            format!("the host of `{listener}`; the host name when that is every interface")
+            format!(
+                "the host of `{listener}`, or the machine's host name if it listens on all \
+                 interfaces"
+            )
         }
     };
     let kafka = key.broker_config.map(|name| format!(" Kafka's `{name}`.")).unwrap_or_default();

@@ -48,7 +48,7 @@ impl FromStr for HostPort {
     type Err = InvalidEndpoint;
 
     fn from_str(text: &str) -> Result<Self, InvalidEndpoint> {
-        let invalid = || InvalidEndpoint(format!("{text:?} is not like host:9190"));
+        let invalid = || InvalidEndpoint(format!("{text:?} is not HOST:PORT, such as host:9190"));
         let (host, port) = text.rsplit_once(':').ok_or_else(invalid)?;
         let port: u16 = port.parse().ok().filter(|port| *port > 0).ok_or_else(invalid)?;
         let bare = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
@@ -73,7 +73,8 @@ impl FromStr for Voter {
     type Err = InvalidEndpoint;
 
     fn from_str(text: &str) -> Result<Self, InvalidEndpoint> {
-        let invalid = || InvalidEndpoint(format!("{text:?} is not like 1@host:9190"));
+        let invalid =
+            || InvalidEndpoint(format!("{text:?} is not ID@HOST:PORT, such as 1@host:9190"));
         let (id, endpoint) = text.split_once('@').ok_or_else(invalid)?;
         let node_id = id.parse().ok().filter(|id| *id > 0).ok_or_else(invalid)?;
         Ok(Self { node_id, endpoint: endpoint.parse().map_err(|_| invalid())? })
@@ -112,7 +113,7 @@ fn items<T: FromStr<Err = InvalidEndpoint>>(text: &str) -> Result<Vec<T>, Invali
         return Ok(Vec::new());
     }
     if text.split(',').count() > ITEMS_MAX {
-        return Err(InvalidEndpoint(format!("there are more than {ITEMS_MAX}")));
+        return Err(InvalidEndpoint(format!("the list has more than {ITEMS_MAX} entries")));
     }
     text.split(',').map(|item| item.trim().parse()).collect()
 }
@@ -125,7 +126,7 @@ fn each_once<T, K: Ord + fmt::Display>(
     keys.sort_unstable();
     let twice = keys.iter().zip(keys.iter().skip(1)).find(|(one, next)| one == next);
     match twice {
-        Some((twice, _)) => Err(InvalidEndpoint(format!("{twice} is there twice"))),
+        Some((twice, _)) => Err(InvalidEndpoint(format!("{twice} is listed twice"))),
         None => Ok(()),
     }
 }
@@ -159,9 +160,9 @@ mod tests {
     #[test]
     fn lists_name_what_is_twice() {
         let error = |text: &str| text.parse::<Voters>().unwrap_err().to_string();
-        assert_eq!(error("1@a:1,1@b:1"), "1 is there twice");
-        assert_eq!(error("1@a:1,2@a:1"), "a:1 is there twice");
-        assert_eq!(error("1@a:1,,2@b:1"), "\"\" is not like 1@host:9190");
+        assert_eq!(error("1@a:1,1@b:1"), "1 is listed twice");
+        assert_eq!(error("1@a:1,2@a:1"), "a:1 is listed twice");
+        assert_eq!(error("1@a:1,,2@b:1"), "\"\" is not ID@HOST:PORT, such as 1@host:9190");
         assert!("a:1,b:1,a:1".parse::<Endpoints>().is_err());
         let long = vec!["a:1"; ITEMS_MAX + 1].join(",");
         assert!(long.parse::<Endpoints>().is_err());

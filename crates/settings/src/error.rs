@@ -19,14 +19,15 @@ pub enum Problem {
     BadValue { key: &'static str, value: String, origin: Source, allowed: String },
     /// A key without a default was not set.
     #[error(
-        "`{key}` is not set: give the flag, the key in the configuration file, or the variable {variable}"
+        "`{key}` is not set: set it with its flag, in the configuration file, or with the variable \
+         {variable}"
     )]
     Missing { key: &'static str, variable: String },
     /// The environment holds something unreadable.
     #[error("environment: {0}")]
     Environment(String),
     /// Catalogue and typed settings disagree: a defect of this program, not of the configuration.
-    #[error("the settings do not fit their types: {0}")]
+    #[error("internal error: cannot convert the settings to their types: {0}")]
     Typed(String),
 }
 

@@ -10,7 +10,7 @@ const ORIGIN_COLUMN: usize = 44;
 
 impl fmt::Display for Loaded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "# Settings of the {} in force, each with its origin.", self.service)?;
+        writeln!(f, "# Effective {} settings, with the source of each value.", self.service)?;
         let mut section = "";
         for key in in_sections().into_iter().filter(|key| key.is_read_by(self.service)) {
             let Some((value, source)) = self.values.get(key.path) else { continue };

@@ -278,7 +278,7 @@ impl FromStr for GroupAssignor {
         match text {
             "uniform" => Ok(Self::Uniform),
             "range" => Ok(Self::Range),
-            _ => Err(format!("{text:?} is no assignor of the coordinator")),
+            _ => Err(format!("{text:?} is not one of: uniform, range")),
         }
     }
 }
@@ -306,7 +306,9 @@ impl FromStr for GroupMigration {
             "upgrade" => Ok(Self::Upgrade),
             "downgrade" => Ok(Self::Downgrade),
             "bidirectional" => Ok(Self::Bidirectional),
-            _ => Err(format!("{text:?} is no policy of migration")),
+            _ => {
+                Err(format!("{text:?} is not one of: disabled, upgrade, downgrade, bidirectional"))
+            }
         }
     }
 }

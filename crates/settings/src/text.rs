@@ -24,7 +24,7 @@ pub enum ReadError {
     Io(#[from] io::Error),
     #[error("larger than {0} bytes")]
     TooLarge(u64),
-    #[error("{0} that cannot be read: save the file as UTF-8")]
+    #[error("cannot decode {0}: save the file as UTF-8")]
     Wide(Wide),
     /// `lossy` is the text with U+FFFD in place of every byte that is not UTF-8.
     #[error("not UTF-8, line {line}: save the file as UTF-8")]

@@ -24,13 +24,14 @@ pub const KEYS: &[Key] = &[
         "standalone.data_dir",
         Kind::Path,
         Default::Required,
-        "Directory that holds everything this node keeps: the metadata log and the partition logs. Made when it does not exist.",
+        "Directory for the metadata log and the partition logs. Created if missing.",
     ),
     Key::new(
         "cluster.controllers",
         Kind::Endpoints,
         Default::Required,
-        "Where brokers and gateways find the controllers: addresses of some of them, comma-separated, better of all.",
+        "Comma-separated controller addresses for brokers, coordinators and gateways. A subset \
+         works, but listing all is safer.",
     )
     .in_cluster_only(),
     Key::new(
@@ -43,41 +44,43 @@ pub const KEYS: &[Key] = &[
         "operations.log_format",
         Kind::Choice(LogFormat::NAMES),
         Default::Text("text"),
-        "Form of the log lines on standard error: text for people, one JSON object per line for machines.",
+        "Format of the log on standard error: plain text, or one JSON object per line.",
     ),
     Key::new(
         "operations.log_filter",
         Kind::Filter,
         Default::Text("info,openraft=warn,sled=warn"),
-        "Which log lines are written: a level, or levels per module (`info,thalweg_storage=debug`).",
+        "Log level, overall or per module (`info,thalweg_storage=debug`).",
     ),
     Key::integer(
         "operations.shutdown_timeout_ms",
         30 * SECOND_MS,
         SECOND_MS,
         HOUR_MS,
-        "How long a clean shutdown may take before the process gives up and ends with an error.",
+        "Time limit for a clean shutdown. After it, the process exits with an error.",
     ),
     Key::new(
         "controller.node_id",
         Kind::Integer { min: 1, max: i32::MAX as i64 },
         Default::Required,
-        "Which of `controller.voters` this process is. Belongs to its disk: an id is never used again with another one.",
+        "This controller's id in `controller.voters`. An id is tied to its data directory and \
+         cannot be reused with another one.",
     )
     .in_cluster_only(),
     Key::new(
         "controller.voters",
         Kind::Voters,
         Default::Required,
-        "The controllers that vote, as `id@host:port` with the address where the others reach them, comma-separated; the same list for \
-         each. Once there is a quorum it remembers its members itself, and the list only finds them.",
+        "Voting controllers as comma-separated `id@host:port`, with addresses that the others can \
+         reach. Use the same list on every controller. Once formed, the quorum stores its own \
+         membership and uses this list only to locate members.",
     )
     .in_cluster_only(),
     Key::new(
         "controller.data_dir",
         Kind::Path,
         Default::Required,
-        "Directory of the metadata log. Made when it does not exist.",
+        "Directory of the metadata log. Created if missing.",
     )
     .in_cluster_only(),
     Key::new(
@@ -92,62 +95,72 @@ pub const KEYS: &[Key] = &[
         5000,
         100,
         1_000_000,
-        "Entries of the metadata log after which a snapshot is taken, so that older ones can go.",
+        "Number of metadata log entries between snapshots. A snapshot allows older entries to be \
+         deleted.",
     ),
     Key::new(
         "controller.balance.leaders",
         Kind::Boolean,
         Default::Boolean(false),
-        "Whether the active controller gives leadership back to the preferred leaders by itself.",
-    ).sets("auto.leader.rebalance.enable"),
+        "Whether the active controller automatically moves leadership back to the preferred \
+         leaders.",
+    )
+    .sets("auto.leader.rebalance.enable"),
     Key::new(
         "controller.balance.replicas",
         Kind::Boolean,
         Default::Boolean(false),
-        "Whether the active controller evens out by itself what brokers hold, so that new ones are used. What is moved keeps to the broker          config `leader.replication.throttled.rate`. Nothing is begun while a replica is out of sync or a partition has no leader.",
+        "Whether the active controller automatically balances replicas across brokers, including \
+         new ones. The broker config `leader.replication.throttled.rate` throttles the moves. No \
+         move starts while a replica is out of sync or a partition has no leader.",
     ),
     Key::integer(
         "controller.balance.moves_max",
         10,
         1,
         10_000,
-        "Moves under way at a time, those begun by hand included, beyond which `controller.balance.replicas` begins none.",
+        "`controller.balance.replicas` starts no more reassignments while this many are in \
+         progress, including manual ones.",
     ),
     Key::integer(
         "controller.balance.interval_ms",
         30 * SECOND_MS,
         100,
         HOUR_MS,
-        "How often the active controller looks at the balance, if it shall at all.",
+        "How often the active controller checks the balance, if automatic balancing is enabled.",
     ),
     Key::new(
         "broker.data_dir",
         Kind::Path,
         Default::Required,
-        "Directory of the partition logs. Made when it does not exist. `{n}` in it stands for the first number from 1 whose directory no \
-         other process has, for several brokers on one disk.",
+        "Directory of the partition logs. Created if missing. To run several brokers on one disk, \
+         put `{n}` in the path: it is replaced by the lowest number, from 1, whose directory is \
+         not in use by another process.",
     )
     .in_cluster_only(),
     Key::new(
         "broker.accept_empty_dir",
         Kind::Boolean,
         Default::Boolean(false),
-        "Whether a broker with an empty directory may join where another one was that has replicas: its disk is lost for good. To be set \
-         for one start; it joins as a new node. Without it the controller refuses, since the disk may just not be mounted.",
+        "Whether a broker with an empty data directory may join, as a new node, at the address of \
+         a broker that still has replicas. Set it for one start, only if the old disk is \
+         permanently lost. Otherwise the controller rejects the broker, because the disk may only \
+         be unmounted.",
     )
     .in_cluster_only(),
     Key::new(
         "broker.rack",
         Kind::Name,
         Default::Text(""),
-        "Where the broker stands: replicas of a partition are spread over racks. Kafka's `broker.rack`.",
+        "Rack of the broker. The replicas of a partition are spread across racks. Kafka's \
+         `broker.rack`.",
     ),
     Key::integer(
         "broker.heartbeat_interval_ms",
         2 * SECOND_MS,
         100,
         HOUR_MS,
-        "How often the broker shows the controller that it is alive.",
+        "How often the broker sends a heartbeat to the controller.",
     )
     .sets("broker.heartbeat.interval.ms"),
     Key::integer(
@@ -155,7 +168,8 @@ pub const KEYS: &[Key] = &[
         9 * SECOND_MS,
         1000,
         HOUR_MS,
-        "How long the controller waits for a sign of life of a broker before it gives what the broker leads to others.",
+        "How long the controller waits for a heartbeat before it fences a broker and elects new \
+         leaders for its partitions.",
     )
     .sets("broker.session.timeout.ms"),
     Key::integer(
@@ -163,15 +177,18 @@ pub const KEYS: &[Key] = &[
         SECOND_MS,
         100,
         HOUR_MS,
-        "How long the controller waits for a sign of life of a node whose connection to it has ended, as it does when the process dies. The \
-         same for all nodes: after three quarters of it without an answer of a controller, a broker no longer takes for granted that it leads. \
-         A coordinator that is silent for twice as long while another one is heard is replaced.",
+        "How long the controller waits for a heartbeat after a node's connection closes, for \
+         example because its process died. Use the same value on all nodes. A broker that gets no \
+         controller response for three quarters of this time stops assuming that it is still the \
+         leader. A coordinator that sends no heartbeat for twice this time is replaced, if another \
+         one is still sending them.",
     ),
     Key::new(
         "broker.durability",
         Kind::Choice(&["fsync", "replicated"]),
         Default::Text("fsync"),
-        "When an acknowledged record counts as safe: on the disk of every in-sync replica, or in their memory.",
+        "Where every in-sync replica must have a record before it counts as committed: on disk \
+         (`fsync`) or in memory (`replicated`).",
     )
     .sets("thalweg.durability"),
     Key::integer(
@@ -179,7 +196,7 @@ pub const KEYS: &[Key] = &[
         1,
         1,
         10_000,
-        "Partitions of a topic created without a number.",
+        "Default number of partitions for new topics.",
     )
     .sets("num.partitions"),
     Key::integer(
@@ -187,7 +204,7 @@ pub const KEYS: &[Key] = &[
         1,
         1,
         32_767,
-        "Replicas of each partition of a topic created without a number.",
+        "Default replication factor for new topics.",
     )
     .sets("default.replication.factor"),
     Key::integer(
@@ -195,7 +212,8 @@ pub const KEYS: &[Key] = &[
         50,
         1,
         10_000,
-        "Partitions of `__consumer_offsets`, which holds groups and their offsets and is made when it is first used. Coordinators share them.",
+        "Number of partitions of `__consumer_offsets`, which stores groups and their offsets and \
+         is created on first use. The partitions are divided among the coordinators.",
     )
     .sets("offsets.topic.num.partitions"),
     Key::integer(
@@ -203,14 +221,16 @@ pub const KEYS: &[Key] = &[
         3,
         1,
         32_767,
-        "Replicas of each partition of `__consumer_offsets`; fewer when it is made while fewer brokers are live.",
+        "Replication factor of `__consumer_offsets`. Reduced if fewer brokers are live when the \
+         topic is created.",
     )
     .sets("offsets.topic.replication.factor"),
     Key::new(
         "broker.auto_create_topics",
         Kind::Boolean,
         Default::Boolean(true),
-        "Whether a Kafka client that asks for an unknown topic and allows its creation gets it.",
+        "Whether an unknown topic is created when a Kafka client requests it and allows automatic \
+         creation.",
     )
     .sets("auto.create.topics.enable"),
     Key::integer(
@@ -218,22 +238,25 @@ pub const KEYS: &[Key] = &[
         256 * MIB,
         4 * MIB,
         UNBOUNDED,
-        "Memory for the newest records of all partitions, from which consumers that keep up are served.",
-    ).within_memory(8),
+        "Memory for caching the newest records of all partitions. Caught-up consumers are served \
+         from this cache.",
+    )
+    .within_memory(8),
     Key::integer(
         "broker.disk_reserve_bytes",
         -1,
         -1,
         UNBOUNDED,
-        "What is kept free of the data directory's file system: below it records and new topics are refused, while reads, retention and \
-         deletions go on. -1: 2 % of the file system, at least two segments and the journal, at most 5 %.",
+        "Space to keep free on the data directory's file system. With less free space, records and \
+         new topics are rejected; reads, retention and deletions continue. -1 means 2 % of the \
+         file system, at least two segments plus the journal, and at most 5 %.",
     ),
     Key::integer(
         "broker.fetch_bytes_max",
         55 * MIB,
         KIB,
         i32::MAX as i64,
-        "Largest answer to one fetch; the first batch is sent even if it is larger.",
+        "Maximum size of a fetch response. The first batch is returned even if it is larger.",
     )
     .sets("fetch.max.bytes"),
     Key::integer(
@@ -241,7 +264,7 @@ pub const KEYS: &[Key] = &[
         1000,
         0,
         100_000,
-        "Kafka consumers for which the broker remembers what they read, so that their fetches name only changes.",
+        "Maximum number of incremental fetch sessions that the broker caches.",
     )
     .sets("max.incremental.fetch.session.cache.slots"),
     Key::new(
@@ -255,7 +278,7 @@ pub const KEYS: &[Key] = &[
         "broker.internal.advertised_host",
         Kind::Host,
         Default::HostOf("broker.internal.address"),
-        "Host that other brokers and gateways are told to connect to.",
+        "Host advertised to other brokers and gateways.",
     )
     .in_cluster_only(),
     Key::integer(
@@ -263,7 +286,7 @@ pub const KEYS: &[Key] = &[
         0,
         0,
         65_535,
-        "Port that other brokers and gateways are told to connect to; 0 is the port listened on.",
+        "Port advertised to other brokers and gateways. 0 means the listener's port.",
     )
     .in_cluster_only(),
     Key::new(
@@ -276,56 +299,63 @@ pub const KEYS: &[Key] = &[
         "broker.kafka.advertised_host",
         Kind::Host,
         Default::HostOf("broker.kafka.address"),
-        "Host that clients are told to connect to. A standalone container on the default network tells them 127.0.0.1.",
+        "Host advertised to clients. A standalone container on the default network advertises \
+         127.0.0.1.",
     ),
     Key::integer(
         "broker.kafka.advertised_port",
         0,
         0,
         65_535,
-        "Port that clients are told to connect to; 0 is the port listened on.",
+        "Port advertised to clients. 0 means the listener's port.",
     ),
     Key::new(
         "broker.kafka.runtimes",
         Kind::Integer { min: 1, max: 1024 },
         Default::Processors,
-        "Threads that serve Kafka connections, each with a runtime of its own.",
+        "Number of threads that serve Kafka connections, each with its own runtime.",
     ),
     Key::integer(
         "broker.kafka.frame_bytes_max",
         100 * MIB,
         64 * KIB,
         GIB,
-        "Largest request a client may send.",
-    ).within_memory(10)
+        "Maximum size of a request.",
+    )
+    .within_memory(10)
     .sets("socket.request.max.bytes"),
     Key::integer(
         "broker.kafka.in_flight_max",
         16,
         1,
         10_000,
-        "Requests of one connection that may be worked on at a time; further ones wait in the socket.",
+        "Maximum requests in progress per connection. Further requests wait in the socket.",
     ),
     Key::integer(
         "broker.kafka.request_bytes_max",
         256 * MIB,
         64 * KIB,
         4 * GIB - 1,
-        "Memory for requests of all connections; at the limit further ones wait in their sockets, in order. One more of the largest size may be over it.",
-    ).within_memory(8),
+        "Memory for the requests of all connections. At the limit, further requests wait in their \
+         sockets and are read in order. Usage can exceed the limit by one request of the maximum \
+         size.",
+    )
+    .within_memory(8),
     Key::integer(
         "broker.kafka.unsent_bytes_max",
         256 * MIB,
         MIB,
         4 * GIB - 1,
-        "Memory for answers that clients have not taken yet; fetches are answered with less as it fills, and at the limit only requests with small answers, such as Produce, are begun.",
-    ).within_memory(8),
+        "Memory for responses that clients have not read yet. Fetch responses shrink as it fills. \
+         At the limit, only requests with small responses, such as Produce, are started.",
+    )
+    .within_memory(8),
     Key::integer(
         "broker.kafka.connections_max",
         16 * 1024,
         1,
         1_000_000,
-        "Kafka connections open at a time; further ones are closed at once.",
+        "Maximum open Kafka connections. Further connections are closed immediately.",
     )
     .sets("max.connections"),
     Key::integer(
@@ -333,7 +363,8 @@ pub const KEYS: &[Key] = &[
         1_000_000,
         1,
         1_000_000,
-        "Kafka connections of one IP address open at a time; further ones are closed at once.",
+        "Maximum open Kafka connections per IP address. Further connections are closed \
+         immediately.",
     )
     .sets("max.connections.per.ip"),
     Key::integer(
@@ -341,7 +372,7 @@ pub const KEYS: &[Key] = &[
         600 * SECOND_MS,
         100,
         DAY_MS,
-        "A Kafka connection on which nothing moves for this long is closed.",
+        "A Kafka connection with no traffic for this long is closed.",
     )
     .sets("connections.max.idle.ms"),
     Key::integer(
@@ -349,7 +380,7 @@ pub const KEYS: &[Key] = &[
         GIB,
         MIB,
         SEGMENT_BYTES_MAX,
-        "A segment file is closed before it grows beyond this.",
+        "Maximum size of a segment file.",
     )
     .sets("log.segment.bytes"),
     Key::integer(
@@ -357,7 +388,7 @@ pub const KEYS: &[Key] = &[
         7 * DAY_MS,
         1,
         UNBOUNDED,
-        "A segment is closed when its first record is this old.",
+        "A segment is rolled when its first record is this old.",
     )
     .sets("log.roll.ms"),
     Key::integer(
@@ -373,7 +404,7 @@ pub const KEYS: &[Key] = &[
         7 * DAY_MS,
         -1,
         UNBOUNDED,
-        "Segments whose newest record is older than this are deleted; -1 keeps them for ever.",
+        "Segments whose newest record is older than this are deleted. -1 means no time limit.",
     )
     .sets("log.retention.ms"),
     Key::integer(
@@ -381,7 +412,8 @@ pub const KEYS: &[Key] = &[
         -1,
         -1,
         UNBOUNDED,
-        "The oldest segments are deleted while a partition is larger than this; -1 sets no bound.",
+        "The oldest segments are deleted while a partition is larger than this. -1 means no size \
+         limit.",
     )
     .sets("log.retention.bytes"),
     Key::integer(
@@ -389,14 +421,15 @@ pub const KEYS: &[Key] = &[
         MIB + 12,
         KIB,
         BATCH_BYTES_MAX,
-        "Largest record batch accepted, as stored.",
+        "Maximum size of a record batch, as stored.",
     )
     .sets("message.max.bytes"),
     Key::new(
         "broker.log.timestamp_type",
         Kind::Choice(&["CreateTime", "LogAppendTime"]),
         Default::Text("CreateTime"),
-        "Whose clock a record's timestamp is from: the producer's or the broker's.",
+        "Whether record timestamps are set by the producer (`CreateTime`) or the broker \
+         (`LogAppendTime`).",
     )
     .sets("log.message.timestamp.type"),
     Key::integer(
@@ -419,13 +452,14 @@ pub const KEYS: &[Key] = &[
         512 * MIB,
         4 * MIB,
         UNBOUNDED,
-        "Most disk space of the journal, at least four files: what bounds the work after a crash.",
+        "Maximum disk space for the journal, at least four files. This limits the recovery work \
+         after a crash.",
     ),
     Key::new(
         "gateway.rack",
         Kind::Name,
         Default::Text(""),
-        "Where the gateway stands, as Kafka clients are told.",
+        "Rack of the gateway, as reported to Kafka clients.",
     )
     .in_cluster_only(),
     Key::integer(
@@ -433,7 +467,7 @@ pub const KEYS: &[Key] = &[
         2 * SECOND_MS,
         100,
         HOUR_MS,
-        "How often the gateway shows the controller that it is alive.",
+        "How often the gateway sends a heartbeat to the controller.",
     )
     .in_cluster_only(),
     Key::integer(
@@ -441,14 +475,16 @@ pub const KEYS: &[Key] = &[
         9 * SECOND_MS,
         1000,
         HOUR_MS,
-        "How long after its last answered heartbeat the gateway counts as alive; as long as the controllers' `broker.session_timeout_ms`, or less.",
+        "How long the gateway's session stays valid after its last acknowledged heartbeat. Keep it \
+         at or below the controllers' `broker.session_timeout_ms`.",
     )
     .in_cluster_only(),
     Key::new(
         "gateway.auto_create_topics",
         Kind::Boolean,
         Default::Boolean(true),
-        "Whether a Kafka client that asks this gateway for an unknown topic and allows its creation gets it.",
+        "Whether an unknown topic is created when a Kafka client requests it from this gateway and \
+         allows automatic creation.",
     )
     .in_cluster_only(),
     Key::integer(
@@ -456,7 +492,7 @@ pub const KEYS: &[Key] = &[
         55 * MIB,
         KIB,
         i32::MAX as i64,
-        "Largest answer to one fetch of a Kafka client; the first batch is sent even if it is larger.",
+        "Maximum size of a Kafka fetch response. The first batch is returned even if it is larger.",
     )
     .in_cluster_only(),
     Key::integer(
@@ -464,7 +500,7 @@ pub const KEYS: &[Key] = &[
         1000,
         0,
         100_000,
-        "Kafka consumers for which the gateway remembers what they read, so that their fetches name only changes.",
+        "Maximum number of incremental fetch sessions that the gateway caches.",
     )
     .in_cluster_only(),
     Key::integer(
@@ -472,7 +508,8 @@ pub const KEYS: &[Key] = &[
         30 * SECOND_MS,
         0,
         DAY_MS,
-        "How often the lag of groups is looked up for the figures of the operations listener: by every gateway, for the first 200 groups. 0: never.",
+        "How often each gateway refreshes the consumer lag metrics, which cover the first 200 \
+         groups. 0 disables them.",
     ),
     Key::new(
         "gateway.kafka.address",
@@ -485,7 +522,7 @@ pub const KEYS: &[Key] = &[
         "gateway.kafka.advertised_host",
         Kind::Host,
         Default::HostOf("gateway.kafka.address"),
-        "Host that clients are told to connect to.",
+        "Host advertised to clients.",
     )
     .in_cluster_only(),
     Key::integer(
@@ -493,14 +530,14 @@ pub const KEYS: &[Key] = &[
         0,
         0,
         65_535,
-        "Port that clients are told to connect to; 0 is the port listened on.",
+        "Port advertised to clients. 0 means the listener's port.",
     )
     .in_cluster_only(),
     Key::new(
         "gateway.kafka.runtimes",
         Kind::Integer { min: 1, max: 1024 },
         Default::Processors,
-        "Threads that serve Kafka connections, each with a runtime of its own.",
+        "Number of threads that serve Kafka connections, each with its own runtime.",
     )
     .in_cluster_only(),
     Key::integer(
@@ -508,15 +545,16 @@ pub const KEYS: &[Key] = &[
         64 * MIB,
         64 * KIB,
         GIB,
-        "Largest request a client may send.",
-    ).within_memory(10)
+        "Maximum size of a request.",
+    )
+    .within_memory(10)
     .in_cluster_only(),
     Key::integer(
         "gateway.kafka.in_flight_max",
         16,
         1,
         10_000,
-        "Requests of one connection that may be worked on at a time; further ones wait in the socket.",
+        "Maximum requests in progress per connection. Further requests wait in the socket.",
     )
     .in_cluster_only(),
     Key::integer(
@@ -524,23 +562,28 @@ pub const KEYS: &[Key] = &[
         96 * MIB,
         64 * KIB,
         4 * GIB - 1,
-        "Memory for requests of all connections, which hold it until the brokers have answered; at the limit further ones wait in their sockets, in order. One more of the largest size may be over it.",
-    ).within_memory(8)
+        "Memory for the requests of all connections, held until the brokers respond. At the limit, \
+         further requests wait in their sockets and are read in order. Usage can exceed the limit \
+         by one request of the maximum size.",
+    )
+    .within_memory(8)
     .in_cluster_only(),
     Key::integer(
         "gateway.kafka.unsent_bytes_max",
         256 * MIB,
         MIB,
         4 * GIB - 1,
-        "Memory for answers that clients have not taken yet; fetches are answered with less as it fills, and at the limit only requests with small answers, such as Produce, are begun.",
-    ).within_memory(8)
+        "Memory for responses that clients have not read yet. Fetch responses shrink as it fills. \
+         At the limit, only requests with small responses, such as Produce, are started.",
+    )
+    .within_memory(8)
     .in_cluster_only(),
     Key::integer(
         "gateway.kafka.connections_max",
         16 * 1024,
         1,
         1_000_000,
-        "Kafka connections open at a time; further ones are closed at once.",
+        "Maximum open Kafka connections. Further connections are closed immediately.",
     )
     .in_cluster_only(),
     Key::integer(
@@ -548,7 +591,8 @@ pub const KEYS: &[Key] = &[
         1_000_000,
         1,
         1_000_000,
-        "Kafka connections of one IP address open at a time; further ones are closed at once.",
+        "Maximum open Kafka connections per IP address. Further connections are closed \
+         immediately.",
     )
     .in_cluster_only(),
     Key::integer(
@@ -556,7 +600,7 @@ pub const KEYS: &[Key] = &[
         600 * SECOND_MS,
         100,
         DAY_MS,
-        "A Kafka connection on which nothing moves for this long is closed.",
+        "A Kafka connection with no traffic for this long is closed.",
     )
     .in_cluster_only(),
     Key::new(
@@ -570,29 +614,33 @@ pub const KEYS: &[Key] = &[
         10_000,
         1,
         1_000_000,
-        "gRPC connections open at a time; further ones are closed at once.",
+        "Maximum open gRPC connections. Further connections are closed immediately.",
     ),
     Key::integer(
         "gateway.grpc.connections_per_ip_max",
         1_000_000,
         1,
         1_000_000,
-        "gRPC connections of one IP address open at a time; further ones are closed at once. Behind an edge, all come from its address.",
+        "Maximum open gRPC connections per IP address. Further connections are closed immediately. \
+         Behind an edge, all connections come from the edge's address.",
     ),
     Key::integer(
         "gateway.grpc.calls_max",
         8192,
         1,
         1_000_000,
-        "Calls served at a time, streams included; further ones are refused at once with RESOURCE_EXHAUSTED.",
+        "Maximum concurrent calls, including streams. Further calls are rejected immediately with \
+         RESOURCE_EXHAUSTED.",
     ),
     Key::integer(
         "gateway.grpc.request_bytes_max",
         256 * MIB,
         72 * MIB,
         4 * GIB - 1,
-        "Memory for request messages of all gRPC calls; one may have half of what is left, or its call is refused with RESOURCE_EXHAUSTED.",
-    ).within_memory(8),
+        "Memory for the request messages of all gRPC calls. A call is rejected with \
+         RESOURCE_EXHAUSTED if its message needs more than half of the remaining memory.",
+    )
+    .within_memory(8),
     Key::new(
         "edge.kafka.address",
         Kind::Address,
@@ -604,7 +652,8 @@ pub const KEYS: &[Key] = &[
         "edge.kafka.gateways",
         Kind::Endpoints,
         Default::Text("gateway:9092"),
-        "Where gateways serve Kafka clients: addresses, comma-separated; a host name stands for all the addresses it has.",
+        "Comma-separated addresses of the gateways' Kafka listeners. All addresses that a host \
+         name resolves to are used.",
     )
     .in_cluster_only(),
     Key::new(
@@ -618,21 +667,23 @@ pub const KEYS: &[Key] = &[
         "edge.grpc.gateways",
         Kind::Endpoints,
         Default::Text("gateway:50051"),
-        "Where gateways serve gRPC clients: addresses, comma-separated; a host name stands for all the addresses it has.",
+        "Comma-separated addresses of the gateways' gRPC listeners. All addresses that a host name \
+         resolves to are used.",
     )
     .in_cluster_only(),
     Key::new(
         "edge.http.address",
         Kind::Address,
         Default::Text("127.0.0.1:8081"),
-        "Address of the edge for the HTTP listener of gateways, with metrics and health.",
+        "Address at which the edge proxies the gateways' HTTP listeners (metrics and health).",
     )
     .in_cluster_only(),
     Key::new(
         "edge.http.gateways",
         Kind::Endpoints,
         Default::Text("gateway:8080"),
-        "Where gateways serve the HTTP listener of gateways, with metrics and health: addresses, comma-separated; a host name stands for all the addresses it has.",
+        "Comma-separated addresses of the gateways' HTTP listeners (metrics and health). All \
+         addresses that a host name resolves to are used.",
     )
     .in_cluster_only(),
     Key::integer(
@@ -640,14 +691,14 @@ pub const KEYS: &[Key] = &[
         10_000,
         1,
         1_000_000,
-        "Connections open at a time on each listener of the edge; further ones wait to be accepted.",
+        "Maximum open connections per edge listener. Further connections wait to be accepted.",
     )
     .in_cluster_only(),
     Key::new(
         "coordinator.rack",
         Kind::Name,
         Default::Text(""),
-        "Where the coordinator stands, as Kafka clients are told.",
+        "Rack of the coordinator, as reported to Kafka clients.",
     )
     .in_cluster_only(),
     Key::integer(
@@ -655,20 +706,22 @@ pub const KEYS: &[Key] = &[
         2 * SECOND_MS,
         100,
         HOUR_MS,
-        "How often the coordinator shows the controller that it is alive.",
+        "How often the coordinator sends a heartbeat to the controller.",
     ),
     Key::integer(
         "coordinator.session_timeout_ms",
         9 * SECOND_MS,
         1000,
         HOUR_MS,
-        "How long after its last answered heartbeat the coordinator counts as alive; as long as the controllers' `broker.session_timeout_ms`, or less.",
+        "How long the coordinator's session stays valid after its last acknowledged heartbeat. \
+         Keep it at or below the controllers' `broker.session_timeout_ms`.",
     ),
     Key::new(
         "coordinator.auto_create_topics",
         Kind::Boolean,
         Default::Boolean(true),
-        "Whether a Kafka client that asks this coordinator for an unknown topic and allows its creation gets it.",
+        "Whether an unknown topic is created when a Kafka client requests it from this coordinator \
+         and allows automatic creation.",
     )
     .in_cluster_only(),
     Key::new(
@@ -682,7 +735,7 @@ pub const KEYS: &[Key] = &[
         "coordinator.kafka.advertised_host",
         Kind::Host,
         Default::HostOf("coordinator.kafka.address"),
-        "Host that clients are told to connect to.",
+        "Host advertised to clients.",
     )
     .in_cluster_only(),
     Key::integer(
@@ -690,7 +743,7 @@ pub const KEYS: &[Key] = &[
         0,
         0,
         65_535,
-        "Port that clients are told to connect to; 0 is the port listened on.",
+        "Port advertised to clients. 0 means the listener's port.",
     )
     .in_cluster_only(),
     Key::new(
@@ -704,7 +757,7 @@ pub const KEYS: &[Key] = &[
         "coordinator.internal.advertised_host",
         Kind::Host,
         Default::HostOf("coordinator.internal.address"),
-        "Host that gateways are told to connect to.",
+        "Host advertised to gateways.",
     )
     .in_cluster_only(),
     Key::integer(
@@ -712,7 +765,7 @@ pub const KEYS: &[Key] = &[
         0,
         0,
         65_535,
-        "Port that gateways are told to connect to; 0 is the port listened on.",
+        "Port advertised to gateways. 0 means the listener's port.",
     )
     .in_cluster_only(),
     Key::integer(
@@ -720,35 +773,40 @@ pub const KEYS: &[Key] = &[
         10_000,
         1,
         1_000_000,
-        "Members of one group.",
-    ).sets("group.max.size"),
+        "Maximum number of members in a group.",
+    )
+    .sets("group.max.size"),
     Key::integer(
         "coordinator.groups.initial_rebalance_delay_ms",
         3 * SECOND_MS,
         0,
         HOUR_MS,
-        "How long an empty group of the classic protocol waits for more members when the first one joins.",
-    ).sets("group.initial.rebalance.delay.ms"),
+        "How long an empty classic-protocol group waits for more members after the first one \
+         joins.",
+    )
+    .sets("group.initial.rebalance.delay.ms"),
     Key::integer(
         "coordinator.groups.session_timeout_min_ms",
         6 * SECOND_MS,
         1,
         DAY_MS,
-        "Shortest session timeout that a member of the classic protocol may ask for.",
-    ).sets("group.min.session.timeout.ms"),
+        "Minimum session timeout that a classic-protocol member may request.",
+    )
+    .sets("group.min.session.timeout.ms"),
     Key::integer(
         "coordinator.groups.session_timeout_max_ms",
         1_800 * SECOND_MS,
         1,
         DAY_MS,
-        "Longest session timeout that a member of the classic protocol may ask for.",
-    ).sets("group.max.session.timeout.ms"),
+        "Maximum session timeout that a classic-protocol member may request.",
+    )
+    .sets("group.max.session.timeout.ms"),
     Key::integer(
         "coordinator.groups.consumer_heartbeat_interval_ms",
         5 * SECOND_MS,
         100,
         HOUR_MS,
-        "How often members of the consumer protocol are told to send heartbeats, in groups for which nothing else is set.",
+        "Default heartbeat interval for members of consumer-protocol groups.",
     )
     .sets("group.consumer.heartbeat.interval.ms"),
     Key::integer(
@@ -756,7 +814,8 @@ pub const KEYS: &[Key] = &[
         5 * SECOND_MS,
         100,
         HOUR_MS,
-        "Shortest `consumer.heartbeat.interval.ms` that a single group may be given. The controllers go by it.",
+        "Minimum for the group config `consumer.heartbeat.interval.ms`. Enforced by the \
+         controllers.",
     )
     .sets("group.consumer.min.heartbeat.interval.ms"),
     Key::integer(
@@ -764,7 +823,8 @@ pub const KEYS: &[Key] = &[
         15 * SECOND_MS,
         100,
         HOUR_MS,
-        "Longest `consumer.heartbeat.interval.ms` that a single group may be given. The controllers go by it.",
+        "Maximum for the group config `consumer.heartbeat.interval.ms`. Enforced by the \
+         controllers.",
     )
     .sets("group.consumer.max.heartbeat.interval.ms"),
     Key::integer(
@@ -772,7 +832,7 @@ pub const KEYS: &[Key] = &[
         45 * SECOND_MS,
         200,
         DAY_MS,
-        "How long a member of the consumer protocol may be silent, in groups for which nothing else is set.",
+        "Default session timeout for members of consumer-protocol groups.",
     )
     .sets("group.consumer.session.timeout.ms"),
     Key::integer(
@@ -780,7 +840,7 @@ pub const KEYS: &[Key] = &[
         45 * SECOND_MS,
         200,
         DAY_MS,
-        "Shortest `consumer.session.timeout.ms` that a single group may be given. The controllers go by it.",
+        "Minimum for the group config `consumer.session.timeout.ms`. Enforced by the controllers.",
     )
     .sets("group.consumer.min.session.timeout.ms"),
     Key::integer(
@@ -788,33 +848,38 @@ pub const KEYS: &[Key] = &[
         60 * SECOND_MS,
         200,
         DAY_MS,
-        "Longest `consumer.session.timeout.ms` that a single group may be given. The controllers go by it.",
+        "Maximum for the group config `consumer.session.timeout.ms`. Enforced by the controllers.",
     )
     .sets("group.consumer.max.session.timeout.ms"),
     Key::new(
         "coordinator.groups.consumer_assignor",
         Kind::Choice(GroupAssignor::NAMES),
         Default::Text("uniform"),
-        "By which rule the coordinator assigns in groups of the consumer protocol in which no member asks for one. The first of Kafka's `group.consumer.assignors`.",
+        "Assignor for consumer-protocol groups in which no member requests one. The first entry of \
+         Kafka's `group.consumer.assignors`.",
     ),
     Key::new(
         "coordinator.groups.consumer_migration",
         Kind::Choice(GroupMigration::NAMES),
         Default::Text("bidirectional"),
-        "Which groups may change their protocol while they have members: from the classic to the consumer protocol (upgrade), back (downgrade), both, or none.",
-    ).sets("group.consumer.migration.policy"),
+        "Protocol changes allowed for a group that has members: classic to consumer (`upgrade`), \
+         consumer to classic (`downgrade`), both, or neither.",
+    )
+    .sets("group.consumer.migration.policy"),
     Key::integer(
         "coordinator.groups.offsets_retention_ms",
         7 * DAY_MS,
         1,
         UNBOUNDED,
-        "How long committed offsets outlive the last use of their group. Kafka's `offsets.retention.minutes`.",
+        "How long committed offsets are kept after their group was last used. Kafka's \
+         `offsets.retention.minutes`.",
     ),
     Key::integer(
         "coordinator.groups.offset_metadata_bytes_max",
         4 * KIB,
         0,
         MIB / 2,
-        "Longest text that may be kept with a committed offset.",
-    ).sets("offset.metadata.max.bytes"),
+        "Maximum size of the metadata stored with a committed offset.",
+    )
+    .sets("offset.metadata.max.bytes"),
 ];
