@@ -28,10 +28,10 @@ const LENGTH_BYTES: usize = 4;
 pub(crate) struct Bare {
     #[arg(long, default_value = "127.0.0.1:9092")]
     address: SocketAddr,
-    /// Existing directory on the disk that is to be measured. Gets a file for each connection.
+    /// Existing directory on the disk to measure. One file is created per connection.
     #[arg(long)]
     dir: PathBuf,
-    /// Write behind what is there, as into a segment, and not over and over the same blocks, as into a journal.
+    /// Append to the file like a segment, instead of overwriting the same blocks like a journal.
     #[arg(long)]
     growing: bool,
 }
@@ -44,7 +44,7 @@ pub(crate) fn run(arguments: &Bare) -> Result<(), Error> {
         let growing = arguments.growing;
         thread::spawn(move || {
             if let Err(error) = serve(stream, &path, growing) {
-                eprintln!("a connection ended: {error}");
+                eprintln!("connection failed: {error}");
             }
         });
     }
@@ -89,12 +89,12 @@ fn answer(received: &[u8]) -> Result<(usize, BytesMut, bool), Error> {
     while let Some(length) = received[whole..].first_chunk::<LENGTH_BYTES>() {
         let length = usize::try_from(u32::from_be_bytes(*length)).unwrap_or(usize::MAX);
         if length > BUFFER_BYTES - LENGTH_BYTES {
-            return Err(Error::Malformed("a request too large"));
+            return Err(Error::Malformed("request is too large"));
         }
         let Some(request) = received[whole + LENGTH_BYTES..].get(..length) else { break };
         // Api key, version, correlation id.
         let Some([key @ .., _, _, a, b, c, d]) = request.first_chunk::<8>() else {
-            return Err(Error::Malformed("a request too short"));
+            return Err(Error::Malformed("request is too short"));
         };
         let mut answer = BytesMut::new();
         answer.put_slice(&[*a, *b, *c, *d]);

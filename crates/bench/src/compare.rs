@@ -30,10 +30,10 @@ const SETTLING: Duration = Duration::from_secs(3);
 pub(crate) struct Compare {
     #[command(flatten)]
     site: Site,
-    /// Which loads.
+    /// Set of workloads to run.
     #[arg(long, value_enum, default_value = "sizes")]
     cases: Cases,
-    /// Runs of each system with each load.
+    /// Number of runs per system and workload.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: u32,
     /// Bytes of batches in each run.
@@ -50,11 +50,11 @@ enum Cases {
     Sizes,
     /// One connection, batches of 64 KiB, 1 and 1,000 partitions.
     Partitions,
-    /// One batch in flight, records of 1 KiB alone in a batch: how long an acknowledgement takes.
+    /// Acknowledgement latency: one batch in flight, one 1 KiB record per batch.
     Latency,
-    /// Eight connections that send 20, 60 and 120 MB/s in batches of 64 KiB, whatever the answers: how long those take.
+    /// Latency at fixed rates of 20, 60 and 120 MB/s: eight connections, batches of 64 KiB.
     Rates,
-    /// Every combination of protocol, record size, batch size and connections; ours only.
+    /// Every combination of protocol, record size, batch size and connections; Thalweg only.
     Matrix,
 }
 

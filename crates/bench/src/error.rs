@@ -9,11 +9,11 @@ use thalweg_types::ErrorCode;
 pub(crate) enum Error {
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("the broker answered {}", name(*.0))]
+    #[error("broker returned {}", name(*.0))]
     Broker(i16),
-    #[error("the gateway answered: {0}")]
+    #[error("gateway returned an error: {0}")]
     Gateway(String),
-    #[error("the server's answer makes no sense: {0}")]
+    #[error("protocol error: {0}")]
     Malformed(&'static str),
     #[error(transparent)]
     Batch(#[from] BatchError),
@@ -21,7 +21,7 @@ pub(crate) enum Error {
     NothingToSend,
     #[error("{0} was not ready after {1} seconds; see {2}")]
     NotReady(&'static str, u64, String),
-    #[error("no partition is led after {0} tries")]
+    #[error("cannot list offsets after {0} attempts; check that the partitions have leaders")]
     NotLed(u32),
 }
 

@@ -183,7 +183,10 @@ impl Open {
         let position = self.0.iter().position(|open| open.partition == fetched.partition);
         // One that was read to its end may bring more that has been written since.
         let Some(position) = position else { return Ok(()) };
-        let open = self.0.get_mut(position).ok_or(Error::Malformed("a partition"))?;
+        let open = self
+            .0
+            .get_mut(position)
+            .ok_or(Error::Malformed("unknown partition in the response"))?;
         for batches in &fetched.batches {
             open.next = taker.take(batches, open.next)?;
         }

@@ -63,12 +63,14 @@ pub(crate) fn fetch(
             let body = wire::fetch(topic, partition, next, arguments.fetch_bytes);
             let fetched = wire::read_fetched(connection.call(wire::FETCH, &body)?)?;
             if fetched.high_watermark < end {
-                return Err(Error::Malformed("the high watermark went back"));
+                return Err(Error::Malformed("the high watermark decreased"));
             }
             let before = next;
             next = taker.take(fetched.records, next)?;
             if next == before {
-                return Err(Error::Malformed("no whole batch before the end of the partition"));
+                return Err(Error::Malformed(
+                    "fetch returned no complete batch before the end of the partition",
+                ));
             }
         }
     }

@@ -25,7 +25,7 @@ mod produce;
 mod recover;
 mod system;
 
-/// Moves records through a Kafka listener or a gRPC gateway and prints the figures.
+/// Measures throughput and latency of a Kafka listener or a gRPC gateway.
 #[derive(Debug, Parser)]
 #[command(name = "thalweg-bench", version)]
 #[command(after_help = "Examples:
@@ -44,13 +44,14 @@ struct Cli {
 enum Command {
     /// Write a file's lines, or generated records, with acks=all.
     Produce(Produce),
-    /// Read partitions from their beginning to the end they have now.
+    /// Read partitions from the beginning to their current end.
     Fetch(Fetch),
     /// Run systems side by side, a fresh process and directory for each run, and print medians and ratios as Markdown.
     Compare(compare::Compare),
     /// Kill a server under load and print how long it takes to acknowledge again.
     Recover(recover::Recover),
-    /// Serve `produce` with the least that a durable answer needs: what that costs is the machine's.
+    /// Run a minimal server for `produce` that only writes and flushes, as a baseline for this
+    /// machine.
     Bare(bare::Bare),
 }
 
@@ -73,10 +74,10 @@ struct Place {
     /// First partition to use.
     #[arg(long, default_value_t = 0)]
     partition: i32,
-    /// Partitions to use, from the first one on; shared out among the connections.
+    /// Number of partitions to use, starting at --partition; divided among the connections.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(i32).range(1..=100_000))]
     partitions: i32,
-    /// Connections, each with a thread of its own.
+    /// Number of connections, each with its own thread.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1024))]
     connections: u32,
     /// Process whose CPU time and memory are reported.
@@ -88,22 +89,24 @@ struct Place {
 struct Produce {
     #[command(flatten)]
     place: Place,
-    /// One record for each line of this file, empty lines included, to the first partition over one connection.
+    /// Send each line of this file as a record, including empty lines. Uses one connection and the
+    /// first partition.
     #[arg(long, conflicts_with_all = ["bytes", "record_bytes", "connections", "partitions"])]
     file: Option<PathBuf>,
-    /// Without a file: bytes of batches to send over all connections, the same batch again and again.
+    /// Total bytes to send over all connections, by repeating one generated batch.
     #[arg(long, default_value_t = 1 << 30)]
     bytes: u64,
-    /// Without a file: bytes of each record's value.
+    /// Size of each generated record value, in bytes.
     #[arg(long, default_value_t = 1024, value_parser = clap::value_parser!(u32).range(1..=1 << 20))]
     record_bytes: u32,
-    /// A batch is sent before it grows past this many bytes, uncompressed.
+    /// Maximum batch size in bytes, before compression.
     #[arg(long, default_value_t = 64 * 1024, value_parser = clap::value_parser!(u32).range(1..=1 << 24))]
     batch_bytes: u32,
-    /// Batches sent and not yet answered on each connection; the Java client's default is the default here.
+    /// Maximum unacknowledged batches per connection. The default matches the Java client.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1024))]
     in_flight: u32,
-    /// Bytes a second to send over all connections, which then take turns with one batch each; times count from when a batch was due.
+    /// Total send rate in bytes per second. Connections take turns, one batch each. Latency is
+    /// measured from a batch's scheduled send time.
     #[arg(long, conflicts_with_all = ["in_flight", "file"])]
     rate: Option<u64>,
     #[arg(long, default_value = "none")]
@@ -117,7 +120,7 @@ struct Fetch {
     /// Write each record's value and a newline to this file; without it, batches are counted and dropped.
     #[arg(long, conflicts_with = "connections")]
     output: Option<PathBuf>,
-    /// Most bytes asked for at a time.
+    /// Maximum bytes per fetch.
     #[arg(long, default_value_t = 4 * 1024 * 1024, value_parser = clap::value_parser!(i32).range(1..=1 << 25))]
     fetch_bytes: i32,
 }

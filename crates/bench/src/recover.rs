@@ -29,7 +29,7 @@ pub(crate) struct Recover {
     /// Bytes of batches in the log before the kills.
     #[arg(long, default_value_t = 10_000_000_000)]
     bytes: u64,
-    /// Kills, each under load.
+    /// Number of times to kill the server under load.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: u32,
 }
@@ -63,7 +63,7 @@ fn kill_under_load(
     let restarted = running.kill_and_restart(&arguments.site, system)?;
     match loading.join() {
         Ok(true) => Ok(restarted),
-        _ => Err(Error::Malformed("the load did not notice the kill")),
+        _ => Err(Error::Malformed("the producer did not fail when the server was killed")),
     }
 }
 

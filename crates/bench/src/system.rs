@@ -34,10 +34,12 @@ pub(crate) struct Site {
     /// The `thalweg` program.
     #[arg(long, default_value = "target/release/thalweg")]
     thalweg: PathBuf,
-    /// Apache Kafka's jars; without them nothing is compared with it. `scripts/install-kafka` gets them.
+    /// Directory of Apache Kafka's jars, from `scripts/install-kafka`. Without it, only Thalweg is
+    /// measured.
     #[arg(long)]
     pub(crate) kafka_jars: Option<PathBuf>,
-    /// Directory for data and logs, on the file system that is to be measured. The data of earlier runs there is deleted.
+    /// Directory for data and logs, on the file system to measure. Data from earlier runs in it is
+    /// deleted.
     #[arg(long, default_value = "target/compare")]
     work: PathBuf,
 }

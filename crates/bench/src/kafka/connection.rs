@@ -81,14 +81,16 @@ impl Connection {
         self.stream.read_exact(&mut length)?;
         let length = usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX);
         if length > FRAME_BYTES_MAX {
-            return Err(Error::Malformed("an enormous frame"));
+            return Err(Error::Malformed("response is too large"));
         }
         self.answer.resize(length, 0);
         self.stream.read_exact(&mut self.answer)?;
-        let (id, body) =
-            self.answer.split_first_chunk().ok_or(Error::Malformed("an empty frame"))?;
+        let (id, body) = self
+            .answer
+            .split_first_chunk()
+            .ok_or(Error::Malformed("response has no correlation id"))?;
         if i32::from_be_bytes(*id) != self.received {
-            return Err(Error::Malformed("answers out of order"));
+            return Err(Error::Malformed("responses are out of order"));
         }
         self.received += 1;
         Ok(body)

@@ -74,7 +74,10 @@ pub(crate) fn read_fetched(body: &[u8]) -> Result<Fetched<'_>, Error> {
         fields.take::<16>()?; // An aborted transaction.
     }
     let length = usize::try_from(fields.i32()?).unwrap_or(0);
-    let records = fields.0.get(..length).ok_or(Error::Malformed("records beyond the frame"))?;
+    let records = fields
+        .0
+        .get(..length)
+        .ok_or(Error::Malformed("records extend past the end of the response"))?;
     Ok(Fetched { high_watermark, records })
 }
 
@@ -150,7 +153,7 @@ impl Fields<'_> {
     fn partition(&mut self) -> Result<(), Error> {
         self.topic()?;
         if self.i32()? != 1 {
-            return Err(Error::Malformed("not one partition"));
+            return Err(Error::Malformed("expected exactly one partition in the response"));
         }
         self.i32()?;
         self.no_error()
@@ -159,10 +162,10 @@ impl Fields<'_> {
     /// One topic, up to the fields after its name.
     fn topic(&mut self) -> Result<(), Error> {
         if self.i32()? != 1 {
-            return Err(Error::Malformed("not one topic"));
+            return Err(Error::Malformed("expected exactly one topic in the response"));
         }
         let name_bytes = usize::try_from(self.i16()?).unwrap_or(0);
-        self.0 = self.0.get(name_bytes..).ok_or(Error::Malformed("too short"))?;
+        self.0 = self.0.get(name_bytes..).ok_or(Error::Malformed("response is truncated"))?;
         Ok(())
     }
 
@@ -186,7 +189,8 @@ impl Fields<'_> {
     }
 
     fn take<const COUNT: usize>(&mut self) -> Result<[u8; COUNT], Error> {
-        let (field, rest) = self.0.split_first_chunk().ok_or(Error::Malformed("too short"))?;
+        let (field, rest) =
+            self.0.split_first_chunk().ok_or(Error::Malformed("response is truncated"))?;
         self.0 = rest;
         Ok(*field)
     }

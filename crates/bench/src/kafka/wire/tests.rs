@@ -27,7 +27,7 @@ fn produced(error: i16) -> BytesMut {
 fn an_answer_gives_its_offset_or_the_brokers_error() {
     assert_eq!(read_produced(&produced(0)).expect("no error"), 42);
     let error = read_produced(&produced(3)).expect_err("an error");
-    assert_eq!(error.to_string(), "the broker answered UNKNOWN_TOPIC_OR_PARTITION");
+    assert_eq!(error.to_string(), "broker returned UNKNOWN_TOPIC_OR_PARTITION");
 }
 
 #[test]
