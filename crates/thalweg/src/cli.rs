@@ -29,7 +29,7 @@ pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
 
-    /// gRPC address of the system, for the client commands.
+    /// gRPC address that client commands connect to.
     #[arg(
         long,
         global = true,
@@ -44,37 +44,37 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Run the whole system in this process: controller, broker, coordinator and gateway.
     Standalone(Box<services::Standalone>),
-    /// Run a controller of a cluster: one of those that vote and decide.
+    /// Run a controller, a member of the quorum that manages cluster metadata.
     Controller(Box<services::Controller>),
-    /// Run a broker of a cluster: it stores partitions and serves Kafka clients.
+    /// Run a broker, which stores partitions and serves Kafka clients.
     Broker(Box<services::Broker>),
-    /// Run a coordinator of a cluster: it serves consumer groups and their offsets.
+    /// Run a coordinator, which manages consumer groups and their offsets.
     Coordinator(Box<services::Coordinator>),
-    /// Run a gateway of a cluster: it serves gRPC clients.
+    /// Run a gateway, which routes gRPC and Kafka requests to the cluster.
     Gateway(Box<services::Gateway>),
-    /// Give several gateways one address: connections are passed on to them.
+    /// Run a TCP proxy that puts several gateways behind one address.
     Edge(Box<services::Edge>),
     /// Create, delete, list and describe topics.
     #[command(subcommand)]
     Topic(Topic),
     /// Write records to a topic, one for each line of standard input or a file.
     Produce(Produce),
-    /// Read records of a topic.
+    /// Read records from a topic.
     Consume(Consume),
-    /// Look at consumer groups, and set where they read on.
+    /// Inspect and delete consumer groups, and reset their offsets.
     #[command(subcommand)]
     Group(group::Group),
-    /// Show and change the configs of topics and brokers.
+    /// Show and change the configs of topics, groups and brokers.
     #[command(subcommand)]
     Config(config::Config),
-    /// Look at the nodes, move partitions, elect leaders, stop brokers.
+    /// Inspect nodes, reassign partitions, elect leaders and stop brokers.
     #[command(subcommand)]
     Cluster(cluster::Cluster),
-    /// Look for what is wrong: in a running cluster, or on this machine before a node starts.
+    /// Check a running cluster for problems, or check this machine before starting a node.
     Doctor(doctor::Doctor),
-    /// Ask a process of this machine whether it is ready; the exit code tells.
+    /// Check whether a local process is ready; exit with 0 if it is.
     Health(Health),
-    /// Look at the files of a data directory, without a server.
+    /// Inspect the files of a data directory, without a server.
     #[command(subcommand)]
     Log(Log),
     /// Write a completion script for a shell to standard output.
@@ -96,10 +96,10 @@ pub(crate) struct Health {
         default_value = "127.0.0.1:8080"
     )]
     pub(crate) http_address: SocketAddr,
-    /// Ask only whether it lives, not whether it is ready.
+    /// Check liveness instead of readiness.
     #[arg(long)]
     pub(crate) live: bool,
-    /// Seconds to wait for the answer.
+    /// Seconds to wait for the response.
     #[arg(long, value_name = "SECONDS", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=60))]
     pub(crate) timeout: u32,
 }
@@ -111,22 +111,22 @@ pub(crate) enum Topic {
   thalweg topic create orders --partitions 3 --config retention.ms=1d")]
     Create {
         name: TopicName,
-        /// Number of partitions [default: the cluster's].
+        /// Number of partitions [default: the cluster default].
         #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
         partitions: Option<u32>,
-        /// Replicas of each partition [default: the cluster's].
+        /// Number of replicas per partition [default: the cluster default].
         #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
         replication_factor: Option<u32>,
-        /// A topic config by Kafka's name; may be repeated.
+        /// Topic config, named as in Kafka; may be repeated.
         #[arg(long = "config", value_name = "NAME=VALUE")]
         configs: Vec<Config>,
-        /// Succeed when a topic of that name is there already, whatever it looks like.
+        /// Succeed if the topic already exists, even with different settings.
         #[arg(long)]
         if_not_exists: bool,
         #[command(flatten)]
         output: Output,
     },
-    /// Delete topics with all their records, for good.
+    /// Permanently delete topics and all their records.
     #[command(after_help = "Example:
   thalweg topic delete orders returns")]
     Delete {
@@ -139,7 +139,7 @@ pub(crate) enum Topic {
     #[command(after_help = "Example:
   thalweg topic list --output json")]
     List {
-        /// Also the topics the system keeps for itself.
+        /// Include internal topics.
         #[arg(long)]
         internal: bool,
         #[command(flatten)]
@@ -154,12 +154,12 @@ pub(crate) enum Topic {
         #[command(flatten)]
         output: Output,
     },
-    /// Give a topic more partitions.
+    /// Add partitions to a topic.
     #[command(after_help = "Example:
   thalweg topic add-partitions orders --partitions 6")]
     AddPartitions {
         name: TopicName,
-        /// Partitions the topic shall have afterwards.
+        /// New total number of partitions.
         #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
         partitions: u32,
         #[command(flatten)]
@@ -169,7 +169,7 @@ pub(crate) enum Topic {
 
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct Output {
-    /// Form of the answer.
+    /// Output format.
     #[arg(long = "output", value_enum, default_value_t = OutputFormat::Table, value_name = "FORMAT")]
     pub(crate) format: OutputFormat,
 }
@@ -186,29 +186,28 @@ pub(crate) enum OutputFormat {
   printf 'alice:12\\nbob:7\\n' | thalweg produce orders --key-separator :
   thalweg consume orders --output json | thalweg produce copy --input json
 
-Each line is one record, without its line end; empty lines and a last line
-without newline are records too. Records with a key go to the partition of the
-key's hash, as with Kafka's clients; records without one go to all partitions in
-turn, a batch at a time.")]
+Each line is one record, without its line ending. Empty lines and a last line
+without a newline are records too. Records with a key are partitioned by its
+hash, as in Kafka's clients. Records without a key are distributed round-robin,
+one batch at a time.")]
 pub(crate) struct Produce {
     pub(crate) topic: TopicName,
     /// File to read instead of standard input.
     #[arg(long, value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,
-    /// What the lines are.
+    /// Input format.
     #[arg(long, value_enum, default_value_t = InputFormat::Text, value_name = "FORMAT")]
     pub(crate) input: InputFormat,
-    /// A header for every record; may be repeated.
+    /// Header to add to every record; may be repeated.
     #[arg(long = "header", short = 'H', value_name = "NAME=VALUE")]
     pub(crate) headers: Vec<Header>,
-    /// What ends the key in each line; a line without it has no key. Escapes: \t \n \r \0 \\ \xNN.
+    /// Separator between key and value; a line without it has no key. Escapes: \t \n \r \0 \\ \xNN.
     #[arg(long, value_name = "TEXT")]
     pub(crate) key_separator: Option<Delimiter>,
     /// Partition for all records.
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(i32).range(0..))]
     pub(crate) partition: Option<i32>,
-    /// Offset that the first record must get; if the partition has another end by then, nothing is written. The records behind it must follow
-    /// without a gap.
+    /// Write only if the first record gets this offset. Later records must follow without a gap.
     #[arg(
         long,
         value_name = "OFFSET",
@@ -216,13 +215,13 @@ pub(crate) struct Produce {
         value_parser = clap::value_parser!(i64).range(0..)
     )]
     pub(crate) expected_offset: Option<i64>,
-    /// When a record counts as written: 0 (sent), 1 (the leader has it), all (every in-sync replica has it).
+    /// Acknowledgements to wait for: 0 (none), 1 (the leader) or all (every in-sync replica).
     #[arg(long, default_value = "all")]
     pub(crate) acks: Acks,
     /// none, gzip, snappy, lz4 or zstd.
     #[arg(long, default_value = "none", value_name = "CODEC")]
     pub(crate) compression: CompressionType,
-    /// Bytes of records put into one batch, before compression; a larger record gets a batch of its own.
+    /// Maximum batch size before compression. A larger record gets its own batch.
     #[arg(
         long,
         value_name = "BYTES",
@@ -230,22 +229,24 @@ pub(crate) struct Produce {
         value_parser = clap::value_parser!(u32).range(1..=32 * 1024 * 1024)
     )]
     pub(crate) batch_bytes: u32,
-    /// How long a batch is sent again after errors that may pass; it is stored once all the same. Units: ms, s, m, h.
+    /// How long to retry a batch after retriable errors. Retries do not create duplicates. Units:
+    /// ms, s, m, h.
     #[arg(long, value_name = "TIME", default_value = "2m")]
     pub(crate) delivery_timeout: Span,
     /// Create the topic with the cluster's defaults if it does not exist.
     #[arg(long)]
     pub(crate) create_topic: bool,
-    /// Form of the figures at the end: a line on standard error, or JSON on standard output.
+    /// Format of the final summary: a line on standard error, or JSON on standard output.
     #[arg(long = "output", value_enum, default_value_t = OutputFormat::Table, value_name = "FORMAT")]
     pub(crate) output: OutputFormat,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum InputFormat {
-    /// Without a byte-order mark, and without the CR of each line if the first line ends in CRLF.
+    /// Lines of text. Strips a byte-order mark, and each line's trailing CR if the first line ends
+    /// in CRLF.
     Text,
-    /// Every byte between two newlines.
+    /// Keeps every byte between two newlines.
     Raw,
     /// Objects as `consume --output json` writes them. Key, value, headers and timestamp are kept; topic, partition and offset are ignored.
     Json,
@@ -260,17 +261,18 @@ pub(crate) enum InputFormat {
   thalweg consume orders --from 1h
   thalweg consume orders --group billing
 
-Without --follow it ends at the end of the topic as it was at the start. Records
-of one partition come in order; those of several partitions are interleaved. As
-a member of a group it goes on until --count or an interrupt; what was written
-out is committed, and --from says where the group begins that has committed
-nothing.")]
+Without --follow, the command stops at the end offsets that the topic had when
+it started. Records of one partition are in order; partitions are interleaved.
+
+With --group, it runs until --count is reached or it is interrupted, and
+commits the offsets of the records it has printed. --from then applies only to
+partitions without a committed offset.")]
 pub(crate) struct Consume {
     pub(crate) topic: TopicName,
     /// Partition to read; may be repeated [default: all].
     #[arg(long = "partition", value_name = "NUMBER", value_parser = clap::value_parser!(i32).range(0..))]
     pub(crate) partitions: Vec<i32>,
-    /// Read as a member of this group, together with its other members.
+    /// Read as a member of this consumer group.
     #[arg(
         long,
         value_name = "GROUP",
@@ -278,35 +280,39 @@ pub(crate) struct Consume {
         conflicts_with_all = ["partitions", "follow"]
     )]
     pub(crate) group: Option<String>,
-    /// How the group agrees on who reads what: consumer lets the coordinator decide, classic one of the members.
+    /// Group protocol. Partitions are assigned by the coordinator (consumer) or by one of the
+    /// members (classic).
     #[arg(long, value_enum, default_value_t = GroupProtocol::Consumer, requires = "group")]
     pub(crate) protocol: GroupProtocol,
-    /// By which rule: uniform or range; with --protocol classic range, roundrobin, sticky, cooperative-sticky, or several with commas.
+    /// Partition assignor: uniform or range. With --protocol classic: range, roundrobin, sticky,
+    /// cooperative-sticky, or a comma-separated list.
     #[arg(long, value_name = "NAME", requires = "group")]
     pub(crate) assignor: Option<String>,
-    /// Where to begin: earliest or beginning, latest or end, an offset, -10 for the last ten of each partition, a time ago (1h), a date or time (UTC
-    /// unless it has a zone), or @ and milliseconds since 1970.
+    /// Start position: earliest or beginning, latest or end, an offset, -10 for the last ten
+    /// records of each partition, an age (1h), a date or time (UTC by default), or @ followed by
+    /// milliseconds since 1970.
     #[arg(long, default_value = "earliest", value_name = "POSITION", allow_hyphen_values = true)]
     pub(crate) from: StartAt,
-    /// End after this many records.
+    /// Exit after this many records.
     #[arg(long, value_name = "RECORDS")]
     pub(crate) count: Option<u64>,
-    /// Go on with records as they come.
+    /// Keep waiting for new records.
     #[arg(long, short)]
     pub(crate) follow: bool,
-    /// Where this reader is, as brokers name their racks: in-sync replicas there are read, not leaders elsewhere.
+    /// Rack of this consumer. An in-sync replica in this rack is preferred over a leader in another
+    /// rack.
     #[arg(long, value_name = "RACK")]
     pub(crate) rack: Option<String>,
-    /// raw: values and nothing else; json: an object for each line; table: for people.
+    /// Output format: raw (values only), json (one object per line) or table.
     #[arg(long, value_enum, default_value_t = RecordFormat::Raw, value_name = "FORMAT")]
     pub(crate) output: RecordFormat,
-    /// What follows each value in raw output. Escapes: \t \n \r \0 \\ \xNN.
+    /// Text to print after each value in raw output. Escapes: \t \n \r \0 \\ \xNN.
     #[arg(long, value_name = "TEXT", default_value = "\\n")]
     pub(crate) delimiter: Delimiter,
-    /// Put nothing between values in raw output.
+    /// Print no delimiter between values in raw output.
     #[arg(long, conflicts_with = "delimiter")]
     pub(crate) no_delimiter: bool,
-    /// Write key, this, and value in raw output.
+    /// Print the key and this separator before each value in raw output.
     #[arg(long, value_name = "TEXT")]
     pub(crate) key_separator: Option<Delimiter>,
 }
@@ -319,9 +325,9 @@ pub(crate) enum GroupProtocol {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Log {
-    /// Show the batches of a partition's folder or of one segment.
+    /// Show the batches in a partition directory or a segment.
     Dump(LogDump),
-    /// Check a partition's folder, or all folders of a data directory, for damage.
+    /// Check a partition directory or a whole data directory for corruption.
     Verify(LogVerify),
 }
 
@@ -331,16 +337,17 @@ pub(crate) enum Log {
   thalweg log dump /var/lib/thalweg/logs/orders-0/00000000000000000000.log \\
       --records --output json
 
-Reads only, and takes no lock: it works on a copy and beside a running server,
-whose newest records may be in its journal only. JSON is an object for each
-line. PRODUCER is id/epoch/first sequence.
-Exit code: 0 when all batches are sound, 1 when some are damaged, 2 for wrong
-usage.")]
+The command is read-only and takes no lock, so it works on a copy or while the
+server runs. A running server may have its newest records only in the journal.
+JSON output has one object per line. PRODUCER is id/epoch/first sequence.
+
+Exit code: 0 if all batches are valid, 1 if any is corrupt, 2 for a usage
+error.")]
 pub(crate) struct LogDump {
-    /// A partition's folder, or a segment (00000000000000000000.log) in one.
+    /// Partition directory, or a segment (00000000000000000000.log) in one.
     #[arg(value_name = "FOLDER|SEGMENT")]
     pub(crate) path: PathBuf,
-    /// Also the records of each batch.
+    /// Also show the records of each batch.
     #[arg(long)]
     pub(crate) records: bool,
     #[command(flatten)]
@@ -352,12 +359,14 @@ pub(crate) struct LogDump {
   thalweg log verify /var/lib/thalweg
   thalweg log verify /var/lib/thalweg/logs/orders-0 --output json
 
-Compares checksums, offsets, leader epochs and indexes, reads only, and takes no
-lock. What a crash or a running server leaves behind the durable end is told as
-unfinished and is no damage: the journal has it.
-Exit code: 0 when all is sound, 1 when something is damaged, 2 for wrong usage.")]
+Checks checksums, offsets, leader epochs and indexes. The command is read-only
+and takes no lock. A crash or a running server can leave incomplete writes
+after the flushed part of a log. These are reported as unfinished, not as
+damage, because the journal has the data.
+
+Exit code: 0 if all data is valid, 1 if any is corrupt, 2 for a usage error.")]
 pub(crate) struct LogVerify {
-    /// A partition's folder, or a data directory.
+    /// Partition directory or data directory.
     #[arg(value_name = "FOLDER|DATA_DIR")]
     pub(crate) path: PathBuf,
     #[command(flatten)]

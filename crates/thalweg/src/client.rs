@@ -114,7 +114,7 @@ impl Server {
                 Err(Failure::refused(format!("topic {name}"), error))
             }
             Some(topic) => Ok(topic),
-            None => Err(Failure::Protocol(format!("no answer about topic {name}"))),
+            None => Err(Failure::Protocol(format!("no result for topic {name}"))),
         }
     }
 

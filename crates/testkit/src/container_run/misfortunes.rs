@@ -46,7 +46,10 @@ fn scaled_away_by_compose(containers: &Containers) {
     let scale = ["up", "--detach", "--no-recreate", "--no-deps", "--scale", "broker=2", "broker"];
     containers.run_script("compose", &scale).expect_success();
     let said = containers.run_script("scale-brokers", &["2"]).expect_failure();
-    assert!(said.contains("is gone and holds 1 replicas") && said.contains("dead ones"), "{said}");
+    assert!(
+        said.contains("is offline and holds 1 replicas") && said.contains("dead ones"),
+        "{said}"
+    );
     containers.run_script("scale-brokers", &["3"]).expect_success();
     containers.thalweg(&["topic", "delete", "left"]).expect_success();
 }

@@ -11,7 +11,7 @@ use super::values::{Rate, Span};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Cluster {
-    /// Show how the cluster is: nodes, and partitions that need attention.
+    /// Summarize the health of nodes and partitions.
     #[command(after_help = "Examples:
   thalweg cluster status
   thalweg cluster status --output json")]
@@ -19,69 +19,70 @@ pub(crate) enum Cluster {
         #[command(flatten)]
         output: Output,
     },
-    /// List the nodes, what each leads and holds, and where it is reached.
+    /// List nodes with their leader counts, replica counts and endpoints.
     #[command(after_help = "Example:
   thalweg cluster nodes")]
     Nodes {
         #[command(flatten)]
         output: Output,
     },
-    /// List the log directory of each live broker, what it holds and what is free.
+    /// List each live broker's log directory with its used and free space.
     #[command(after_help = "Example:
   thalweg cluster log-dirs")]
     LogDirs {
         #[command(flatten)]
         output: Output,
     },
-    /// List the controllers that keep the metadata, and how far each of them is.
+    /// List the controllers in the metadata quorum and their lag.
     #[command(after_help = "Example:
   thalweg cluster quorum")]
     Quorum {
         #[command(flatten)]
         output: Output,
     },
-    /// Even out what brokers hold and lead, such as after new ones came: show the plan, or carry it out.
+    /// Show or execute a plan that balances replicas and leaders across brokers.
     Rebalance(Rebalance),
     /// Move partitions to other brokers.
     Reassign(Reassign),
-    /// List the moves under way.
+    /// List reassignments in progress.
     #[command(after_help = "Example:
   thalweg cluster reassignments")]
     Reassignments {
         #[command(flatten)]
         output: Output,
     },
-    /// Give leadership back to the preferred leaders, or to what is left where nobody leads.
+    /// Elect preferred leaders, or run an unclean election for offline partitions.
     Elect(Elect),
-    /// Take brokers out of the cluster for good: they are emptied, stopped and forgotten.
+    /// Remove brokers permanently: move their replicas, then stop and unregister them.
     Decommission(Decommission),
-    /// Show or set the levels at which features of the whole cluster work.
+    /// Show or set cluster-wide feature levels.
     #[command(after_help = "Examples:
   thalweg cluster features
   thalweg cluster features group.version=1
   thalweg cluster features group.version=0 --downgrade
 
-Level 0 is off. Raise a level when every node runs a version that supports it.")]
+Level 0 disables a feature. Raise a level only after every node runs a version
+that supports it.")]
     Features {
-        /// Levels to set; all of them are set, or none.
+        /// Levels to set, applied atomically.
         #[arg(value_name = "NAME=LEVEL")]
         levels: Vec<FeatureLevel>,
         /// Lower the levels.
         #[arg(long, requires = "levels")]
         downgrade: bool,
-        /// Check everything, change nothing.
+        /// Validate the changes without applying them.
         #[arg(long, requires = "levels")]
         dry_run: bool,
         #[command(flatten)]
         output: Output,
     },
-    /// Stop a broker in good order: what it leads is given to others first.
+    /// Shut down a broker cleanly, after moving leadership to other brokers.
     #[command(after_help = "Examples:
   thalweg cluster shutdown-broker 3
   thalweg cluster shutdown-broker 3 --timeout 10m
 
-Returns when the broker is gone. Its process ends; a supervisor may start it
-again.")]
+Returns when the broker has shut down. Its process exits, so a supervisor may
+restart it.")]
     ShutdownBroker {
         #[arg(value_name = "ID", value_parser = clap::value_parser!(i32).range(1..))]
         node_id: i32,
@@ -91,13 +92,13 @@ again.")]
         #[command(flatten)]
         output: Output,
     },
-    /// Forget a broker that is gone for good.
+    /// Unregister a broker that will not return.
     #[command(after_help = "Example:
   thalweg cluster reassign --empty-broker 3 --wait \\
     && thalweg cluster shutdown-broker 3 \\
     && thalweg cluster unregister-broker 3
 
-A replica that is still assigned to it stays so, and counts as missing.")]
+Replicas still assigned to the broker stay assigned and count as missing.")]
     UnregisterBroker {
         #[arg(value_name = "ID", value_parser = clap::value_parser!(i32).range(1..))]
         node_id: i32,
@@ -113,21 +114,21 @@ A replica that is still assigned to it stays so, and counts as missing.")]
   thalweg cluster elect --unclean orders:0
   thalweg cluster elect --unclean --accept-data-loss orders:0
 
-Without partitions: all that their preferred leader does not lead, though it is
-in sync.
+If no partitions are given, elects the preferred leader wherever it is in sync
+but is not the current leader.
 
-With --unclean, the longest log that can be reached leads a partition that
-nobody leads. What only others have is LOST FOR GOOD, even if they come back.
-First wait for the replicas that are gone, if they may return. Without
---accept-data-loss nothing is changed: what every replica has is shown, and who
-would lead.")]
+With --unclean, the reachable replica with the longest log becomes the leader
+of a partition that has none. Records that exist only on other replicas are
+PERMANENTLY LOST, even if those replicas return. If they might return, wait for
+them instead. Without --accept-data-loss, the command only shows the state of
+each replica and which one would be elected.")]
 pub(crate) struct Elect {
     #[arg(value_name = "TOPIC:PARTITION", required_if_eq("unclean", "true"))]
     pub(crate) partitions: Vec<Partition>,
-    /// Let replicas lead that may lack records, where no other is left.
+    /// Allow an out-of-sync replica to become leader if no other is available.
     #[arg(long)]
     pub(crate) unclean: bool,
-    /// Do it, and give up what the new leaders lack.
+    /// Run the unclean election, losing any records that the new leaders lack.
     #[arg(long, requires = "unclean")]
     pub(crate) accept_data_loss: bool,
     #[command(flatten)]
@@ -142,34 +143,33 @@ pub(crate) struct Elect {
   thalweg cluster reassign --file moves.json
   thalweg cluster reassign --cancel orders:0
 
-The first broker of a partition is its preferred leader. A file is JSON as
-Kafka's kafka-reassign-partitions takes it:
+The first broker listed for a partition is its preferred leader. --file takes
+the JSON format of Kafka's kafka-reassign-partitions:
   {\"partitions\": [{\"topic\": \"orders\", \"partition\": 0, \"replicas\": [1, 2, 3]}]}
-Data is copied first; a replica that is to go serves until every new one is in
-sync.")]
+Old replicas keep serving until all new replicas are in sync.")]
 pub(crate) struct Reassign {
-    /// Partitions and their brokers to be.
+    /// Partitions and their target brokers.
     #[arg(value_name = "TOPIC:PARTITION=ID,ID", group = "choice")]
     pub(crate) targets: Vec<Target>,
-    /// A broker that shall hold nothing; may be repeated.
+    /// Move all replicas off this broker; may be repeated.
     #[arg(long = "empty-broker", value_name = "ID", group = "choice", value_parser = clap::value_parser!(i32).range(1..))]
     pub(crate) leaving: Vec<i32>,
-    /// Spread replicas evenly over the brokers, such as after new ones came.
+    /// Spread replicas evenly across brokers, for example after adding brokers.
     #[arg(long, group = "choice")]
     pub(crate) even_out: bool,
-    /// Most moves of an evening-out.
+    /// Maximum number of moves for --even-out.
     #[arg(long, value_name = "COUNT", requires = "even_out", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) moves: Option<u32>,
-    /// File with the moves.
+    /// JSON file with the reassignments.
     #[arg(long, value_name = "FILE", group = "choice")]
     pub(crate) file: Option<PathBuf>,
-    /// A partition whose move is taken back; may be repeated.
+    /// Cancel the reassignment of this partition; may be repeated.
     #[arg(long = "cancel", value_name = "TOPIC:PARTITION", group = "choice")]
     pub(crate) cancelled: Vec<Partition>,
-    /// Show the moves, begin none.
+    /// Show the moves without starting them.
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Return when the moves have ended.
+    /// Wait for the moves to finish.
     #[arg(long, conflicts_with = "dry_run")]
     pub(crate) wait: bool,
     /// How long to wait. Units: ms, s, m, h, d.
@@ -186,29 +186,34 @@ pub(crate) struct Reassign {
   thalweg cluster rebalance --execute --throttle 50MB
   thalweg cluster rebalance --cancel
 
-Without --execute nothing is changed: the moves are shown, what each copies, how
-even brokers would be, and how long it would take. With it, moves are begun a
-few at a time until all have ended, and then leadership goes to the preferred
-leaders. Broken off, it leaves what was begun going on: give it again, or
---cancel. The throttle is the broker config leader.replication.throttled.rate of
-all brokers while it goes on; what was there before is put back.")]
+Without --execute, the command only shows the plan: the moves, the bytes to
+copy, the resulting balance and, with --throttle, the estimated time. With
+--execute, it runs the moves a few at a time, then elects the preferred
+leaders.
+
+If the command is interrupted, moves already started continue. Run it again to
+resume, or use --cancel.
+
+--throttle sets leader.replication.throttled.rate for all brokers during the
+rebalance and restores the previous value afterwards.")]
 pub(crate) struct Rebalance {
-    /// Carry the plan out.
+    /// Execute the plan.
     #[arg(long)]
     pub(crate) execute: bool,
-    /// Take back every move that goes on, whoever has begun it.
+    /// Cancel all reassignments in progress, including those not started by this command.
     #[arg(long, conflicts_with_all = ["execute", "throttle", "moves"])]
     pub(crate) cancel: bool,
-    /// Bytes a second that each broker sends to replicas that catch up. Units: kB, MB, GB, KiB, MiB, GiB.
+    /// Maximum bytes per second that each broker sends to replicas that are catching up. Units: kB,
+    /// MB, GB, KiB, MiB, GiB.
     #[arg(long, value_name = "BYTES")]
     pub(crate) throttle: Option<Rate>,
-    /// Most partitions of the plan.
+    /// Maximum number of partitions in the plan.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) moves: Option<u32>,
-    /// Most moves under way at a time.
+    /// Maximum number of concurrent moves.
     #[arg(long, value_name = "COUNT", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) at_once: u32,
-    /// How long it may take altogether. Units: ms, s, m, h, d.
+    /// Time limit for the whole rebalance. Units: ms, s, m, h, d.
     #[arg(long, value_name = "TIME", default_value = "6h", requires = "execute")]
     pub(crate) timeout: Span,
     #[command(flatten)]
@@ -220,18 +225,21 @@ pub(crate) struct Rebalance {
   thalweg cluster decommission 4 --wait
   thalweg cluster decommission 4 5 --wait --keep-running
 
-Nothing is begun unless the others can hold every replica. From then on the
-brokers get nothing new (their config cordoned.log.dirs is *; take it back with
-thalweg config unset), and what they have is copied before it goes. Can be
-broken off and given again. Where something starts stopped processes again, use
---keep-running, remove them, and then thalweg cluster unregister-broker.")]
+The command starts only if enough brokers remain for every replica. It cordons
+the brokers so that they get no new replicas (cordoned.log.dirs=*; undo with
+`thalweg config unset`), then moves their replicas. It is safe to interrupt and
+run again.
+
+If a supervisor restarts stopped brokers, use --keep-running, remove the
+brokers from the supervisor, then run `thalweg cluster unregister-broker`.")]
 pub(crate) struct Decommission {
     #[arg(value_name = "ID", required = true, value_parser = clap::value_parser!(i32).range(1..))]
     pub(crate) node_ids: Vec<i32>,
-    /// Wait until they are empty, then stop and forget them. Without it: begin the moves and return.
+    /// Wait until the brokers are empty, then stop and unregister them. By default, only start the
+    /// moves.
     #[arg(long)]
     pub(crate) wait: bool,
-    /// Leave them running when they are empty.
+    /// Leave the brokers running once they are empty.
     #[arg(long, requires = "wait")]
     pub(crate) keep_running: bool,
     /// How long to wait. Units: ms, s, m, h, d.
@@ -283,10 +291,10 @@ impl FromStr for Partition {
             .rsplit_once(':')
             .ok_or_else(|| format!("{text:?} is not TOPIC:PARTITION, such as orders:0"))?;
         let topic = TopicName::new(topic)
-            .map_err(|rule| format!("{topic:?} is not the name of a topic: {rule}"))?;
+            .map_err(|rule| format!("{topic:?} is not a valid topic name: {rule}"))?;
         match index.parse() {
             Ok(index @ 0..) => Ok(Self { topic, index }),
-            _ => Err(format!("{index:?} is not the number of a partition, such as 0")),
+            _ => Err(format!("{index:?} is not a partition number, such as 0")),
         }
     }
 }
@@ -300,7 +308,7 @@ impl FromStr for Target {
         })?;
         let id = |id: &str| match id.trim().parse() {
             Ok(id @ 1..) => Ok(id),
-            _ => Err(format!("{id:?} is not the id of a broker, such as 1")),
+            _ => Err(format!("{id:?} is not a broker id, such as 1")),
         };
         let replicas = replicas.split(',').map(id).collect::<Result<_, String>>()?;
         Ok(Self { partition: partition.parse()?, replicas })

@@ -8,17 +8,17 @@ use super::values::Config as Setting;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Config {
-    /// Show configs, with where each value is from.
+    /// Show configs and the source of each value.
     #[command(after_help = "Examples:
   thalweg config describe topic orders
   thalweg config describe broker 1 --all
   thalweg config describe group billing --all
   thalweg config describe cluster --output json
 
-What is not set is at its default and left out, unless --all asks for it. Values
-come from, the strongest first: the topic, its broker, all brokers (`cluster`),
-the broker's settings file, the default. What is not set for a group is as the
-coordinators' settings file says.")]
+Configs that are not set are shown only with --all. The order of precedence,
+highest first, is: the topic, its broker, all brokers (`cluster`), the broker's
+configuration file, the default. Group configs default to the values in the
+coordinators' configuration file.")]
     Describe(Describe),
     /// Set configs; they take effect at once.
     #[command(after_help = "Examples:
@@ -27,19 +27,19 @@ coordinators' settings file says.")]
   thalweg config set cluster log.retention.ms=7d --dry-run
   thalweg config set group billing consumer.session.timeout.ms=1m
 
-Values of .ms configs may have a unit (ms, s, m, h, d, w), those of .bytes
-configs too (kB, MB, GB, TB, KiB, MiB, GiB, TiB). All changes of one call
-happen, or none.")]
+Values of .ms configs accept a unit (ms, s, m, h, d, w), as do values of .bytes
+configs (kB, MB, GB, TB, KiB, MiB, GiB, TiB). The changes in one command are
+applied atomically.")]
     Set(Change),
-    /// Take configs back to their defaults.
+    /// Reset configs to their defaults.
     #[command(after_help = "Example:
   thalweg config unset topic orders retention.ms segment.bytes")]
     Unset(Change),
-    /// Add items to lists.
+    /// Add items to list-valued configs.
     #[command(after_help = "Example:
   thalweg config append topic orders cleanup.policy=compact")]
     Append(Change),
-    /// Take items out of lists.
+    /// Remove items from list-valued configs.
     #[command(after_help = "Example:
   thalweg config subtract topic orders cleanup.policy=delete")]
     Subtract(Change),
@@ -47,12 +47,12 @@ happen, or none.")]
 
 #[derive(Debug, Args)]
 pub(crate) struct Describe {
-    /// Whose configs.
+    /// Resource type.
     kind: Kind,
-    /// Names of topics or groups, or ids of brokers [default: all brokers there are].
+    /// Topic names, group names or broker ids [default for broker: all].
     #[arg(value_name = "NAME")]
     names: Vec<String>,
-    /// Also what is at its default.
+    /// Include configs that are not set, with their defaults.
     #[arg(long)]
     pub(crate) all: bool,
     #[command(flatten)]
@@ -61,12 +61,12 @@ pub(crate) struct Describe {
 
 #[derive(Debug, Args)]
 pub(crate) struct Change {
-    /// Whose configs.
+    /// Resource type.
     kind: Kind,
-    /// Name of the topic or group, or id of the broker (nothing for the cluster), and then the configs.
+    /// Topic name, group name or broker id (omit for cluster), followed by the configs.
     #[arg(value_name = "NAME CONFIG[=VALUE]", required = true)]
     arguments: Vec<String>,
-    /// Check everything, change nothing.
+    /// Validate the changes without applying them.
     #[arg(long)]
     pub(crate) dry_run: bool,
     #[command(flatten)]
@@ -78,11 +78,11 @@ pub(crate) struct Change {
 enum Kind {
     /// A topic.
     Topic,
-    /// A group of the consumer protocol; it need not exist yet.
+    /// A consumer-protocol group; it need not exist yet.
     Group,
     /// One broker.
     Broker,
-    /// All brokers that have no value of their own.
+    /// Defaults for all brokers.
     Cluster,
 }
 
@@ -101,13 +101,17 @@ impl Describe {
         match (self.kind, &self.names[..]) {
             (Kind::Broker, []) => Ok(None),
             (Kind::Topic, []) => {
-                Err("which topic? for example: thalweg config describe topic orders".to_owned())
+                Err("missing topic name; for example: thalweg config describe topic orders"
+                    .to_owned())
             }
             (Kind::Group, []) => {
-                Err("which group? for example: thalweg config describe group billing".to_owned())
+                Err("missing group name; for example: thalweg config describe group billing"
+                    .to_owned())
             }
             (Kind::Cluster, []) => Ok(Some(vec![Resource::AllBrokers])),
-            (Kind::Cluster, [name, ..]) => Err(format!("{name:?}: the cluster has no name")),
+            (Kind::Cluster, [name, ..]) => {
+                Err(format!("unexpected argument {name:?}: `cluster` takes no name"))
+            }
             (kind, names) => {
                 names.iter().map(|name| named(kind, name)).collect::<Result<_, _>>().map(Some)
             }
@@ -126,7 +130,7 @@ impl Change {
     pub(crate) fn names(&self) -> Result<(Resource, Vec<String>), String> {
         let (resource, names) = self.split()?;
         match names.iter().find(|name| name.contains('=')) {
-            Some(name) => Err(format!("{name:?}: only the name, without a value")),
+            Some(name) => Err(format!("{name:?}: expected a config name without a value")),
             None => Ok((resource, names.to_vec())),
         }
     }
@@ -135,10 +139,10 @@ impl Change {
         let (resource, configs) = match (self.kind, self.arguments.split_first()) {
             (Kind::Cluster, _) => (Resource::AllBrokers, &self.arguments[..]),
             (kind, Some((name, configs))) => (named(kind, name)?, configs),
-            (_, None) => return Err("whose configs?".to_owned()),
+            (_, None) => return Err("missing topic name, group name or broker id".to_owned()),
         };
         match configs {
-            [] => Err(format!("which configs of {resource}?")),
+            [] => Err(format!("no configs given for {resource}")),
             configs => Ok((resource, configs)),
         }
     }
@@ -148,12 +152,12 @@ fn named(kind: Kind, name: &str) -> Result<Resource, String> {
     match kind {
         Kind::Topic => TopicName::new(name)
             .map(Resource::Topic)
-            .map_err(|rule| format!("{name:?} is not the name of a topic: {rule}")),
-        Kind::Group if name.is_empty() => Err("a group's name is not empty".to_owned()),
+            .map_err(|rule| format!("{name:?} is not a valid topic name: {rule}")),
+        Kind::Group if name.is_empty() => Err("group name must not be empty".to_owned()),
         Kind::Group => Ok(Resource::Group(name.to_owned())),
         Kind::Broker => match name.parse() {
             Ok(id @ 0..) => Ok(Resource::Broker(id)),
-            _ => Err(format!("{name:?} is not the id of a broker, such as 1")),
+            _ => Err(format!("{name:?} is not a broker id, such as 1")),
         },
         Kind::Cluster => Ok(Resource::AllBrokers),
     }

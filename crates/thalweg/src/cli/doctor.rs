@@ -14,30 +14,32 @@ use super::values::{Bootstrap, Span};
   thalweg doctor --config /etc/thalweg/broker.toml
   thalweg doctor --config node.toml --service gateway --json
 
-With --config or --service it looks at this machine as the node that shall start
-here would find it: disk, ports, limits, clock, the way to the controllers, and
-whose data directory it is. Nothing is changed, but for a small file that is
-written to measure the disk and deleted. Otherwise it asks a running cluster
-through a gateway. Each finding says how bad it is, what it is, and what to do.
-Exit code: 0 unless there is an error (with --strict: or a warning), then 1; 2
-for wrong usage or settings that are no good.")]
+By default, checks a running cluster through a gateway. With --config or
+--service, checks whether a node can start on this machine: disk, ports,
+limits, clock, access to the controllers, and which node the data directory
+belongs to. It changes nothing, apart from writing a small temporary file to
+time the disk. Findings show the severity, the problem and what to do.
+
+Exit code: 1 if an error is found (or a warning, with --strict), 2 for a usage
+error or invalid settings, otherwise 0.")]
 pub(crate) struct Doctor {
-    /// A gateway of the cluster to look at [default: --bootstrap].
+    /// A gateway of the cluster to check [default: --bootstrap].
     #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["config", "service"])]
     pub(crate) to: Option<Bootstrap>,
-    /// Configuration file of the node that shall start here. The environment counts as it would for the node.
+    /// Configuration file of the node to check. Environment variables apply as they would for the
+    /// node.
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
-    /// What shall start here [default: what the settings are complete for].
+    /// Service to check this machine for [default: inferred from the settings].
     #[arg(long, value_enum, value_name = "SERVICE")]
     pub(crate) service: Option<Service>,
-    /// How long moves of a running cluster are watched to see whether they get on. Units: ms, s, m.
+    /// How long to watch reassignments for progress. Units: ms, s, m.
     #[arg(long, value_name = "TIME", default_value = "3s")]
     pub(crate) watch: Span,
-    /// Warnings count as errors.
+    /// Treat warnings as errors.
     #[arg(long)]
     pub(crate) strict: bool,
-    /// Form of the answer.
+    /// Output format.
     #[arg(long = "output", value_enum, default_value_t = OutputFormat::Table, value_name = "FORMAT")]
     pub(crate) format: OutputFormat,
     /// The same as --output json.

@@ -32,27 +32,27 @@ pub(crate) enum Group {
         #[command(flatten)]
         output: Output,
     },
-    /// Show how far groups are behind, in records and in time.
+    /// Show consumer group lag, in records and in time.
     #[command(after_help = "Examples:
   thalweg group lag
   thalweg group lag billing --members
   thalweg group lag billing shipping --output json
 
-BEHIND is how long the first unread record has been there. A dash: not known, or
-nothing was committed.")]
+BEHIND is the age of the first unread record. A dash means that the value is
+unknown or that no offset was committed.")]
     Lag {
         /// Groups to show [default: all].
         #[arg(value_name = "GROUP", value_parser = NonEmptyStringValueParser::new())]
         groups: Vec<String>,
-        /// A row for each member instead of each partition.
+        /// Show one row per member instead of one per partition.
         #[arg(long)]
         members: bool,
         #[command(flatten)]
         output: Output,
     },
-    /// Set where a group reads on, while it has no members.
+    /// Reset the committed offsets of a group that has no members.
     Reset(Reset),
-    /// Delete groups with their committed offsets, while they have no members.
+    /// Delete groups that have no members, with their committed offsets.
     #[command(after_help = "Example:
   thalweg group delete billing")]
     Delete {
@@ -61,17 +61,18 @@ nothing was committed.")]
         #[command(flatten)]
         output: Output,
     },
-    /// Watch a group for a while, and say why it is behind and what to do.
+    /// Watch a group, then explain why it lags and what to do.
     #[command(after_help = "Examples:
   thalweg group diagnose billing
   thalweg group diagnose billing --watch 30s --output json
 
-Exit code: 0 when the group keeps up, 1 when something is found, 2 for wrong
-usage.")]
+Exit code: 0 if the group keeps up, 1 if a problem is found, 2 for a usage
+error.")]
     Diagnose {
         #[arg(value_name = "GROUP", value_parser = NonEmptyStringValueParser::new())]
         group: String,
-        /// How long to watch, at most 60s. Less than consumers let pass between two commits tells little. Units: ms, s, m.
+        /// How long to watch, at most 60s. Should be longer than the consumers' commit interval.
+        /// Units: ms, s, m.
         #[arg(long, value_name = "TIME", default_value = "12s")]
         watch: Span,
         #[command(flatten)]
@@ -96,25 +97,26 @@ pub(crate) struct Groups {
   thalweg group reset billing --to 2026-01-31T12:00:00Z --topic orders
   thalweg group reset billing --shift -100 --partition orders:0
 
-Without --topic and --partition: every partition that the group has committed an
-offset of. A group that does not exist yet is made by it. Positions before or
-behind the log are moved to its start or end.")]
+Without --topic or --partition, resets every partition for which the group has
+a committed offset. The group is created if it does not exist. Positions
+outside the log are clamped to its start or end.")]
 pub(crate) struct Reset {
     #[arg(value_name = "GROUP", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) group: String,
-    /// Where to: earliest, latest, an offset, a time ago (1h), a date or time (UTC unless it has a zone), or @ and milliseconds since 1970.
+    /// New position: earliest, latest, an offset, an age (1h), a date or time (UTC by default), or
+    /// @ followed by milliseconds since 1970.
     #[arg(long, value_name = "POSITION", required_unless_present = "shift")]
     pub(crate) to: Option<StartAt>,
-    /// Records forward, or back with a minus.
+    /// Move the offsets forward by this many records, or back if negative.
     #[arg(long, value_name = "RECORDS", allow_hyphen_values = true, conflicts_with = "to")]
     pub(crate) shift: Option<i64>,
-    /// All partitions of this topic; may be repeated.
+    /// Reset all partitions of this topic; may be repeated.
     #[arg(long = "topic", value_name = "TOPIC")]
     pub(crate) topics: Vec<thalweg_types::TopicName>,
-    /// This partition; may be repeated.
+    /// Reset this partition; may be repeated.
     #[arg(long = "partition", value_name = "TOPIC:PARTITION")]
     pub(crate) partitions: Vec<Partition>,
-    /// Only say what would be done.
+    /// Show the new offsets without committing them.
     #[arg(long)]
     pub(crate) dry_run: bool,
     #[command(flatten)]

@@ -15,10 +15,10 @@ pub(crate) struct Common {
     /// Configuration file.
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
-    /// Print the settings in force with the origin of each, and end.
+    /// Print the effective settings and their sources, then exit.
     #[arg(long)]
     pub(crate) print_config: bool,
-    /// Form of the log lines on standard error [default: text].
+    /// Format of the log on standard error [default: text].
     #[arg(long, value_name = "FORMAT", value_parser = ["text", "json"])]
     pub(crate) log_format: Option<String>,
 }
@@ -33,7 +33,7 @@ pub(crate) struct Common {
 Every setting can also come from a TOML file (--config) or from the environment
 (THALWEG__BROKER__LOG__SEGMENT_BYTES=536870912); see docs/configuration.md.")]
 pub(crate) struct Standalone {
-    /// Directory that holds everything the node keeps; made when it does not exist.
+    /// Directory for all of the node's data; created if missing.
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
     /// Address of the Kafka listener [default: 127.0.0.1:9092].
@@ -53,19 +53,20 @@ pub(crate) struct Standalone {
       --internal-address 0.0.0.0:9190 \\
       --voters 1@controller-1:9190,2@controller-2:9190,3@controller-3:9190
 
-It is ready when it has a part in the quorum and an active controller is known,
-which takes a majority of the voters. Every setting can also come from a TOML
-file (--config) or from the environment (THALWEG__CONTROLLER__NODE_ID=1); see
-docs/configuration.md."
+The controller is ready once it has joined the quorum and an active controller
+is known. This requires a majority of the voters.
+
+Every setting can also come from a TOML file (--config) or from the environment
+(THALWEG__CONTROLLER__NODE_ID=1); see docs/configuration.md."
 )]
 pub(crate) struct Controller {
-    /// Which of the voters this is; belongs to its data directory for good.
+    /// This controller's id in --voters; permanently tied to its data directory.
     #[arg(long, value_name = "ID")]
     pub(crate) node_id: Option<i32>,
     /// All voters, with the addresses where they reach each other.
     #[arg(long, value_name = "ID@HOST:PORT,...")]
     pub(crate) voters: Option<String>,
-    /// Directory of the metadata log; made when it does not exist.
+    /// Directory of the metadata log; created if missing.
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
     /// Address of the gRPC listener for the other services [default: 127.0.0.1:9190].
@@ -82,19 +83,21 @@ pub(crate) struct Controller {
       --data-dir /var/lib/thalweg --internal-address 0.0.0.0:9190 \\
       --kafka-address 0.0.0.0:9092
 
-It gets its number from the controllers at its first start and keeps it in its
-data directory. It is ready when it may lead partitions and serves those it
-leads. Every setting can also come from a TOML file (--config) or from the
-environment (THALWEG__CLUSTER__CONTROLLERS=controller-1:9190); see
-docs/configuration.md.")]
+The controllers assign the broker an id at its first start. The id is stored in
+the data directory. The broker is ready once it is unfenced and serves the
+partitions it leads.
+
+Every setting can also come from a TOML file (--config) or from the environment
+(THALWEG__CLUSTER__CONTROLLERS=controller-1:9190); see docs/configuration.md.")]
 pub(crate) struct Broker {
-    /// Where controllers are reached, comma-separated; some of them are enough.
+    /// Controller addresses, comma-separated; a subset is enough.
     #[arg(long, value_name = "HOST:PORT,...")]
     pub(crate) controllers: Option<String>,
-    /// Directory of the partition logs; made when it does not exist.
+    /// Directory of the partition logs; created if missing.
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
-    /// The disk of the broker that was at this address is lost for good: join as a new node with an empty directory.
+    /// Join as a new node with an empty data directory. Use only if the disk of the previous broker
+    /// at this address is permanently lost.
     #[arg(long)]
     pub(crate) accept_empty_dir: bool,
     /// Address of the Kafka listener [default: 127.0.0.1:9092].
@@ -113,12 +116,14 @@ pub(crate) struct Broker {
       --controllers controller-1:9190,controller-2:9190,controller-3:9190 \\
       --internal-address 0.0.0.0:9190 --kafka-address 0.0.0.0:9092
 
-It keeps nothing on disk; run two or more, which share the groups and take over
-from each other. It is ready when the controllers know it. Every setting can
-also come from a TOML file (--config) or from the environment
+A coordinator stores nothing on disk. Run two or more: they share the groups
+and take over if one fails. A coordinator is ready once it has registered with
+the controllers.
+
+Every setting can also come from a TOML file (--config) or from the environment
 (THALWEG__CLUSTER__CONTROLLERS=controller-1:9190); see docs/configuration.md.")]
 pub(crate) struct Coordinator {
-    /// Where controllers are reached, comma-separated; some of them are enough.
+    /// Controller addresses, comma-separated; a subset is enough.
     #[arg(long, value_name = "HOST:PORT,...")]
     pub(crate) controllers: Option<String>,
     /// Address of the Kafka listener [default: 127.0.0.1:9092].
@@ -137,13 +142,15 @@ pub(crate) struct Coordinator {
       --controllers controller-1:9190,controller-2:9190,controller-3:9190 \\
       --grpc-address 0.0.0.0:50051 --kafka-address 0.0.0.0:9092
 
-It keeps nothing; run as many as there is work for. Kafka clients are told to
-connect to gateway.kafka.advertised_host, by default this machine's name. It is
-ready when it knows the cluster and the cluster knows it. Every setting can also
-come from a TOML file (--config) or from the environment
+A gateway is stateless; run as many as the load requires. It advertises
+gateway.kafka.advertised_host to Kafka clients (in this example, the machine's
+host name). It is ready once it has registered and received the cluster
+metadata.
+
+Every setting can also come from a TOML file (--config) or from the environment
 (THALWEG__CLUSTER__CONTROLLERS=controller-1:9190); see docs/configuration.md.")]
 pub(crate) struct Gateway {
-    /// Where controllers are reached, comma-separated; some of them are enough.
+    /// Controller addresses, comma-separated; a subset is enough.
     #[arg(long, value_name = "HOST:PORT,...")]
     pub(crate) controllers: Option<String>,
     /// Address of the Kafka listener [default: 127.0.0.1:9092].
@@ -157,25 +164,26 @@ pub(crate) struct Gateway {
 }
 
 #[derive(Debug, Args)]
-#[command(after_help = "Example, where the name gateway stands for the addresses of all gateways:
+#[command(after_help = "Example, where the name gateway resolves to the addresses of all gateways:
   thalweg edge --kafka-address 0.0.0.0:9092 --kafka-gateways gateway:9092 \\
       --grpc-address 0.0.0.0:50051 --grpc-gateways gateway:50051
 
-Each connection goes to the gateway that has the fewest; gateways may come and
-go. Every setting can also come from a TOML file (--config) or from the
-environment (THALWEG__EDGE__KAFKA__GATEWAYS=gateway:9092); see
-docs/configuration.md.")]
+Each new connection goes to the gateway with the fewest connections. Gateways
+can be added and removed at any time.
+
+Every setting can also come from a TOML file (--config) or from the environment
+(THALWEG__EDGE__KAFKA__GATEWAYS=gateway:9092); see docs/configuration.md.")]
 pub(crate) struct Edge {
     /// Address for Kafka clients [default: 127.0.0.1:9092].
     #[arg(long, value_name = "ADDRESS")]
     pub(crate) kafka_address: Option<SocketAddr>,
-    /// Where gateways serve Kafka clients, comma-separated [default: gateway:9092].
+    /// Kafka addresses of the gateways, comma-separated [default: gateway:9092].
     #[arg(long, value_name = "HOST:PORT,...")]
     pub(crate) kafka_gateways: Option<String>,
     /// Address for gRPC clients [default: 127.0.0.1:50051].
     #[arg(long, value_name = "ADDRESS")]
     pub(crate) grpc_address: Option<SocketAddr>,
-    /// Where gateways serve gRPC clients, comma-separated [default: gateway:50051].
+    /// gRPC addresses of the gateways, comma-separated [default: gateway:50051].
     #[arg(long, value_name = "HOST:PORT,...")]
     pub(crate) grpc_gateways: Option<String>,
     #[command(flatten)]

@@ -123,7 +123,11 @@ impl FromStr for Span {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         match scaled(text, MS_UNITS) {
             Some(1..=SPAN_MS_MAX) if !text.ends_with(|c: char| c.is_ascii_digit()) => {}
-            _ => return Err(format!("{text:?} is not a time with a unit, such as 30s, up to 4w")),
+            _ => {
+                return Err(format!(
+                    "{text:?} is not a duration from 1ms to 4w with a unit, such as 30s"
+                ));
+            }
         }
         Ok(Self(Duration::from_millis(scaled(text, MS_UNITS).unwrap_or_default())))
     }
@@ -179,7 +183,7 @@ impl FromStr for Rate {
         // Kafka's configs are signed.
         match rate.filter(|rate| (1..=i64::MAX.unsigned_abs()).contains(rate)) {
             Some(rate) => Ok(Self(rate)),
-            None => Err("give a number and its unit, such as 50MB or 20MiB".to_owned()),
+            None => Err("expected a positive number with a unit, such as 50MB or 20MiB".to_owned()),
         }
     }
 }
@@ -209,7 +213,11 @@ impl FromStr for Delimiter {
                     bytes.push(byte);
                     characters.nth(1);
                 }
-                _ => return Err(format!("escapes are \\t \\n \\r \\0 \\\\ \\xNN, in {text:?}")),
+                _ => {
+                    return Err(format!(
+                        "invalid escape in {text:?}: expected one of \\t \\n \\r \\0 \\\\ \\xNN"
+                    ));
+                }
             }
             rest = characters.as_str();
         }
@@ -234,10 +242,13 @@ impl FromStr for StartAt {
             ("latest" | "end", _) => Ok(Self::Latest),
             (_, Ok(count)) if word.starts_with('-') => Ok(Self::BeforeEnd(count.saturating_neg())),
             (_, Ok(offset)) => Ok(Self::Offset(Offset(offset))),
-            _ => time(text.trim()).map(Self::Timestamp).ok_or_else(|| format!(
-                "{text:?} is none of: earliest, latest, an offset, -10 for the last ten, 1h for an hour ago, 2026-01-31, \
-                 2026-01-31T12:00:00Z, @ and milliseconds"
-            )),
+            _ => time(text.trim()).map(Self::Timestamp).ok_or_else(|| {
+                format!(
+                    "{text:?} is not a position: expected earliest, latest, an offset, -10 for the \
+                     last ten, 1h for an hour ago, 2026-01-31, 2026-01-31T12:00:00Z, or @ followed \
+                     by milliseconds"
+                )
+            }),
         }
     }
 }

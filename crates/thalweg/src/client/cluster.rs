@@ -76,8 +76,9 @@ async fn warn_of_gone_brokers(server: &Server, leaving: &[i32]) -> Result<(), Fa
     for proto::Node { node_id, fenced, replica_count, .. } in describe(server).await?.nodes {
         if fenced && replica_count > 0 && !leaving.contains(&node_id) {
             eprintln!(
-                "thalweg: broker {node_id} is gone and holds {replica_count} replicas. Start it again, or give it up: \
-                 `thalweg cluster reassign --empty-broker {node_id} --wait`, then `thalweg cluster unregister-broker {node_id}`"
+                "thalweg: broker {node_id} is offline and holds {replica_count} replicas. Restart \
+                 it, or remove it: `thalweg cluster reassign --empty-broker {node_id} --wait`, \
+                 then `thalweg cluster unregister-broker {node_id}`"
             );
         }
     }

@@ -66,7 +66,7 @@ async fn describe(server: &Server, arguments: &Describe) -> Result<(), Failure> 
             Ok(mut configs) => {
                 configs.retain(|config| arguments.all || is_set(config));
                 if configs.is_empty() && arguments.output.format == OutputFormat::Table {
-                    eprintln!("thalweg: {resource}: nothing is set; --all shows what holds");
+                    eprintln!("thalweg: {resource}: nothing is set; --all shows the defaults");
                 }
                 known.push((resource, configs));
             }
@@ -104,7 +104,7 @@ async fn described(
     let answers = response.into_inner().resources;
     if answers.len() != resources.len() {
         return Err(Failure::Protocol(format!(
-            "{} answers about {} resources",
+            "{} results for {} resources",
             answers.len(),
             resources.len()
         )));
@@ -212,10 +212,10 @@ async fn change(
             return Err(failure);
         }
         Some(_) => {}
-        None => return Err(Failure::Protocol(format!("no answer about {resource}"))),
+        None => return Err(Failure::Protocol(format!("no result for {resource}"))),
     }
     if dry_run {
-        eprintln!("thalweg: {resource}: could be changed so; nothing was, as --dry-run asks");
+        eprintln!("thalweg: {resource}: the change is valid but was not applied (--dry-run)");
     }
     let answers = described(server, std::slice::from_ref(resource)).await?;
     let mut configs = answers

@@ -33,7 +33,7 @@ pub(crate) enum Failure {
     #[error("{0}")]
     TimedOut(String),
     /// The server answered something that makes no sense.
-    #[error("unexpected answer: {0}")]
+    #[error("unexpected response: {0}")]
     Protocol(String),
     /// Stored records that cannot be read.
     #[error("{0}")]

@@ -71,7 +71,9 @@ async fn listed(
             break;
         }
         if page.next_page_token == request.page_token {
-            return Err(Failure::Protocol("the same page of groups twice".to_owned()));
+            return Err(Failure::Protocol(
+                "the server returned the same page of groups twice".to_owned(),
+            ));
         }
         request.page_token = page.next_page_token;
     }
@@ -112,11 +114,11 @@ fn all_listed(listed: &proto::ListGroupsResponse) -> Result<(), Failure> {
     for missing in &listed.unreached {
         let error = missing.error.clone().map(Error::from_detail);
         let error = error.map(|error| error.to_string()).unwrap_or_default();
-        eprintln!("thalweg: the groups of coordinator {} are missing: {error}", missing.node_id);
+        eprintln!("thalweg: cannot list the groups of coordinator {}: {error}", missing.node_id);
     }
     match listed.unreached.len() {
         0 => Ok(()),
-        count => Err(Failure::Protocol(format!("{count} coordinators did not answer"))),
+        count => Err(Failure::Protocol(format!("{count} coordinators did not respond"))),
     }
 }
 

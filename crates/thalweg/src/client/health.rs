@@ -23,7 +23,7 @@ pub(crate) fn run(arguments: &Health) -> ExitCode {
             if answer.is_well { ExitCode::SUCCESS } else { ExitCode::FAILURE }
         }
         Err(error) => {
-            eprintln!("thalweg: {} does not answer: {error}", arguments.http_address);
+            eprintln!("thalweg: health check of {} failed: {error}", arguments.http_address);
             ExitCode::FAILURE
         }
     }
@@ -53,7 +53,7 @@ fn ask(address: SocketAddr, path: &str, patience: Duration) -> io::Result<Answer
     stream.write_all(request.as_bytes())?;
     let mut text = String::new();
     stream.take(ANSWER_BYTES_MAX).read_to_string(&mut text)?;
-    let unknown = || io::Error::new(io::ErrorKind::InvalidData, "this is not HTTP");
+    let unknown = || io::Error::new(io::ErrorKind::InvalidData, "the response is not HTTP");
     let (head, body) = text.split_once("\r\n\r\n").ok_or_else(unknown)?;
     let status = head.split(' ').nth(1).ok_or_else(unknown)?;
     Ok(Answer { is_well: status == "200", body: body.to_owned() })

@@ -43,12 +43,13 @@ const BATCHES_AHEAD_MAX: usize = 8;
 pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Produce) -> Result<(), Failure> {
     if arguments.expected_offset.is_some() && arguments.acks == Acks::None {
         return Err(Failure::Usage(
-            "--expected-offset needs answers, which --acks 0 does not wait for".to_owned(),
+            "--expected-offset cannot be used with --acks 0: it needs acknowledgements".to_owned(),
         ));
     }
     if arguments.key_separator.is_some() && arguments.input == InputFormat::Json {
         return Err(Failure::Usage(
-            "--key-separator does not go with --input json, whose lines name their keys".to_owned(),
+            "--key-separator cannot be used with --input json: keys come from the `key` field"
+                .to_owned(),
         ));
     }
     let server = Server::at(bootstrap)?;
@@ -79,7 +80,8 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Produce) -> Result<(),
             return Err(failure);
         }
     };
-    let packed = packing.join().map_err(|_| Failure::Protocol("the packer panicked".to_owned()))?;
+    let packed =
+        packing.join().map_err(|_| Failure::Protocol("the batching thread panicked".to_owned()))?;
     report(&arguments, &totals, started)?;
     packed.map_err(|error| named(error, arguments.file.as_deref()))
 }
@@ -123,8 +125,9 @@ async fn identity(server: &Server, acks: Acks) -> Result<Option<Identity>, Failu
         .await
         .map_err(|status| server.failed(status))?;
     let proto::InitProducerResponse { producer_id, producer_epoch } = response.into_inner();
-    let epoch = i16::try_from(producer_epoch)
-        .map_err(|_| Failure::Protocol(format!("producer epoch {producer_epoch}")))?;
+    let epoch = i16::try_from(producer_epoch).map_err(|_| {
+        Failure::Protocol(format!("producer epoch {producer_epoch} is out of range"))
+    })?;
     Ok(Some(Identity { id: ProducerId(producer_id), epoch: ProducerEpoch(epoch) }))
 }
 

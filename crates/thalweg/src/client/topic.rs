@@ -62,7 +62,7 @@ pub(crate) async fn create_one(
         .topics
         .into_iter()
         .next()
-        .ok_or_else(|| Failure::Protocol(format!("no answer about topic {name}")))?;
+        .ok_or_else(|| Failure::Protocol(format!("no result for topic {name}")))?;
     let Some(error) = created.error.take() else { return Ok(Some(created)) };
     let failure = Failure::refused(format!("topic {name}"), error);
     if if_not_exists && failure.is(ErrorCode::TopicAlreadyExists) {
@@ -157,7 +157,9 @@ async fn list(server: &Server, internal: bool, format: OutputFormat) -> Result<(
             break;
         }
         if page.next_page_token == page_token {
-            return Err(Failure::Protocol("the same page of topics twice".to_owned()));
+            return Err(Failure::Protocol(
+                "the server returned the same page of topics twice".to_owned(),
+            ));
         }
         page_token = page.next_page_token;
     }

@@ -18,5 +18,6 @@ pub(super) fn clock_words(whose: &str, ahead_ms: i64, than: &str) -> String {
 }
 
 pub(super) fn clock_advice() -> &'static str {
-    "run a time service (chrony, systemd-timesyncd) on every machine: timestamps and retention go by these clocks"
+    "run a time service (chrony, systemd-timesyncd) on every machine: timestamps and retention \
+     depend on these clocks"
 }

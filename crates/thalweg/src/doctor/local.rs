@@ -83,7 +83,8 @@ fn load(layers: Layers, service: Option<Service>) -> Result<(Service, Loaded), F
         Ok(_) => String::new(),
     };
     Err(Failure::Usage(format!(
-        "these settings are complete for no service; --service says which one is meant. For a broker:\n{why}"
+        "the settings are not complete for any service; choose one with --service. For a \
+         broker:\n{why}"
     )))
 }
 

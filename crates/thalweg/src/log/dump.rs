@@ -15,7 +15,7 @@ use crate::client::consume::render::{Facts, shortened, text, time};
 
 pub(super) fn run(arguments: &LogDump) -> Result<Verdict, Failure> {
     let path = &arguments.path;
-    let expected = "neither a partition's folder nor a segment (00000000000000000000.log)";
+    let expected = "neither a partition directory nor a segment (00000000000000000000.log)";
     let (folder, bases) = match target(path, expected)? {
         Target::Segment { folder, base_offset } => (folder, vec![base_offset]),
         Target::Folder(folder) => {
@@ -137,7 +137,7 @@ impl<W: Write> Dump<W> {
             }
             OutputFormat::Table => writeln!(
                 self.out,
-                "{segment:>12}  {:>10}  {:>9}  no batch: {reason}",
+                "{segment:>12}  {:>10}  {:>9}  invalid batch: {reason}",
                 bad.position, bad.bytes
             ),
         }
@@ -182,7 +182,7 @@ impl<W: Write> Dump<W> {
                 serde_json::to_writer(&mut self.out, &json!({ "unreadable_records": reason }))?;
                 writeln!(self.out)
             }
-            OutputFormat::Table => writeln!(self.out, "{:>12}  no records: {reason}", "|"),
+            OutputFormat::Table => writeln!(self.out, "{:>12}  unreadable records: {reason}", "|"),
         }
     }
 }

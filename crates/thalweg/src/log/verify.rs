@@ -13,7 +13,7 @@ use crate::client::output::bytes;
 
 pub(super) fn run(arguments: &LogVerify) -> Result<Verdict, Failure> {
     let path = &arguments.path;
-    let expected = "neither a partition's folder nor a data directory";
+    let expected = "neither a partition directory nor a data directory";
     let (log_dir, folders) = match target(path, expected)? {
         Target::Folder(folder) => (parent(&folder), vec![folder]),
         Target::LogDir(dir) => {

@@ -92,14 +92,14 @@ impl Composition for Broker {
 
     async fn stop_requested(&self) -> &'static str {
         self.broker.shutdown_requested().await;
-        "asked for by an operator"
+        "requested by an operator"
     }
 
     async fn shutdown(self) {
         self.operations.stopping();
         // Clients are still told who leads instead.
         self.broker.hand_over(HAND_OVER_TIME_MAX).await;
-        tracing::debug!("leaderships handed over");
+        tracing::debug!("leadership handover ended");
         // Ends the streams that the server would otherwise wait for.
         self.streams.close();
         self.internal.shutdown().await;

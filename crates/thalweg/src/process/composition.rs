@@ -38,7 +38,7 @@ enum Error {
     Logs(#[from] InitLogsError),
     #[error(transparent)]
     Start(#[from] StartError),
-    #[error("the services did not stop within {0:?}")]
+    #[error("shutdown did not finish within {0:?} (operations.shutdown_timeout_ms)")]
     Stop(Duration),
     #[error(transparent)]
     Io(#[from] io::Error),
@@ -95,21 +95,21 @@ async fn serve<C: Composition>(loaded: &Loaded) -> Result<(), Error> {
     let services = tokio::select! {
         services = C::start(loaded) => services?,
         name = &mut stop => {
-            tracing::info!(signal = name, "stopped before the start was complete");
+            tracing::info!(signal = name, "process stopped before startup finished");
             return Ok(());
         }
     };
     say("ready")?;
-    tracing::info!("ready");
+    tracing::info!("process started and is ready");
 
     let why = tokio::select! {
         name = &mut stop => name,
         who = services.stop_requested() => who,
     };
-    tracing::info!(why, "stopping");
+    tracing::info!(why, "process is shutting down");
     let patience = Duration::from_millis(loaded.settings.operations.shutdown_timeout_ms);
     tokio::time::timeout(patience, services.shutdown()).await.map_err(|_| Error::Stop(patience))?;
-    tracing::info!("stopped");
+    tracing::info!("process shutdown complete");
     Ok(())
 }
 

@@ -151,7 +151,7 @@ impl LocalCoordinator {
         let key = request.api_key();
         let client = Client { id: client.id.as_str().into(), host: client.host.as_str().into() };
         let answer = self.0.answer(&client, version, request).await;
-        answer.ok_or_else(|| Error::invalid_request(format!("{key:?} is not about groups")))
+        answer.ok_or_else(|| Error::invalid_request(format!("{key:?} is not a group request")))
     }
 }
 

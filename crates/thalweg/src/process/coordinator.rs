@@ -83,13 +83,13 @@ impl Composition for Coordinator {
         self.operations.stopping();
         // Clients are still told who coordinates instead.
         if tokio::time::timeout(HAND_OVER_TIME_MAX, self.coordinator.leave()).await.is_err() {
-            tracing::warn!("stops without having been let go");
+            tracing::warn!("controller did not confirm the coordinator's shutdown in time");
         }
         self.coordinator.stop();
-        tracing::debug!("partitions handed over");
+        tracing::debug!("coordinator released its partitions");
         self.internal.shutdown().await;
         self.kafka.shutdown().await;
-        tracing::debug!("listeners stopped");
+        tracing::debug!("coordinator listeners stopped");
         self.operations.shutdown().await;
     }
 }

@@ -31,35 +31,40 @@ pub(super) enum DataDirError {
     #[error("data directory: {path} cannot be used: {source}. {advice}")]
     Unusable { path: PathBuf, source: io::Error, advice: &'static str },
     #[error(
-        "{logs} holds records of cluster {cluster_id}, but {metadata} is missing or empty: that cluster's metadata was removed, or its disk is \
-         not mounted. Starting would found another cluster, to which the records do not belong. Mount it, or restore it from a copy of \
-         this node's; to begin anew, give --data-dir an empty directory"
+        "{logs} holds records of cluster {cluster_id}, but {metadata} is missing or empty: the \
+         metadata was removed, or its disk is not mounted. Starting would create a new cluster \
+         that does not own these records. Mount it, or restore it from a backup of this node; to \
+         start from scratch, set --data-dir to an empty directory"
     )]
     MetadataLost { logs: PathBuf, metadata: PathBuf, cluster_id: ClusterId },
     #[error(
-        "{metadata} holds a cluster's metadata, but {logs} has no storage.meta: the records were removed, or their disk is not mounted. \
-         Starting would serve the partitions as if they had always been empty. Mount it, or restore it from a copy of this node's; to begin \
-         anew, give --data-dir an empty directory"
+        "{metadata} holds a cluster's metadata, but {logs} has no storage.meta: the records were \
+         removed, or their disk is not mounted. Starting would serve the partitions as if they had \
+         always been empty. Mount it, or restore it from a backup of this node; to start from \
+         scratch, set --data-dir to an empty directory"
     )]
     LogsLost { logs: PathBuf, metadata: PathBuf },
     #[error(
-        "{logs} belongs to cluster {found}, but {metadata} to cluster {expected}: directories of two nodes were mixed up. Put the one back \
-         that belongs here; the records in {logs} were not touched"
+        "{logs} belongs to cluster {found}, but {metadata} belongs to cluster {expected}: \
+         directories of two nodes were mixed up. Restore this node's own directory; the records in \
+         {logs} were not touched"
     )]
     Foreign { logs: PathBuf, metadata: PathBuf, found: ClusterId, expected: ClusterId },
     #[error(
-        "{logs} belongs to cluster {found}, but the controllers to cluster {expected}. Mount the disk that belongs here, or point \
-         cluster.controllers at the broker's own cluster; the records were not touched"
+        "{logs} belongs to cluster {found}, but the controllers belong to cluster {expected}. \
+         Mount the correct disk, or point cluster.controllers at the broker's own cluster; the \
+         records were not touched"
     )]
     ForeignLogs { logs: PathBuf, found: ClusterId, expected: ClusterId },
     #[error(
-        "{logs} says that it is node {found}'s, but to the cluster its disk is node {expected}'s: files of two nodes were mixed up. Put the \
-         one's own storage.meta back, or mount the right disk; the records were not touched"
+        "{logs} has node id {found}, but the cluster registered it for node {expected}: files of \
+         two nodes were mixed up. Restore this node's own storage.meta, or mount the correct disk; \
+         the records were not touched"
     )]
     ForeignNode { logs: PathBuf, found: NodeId, expected: NodeId },
     #[error(
-        "{pattern} leaves a number open, but every directory from 1 to {tried} is another process's. Stop what is not needed, or give this \
-         one a directory of its own"
+        "no free data directory for {pattern}: numbers 1 to {tried} are all in use by other \
+         processes. Stop one of them, or give this process its own directory"
     )]
     NoneFree { pattern: PathBuf, tried: u32 },
     #[error(transparent)]
@@ -203,21 +208,22 @@ fn is_filled(folder: &Path) -> bool {
 }
 
 fn unusable(path: &Path, source: io::Error) -> DataDirError {
-    let advice =
-        advice(source.kind()).unwrap_or("Give --data-dir a directory on a disk that works");
+    let advice = advice(source.kind()).unwrap_or("Set --data-dir to a directory on a working disk");
     DataDirError::Unusable { path: path.to_owned(), source, advice }
 }
 
 fn advice(kind: io::ErrorKind) -> Option<&'static str> {
     match kind {
         io::ErrorKind::NotADirectory | io::ErrorKind::AlreadyExists => {
-            Some("A file is in the way: move it, or give --data-dir a directory")
+            Some("A file is in the way: move it, or set --data-dir to a directory")
         }
         io::ErrorKind::ReadOnlyFilesystem => Some(
-            "It must be writable: mount the file system for writing, after finding out why it is not",
+            "It must be writable: find out why the file system is read-only, then remount it \
+             read-write",
         ),
         io::ErrorKind::PermissionDenied => Some(
-            "It must be writable for the user that runs the server: change its owner, or the user",
+            "It must be writable by the user that runs the server: change its owner, or run as \
+             another user",
         ),
         _ => None,
     }

@@ -40,7 +40,7 @@ impl Composition for Edge {
         let listeners = [
             ("kafka", bind("Kafka", &edge.kafka).await?, &edge.kafka),
             ("grpc", bind("gRPC", &edge.grpc).await?, &edge.grpc),
-            ("http", bind("the gateways' HTTP", &edge.http).await?, &edge.http),
+            ("http", bind("the HTTP proxy to the gateways", &edge.http).await?, &edge.http),
         ];
         let operations = Operations::serve(settings, &machine).await?;
 
@@ -75,6 +75,6 @@ async fn bind(what: &'static str, settings: &EdgeListener) -> Result<TcpListener
 fn check(machine: &Machine, name: &'static str, reached: Arc<AtomicBool>) {
     machine.readiness.check(name, move || match reached.load(Ordering::Relaxed) {
         true => Ok(()),
-        false => Err("no gateway takes connections; see edge.*.gateways".to_owned()),
+        false => Err("no gateway accepts connections; check edge.*.gateways".to_owned()),
     });
 }

@@ -25,9 +25,9 @@ pub(super) enum StartError {
     Gateway(#[from] gateway::StartError),
     #[error("cluster.controllers: {0}")]
     Controllers(#[from] thalweg_rpc::InvalidEndpoints),
-    #[error("a setting that Kafka knows: {0}")]
+    #[error("invalid broker config: {0}")]
     Config(#[from] thalweg_metadata_core::config::InvalidConfig),
-    #[error("the controllers do not take this node: {0}")]
+    #[error("the controller rejected this node's registration: {0}")]
     Registration(thalweg_rpc::Error),
     #[error(transparent)]
     Io(#[from] io::Error),

@@ -101,7 +101,7 @@ impl Composition for Gateway {
         self.operations.stopping();
         // Kafka clients are shown the others from now on.
         if timeout(LEAVE_TIME_MAX, self.session.leave()).await.is_err() {
-            tracing::warn!("not let go in time");
+            tracing::warn!("controller did not confirm the gateway's shutdown in time");
         }
         self.kafka.shutdown().await;
         tracing::debug!("Kafka listener stopped");

@@ -31,7 +31,7 @@ impl Collector for KafkaMetrics {
             ("connections_opened", "Kafka connections accepted", None, counted.connections_opened),
             (
                 "connections_refused",
-                "Kafka connections closed because there were too many",
+                "Kafka connections closed because a connection limit was reached",
                 None,
                 counted.connections_refused,
             ),
@@ -50,13 +50,13 @@ impl Collector for KafkaMetrics {
             ),
             (
                 "requests_unsupported",
-                "Kafka requests of a call or version that is not served",
+                "Kafka requests with an unsupported API or version",
                 None,
                 counted.requests_unsupported,
             ),
             (
                 "responses_failed",
-                "Kafka answers that could not be encoded",
+                "Kafka responses that could not be encoded",
                 None,
                 counted.responses_failed,
             ),
@@ -72,7 +72,7 @@ impl Collector for KafkaMetrics {
                 MetricType::Counter,
             )?)?;
         }
-        let help = "Kafka requests, by call";
+        let help = "Kafka requests, by API";
         let mut family =
             encoder.encode_descriptor("kafka_requests", help, None, MetricType::Counter)?;
         for (call, count) in counted.requests {

@@ -40,7 +40,11 @@ pub(super) async fn open(
     let log_dir =
         opened.map_err(io::Error::other)?.map_err(|error| DataDirError::not_opened(logs, error))?;
     for suspect in log_dir.suspects() {
-        tracing::error!(partition = %suspect.name, reason = suspect.reason, "partition is damaged and not served");
+        tracing::error!(
+            partition = %suspect.name,
+            reason = suspect.reason,
+            "partition is corrupt and will not be served"
+        );
     }
     Ok(Arc::new(log_dir))
 }

@@ -38,7 +38,7 @@ impl Machine {
         let asked = readiness.clone();
         registry.register_asked(move || {
             let is_ready = asked.report().iter().all(|(_, outcome)| outcome.is_ok());
-            [("ready", "1 while /readyz says that this process can do its work", is_ready.into())]
+            [("ready", "1 if /readyz reports this process as ready, otherwise 0", is_ready.into())]
         });
         Self {
             fs: Arc::new(RealFs),
@@ -56,13 +56,15 @@ impl Machine {
         let (applied, trouble) = (feed.changed(), feed.trouble());
         self.readiness.check("metadata", move || match (&*trouble.borrow(), *applied.borrow()) {
             (Some(trouble), LogIndex::ZERO) => Err(format!(
-                "no controller answers: {trouble}; are those that cluster.controllers names up, and is there a way to them?"
+                "no controller responds: {trouble}; check that the controllers in \
+                 cluster.controllers are running and reachable"
             )),
-            (Some(trouble), index) => Err(format!("known up to {index}, but: {trouble}")),
-            (None, LogIndex::ZERO) => Err(
-                "nothing received from a controller yet; are those that cluster.controllers names up, and is there a way to them?"
-                    .to_owned(),
-            ),
+            (Some(trouble), index) => Err(format!("updates stopped at index {index}: {trouble}")),
+            (None, LogIndex::ZERO) => {
+                Err("nothing received from a controller yet; check that the controllers in \
+                     cluster.controllers are running and reachable"
+                    .to_owned())
+            }
             (None, _) => Ok(()),
         });
     }
@@ -72,18 +74,26 @@ impl Machine {
         let asked = standing.clone();
         self.registry.register_asked(move || {
             let is_active = asked.now() == Standing::Active;
-            [("controller_active", "1 at the controller that decides", is_active.into())]
+            [(
+                "controller_active",
+                "1 if this is the active controller, otherwise 0",
+                is_active.into(),
+            )]
         });
         let needed = "a majority of controller.voters must be up and reach each other";
         self.readiness.check("quorum", move || match standing.now() {
             Standing::Active | Standing::Following(_) => Ok(()),
             Standing::Undecided => Err(format!("no active controller is known: {needed}")),
-            Standing::Unconfirmed => Err(format!("this controller cannot decide: {needed}")),
+            Standing::Unconfirmed => Err(format!(
+                "this controller was active but lost contact with the quorum: {needed}"
+            )),
             Standing::Leaderless(last) => Err(format!(
-                "no active controller: {last} is not heard of, and nobody was elected; {needed}"
+                "no active controller: controller {last} is not responding and no successor was \
+                 elected; {needed}"
             )),
             Standing::Stopped => {
-                Err("this controller's part in it has ended; see its log, and restart it"
+                Err("this controller has stopped participating in the quorum; check its log and \
+                     restart it"
                     .to_owned())
             }
         });
@@ -93,7 +103,7 @@ impl Machine {
     pub(super) fn check_metadata_log(&self, standing: StandingWatch) {
         self.readiness.check("metadata log", move || match standing.now() {
             Standing::Stopped => {
-                Err("failed, see the log; nothing can be changed until a restart".to_owned())
+                Err("failed; metadata cannot change until a restart; see the server log".to_owned())
             }
             _ => Ok(()),
         });
@@ -105,9 +115,9 @@ impl Machine {
         self.readiness.check("session", move || match &*standing.borrow() {
             NodeStanding::Held(_) => Ok(()),
             NodeStanding::Registering => Err("registering with the controllers".to_owned()),
-            NodeStanding::Refused(error) => Err(format!("refused: {error}")),
-            NodeStanding::Replaced => Err("another process has taken its place".to_owned()),
-            NodeStanding::Left => Err("it has left".to_owned()),
+            NodeStanding::Refused(error) => Err(format!("registration rejected: {error}")),
+            NodeStanding::Replaced => Err("another process has registered as this node".to_owned()),
+            NodeStanding::Left => Err("this node has left the cluster".to_owned()),
         });
     }
 
@@ -126,7 +136,8 @@ impl Machine {
             match broker.image().is_live(broker.node_id()) {
                 true => Ok(()),
                 false => {
-                    Err("fenced: the controllers have not heard of this broker in time".to_owned())
+                    Err("fenced: the controller did not receive this broker's heartbeat in time"
+                        .to_owned())
                 }
             }
         });

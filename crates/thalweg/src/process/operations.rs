@@ -79,8 +79,8 @@ async fn tell_of_trouble(readiness: Readiness) {
             Some((name, reason))
         });
         match trouble.look(Instant::now(), failing.collect()) {
-            Some(Told::Trouble(reasons)) => tracing::warn!("not ready: {reasons}"),
-            Some(Told::Over) => tracing::info!("ready again"),
+            Some(Told::Trouble(reasons)) => tracing::warn!(%reasons, "process is not ready"),
+            Some(Told::Over) => tracing::info!("process is ready again"),
             None => {}
         }
     }

@@ -238,7 +238,7 @@ fn mishaps_on_the_way_are_lived_through_and_everything_is_stored_once() {
         ["produce", "t", "--partition", "1", "--batch-bytes", "50000", "--output", "json"];
     let output = shell.run_with(&produce, &text);
     assert!(output.status.success(), "{}", errors(&output));
-    assert!(errors(&output).contains("trying again"), "{}", errors(&output));
+    assert!(errors(&output).contains("retrying"), "{}", errors(&output));
     let facts: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert!(facts["retries"].as_u64().unwrap() >= 5, "{facts}");
     assert!(shell.ok(&["consume", "t", "--partition", "1"]) == text);
@@ -367,7 +367,7 @@ fn resets_say_what_they_do_and_what_they_are_refused_for() {
     );
     let codes = [
         (&["group", "reset", "billing", "--to", "latest"][..], 1, "NON_EMPTY_GROUP"),
-        (&["group", "reset", "new", "--to", "latest"], 2, "name topics with --topic"),
+        (&["group", "reset", "new", "--to", "latest"], 2, "specify topics with --topic"),
         (&["group", "reset", "audit"], 2, "--to"),
         (&["group", "reset", "audit", "--to", "1", "--shift", "1"], 2, "cannot be used with"),
         (&["group", "reset", "", "--to", "1"], 2, "GROUP"),

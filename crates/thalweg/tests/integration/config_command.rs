@@ -121,8 +121,8 @@ fn refusals_say_what_to_do() {
         ("config describe broker 9", 1, "broker 9"),
         ("config set topic orders retention.ms", 2, "NAME=VALUE"),
         ("config unset topic orders retention.ms=1d", 2, "without a value"),
-        ("config set topic orders", 2, "which configs"),
-        ("config describe topic", 2, "which topic"),
+        ("config set topic orders", 2, "no configs given"),
+        ("config describe topic", 2, "missing topic name"),
     ] {
         let output = shell.run(arguments);
         assert_eq!(output.status.code(), Some(code), "{arguments}: {}", errors(&output));

@@ -174,10 +174,10 @@ fn a_node_is_looked_at_before_it_starts() {
     // It runs already: its address is taken, and the cluster has its disk among the living.
     let running = look(&cluster.data_directory(Party::Broker(1)), &controllers);
     assert!(has(&running, "warning", "identity", "is live"), "{running}");
-    assert!(has(&running, "error", "ports", "is taken"), "{running}");
-    assert!(has(&running, "ok", "controllers", "answers"), "{running}");
+    assert!(has(&running, "error", "ports", "is already in use"), "{running}");
+    assert!(has(&running, "ok", "controllers", "is reachable"), "{running}");
     // How full and how fast the machine's disk is, is its own affair.
-    for (check, what) in [("disk", "left"), ("flush", "a flush takes")] {
+    for (check, what) in [("disk", "free"), ("flush", "a flush takes")] {
         let is_told = |severity| has(&running, severity, check, what);
         assert!(is_told("ok") || is_told("warning") || is_told("error"), "{running}");
     }
@@ -186,5 +186,5 @@ fn a_node_is_looked_at_before_it_starts() {
     std::fs::write(&file, "x").expect("writable");
     let wrong = look(&file, "127.0.0.1:1");
     assert!(has(&wrong, "error", "disk", "is a file"), "{wrong}");
-    assert!(has(&wrong, "error", "controllers", "does not answer"), "{wrong}");
+    assert!(has(&wrong, "error", "controllers", "does not respond"), "{wrong}");
 }

@@ -82,7 +82,7 @@ fn assert_gone_broker_is_named(cluster: &Cluster, id: i32) {
     let run = |arguments| finish(&mut cluster.command(arguments), b"");
     let is_named = (0..100).any(|_| {
         std::thread::sleep(Duration::from_millis(100));
-        run(&["cluster", "rebalance"]).stderr.contains(&format!("broker {id} is gone and holds"))
+        run(&["cluster", "rebalance"]).stderr.contains(&format!("broker {id} is offline and holds"))
     });
     assert!(is_named);
     assert!(run(&["topic", "describe", "broker"]).expect_success().contains("none"));

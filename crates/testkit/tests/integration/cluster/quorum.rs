@@ -54,7 +54,7 @@ fn a_cluster_outlives_its_controllers_one_by_one_and_all_together() {
 
     // Cut off from everybody, it decides nothing any more, and finds back by itself.
     cluster.isolate(Party::Controller(third), Fault::Hold);
-    cluster.wait_readiness(Party::Controller(third), false, "cannot decide");
+    cluster.wait_readiness(Party::Controller(third), false, "lost contact with the quorum");
     let fourth = cluster.wait_active_controller(Some(third));
     create(&cluster, 2, "fourth");
     cluster.wait_readiness(Party::Controller(fourth), true, "");

@@ -17,7 +17,7 @@ fn a_broker_waits_for_controllers_and_says_so() {
     };
     let (controller, broker) = (Party::Controller(1), Party::Broker(1));
     cluster.spawn(broker);
-    cluster.wait_readiness(broker, false, "no controller answers");
+    cluster.wait_readiness(broker, false, "no controller responds");
     assert!(!cluster.is_started(broker));
 
     cluster.spawn(controller);
@@ -25,7 +25,7 @@ fn a_broker_waits_for_controllers_and_says_so() {
     cluster.wait_readiness(broker, true, "");
 
     cluster.kill(controller);
-    cluster.wait_readiness(broker, false, "known up to");
+    cluster.wait_readiness(broker, false, "updates stopped at index");
     cluster.restart(controller);
     cluster.wait_readiness(broker, true, "");
 }

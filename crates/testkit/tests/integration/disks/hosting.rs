@@ -118,7 +118,7 @@ fn a_server_whose_data_directory_is_taken_away_refuses_and_says_why() {
 
     eventually("both logs are missed", || {
         let readiness = get(server.http(), "/readyz").unwrap();
-        readiness.contains("was removed") && readiness.contains("nothing can be changed")
+        readiness.contains("was removed") && readiness.contains("metadata cannot change")
     });
     assert_refused(&server, VICTIM, "was removed");
 }

@@ -111,7 +111,7 @@ fn logs_of_another_cluster_are_refused_and_left_alone_until_they_are_where_they_
 
     refused(
         start_on(&server, &server.data_directory()),
-        &["belongs to cluster", "Put the one back"],
+        &["belongs to cluster", "Restore this node's own directory"],
     );
 
     same(&before, &own);

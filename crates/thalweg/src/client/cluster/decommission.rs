@@ -40,10 +40,13 @@ pub(super) async fn run(server: &Server, arguments: Decommission) -> Result<(), 
         let moves = plan(server, &leaving).await?;
         let results = reassign::begin(server, &moves).await?;
         if let Some(refused) = results.iter().find_map(|result| result.error.clone()) {
-            return Err(Failure::refused("a move".to_owned(), refused));
+            return Err(Failure::refused("reassignment".to_owned(), refused));
         }
         if left().is_zero() {
-            let what = format!("brokers {} still hold replicas", super::ids(&arguments.node_ids));
+            let what = format!(
+                "timed out: brokers {} still hold replicas",
+                super::ids(&arguments.node_ids)
+            );
             return Err(Failure::TimedOut(what));
         }
         let moved = results.into_iter().filter_map(|result| result.partition).collect();
@@ -90,7 +93,8 @@ async fn check(server: &Server, leaving: &BTreeSet<i32>) -> Result<(), Failure> 
     let widest = topics.iter().max_by_key(|topic| topic.replication_factor);
     match widest {
         Some(topic) if topic.replication_factor as usize > staying => Err(Failure::Usage(format!(
-            "{staying} brokers would be left, but topic {} has {} replicas of each partition: add brokers first; nothing was changed",
+            "{staying} brokers would be left, but topic {} has replication factor {}: add brokers \
+             first; nothing was changed",
             topic.name, topic.replication_factor
         ))),
         _ => Ok(()),

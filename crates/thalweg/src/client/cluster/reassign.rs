@@ -115,7 +115,8 @@ async fn planned(
     let moves: Vec<_> = targets.chain(cancelled).collect();
     match moves.is_empty() {
         true => Err(Failure::Usage(
-            "which moves? for example: thalweg cluster reassign orders:0=1,2,3".to_owned(),
+            "no reassignments given; for example: thalweg cluster reassign orders:0=1,2,3"
+                .to_owned(),
         )),
         false => Ok(moves),
     }
@@ -132,13 +133,13 @@ fn remarks(
         .map(|one| {
             let proto::TopicPartition { topic, partition } =
                 one.partition.clone().unwrap_or_default();
-            format!("{topic}:{partition} stays: {}", one.reason)
+            format!("{topic}:{partition} is not moved: {}", one.reason)
         })
         .collect();
     if moves.is_empty() && staying.is_empty() {
         lines.push(match arguments.even_out {
             true => {
-                "nothing to move: the live brokers hold as many replicas as each other".to_owned()
+                "nothing to move: replicas are already balanced across the live brokers".to_owned()
             }
             false => format!("nothing to move: no replica is on {}", ids(&arguments.leaving)),
         });
@@ -192,7 +193,7 @@ pub(super) async fn wait(
         if began.elapsed() > time_max {
             bar.finish_and_clear();
             return Err(Failure::TimedOut(format!(
-                "{} of {total} moves go on after {} s",
+                "{} of {total} moves are still in progress after {} s",
                 moving.len(),
                 time_max.as_secs_f64()
             )));

@@ -41,7 +41,7 @@ pub(super) async fn run(server: &Server, arguments: Rebalance) -> Result<(), Fai
         let carried_out = tokio::select! {
             outcome = carry_out(server, &arguments, &plan) => outcome,
             _ = tokio::signal::ctrl_c() => Err(Failure::TimedOut(
-                "broken off: what was begun goes on; --cancel takes it back".to_owned(),
+                "interrupted: moves already started continue; --cancel reverts them".to_owned(),
             )),
         };
         let put_back = throttle.put_back(server).await;
@@ -121,7 +121,7 @@ async fn carry_out(server: &Server, arguments: &Rebalance, plan: &Plan) -> Resul
         bar.set_position((plan.steps.len() - waiting.len() - moving.len()) as u64);
         if began.elapsed() > arguments.timeout.0 {
             let left = waiting.len() + moving.len();
-            let what = format!("{left} of {} moves are left", plan.steps.len());
+            let what = format!("timed out: {left} of {} moves have not finished", plan.steps.len());
             return Err(Failure::TimedOut(what));
         }
         if !moving.is_empty() {
@@ -162,7 +162,9 @@ fn show(arguments: &Rebalance, plan: &Plan, is_done: bool) -> Result<(), Failure
         return Ok(output::write_json(&facts(arguments, plan, is_done))?);
     }
     if plan.steps.is_empty() {
-        println!("nothing to move: the live brokers hold and lead as much as each other");
+        println!(
+            "nothing to move: replicas and leaders are already balanced across the live brokers"
+        );
         return Ok(());
     }
     let steps = plan.steps.iter().map(|step| {
@@ -189,11 +191,11 @@ fn show(arguments: &Rebalance, plan: &Plan, is_done: bool) -> Result<(), Failure
         Some(rate) => {
             let (rate, seconds) = (output::bytes(rate.0), plan.seconds_at(rate.0));
             println!(
-                "about {seconds} s at {rate} a second of each broker; --execute carries it out"
+                "estimated time: {seconds} s at {rate}/s per broker; use --execute to run the plan"
             );
         }
         None => println!(
-            "as fast as disks and network allow; --execute carries it out, --throttle bounds it"
+            "use --execute to run the plan, and --throttle to limit its disk and network load"
         ),
     }
     Ok(())

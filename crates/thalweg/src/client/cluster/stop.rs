@@ -44,7 +44,7 @@ pub(super) async fn stop(server: &Server, node_id: i32, time_max: Duration) -> R
         }
         if began.elapsed() > time_max {
             let what =
-                format!("broker {node_id} is still there after {} s", time_max.as_secs_f64());
+                format!("broker {node_id} has not shut down after {} s", time_max.as_secs_f64());
             return Err(Failure::TimedOut(what));
         }
         if asked_at.elapsed() > ASK_AGAIN_INTERVAL {

@@ -32,7 +32,8 @@ pub(super) async fn elect(server: &Server, arguments: &Elect) -> Result<(), Fail
     match accept_data_loss {
         true => Ok(()),
         false => Err(Failure::Usage(
-            "nothing was changed: --accept-data-loss lets the leaders above lead, and what they lack is lost for good"
+            "nothing was changed: add --accept-data-loss to elect the leaders above and \
+             permanently lose the records they lack"
                 .to_owned(),
         )),
     }
@@ -54,7 +55,7 @@ fn elected(election: &proto::UncleanElection, is_done: bool) -> String {
     let result = format!("{leader} {leads}, records from {log_end} on are lost");
     match abandoned.is_empty() {
         true => result,
-        false => format!("{result}; {} had all and did not answer", ids(abandoned)),
+        false => format!("{result}; unreachable replicas that had all records: {}", ids(abandoned)),
     }
 }
 

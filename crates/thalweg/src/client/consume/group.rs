@@ -51,7 +51,7 @@ pub(super) async fn run(server: &Server, arguments: &Consume, group: &str) -> Re
             interrupt = tokio::signal::ctrl_c() => { interrupt?; break }
         };
         let Some(message) = message else {
-            return Err(Failure::Protocol("the stream ended by itself".to_owned()));
+            return Err(Failure::Protocol("the server ended the stream".to_owned()));
         };
         match message.message {
             Some(Told::Assigned(assigned)) => writer.begin_at(assigned),
@@ -76,8 +76,9 @@ fn start(arguments: &Consume, group: &str) -> Result<proto::SubscribeStart, Fail
         StartAt::Earliest => proto::OffsetReset::Earliest,
         StartAt::Latest => proto::OffsetReset::Latest,
         StartAt::Offset(_) | StartAt::BeforeEnd(_) | StartAt::Timestamp(_) => {
-            let message = "a group goes on where it has committed; --from can only be earliest or latest, for where it has \
-                           not. To move it: thalweg group reset";
+            let message = "with --group, --from must be earliest or latest and applies only to \
+                           partitions without a committed offset; to change committed offsets, use \
+                           `thalweg group reset`";
             return Err(Failure::Usage(message.to_owned()));
         }
     };
@@ -108,7 +109,7 @@ fn tell_refusals(committed: proto::SubscribeCommitted) {
     for one in committed.partitions {
         if let Some(error) = one.error {
             let error = thalweg_rpc::Error::from_detail(error);
-            eprintln!("thalweg: {}-{} was not committed: {error}", one.topic, one.partition);
+            eprintln!("thalweg: offset commit failed for {}-{}: {error}", one.topic, one.partition);
         }
     }
 }

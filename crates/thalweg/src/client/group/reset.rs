@@ -17,7 +17,7 @@ pub(super) async fn run(server: &Server, arguments: Reset) -> Result<(), Failure
     let to = match (to, shift) {
         (Some(to), None) => target(to)?,
         (None, Some(records)) => To::Shift(records),
-        _ => return Err(Failure::Usage("give one of --to and --shift".to_owned())),
+        _ => return Err(Failure::Usage("specify either --to or --shift".to_owned())),
     };
     let mut scopes: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
     for one in partitions {
@@ -45,7 +45,8 @@ pub(super) async fn run(server: &Server, arguments: Reset) -> Result<(), Failure
     let rows = response.into_inner().partitions;
     if rows.is_empty() {
         let group = words::shown(&group);
-        let message = format!("group {group} has committed nothing: name topics with --topic");
+        let message =
+            format!("group {group} has no committed offsets: specify topics with --topic");
         return Err(Failure::Usage(message));
     }
     let result = |row: &proto::ResetPartition| match &row.error {

@@ -168,7 +168,7 @@ impl<'a> Delivery<'a> {
                 return Err(self.given_up(&failure));
             }
             if wait == RETRY_FIRST {
-                eprintln!("thalweg: {failure}; trying again");
+                eprintln!("thalweg: {failure}; retrying");
             }
             self.totals.retries += 1;
             sleep(wait).await;
@@ -274,7 +274,7 @@ impl<'a> Delivery<'a> {
     /// Answers come in the order of the requests.
     fn settle(&mut self, answer: proto::ProduceStreamResponse) -> Result<(), Broken> {
         let Some(Pending { packed, .. }) = self.pending.front().filter(|_| self.sent > 0) else {
-            let failure = Failure::Protocol("more answers than requests".to_owned());
+            let failure = Failure::Protocol("more responses than requests".to_owned());
             return Err(Broken::Final(failure));
         };
         if let Err(error) = check(answer) {
@@ -282,7 +282,8 @@ impl<'a> Delivery<'a> {
             let what = match records {
                 1 => format!("line {first_line}, partition {partition}"),
                 _ => format!(
-                    "a batch of {records} lines from line {first_line} on, partition {partition}"
+                    "a batch of {records} lines starting at line {first_line}, partition \
+                     {partition}"
                 ),
             };
             return Err(broken(what, error));
@@ -305,7 +306,7 @@ impl<'a> Delivery<'a> {
     }
 
     fn out_of_time(&self) -> Failure {
-        self.given_up(&Failure::Protocol("no answer came".to_owned()))
+        self.given_up(&Failure::Protocol("the request timed out".to_owned()))
     }
 
     fn given_up(&self, last: &Failure) -> Failure {
@@ -335,7 +336,7 @@ fn check(answer: proto::ProduceStreamResponse) -> Result<(), Error> {
             produced.partitions.into_iter().find_map(|partition| partition.error)
         }
         Some(Outcome::Error(error)) => Some(error),
-        None => return Err(Error::invalid_request("an answer without a result").outcome_unknown()),
+        None => return Err(Error::invalid_request("the response has no result").outcome_unknown()),
     };
     error.map_or(Ok(()), |detail| Err(Error::from_detail(detail)))
 }

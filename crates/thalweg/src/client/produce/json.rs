@@ -78,7 +78,7 @@ impl Fields {
             ),
             _ => {
                 return Err(format!(
-                    "give either `{name}` as a string or null, or `{name}_base64`"
+                    "expected either `{name}` as a string or null, or `{name}_base64`"
                 ));
             }
         };

@@ -44,7 +44,8 @@ impl Text {
         };
         if !self.warned_of.contains(&oddity) {
             eprintln!(
-                "thalweg: line {number} {oddity} and is sent as it is; if that is meant, use --input raw"
+                "thalweg: line {number} {oddity} and is sent unchanged; if this is intended, use \
+                 --input raw"
             );
             self.warned_of.push(oddity);
         }

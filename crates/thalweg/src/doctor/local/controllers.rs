@@ -101,7 +101,7 @@ pub(super) async fn ask(endpoints: Vec<HostPort>, own: Own) -> Controllers {
 async fn ask_one(endpoint: HostPort) -> Asked {
     let answer = match timeout(ANSWER_TIME_MAX, answer(&endpoint.to_string())).await {
         Ok(answer) => answer,
-        Err(_) => Err(format!("no answer within {} s", ANSWER_TIME_MAX.as_secs())),
+        Err(_) => Err(format!("no response within {} s", ANSWER_TIME_MAX.as_secs())),
     };
     Asked { endpoint, answer }
 }

@@ -101,7 +101,7 @@ impl Disk {
             Kind::of(u64::try_from(found.f_type).unwrap_or_default())
         });
         let flush = measure(there)
-            .map_err(|error| format!("{} cannot be written to: {error}", there.display()))?;
+            .map_err(|error| format!("cannot write to {}: {error}", there.display()))?;
         self.flush = Some(flush);
         self.identify(service)
     }

@@ -51,15 +51,15 @@ fn judge_disk(disk: &Disk, findings: &mut Vec<Finding>) {
         findings.push(Finding::error(
             "disk",
             problem.clone(),
-            "give the node a directory that it may write to, on a file system that is mounted for writing",
+            "use a directory that the node can write to, on a file system mounted read-write",
         ));
         return;
     }
     let percent = disk.usable_bytes.saturating_mul(100) / disk.total_bytes.max(1);
     let (usable, total) = (output::bytes(disk.usable_bytes), output::bytes(disk.total_bytes));
-    let what = format!("{path}: {usable} of {total} left");
+    let what = format!("{path}: {usable} of {total} free");
     let advice =
-        "free space, or use a larger disk; a broker refuses records before the disk is full";
+        "free up space or use a larger disk; a broker rejects writes before the disk is full";
     findings.push(match percent {
         ..SPACE_SCARCE_PERCENT => Finding::error("disk", what, advice),
         SPACE_SCARCE_PERCENT..SPACE_LITTLE_PERCENT => Finding::warning("disk", what, advice),
@@ -68,7 +68,7 @@ fn judge_disk(disk: &Disk, findings: &mut Vec<Finding>) {
     if let Some(percent) = disk.files_left_percent.filter(|left| *left < FILES_LEFT_PERCENT_MIN) {
         findings.push(Finding::warning(
             "disk",
-            format!("{path}: only {percent} % of the files that the file system can hold are left"),
+            format!("{path}: only {percent} % of inodes are free"),
             "delete small files there, or make a file system with more inodes",
         ));
     }
@@ -82,24 +82,25 @@ fn file_system(disk: &Disk) -> Finding {
     match disk.kind {
         Kind::Local(name) => Finding::ok(check, format!("{path} is on {name}")),
         Kind::Unknown => {
-            Finding::note(check, format!("{path} is on a file system of a kind not known here"), "")
+            Finding::note(check, format!("{path} is on an unrecognized type of file system"), "")
         }
         Kind::Memory => Finding::warning(
             check,
-            format!("{path} is in memory: it is gone when the machine starts again"),
+            format!("{path} is in memory: its data is lost on reboot"),
             "use a directory on a disk",
         ),
         Kind::Layered => Finding::warning(
             check,
-            format!("{path} is in the container's own layer: it is gone with the container"),
+            format!(
+                "{path} is in the container's writable layer: its data is lost when the container \
+                 is removed"
+            ),
             "mount a volume there",
         ),
         Kind::Remote(name) => Finding::warning(
             check,
-            format!(
-                "{path} is on {name}: what a flush is worth there, and a lock, is not up to this machine"
-            ),
-            "use a disk of this machine; replicas are what guards against its loss",
+            format!("{path} is on {name}: flushes and file locks may not be reliable"),
+            "use a local disk, and rely on replication to protect against its loss",
         ),
     }
 }
@@ -112,7 +113,8 @@ fn flush(disk: &Disk) -> Option<Finding> {
         shown(flush.median),
         shown(flush.longest)
     );
-    let advice = "look for other users of the disk and for its write cache; a disk with power-loss protection flushes in well under 1 ms";
+    let advice = "check the disk's write cache and whether other processes use the disk; a disk \
+                  with power-loss protection flushes in well under 1 ms";
     Some(match flush {
         _ if flush.median > FLUSH_STALLED => Finding::error("flush", what, advice),
         _ if flush.median > FLUSH_SLOW || flush.longest > FLUSH_STALLED => {
@@ -128,14 +130,16 @@ fn listener(listener: &Listener) -> Finding {
     let Some(problem) = problem else { return Finding::ok("ports", format!("{text} is free")) };
     let (why, advice) = match problem {
         ErrorKind::AddrInUse => (
-            "is taken",
-            "stop what has it (`ss -ltnp`), or choose another port; if this node runs already, all is well",
+            "is already in use",
+            "stop the process that uses it (`ss -ltnp`) or choose another port; ignore this if the \
+             node is already running",
         ),
-        ErrorKind::PermissionDenied => {
-            ("may not be used", "choose a port from 1024 on, or let the process use low ports")
-        }
+        ErrorKind::PermissionDenied => (
+            "cannot be used: permission denied",
+            "choose port 1024 or higher, or allow the process to bind privileged ports",
+        ),
         ErrorKind::AddrNotAvailable => {
-            ("is no address of this machine", "use one of its own addresses, or 0.0.0.0")
+            ("is not an address of this machine", "use a local address or 0.0.0.0")
         }
         _ => ("cannot be used", "choose another address"),
     };
@@ -145,7 +149,7 @@ fn listener(listener: &Listener) -> Finding {
 fn open_files(facts: &Facts) -> Option<Finding> {
     let check = "open files";
     let Some(files) = facts.open_files_max else { return Some(Finding::ok(check, "no limit")) };
-    let what = format!("{files} files and connections may be open");
+    let what = format!("the open file limit is {files}");
     let needed = facts.connections_max.saturating_add(OTHER_FILES);
     let advice = |files: u64| {
         format!(
@@ -156,7 +160,7 @@ fn open_files(facts: &Facts) -> Option<Finding> {
         _ if files < OTHER_FILES => Finding::error(check, what, advice(OPEN_FILES_ENOUGH)),
         _ if files < needed => Finding::warning(
             check,
-            format!("{what}, and listeners take {} connections", facts.connections_max),
+            format!("{what}, and the listeners accept up to {} connections", facts.connections_max),
             advice(needed.max(OPEN_FILES_ENOUGH)),
         ),
         _ if files < OPEN_FILES_ENOUGH && facts.disk.is_some() => {
@@ -177,13 +181,17 @@ fn judge_hosts(facts: &Facts, findings: &mut Vec<Finding>) {
         if addresses.is_empty() {
             findings.push(Finding::warning(
                 "addresses",
-                format!("others are told {host:?} ({key}), a name that is not known here"),
-                "make the name known (DNS, /etc/hosts), or set an address that others reach",
+                format!("advertised host {host:?} ({key}) does not resolve on this machine"),
+                "add the name to DNS or /etc/hosts, or set an address that other machines can \
+                 reach",
             ));
         } else if has_others && addresses.iter().all(|address| address.ip().is_loopback()) {
             findings.push(Finding::warning(
                 "addresses",
-                format!("others are told {host:?} ({key}), which means their own machine to them"),
+                format!(
+                    "advertised host {host:?} ({key}) is a loopback address, which other machines \
+                     cannot reach"
+                ),
                 "set it to a name or address by which other machines reach this one",
             ));
         }
@@ -192,13 +200,14 @@ fn judge_hosts(facts: &Facts, findings: &mut Vec<Finding>) {
 
 fn judge_controllers(asked: &[Asked], findings: &mut Vec<Finding>) {
     let check = "controllers";
-    let advice = "start it, open the way to it, or correct the address in the settings";
+    let advice = "start the controller, check the network and firewall, or correct its address in \
+                  the settings";
     let answered = asked.iter().filter(|one| one.answer.is_ok()).count();
     for Asked { endpoint, answer } in asked {
         match answer {
             Ok(answer) => judge_answer(&endpoint.to_string(), answer, findings),
             Err(why) => {
-                let what = format!("{endpoint} does not answer: {why}");
+                let what = format!("{endpoint} does not respond: {why}");
                 findings.push(match answered {
                     0 => Finding::error(check, what, advice),
                     _ => Finding::warning(check, what, advice),
@@ -210,14 +219,14 @@ fn judge_controllers(asked: &[Asked], findings: &mut Vec<Finding>) {
     if answered > 0 && !led {
         findings.push(Finding::error(
             check,
-            "none of them knows of an active controller",
+            "no reachable controller reports an active controller",
             "a majority of the voters must be up and reach each other",
         ));
     }
 }
 
 fn judge_answer(endpoint: &str, answer: &Answer, findings: &mut Vec<Finding>) {
-    findings.push(Finding::ok("controllers", format!("{endpoint} answers")));
+    findings.push(Finding::ok("controllers", format!("{endpoint} is reachable")));
     let apart_ms = answer.clock_ahead_ms.unsigned_abs().saturating_sub(answer.clock_error_ms);
     if apart_ms > CLOCK_MS_MAX {
         let what =
@@ -228,8 +237,10 @@ fn judge_answer(endpoint: &str, answer: &Answer, findings: &mut Vec<Finding>) {
     if !theirs.is_empty() && theirs != own {
         findings.push(Finding::note(
             "versions",
-            format!("controller {endpoint} runs {theirs}, this is {own}"),
-            "during an upgrade that is as it should be: controllers come last",
+            format!(
+                "controller {endpoint} runs version {theirs}, but this binary is version {own}"
+            ),
+            "this is expected during an upgrade: controllers are upgraded last",
         ));
     }
 }

@@ -36,7 +36,8 @@ impl Slot {
         for number in 1..=NUMBER_MAX {
             let path = PathBuf::from(pattern.replace(OPEN_NUMBER, &number.to_string()));
             if let Some(lock) = lock(&path).map_err(|error| super::unusable(&path, error))? {
-                tracing::info!(path = %path.display(), "data directory taken");
+                tracing::info!(path = %path.display(), "numbered data directory selected and \
+                                                        locked");
                 return Ok(Self { path, _lock: Some(lock) });
             }
         }

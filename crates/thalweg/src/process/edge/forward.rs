@@ -52,12 +52,12 @@ impl Metrics {
         let metrics = Self::default();
         registry.register(
             "edge_connections_open",
-            "Connections passed on to gateways",
+            "Open connections forwarded to gateways",
             metrics.open.clone(),
         );
         registry.register(
             "edge_connections_unreachable",
-            "Connections closed because no gateway took them",
+            "Connections closed because no gateway accepted them",
             metrics.unreachable.clone(),
         );
         metrics
@@ -116,7 +116,8 @@ impl Gateways {
     }
 
     async fn connect_once(self: &Arc<Self>) -> io::Result<(TcpStream, Counted)> {
-        let mut last = io::Error::new(io::ErrorKind::NotFound, "no gateway has an address");
+        let mut last =
+            io::Error::new(io::ErrorKind::NotFound, "no gateway address could be resolved");
         for address in self.by_connections(self.addresses().await?) {
             let counted = self.count(address);
             match timeout(CONNECT_TIME_MAX, TcpStream::connect(address)).await {
@@ -219,7 +220,9 @@ async fn accept(
         let client = match listener.accept().await {
             Ok((client, _)) => client,
             Err(error) => {
-                tracing::warn!(%error, listener = gateways.listener.listener, "connection not taken");
+                tracing::warn!(%error, listener = gateways.listener.listener, "edge failed to \
+                                                                               accept \
+                                                                               a connection");
                 sleep(ACCEPT_PAUSE).await;
                 continue;
             }
@@ -228,7 +231,8 @@ async fn accept(
         let gateways = Arc::clone(gateways);
         connections.spawn(async move {
             if let Err(error) = pass_on(client, &gateways).await {
-                tracing::debug!(%error, listener = gateways.listener.listener, "connection ended");
+                tracing::debug!(%error, listener = gateways.listener.listener, "forwarded \
+                                                                                connection failed");
             }
             drop(permit);
         });

@@ -21,7 +21,8 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
         findings.push(Finding::warning(
             "leaders",
             format!("{elsewhere} of {total} partitions are not led by their preferred leader"),
-            "`thalweg cluster elect` gives leadership back; controller.balance.leaders does it by itself",
+            "run `thalweg cluster elect`, or enable controller.balance.leaders to elect them \
+             automatically",
         ));
     }
     let brokers = facts.cluster.nodes.iter();
@@ -33,11 +34,12 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     if apart >= UNEVEN_COUNT_MIN && apart * 100 > mean * UNEVEN_PERCENT_MAX {
         findings.push(Finding::warning(
             "balance",
-            format!("brokers hold from {least} to {most} replicas"),
-            "`thalweg cluster rebalance` shows what would even it out; controller.balance.replicas does it by itself",
+            format!("replicas are unbalanced: brokers hold from {least} to {most} replicas"),
+            "run `thalweg cluster rebalance` to see a plan, or enable controller.balance.replicas \
+             to rebalance automatically",
         ));
     }
     if findings.len() == before {
-        findings.push(Finding::ok("balance", "brokers have about as much to do as each other"));
+        findings.push(Finding::ok("balance", "replicas and leaders are balanced"));
     }
 }

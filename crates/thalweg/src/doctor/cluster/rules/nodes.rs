@@ -36,32 +36,33 @@ fn presence(facts: &Facts, findings: &mut Vec<Finding>) {
     if !missed.is_empty() {
         findings.push(Finding::error(
             "brokers",
-            format!("brokers {} are gone, and hold replicas", named(&missed)),
-            "start them again; if their disks are lost: `thalweg cluster reassign --empty-broker ID`, then `thalweg cluster unregister-broker ID`",
+            format!("brokers {} are offline and hold replicas", named(&missed)),
+            "restart them; if their disks are lost, run `thalweg cluster reassign --empty-broker \
+             ID`, then `thalweg cluster unregister-broker ID`",
         ));
     }
     let empty = brokers(&|node| node.fenced && node.replica_count == 0);
     if !empty.is_empty() {
         findings.push(Finding::note(
             "brokers",
-            format!("brokers {} are gone, and hold nothing", named(&empty)),
-            "if they do not come back: `thalweg cluster unregister-broker ID`",
+            format!("brokers {} are offline and hold no replicas", named(&empty)),
+            "if they will not return, run `thalweg cluster unregister-broker ID`",
         ));
     }
     let cordoned = brokers(&|node| node.cordoned && !node.fenced);
     if !cordoned.is_empty() {
         findings.push(Finding::note(
             "brokers",
-            format!("brokers {} get nothing new", named(&cordoned)),
-            "if they shall: `thalweg config unset broker ID cordoned.log.dirs`",
+            format!("brokers {} are cordoned and get no new replicas", named(&cordoned)),
+            "to undo this, run `thalweg config unset broker ID cordoned.log.dirs`",
         ));
     }
     let live = brokers(&|node| !node.fenced).len();
     if live == 0 {
         findings.push(Finding::error(
             "brokers",
-            "no broker lives",
-            "start the brokers; see what their logs and /readyz say",
+            "no live brokers",
+            "start the brokers; check their logs and /readyz",
         ));
     } else if missed.is_empty() {
         findings.push(Finding::ok("brokers", format!("{live} live")));
@@ -69,12 +70,12 @@ fn presence(facts: &Facts, findings: &mut Vec<Finding>) {
     findings.push(match of_role(facts, "coordinator").filter(|node| !node.fenced).count() {
         0 => Finding::error(
             "coordinators",
-            "no coordinator lives: consumer groups are not served",
-            "start at least one `thalweg coordinator`, better two",
+            "no live coordinators: consumer groups are unavailable",
+            "start at least one `thalweg coordinator`, preferably two",
         ),
         1 if live > 1 => Finding::note(
             "coordinators",
-            "one coordinator lives: groups wait while it is replaced",
+            "only one live coordinator: if it fails, groups are unavailable until it is replaced",
             "run two or more",
         ),
         count => Finding::ok("coordinators", format!("{count} live")),
@@ -86,8 +87,8 @@ fn storage(broker: &proto::BrokerStorage, findings: &mut Vec<Finding>) {
     if let Some(error) = &broker.error {
         findings.push(Finding::error(
             "route",
-            format!("broker {id} does not answer the gateway: {}", error.message),
-            "let gateways reach its internal address; see its log and /readyz",
+            format!("broker {id} does not respond to the gateway: {}", error.message),
+            "make sure that gateways can reach its internal address; check its log and /readyz",
         ));
         return;
     }
@@ -96,19 +97,20 @@ fn storage(broker: &proto::BrokerStorage, findings: &mut Vec<Finding>) {
         findings.push(Finding::error(
             "disk",
             format!("broker {id} cannot write to {}: {reason}", broker.log_dir),
-            "mend that and restart the broker; others lead meanwhile",
+            "fix the cause and restart the broker; other in-sync replicas take over until then",
         ));
         return;
     }
     for problem in &broker.problems {
-        let advice = "mend that; the broker tries again every second";
+        let advice = "fix the cause; the broker retries every second";
         findings.push(Finding::error("disk", format!("broker {id} {problem}"), advice));
     }
     if let (Some(total), Some(usable)) = (broker.total_bytes, broker.usable_bytes) {
         let percent = usable.saturating_mul(100) / total.max(1);
         let what =
-            format!("broker {id}: {} of {} left", output::bytes(usable), output::bytes(total));
-        let advice = "add brokers and `thalweg cluster rebalance`, lower retention, or give it a larger disk";
+            format!("broker {id}: {} of {} free", output::bytes(usable), output::bytes(total));
+        let advice = "add brokers and run `thalweg cluster rebalance`, lower retention, or use a \
+                      larger disk";
         findings.push(match percent {
             ..SPACE_SCARCE_PERCENT => Finding::error("disk", what, advice),
             SPACE_SCARCE_PERCENT..SPACE_LITTLE_PERCENT => Finding::warning("disk", what, advice),
@@ -118,7 +120,7 @@ fn storage(broker: &proto::BrokerStorage, findings: &mut Vec<Finding>) {
     if let Some(files) = broker.open_files_max.filter(|files| *files < OPEN_FILES_ENOUGH) {
         findings.push(Finding::warning(
             "open files",
-            format!("broker {id} may open {files} files and connections"),
+            format!("broker {id} has an open file limit of {files}"),
             format!("raise its limit (ulimit -n, LimitNOFILE) to {OPEN_FILES_ENOUGH} or more"),
         ));
     }
@@ -150,11 +152,11 @@ fn versions(facts: &Facts, findings: &mut Vec<Finding>) {
     let all: Vec<_> = versions.into_iter().filter(|version| !version.is_empty()).collect();
     findings.push(match &all[..] {
         [] => return,
-        [version] => Finding::ok("versions", format!("every node that was asked runs {version}")),
+        [version] => Finding::ok("versions", format!("all checked nodes run {version}")),
         _ => Finding::warning(
             "versions",
             format!("nodes run different versions: {}", named(&all)),
-            "finish the upgrade; raise features only then",
+            "finish the upgrade before raising feature levels",
         ),
     });
 }
@@ -165,14 +167,23 @@ fn features(facts: &Facts, findings: &mut Vec<Finding>) {
         if level > level_max {
             findings.push(Finding::error(
                 "features",
-                format!("feature {name} is at level {level}, and the gateway supports {level_max} at most"),
-                format!("run a version that supports it on every node, or `thalweg cluster features {name}={level_max} --downgrade`"),
+                format!(
+                    "feature {name} is at level {level}, but the gateway supports at most \
+                     {level_max}"
+                ),
+                format!(
+                    "upgrade every node to a version that supports it, or run `thalweg cluster \
+                     features {name}={level_max} --downgrade`"
+                ),
             ));
         } else if level < level_max {
             findings.push(Finding::note(
                 "features",
                 format!("feature {name} is at level {level} of {level_max}"),
-                format!("when every node runs this version: `thalweg cluster features {name}={level_max}`"),
+                format!(
+                    "once every node is on this version, run `thalweg cluster features \
+                     {name}={level_max}`"
+                ),
             ));
         }
     }

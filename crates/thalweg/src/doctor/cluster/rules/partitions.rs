@@ -14,14 +14,18 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
         findings.push(Finding::error(
             "offline",
             format!("{} partitions have no leader: {}", offline.len(), named(&offline)),
-            "start the brokers that hold them; if those are lost for good, see `thalweg cluster elect --unclean`",
+            "start the brokers that hold them; if those are permanently lost, see `thalweg cluster \
+             elect --unclean`",
         ));
     }
     let below = health.below_minimum.saturating_sub(health.without_leader);
     if below > 0 {
         findings.push(Finding::error(
             "min.insync.replicas",
-            format!("{below} partitions that are led have fewer replicas in sync than min.insync.replicas: acks=all is refused"),
+            format!(
+                "{below} online partitions have fewer in-sync replicas than min.insync.replicas: \
+                 writes with acks=all are rejected"
+            ),
             "bring back the brokers that hold the other replicas",
         ));
     }
@@ -35,14 +39,17 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
         findings.push(Finding::warning(
             "under-replicated",
             format!("{} partitions have replicas out of sync: {}", short.len(), named(&short)),
-            "normal for a while after a broker came back; if it lasts, look at that broker's disk, network and log",
+            "this is normal shortly after a broker restarts; if it persists, check that broker's \
+             disk, network and log",
         ));
     }
     alone(facts, findings);
     moves(facts, findings);
     if findings.len() == before {
-        findings
-            .push(Finding::ok("partitions", format!("all {} are led and in sync", health.total)));
+        findings.push(Finding::ok(
+            "partitions",
+            format!("all {} have a leader and are in sync", health.total),
+        ));
     }
 }
 
@@ -71,8 +78,12 @@ fn alone(facts: &Facts, findings: &mut Vec<Finding>) {
     if !topics.is_empty() {
         findings.push(Finding::warning(
             "internal topics",
-            format!("{} has one replica: when its broker is lost, so are groups and offsets", named(&topics)),
-            "give its partitions more replicas with `thalweg cluster reassign`; for a new cluster, set broker.offsets_topic_replication_factor",
+            format!(
+                "{} has one replica: losing a broker loses groups and their offsets",
+                named(&topics)
+            ),
+            "give its partitions more replicas with `thalweg cluster reassign`; for a new \
+             cluster, set broker.offsets_topic_replication_factor",
         ));
     }
 }
@@ -91,20 +102,26 @@ fn moves(facts: &Facts, findings: &mut Vec<Finding>) {
     if !waiting.is_empty() {
         findings.push(Finding::error(
             "moves",
-            format!("{} moves wait for brokers that are gone: {}", waiting.len(), named(&waiting)),
-            "start those brokers, or take the moves back: `thalweg cluster reassign --cancel TOPIC:PARTITION`",
+            format!("{} moves are waiting for offline brokers: {}", waiting.len(), named(&waiting)),
+            "start those brokers, or cancel the moves: `thalweg cluster reassign --cancel \
+             TOPIC:PARTITION`",
         ));
     }
     if !standing.is_empty() {
         let seconds = facts.watched_for.as_secs_f64();
         findings.push(Finding::warning(
             "moves",
-            format!("{} moves did not get on within {seconds} s: {}", standing.len(), named(&standing)),
-            "look at leader.replication.throttled.rate and at the disks of the brokers they go to; watch longer with --watch",
+            format!(
+                "{} moves made no progress in {seconds} s: {}",
+                standing.len(),
+                named(&standing)
+            ),
+            "check leader.replication.throttled.rate and the disks of the target brokers, or watch \
+             longer with --watch",
         ));
     }
     if !facts.moves.is_empty() && waiting.is_empty() && standing.is_empty() {
-        findings.push(Finding::note("moves", format!("{} under way", facts.moves.len()), ""));
+        findings.push(Finding::note("moves", format!("{} in progress", facts.moves.len()), ""));
     }
 }
 

@@ -20,8 +20,9 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
         Err(reason) => {
             findings.push(Finding::error(
                 CHECK,
-                format!("no controller could be asked: {reason}"),
-                "start the controllers, or let the gateway reach them; nothing can be changed, and dead brokers are not replaced",
+                format!("cannot query any controller: {reason}"),
+                "start the controllers and make sure that the gateway can reach them; until then, \
+                 metadata cannot change and failed leaders are not replaced",
             ));
             return;
         }
@@ -41,10 +42,11 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     let may_fail = (voters.len() - lagging.len()).saturating_sub(majority);
     findings.push(if !lagging.is_empty() {
         let what = format!(
-            "controllers {} are silent or far behind; {may_fail} more may fail before nothing can be decided",
+            "controllers {} are unresponsive or lagging; the quorum tolerates {may_fail} more \
+             failures",
             named(&lagging)
         );
-        let advice = "look at their logs, disks and network; restart those that are down";
+        let advice = "check their logs, disks and network; restart those that are down";
         match may_fail {
             0 => Finding::error(CHECK, what, advice),
             _ => Finding::warning(CHECK, what, advice),
@@ -52,18 +54,28 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     } else if voters.len() == 1 {
         Finding::note(
             CHECK,
-            "there is one controller: while it is down, nothing can be decided",
-            "run three for a cluster that shall outlive one machine",
+            "only one controller: metadata cannot change while it is down",
+            "run three controllers to survive the loss of one machine",
         )
     } else if voters.len() % 2 == 0 {
         Finding::warning(
             CHECK,
-            format!("{} controllers vote: no more may fail than with one less", voters.len()),
+            format!(
+                "the quorum has {} voters: an even number tolerates no more failures than one \
+                 voter fewer",
+                voters.len()
+            ),
             "add a voter, or remove one",
         )
     } else {
         let count = voters.len();
-        Finding::ok(CHECK, format!("controller {leader} is active, {count} vote, {may_fail} may fail"))
+        Finding::ok(
+            CHECK,
+            format!(
+                "controller {leader} is active; the quorum tolerates the loss of {may_fail} of \
+                 {count} voters"
+            ),
+        )
     });
 }
 

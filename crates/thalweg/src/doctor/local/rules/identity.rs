@@ -22,7 +22,11 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     }
     if findings.len() == before {
         let is_new = disk.logs.is_none() && disk.voter.is_none();
-        let what = if is_new { "a new directory" } else { "the directory belongs here" };
+        let what = if is_new {
+            "the data directory is new"
+        } else {
+            "the data directory belongs to this node"
+        };
         findings.push(Finding::ok(CHECK, what));
     }
 }
@@ -32,13 +36,19 @@ fn standalone(disk: &Disk, findings: &mut Vec<Finding>) {
     match (holds_records, disk.voter.is_some()) {
         (true, false) => findings.push(Finding::error(
             CHECK,
-            format!("{} holds records, but not the metadata they belong to", disk.path.display()),
-            "mount the metadata again, or restore it from a copy of this node's",
+            format!(
+                "{} holds partition logs, but the cluster metadata is missing",
+                disk.path.display()
+            ),
+            "mount the metadata directory, or restore it from a backup of this node",
         )),
         (false, true) if disk.logs.is_none() => findings.push(Finding::error(
             CHECK,
-            format!("{} holds metadata, but the records are gone", disk.path.display()),
-            "mount the records again, or restore them from a copy of this node's",
+            format!(
+                "{} holds cluster metadata, but the partition logs are missing",
+                disk.path.display()
+            ),
+            "mount the log directory, or restore it from a backup of this node",
         )),
         _ => {}
     }
@@ -47,8 +57,8 @@ fn standalone(disk: &Disk, findings: &mut Vec<Finding>) {
 fn broker(disk: &Disk, controllers: Option<&Controllers>, findings: &mut Vec<Finding>) {
     let Some((image, own)) = known(controllers) else {
         if disk.logs.is_some() {
-            let what =
-                "whose directory it is was not held against the cluster: no controller told of it";
+            let what = "cannot check which node the data directory belongs to: no controller \
+                        returned the cluster metadata";
             findings.push(Finding::note(CHECK, what, ""));
         }
         return;
@@ -60,9 +70,10 @@ fn broker(disk: &Disk, controllers: Option<&Controllers>, findings: &mut Vec<Fin
         findings.push(Finding::error(
             CHECK,
             format!(
-                "the directory belongs to cluster {found}, the controllers to cluster {expected}"
+                "the directory belongs to cluster {found}, but the controllers belong to cluster \
+                 {expected}"
             ),
-            "mount the disk that belongs here, or correct cluster.controllers",
+            "mount the correct disk, or fix cluster.controllers",
         ));
         return;
     }
@@ -70,24 +81,32 @@ fn broker(disk: &Disk, controllers: Option<&Controllers>, findings: &mut Vec<Fin
     match (meta.node_id, given) {
         (Some(node_id), None) => findings.push(Finding::error(
             CHECK,
-            format!("the directory is broker {node_id}'s, and the cluster does not know it"),
-            "it was unregistered, or the controllers' disks are not those of this cluster: find out which before it starts",
+            format!("the directory belongs to broker {node_id}, but is unknown to the cluster"),
+            "either the broker was unregistered or the controllers have the wrong disks; find out \
+             which before starting it",
         )),
         (Some(node_id), Some(given)) if node_id != given => findings.push(Finding::error(
             CHECK,
-            format!("the directory says it is broker {node_id}'s, the cluster that it is broker {given}'s"),
-            "restore the directory's storage.meta from a copy, or begin with an empty directory",
+            format!(
+                "the directory has broker id {node_id}, but the cluster registered it for broker \
+                 {given}"
+            ),
+            "restore the directory's storage.meta from a backup, or start with an empty directory",
         )),
         (_, Some(given)) if image.node(given).is_none() => findings.push(Finding::note(
             CHECK,
-            format!("broker {given} was unregistered; it comes back under its number, with nothing to serve"),
+            format!(
+                "broker {given} was unregistered; it will rejoin with the same id and no \
+                 partitions to serve"
+            ),
             "",
         )),
         (_, Some(given)) if image.node(given).is_some_and(|node| !node.fenced) => {
             findings.push(Finding::warning(
                 CHECK,
-                format!("broker {given}, whose directory this is, is live"),
-                "if it runs here, all is well; if not, this is a copy of its directory: never start both",
+                format!("the directory belongs to broker {given}, which is live"),
+                "ignore this if that broker is running here; otherwise this is a copy of its \
+                 directory, and you must not run both",
             ));
         }
         _ => {}
@@ -104,17 +123,19 @@ fn new_disk(image: &Image, own: &Own, findings: &mut Vec<Finding>) {
     findings.push(match node.fenced {
         true => Finding::warning(
             CHECK,
-            format!("the directory is empty, and broker {} was reached here before", node.id),
+            format!("the directory is empty, but broker {} previously used this address", node.id),
             format!(
-                "if its disk is not mounted, mount it; if it is lost, start, then `thalweg cluster reassign --empty-broker {0}` and \
+                "if its disk is not mounted, mount it; if it is lost, start with \
+                 --accept-empty-dir, then run `thalweg cluster reassign --empty-broker {0}` and \
                  `thalweg cluster unregister-broker {0}`",
                 node.id
             ),
         ),
         false => Finding::error(
             CHECK,
-            format!("broker {} is live at the address that this one would tell others", node.id),
-            "give each broker an address of its own; if that is this very node, it runs with another directory",
+            format!("broker {} is live at the address that this broker would advertise", node.id),
+            "give each broker its own address; if that broker is this node, it is running with a \
+             different data directory",
         ),
     });
 }
@@ -125,8 +146,8 @@ fn controller(disk: &Disk, controllers: Option<&Controllers>, findings: &mut Vec
     if let Some(found) = disk.voter.filter(|found| found.node_id != id) {
         findings.push(Finding::error(
             CHECK,
-            format!("the directory is controller {}'s, not controller {id}'s", found.node_id),
-            "mount the disk that belongs here, or correct controller.node_id",
+            format!("the directory belongs to controller {}, not controller {id}", found.node_id),
+            "mount the correct disk, or fix controller.node_id",
         ));
         return;
     }
@@ -139,15 +160,22 @@ fn controller(disk: &Disk, controllers: Option<&Controllers>, findings: &mut Vec
         return;
     };
     let what = match disk.voter {
-        None => format!("the directory is empty, and controller {id} voted with directory {known}"),
+        None => format!(
+            "the directory is empty, but controller {id} joined the quorum with directory {known}"
+        ),
         Some(own) => {
-            format!("controller {id} votes with directory {known}, this is {}", own.dir_id)
+            format!(
+                "controller {id} joined the quorum with directory {known}, but this directory is \
+                 {}",
+                own.dir_id
+            )
         }
     };
     findings.push(Finding::error(
         CHECK,
         what,
-        "mount its disk; if that is lost, take it out of the quorum and add a controller with a new id",
+        "mount its disk; if the disk is lost, remove the controller from the quorum and add one \
+         with a new id",
     ));
 }
 
