@@ -31,7 +31,7 @@ macro_rules! catalogue {
 }
 
 catalogue! {
-    QUORUM_SUPERSET = "I5" "Whom a leader waits for includes everyone who may be elected after it.",
+    QUORUM_SUPERSET = "I5" "A leader waits for every replica that may be elected after it.",
     HIGH_WATERMARK = "I6" "The high watermark never moves back under one leader and never passes the durable end.",
     EPOCHS = "I7" "Leader epochs never decrease along a log, and the epoch index agrees with the log.",
     OFFSETS = "I8" "Offsets are dense, strictly increasing, and never reused below the high watermark.",
@@ -40,7 +40,7 @@ catalogue! {
     ISR_SANITY = "I15" "A leader is in sync; in-sync and eligible replicas are disjoint, assigned, and enough in-sync ones leave none eligible.",
     RETENTION = "I17" "Nothing at or above the high watermark is deleted, and the log start never moves back.",
     PRODUCER_STATE = "P3" "Producer state is a function of the log.",
-    FAILED_FLUSH = "D1" "Nothing is acknowledged after a failed flush in the same process life.",
+    FAILED_FLUSH = "D1" "After a failed flush, nothing is acknowledged until the process restarts.",
 }
 
 /// Panics with the invariant's id, its meaning and the given detail unless the condition holds.

@@ -41,29 +41,31 @@ pub enum AppendDecision {
 /// Why a batch is not appended. Nothing has changed: every one of these is definite.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AppendError {
-    #[error("leader epoch {given} is over, the log is in {current}")]
+    #[error("leader epoch {given} is older than the current epoch {current}")]
     FencedLeaderEpoch { given: LeaderEpoch, current: LeaderEpoch },
-    #[error("leader epoch {given} has not begun here, the log is in {current}")]
+    #[error("leader epoch {given} is newer than this broker's epoch {current}")]
     UnknownLeaderEpoch { given: LeaderEpoch, current: LeaderEpoch },
-    #[error("the batch has {size_bytes} bytes, max.message.bytes is {limit_bytes}")]
+    #[error("the batch is too large: {size_bytes} bytes, max.message.bytes is {limit_bytes}")]
     BatchTooLarge { size_bytes: u64, limit_bytes: u64 },
-    #[error("the batch has {size_bytes} bytes, segment.bytes is {limit_bytes}")]
+    #[error(
+        "the batch is larger than a segment: {size_bytes} bytes, segment.bytes is {limit_bytes}"
+    )]
     LargerThanSegment { size_bytes: u64, limit_bytes: u64 },
-    #[error("control batches are written by the cluster only")]
+    #[error("clients cannot write control batches")]
     ControlBatch,
     #[error("transactional batches are not accepted")]
     Transactional,
-    #[error("timestamp {timestamp} is more than {limit_ms} ms from the broker's {now}")]
+    #[error("timestamp {timestamp} is more than {limit_ms} ms from the broker's time {now}")]
     TimestampOutOfRange { timestamp: Timestamp, now: Timestamp, limit_ms: i64 },
     #[error("a producer may not set the timestamp type LogAppendTime")]
     AppendTimeClaimed,
     #[error(transparent)]
     Producer(#[from] ProducerError),
-    #[error("a log that ends at {log_end} has no offsets for this batch")]
+    #[error("the batch's offsets would overflow: the log end offset is {log_end}")]
     OffsetsExhausted { log_end: Offset },
-    #[error("the batch begins at {base_offset}, the log ends at {log_end}")]
+    #[error("the batch's base offset {base_offset} does not match the log end offset {log_end}")]
     NotAtLogEnd { base_offset: Offset, log_end: Offset },
-    #[error("the batch is of leader epoch {given}, the log is in {latest}")]
+    #[error("the batch's leader epoch {given} is older than the log's latest epoch {latest}")]
     EpochWentBack { given: LeaderEpoch, latest: LeaderEpoch },
 }
 

@@ -21,13 +21,13 @@ pub struct Continuation {
 /// The log is not where the author believes it to be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ContinuationError {
-    #[error("leader epoch {given} is older than the current {current}")]
+    #[error("leader epoch {given} is older than the current epoch {current}")]
     FencedEpoch { given: LeaderEpoch, current: LeaderEpoch },
-    #[error("leader epoch {given} is newer than {current}, the newest known here")]
+    #[error("leader epoch {given} is newer than this broker's epoch {current}")]
     UnknownEpoch { given: LeaderEpoch, current: LeaderEpoch },
     #[error("the log ends at {end}, not at {expected}")]
     End { expected: Offset, end: Offset },
-    #[error("the log ends where it should, but the last append was another writer's")]
+    #[error("the log end offset matches, but another writer made the last append")]
     Chain,
 }
 

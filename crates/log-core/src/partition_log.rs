@@ -50,7 +50,7 @@ pub struct RecoveredLog {
 
 /// Why the log start does not move there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the log start cannot move to {to}, records are committed up to {high_watermark}")]
+#[error("cannot move the log start offset to {to}: the high watermark is {high_watermark}")]
 pub struct LogStartError {
     pub to: Offset,
     pub high_watermark: Offset,

@@ -63,13 +63,16 @@ pub enum SequenceCheck {
 /// The batch does not continue its producer's history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ProducerError {
-    #[error("producer {producer_id} has epoch {current}, the batch carries the older {given}")]
-    Fenced { producer_id: ProducerId, given: ProducerEpoch, current: ProducerEpoch },
     #[error(
-        "producer {producer_id} should continue at sequence {expected}, the batch starts at {given}"
+        "producer {producer_id} is fenced: the batch's epoch {given} is older than the current \
+         epoch {current}"
     )]
+    Fenced { producer_id: ProducerId, given: ProducerEpoch, current: ProducerEpoch },
+    #[error("out-of-order sequence from producer {producer_id}: expected {expected}, got {given}")]
     OutOfOrder { producer_id: ProducerId, given: Sequence, expected: Sequence },
-    #[error("a batch of producer {producer_id} carries epoch {epoch} and sequence {sequence}")]
+    #[error(
+        "producer id {producer_id}, epoch {epoch} and sequence {sequence} must not be negative"
+    )]
     Malformed { producer_id: ProducerId, epoch: ProducerEpoch, sequence: Sequence },
 }
 

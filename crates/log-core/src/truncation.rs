@@ -35,9 +35,12 @@ pub struct Cut {
 /// Why a log must not be cut there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TruncateError {
-    #[error("cutting at {at} would lose records committed up to {high_watermark}")]
+    #[error(
+        "truncating to offset {at} would lose committed records: the high watermark is \
+         {high_watermark}"
+    )]
     Committed { at: Offset, high_watermark: Offset },
-    #[error("cannot cut at {at}, the log starts at {log_start}")]
+    #[error("cannot truncate to offset {at}: the log start offset is {log_start}")]
     BelowLogStart { at: Offset, log_start: Offset },
 }
 

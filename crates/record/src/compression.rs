@@ -132,7 +132,7 @@ impl<'a> Decoder<'a> {
         };
         match chunk.map_err(|error| malformed(self.codec, error))? {
             0 if self.stream.unread().is_empty() => Ok(false),
-            0 => Err(malformed(self.codec, "bytes follow its end")),
+            0 => Err(malformed(self.codec, "unexpected bytes after the end of the stream")),
             bytes if bytes > room => {
                 Err(BatchError::Expansion { codec: self.codec, bytes_max: self.output_bytes_max })
             }
@@ -157,7 +157,7 @@ impl<'a> Stream<'a> {
             CompressionType::Snappy => Self::Snappy(snappy::Blocks::new(bytes)?),
             // The decoder also knows the legacy frame, whose block size is not bounded by its header; no Kafka client sends that.
             CompressionType::Lz4 if !bytes.starts_with(&LZ4_MAGIC) => {
-                return Err(io::Error::other("it does not begin with a frame header"));
+                return Err(io::Error::other("the frame header is missing"));
             }
             CompressionType::Lz4 => Self::Lz4(lz4_flex::frame::FrameDecoder::new(bytes)),
             CompressionType::Zstd => {

@@ -5,27 +5,32 @@ use thalweg_types::{CompressionType, ErrorCode};
 /// Why bytes were refused. Each variant is one condition; numbers are as they were found.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
-    #[error("the batch is cut short: {needed} bytes are needed, {have} are there")]
+    #[error("the batch is truncated: expected {needed} bytes, got {have}")]
     Truncated { needed: usize, have: usize },
-    #[error("no batch at all")]
+    #[error("the record batch is missing")]
     Empty,
     #[error("{0} bytes follow the batch: exactly one batch is allowed")]
     MoreThanOne(usize),
-    #[error("batch length {0} is below the size of a header")]
+    #[error("batch length {0} is smaller than a batch header")]
     Length(i32),
-    #[error("the batch has {bytes} bytes, {bytes_max} are allowed")]
+    #[error("the batch is too large: {bytes} bytes, the limit is {bytes_max}")]
     TooLarge { bytes: usize, bytes_max: usize },
     #[error("record format {0} is not supported, only 2 is")]
     Magic(i8),
-    #[error("checksum {found:#010x} is stored, the bytes have {computed:#010x}")]
+    #[error("checksum mismatch: stored {found:#010x}, computed {computed:#010x}")]
     Checksum { found: u32, computed: u32 },
-    #[error("compression code {0} is not assigned")]
+    #[error("unknown compression codec {0}")]
     Codec(u8),
-    #[error("{record_count} records do not go with last offset delta {last_offset_delta}")]
+    #[error(
+        "record count {record_count} is inconsistent with last offset delta {last_offset_delta}"
+    )]
     Counts { record_count: i32, last_offset_delta: i32 },
-    #[error("a client must leave the base offset 0, it is {0}")]
+    #[error("the base offset of a produced batch must be 0, got {0}")]
     BaseOffset(i64),
-    #[error("offsets leave the number space: base {base_offset}, last delta {last_offset_delta}")]
+    #[error(
+        "the batch's offsets are out of range: base offset {base_offset}, last offset delta \
+         {last_offset_delta}"
+    )]
     OffsetOverflow { base_offset: i64, last_offset_delta: i32 },
     #[error("a client may not write control records")]
     Control,
@@ -45,13 +50,13 @@ pub enum BatchError {
         index: i32,
         rule: &'static str,
     },
-    #[error("{0} bytes follow the last record")]
+    #[error("{0} unexpected bytes after the last record")]
     TrailingBytes(usize),
-    #[error("{codec} stream: {rule}")]
+    #[error("invalid {codec} stream: {rule}")]
     Compressed { codec: CompressionType, rule: String },
-    #[error("the {codec} stream expands beyond {bytes_max} bytes")]
+    #[error("the decompressed {codec} stream exceeds the limit of {bytes_max} bytes")]
     Expansion { codec: CompressionType, bytes_max: usize },
-    #[error("a batch cannot hold more: {0}")]
+    #[error("the batch is full: {0}")]
     Full(&'static str),
 }
 

@@ -178,10 +178,10 @@ impl<'a> RecordsIter<'a> {
 
     fn offset(&mut self, delta: i32) -> Result<Offset, &'static str> {
         if delta <= self.last_delta {
-            return Err("its offset does not follow the one before");
+            return Err("its offset is out of sequence");
         }
         if delta > self.header.last_offset_delta {
-            return Err("its offset is after the last of the batch");
+            return Err("its offset is beyond the batch's last offset");
         }
         self.last_delta = delta;
         self.header.base_offset.checked_add(i64::from(delta)).ok_or("its offset overflows")

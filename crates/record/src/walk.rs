@@ -78,7 +78,7 @@ fn walk_record(
     let delta = input.number(take_i64).ok_or("its timestamp delta is malformed")?;
     let timestamp = base_timestamp.0.checked_add(delta).ok_or("its timestamp overflows")?;
     if input.number(take_raw) != Some(index.cast_unsigned() << 1) {
-        return Err("its offset does not follow the one before");
+        return Err("its offset is out of sequence");
     }
     let has_key = skip_nullable(input).ok_or("its key is malformed")?;
     skip_nullable(input).ok_or("its value is malformed")?;
@@ -88,7 +88,7 @@ fn walk_record(
         }
     }
     if input.position() - start != length {
-        return Err("its length is not that of its content");
+        return Err("its length does not match its content");
     }
     Ok((Timestamp(timestamp), has_key))
 }

@@ -177,7 +177,7 @@ impl FileRange {
             return Err(self.segment.corrupt(end, missing).into());
         };
         if first.header.base_offset > self.from {
-            return Err(self.segment.corrupt(first.position, "offsets that skip some").into());
+            return Err(self.segment.corrupt(first.position, "gap in the batch offsets").into());
         }
         let first_bytes = first.header.size_bytes();
         if first.header.next_offset() > self.end {
@@ -197,7 +197,7 @@ impl FileRange {
         self.segment.fill(&mut bytes, first.position, patience)?;
         let (kept, next_offset) = self.check_batches(&bytes, first.position)?;
         if kept == 0 && self.segment.written_bytes() >= self.written_bytes {
-            let reason = "a batch that reaches past the end";
+            let reason = "a batch extends past the end of the segment";
             return Err(self.segment.corrupt(first.position, reason).into());
         }
         bytes.truncate(kept);
@@ -225,10 +225,11 @@ impl FileRange {
             let epoch = self.epochs.epoch_at(next_offset);
             let reason = match verify_crc(batch, &header) {
                 Err(error) => Some(error.to_string()),
-                Ok(()) if !follows => Some("offsets that do not follow".to_owned()),
-                Ok(()) if epoch.is_some_and(|epoch| epoch != header.leader_epoch) => {
-                    Some(format!("leader epoch {}, not the log's", header.leader_epoch))
-                }
+                Ok(()) if !follows => Some("batch offsets are out of sequence".to_owned()),
+                Ok(()) if epoch.is_some_and(|epoch| epoch != header.leader_epoch) => Some(format!(
+                    "the batch's leader epoch {} does not match the log's epoch history",
+                    header.leader_epoch
+                )),
                 Ok(()) => None,
             };
             match reason {

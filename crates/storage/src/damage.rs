@@ -44,7 +44,8 @@ impl Damages {
         }
         tracing::error!(
             path = %path.display(), position, %reason,
-            "a batch is damaged on disk and not served; what is before and behind it is. `thalweg log verify` shows the extent"
+            "batch is damaged on disk and is not served; the batches before and after it are still \
+             served; run `thalweg log verify` for details"
         );
         places.insert(place, reason.clone());
     }

@@ -200,7 +200,7 @@ impl LogDir {
         let text = layout::clean_mark(inner.meta.lock().dir_id, *inner.session.lock());
         let path = inner.shared.path.join(layout::CLEAN_SHUTDOWN);
         fs::replace_whole(&*inner.shared.fs, &path, text.as_bytes())
-            .map_err(|error| inner.shared.fail("write the clean-shutdown mark", error))?;
+            .map_err(|error| inner.shared.fail("write the clean-shutdown marker", error))?;
         Ok(())
     }
 
@@ -208,7 +208,7 @@ impl LogDir {
         self.inner.shared.stop();
         for thread in self.threads.lock().drain(..) {
             if thread.join().is_err() {
-                tracing::error!("a log dir's thread had panicked");
+                tracing::error!("log directory thread panicked");
             }
         }
     }

@@ -11,7 +11,7 @@ use thalweg_types::{ErrorCode, Offset, Outcome, TopicIdPartition, TopicPartition
 /// A log dir failed: a write or a flush did not succeed, so nobody knows what is on the disk. Nothing in it is acknowledged any
 /// more in this process life (D1); only a new start, which reads everything again, can take it back into use.
 #[derive(Debug, Clone, thiserror::Error)]
-#[error("log dir {path} failed: {operation}: {source}")]
+#[error("log directory {path} failed: cannot {operation}: {source}")]
 pub struct DirFailed {
     pub path: PathBuf,
     /// What was being done.
@@ -22,14 +22,14 @@ pub struct DirFailed {
 /// Why a log dir does not open.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    #[error("log dir {path} is in use by another process")]
+    #[error("log directory {path} is in use by another process")]
     InUse { path: PathBuf },
-    #[error("log dir {path}: {operation}: {source}")]
+    #[error("log directory {path}: cannot {operation}: {source}")]
     Io { path: PathBuf, operation: &'static str, source: io::Error },
     /// A file that must be right is not: damage, or another program's file.
     #[error("{path}: {reason}")]
     Corrupt { path: PathBuf, reason: String },
-    #[error("two folders hold partition {id}: {first} and {second}")]
+    #[error("two directories hold partition {id}: {first} and {second}")]
     DuplicatePartition { id: TopicIdPartition, first: TopicPartition, second: TopicPartition },
 }
 
@@ -44,7 +44,7 @@ pub enum AppendError {
     Batch(#[from] BatchError),
     /// The journal or the memory for recent batches is full until segments are written. Definite; try again when
     /// [`LogObserver::room_available`](crate::LogObserver::room_available) says so.
-    #[error("no room until earlier batches are written to their segments")]
+    #[error("writes are throttled until earlier batches are written to their segments")]
     Throttled,
     /// The disk has less left than the reserve, or nothing at all. Definite; try again when space was freed.
     #[error(
@@ -54,7 +54,7 @@ pub enum AppendError {
     /// The batch does not fit into one journal file. Definite.
     #[error("a batch of {size_bytes} bytes does not fit into a journal file")]
     TooLarge { size_bytes: usize },
-    #[error("the log is deleted")]
+    #[error("the log has been deleted")]
     Deleted,
     /// The dir had failed before a producer's batch came. Definite.
     #[error(transparent)]
@@ -76,35 +76,35 @@ pub enum WriteError {
 /// Why records could not be read.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ReadError {
-    #[error("offset {offset} is outside the log, which goes from {log_start} to {log_end}")]
+    #[error("offset {offset} is out of range: the log starts at {log_start} and ends at {log_end}")]
     OutOfRange { offset: Offset, log_start: Offset, log_end: Offset },
     /// Bytes on disk are not what was written there. The batch is not given out.
     #[error("{path} is damaged at byte {position}: {reason}")]
     Corrupt { path: PathBuf, position: u64, reason: String },
-    #[error("reading {path}: {source}")]
+    #[error("cannot read {path}: {source}")]
     Io { path: PathBuf, source: Arc<io::Error> },
 }
 
 /// Why a log was not created, deleted or maintained.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
-    #[error("partition {0} exists already")]
+    #[error("partition {0} already exists")]
     Exists(TopicIdPartition),
-    #[error("folder {0} exists already, for another topic id")]
+    #[error("directory {0} already exists with a different topic id")]
     FolderTaken(TopicPartition),
-    #[error("there is no partition {0} here")]
+    #[error("partition {0} is not in this log directory")]
     Unknown(TopicIdPartition),
     #[error(transparent)]
     LogStart(#[from] core::LogStartError),
     #[error(transparent)]
     Truncate(#[from] core::TruncateError),
-    #[error("no room until earlier batches are written to their segments")]
+    #[error("writes are throttled until earlier batches are written to their segments")]
     Throttled,
     /// Definite; works again when space was freed.
     #[error("the disk is full")]
     NoSpace,
     /// The attempt failed, and may be repeated; nothing acknowledged is at stake.
-    #[error("{path}: {operation}: {source}")]
+    #[error("{path}: cannot {operation}: {source}")]
     Io { path: PathBuf, operation: &'static str, source: io::Error },
     #[error(transparent)]
     Read(#[from] ReadError),

@@ -331,7 +331,7 @@ impl Journal {
         if let Err(error) = pieces.iter_mut().try_for_each(Piece::write) {
             stage.put_back(pieces);
             inner.stage = Some(stage);
-            return Err(JournalError::Io("write what was staged", error));
+            return Err(JournalError::Io("write buffered journal entries", error));
         }
         Ok(())
     }
@@ -362,7 +362,7 @@ impl Journal {
         if inner.holds_unawaited || must_survive {
             if let Err(error) = self.write_file_header(&active, header) {
                 inner.free.push(active.slot);
-                return Err(JournalError::Io("begin a journal file", error));
+                return Err(JournalError::Io("start a new journal file", error));
             }
         } else {
             let file = Arc::clone(&active.slot.file);

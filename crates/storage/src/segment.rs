@@ -292,12 +292,14 @@ impl Segment {
                 None => header.base_offset >= self.base_offset,
             };
             if !follows {
-                return Err(self.corrupt(position, "offsets that do not follow").into());
+                return Err(self.corrupt(position, "batch offsets are out of sequence").into());
             }
             expected = Some(header.next_offset());
             let size_bytes = header.size_bytes() as u64;
             if size_bytes > end - position {
-                return Err(self.corrupt(position, "a batch that reaches past the end").into());
+                return Err(self
+                    .corrupt(position, "a batch extends past the end of the segment")
+                    .into());
             }
             let located = Located { position, header };
             if wanted(&located) {
@@ -331,7 +333,9 @@ impl Segment {
     pub(crate) fn read_batch(&self, located: &Located) -> Result<Bytes, ReadError> {
         let size_bytes = located.header.size_bytes();
         if located.position + size_bytes as u64 > self.written_bytes() {
-            return Err(self.corrupt(located.position, "a batch that reaches past the end"));
+            return Err(
+                self.corrupt(located.position, "a batch extends past the end of the segment")
+            );
         }
         let file = self.log_file().map_err(|error| self.io_error(error))?;
         let mut bytes = BytesMut::zeroed(size_bytes);

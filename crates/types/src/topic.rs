@@ -29,9 +29,9 @@ pub enum InvalidTopicName {
     Empty,
     #[error("a topic name must not be {0:?}")]
     Reserved(&'static str),
-    #[error("a topic name has at most {TOPIC_NAME_BYTES_MAX} characters, this one has {0}")]
+    #[error("a topic name must have at most {TOPIC_NAME_BYTES_MAX} characters, got {0}")]
     TooLong(usize),
-    #[error("a topic name holds only ASCII letters, digits, '.', '_' and '-', not {0:?}")]
+    #[error("a topic name may contain only ASCII letters, digits, '.', '_' and '-', not {0:?}")]
     Character(char),
 }
 

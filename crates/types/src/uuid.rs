@@ -14,7 +14,7 @@ pub struct Uuid([u8; 16]);
 
 /// The text is not 22 characters of URL-safe base64.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a 22-character URL-safe base64 identity")]
+#[error("{0:?} is not a valid id: expected 22 characters of URL-safe base64")]
 pub struct ParseUuidError(pub String);
 
 impl Uuid {

@@ -47,7 +47,7 @@ impl DirLock for RealDirLock {
         match rustix::fs::accessat(CWD, &self.path, Access::WRITE_OK, AtFlags::EACCESS) {
             // Other errors say that the question cannot be asked here, as under some filters of system calls.
             Err(errno @ (Errno::ACCESS | Errno::ROFS)) => {
-                Err(io::Error::new(errno.kind(), format!("it is not writable: {errno}")))
+                Err(io::Error::new(errno.kind(), format!("not writable: {errno}")))
             }
             _ => Ok(()),
         }

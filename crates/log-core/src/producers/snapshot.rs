@@ -22,7 +22,7 @@ const VERSION: u8 = 1;
 
 /// The bytes are not a snapshot that this version wrote, or not all of one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("not a producer snapshot: {0}")]
+#[error("corrupt producer snapshot: {0}")]
 pub struct CorruptSnapshot(&'static str);
 
 impl ProducerStates {
@@ -62,7 +62,7 @@ impl ProducerStates {
             producers.insert(producer_id, state);
         }
         if !reader.rest.is_empty() {
-            return Err(CorruptSnapshot("bytes after the last producer"));
+            return Err(CorruptSnapshot("unexpected bytes after the last producer"));
         }
         Ok((Self { producers }, log_end))
     }
@@ -81,7 +81,7 @@ fn read_state(reader: &mut Reader<'_>, log_end: Offset) -> Result<ProducerState,
     let last_heard = Timestamp(reader.i64()?);
     let [count] = reader.take::<1>()?;
     if count == 0 || usize::from(count) > BATCHES_KEPT {
-        return Err(CorruptSnapshot("impossible number of batches"));
+        return Err(CorruptSnapshot("invalid number of batches"));
     }
     let mut batches: VecDeque<ProducerBatch> = VecDeque::with_capacity(usize::from(count));
     for _ in 0..count {

@@ -33,7 +33,7 @@ impl<'a> Blocks<'a> {
     pub(super) fn new(stream: &'a [u8]) -> io::Result<Self> {
         let is_framed = stream.starts_with(&MAGIC);
         let rest = stream.get(if is_framed { HEADER_BYTES } else { 0 }..);
-        let rest = rest.ok_or_else(|| io::Error::other("its frame header is cut short"))?;
+        let rest = rest.ok_or_else(|| io::Error::other("the frame header is truncated"))?;
         Ok(Self { rest, is_framed })
     }
 
@@ -44,14 +44,14 @@ impl<'a> Blocks<'a> {
             let block = self.take_block()?;
             let declared = snap::raw::decompress_len(block)?;
             if declared > block.len().saturating_mul(BLOCK_RATIO_MAX) {
-                return Err(io::Error::other("a block declares more than it can hold"));
+                return Err(io::Error::other("a block declares an impossible uncompressed size"));
             }
             if declared <= room {
                 let start = output.len();
                 output.resize(start + declared, 0);
                 let target = output.get_mut(start..).unwrap_or_default();
                 if snap::raw::Decoder::new().decompress(block, target)? != declared {
-                    return Err(io::Error::other("a block holds less than it declares"));
+                    return Err(io::Error::other("a block is shorter than its declared size"));
                 }
             }
             if declared > 0 {

@@ -57,7 +57,7 @@ fn malformed_records_are_refused_with_their_position() {
         ("header count is negative", record(&[0, 1, -1, -1, -1], &[])),
         ("header count exceeds", record(&[0, 1, -1, -1, i64::from(i32::MAX)], &[])),
         ("a header", record(&[0, 1, -1, -1, 1], &[1, 1])),
-        ("offset does not follow", record(&[0, 0, -1, -1, 0], &[])),
+        ("offset is out of sequence", record(&[0, 0, -1, -1, 0], &[])),
     ];
     for (part, bytes) in wrong {
         match outcome(&[good.clone(), bytes].concat(), 2) {

@@ -34,7 +34,7 @@ impl Inner {
         }
         presence.checked_at_ns = now_ns;
         self.look_for_names(&mut presence.next_log)
-            .map_err(|error| self.shared.fail("check its files", error))
+            .map_err(|error| self.shared.fail("verify its files", error))
     }
 
     fn look_for_names(&self, next_log: &mut usize) -> io::Result<()> {

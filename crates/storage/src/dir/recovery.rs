@@ -62,7 +62,7 @@ pub(super) fn open(options: LogDirOptions) -> Result<Inner, OpenError> {
     }
     let meta = open_meta(&*fs, &options)?;
     let clean_mark =
-        take_clean_mark(&*fs, &path, meta).map_err(at("read the clean-shutdown mark"))?;
+        take_clean_mark(&*fs, &path, meta).map_err(at("read the clean-shutdown marker"))?;
     let was_clean = clean_mark.is_some();
     let checkpoints = read_checkpoint(&*fs, &path).map_err(at("read the checkpoint"))?;
     let covered = checkpoints.iter().flatten().map(|(_, log)| log.covered_position);
@@ -100,7 +100,7 @@ pub(super) fn open(options: LogDirOptions) -> Result<Inner, OpenError> {
             .map_err(at("start the journal"))?;
     let Replay { shared, logs, suspects, .. } = replay;
     for log in logs.values() {
-        log.recovered().map_err(at("finish a log"))?;
+        log.recovered().map_err(at("finish recovering a log"))?;
     }
     shared.journal.set(journal).expect("a new dir has no journal yet");
     shared.measure_space();
@@ -166,8 +166,8 @@ pub(super) fn read_meta(fs: &dyn Fs, dir: &Path) -> Result<Option<StorageMeta>, 
         Err(source) => return Err(OpenError::Io { path, operation: "read", source }),
     };
     let meta = String::from_utf8(text).ok().and_then(|text| StorageMeta::from_text(&text));
-    let reason =
-        "damaged, so it is not known whose disk this is. Restore it from a copy of this very disk";
+    let reason = "the file is damaged, so the broker that owns this disk is unknown. Restore it \
+                  from a copy of the same disk";
     meta.map(Some).ok_or_else(|| OpenError::Corrupt { path, reason: reason.to_owned() })
 }
 
@@ -186,14 +186,14 @@ fn open_meta(fs: &dyn Fs, options: &LogDirOptions) -> Result<StorageMeta, OpenEr
         entry.kind == FsEntry::Directory && layout::parse_folder(&entry.name).is_some()
     });
     if used {
-        let reason = "missing from a directory that holds partitions, so it is not known whose they are. Restore it from a copy of \
-                      this very disk"
+        let reason = "the file is missing from a directory that holds partitions, so the broker \
+                      that owns them is unknown. Restore it from a copy of the same disk"
             .to_owned();
         return Err(OpenError::Corrupt { path, reason });
     }
     // It is there from now on: a missing one was lost.
     fs::replace_whole(fs, &options.path.join(layout::CHECKPOINT), &checkpoint::encode(&[]))
-        .map_err(at("write a checkpoint beside"))?;
+        .map_err(at("write the initial checkpoint"))?;
     let dir_id = DirId(Uuid::from_random_bits(options.random.next_u128()));
     let meta = StorageMeta { cluster_id: None, node_id: None, dir_id };
     fs::replace_whole(fs, &path, meta.to_text().as_bytes()).map_err(at("write"))?;
@@ -222,7 +222,7 @@ fn read_checkpoint(
     let Some(bytes) = fs::read_whole(fs, &path, CHECKPOINT_BYTES_MAX)? else { return Ok(None) };
     let logs = checkpoint::decode(&bytes);
     if logs.is_none() {
-        tracing::warn!(path = %path.display(), "the checkpoint is damaged: all logs are scanned");
+        tracing::warn!(path = %path.display(), "checkpoint file is damaged; scanning all logs");
     }
     Ok(logs.map(|logs| logs.into_iter().map(|log| (log.id, log)).collect()))
 }
@@ -293,7 +293,7 @@ impl Replay {
     }
 
     fn set_aside(&mut self, name: TopicPartition, id: Option<TopicIdPartition>, reason: String) {
-        tracing::error!(partition = %name, %reason, "a damaged partition is not served");
+        tracing::error!(partition = %name, %reason, "partition is damaged and will not be served");
         self.suspects.push(Suspect { name, id, reason });
     }
 

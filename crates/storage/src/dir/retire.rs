@@ -51,7 +51,7 @@ impl LogDir {
                 Ok(None) => return Ok(suffix),
                 Ok(Some(_)) => number += 1,
                 Err(source) => {
-                    let operation = "look for what was set aside before";
+                    let operation = "check for logs moved aside earlier";
                     return Err(StorageError::Io { path: folder, operation, source });
                 }
             }
@@ -80,7 +80,7 @@ impl LogDir {
             }
             Err(error) => Err(error),
         };
-        let operation = "set a damaged log aside";
+        let operation = "move a damaged log aside";
         moved.map_err(|source| StorageError::Io { path: folder, operation, source })?;
         inner.suspect_checkpoints.lock().remove(id);
         Ok(Some(aside))
@@ -100,7 +100,7 @@ impl LogDir {
         let retired = ids.iter().map(|id| self.rename_retired(id, suffix)).collect();
         shared.fs.sync_dir(&shared.path).map_err(|source| StorageError::Io {
             path: shared.path.clone(),
-            operation: "retire logs",
+            operation: "flush the directory after renaming logs",
             source,
         })?;
         Ok(retired)
@@ -118,7 +118,7 @@ impl LogDir {
         let renamed = shared.ballast.spend_on(|| shared.fs.rename(log.folder(), &target));
         renamed.map_err(|source| StorageError::Io {
             path: log.folder().to_owned(),
-            operation: "retire a log",
+            operation: "rename a log's directory",
             source,
         })?;
         Ok(target)

@@ -67,7 +67,10 @@ impl Shared {
     pub(crate) fn fail(&self, operation: &'static str, error: io::Error) -> DirFailed {
         let failed = DirFailed { path: self.path.clone(), operation, source: Arc::new(error) };
         if self.failed.set(failed.clone()).is_ok() {
-            tracing::error!(error = %failed, "a log dir failed: nothing in it is acknowledged any more");
+            tracing::error!(
+                error = %failed,
+                "log directory failed; writes to it are no longer acknowledged"
+            );
             // Locks may be held here: the observer hears of it from the flushing thread.
             self.flush_wanted.store(true, Ordering::Release);
             self.notify_flusher();
@@ -215,10 +218,14 @@ impl Shared {
         if is_low {
             tracing::warn!(
                 %path, available_bytes, reserve_bytes,
-                "the disk is full: records and new topics are refused until space is freed; reads and deletions go on"
+                "the disk is full: records and new topics are rejected until space is freed; reads \
+                 and deletions still work"
             );
         } else {
-            tracing::info!(%path, available_bytes, reserve_bytes, "the disk has room again");
+            tracing::info!(
+                %path, available_bytes, reserve_bytes,
+                "disk space is available again; accepting writes"
+            );
         }
         self.observer.disk_space_changed(is_low);
     }

@@ -141,7 +141,7 @@ impl Inner {
             self.shared.ballast.replenish();
             done |= journal.prepare_ahead(self.next_piece()).unwrap_or_else(|error| {
                 // Not needed for anything acknowledged; appends create files or are throttled.
-                tracing::warn!(%error, "cannot prepare a journal file");
+                tracing::warn!(%error, "cannot preallocate a journal file");
                 false
             });
         }
@@ -337,7 +337,10 @@ impl Inner {
         let trash = std::mem::take(&mut *self.trash.lock());
         for folder in &trash {
             if let Err(error) = fs::remove_dir_all(&*self.shared.fs, folder) {
-                tracing::error!(path = %folder.display(), %error, "a deleted log cannot be removed");
+                tracing::error!(
+                    path = %folder.display(), %error,
+                    "cannot remove the files of a deleted log"
+                );
             }
         }
         !trash.is_empty()
@@ -363,7 +366,7 @@ impl Inner {
                 // Said when it began.
                 Err(StorageError::NoSpace) => NO_SPACE_PAUSE,
                 Err(error) => {
-                    tracing::warn!(%error, "segments cannot be written now");
+                    tracing::warn!(%error, "cannot write segments; will retry");
                     NO_SPACE_PAUSE
                 }
             };

@@ -59,9 +59,9 @@ pub struct BadBytes {
 pub enum BadReason {
     #[error(transparent)]
     Batch(#[from] BatchError),
-    #[error("a batch of {bytes} bytes, larger than any can be")]
+    #[error("a batch size of {bytes} bytes exceeds the maximum")]
     TooLarge { bytes: usize },
-    #[error("offset {found} in a segment that begins at {base_offset}")]
+    #[error("offset {found} is out of range for a segment with base offset {base_offset}")]
     BelowSegment { found: Offset, base_offset: Offset },
 }
 

@@ -40,43 +40,57 @@ pub enum Severity {
 pub enum Problem {
     #[error("the file is missing")]
     Missing,
-    #[error("the file's contents are not of its format")]
+    #[error("the file cannot be parsed")]
     Unreadable,
-    #[error("{} bytes that are no batch: {}; {}", .0.bytes, .0.reason, if .0.is_followed { "whole batches follow" } else { "no whole batch follows" })]
+    #[error(
+        "{} bytes are not a valid batch: {}; {}",
+        .0.bytes, .0.reason,
+        if .0.is_followed { "whole batches follow" } else { "no whole batch follows" }
+    )]
     Bad(BadBytes),
     #[error("the batch of offsets {base_offset} to {last_offset} does not match its CRC")]
     Crc { base_offset: Offset, last_offset: Offset },
-    #[error("the batch begins at offset {found}, {expected} comes next")]
+    #[error("the batch begins at offset {found}, expected {expected}")]
     OffsetOrder { expected: Offset, found: Offset },
-    #[error("the segment begins at offset {found}, the one before it ends at {expected}")]
+    #[error("the segment begins at offset {found}, but the previous one ends at {expected}")]
     SegmentOrder { expected: Offset, found: Offset },
-    #[error("{found} bytes, {durable} were durable")]
+    #[error("the file has {found} bytes, but {durable} were flushed")]
     TooShort { found: u64, durable: u64 },
-    #[error("ends at offset {found}, was durable up to {durable}")]
+    #[error("the log ends at offset {found}, but was flushed up to {durable}")]
     EndsEarly { found: Offset, durable: Offset },
-    #[error("the batch at offset {offset} has leader epoch {found} behind one of {previous}")]
+    #[error(
+        "the batch at offset {offset} has leader epoch {found}, lower than the preceding epoch \
+         {previous}"
+    )]
     EpochOrder { offset: Offset, previous: LeaderEpoch, found: LeaderEpoch },
     #[error(
         "the batch at offset {offset} has leader epoch {found}, leader-epoch-checkpoint says {noted}"
     )]
     Epoch { offset: Offset, noted: LeaderEpoch, found: LeaderEpoch },
-    #[error("{bytes} bytes of an entry at the end")]
+    #[error("the index ends with a partial entry of {bytes} bytes")]
     PartOfAnEntry { bytes: u64 },
-    #[error("the entry is not above the one before it")]
+    #[error("the index entry is out of order")]
     IndexOrder,
-    #[error("offset {offset} is said to be at byte {position}, where no batch begins")]
+    #[error("the index maps offset {offset} to byte {position}, where no batch begins")]
     IndexPosition { offset: Offset, position: u64 },
     #[error(
-        "offset {offset} is said to be at byte {position}, where offsets {base_offset} to {last_offset} are"
+        "the index maps offset {offset} to byte {position}, but that batch holds offsets \
+         {base_offset} to {last_offset}"
     )]
     IndexOffset { offset: Offset, position: u64, base_offset: Offset, last_offset: Offset },
-    #[error("time {timestamp} is said to be at offset {offset}, which no batch holds")]
+    #[error(
+        "the time index maps timestamp {timestamp} to offset {offset}, which is not in any batch"
+    )]
     TimeIndexOffset { offset: Offset, timestamp: Timestamp },
     #[error(
-        "time {timestamp} is said to be at offset {offset}, where the batch's largest is {found}"
+        "the time index maps timestamp {timestamp} to offset {offset}, but that batch's largest \
+         timestamp is {found}"
     )]
     TimeIndexTimestamp { offset: Offset, timestamp: Timestamp, found: Timestamp },
-    #[error("the last entry of a complete segment is not its largest time, {newest}")]
+    #[error(
+        "the last time index entry of a closed segment does not match its largest timestamp \
+         {newest}"
+    )]
     TimeIndexEnd { newest: Timestamp },
 }
 

@@ -66,7 +66,7 @@ pub(crate) fn scan(
 ) -> Result<Found, OpenError> {
     let io_error =
         |operation| move |source| OpenError::Io { path: dir.to_owned(), operation, source };
-    let files = read_headers(fs, dir).map_err(io_error("reading journal files"))?;
+    let files = read_headers(fs, dir).map_err(io_error("read the journal files"))?;
     let corrupt = |reason: String| OpenError::Corrupt { path: dir.to_owned(), reason };
     // A power cut leaves one copy of a header whole: anything else is damage, and what the file held may have been the newest.
     if let Some(number) = files.unreadable {
@@ -77,8 +77,7 @@ pub(crate) fn scan(
     // Entries are handed on as they are read: whether the stream ends where it may is known only when all files were looked at, and if
     // it does not, all was for nothing.
     let last = chain.last().map(|(generation, _)| generation.number);
-    let mut durable_position =
-        marks_beyond(&files, last).map_err(io_error("scanning the journal"))?;
+    let mut durable_position = marks_beyond(&files, last).map_err(io_error("scan the journal"))?;
     let mut live = VecDeque::new();
     // Where the first generation ends that does not reach its recorded end: the stream's end.
     let mut stream_end = None;
@@ -96,7 +95,7 @@ pub(crate) fn scan(
                 }
             },
         )
-        .map_err(io_error("scanning the journal"))?;
+        .map_err(io_error("scan the journal"))?;
         entries.finish()?;
         durable_position = durable_position.max(found.durable_position);
         // A new life's first header claims that all before it is durable: what it found was synced first.
@@ -112,7 +111,8 @@ pub(crate) fn scan(
     let end = stream_end.unwrap_or(0);
     if end < durable_position {
         return Err(corrupt(format!(
-            "the journal is damaged at stream position {end}, and was durable up to {durable_position}"
+            "the journal is damaged at stream position {end}, but was flushed up to \
+             {durable_position}"
         )));
     }
     let kept_numbers: BTreeSet<u64> = live.iter().map(|generation| generation.number).collect();
@@ -291,7 +291,7 @@ impl<'a, V: FnMut(&FoundEntry<'_>) -> Result<(), OpenError>> Entries<'a, V> {
 
     fn finish(self) -> Result<(), OpenError> {
         if let Some(kind) = self.unknown_kind {
-            tracing::warn!(kind, "the journal holds entries of a kind this version does not know");
+            tracing::warn!(kind, "journal contains entries of a kind unknown to this version");
         }
         self.outcome
     }

@@ -135,7 +135,7 @@ impl Log {
         let created = segment.create_log().and_then(|()| self.shared.fs.sync_dir(&self.folder));
         if let Err(source) = created {
             if !is_out_of_space(&source) {
-                return Err(self.shared.fail("begin a segment", source).into());
+                return Err(self.shared.fail("create a segment", source).into());
             }
             // A file that stays would be taken for the next segment at a start, while records go on into the present one.
             let fs = &*self.shared.fs;
@@ -143,7 +143,8 @@ impl Log {
                 .iter()
                 .try_for_each(|extension| remove_file_if_there(fs, &segment.path(extension)))
                 .and_then(|()| fs.sync_dir(&self.folder));
-            removed.map_err(|error| self.shared.fail("take back a segment", error))?;
+            removed
+                .map_err(|error| self.shared.fail("remove a partially created segment", error))?;
             return Err(StorageError::NoSpace);
         }
         state.segments.insert(base_offset, Arc::new(segment));

@@ -305,7 +305,7 @@ impl Log {
             self.shared.open_files.damages.forget(&segment.path("log"));
         }
         let segment = cut::carry_out(place, &checkpoint)
-            .map_err(|error| self.shared.fail("cut a log", error))?;
+            .map_err(|error| self.shared.fail("truncate a log", error))?;
         if let Some(segment) = segment {
             state.segments.insert(active_base, segment);
         }
@@ -338,7 +338,7 @@ impl Log {
         error: std::io::Error,
     ) -> StorageError {
         if !is_out_of_space(&error) {
-            return self.shared.fail("decide a truncation", error).into();
+            return self.shared.fail("record a truncation", error).into();
         }
         let kind = EntryKind::Truncation { to: log_end };
         match self.write_journal(state, kind, log_end, true) {

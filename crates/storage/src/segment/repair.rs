@@ -13,7 +13,7 @@ use crate::error::ReadError;
 impl Segment {
     /// Makes both indexes from all batches, in memory and on disk. Gives the offset index.
     pub(crate) fn rebuild_indexes(&self) -> Result<Vec<IndexEntry>, ReadError> {
-        tracing::warn!(segment = %self.path("log").display(), "rebuilding indexes");
+        tracing::warn!(segment = %self.path("log").display(), "rebuilding segment indexes");
         self.complete_indexes(Vec::new(), Vec::new())
     }
 

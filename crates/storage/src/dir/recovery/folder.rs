@@ -464,7 +464,7 @@ impl Opening<'_> {
             tracing::info!(
                 segment = %segment.path("log").display(),
                 bytes = segment.written_bytes() - scanned.facts.size_bytes,
-                "cutting the torn end of a write"
+                "truncating an incomplete write at the end of a segment"
             );
             file.set_len(scanned.facts.size_bytes)?;
         }
@@ -535,7 +535,7 @@ impl Opening<'_> {
         });
         let (states, from) = restored.unwrap_or_else(|| (ProducerStates::default(), Offset::ZERO));
         self.found.producers = states;
-        tracing::warn!(id = %self.id, %from, to = %end, "reading batches for producer states");
+        tracing::warn!(id = %self.id, %from, to = %end, "rebuilding producer state from the log");
         self.replay_producers(from, end, checkpoint)
             .map_err(|error| FolderError::reading(self.id, error))?;
         Ok(None)

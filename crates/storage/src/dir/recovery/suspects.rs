@@ -82,7 +82,7 @@ impl Replay {
 }
 
 fn io_error(folder: &Path, source: io::Error) -> OpenError {
-    OpenError::Io { path: folder.to_owned(), operation: "note that a log is damaged", source }
+    OpenError::Io { path: folder.to_owned(), operation: "mark a log as damaged", source }
 }
 
 /// The batches of one partition that only the journal has, on their way to files of their own.
