@@ -172,7 +172,7 @@ mod tests {
         assert!(sent.len() < small.batch_bytes_max);
         let refused = check(small, sent).unwrap_err();
         assert_eq!(refused.code(), ErrorCode::MessageTooLarge);
-        assert!(refused.to_string().contains("10000 are allowed"), "{refused}");
+        assert!(refused.to_string().contains("the limit is 10000"), "{refused}");
 
         let noise = batch(CompressionType::None, 0, &noise(3_000));
         let size = noise.len();

@@ -337,7 +337,7 @@ impl Broker {
         let backlog = &self.hosted.backlog;
         let served = backlog.until(|| self.served_index() >= index && !backlog.has_uncreated());
         if tokio::time::timeout(HOSTED_WAIT, served).await.is_err() {
-            tracing::warn!(%index, "metadata is taking long to be taken over");
+            tracing::warn!(%index, "timed out waiting for the broker to apply metadata");
         }
     }
 

@@ -11,13 +11,16 @@ use crate::broker::Broker;
 /// Whose configs this broker cannot tell.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DescribeConfigsError {
-    #[error("there is no topic {0}")]
+    #[error("topic {0} does not exist")]
     UnknownTopic(TopicName),
     #[error("{0}")]
     InvalidTopic(String),
-    #[error("a group has a name")]
+    #[error("the group id must not be empty")]
     NamelessGroup,
-    #[error("this is broker {here}, it does not know the settings of broker {asked}: ask that one")]
+    #[error(
+        "broker {here} cannot describe the configs of broker {asked}; send the request to that \
+         broker"
+    )]
     OtherBroker { here: NodeId, asked: NodeId },
 }
 

@@ -11,13 +11,13 @@ use crate::partition::{AckError, ConditionError};
 /// This broker cannot serve the partition as its leader in the epoch the caller means.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NotLeading {
-    #[error("not the leader: node {leader} leads in epoch {epoch}")]
+    #[error("not the leader: the leader is node {leader} in epoch {epoch}")]
     NotLeader { leader: NodeId, epoch: LeaderEpoch },
-    #[error("leader epoch {given} is older than the current {current}")]
+    #[error("leader epoch {given} is older than the current epoch {current}")]
     FencedEpoch { given: LeaderEpoch, current: LeaderEpoch },
-    #[error("leader epoch {given} is newer than {current}, the newest known here")]
+    #[error("leader epoch {given} is newer than this broker's epoch {current}")]
     UnknownEpoch { given: LeaderEpoch, current: LeaderEpoch },
-    #[error("this broker has lost its controller and may have been replaced as the leader")]
+    #[error("this broker has lost contact with the controller and may no longer be the leader")]
     SelfFenced,
     #[error("this broker is shutting down")]
     ShuttingDown,
@@ -25,17 +25,19 @@ pub enum NotLeading {
 
 /// A new leader does not know yet how far its predecessors had committed (R3): what it would say of the end may be behind what they said.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the new leader does not know yet up to where the partition is committed")]
+#[error("the new leader's high watermark has not caught up yet; retry")]
 pub struct NotCurrent;
 
 /// The partition a request names is not to be found here.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Unknown {
-    #[error("no topic or partition of this name exists")]
+    #[error("the topic or partition does not exist")]
     TopicOrPartition,
     #[error("no topic with this id exists")]
     TopicId,
-    #[error("the partition is led elsewhere: by node {leader} in epoch {epoch}")]
+    #[error(
+        "the partition is not hosted on this broker: the leader is node {leader} in epoch {epoch}"
+    )]
     Elsewhere { leader: NodeId, epoch: LeaderEpoch },
     /// It should be led here; with the reason why it is not.
     #[error("{0}")]
@@ -49,23 +51,24 @@ pub enum AppendError {
     Unknown(#[from] Unknown),
     #[error(transparent)]
     NotLeading(#[from] NotLeading),
-    #[error("{in_sync} replicas are in sync, min.insync.replicas asks for {required}")]
+    #[error("not enough in-sync replicas: {in_sync} in sync, min.insync.replicas is {required}")]
     NotEnoughReplicas { in_sync: usize, required: usize },
     #[error(transparent)]
     Batch(#[from] BatchError),
-    #[error("the topic {0} is written by the system only")]
+    #[error("clients cannot write to the internal topic {0}")]
     InternalTopic(String),
     #[error("a record of a compacted topic needs a key")]
     KeylessRecord,
-    #[error("the batch is compressed with {0}, which this request version cannot carry")]
+    #[error("the batch is compressed with {0}, which this request version does not support")]
     CompressionNotCarried(thalweg_types::CompressionType),
     #[error(
-        "compressed with the topic's {codec} the batch has {bytes} bytes, {bytes_max} are allowed"
+        "the batch is too large after recompression with the topic's codec {codec}: {bytes} bytes, \
+         the limit is {bytes_max}"
     )]
     TooLargeRecompressed { codec: thalweg_types::CompressionType, bytes: usize, bytes_max: usize },
     #[error(transparent)]
     Condition(#[from] ConditionError),
-    #[error("there is no room in the journal; the writer behind it is not keeping up")]
+    #[error("the journal or write buffer is full: segment writes are not keeping up")]
     NoRoom,
     #[error(transparent)]
     Log(#[from] thalweg_storage::AppendError),
@@ -89,12 +92,14 @@ pub enum FetchError {
     Unknown(#[from] Unknown),
     #[error(transparent)]
     NotLeading(#[from] NotLeading),
-    #[error("offset {offset} is outside the log, which holds {start} to {end}")]
+    #[error("offset {offset} is out of range: the log starts at {start} and ends at {end}")]
     OutOfRange { offset: Offset, start: Offset, end: Offset },
     #[error(transparent)]
     NotCurrent(#[from] NotCurrent),
     /// Only the leader knows whether there is such an offset.
-    #[error("this follower's log ends at {end}, before {offset}: ask the leader")]
+    #[error(
+        "offset {offset} is beyond this follower's log end offset {end}; fetch from the leader"
+    )]
     AheadOfFollower { offset: Offset, end: Offset },
     #[error(transparent)]
     Log(#[from] thalweg_storage::ReadError),
@@ -109,15 +114,17 @@ pub enum DeleteRecordsError {
     NotLeading(#[from] NotLeading),
     #[error(transparent)]
     NotCurrent(#[from] NotCurrent),
-    #[error("the records of {0} are the system's")]
+    #[error("cannot delete records from the internal topic {0}")]
     InternalTopic(String),
-    #[error("the topic is compacted, not deleted from: its cleanup.policy does not contain delete")]
+    #[error("cannot delete records: the topic's cleanup.policy does not contain delete")]
     CompactedOnly,
-    #[error("deleted here, but perhaps not where the partition is led now: {0}")]
+    #[error("the records were deleted on this broker, but possibly not on the current leader: {0}")]
     LeadershipLost(NotLeading),
-    #[error("deleted here, but not on every live replica in the time that was given")]
+    #[error(
+        "the records were deleted on the leader, but not on every live replica before the timeout"
+    )]
     TimedOut,
-    #[error("deleted here, but not durably: {0}")]
+    #[error("the records were deleted on this broker, but the deletion could not be flushed: {0}")]
     Unflushed(thalweg_storage::WriteError),
     #[error(transparent)]
     Log(#[from] thalweg_storage::StorageError),

@@ -56,10 +56,11 @@ pub(crate) struct HostedCount {
 enum HostingError {
     #[error(transparent)]
     Storage(#[from] StorageError),
-    #[error("its leader epoch could not be begun: {0}")]
+    #[error("cannot start the leader epoch: {0}")]
     Epoch(#[from] AppendError),
     #[error(
-        "its files are damaged, and no other replica leads that is known to have all of it; `thalweg log verify` says what is wrong"
+        "the replica's files are damaged, and there is no leader with a known complete copy to \
+         restore them from; run `thalweg log verify` for details"
     )]
     Damaged,
 }
@@ -287,7 +288,10 @@ impl Reconciler {
     /// Carries out the end of a reassignment: a committed registration, newer than what was served here, has no replica here any more.
     fn give_up(&self, id: TopicIdPartition) {
         if let Some(partition) = self.hosted.remove(id) {
-            tracing::info!(partition = %partition.name(), "the replica was moved to another node");
+            tracing::info!(
+                partition = %partition.name(),
+                "replica reassigned to another broker; deleting the local log"
+            );
             self.delete(&[partition]);
         }
     }
@@ -298,7 +302,7 @@ impl Reconciler {
         partitions.iter().for_each(|partition| partition.retire(AckError::LeadershipLost));
         let ids: Vec<_> = partitions.iter().map(|partition| partition.id()).collect();
         if let Err(error) = self.log_dir.delete_all(&ids) {
-            tracing::error!(topic = %first.name().topic, %error, "cannot delete log");
+            tracing::error!(topic = %first.name().topic, %error, "cannot delete partition logs");
         }
     }
 
@@ -318,10 +322,14 @@ impl Reconciler {
                     partition = %log.topic_partition(),
                     %id,
                     path = %path.display(),
-                    "the cluster does not know this partition; its files are set aside and can be removed"
+                    "partition is not in the cluster metadata; its files were moved aside and can \
+                     be removed"
                 ),
                 Err(error) => {
-                    tracing::error!(%id, %error, "an unknown partition cannot be set aside")
+                    tracing::error!(
+                        %id, %error,
+                        "cannot move aside the files of an unknown partition"
+                    );
                 }
             }
         }
@@ -389,10 +397,17 @@ impl Reconciler {
         match self.log_dir.set_aside(&id) {
             Ok(path) => {
                 let path = path.display();
-                tracing::warn!(partition = %partition.name(), %path, "damaged files are set aside; the replica begins anew");
+                tracing::warn!(
+                    partition = %partition.name(), %path,
+                    "replica found damaged while serving; files moved aside, copying it from the \
+                     leader"
+                );
             }
             Err(error) => {
-                tracing::error!(partition = %partition.name(), %error, "damaged files cannot be set aside");
+                tracing::error!(
+                    partition = %partition.name(), %error,
+                    "cannot move aside the files of a damaged replica"
+                );
                 if self.log_dir.log(&id).is_some() {
                     return false;
                 }
@@ -417,7 +432,10 @@ impl Reconciler {
         }
         if let Some(path) = self.log_dir.set_suspect_aside(&id)? {
             let path = path.display();
-            tracing::warn!(partition = %id, %path, "damaged files are set aside; the replica begins anew");
+            tracing::warn!(
+                partition = %id, %path,
+                "replica found damaged at startup; files moved aside, copying it from the leader"
+            );
         }
         Ok(())
     }

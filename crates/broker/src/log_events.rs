@@ -55,7 +55,10 @@ impl LogObserver for LogEvents {
     }
 
     fn failed(&self, error: &DirFailed) {
-        tracing::error!(%error, "log directory failed; nothing will be acknowledged until a restart");
+        tracing::error!(
+            %error,
+            "log directory failed; the broker acknowledges no writes until it is restarted"
+        );
         self.failed.store(true, Ordering::Release);
         for partition in self.hosted.all() {
             partition.fail_waiters(AckError::LogDirFailed);

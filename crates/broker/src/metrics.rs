@@ -71,17 +71,17 @@ impl Metrics {
         registry.register("records_in", "Records appended", metrics.records_in.clone());
         registry.register_with_unit(
             "in",
-            "Bytes of batches appended, compressed as they came",
+            "Bytes of record batches appended, as sent by producers",
             Unit::Bytes,
             metrics.bytes_in.clone(),
         );
         registry.register_with_unit(
             "out",
-            "Bytes of batches handed to readers",
+            "Bytes of record batches returned to consumers",
             Unit::Bytes,
             metrics.bytes_out.clone(),
         );
-        registry.register("fetches", "Fetches answered", metrics.fetches.clone());
+        registry.register("fetches", "Fetch requests served", metrics.fetches.clone());
         registry.register_with_unit(
             "produce",
             "Time from a batch's append to its acknowledgement",
@@ -89,47 +89,48 @@ impl Metrics {
             metrics.produce_seconds.clone(),
         );
         registry.register("partitions", "Partition replicas hosted", metrics.partitions.clone());
-        registry.register("leaders", "Partitions led", metrics.leaders.clone());
+        registry.register("leaders", "Partitions led by this broker", metrics.leaders.clone());
         registry.register(
             "out_of_sync_replicas",
-            "Replicas that are not in sync, of the partitions led here",
+            "Out-of-sync replicas of the partitions led by this broker",
             metrics.out_of_sync_replicas.clone(),
         );
         registry.register(
             "lingering_replicas",
-            "Those of them that have been so for more than 15 seconds although their broker lives; the log says why",
+            "Replicas of the partitions led by this broker that have been out of sync for more \
+             than 15 seconds although their broker is live; the reason is logged",
             metrics.lingering_replicas.clone(),
         );
         registry.register(
             "log_dir_failed",
-            "1 after a failed write or flush; nothing is acknowledged any more",
+            "1 if a write or flush has failed; no more writes are acknowledged",
             metrics.log_dir_failed.clone(),
         );
         registry.register(
             "damaged_places",
-            "Places in segments that readers found damaged and that are not served",
+            "Damaged positions in segments, found by reads and not served",
             metrics.damaged_places.clone(),
         );
         registry.register(
             "disk_full",
-            "1 while the disk has less left than the reserve; records and new topics are refused",
+            "1 while free disk space is below the reserve; records and new topics are rejected",
             metrics.disk_full.clone(),
         );
         registry.register_with_unit(
             "disk_available",
-            "What is left of the log directory's file system",
+            "Free space on the log directory's file system",
             Unit::Bytes,
             metrics.disk_available_bytes.clone(),
         );
         registry.register_with_unit(
             "disk_reserve",
-            "What is kept free of the log directory's file system",
+            "Space kept in reserve on the log directory's file system",
             Unit::Bytes,
             metrics.disk_reserve_bytes.clone(),
         );
         registry.register(
             "refused_batches",
-            "Batches refused, by error code; nothing of them was appended",
+            "Batches rejected without being appended, by error code",
             metrics.refused.clone(),
         );
         registry.register(
@@ -139,12 +140,12 @@ impl Metrics {
         );
         registry.register(
             "recompressed_batches",
-            "Batches compressed anew, because the topic's compression.type is not the producer's",
+            "Batches recompressed because the topic's compression.type differs from the producer's",
             metrics.recompressed_batches.clone(),
         );
         registry.register_with_unit(
             "recompressed",
-            "Uncompressed bytes of batches compressed anew",
+            "Uncompressed bytes of recompressed batches",
             Unit::Bytes,
             metrics.recompressed_bytes.clone(),
         );

@@ -210,14 +210,20 @@ impl Partition {
         }
         match self.log.restart(Offset::ZERO) {
             Ok(()) => {
-                tracing::warn!(partition = %self.name, "the damaged replica begins anew");
+                tracing::warn!(
+                    partition = %self.name,
+                    "damaged replica discarded; copying it from the leader"
+                );
                 inner.replica = self.hub.replica(Fitness::Fit);
                 inner.links.clear();
                 inner.to_leader = ToLeader::default();
                 (inner.cut, inner.wake_at) = (None, None);
             }
             Err(error) => {
-                tracing::error!(partition = %self.name, %error, "the damaged replica cannot begin anew");
+                tracing::error!(
+                    partition = %self.name, %error,
+                    "cannot discard the log of a damaged replica"
+                );
             }
         }
     }

@@ -59,7 +59,9 @@ impl Broker {
         let has_leave = ask_for_leave(may_go, until).await;
         self.replication.close();
         if !has_leave {
-            tracing::warn!("the controller has not let this broker go; it stops all the same");
+            tracing::warn!(
+                "controller did not confirm the shutdown in time; broker is shutting down anyway"
+            );
         }
         has_leave
     }
@@ -75,8 +77,8 @@ impl Broker {
         let closed = spawn_blocking(move || log_dir.shutdown()).await;
         match closed {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::error!(%error, "logs could not be closed cleanly"),
-            Err(error) => tracing::error!(%error, "closing the logs failed"),
+            Ok(Err(error)) => tracing::error!(%error, "cannot close the partition logs cleanly"),
+            Err(error) => tracing::error!(%error, "task closing the partition logs failed"),
         }
     }
 }
@@ -92,7 +94,9 @@ async fn ask_for_leave<A: Future<Output = Result<bool, Error>>>(
         match timeout_at(until.min(silent_until), ask()).await {
             Ok(Ok(true)) => return true,
             Ok(Ok(false)) => silent_until = Instant::now() + SILENCE_TIME_MAX,
-            Ok(Err(error)) => tracing::debug!(%error, "asked in vain whether this broker may stop"),
+            Ok(Err(error)) => {
+                tracing::debug!(%error, "controlled shutdown request to the controller failed");
+            }
             Err(_elapsed) => return false,
         }
         if Instant::now() + interval >= until.min(silent_until) {

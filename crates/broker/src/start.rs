@@ -45,8 +45,9 @@ const UNFENCE_ATTEMPTS_MAX: u32 = 2_000;
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error(
-        "the log directory belongs to node {found_node} of cluster {found_cluster}, but the controller knows its disk as node \
-         {node} of cluster {cluster}: mount the right volume, or point the broker at its own cluster"
+        "the log directory belongs to node {found_node} of cluster {found_cluster}, but the \
+         controller has it registered as node {node} of cluster {cluster}: mount the right volume, \
+         or point the broker at its own cluster"
     )]
     ForeignDirectory {
         found_cluster: ClusterId,
@@ -56,13 +57,13 @@ pub enum StartError {
     },
     #[error("the controller refused the registration: {0}")]
     Refused(Error),
-    #[error("the controller does not unfence this broker; look for errors in its log")]
+    #[error("the controller has not unfenced this broker; check the controller's log for errors")]
     StillFenced,
     #[error("storage.meta could not be written: {0}")]
     Meta(#[from] StorageError),
-    #[error("the metadata feed ended before the broker was up")]
+    #[error("the metadata feed ended before the broker finished starting")]
     FeedEnded,
-    #[error("the start was interrupted")]
+    #[error("broker startup was interrupted")]
     Interrupted,
 }
 
@@ -182,7 +183,7 @@ async fn register(
         }
         if told_at.is_none_or(|at| at.elapsed() >= REGISTER_TOLD_INTERVAL) {
             told_at = Some(tokio::time::Instant::now());
-            tracing::warn!(%error, "not registered yet");
+            tracing::warn!(%error, "broker cannot register with the controller; retrying");
         }
         tokio::time::sleep(REGISTER_INTERVAL).await;
     }

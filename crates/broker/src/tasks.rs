@@ -232,7 +232,7 @@ async fn follow(
         };
         let worked = spawn_blocking(work).await;
         if let Err(error) = worked {
-            tracing::error!(%error, %index, "taking over metadata failed");
+            tracing::error!(%error, %index, "broker failed to apply metadata");
             return;
         }
         let count = reconciler.hosted.count();
@@ -280,11 +280,16 @@ async fn beat(
         match tokio::time::timeout(patience, session.heartbeat(applied)).await {
             Ok(Ok(_)) => continue,
             Ok(Err(error)) if error.code == ErrorCode::StaleBrokerEpoch => {
-                tracing::error!("another process has registered with this broker's disk");
+                tracing::error!(
+                    "broker epoch is stale: another process has registered with this broker's log \
+                     directory id"
+                );
                 continue;
             }
-            Ok(Err(error)) => tracing::warn!(%error, "heartbeat failed"),
-            Err(_elapsed) => tracing::warn!(?patience, "heartbeat not answered"),
+            Ok(Err(error)) => tracing::warn!(%error, "broker heartbeat to the controller failed"),
+            Err(_elapsed) => {
+                tracing::warn!(?patience, "broker heartbeat to the controller timed out");
+            }
         }
         wait = interval.min(BEAT_RETRY_WAIT);
     }
@@ -313,12 +318,15 @@ async fn retain(
         let work = move || {
             for partition in hosted.all() {
                 if let Err(error) = partition.apply_retention(now) {
-                    tracing::warn!(partition = %partition.name(), %error, "retention failed");
+                    tracing::warn!(
+                        partition = %partition.name(), %error,
+                        "cannot apply retention to the partition"
+                    );
                 }
             }
         };
         if let Err(error) = spawn_blocking(work).await {
-            tracing::error!(%error, "retention ended unexpectedly");
+            tracing::error!(%error, "retention task failed");
         }
     }
 }

@@ -253,7 +253,8 @@ impl Appends {
     fn close(&mut self, target: Target, round: u64, error: Error) -> Result<(), Error> {
         if self.refused.len() >= REFUSED_PARTITIONS_MAX && !self.refused.contains_key(&target) {
             return Err(Error::invalid_request(format!(
-                "{REFUSED_PARTITIONS_MAX} partitions of one stream were refused and not sent again"
+                "too many partitions on this stream have rejected batches that were not retried: \
+                 the limit is {REFUSED_PARTITIONS_MAX}"
             )));
         }
         self.refused.insert(target, (round, error));

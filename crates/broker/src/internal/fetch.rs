@@ -37,11 +37,13 @@ pub(super) struct Wanted {
 pub(super) fn wanted(broker: &Broker, request: proto::FetchRequest) -> Result<Wanted, Error> {
     let count = request.partitions.len();
     if count > PARTITIONS_MAX {
-        let message = format!("at most {PARTITIONS_MAX} partitions, not {count}");
+        let message =
+            format!("too many partitions in the request: {count}, the limit is {PARTITIONS_MAX}");
         return Err(Error::invalid_request(message));
     }
     if request.max_wait_ms > WAIT_MS_MAX {
-        let message = format!("max_wait_ms is at most {WAIT_MS_MAX}: {}", request.max_wait_ms);
+        let message =
+            format!("max_wait_ms must be at most {WAIT_MS_MAX}, got {}", request.max_wait_ms);
         return Err(Error::invalid_request(message));
     }
     let isolation = words::isolation_level(request.isolation_level)?;

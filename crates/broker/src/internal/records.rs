@@ -85,6 +85,7 @@ fn check_count(count: usize) -> Result<(), Error> {
     if count <= PARTITIONS_MAX {
         return Ok(());
     }
-    let message = format!("at most {PARTITIONS_MAX} partitions, not {count}");
+    let message =
+        format!("too many partitions in the request: {count}, the limit is {PARTITIONS_MAX}");
     Err(Error::new(ErrorCode::InvalidRequest, message).not_applied())
 }

@@ -17,7 +17,8 @@ pub(super) async fn describe(
 ) -> Result<proto::DescribeReplicasResponse, Error> {
     let count = request.replicas.len();
     if count > REPLICAS_MAX {
-        let message = format!("at most {REPLICAS_MAX} replicas, not {count}");
+        let message =
+            format!("too many replicas in the request: {count}, the limit is {REPLICAS_MAX}");
         return Err(Error::invalid_request(message).not_applied());
     }
     let wanted = request.replicas.iter().map(read).collect::<Result<Vec<_>, _>>()?;
@@ -25,7 +26,7 @@ pub(super) async fn describe(
     let index = LogIndex(request.index);
     broker.served(index).await;
     if broker.served_index() < index {
-        let message = format!("this broker does not go by the metadata up to {index} yet");
+        let message = format!("this broker has not applied metadata up to index {index} yet");
         return Err(Error::new(ErrorCode::ReplicaNotAvailable, message).not_applied());
     }
     let replicas = wanted.into_iter().map(|id| state(broker, id)).collect();
@@ -42,9 +43,12 @@ fn state(broker: &Broker, id: TopicIdPartition) -> proto::ReplicaState {
     let found = match broker.hosted.get(id) {
         Some(partition) => partition.holding(),
         None if broker.log_dir.suspects().iter().any(|suspect| suspect.id == Some(id)) => {
-            Err(Error::new(ErrorCode::KafkaStorageError, "its files are damaged"))
+            Err(Error::new(ErrorCode::KafkaStorageError, "the replica's files are damaged"))
         }
-        None => Err(Error::new(ErrorCode::ReplicaNotAvailable, "there is no such replica here")),
+        None => Err(Error::new(
+            ErrorCode::ReplicaNotAvailable,
+            "this broker has no replica of the partition",
+        )),
     };
     match found {
         Ok(holding) => proto::ReplicaState {

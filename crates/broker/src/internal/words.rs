@@ -61,7 +61,7 @@ pub(super) fn acks(value: i32) -> Result<Acks, Error> {
         Ok(proto::AppendAcks::Leader) => Ok(Acks::Leader),
         Ok(proto::AppendAcks::None) => Ok(Acks::None),
         Ok(proto::AppendAcks::Unspecified) | Err(_) => {
-            let message = format!("acks has no value {value}");
+            let message = format!("invalid value for acks: {value}");
             Err(Error::new(ErrorCode::InvalidRequiredAcks, message).not_applied())
         }
     }
@@ -88,15 +88,16 @@ pub(super) fn condition(
     if epoch < 0 || end < 0 || asked.coordinator_epoch < 1 {
         let given = asked.coordinator_epoch;
         return refuse(format!(
-            "a coordinator names a leader epoch ({epoch}), a log end ({end}) and its own epoch ({given})"
+            "invalid coordinator condition: leader_epoch ({epoch}) and expected_end ({end}) must \
+             not be negative, and coordinator_epoch ({given}) must be at least 1"
         ));
     }
     let chain = (asked.chain != 0).then_some(asked.chain);
     if has_batch && chain.is_none() {
-        return refuse("a coordinator's batch belongs to a chain".to_owned());
+        return refuse("a coordinator append with a batch must set chain".to_owned());
     }
     if asked.opens_chain && !has_batch {
-        return refuse("a chain is opened by a batch".to_owned());
+        return refuse("opens_chain requires a batch".to_owned());
     }
     Ok(Some(Condition::Coordinator(CoordinatorCondition {
         leader_epoch: LeaderEpoch(epoch),
@@ -123,7 +124,9 @@ pub(super) fn isolation_level(value: i32) -> Result<IsolationLevel, Error> {
             Ok(IsolationLevel::ReadUncommitted)
         }
         Ok(common::IsolationLevel::ReadCommitted) => Ok(IsolationLevel::ReadCommitted),
-        Err(_) => Err(Error::invalid_request(format!("isolation_level has no value {value}"))),
+        Err(_) => {
+            Err(Error::invalid_request(format!("invalid value for isolation_level: {value}")))
+        }
     }
 }
 
@@ -140,7 +143,7 @@ pub(super) fn offset_query(request: &proto::FindOffsetRequest) -> Result<OffsetQ
             request.timestamp_ms
         ))),
         Ok(proto::OffsetPlace::Unspecified) | Err(_) => {
-            Err(Error::invalid_request(format!("place has no value {}", request.place)))
+            Err(Error::invalid_request(format!("invalid value for place: {}", request.place)))
         }
     }
 }

@@ -37,15 +37,15 @@ pub struct CoordinatorCondition {
 pub enum ConditionError {
     #[error("the log ends at {end}, not at {expected}")]
     End { expected: Offset, end: Offset },
-    #[error("the log ends where it should, but the last append was another writer's")]
+    #[error("the log end offset matches, but another writer made the last append")]
     Chain,
-    #[error("coordinator epoch {given} is over, the partition is in {current}")]
+    #[error("coordinator epoch {given} is fenced: the current epoch is {current}")]
     Deposed { given: CoordinatorEpoch, current: CoordinatorEpoch },
-    #[error("coordinator epoch {given} is newer than {current}, the newest known here")]
+    #[error("coordinator epoch {given} is newer than {current}, the latest known to this broker")]
     UnknownCoordinator { given: CoordinatorEpoch, current: CoordinatorEpoch },
-    #[error("no coordinator writes to this topic")]
+    #[error("coordinator appends are not allowed on this topic")]
     NotCoordinated,
-    #[error("what coordinators append is acknowledged by all in-sync replicas or not at all")]
+    #[error("coordinator appends require acks=all")]
     WeakAcks,
 }
 

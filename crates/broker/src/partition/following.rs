@@ -154,7 +154,10 @@ impl Partition {
         }
         let to = first.base_offset.max(Offset::ZERO);
         if let Err(error) = self.log.restart(to) {
-            tracing::warn!(partition = %self.name, %error, "cannot begin where the leader does");
+            tracing::warn!(
+                partition = %self.name, %error,
+                "cannot reset the follower's log to the leader's first batch"
+            );
             entered.inner.replica.handle_leader_gone(entered.now);
             return;
         }
@@ -180,7 +183,10 @@ impl Partition {
     pub(crate) fn make_cut(&self) -> Result<(), thalweg_storage::StorageError> {
         let _cutting = self.cutting.lock();
         let Some((epoch, cut)) = self.inner.lock().due_cut() else { return Ok(()) };
-        tracing::info!(partition = %self.name, %epoch, ?cut, "the log is cut to its leader's");
+        tracing::info!(
+            partition = %self.name, %epoch, ?cut,
+            "truncating the log to match the leader"
+        );
         match cut {
             Cut::Truncate { to, unclean } => self.log.truncate(to, unclean).map(|_| ())?,
             Cut::Restart { at } => self.log.restart(at)?,

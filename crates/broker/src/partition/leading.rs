@@ -168,7 +168,10 @@ impl Partition {
             Err(error) => {
                 // Out of range is what retention makes of a slow follower. Nothing else is expected: looking where to read does not read.
                 if !matches!(error, ReadError::OutOfRange { .. }) {
-                    tracing::error!(partition = %self.name, %error, "cannot read for a follower");
+                    tracing::error!(
+                        partition = %self.name, %error,
+                        "cannot locate batches to send to a follower"
+                    );
                 }
                 let Link { node, session, .. } = links.swap_remove(at);
                 replica.handle_follower_gone(node, session);
@@ -226,7 +229,10 @@ impl Partition {
 
     /// What a follower needs cannot be read: if it is damaged, another replica should lead, which has it whole.
     pub(crate) fn handle_read_failure(&self, stream: &Arc<FollowerStream>, error: &ReadError) {
-        tracing::error!(partition = %self.name, %error, "cannot read for a follower");
+        tracing::error!(
+            partition = %self.name, %error,
+            "cannot read batches to send to a follower"
+        );
         self.handle_stream_gone(stream);
         if let ReadError::Corrupt { .. } = error {
             self.enter(|entered| entered.inner.replica.handle_fitness(Fitness::Suspect));

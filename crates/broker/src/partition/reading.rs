@@ -92,11 +92,11 @@ impl Partition {
         match fitness {
             Fitness::Fit => Ok(self.log.inspect(holding_of)),
             Fitness::Suspect => {
-                Err(Error::new(ErrorCode::KafkaStorageError, "its records are damaged"))
+                Err(Error::new(ErrorCode::KafkaStorageError, "the replica's records are damaged"))
             }
             Fitness::HaltedDiverged => Err(Error::new(
                 ErrorCode::IneligibleReplica,
-                "it has halted: its last leader contradicted what it knows to be committed",
+                "the replica has halted: its last leader's log conflicted with committed records",
             )),
         }
     }

@@ -74,7 +74,10 @@ impl Entered<'_> {
             Action::BeginEpoch(epoch) => {
                 self.inner.unbegun = Some(epoch);
                 if let Err(error) = self.inner.begin_epoch(&partition.log) {
-                    tracing::warn!(partition = %partition.name, %epoch, %error, "leader epoch not begun yet");
+                    tracing::warn!(
+                        partition = %partition.name, %epoch, %error,
+                        "cannot start the leader epoch; will retry"
+                    );
                 }
             }
             Action::Commit(to) => self.commit(to),
@@ -100,7 +103,10 @@ impl Entered<'_> {
                     Ok(_) => self.list_log_start(),
                     // The replica wants it again.
                     Err(error) => {
-                        tracing::debug!(partition = %partition.name, %to, %error, "log start not moved yet");
+                        tracing::debug!(
+                            partition = %partition.name, %to, %error,
+                            "cannot advance the log start offset; will retry"
+                        );
                     }
                 }
             }
@@ -138,8 +144,8 @@ impl Entered<'_> {
         let Halt { leader, leader_epoch, cut, high_watermark, .. } = halt;
         tracing::error!(
             partition = %name, %leader, %leader_epoch, %cut, %high_watermark,
-            "the leader's log contradicts what is known here to be committed: this replica stops and keeps its records; \
-             compare the replicas before anything is deleted"
+            "leader's log conflicts with records committed on this replica; the replica has halted \
+             and keeps its records; compare the replicas before deleting anything"
         );
         let fitness = thalweg_replication_core::Fitness::HaltedDiverged;
         hub.unfit.put((*id, fitness));

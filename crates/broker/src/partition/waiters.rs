@@ -38,7 +38,7 @@ pub(crate) struct Reached {
 pub enum AckError {
     #[error("this broker stopped leading the partition before the records were committed")]
     LeadershipLost,
-    #[error("the records were not committed in the time the producer gave")]
+    #[error("the records were not committed within the request timeout")]
     TimedOut,
     #[error("the log directory failed before the records were flushed")]
     LogDirFailed,

@@ -38,11 +38,14 @@ async fn make_cut(partition: Arc<Partition>) -> Option<Arc<Partition>> {
     match spawn_blocking(move || cutting.make_cut()).await {
         Ok(Ok(())) => None,
         Ok(Err(error)) => {
-            tracing::warn!(partition = %partition.name(), %error, "the log could not be cut yet");
+            tracing::warn!(
+                partition = %partition.name(), %error,
+                "cannot truncate the log; will retry"
+            );
             Some(partition)
         }
         Err(error) => {
-            tracing::error!(partition = %partition.name(), %error, "cutting the log failed");
+            tracing::error!(partition = %partition.name(), %error, "log truncation task failed");
             None
         }
     }

@@ -62,7 +62,7 @@ pub(crate) async fn watch_laggards(hub: Arc<Hub>, hosted: Arc<Hosted>, metrics: 
         for News { follower, count, partition, why, for_ms } in news {
             tracing::warn!(
                 %follower, count, %partition, %why, for_s = for_ms / 1_000,
-                "replicas on a live broker stay out of sync"
+                "replicas on a live broker are still out of sync"
             );
         }
     }

@@ -39,7 +39,10 @@ pub(crate) async fn propose(hub: Arc<Hub>, hosted: Arc<Hosted>, controller: Cont
         for proposals in newest.chunks(CALL_PROPOSALS_MAX) {
             let outcomes = call(&hub, &controller, proposals).await;
             for ((id, proposal), outcome) in proposals.iter().zip(&outcomes) {
-                tracing::debug!(partition = %id, isr = ?proposal.isr, ?outcome, "in-sync replicas proposed");
+                tracing::debug!(
+                    partition = %id, isr = ?proposal.isr, ?outcome,
+                    "in-sync replica change proposed to the controller"
+                );
                 tell(&hosted, *id, proposal, outcome);
             }
         }
@@ -64,7 +67,7 @@ async fn call(
             answers.into_iter().map(outcome).collect()
         }
         Ok(Err(error)) => {
-            tracing::warn!(%error, "the in-sync replicas could not be proposed");
+            tracing::warn!(%error, "cannot propose in-sync replica changes to the controller");
             vec![AlterOutcome::Lost; proposals.len()]
         }
         Err(_elapsed) => vec![AlterOutcome::Lost; proposals.len()],
@@ -98,7 +101,10 @@ pub(crate) async fn report_unfit(hub: Arc<Hub>, controller: ControllerClient) {
     loop {
         let mut unfit = BTreeSet::new();
         for (id, fitness) in hub.unfit.take().await {
-            tracing::error!(partition = %id, ?fitness, "the replica here may be incomplete");
+            tracing::error!(
+                partition = %id, ?fitness,
+                "local replica may be incomplete; reporting it to the controller"
+            );
             unfit.insert(id);
         }
         loop {
@@ -106,7 +112,7 @@ pub(crate) async fn report_unfit(hub: Arc<Hub>, controller: ControllerClient) {
             match tokio::time::timeout(CALL_TIME_MAX, calling).await {
                 Ok(Ok(_index)) => break,
                 Ok(Err(error)) if !error.retriable => {
-                    tracing::error!(%error, "unfit replicas could not be reported");
+                    tracing::error!(%error, "cannot report incomplete replicas to the controller");
                     break;
                 }
                 Ok(Err(_)) | Err(_) => tokio::time::sleep(REPORT_RETRY_WAIT).await,

@@ -93,7 +93,9 @@ impl Replication for ReplicationService {
             .await
             .map_err(|_| Error::timed_out(HELLO_PATIENCE))?
             .map_err(Error::from)?
-            .ok_or_else(|| Error::invalid_request("the stream ended before it began"))?;
+            .ok_or_else(|| {
+                Error::invalid_request("the replication stream ended before its hello message")
+            })?;
         let stream = self.0.open(first.hello.as_ref())?;
         let (serving, reader) = (Arc::clone(&self.0), Arc::clone(&stream));
         let first = proto::ReplicateRequest { hello: None, ..first };
@@ -106,7 +108,9 @@ impl Replication for ReplicationService {
 impl Serving {
     /// Checks who speaks, and closes its older stream.
     fn open(&self, hello: Option<&proto::Hello>) -> Result<Arc<FollowerStream>, Error> {
-        let hello = hello.ok_or_else(|| Error::invalid_request("a stream begins with hello"))?;
+        let hello = hello.ok_or_else(|| {
+            Error::invalid_request("the first message of a replication stream must be hello")
+        })?;
         let (node, epoch) = (NodeId(hello.node_id), BrokerEpoch(hello.broker_epoch));
         let me = self.hub.me();
         if hello.leader_id != me.node.0 {
@@ -116,15 +120,17 @@ impl Serving {
         let image = self.feed.image();
         let cluster = wire::uuid(&hello.cluster_id, "cluster_id")?;
         if image.cluster_id().is_some_and(|id| id.0 != cluster) {
-            let message = format!("the follower belongs to cluster {cluster}");
+            let message = format!("the follower belongs to a different cluster: {cluster}");
             return Err(Error::new(ErrorCode::InconsistentClusterId, message));
         }
         if node == me.node {
-            return Err(Error::invalid_request("a broker does not follow itself"));
+            return Err(Error::invalid_request("a broker cannot replicate from itself"));
         }
         let registered = image.node(node).map_or(BrokerEpoch::NONE, |node| node.broker_epoch);
         if epoch < registered {
-            let message = format!("session {epoch} of node {node} is over, it is in {registered}");
+            let message = format!(
+                "broker epoch {epoch} of node {node} is stale: the current epoch is {registered}"
+            );
             return Err(Error::new(ErrorCode::StaleBrokerEpoch, message));
         }
         let stream = FollowerStream::new(node, (epoch, hello.stream), hello, &self.hub);
@@ -137,7 +143,7 @@ impl Serving {
             // A session that the metadata does not know, or not any more, gives way to the one it knows.
             let is_other = epoch == registered && older.number().0 != registered;
             if older.number() >= stream.number() && !is_other {
-                let message = format!("a newer stream of node {node} is open");
+                let message = format!("node {node} already has a newer replication stream");
                 return Err(Error::new(ErrorCode::StaleBrokerEpoch, message));
             }
             older.close(None);
@@ -183,7 +189,9 @@ impl Serving {
             };
             let Some(request) = request else { return Ok(()) };
             if request.hello.is_some() {
-                return Err(Error::invalid_request("a stream has one hello"));
+                return Err(Error::invalid_request(
+                    "duplicate hello message on the replication stream",
+                ));
             }
             self.take_in(stream, request)?;
         }

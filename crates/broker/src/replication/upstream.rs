@@ -95,9 +95,15 @@ async fn follow_leader(following: Arc<Following>, upstream: Arc<Upstream>) {
         let lived = began.elapsed();
         let leader = upstream.leader;
         if wait == RETRY_WAIT_FIRST {
-            tracing::warn!(%leader, %error, "the stream to the leader is gone, and is opened again");
+            tracing::warn!(
+                %leader, %error,
+                "replication stream to the leader failed; reconnecting"
+            );
         } else {
-            tracing::debug!(%leader, %error, "no stream to the leader");
+            tracing::debug!(
+                %leader, %error,
+                "replication stream to the leader is still down; retrying"
+            );
         }
         for partition in following.hosted.all() {
             partition.handle_leader_gone(upstream.leader);

@@ -14,22 +14,23 @@ use crate::message::{BatchSpan, Push};
 /// Why a push is not taken. Nothing of it is; the stream is of no use any more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PushRefusal {
-    #[error("nobody is followed here at the moment")]
+    #[error("this replica is not following a leader")]
     NotFollowing,
-    #[error("the push is of leader epoch {given}, the partition is in {current}")]
+    #[error("the pushed batches are for leader epoch {given}, but the current epoch is {current}")]
     OtherEpoch { given: LeaderEpoch, current: LeaderEpoch },
-    #[error("session {0} is over")]
+    #[error("replication session {0} has ended")]
     UnknownSession(u32),
-    #[error("a batch begins at {base_offset}, the log ends at {log_end}")]
+    #[error("the batch's base offset {base_offset} does not match the log end offset {log_end}")]
     NotAtLogEnd { base_offset: Offset, log_end: Offset },
-    #[error("a batch from {base_offset} ends at {end_offset}")]
+    #[error("invalid batch offsets: base offset {base_offset}, end offset {end_offset}")]
     EmptyBatch { base_offset: Offset, end_offset: Offset },
-    #[error("a batch is of epoch {given}, which is not from {last} to {leader}")]
+    #[error("the batch's leader epoch {given} is outside the expected range {last} to {leader}")]
     EpochOutOfRange { given: LeaderEpoch, last: LeaderEpoch, leader: LeaderEpoch },
-    #[error("a batch of {size_bytes} bytes is larger than {size_bytes_max}")]
+    #[error("the batch is too large: {size_bytes} bytes, the limit is {size_bytes_max}")]
     Oversized { size_bytes: usize, size_bytes_max: usize },
     #[error(
-        "log start {log_start}, high watermark {high_watermark} and log end {log_end} are no positions of a log that has the pushed batches"
+        "log start {log_start}, high watermark {high_watermark} and log end {log_end} are \
+         inconsistent with each other or with the pushed batches"
     )]
     InvalidPositions { log_start: Offset, high_watermark: Offset, log_end: Offset },
 }

@@ -10,11 +10,11 @@ use crate::lease::Lease;
 pub enum AppendRefusal {
     #[error("this broker does not lead the partition in epoch {epoch}")]
     NotLeader { leader: Option<NodeId>, epoch: LeaderEpoch },
-    #[error("this broker has lost its controller and may not lead any more")]
+    #[error("this broker has lost contact with the controller and may no longer be the leader")]
     SelfFenced,
     #[error("this broker is shutting down")]
     ShuttingDown,
-    #[error("{in_sync} replicas are in sync, {required} are required")]
+    #[error("not enough in-sync replicas: {in_sync} in sync, {required} required")]
     NotEnoughReplicas { in_sync: usize, required: u32 },
 }
 

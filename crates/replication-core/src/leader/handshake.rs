@@ -16,20 +16,23 @@ use crate::message::{Handshake, Report, Verdict};
 /// Why a follower is not pushed to. Nothing that the replica knows has changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum HandshakeRefusal {
-    #[error("leader epoch {given} is over, the partition is in {current}")]
+    #[error("leader epoch {given} is older than the current epoch {current}")]
     FencedLeaderEpoch { given: LeaderEpoch, current: LeaderEpoch },
-    #[error("leader epoch {given} is not known here yet, only {current}")]
+    #[error("leader epoch {given} is newer than this broker's epoch {current}")]
     UnknownLeaderEpoch { given: LeaderEpoch, current: LeaderEpoch },
     #[error("this broker does not lead the partition")]
     NotLeader,
     #[error("broker {node} has no replica of the partition")]
     NotAssigned { node: NodeId },
-    #[error("broker {claimed} is not the authenticated {authenticated}")]
+    #[error(
+        "the sender claims to be broker {claimed}, but is authenticated as broker {authenticated}"
+    )]
     ForeignIdentity { claimed: NodeId, authenticated: NodeId },
-    #[error("broker epoch {given} is over, the broker is registered with {current}")]
+    #[error("broker epoch {given} is stale: the current epoch is {current}")]
     StaleBrokerEpoch { given: BrokerEpoch, current: BrokerEpoch },
     #[error(
-        "log start {log_start}, log end {log_end} and flushed end {flushed_end} are no positions of a log"
+        "the follower's log start {log_start}, log end {log_end} and flushed end {flushed_end} are \
+         inconsistent"
     )]
     InvalidPosition { log_start: Offset, log_end: Offset, flushed_end: Offset },
 }
@@ -37,12 +40,15 @@ pub enum HandshakeRefusal {
 /// Why a report is not believed. Nothing has changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum ReportRefusal {
-    #[error("the report is of leader epoch {given}, the partition is in {current}")]
+    #[error(
+        "the follower's report is for leader epoch {given}, but the current epoch is {current}"
+    )]
     OtherEpoch { given: LeaderEpoch, current: LeaderEpoch },
-    #[error("session {0} is over")]
+    #[error("replication session {0} has ended")]
     UnknownSession(u32),
     #[error(
-        "log start {log_start}, log end {log_end} and flushed end {flushed_end} are no positions below the leader's log end {leader_end}"
+        "the follower's log start {log_start}, log end {log_end} and flushed end {flushed_end} are \
+         inconsistent or beyond the leader's log end {leader_end}"
     )]
     InvalidPosition { log_start: Offset, log_end: Offset, flushed_end: Offset, leader_end: Offset },
 }

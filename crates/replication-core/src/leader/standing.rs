@@ -9,23 +9,28 @@ use crate::message::Fitness;
 /// What keeps a replica out of the in-sync replicas, as its leader knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum OutOfSync {
-    #[error("its broker is not live")]
+    #[error("the follower's broker is not live")]
     NotLive,
-    #[error("it has not asked to be pushed to in this leader epoch")]
+    #[error("the follower has not requested replication in this leader epoch")]
     Unheard,
-    #[error("its stream is gone")]
+    #[error("the follower's replication stream is disconnected")]
     Disconnected,
-    #[error("what was heard of it is of another session or disk than the registered one")]
+    #[error("the follower's broker epoch or directory id does not match its registration")]
     OtherSession,
-    #[error("its data may be incomplete")]
+    #[error("the follower's data may be incomplete")]
     Unfit,
     #[error("the leader has not recovered from an unclean election")]
     Recovering,
-    #[error("it has {has}, was pushed up to {pushed_to}, and the leader's log ends at {log_end}")]
+    #[error(
+        "the follower is behind: replicated up to {has}, sent up to {pushed_to}, the leader's log \
+         ends at {log_end}"
+    )]
     Behind { has: Offset, pushed_to: Offset, log_end: Offset },
-    #[error("it has everything, and the controller is being asked to take it in")]
+    #[error("the follower has caught up; the request to add it to the in-sync replicas is pending")]
     Proposed,
-    #[error("it has everything, and the controller has not taken it in")]
+    #[error(
+        "the follower has caught up, but the controller has not added it to the in-sync replicas"
+    )]
     Refused,
 }
 

@@ -161,7 +161,9 @@ impl FollowerStream {
         let answer = wire::answer_to_proto(id, answer);
         let mut state = self.state.lock();
         if state.answers.len() >= ANSWERS_MAX || state.window.responses() >= RESPONSES_MAX {
-            return Err(Error::invalid_request("answers are asked for and not taken in"));
+            return Err(Error::invalid_request(
+                "the follower has too many unacknowledged responses",
+            ));
         }
         state.answers.push(answer);
         drop(state);

@@ -23,7 +23,10 @@ pub(super) struct Window {
 
 /// The follower says it has taken in what was never sent, or less than it had said before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("{given} responses cannot have been taken in: {taken} were, and {sent} were sent")]
+#[error(
+    "invalid count of acknowledged responses: {given}, expected {taken} (already acknowledged) to \
+     {sent} (sent)"
+)]
 pub(super) struct ImpossibleCount {
     given: u64,
     taken: u64,

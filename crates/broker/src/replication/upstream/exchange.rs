@@ -65,7 +65,10 @@ impl Following {
     /// Opens a stream and keeps it until it ends. Says why it did.
     pub(super) async fn exchange(&self, upstream: &Arc<Upstream>) -> Error {
         let Err(error) = self.try_exchange(upstream).await else {
-            return Error::new(ErrorCode::NetworkException, "the leader has ended the stream");
+            return Error::new(
+                ErrorCode::NetworkException,
+                "the leader closed the replication stream",
+            );
         };
         error
     }
@@ -120,7 +123,10 @@ impl Following {
         for answer in response.answers {
             let (id, answer, refused) = wire::answer_from_proto(answer)?;
             if let Some(code) = refused {
-                tracing::debug!(%leader, partition = %id, code = code.name(), "not pushed to yet");
+                tracing::debug!(
+                    %leader, partition = %id, code = code.name(),
+                    "leader rejected the replication handshake"
+                );
             }
             if let Some(partition) = self.hosted.get(id) {
                 partition.handle_answer(&answer);
@@ -174,7 +180,10 @@ impl Following {
                 | AppendError::Failed(_)),
             )) => Err(Error::new(error.code(), error.to_string())),
             Err(PushError::Log(error)) => {
-                tracing::warn!(partition = %partition.name(), %error, "cannot append as a follower");
+                tracing::warn!(
+                    partition = %partition.name(), %error,
+                    "follower cannot append replicated batches"
+                );
                 Ok(())
             }
         }
@@ -183,7 +192,10 @@ impl Following {
 
 /// The leader pushed what no leader may. Nothing of it was taken.
 fn bad_push(id: TopicIdPartition, error: &dyn std::fmt::Display) -> Error {
-    tracing::error!(partition = %id, %error, "a push was refused, and the stream is closed");
+    tracing::error!(
+        partition = %id, %error,
+        "follower rejected batches from the leader; closing the replication stream"
+    );
     Error::new(ErrorCode::CorruptMessage, format!("{id}: {error}"))
 }
 
