@@ -36,7 +36,9 @@ impl ControllerClient {
                         interval = OPEN_INTERVAL_FIRST;
                     }
                 }
-                Err(error) => tracing::debug!(%error, "the session is not held"),
+                Err(error) => {
+                    tracing::debug!(%error, "cannot open the session stream to the controller");
+                }
             }
             sleep(interval).await;
             interval = (interval * 2).min(OPEN_INTERVAL_MAX);

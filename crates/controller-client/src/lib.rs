@@ -358,7 +358,7 @@ fn uuid(bytes: &[u8]) -> Result<Uuid, Error> {
         Ok(bytes) => Ok(Uuid::from_bytes(bytes)),
         Err(_) => Err(Error::new(
             ErrorCode::UnknownServerError,
-            format!("the controller sent an identity of {} bytes", bytes.len()),
+            format!("the controller sent an id of invalid length: {} bytes", bytes.len()),
         )),
     }
 }

@@ -27,7 +27,7 @@ impl ControllerClient {
         };
         let answer = self.client.clone().alter_partitions(request).await?.into_inner();
         if answer.partitions.len() != proposals.len() {
-            return Err(unreadable("an answer for another number of partitions"));
+            return Err(unreadable("a response with the wrong number of partitions"));
         }
         Ok(answer.partitions.into_iter().map(altered).collect())
     }

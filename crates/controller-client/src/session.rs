@@ -164,9 +164,10 @@ impl NodeSession {
                 ErrorCode::DuplicateBrokerRegistration,
                 "another process has registered with this node's identity",
             )),
-            Ok(Standing::Registering | Standing::Left) | Err(_) => {
-                Err(Error::new(ErrorCode::BrokerIdNotRegistered, "the node's session has ended"))
-            }
+            Ok(Standing::Registering | Standing::Left) | Err(_) => Err(Error::new(
+                ErrorCode::BrokerIdNotRegistered,
+                "the node's session with the controller has ended",
+            )),
         }
     }
 
@@ -217,18 +218,24 @@ impl<C: Calls> Keeper<C> {
             let registered = match registered {
                 Ok(registered) => registered,
                 Err(error) => {
-                    tracing::error!(%error, "the controller refuses to register this node");
+                    tracing::error!(%error, "controller rejected this node's registration");
                     self.standing.send_replace(Standing::Refused(error));
                     return;
                 }
             };
-            tracing::info!(node_id = %registered.node_id, role = %self.options.role, "registered");
+            tracing::info!(
+                node_id = %registered.node_id, role = %self.options.role,
+                "node registered with the controller"
+            );
             self.standing.send_replace(Standing::Held(registered));
             let end = self.keep(registered).await;
             self.shared.lease_until.store(0, Ordering::Release);
             match end {
                 End::Forgotten => {
-                    tracing::warn!(node_id = %registered.node_id, "the session was lost");
+                    tracing::warn!(
+                        node_id = %registered.node_id,
+                        "node lost its session with the controller; registering again"
+                    );
                     self.standing.send_replace(Standing::Registering);
                 }
                 End::Replaced => {
@@ -255,8 +262,12 @@ impl<C: Calls> Keeper<C> {
                 Ok(Ok(registered)) => return Ok(registered),
                 Ok(Err(error)) if is_final(error.code) => return Err(error),
                 // Who holds the session may be this node's last life: the controller will notice.
-                Ok(Err(error)) => tracing::warn!(%error, "not registered yet"),
-                Err(_elapsed) => tracing::warn!("registration not answered"),
+                Ok(Err(error)) => {
+                    tracing::warn!(%error, "node cannot register with the controller; retrying");
+                }
+                Err(_elapsed) => {
+                    tracing::warn!("node registration with the controller timed out; retrying");
+                }
             }
             sleep(RETRY_WAIT).await;
         }
@@ -311,12 +322,12 @@ impl<C: Calls> Keeper<C> {
                     ErrorCode::BrokerIdNotRegistered => return End::Forgotten,
                     ErrorCode::StaleBrokerEpoch => return End::Replaced,
                     _ => {
-                        tracing::warn!(%error, "heartbeat failed");
+                        tracing::warn!(%error, "node heartbeat to the controller failed");
                         RETRY_WAIT.min(self.options.heartbeat_interval)
                     }
                 },
                 Err(_elapsed) => {
-                    tracing::warn!(?patience, "heartbeat not answered");
+                    tracing::warn!(?patience, "node heartbeat to the controller timed out");
                     RETRY_WAIT.min(self.options.heartbeat_interval)
                 }
             };

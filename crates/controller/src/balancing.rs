@@ -55,15 +55,15 @@ fn decide(
 fn say(last: &Balanced, now: &Balanced) {
     match now {
         Balanced::Elected(count) => {
-            tracing::info!(count, "leadership was given back to preferred leaders");
+            tracing::info!(count, "partition leadership moved back to preferred leaders");
         }
         Balanced::Begun(count) => {
-            tracing::info!(count, "moves were begun to even out what brokers hold");
+            tracing::info!(count, "reassignments started to balance replicas across brokers");
         }
         Balanced::Paused(pause) if last != now => {
-            tracing::info!(%pause, "nothing is balanced for now");
+            tracing::info!(%pause, "automatic balancing paused");
         }
-        Balanced::Even if last != now => tracing::info!("what brokers hold is even"),
+        Balanced::Even if last != now => tracing::info!("brokers are balanced"),
         Balanced::Paused(_) | Balanced::Even | Balanced::Waiting => {}
     }
 }

@@ -41,7 +41,8 @@ pub(crate) async fn observe(quorum: Weak<Quorum>, in_touch: watch::Sender<bool>)
             let changes = *said == is_old;
             if changes && is_old {
                 tracing::warn!(
-                    "this controller has lost the quorum; its watchers are sent to others"
+                    "controller lost contact with the quorum; redirecting metadata watchers to \
+                     other controllers"
                 );
             }
             *said = !is_old;

@@ -24,7 +24,7 @@ pub(crate) enum CallError {
     /// A new partition would find no room.
     #[error("the disk of every broker is full: free space or lower retention first")]
     NoRoom,
-    #[error("the log directory of every broker has failed: `thalweg doctor` says why")]
+    #[error("the log directory of every broker has failed: run `thalweg doctor` for details")]
     NoLogDir,
     /// It leads, but a majority of the quorum has not confirmed that lately.
     #[error("this controller has lost contact with the quorum")]
@@ -32,7 +32,7 @@ pub(crate) enum CallError {
     #[error("the controller is shutting down")]
     Stopping,
     /// The deciding task ended in the middle.
-    #[error("the controller stopped before it answered")]
+    #[error("the controller stopped before it responded")]
     Lost,
 }
 

@@ -56,7 +56,9 @@ impl StateMachine for Machine {
             let record = decode_record(value)
                 .map_err(|error| CorruptState(format!("value of key {key:02x?}: {error}")))?;
             if key != record.key().to_bytes() {
-                return Err(CorruptState(format!("key {key:02x?} holds a fact of another entity")));
+                return Err(CorruptState(format!(
+                    "key {key:02x?} does not match the metadata record stored under it"
+                )));
             }
             records.push(record);
         }
@@ -76,7 +78,7 @@ impl StateMachine for Machine {
             .iter()
             .map(|fact| {
                 decode_record(fact.clone()).unwrap_or_else(|error| {
-                    panic!("the metadata log at {} needs a newer version: {error}", at.index)
+                    panic!("the metadata log at index {} needs a newer release: {error}", at.index)
                 })
             })
             .collect();
@@ -125,7 +127,10 @@ fn write_position(position: Position) -> Bytes {
 
 fn read_position(mut value: Bytes) -> Result<Position, CorruptState> {
     if value.len() != POSITION_BYTES {
-        return Err(CorruptState(format!("a position of {} bytes", value.len())));
+        return Err(CorruptState(format!(
+            "the stored log position has an invalid length: {} bytes",
+            value.len()
+        )));
     }
     let index = LogIndex(value.get_u64());
     Ok(Position { index, controller_epoch: ControllerEpoch(value.get_i64()) })

@@ -167,12 +167,13 @@ impl Controller for Server {
         let (index, (registered, predecessor)) = decided.map_err(|error| self.status(error))?;
         let registered = translate::registered(index, registered);
         let (node_id, broker_epoch) = (registered.node_id, registered.broker_epoch);
-        tracing::info!(%node_id, %broker_epoch, "node registered");
+        tracing::info!(%node_id, %broker_epoch, "node registration accepted");
         if let Some(LostDisk { node_id: lost, address, replicas }) = predecessor {
             tracing::warn!(
                 %node_id, %lost, %address, replicas,
-                "a broker with an empty log directory was accepted where another one's disk was lost: \
-                 `thalweg cluster decommission` gives the replicas of the lost one to others"
+                "broker with an empty log directory accepted at the address of a broker whose disk \
+                 was lost; run `thalweg cluster decommission` to reassign the lost broker's \
+                 replicas"
             );
         }
         Ok(Response::new(registered))
@@ -240,7 +241,7 @@ impl Controller for Server {
             return Err(thalweg_rpc::Error::invalid_request(message).not_applied().into());
         }
         self.stop_requests.lock().insert(node_id, broker_epoch);
-        tracing::info!(%node_id, "the node is asked to stop");
+        tracing::info!(%node_id, "broker shutdown requested");
         Ok(Response::new(proto::RequestShutdownResponse { broker_epoch: broker_epoch.0 }))
     }
 
@@ -399,7 +400,7 @@ impl Controller for Server {
         let decided = self.calls.decide(decide).await;
         let (index, ()) = decided.map_err(|error| self.status(error))?;
         if !validate_only {
-            tracing::info!(updates = ?told, "the levels of features were set");
+            tracing::info!(updates = ?told, "feature levels updated");
         }
         Ok(Response::new(proto::UpdateFeaturesResponse { index: index.0 }))
     }
@@ -444,7 +445,7 @@ impl Controller for Server {
         let changing = self.quorum.clone();
         let added = in_full(async move { changing.add_voter(node_id, &endpoint).await }).await;
         added.map_err(|error| self.with_hint(quorum::refused(error)))?;
-        tracing::info!(node_id, "a controller was made a voter");
+        tracing::info!(node_id, "controller added to the quorum as a voter");
         Ok(Response::new(proto::AddVoterResponse {}))
     }
 
@@ -461,7 +462,7 @@ impl Controller for Server {
         let changing = self.quorum.clone();
         let removed = in_full(async move { changing.remove_voter(node_id).await }).await;
         removed.map_err(|error| self.with_hint(quorum::refused(error)))?;
-        tracing::info!(node_id, "a controller was removed from the quorum");
+        tracing::info!(node_id, "controller removed from the quorum");
         Ok(Response::new(proto::RemoveVoterResponse {}))
     }
 

@@ -96,7 +96,7 @@ impl ControllerOptions {
 pub enum StartError {
     #[error(transparent)]
     Quorum(#[from] thalweg_raft::StartError),
-    #[error("the controller could not take up work: {0}")]
+    #[error("the controller could not become active: {0}")]
     Activation(String),
 }
 
@@ -256,7 +256,10 @@ impl Handle {
         stopping.send_replace(true);
         drop(server);
         if tokio::time::timeout(LAST_DECISION_TIME_MAX, &mut task).await.is_err() {
-            tracing::warn!("the last decision was not committed in time; its outcome is unknown");
+            tracing::warn!(
+                "last metadata change was not committed before the controller shut down; its \
+                 outcome is unknown"
+            );
         }
         quorum.shutdown().await;
     }

@@ -169,7 +169,11 @@ impl Active {
         if matches!(now, Leadership::Leading { .. })
             && let Err(error) = self.take_up_work().await
         {
-            tracing::warn!(%error, "this controller leads, but could not take up work; the next call tries again");
+            tracing::warn!(
+                %error,
+                "controller leads the quorum but could not become active; will retry on the next \
+                 request"
+            );
         }
     }
 
@@ -199,7 +203,7 @@ impl Active {
             self.quorum.propose(facts).await?;
         }
         if let Err(error) = self.quorum.announce_endpoint().await {
-            tracing::warn!(%error, "the other controllers were not told this one's address");
+            tracing::warn!(%error, "cannot announce this controller's address to the quorum");
         }
         tracing::info!(%epoch, cluster_id = %decision.response, "this node is the active controller");
         self.active_epoch = Some(epoch);
@@ -239,9 +243,12 @@ impl Active {
                 Err(refusal) => Err(refusal.into()),
             };
             match fenced {
-                Ok(_) => tracing::warn!(%node_id, "node fenced: it was not heard of in time"),
+                Ok(_) => tracing::warn!(%node_id, "node fenced: no heartbeat received in time"),
                 Err(error) => {
-                    tracing::warn!(%node_id, %error, "a silent node was not fenced yet");
+                    tracing::warn!(
+                        %node_id, %error,
+                        "cannot fence a node that missed its heartbeats; will retry"
+                    );
                     // With new sessions, it is tried again after another timeout.
                     self.active_epoch = None;
                     return;

@@ -140,7 +140,10 @@ fn send_pieces(
                 }
             }
             Err(error) => {
-                tracing::error!(%error, "cannot read a snapshot to send it");
+                tracing::error!(
+                    %error,
+                    "cannot read the metadata snapshot to send to another controller"
+                );
                 return;
             }
         }

@@ -20,11 +20,11 @@ pub use encode::{endpoint_to_proto, node_role_to_proto, partition_to_proto, reco
 /// The bytes or message are not a fact that this build knows.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    #[error("not a metadata fact: {0}")]
+    #[error("cannot decode a metadata record: {0}")]
     Malformed(String),
-    #[error("field {field} of a metadata fact is missing")]
+    #[error("field {field} of a metadata record is missing")]
     Missing { field: &'static str },
-    #[error("field {field} of a metadata fact cannot be {value}")]
+    #[error("field {field} of a metadata record is invalid: {value}")]
     Invalid { field: &'static str, value: String },
 }
 

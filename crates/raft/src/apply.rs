@@ -183,7 +183,10 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                 // An error would end this member; the log holds everything meanwhile.
                 Err(error) if is_out_of_space(&error) => {
                     if !waited {
-                        tracing::warn!(%error, "the snapshot waits for space");
+                        tracing::warn!(
+                            %error,
+                            "disk is full; waiting for space to write the metadata snapshot"
+                        );
                     }
                     waited = true;
                     tokio::time::sleep(NO_SPACE_PAUSE).await;

@@ -19,7 +19,7 @@ use crate::types::{
 /// Bytes or a message that do not mean what they should.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CodecError {
-    #[error("{what} is not a readable message: {cause}")]
+    #[error("cannot decode {what}: {cause}")]
     Unreadable { what: &'static str, cause: String },
     #[error("{what} is missing")]
     Missing { what: &'static str },

@@ -17,32 +17,35 @@ pub enum StartError {
 
     /// A bad frame that was durable once: a vote or an acknowledged entry may be lost, so this directory must not vote.
     #[error(
-        "the Raft log is damaged: {file} at byte {position}: {cause}. It held durable entries or votes there, so this node must not \
-         vote with it. Do not edit the file. Restore the directory from a copy of this very node's disk, or move {dir} away and let the \
-         node join again as a new member with a new identity"
+        "the Raft log is damaged: {file} at byte {position}: {cause}. Flushed entries or votes are \
+         affected, so this node must not vote. Do not edit the file. Restore the directory from a \
+         copy of this node's own disk, or move {dir} away and let the node join again as a new \
+         member with a new node id"
     )]
     LogCorrupt { dir: PathBuf, file: PathBuf, position: u64, cause: String },
 
     /// The log starts behind what the stored state has, and no snapshot fills the gap.
     #[error(
-        "the state up to log index {purged} is lost: the log starts behind it, and neither a readable snapshot nor the stored state \
-         reaches that far ({found}). Restore {dir} from a copy of this node's disk, or move it away and let the node join again as a new \
-         member with a new identity"
+        "the metadata up to log index {purged} is lost: it was purged from the Raft log, and \
+         neither a readable snapshot nor the stored state covers it ({found}). Restore {dir} from \
+         a copy of this node's disk, or move it away and let the node join again as a new member \
+         with a new node id"
     )]
     StateLost { dir: PathBuf, purged: u64, found: String },
 
     /// The stored state knows entries that the log does not: the log was replaced or lost.
     #[error(
-        "the stored state has applied log index {applied}, but the log ends at {last}: the log was lost or replaced, so this node \
-         must not vote. Restore {dir} from a copy of this node's disk, or move it away and let the node join again as a new member with a \
-         new identity"
+        "the stored state has applied log index {applied}, but the log ends at {last}: the log was \
+         lost or replaced, so this node must not vote. Restore {dir} from a copy of this node's \
+         disk, or move it away and let the node join again as a new member with a new node id"
     )]
     LogLost { dir: PathBuf, applied: u64, last: String },
 
     /// The directory has been a voter's, but its log is gone.
     #[error(
-        "{dir} is a voter's, but the files of its log are gone, and with them its votes. Restore it from a copy of this very node's disk, \
-         or move the whole directory away and let the node join again as a new member with a new node id"
+        "{dir} belongs to a voter, but the Raft log files that hold its votes are missing. Restore \
+         it from a copy of this node's own disk, or move the whole directory away and let the node \
+         join again as a new member with a new node id"
     )]
     VoteLost { dir: PathBuf },
 
@@ -51,30 +54,33 @@ pub enum StartError {
     NotAMember { dir: PathBuf, node_id: NodeId, found: String },
 
     #[error(
-        "{path} is damaged, so it is not known which voter this disk belongs to. Restore it from a copy of this very node's disk, or \
-         move the whole directory away and let the node join again as a new member with a new node id"
+        "{path} is damaged, so the voter that owns this disk is unknown. Restore it from a copy of \
+         this node's own disk, or move the whole directory away and let the node join again as a \
+         new member with a new node id"
     )]
     IdentityDamaged { path: PathBuf },
 
     /// A log without the file that says whose it is.
     #[error(
-        "{dir} holds a voter's log, but quorum.meta beside it is gone, so it is not known whose it is. Restore the directory from a copy \
-         of this very node's disk, or move it away and let the node join again as a new member with a new node id"
+        "{dir} holds a Raft log, but quorum.meta is missing, so the voter that owns it is unknown. \
+         Restore the directory from a copy of this node's own disk, or move it away and let the \
+         node join again as a new member with a new node id"
     )]
     IdentityLost { dir: PathBuf },
 
     /// The quorum knows this node id with another disk: what that disk has promised is not here.
     #[error(
-        "node {node_id} is a member of the quorum with the disk {known}, but this disk is {found}. A voter's promises are on its disk, so \
-         an id is never used again with another one. Bring the old disk back; or remove voter {node_id} from the quorum, and let this \
-         node join as a new member with a node id that was never used (told by {told_by})"
+        "node {node_id} is a member of the quorum with disk {known}, but this disk is {found}. \
+         Votes are stored on disk, so a node id cannot be reused with another disk. Restore the \
+         old disk, or remove voter {node_id} from the quorum and let this node join as a new \
+         member with a node id that was never used (reported by {told_by})"
     )]
     AnotherDisk { node_id: u64, known: DirId, found: DirId, told_by: String },
 
-    #[error("a member of a quorum needs an identity for its disk, and none was given")]
+    #[error("a quorum member needs a directory id, but none was given")]
     NoIdentity,
 
-    #[error("{node_id} is not a node id that can vote")]
+    #[error("{node_id} is not a valid node id for a voter")]
     InvalidNodeId { node_id: NodeId },
 
     #[error(transparent)]
@@ -90,7 +96,7 @@ pub enum StartError {
     #[error("the consensus engine did not start: {0}")]
     Engine(String),
 
-    #[error("no leader served within {waited_ms} ms")]
+    #[error("no quorum leader became ready within {waited_ms} ms")]
     NoLeader { waited_ms: u128 },
 }
 
@@ -107,7 +113,10 @@ impl StartError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// Nothing was appended; `leader` can take the proposal, if it is known.
-    #[error("this node does not lead the quorum{}", leader.map(|node| format!("; node {node} does")).unwrap_or_default())]
+    #[error(
+        "this node is not the quorum leader{}",
+        leader.map(|node| format!("; the leader is node {node}")).unwrap_or_default()
+    )]
     NotLeader { leader: Option<NodeId> },
 
     /// Nothing was appended.
@@ -138,7 +147,10 @@ impl ProposeError {
 /// A read of the latest committed state is not possible here and now.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    #[error("this node does not lead the quorum{}", leader.map(|node| format!("; node {node} does")).unwrap_or_default())]
+    #[error(
+        "this node is not the quorum leader{}",
+        leader.map(|node| format!("; the leader is node {node}")).unwrap_or_default()
+    )]
     NotLeader { leader: Option<NodeId> },
     #[error("a majority of the quorum did not confirm this leader")]
     NoQuorum,
@@ -150,12 +162,16 @@ pub enum ReadError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PeerError {
     /// The call was meant for somebody else: another node, or this node with another disk.
-    #[error("meant for node {} with disk {}, but this is node {} with disk {}", .target.node_id, .target.peer.dir_id, .own.node_id, .own.peer.dir_id)]
+    #[error(
+        "the request is for node {} with disk {}, but this is node {} with disk {}",
+        .target.node_id, .target.peer.dir_id, .own.node_id, .own.peer.dir_id
+    )]
     NotTheTarget { target: Box<Member>, own: Box<Member> },
 
     /// The sender is a member, but not with this disk.
     #[error(
-        "node {node_id} is a member with the disk {known}, not with {found}: a node id is not used again with another disk"
+        "node {node_id} is a member with disk {known}, not {found}: a node id cannot be reused \
+         with another disk"
     )]
     AnotherDisk { node_id: u64, known: DirId, found: DirId },
 
@@ -171,6 +187,6 @@ pub enum PeerError {
     Storage(String),
 
     /// It may have been carried out.
-    #[error("this member has stopped: {0}")]
+    #[error("this quorum member has stopped: {0}")]
     Stopped(String),
 }

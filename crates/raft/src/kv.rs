@@ -67,7 +67,7 @@ pub enum KvError {
     #[error("the disk is full")]
     NoSpace,
     /// The store was closed.
-    #[error("the store of the materialised state has stopped")]
+    #[error("the metadata state store has stopped")]
     Stopped,
 }
 

@@ -78,7 +78,7 @@ impl LogStore {
         let (jobs, writer) = match is_inline {
             true => flusher.inline(lock),
             false => {
-                flusher.start(lock).map_err(StartError::io("start the thread that writes", dir))?
+                flusher.start(lock).map_err(StartError::io("start the writer thread for", dir))?
             }
         };
         let store = Self { contents: Arc::new(RwLock::new(contents)), jobs };
@@ -116,7 +116,7 @@ impl LogStore {
 }
 
 fn stopped() -> io::Error {
-    io::Error::new(io::ErrorKind::BrokenPipe, "the thread that writes the Raft log has ended")
+    io::Error::new(io::ErrorKind::BrokenPipe, "the Raft log writer thread has stopped")
 }
 
 impl RaftLogStorage<TypeConfig> for LogStore {

@@ -93,10 +93,10 @@ pub enum TransportError {
     /// Nobody listens there, now or at all: worth waiting before the next try.
     #[error("unreachable: {0}")]
     Unreachable(String),
-    #[error("no answer within the deadline")]
+    #[error("the request timed out")]
     DeadlineExceeded,
     /// The connection broke, or the receiver refused or could not read the message.
-    #[error("call failed: {0}")]
+    #[error("the request failed: {0}")]
     Failed(String),
 }
 

@@ -259,7 +259,7 @@ impl Quorum {
                     node_id: known.node_id,
                     known: known.peer.dir_id,
                     found: self.own.peer.dir_id,
-                    told_by: "its own log".to_owned(),
+                    told_by: "this node's Raft log".to_owned(),
                 });
             }
             None => {}

@@ -74,7 +74,7 @@ pub(crate) struct SnapshotStore {
 pub(crate) enum SnapshotError {
     #[error("cannot {action} {path}: {source}")]
     Io { action: &'static str, path: PathBuf, source: io::Error },
-    #[error("{path} is not a whole snapshot: {cause}")]
+    #[error("snapshot {path} is incomplete or damaged: {cause}")]
     Damaged { path: PathBuf, cause: String },
 }
 
@@ -107,7 +107,7 @@ impl SnapshotStore {
                 Ok((stands_for, _)) => *store.current.lock() = Some((stands_for, snapshot)),
                 Err(error @ SnapshotError::Io { .. }) => return Err(error),
                 Err(error) => {
-                    tracing::error!(%error, "setting a damaged snapshot aside");
+                    tracing::error!(%error, "metadata snapshot is damaged; moving it aside");
                     store.set_aside(&path)?;
                 }
             }
@@ -260,7 +260,7 @@ impl Drop for Received {
     fn drop(&mut self) {
         // Adopted, it has another name. What cannot be removed now is removed at the next start.
         if let Err(error) = remove_file_if_there(self.fs.as_ref(), &self.path) {
-            tracing::debug!(%error, "cannot remove half a snapshot");
+            tracing::debug!(%error, "cannot remove a partially received snapshot");
         }
     }
 }
@@ -295,7 +295,7 @@ impl SnapshotFile {
         })
         .map_err(io_error("read", &self.path))?;
         if end.verdict != Verdict::Clean || end.position != self.size_bytes {
-            return Err(self.damaged(format!("byte {} is not readable", end.position)));
+            return Err(self.damaged(format!("unreadable data at byte {}", end.position)));
         }
         read.and_then(|()| contents.finish()).map_err(|error| self.damaged(error.to_string()))
     }
@@ -310,7 +310,7 @@ impl SnapshotFile {
         if *expected == found {
             Ok(())
         } else {
-            Err(self.damaged(format!("it holds {found}, offered as {expected}")))
+            Err(self.damaged(format!("it contains {found}, but the sender declared {expected}")))
         }
     }
 
@@ -329,13 +329,15 @@ struct Contents {
 
 impl Contents {
     fn take(&mut self, kind: u8, payload: Bytes) -> Result<(), CodecError> {
-        let misplaced =
-            |what| Err(CodecError::Invalid { what, cause: "in the wrong place".to_owned() });
+        let misplaced = |what| Err(CodecError::Invalid { what, cause: "out of order".to_owned() });
         match kind {
             KIND_HEADER if self.applied.is_none() => {
                 let header: proto::SnapshotHeader = codec::decode("snapshot header", payload)?;
                 if header.format != FORMAT {
-                    let cause = format!("format {}, this version reads {FORMAT}", header.format);
+                    let cause = format!(
+                        "unsupported format {}, this version reads format {FORMAT}",
+                        header.format
+                    );
                     return Err(CodecError::Invalid { what: "snapshot header", cause });
                 }
                 let SnapshotMeta { last_log_id, last_membership } =
@@ -364,8 +366,11 @@ impl Contents {
         let trailer = codec::required("snapshot trailer", self.trailer)?;
         let promised = Digest { sum: trailer.digest, entry_count: trailer.entry_count };
         if Digest::of(&self.entries) != promised {
-            let cause =
-                format!("{} entries, not the {} written", self.entries.len(), trailer.entry_count);
+            let cause = format!(
+                "checksum mismatch: {} entries read, {} written",
+                self.entries.len(),
+                trailer.entry_count
+            );
             return Err(CodecError::Invalid { what: "snapshot", cause });
         }
         Ok((applied, self.entries))

@@ -48,7 +48,7 @@ pub(crate) fn facts_bytes(entry: &Entry) -> usize {
 
 impl fmt::Display for Facts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} facts, {} bytes", self.0.len(), self.size_bytes())
+        write!(f, "{} records, {} bytes", self.0.len(), self.size_bytes())
     }
 }
 

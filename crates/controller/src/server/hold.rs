@@ -84,8 +84,10 @@ async fn let_go(calls: &Calls, Held { node_id, broker_epoch, hold }: Held) {
         Ok(Decision { records: Vec::new(), response: () })
     });
     match told.await {
-        Ok(_) => tracing::info!(%node_id, %broker_epoch, "a node's stream has ended"),
+        Ok(_) => tracing::info!(%node_id, %broker_epoch, "node's session stream closed"),
         // Whoever is active now has streams of its own.
-        Err(error) => tracing::debug!(%node_id, %error, "the end of a node's stream was not noted"),
+        Err(error) => {
+            tracing::debug!(%node_id, %error, "cannot record that a node's session stream closed");
+        }
     }
 }

@@ -53,12 +53,12 @@ impl Raft for Server {
     ) -> Result<Response<proto::InstallSnapshotResponse>, Status> {
         let mut pieces = request.into_inner();
         let Some(Message::Start(start)) = next(&mut pieces).await? else {
-            return Err(unreadable("a snapshot begins with what it is"));
+            return Err(unreadable("the first message of a snapshot stream must be start"));
         };
         let mut receiver = self.quorum.receive_snapshot(&start).map_err(status)?;
         while let Some(message) = next(&mut pieces).await? {
             let Message::Piece(piece) = message else {
-                return Err(unreadable("a snapshot begins once"));
+                return Err(unreadable("duplicate start message in the snapshot stream"));
             };
             receiver.append(piece).await.map_err(status)?;
         }
@@ -84,9 +84,10 @@ async fn next(
     pieces: &mut Streaming<proto::InstallSnapshotRequest>,
 ) -> Result<Option<Message>, Status> {
     match timeout(PIECE_TIME_MAX, pieces.message()).await {
-        Ok(Ok(Some(request))) => {
-            request.message.map(Some).ok_or_else(|| unreadable("an empty piece of a snapshot"))
-        }
+        Ok(Ok(Some(request))) => request
+            .message
+            .map(Some)
+            .ok_or_else(|| unreadable("empty message in the snapshot stream")),
         Ok(Ok(None)) => Ok(None),
         Ok(Err(status)) => Err(status),
         Err(_) => Err(RpcError::timed_out(PIECE_TIME_MAX).not_applied().into()),

@@ -87,7 +87,7 @@ pub(super) async fn report_unfit(
         .decide(move |image| image.decide_replicas_unfit(node_id, broker_epoch, &replicas))
         .await;
     let (index, ()) = decided.map_err(|error| server.status(error))?;
-    tracing::warn!(%node_id, count, "replicas were reported to be incomplete");
+    tracing::warn!(%node_id, count, "broker reported incomplete replicas");
     Ok(proto::ReportUnfitReplicasResponse { index: index.0 })
 }
 
@@ -99,7 +99,7 @@ pub(super) fn read_unfit(
 }
 
 fn read_id(id: Option<proto::TopicIdPartition>) -> Result<TopicIdPartition, Status> {
-    let id = id.ok_or_else(|| missing("a partition must be named"))?;
+    let id = id.ok_or_else(|| missing("a partition is required"))?;
     let topic_id = uuid_from_proto("topic_id", &id.topic_id)
         .map_err(|error| Status::from(unreadable(&error)))?;
     Ok(TopicIdPartition { topic_id: TopicId(topic_id), partition: PartitionIndex(id.partition) })
@@ -214,7 +214,7 @@ pub(super) fn read_elections(
     let proto::ElectPreferredLeadersRequest { partitions, all } = request;
     check_count(partitions.len())?;
     match (all, partitions.is_empty()) {
-        (true, false) => Err(missing("either all partitions are meant, or those named")),
+        (true, false) => Err(missing("set either all or partitions, not both")),
         (true, true) => Ok(None),
         (false, _) => Ok(Some(partitions.into_iter().map(reference).collect())),
     }

@@ -197,7 +197,7 @@ pub(super) fn alter_configs(request: proto::AlterConfigsRequest) -> Result<Alter
             Some(Target::Broker(id)) => ConfigTarget::Broker(NodeId(id)),
             Some(Target::Topic(name)) => ConfigTarget::Topic(name),
             Some(Target::Group(group)) => ConfigTarget::Group(group.into()),
-            None => return Err(missing("an alteration needs a target")),
+            None => return Err(missing("a config change needs a target")),
         };
         let changes =
             alteration.changes.into_iter().map(config_change).collect::<Result<_, _>>()?;
@@ -221,7 +221,7 @@ fn config_change(change: proto::ConfigChange) -> Result<ConfigChange, Status> {
         (ConfigEdit::Append, Some(items)) => Ok(ConfigChange::Append { name, items }),
         (ConfigEdit::Subtract, Some(items)) => Ok(ConfigChange::Subtract { name, items }),
         (ConfigEdit::Append | ConfigEdit::Subtract, None) => {
-            Err(missing("an edit of a list needs a value"))
+            Err(missing("appending to or subtracting from a list config needs a value"))
         }
     }
 }
@@ -232,7 +232,8 @@ pub(super) fn feature_updates(
     check_count(updates.len())?;
     let update = |update: proto::FeatureUpdate| {
         let level = i16::try_from(update.level).map_err(|_| {
-            let message = format!("level {} of {:?} is none", update.level, update.name);
+            let message =
+                format!("level {} of feature {:?} is out of range", update.level, update.name);
             Status::from(RpcError::new(ErrorCode::InvalidUpdateVersion, message).not_applied())
         })?;
         Ok(FeatureUpdate { name: update.name, level, may_lower: update.downgrade })
@@ -269,7 +270,7 @@ pub(super) fn missing(what: &str) -> Status {
 
 pub(super) fn check_count(items: usize) -> Result<(), Status> {
     if items > ITEMS_MAX {
-        let message = format!("a request has at most {ITEMS_MAX} items, this one has {items}");
+        let message = format!("too many items in the request: {items}, the limit is {ITEMS_MAX}");
         return Err(RpcError::invalid_request(message).not_applied().into());
     }
     Ok(())

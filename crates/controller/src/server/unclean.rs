@@ -97,12 +97,13 @@ pub(super) fn read(
 ) -> Result<Vec<PartitionReference>, Status> {
     let count = partitions.len();
     if count > PARTITIONS_MAX {
-        let message = format!("a call is about at most {PARTITIONS_MAX} partitions, not {count}");
+        let message =
+            format!("too many partitions in the request: {count}, the limit is {PARTITIONS_MAX}");
         return Err(RpcError::invalid_request(message).not_applied().into());
     }
     let references: Vec<_> = partitions.into_iter().map(reference).collect();
     match references.iter().collect::<BTreeSet<_>>().len() < count {
-        true => Err(missing("each partition may be named once only")),
+        true => Err(missing("the request lists a partition more than once")),
         false => Ok(references),
     }
 }
@@ -127,12 +128,12 @@ fn survey(image: &Image, references: &[PartitionReference]) -> Survey {
 
 fn address(image: &Image, id: NodeId) -> Result<String, RpcError> {
     let unreachable = |what: &str| RpcError::new(ErrorCode::BrokerNotAvailable, what).not_applied();
-    let node = image.node(id).ok_or_else(|| unreachable("it is not registered"))?;
+    let node = image.node(id).ok_or_else(|| unreachable("the broker is not registered"))?;
     if !node.is_live() {
-        return Err(unreachable("it is not live"));
+        return Err(unreachable("the broker is not live"));
     }
     let endpoint = node.endpoint(Endpoint::INTERNAL);
-    Ok(endpoint.ok_or_else(|| unreachable("it has no address for other nodes"))?.address())
+    Ok(endpoint.ok_or_else(|| unreachable("the broker has no internal listener"))?.address())
 }
 
 // ---- Asking ---------------------------------------------------------------------------------------------------------------------
@@ -178,7 +179,9 @@ async fn ask_one(
         .map_err(|status| RpcError::from(status).not_applied())?
         .into_inner();
     if answer.replicas.len() != ids.len() {
-        return Err(unreachable("it answered for another number of replicas".to_owned()));
+        return Err(unreachable(
+            "the broker responded with the wrong number of replicas".to_owned(),
+        ));
     }
     let broker_epoch = BrokerEpoch(answer.broker_epoch);
     Ok(answer.replicas.into_iter().map(|state| found(node, broker_epoch, state)).collect())
@@ -191,7 +194,10 @@ fn found(
 ) -> Result<Found, RpcError> {
     if let Some(refusal) = state.refusal {
         return Err(refusal.detail.map_or_else(
-            || RpcError::new(ErrorCode::ReplicaNotAvailable, "it says no reason").not_applied(),
+            || {
+                RpcError::new(ErrorCode::ReplicaNotAvailable, "the broker gave no reason")
+                    .not_applied()
+            },
             RpcError::from_detail,
         ));
     }
@@ -244,7 +250,8 @@ fn tell(elected: &ElectedUnclean) {
     tracing::warn!(
         topic = %elected.topic, partition = %elected.partition, leader = %elected.leader,
         log_end = %elected.log_end, abandoned = ?elected.abandoned,
-        "an unclean leader was elected by command: records from the log end on are given up"
+        "unclean leader elected on request; records from the new leader's log end offset onward \
+         are lost"
     );
 }
 
@@ -282,7 +289,11 @@ fn explained(refusal: &Refusal, replicas: &[proto::ReplicaLog]) -> RpcError {
     }
     let reason = |replica: &proto::ReplicaLog| {
         let reason = replica.error.as_ref().map(|error| error.message.as_str());
-        format!("node {}: {}", replica.node_id, reason.unwrap_or("has another session by now"))
+        format!(
+            "node {}: {}",
+            replica.node_id,
+            reason.unwrap_or("the broker's session has changed since it responded")
+        )
     };
     let reasons: Vec<_> = replicas.iter().map(reason).collect();
     RpcError::new(error.code, format!("{refusal} ({})", reasons.join("; "))).not_applied()

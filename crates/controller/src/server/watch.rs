@@ -110,7 +110,8 @@ async fn follow(
 
 /// What this controller knows may be old, and it would not notice.
 pub(super) fn alone() -> RpcError {
-    RpcError::new(ErrorCode::NotController, "this controller has lost the quorum").not_applied()
+    RpcError::new(ErrorCode::NotController, "this controller has lost contact with the quorum")
+        .not_applied()
 }
 
 pub(super) fn ahead(sent: LogIndex) -> RpcError {

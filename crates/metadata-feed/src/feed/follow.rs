@@ -17,15 +17,18 @@ pub const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Why a stream ended. The next one begins where the image stands.
 #[derive(Debug, thiserror::Error)]
 enum Ended {
-    #[error("the controller closed it")]
+    #[error("the controller closed the stream")]
     Closed,
     #[error("{0}")]
     Failed(RpcError),
     #[error(transparent)]
     Unreadable(#[from] DecodeError),
-    #[error("the entry at {index} follows {previous}, but {applied} is applied")]
+    #[error(
+        "gap in the stream: entry {index} follows {previous}, but the last applied entry is \
+         {applied}"
+    )]
     Gap { index: LogIndex, previous: LogIndex, applied: LogIndex },
-    #[error("it is at {stream:?}, which is behind {applied:?}")]
+    #[error("the stream's position {stream:?} is behind the applied position {applied:?}")]
     Stale { stream: Position, applied: Position },
     #[error("an event or position is missing")]
     Incomplete,

@@ -87,7 +87,7 @@ impl GuardedKv {
         };
         if Digest::of(&entries) != digest {
             let cause = format!(
-                "{} entries do not add up to the {} entries last written",
+                "checksum mismatch: {} entries read, {} entries last written",
                 entries.len(),
                 digest.entry_count
             );
@@ -131,7 +131,9 @@ impl GuardedKv {
         if Digest::of(&entries) == self.digest {
             Ok(entries)
         } else {
-            Err(KvError::Damaged("entries read back are not the entries written".to_owned()))
+            Err(KvError::Damaged(
+                "the entries read back differ from the entries written".to_owned(),
+            ))
         }
     }
 
@@ -193,7 +195,7 @@ fn encode_mark(applied: &AppliedState, digest: Digest) -> Bytes {
 
 fn decode_mark(mark: Bytes) -> Result<(AppliedState, Digest), KvError> {
     let damaged = |error: codec::CodecError| KvError::Damaged(error.to_string());
-    let mark: proto::Applied = codec::decode("mark of the state", mark).map_err(damaged)?;
+    let mark: proto::Applied = codec::decode("applied-state marker", mark).map_err(damaged)?;
     let applied = AppliedState {
         last: codec::optional_log_id_from_proto(mark.last.as_ref()),
         membership: codec::stored_membership_from_proto(mark.membership.as_ref())

@@ -36,7 +36,8 @@ impl<Stored: MetaKv> MirroredKv<Stored> {
 fn unless_full<T>(result: Result<T, KvError>) -> Result<Option<T>, KvError> {
     if matches!(result, Err(KvError::NoSpace)) {
         tracing::warn!(
-            "no space for the metadata cache: it is kept in memory until the next start"
+            "no disk space for the metadata state store; keeping the state in memory until the \
+             next restart"
         );
         return Ok(None);
     }

@@ -124,7 +124,7 @@ impl KvThread {
             Ends::Task(task) => task.await.is_ok(),
         };
         if !is_well {
-            tracing::error!("the thread of the materialised state ended in a panic");
+            tracing::error!("metadata state store thread panicked");
         }
     }
 }
@@ -172,7 +172,7 @@ impl Owner {
             && let Err(error) = self.kv.flush()
         {
             // Only costs time: the next start applies more of the log.
-            tracing::warn!(%error, "materialised state was not flushed at the end");
+            tracing::warn!(%error, "cannot flush the metadata state store at shutdown");
         }
     }
 }
@@ -183,7 +183,10 @@ fn refuse(failed: Option<KvError>) -> Result<(), KvError> {
 
 fn remember(failure: &Mutex<Option<KvError>>, result: Result<(), KvError>) {
     if let Err(error) = result {
-        tracing::error!(%error, "materialised state failed; the quorum member stops at its next entry");
+        tracing::error!(
+            %error,
+            "metadata state store failed; this quorum member will stop at the next log entry"
+        );
         failure.lock().get_or_insert(error);
     }
 }

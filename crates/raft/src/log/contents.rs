@@ -33,7 +33,7 @@ pub(crate) enum Relief {
 
 /// An entry that does not follow the one before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("entry {index} does not follow the log, which expects {expected}")]
+#[error("log entry {index} is out of sequence: expected index {expected}")]
 pub(crate) struct Hole {
     pub(crate) index: u64,
     pub(crate) expected: u64,

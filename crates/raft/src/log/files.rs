@@ -232,7 +232,7 @@ impl Recovery<'_> {
         let damaged =
             |cause: &str| Err(corrupt(self.dir, base, end.position - base, cause.to_owned()));
         if end.verdict == Verdict::Corrupt {
-            return damaged("a frame that was durable is not readable");
+            return damaged("a flushed frame is unreadable");
         }
         if next.is_some_and(|next| next != end.position) {
             return damaged("the file does not end where the next one begins");
@@ -251,8 +251,11 @@ impl Recovery<'_> {
             return Ok(Some(Tail { file, position: end.position }));
         }
         if end.verdict == Verdict::Torn {
-            tracing::warn!(file = %path.display(), position = end.position - base, "cutting a torn tail off the Raft log");
-            file.set_len(end.position - base).map_err(StartError::io("cut", path))?;
+            tracing::warn!(
+                file = %path.display(), position = end.position - base,
+                "truncating an incomplete write at the end of the Raft log"
+            );
+            file.set_len(end.position - base).map_err(StartError::io("truncate", path))?;
             file.sync_all().map_err(StartError::io("flush", path))?;
         }
         Ok(Some(Tail { file, position: end.position }))
@@ -285,7 +288,7 @@ impl Recovery<'_> {
                 self.contents = Some(Contents::behind(summary.vote, summary.purged, summary.last));
             }
             Some(contents) if !Summary::of(contents).agrees_with(summary) => {
-                return Err("the header does not repeat what the files before it say".to_owned());
+                return Err("the header is inconsistent with the preceding log files".to_owned());
             }
             Some(_) => {}
         }

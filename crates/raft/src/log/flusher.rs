@@ -137,7 +137,7 @@ impl LogWriter {
                 let _ = messages.send(Order::Close);
                 let joined = tokio::task::spawn_blocking(move || thread.join()).await;
                 if !matches!(joined, Ok(Ok(()))) {
-                    tracing::error!("the thread of the Raft log ended in a panic");
+                    tracing::error!("Raft log writer thread panicked");
                 }
             }
             Self::Inline(writer) => {
@@ -255,7 +255,10 @@ impl Flusher {
         if let Some(purged) = purged
             && let Err(error) = self.files.delete_purged(purged)
         {
-            tracing::warn!(%error, "purged files of the Raft log were not deleted; the next purge tries again");
+            tracing::warn!(
+                %error,
+                "cannot delete purged Raft log files; will retry at the next purge"
+            );
         }
         Ok(())
     }
@@ -269,14 +272,18 @@ impl Flusher {
             match written {
                 Err(error) if is_out_of_space(&error) && !self.closing.load(Ordering::Acquire) => {
                     if !waited {
-                        tracing::warn!(%error, "the Raft log waits for space: nothing is decided meanwhile");
+                        tracing::warn!(
+                            %error,
+                            "disk is full; Raft log writes on this controller are blocked until \
+                             space is freed"
+                        );
                     }
                     waited = true;
                     std::thread::sleep(NO_SPACE_PAUSE);
                 }
                 written => {
                     if waited && written.is_ok() {
-                        tracing::info!("the Raft log found space again");
+                        tracing::info!("disk space is available again; Raft log writes resumed");
                     }
                     return written;
                 }
@@ -310,7 +317,10 @@ impl Flusher {
     }
 
     fn fail(&mut self, error: io::Error) -> Arc<io::Error> {
-        tracing::error!(%error, "the Raft log failed; this node takes no further part until it is restarted");
+        tracing::error!(
+            %error,
+            "Raft log failed; this node takes no part in the quorum until it is restarted"
+        );
         self.counters.has_failed.store(true, Ordering::Relaxed);
         let error = Arc::new(error);
         self.failed = Some(error.clone());

@@ -164,7 +164,8 @@ fn header_to_proto(summary: &Summary) -> proto::SegmentHeader {
 
 fn header_from_proto(header: &proto::SegmentHeader) -> Result<Summary, CodecError> {
     if header.format != FORMAT {
-        let cause = format!("format {}, this version reads {FORMAT}", header.format);
+        let cause =
+            format!("unsupported format {}, this version reads format {FORMAT}", header.format);
         return Err(CodecError::Invalid { what: "log file header", cause });
     }
     Ok(Summary {

@@ -36,7 +36,10 @@ fn leader_vote(found: Option<&proto::Vote>) -> Result<Vote, CodecError> {
     if found.committed {
         Ok(found)
     } else {
-        Err(invalid("vote", "a leader whose vote no quorum has granted".to_owned()))
+        Err(invalid(
+            "vote",
+            "the sender claims to be the leader, but its vote is not committed".to_owned(),
+        ))
     }
 }
 
@@ -64,7 +67,10 @@ pub(crate) fn read_vote_request(
 ) -> Result<VoteRequest<TypeConfig>, CodecError> {
     let candidate = vote(request.vote.as_ref())?;
     if candidate.committed {
-        return Err(invalid("vote", "a candidate with a leader's vote".to_owned()));
+        return Err(invalid(
+            "vote",
+            "a candidate's vote must not be marked as committed".to_owned(),
+        ));
     }
     let last_log_id = optional_log_id_from_proto(request.last_log_id.as_ref());
     let leadership_transfer = request.leadership_transfer;
@@ -120,7 +126,10 @@ pub(crate) fn read_append_entries(
             return Err(invalid("entry", cause));
         }
         if before.is_some_and(|before| leader_id < before.leader_id) || leader_id > vote.leader_id {
-            let cause = format!("of leader {leader_id} in an append of leader {}", vote.leader_id);
+            let cause = format!(
+                "leader id {leader_id} is out of order in an append from leader {}",
+                vote.leader_id
+            );
             return Err(invalid("entry", cause));
         }
         before = Some(entry.log_id);

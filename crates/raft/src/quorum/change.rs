@@ -29,34 +29,39 @@ const TRANSFER_TIMEOUTS: u32 = 4;
 /// A change of the membership, or of the lead, did not happen, or it is not known whether it did.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
-    #[error("this node does not lead the quorum{}", leader.map(|node| format!("; node {node} does")).unwrap_or_default())]
+    #[error(
+        "this node is not the quorum leader{}",
+        leader.map(|node| format!("; the leader is node {node}")).unwrap_or_default()
+    )]
     NotLeader { leader: Option<NodeId> },
-    #[error("another change of the membership is under way")]
+    #[error("another quorum membership change is in progress")]
     UnderWay,
-    #[error("the quorum would be without a majority: {cause}")]
+    #[error("the quorum would lose its majority: {cause}")]
     WouldLoseQuorum { cause: String },
     #[error("node {node_id} is not a member of the quorum")]
     Unknown { node_id: u64 },
-    #[error("node {node_id} is a voter already")]
+    #[error("node {node_id} is already a voter")]
     AlreadyVoter { node_id: u64 },
     #[error(
-        "node {node_id} is a member with the disk {known}, but at that address its disk is {found}: an id is never used again with another \
-         disk. Remove the old voter and add the new one under an id that was never used"
+        "node {node_id} is a member with disk {known}, but the node at that address has disk \
+         {found}: a node id cannot be reused with another disk. Remove the old voter and add the \
+         new one under an id that was never used"
     )]
     AnotherDisk { node_id: u64, known: DirId, found: DirId },
-    #[error("node {found} answers at {endpoint}, not node {expected}")]
+    #[error("the node at {endpoint} is node {found}, not node {expected}")]
     AnotherNode { endpoint: String, expected: u64, found: u64 },
     #[error("the node at {endpoint} has been a member of another quorum")]
     AnotherQuorum { endpoint: String },
-    #[error("nobody answers at {endpoint}: {cause}")]
+    #[error("no response from {endpoint}: {cause}")]
     Unreachable { endpoint: String, cause: String },
     #[error(
-        "node {node_id} did not catch up in time; it follows as a learner, and adding it again goes on from there"
+        "node {node_id} did not catch up in time; it keeps replicating as a learner, so add it \
+         again to resume"
     )]
     NotCaughtUp { node_id: u64 },
     #[error("the change was refused: {cause}")]
     Refused { cause: String },
-    #[error("it is not known whether the change happens: {cause}")]
+    #[error("the outcome of the change is unknown: {cause}")]
     OutcomeUnknown { cause: String },
 }
 
@@ -177,7 +182,7 @@ impl Quorum {
         match tokio::time::timeout(self.election_timeout * TRANSFER_TIMEOUTS, gone).await {
             Ok(_) => Ok(()),
             Err(_) => {
-                let cause = format!("node {target} has not taken the lead yet");
+                let cause = format!("node {target} has not become the leader yet");
                 Err(ChangeError::OutcomeUnknown { cause })
             }
         }
@@ -223,7 +228,8 @@ impl Quorum {
         if answering_count * 2 > voters.len() {
             Ok(())
         } else {
-            let cause = format!("{answering_count} of {} voters would answer", voters.len());
+            let cause =
+                format!("only {answering_count} of {} voters would be reachable", voters.len());
             Err(ChangeError::WouldLoseQuorum { cause })
         }
     }
@@ -263,7 +269,7 @@ fn check_new_voter(state: &QuorumState, node_id: u64, answer: &Answer) -> Result
         return Err(ChangeError::Refused { cause: format!("node id {node_id} is too large") });
     }
     if found.peer.dir_id.is_zero() {
-        return Err(ChangeError::Refused { cause: "its disk has no identity".to_owned() });
+        return Err(ChangeError::Refused { cause: "the node has no directory id".to_owned() });
     }
     if let Some(known) = state.members.iter().find(|known| known.member.node_id == node_id) {
         if known.member.peer.dir_id != found.peer.dir_id {

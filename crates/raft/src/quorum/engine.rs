@@ -121,7 +121,10 @@ impl<M: StateMachine, T> Running<M, T> {
             Some(Relief::Purge { last }) => trigger.purge_log(last).await,
         };
         if let Err(error) = asked {
-            tracing::debug!(%error, "the log stays as large as it is: the member has stopped");
+            tracing::debug!(
+                %error,
+                "cannot snapshot or purge the Raft log: the quorum member has stopped"
+            );
         }
     }
 }
@@ -182,7 +185,7 @@ impl<M: StateMachine, T: Transport> Engine for Running<M, T> {
     fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             if let Err(error) = self.raft.shutdown().await {
-                tracing::warn!(%error, "the consensus engine did not end cleanly");
+                tracing::warn!(%error, "consensus engine did not shut down cleanly");
             }
         })
     }
@@ -344,7 +347,7 @@ fn refused_change(error: &ChangeMembershipError<crate::types::LeaderId, u64>) ->
             ChangeError::UnderWay
         }
         ChangeMembershipError::EmptyMembership(_) => {
-            ChangeError::WouldLoseQuorum { cause: "nobody would be left".to_owned() }
+            ChangeError::WouldLoseQuorum { cause: "no voters would remain".to_owned() }
         }
         ChangeMembershipError::LearnerNotFound(missing) => {
             ChangeError::Unknown { node_id: missing.node_id }

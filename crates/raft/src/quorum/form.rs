@@ -52,14 +52,14 @@ impl Quorum {
             if let Some(voters) = self.voters_to_begin_with(first_voters, &answers) {
                 tracing::info!(
                     voter_count = voters.len(),
-                    "no voter has been one before: making a new quorum"
+                    "all voters are new; forming a new quorum"
                 );
                 self.engine.initialise(voters).await?;
                 return Ok(());
             }
             if !waiting_told && answers.iter().any(|answer| answer.initialised) {
                 waiting_told = true;
-                tracing::info!("there is a quorum; waiting to be made a member of it");
+                tracing::info!("quorum already exists; waiting to be added as a member");
             }
             tokio::time::sleep(ASK_INTERVAL).await;
         }
@@ -73,7 +73,10 @@ impl Quorum {
             match answer {
                 Ok(answer) => Some(answer),
                 Err(error) => {
-                    tracing::debug!(voter = voter.node_id, %error, "no answer");
+                    tracing::debug!(
+                        voter = voter.node_id, %error,
+                        "voter did not respond during quorum formation"
+                    );
                     None
                 }
             }
@@ -110,7 +113,8 @@ impl Quorum {
                     endpoint = answer.endpoint,
                     listed = voter.node_id,
                     found = answer.member.node_id,
-                    "another controller answers there than the list of voters says"
+                    "controller at this endpoint has a different node id than controller.voters \
+                     lists"
                 );
                 return None;
             }

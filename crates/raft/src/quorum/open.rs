@@ -67,7 +67,7 @@ pub(crate) fn open<M: StateMachine>(
     };
 
     let (kv, kv_thread) = kv::start(kv, options.is_simulated)
-        .map_err(StartError::io("start the thread that writes", &state_dir))?;
+        .map_err(StartError::io("start the writer thread for", &state_dir))?;
     let snapshots = Arc::new(snapshots);
     let applier = Applier::new(machine, applied, kv.clone(), Arc::clone(&snapshots));
     Ok(Opened {
@@ -126,7 +126,11 @@ fn load_state<M: StateMachine>(
         Err(KvError::Damaged(cause)) => cause,
         Err(error) => return Err(error.into()),
     };
-    tracing::error!(%cause, dir = %dir.display(), "setting the stored state aside; it is rebuilt from snapshot and log");
+    tracing::error!(
+        %cause, dir = %dir.display(),
+        "metadata state store is unusable; moving it aside and rebuilding it from the snapshot and \
+         the Raft log"
+    );
     kv::set_aside(kind, dir)?;
     let (kv, entries) = open_state(kind, dir)?;
     machine.load(entries)?;

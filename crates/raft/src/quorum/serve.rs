@@ -94,7 +94,10 @@ impl Quorum {
         let request = convert::read_vote_request(request)?;
         let candidate = request.vote.leader_id.node_id;
         if candidate != source.node_id {
-            let cause = format!("node {} asks for a vote for node {candidate}", source.node_id);
+            let cause = format!(
+                "node {} requested a vote for a different node, {candidate}",
+                source.node_id
+            );
             return Err(PeerError::Unreadable(cause));
         }
         Ok(request)
@@ -118,7 +121,10 @@ impl Quorum {
         self.check(start.envelope.as_ref())?;
         let (vote, meta) = convert::read_snapshot_start(start)?;
         if start.size_bytes > SNAPSHOT_BYTES_MAX {
-            let cause = format!("a snapshot of {} bytes", start.size_bytes);
+            let cause = format!(
+                "the snapshot is too large: {} bytes, the limit is {SNAPSHOT_BYTES_MAX}",
+                start.size_bytes
+            );
             return Err(PeerError::Unreadable(cause));
         }
         let alone = self.receiving.clone().try_acquire_owned().map_err(|_| PeerError::Busy)?;
@@ -135,7 +141,8 @@ impl Quorum {
         let (incoming, offered) = (receiver.take()?, receiver.meta.clone());
         if incoming.size_bytes() != receiver.size_bytes {
             let found = incoming.size_bytes();
-            let cause = format!("{found} bytes of a snapshot of {}", receiver.size_bytes);
+            let cause =
+                format!("incomplete snapshot: received {found} of {} bytes", receiver.size_bytes);
             return Err(PeerError::Unreadable(cause));
         }
         let checked = on_blocking_thread(move || incoming.finish(&offered)).await?;
@@ -150,7 +157,10 @@ impl Quorum {
         let committed = self.metrics.borrow_watched().local_committed;
         match (committed, meta.last_log_id) {
             (Some(committed), Some(last)) if last > committed && last.index <= committed.index => {
-                let cause = format!("a snapshot up to {last}, but {committed} is committed here");
+                let cause = format!(
+                    "the snapshot ends at {last}, which conflicts with this node's committed entry \
+                     {committed}"
+                );
                 Err(PeerError::Unreadable(cause))
             }
             _ => Ok(()),
@@ -201,7 +211,10 @@ impl Quorum {
             refused.clear();
         }
         if refused.insert((source.node_id, source.peer.dir_id)) {
-            tracing::error!(node_id = source.node_id, %error, "refusing the messages of another controller");
+            tracing::error!(
+                node_id = source.node_id, %error,
+                "rejecting Raft messages from another controller"
+            );
         }
     }
 }
@@ -212,7 +225,8 @@ impl SnapshotReceiver {
         let mut incoming = self.take()?;
         let left = self.size_bytes.saturating_sub(incoming.size_bytes());
         if piece.len() as u64 > left {
-            let cause = format!("more than the {} bytes of the snapshot", self.size_bytes);
+            let cause =
+                format!("the snapshot exceeds its declared size of {} bytes", self.size_bytes);
             return Err(PeerError::Unreadable(cause));
         }
         let (incoming, appended) = on_blocking_thread(move || {
@@ -226,7 +240,7 @@ impl SnapshotReceiver {
     }
 
     fn take(&mut self) -> Result<Incoming, PeerError> {
-        let ended = || PeerError::Storage("an earlier piece could not be stored".to_owned());
+        let ended = || PeerError::Storage("an earlier chunk could not be stored".to_owned());
         self.incoming.take().ok_or_else(ended)
     }
 }

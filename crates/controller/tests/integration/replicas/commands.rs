@@ -164,7 +164,7 @@ async fn an_unclean_election_says_why_no_replica_can_lead() {
         ErrorCode::UnknownTopicOrPartition,
     ];
     assert_eq!(codes, expected);
-    for reason in ["node 1: it is not live", "node 2: ", "node 3: "] {
+    for reason in ["node 1: the broker is not live", "node 2: ", "node 3: "] {
         assert!(errors[0].message.contains(reason), "{}", errors[0].message);
     }
     assert_eq!(answer.partitions[0].replicas.len(), 3);
