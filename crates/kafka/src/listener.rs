@@ -103,7 +103,7 @@ impl ListenerOptions {
 pub enum StartError {
     #[error("cannot listen on {address}: {source}")]
     Bind { address: SocketAddr, source: io::Error },
-    #[error("cannot start the threads of a listener: {0}")]
+    #[error("cannot start the Kafka listener's threads: {0}")]
     Threads(#[source] io::Error),
 }
 
@@ -133,7 +133,7 @@ impl ListenerHandle {
         while self.ended.recv().await.is_some() {}
         for thread in self.threads.drain(..) {
             if thread.join().is_err() {
-                tracing::error!("a thread of the Kafka listener ended in a panic");
+                tracing::error!("Kafka listener thread panicked");
             }
         }
     }
@@ -309,7 +309,7 @@ impl<B: Backend> EventLoop<B> {
             }
         };
         if tokio::time::timeout(self.shared.options.drain_timeout, drained).await.is_err() {
-            tracing::warn!("Kafka requests were still being handled when the listener had to stop");
+            tracing::warn!("Kafka listener shut down with requests still in progress");
         }
     }
 }
@@ -319,6 +319,6 @@ fn report_panic(ended: Result<(), tokio::task::JoinError>) {
     if let Err(error) = ended
         && error.is_panic()
     {
-        tracing::error!(%error, "a Kafka connection ended in a panic");
+        tracing::error!(%error, "Kafka connection task panicked");
     }
 }

@@ -78,7 +78,7 @@ impl Gate {
                         return Some((Ok(connection), (gate, incoming)));
                     }
                     Err(error) => {
-                        tracing::warn!(%error, "could not accept a connection");
+                        tracing::warn!(%error, "cannot accept a gRPC connection");
                         tokio::time::sleep(ACCEPT_RETRY_PAUSE).await;
                     }
                 }

@@ -13,7 +13,7 @@ use crate::simulation;
 
 /// The address is not one a channel can be opened to.
 #[derive(Debug, thiserror::Error)]
-#[error("{endpoint:?} is not an address like host:port: {reason}")]
+#[error("{endpoint:?} is not a valid host:port address: {reason}")]
 pub struct InvalidEndpoint {
     pub endpoint: String,
     pub reason: String,
@@ -32,7 +32,7 @@ pub fn channel(endpoint: &str) -> Result<Channel, InvalidEndpoint> {
         return Err(invalid("only http is supported".to_owned()));
     }
     if uri.host().is_none_or(str::is_empty) || uri.port_u16().is_none() {
-        return Err(invalid("host and port are needed".to_owned()));
+        return Err(invalid("host and port are required".to_owned()));
     }
     let endpoint = tuned(Endpoint::from(uri));
     let Some(dial) = simulation::dial() else { return Ok(endpoint.connect_lazy()) };

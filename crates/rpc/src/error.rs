@@ -67,13 +67,16 @@ impl Error {
 
     /// The caller's time ran out before anything was tried.
     pub fn expired_before_start() -> Self {
-        Self::new(ErrorCode::RequestTimedOut, "the deadline had passed before the call was begun")
+        Self::new(ErrorCode::RequestTimedOut, "the deadline expired before the request started")
             .not_applied()
     }
 
     /// The caller's time ran out while it waited.
     pub fn timed_out(after: Duration) -> Self {
-        Self::new(ErrorCode::RequestTimedOut, format!("no result within {} ms", after.as_millis()))
+        Self::new(
+            ErrorCode::RequestTimedOut,
+            format!("the request timed out after {} ms", after.as_millis()),
+        )
     }
 
     /// This place knows that nothing was changed, whatever the code says in general.

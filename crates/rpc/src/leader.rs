@@ -100,7 +100,7 @@ struct Known {
 /// No endpoint was given, or one is not an address.
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidEndpoints {
-    #[error("no address is given")]
+    #[error("at least one address is required")]
     Empty,
     #[error(transparent)]
     Invalid(#[from] InvalidEndpoint),

@@ -83,7 +83,7 @@ impl Service<Request<Body>> for Routes {
         match self.0.get(service_name(request.uri().path())) {
             Some(route) => route.service.clone().oneshot(request).boxed(),
             None => {
-                let message = format!("no service at {}", request.uri().path());
+                let message = format!("unknown gRPC service: {}", request.uri().path());
                 let error = Error::new(ErrorCode::UnsupportedVersion, message);
                 std::future::ready(Ok(tonic::Status::from(error).into_http())).boxed()
             }

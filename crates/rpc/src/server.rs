@@ -134,7 +134,7 @@ impl Server {
             };
             let served = builder().serve_with_incoming_shutdown(service, incoming, signal).await;
             if let Err(error) = served {
-                tracing::error!(%error, "the gRPC server ended");
+                tracing::error!(%error, "gRPC server failed");
             }
         });
         ServerHandle { local_addr, drain_time_max: self.options.drain_time_max, close, stop, task }

@@ -116,7 +116,7 @@ pub async fn read_request<M: Message + Default>(request: Request<Body>) -> Resul
     let mut messages = Messages::new(request.into_body(), REQUEST_BYTES_MAX);
     // Requests have no trailers.
     messages.is_ended = true;
-    messages.next().await?.ok_or_else(|| Status::invalid_argument("a call without a message"))
+    messages.next().await?.ok_or_else(|| Status::invalid_argument("the request message is missing"))
 }
 
 /// The response with these messages, each made when the one before has left.
@@ -158,7 +158,7 @@ impl http_body::Body for Sending {
                 }
                 Some(Ok(message)) => {
                     let bytes = message.len();
-                    Status::out_of_range(format!("{bytes} bytes are too many for a message"))
+                    Status::out_of_range(format!("the message is too large to send: {bytes} bytes"))
                 }
                 Some(Err(status)) => status,
                 None => Status::ok(""),
@@ -229,7 +229,7 @@ impl<M: Message + Default> Messages<M> {
             let Some(frame) = frame.transpose()? else {
                 return match self.is_ended && !self.arrived.has_remaining() {
                     true => Ok(None),
-                    false => Err(Status::unknown("the answer broke off")),
+                    false => Err(Status::unknown("the response ended unexpectedly")),
                 };
             };
             match frame.into_data() {
@@ -252,17 +252,20 @@ impl<M: Message + Default> Messages<M> {
         let [compressed, length @ ..] = prefix;
         let bytes = u32::from_be_bytes(length) as usize;
         if compressed != 0 {
-            return Err(Status::unimplemented("messages of this call are not compressed"));
+            return Err(Status::unimplemented("this method does not support compressed messages"));
         }
         if bytes > self.message_bytes_max {
-            return Err(Status::out_of_range(format!("{bytes} bytes are too many for a message")));
+            return Err(Status::out_of_range(format!(
+                "the message is too large: {bytes} bytes, the limit is {}",
+                self.message_bytes_max
+            )));
         }
         if self.arrived.remaining() < PREFIX_BYTES + bytes {
             return Ok(None);
         }
         self.arrived.advance(PREFIX_BYTES);
         let message = M::decode((&mut self.arrived).take(bytes));
-        message.map(Some).map_err(|error| Status::internal(format!("a broken message: {error}")))
+        message.map(Some).map_err(|error| Status::internal(format!("malformed message: {error}")))
     }
 }
 

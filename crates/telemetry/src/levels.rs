@@ -39,13 +39,11 @@ struct Levels {
 /// Why no level was changed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LevelError {
-    #[error("there is no logger {name:.100}; the loggers are {known}")]
+    #[error("unknown logger {name:.100}; the loggers are {known}")]
     Logger { name: String, known: String },
-    #[error(
-        "there is no log level {0:.100}; the levels are OFF, ERROR, WARN, INFO, DEBUG and TRACE"
-    )]
+    #[error("unknown log level {0:.100}; the levels are OFF, ERROR, WARN, INFO, DEBUG and TRACE")]
     Level(String),
-    #[error("this process has no log")]
+    #[error("logging is not initialised in this process")]
     NotInstalled,
 }
 

@@ -21,9 +21,9 @@ pub enum LogFormat {
 /// Why logging could not be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum InitLogsError {
-    #[error("log filter {filter:?}: {source}")]
+    #[error("invalid log filter {filter:?}: {source}")]
     Filter { filter: String, source: ParseError },
-    #[error("logs were set up already")]
+    #[error("logging is already initialised")]
     Twice(#[from] TryInitError),
 }
 

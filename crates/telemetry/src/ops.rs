@@ -90,7 +90,7 @@ async fn metrics(State(shared): State<Shared>, headers: HeaderMap) -> Response {
     match shared.registry.encode() {
         Ok(body) => (headers, format.convert(body)).into_response(),
         Err(error) => {
-            tracing::error!(%error, "the metrics cannot be written");
+            tracing::error!(%error, "cannot encode metrics");
             StatusCode::INTERNAL_SERVER_ERROR.into_response()
         }
     }

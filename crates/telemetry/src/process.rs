@@ -47,13 +47,17 @@ impl Collector for Process {
             )?;
         }
         if let Some(bytes) = memory_bytes("VmSize:") {
-            write("process_virtual_memory_bytes", "Address space", &ConstGauge::new(bytes))?;
+            write("process_virtual_memory_bytes", "Virtual memory size", &ConstGauge::new(bytes))?;
         }
         if let Some(count) = open_files() {
             write("process_open_fds", "Open file descriptors", &ConstGauge::new(count))?;
         }
         if let Some(count) = open_files_max() {
-            write("process_max_fds", "Most file descriptors allowed", &ConstGauge::new(count))?;
+            write(
+                "process_max_fds",
+                "Maximum number of open file descriptors",
+                &ConstGauge::new(count),
+            )?;
         }
         Ok(())
     }

@@ -11,19 +11,19 @@ pub enum DecodeError {
     NegativeLength(i64),
     #[error("null where a value is required")]
     Null,
-    #[error("{count} elements cannot fit into the {remaining} bytes that are left")]
+    #[error("an array of {count} elements cannot fit in the remaining {remaining} bytes")]
     TooManyElements { count: usize, remaining: usize },
-    #[error("the message would take more than {limit} bytes of memory")]
+    #[error("the decoded message would exceed the memory limit of {limit} bytes")]
     Expands { limit: usize },
-    #[error("a variable-length number does not end within 32 bits")]
+    #[error("a varint is longer than 32 bits")]
     VarintTooLong,
-    #[error("tagged field {tag} is not above the one before it")]
+    #[error("tagged field {tag} is duplicated or out of order")]
     TagOrder { tag: u32 },
-    #[error("{0} bytes of a tagged field are left over")]
+    #[error("{0} unexpected bytes at the end of a tagged field")]
     TaggedFieldLeftOver(usize),
-    #[error("{0} bytes are left over")]
+    #[error("{0} unexpected bytes at the end of the message")]
     TrailingBytes(usize),
-    #[error("version {version} is not one of {min} to {max}")]
+    #[error("version {version} is outside the supported range {min} to {max}")]
     UnsupportedVersion { version: i16, min: i16, max: i16 },
 }
 
@@ -43,8 +43,8 @@ pub enum EncodeError {
     NotInVersion { field: &'static str, version: i16 },
     #[error("null where this version requires a value")]
     Null,
-    #[error("{0} bytes or elements are more than the length field can say")]
+    #[error("length {0} is too large for its length field")]
     TooLong(usize),
-    #[error("version {version} is not one of {min} to {max}")]
+    #[error("version {version} is outside the supported range {min} to {max}")]
     UnsupportedVersion { version: i16, min: i16, max: i16 },
 }

@@ -34,7 +34,7 @@ impl Acceptor {
         let listener = match TcpListener::from_std(listener) {
             Ok(listener) => listener,
             Err(error) => {
-                tracing::error!(%error, "the Kafka listener cannot watch its socket");
+                tracing::error!(%error, "cannot register the Kafka listener's socket for polling");
                 return;
             }
         };

@@ -128,7 +128,7 @@ pub(super) async fn serve<B: Backend>(
     let socket = match TcpStream::from_std(socket) {
         Ok(socket) => socket,
         Err(error) => {
-            tracing::debug!(%error, %peer, "cannot watch a connection");
+            tracing::debug!(%error, %peer, "cannot register a Kafka connection for polling");
             return;
         }
     };
@@ -171,7 +171,7 @@ pub(super) async fn serve<B: Backend>(
         connection.poll(context)
     });
     if let Err(error) = ended.await {
-        tracing::debug!(%error, %peer, "a Kafka connection broke");
+        tracing::debug!(%error, %peer, "Kafka connection failed");
     }
 }
 
@@ -406,7 +406,7 @@ impl<B: Backend> Connection<B> {
                 Reply::None => {}
                 Reply::Close => self.abandon(),
                 Reply::Response(response) if response.api_key() != question.key => {
-                    self.fail(question, &"the answer is to another call");
+                    self.fail(question, &"the response's API key does not match the request's");
                 }
                 Reply::Response(response) => match requests::encode(question, response) {
                     Ok(segments) => self.queue.push(segments),
@@ -441,14 +441,16 @@ impl<B: Backend> Connection<B> {
         let software = software.map(|software| escaped(&software.name)).unwrap_or_default();
         match question {
             None => {
-                tracing::warn!(%peer, software, suppressed, "closing a Kafka connection: {error}");
+                tracing::warn!(%peer, software, suppressed, %error, "closing a Kafka connection");
             }
             Some(Question { key, version, .. }) => tracing::error!(
                 %peer,
                 software,
                 suppressed,
-                "cannot answer {} version {version}: {error}",
-                key.name()
+                api = key.name(),
+                version,
+                %error,
+                "cannot respond to a Kafka request; closing the connection"
             ),
         }
     }

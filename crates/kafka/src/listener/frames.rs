@@ -38,7 +38,7 @@ pub(super) struct Frames {
 
 /// The length in front of a frame is not one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a frame of {declared} bytes{}", self.hint())]
+#[error("invalid request size: {declared} bytes{}", self.hint())]
 pub(super) struct ForbiddenLength {
     pub(super) declared: i32,
 }
@@ -188,9 +188,12 @@ mod tests {
     #[test]
     fn forbidden_lengths_say_what_the_client_seems_to_speak() {
         let text = |bytes| ForbiddenLength { declared: i32::from_be_bytes(bytes) }.to_string();
-        assert_eq!(text(*b"GET "), "a frame of 1195725856 bytes (the client speaks HTTP)");
+        assert_eq!(
+            text(*b"GET "),
+            "invalid request size: 1195725856 bytes (the client speaks HTTP)"
+        );
         assert!(text([0x16, 3, 1, 2]).contains("TLS"));
-        assert_eq!(text([0xff; 4]), "a frame of -1 bytes");
+        assert_eq!(text([0xff; 4]), "invalid request size: -1 bytes");
     }
 
     #[tokio::test(flavor = "current_thread")]

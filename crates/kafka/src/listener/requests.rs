@@ -23,11 +23,11 @@ const LEVEL_0_SINCE: i16 = 4;
 /// A request that nobody can be given. Kafka closes the connection, since it could not word an answer that the client understands.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Refused {
-    #[error("api key {0} is not served")]
+    #[error("API key {0} is not supported")]
     Api(i16),
-    #[error("version {version} of {} is not served", key.name())]
+    #[error("version {version} of {} is not supported", key.name())]
     Version { key: ApiKey, version: i16 },
-    #[error("malformed {} version {version}: {error}", key.name())]
+    #[error("malformed {} request, version {version}: {error}", key.name())]
     Malformed { key: ApiKey, version: i16, error: DecodeError },
 }
 

@@ -48,7 +48,7 @@ pub(super) async fn collect(mut body: Body) -> Result<Bytes, Status> {
         let Some(frame) = frame.transpose()? else { return Ok(whole.freeze()) };
         if let Ok(data) = frame.into_data() {
             if whole.len() + data.len() > REQUEST_BYTES_MAX {
-                return Err(Status::resource_exhausted("the request is too large to be repeated"));
+                return Err(Status::resource_exhausted("the request is too large to be retried"));
             }
             whole.extend_from_slice(&data);
         }

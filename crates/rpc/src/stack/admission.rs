@@ -52,7 +52,10 @@ impl AdmissionLayer {
     }
 
     fn refuse(&self) -> Response<Body> {
-        let message = format!("the server is busy with {} calls, its limit", self.calls_max);
+        let message = format!(
+            "the server is busy: it has reached its limit of {} concurrent requests",
+            self.calls_max
+        );
         refusal(Error::new(ErrorCode::ThrottlingQuotaExceeded, message).not_applied())
     }
 }

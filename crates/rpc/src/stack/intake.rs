@@ -239,7 +239,8 @@ impl http_body::Body for Counted {
 
 fn refusal(bytes: usize) -> Status {
     let message = format!(
-        "the server has no memory for a message of {bytes} bytes and more beside those of other calls"
+        "the server is busy: not enough request memory is free for a message of at least {bytes} \
+         bytes"
     );
     Error::new(ErrorCode::ThrottlingQuotaExceeded, message).not_applied().into()
 }

@@ -138,9 +138,9 @@ impl Drop for Call {
         let _inside = self.span.enter();
         match code {
             Code::Internal | Code::Unknown | Code::DataLoss => {
-                tracing::warn!(?code, ?elapsed, "call failed");
+                tracing::warn!(?method, ?code, ?elapsed, "gRPC request failed");
             }
-            _ => tracing::debug!(?code, ?elapsed, "call ended"),
+            _ => tracing::debug!(?code, ?elapsed, "gRPC request finished"),
         }
     }
 }

@@ -164,10 +164,7 @@ fn id_given_twice(containers: &Containers) {
     let disk = "/var/lib/thalweg:uid=65532,gid=65532";
     let options = ["--network", &network, "--tmpfs", disk, "-e", &voters];
     let twin = Extra::run(containers, "twin", &options, &["controller", "--node-id", "3"]);
-    wait_said(
-        &twin.name,
-        &["node 3 is a member of the quorum with the disk", "Bring the old disk back"],
-    );
+    wait_said(&twin.name, &["node 3 is a member of the quorum with disk", "Restore the old disk"]);
     wait_health(&first(containers, "controller-3"), true);
 }
 

@@ -117,7 +117,7 @@ fn refusals_say_what_to_do() {
         ("config set broker 1 min.insync.replicas=2", 1, "all brokers"),
         ("config set topic absent retention.ms=1d", 1, "UNKNOWN_TOPIC_OR_PARTITION"),
         ("config append topic orders retention.ms=1d", 1, "no list"),
-        ("config describe topic absent", 1, "there is no topic absent"),
+        ("config describe topic absent", 1, "topic absent does not exist"),
         ("config describe broker 9", 1, "broker 9"),
         ("config set topic orders retention.ms", 2, "NAME=VALUE"),
         ("config unset topic orders retention.ms=1d", 2, "without a value"),

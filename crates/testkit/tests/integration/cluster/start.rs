@@ -41,7 +41,7 @@ fn a_controller_without_its_own_disk_does_not_vote() {
     // Another process with the id of one that lives, on the same disk and on one of its own.
     let own = cluster.data_directory(third);
     let other = own.with_extension("other");
-    for (data, why) in [(&own, "is in use by another process"), (&other, "with another one")] {
+    for (data, why) in [(&own, "is in use by another process"), (&other, "with another disk")] {
         let mut twin = cluster.bare_command(third);
         twin.arg(format!("--data-dir={}", data.display()));
         let said = finish(&mut twin, b"").expect_failure();
@@ -53,8 +53,8 @@ fn a_controller_without_its_own_disk_does_not_vote() {
     cluster.spawn(third);
     assert_eq!(cluster.wait_end(third).code(), Some(1));
     let said = cluster.log(third);
-    assert!(said.contains("node 3 is a member of the quorum with the disk"), "{said}");
-    assert!(said.contains("Bring the old disk back"), "{said}");
+    assert!(said.contains("node 3 is a member of the quorum with disk"), "{said}");
+    assert!(said.contains("Restore the old disk"), "{said}");
     cluster.wait_active_controller(None);
 }
 

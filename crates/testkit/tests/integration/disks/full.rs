@@ -163,7 +163,11 @@ fn a_full_disk_refuses_definitely_reads_on_and_serves_again_when_space_is_freed(
     // 5. One line at each edge, no failure, and the next life finds everything.
     let log = bench.server.whole_log();
     let count = |text: &str| log.matches(text).count();
-    assert_eq!((count("the disk is full"), count("has room again")), (2, 2), "{log}");
+    assert_eq!(
+        (count("the disk is full"), count("available again; accepting writes")),
+        (2, 2),
+        "{log}"
+    );
     assert!(bench.server.is_running() && bench.metric("thalweg_broker_log_dir_failed") < 0.5);
     bench.server.kill();
     bench.server.restart();
