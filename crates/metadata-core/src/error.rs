@@ -12,9 +12,14 @@ use crate::decide::{ConfigTarget, LostDisk};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     // Nodes
-    #[error("the node's disk belongs to cluster {given}, this is cluster {own}")]
+    #[error(
+        "cluster id mismatch: the node's disk belongs to cluster {given}, but this is cluster \
+         {own}"
+    )]
     ForeignCluster { given: ClusterId, own: ClusterId },
-    #[error("the cluster does not exist yet: its first controller has not written its first fact")]
+    #[error(
+        "the cluster is not initialized yet: no controller has written the first metadata record"
+    )]
     NoCluster,
     #[error("invalid registration: {0}")]
     InvalidRegistration(String),
@@ -22,32 +27,34 @@ pub enum Error {
     UnknownNode(NodeId),
     #[error("node {node_id} is registered with broker epoch {current}, not {given}")]
     StaleBrokerEpoch { node_id: NodeId, given: BrokerEpoch, current: BrokerEpoch },
-    #[error("another process holds a session of node {0}")]
+    #[error("another process has an active session as node {0}")]
     SessionHeld(NodeId),
-    #[error("node {0} is live: only a node that is gone can be unregistered")]
+    #[error("node {0} is live: shut it down before unregistering it")]
     NodeIsLive(NodeId),
     #[error(
-        "node {} was at {} and has replicas of {} partitions on its disk, but the log directory there is a new one: the disk is not mounted, \
-         or lost. Mount it; or, if it is lost for good, start once with --accept-empty-dir: then this broker joins as a new node, and \
-         `thalweg cluster decommission {}` gives the replicas of the old one to others",
+        "the log directory is new, but node {} was registered at the same address ({}) with \
+         replicas of {} partitions: its disk is not mounted or is lost. Mount the disk. If it is \
+         permanently lost, start once with --accept-empty-dir to join as a new node, then run \
+         `thalweg cluster decommission {}` to reassign the old node's replicas",
         .0.node_id, .0.address, .0.replicas, .0.node_id
     )]
     DiskMissing(LostDisk),
-    #[error("every node id has been given out")]
+    #[error("node ids are exhausted")]
     NodeIdsExhausted,
-    #[error("every producer id has been given out")]
+    #[error("producer ids are exhausted")]
     ProducerIdsExhausted,
 
     // Topics
     #[error("invalid topic name {name:?}: {reason}")]
     InvalidTopicName { name: String, reason: InvalidTopicName },
     #[error(
-        "topic name {name:?} collides with topic {existing}: names may not differ in '.' and '_' only"
+        "topic name {name:?} collides with topic {existing}: names must differ in more than '.' \
+         and '_'"
     )]
     CollidingTopicName { name: TopicName, existing: TopicName },
-    #[error("topic {0} exists already")]
+    #[error("topic {0} already exists")]
     TopicExists(TopicName),
-    #[error("topic {0:?} is named more than once in the request")]
+    #[error("topic {0:?} is listed more than once in the request")]
     DuplicateTopic(String),
     #[error("there is no topic {0:?}")]
     UnknownTopicName(String),
@@ -55,7 +62,7 @@ pub enum Error {
     UnknownTopicId(TopicId),
     #[error("topics cannot be deleted: delete.topic.enable is false")]
     TopicDeletionDisabled,
-    #[error("the new topic's identity is used already")]
+    #[error("the id of the new topic is already in use")]
     TopicIdTaken,
 
     // Partitions and replicas
@@ -64,14 +71,16 @@ pub enum Error {
     )]
     InvalidPartitionCount { given: i32, max: i32 },
     #[error(
-        "the topic has {current} partitions, {given} is not more; partitions can only be added"
+        "the partition count can only be increased: the topic has {current} partitions, requested \
+         {given}"
     )]
     PartitionCountNotIncreased { current: i32, given: i32 },
     #[error(
-        "the number of partitions of {0} cannot be changed: groups would be looked for elsewhere"
+        "the partition count of {0} cannot be changed: it determines which partition stores each \
+         group"
     )]
     FixedPartitionCount(TopicName),
-    #[error("the request asks for {given} partitions in all, at most {max} are made at once")]
+    #[error("too many partitions in one request: {given}, the limit is {max}")]
     TooManyPartitions { given: usize, max: usize },
     #[error("invalid replication factor {0}: it must be at least 1, or -1 for the default")]
     InvalidReplicationFactor(i16),
@@ -83,36 +92,36 @@ pub enum Error {
     AssignmentAndCount,
     #[error("invalid assignment of partition {partition}: {reason}")]
     InvalidAssignment { partition: PartitionIndex, reason: String },
-    #[error("the assignments must be of partitions {expected}, one each")]
+    #[error("exactly one assignment is required for each of partitions {expected}")]
     AssignedPartitionsNotDense { expected: String },
 
     #[error("topic {topic} has no partition {partition}")]
     UnknownPartition { topic: TopicName, partition: PartitionIndex },
     #[error("no reassignment of the partition is in progress")]
     NoReassignmentInProgress,
-    #[error("the partition has the leader it should have")]
+    #[error("the partition does not need a leader election")]
     ElectionNotNeeded,
     #[error("the preferred leader is not in sync")]
     PreferredLeaderNotAvailable,
-    #[error("none of the replicas can lead")]
+    #[error("no replica is eligible to become leader")]
     EligibleLeadersNotAvailable,
 
     // Proposals of leaders
-    #[error("the proposal is about a state that this controller does not know yet")]
+    #[error("the ISR change is based on newer metadata than this controller has")]
     ControllerBehind,
-    #[error("leader epoch {given} is over, the partition is in {current}")]
+    #[error("leader epoch {given} is stale: the current leader epoch is {current}")]
     FencedLeaderEpoch { given: LeaderEpoch, current: LeaderEpoch },
-    #[error("partition epoch {given} is over, the partition is in {current}")]
+    #[error("partition epoch {given} is stale: the current partition epoch is {current}")]
     StalePartitionEpoch { given: PartitionEpoch, current: PartitionEpoch },
-    #[error("invalid proposal: {0}")]
+    #[error("invalid ISR change: {0}")]
     InvalidProposal(&'static str),
-    #[error("node {0} cannot be in sync now")]
+    #[error("node {0} is currently not eligible to be an in-sync replica")]
     IneligibleReplica(NodeId),
 
     // Quorum
     #[error(
-        "controller id {0} was taken out of the quorum and is not used again: give the controller an id that was never used, and an empty \
-         data directory"
+        "controller id {0} was removed from the quorum and cannot be reused: give the controller \
+         a new id and an empty data directory"
     )]
     VoterRetired(u64),
 
@@ -123,9 +132,9 @@ pub enum Error {
     // Configs
     #[error(transparent)]
     InvalidConfig(#[from] InvalidConfig),
-    #[error("a group's name has 1 to 32,767 bytes, not {bytes}")]
+    #[error("the group id must be 1 to 32,767 bytes long, not {bytes}")]
     InvalidGroupName { bytes: usize },
-    #[error("config {0} is named more than once")]
+    #[error("config {0} is listed more than once")]
     DuplicateConfig(String),
     #[error("the request alters {0} more than once")]
     DuplicateConfigTarget(ConfigTarget),
@@ -136,13 +145,13 @@ pub enum Error {
 pub enum FeatureRefusal {
     #[error("this cluster has no such feature")]
     Unknown,
-    #[error("level {level} is not one of {min} to {max}")]
+    #[error("level {level} is outside the supported range {min} to {max}")]
     Unsupported { level: i16, min: i16, max: i16 },
-    #[error("it is at level {current}; to lower it to {level} has to be asked for as a downgrade")]
+    #[error("lowering the level from {current} to {level} must be requested as a downgrade")]
     Lower { level: i16, current: i16 },
-    #[error("it is at level {current}; {level} is no downgrade")]
+    #[error("changing the level from {current} to {level} is not a downgrade")]
     Higher { level: i16, current: i16 },
-    #[error("it is named more than once")]
+    #[error("listed more than once in the request")]
     Repeated,
 }
 

@@ -20,15 +20,16 @@ const TIMESTAMP_TYPES: &[&str] = &["CreateTime", "LogAppendTime"];
 const DURABILITIES: &[&str] = &["fsync", "replicated"];
 
 // Why a config takes one value only.
-const OWN_EXPANSION_LIMIT: &str = "batches have a fixed limit of expansion";
-const UNCLEAN_BY_COMMAND: &str = "an unclean election takes an explicit command for each partition";
+const OWN_EXPANSION_LIMIT: &str = "the decompressed size of a batch has a fixed limit";
+const UNCLEAN_BY_COMMAND: &str =
+    "an unclean leader election requires an explicit command for each partition";
 
 // Documentation of configs that are accepted because tools set them and ignoring them does no harm.
-const ASSIGNED_AT_ONCE: &str = "No effect: assignments are computed at once.";
+const ASSIGNED_AT_ONCE: &str = "No effect: assignments are computed immediately.";
 const KAFKA_TUNING: &str = "No effect: it tunes a thread pool or buffer of Apache Kafka.";
 const WITHOUT_CLEANER: &str = "No effect: logs are not compacted.";
-const WITHOUT_LOGIN: &str = "No effect: brokers do not log in anywhere.";
-const WITHOUT_TIERS: &str = "No effect: there is no tiered storage.";
+const WITHOUT_LOGIN: &str = "No effect: brokers do not authenticate.";
+const WITHOUT_TIERS: &str = "No effect: tiered storage is not supported.";
 
 macro_rules! configs {
     ($($name:literal $kind:ident $default:expr, $allowed:expr, [$($synonym:literal $(* $factor:expr)?),*], $scope:ident, $doc:expr;)+) => {
@@ -46,11 +47,12 @@ macro_rules! configs {
 
 pub(super) const TOPIC: &[Definition] = configs! {
     "cleanup.policy" List Some("delete"), Allowed::Among(POLICIES), ["log.cleanup.policy"], Dynamic,
-        "What happens to old records: whole segments are deleted by age and size, the last record of every key is kept, or both. Empty keeps everything.";
+        "How old records are removed: delete removes whole segments by age and size, compact \
+         keeps the last record of each key. Both may be set; empty keeps everything.";
     "compression.gzip.level" Int Some("-1"), Allowed::RangeOr(1, 9, -1), ["compression.gzip.level"], Dynamic,
         "Level used when the broker compresses with gzip; -1 is the codec's default.";
     "compression.lz4.level" Int Some("9"), Allowed::Range(1, 17), ["compression.lz4.level"], Dynamic,
-        "Accepted for compatibility: what the broker compresses with lz4 is written at one level.";
+        "Accepted for compatibility: the broker uses a fixed lz4 compression level.";
     "compression.type" String Some("producer"), Allowed::OneOf(CODECS), ["compression.type"], Dynamic,
         "Codec of stored batches; producer keeps what the producer chose.";
     "compression.zstd.level" Int Some("3"), Allowed::Range(-131_072, 22), ["compression.zstd.level"], Dynamic,
@@ -58,7 +60,7 @@ pub(super) const TOPIC: &[Definition] = configs! {
     "delete.retention.ms" Long Some("86400000"), Allowed::Range(0, LONG_MAX), ["log.cleaner.delete.retention.ms"], Dynamic,
         "How long a compacted topic keeps tombstones, in milliseconds.";
     "errors.deadletterqueue.group.enable" Boolean Some("false"), Allowed::Any, [], Dynamic,
-        "No effect: there are no share groups.";
+        "No effect: share groups are not supported.";
     "file.delete.delay.ms" Long Some("60000"), Allowed::Range(0, LONG_MAX), ["log.segment.delete.delay.ms"], Dynamic,
         "How long a deleted segment's file stays on disk, in milliseconds.";
     "flush.messages" Long Some(LONG_MAX_TEXT), Allowed::Range(1, LONG_MAX), ["log.flush.interval.messages"], Dynamic,
@@ -74,77 +76,81 @@ pub(super) const TOPIC: &[Definition] = configs! {
     "local.retention.bytes" Long Some("-2"), Allowed::Range(-2, LONG_MAX), ["log.local.retention.bytes"], Dynamic, WITHOUT_TIERS;
     "local.retention.ms" Long Some("-2"), Allowed::Range(-2, LONG_MAX), ["log.local.retention.ms"], Dynamic, WITHOUT_TIERS;
     "max.compaction.lag.ms" Long Some(LONG_MAX_TEXT), Allowed::Range(1, LONG_MAX), ["log.cleaner.max.compaction.lag.ms"], Dynamic,
-        "Longest time a record of a compacted topic stays out of compaction, in milliseconds.";
+        "Maximum time a record in a compacted topic stays uncompacted, in milliseconds.";
     "max.decompressed.message.bytes" Int Some("2147483639"), Allowed::Only("2147483639", OWN_EXPANSION_LIMIT), ["max.decompressed.message.bytes"], Dynamic,
-        "Accepted at its default: batches have a fixed limit of expansion.";
+        "Only the default is accepted: the decompressed size of a batch has a fixed limit.";
     "max.message.bytes" Int Some("1048588"), Allowed::Range(0, BATCH_BYTES_MAX), ["message.max.bytes"], Dynamic,
-        "Largest record batch, as it is stored, in bytes.";
+        "Maximum size of a record batch as stored, in bytes.";
     "message.timestamp.after.max.ms" Long Some("3600000"), Allowed::Range(0, LONG_MAX), ["log.message.timestamp.after.max.ms"], Dynamic,
-        "How far a record's timestamp may lie ahead of the broker's clock, in milliseconds.";
+        "How far a record's timestamp may be ahead of the broker's clock, in milliseconds.";
     "message.timestamp.before.max.ms" Long Some(LONG_MAX_TEXT), Allowed::Range(0, LONG_MAX), ["log.message.timestamp.before.max.ms"], Dynamic,
-        "How far a record's timestamp may lie behind the broker's clock, in milliseconds.";
+        "How far a record's timestamp may be behind the broker's clock, in milliseconds.";
     "message.timestamp.type" String Some("CreateTime"), Allowed::OneOf(TIMESTAMP_TYPES), ["log.message.timestamp.type"], Dynamic,
-        "Whose clock a record's timestamp is from: the producer's or the broker's.";
+        "Whether record timestamps are set by the producer (CreateTime) or the broker \
+         (LogAppendTime).";
     "min.cleanable.dirty.ratio" Double Some("0.5"), Allowed::Fraction(0.0, 1.0), ["log.cleaner.min.cleanable.ratio"], Dynamic,
         "Share of a compacted log that must be uncompacted before it is compacted again.";
     "min.compaction.lag.ms" Long Some("0"), Allowed::Range(0, LONG_MAX), ["log.cleaner.min.compaction.lag.ms"], Dynamic,
-        "Shortest time a record of a compacted topic stays out of compaction, in milliseconds.";
+        "Minimum time a record in a compacted topic stays uncompacted, in milliseconds.";
     "min.insync.replicas" Int Some("1"), Allowed::Range(1, INT_MAX), ["min.insync.replicas"], Dynamic,
-        "In-sync replicas without which acks=all is refused; never more than the topic has replicas. By default 2 for topics with three replicas and more.";
+        "Minimum number of in-sync replicas for acks=all, capped at the replication factor. \
+         Defaults to 2 for topics with three or more replicas.";
     "preallocate" Boolean Some("false"), Allowed::Any, ["log.preallocate"], Dynamic,
-        "Whether a segment's file is allocated in full when it is made.";
+        "Whether a segment file is allocated in full when it is created.";
     "remote.copy.lag.bytes" Long Some("-1"), Allowed::Range(-1, LONG_MAX), ["log.remote.copy.lag.bytes"], Dynamic, WITHOUT_TIERS;
     "remote.copy.lag.ms" Long Some("0"), Allowed::Range(-1, LONG_MAX), ["log.remote.copy.lag.ms"], Dynamic, WITHOUT_TIERS;
     "remote.log.copy.disable" Boolean Some("false"), Allowed::Any, [], Dynamic, WITHOUT_TIERS;
     "remote.log.delete.on.disable" Boolean Some("false"), Allowed::Any, [], Dynamic, WITHOUT_TIERS;
     "remote.storage.enable" Boolean Some("false"), Allowed::Only("false", NO_TIERS), [], Dynamic,
-        "Always false: there is no tiered storage.";
+        "Always false: tiered storage is not supported.";
     "retention.bytes" Long Some("-1"), Allowed::Range(-1, LONG_MAX), ["log.retention.bytes"], Dynamic,
         "Size per partition above which old segments are deleted, in bytes; -1 sets no limit.";
     "retention.ms" Long Some("604800000"), Allowed::Range(-1, LONG_MAX),
         ["log.retention.ms", "log.retention.minutes" * MINUTE_MS, "log.retention.hours" * HOUR_MS], Dynamic,
-        "Age above which old segments are deleted, in milliseconds; -1 keeps them for ever.";
+        "Age above which old segments are deleted, in milliseconds; -1 sets no limit.";
     "segment.bytes" Int Some("1073741824"), Allowed::Range(1 << 20, INT_MAX), ["log.segment.bytes"], Dynamic,
-        "Largest segment file, in bytes.";
+        "Maximum size of a segment file, in bytes.";
     "segment.index.bytes" Int Some("10485760"), Allowed::Range(4, INT_MAX), ["log.index.size.max.bytes"], Dynamic,
-        "Largest index file, in bytes.";
+        "Maximum size of an index file, in bytes.";
     "segment.jitter.ms" Long Some("0"), Allowed::Range(0, LONG_MAX), ["log.roll.jitter.ms", "log.roll.jitter.hours" * HOUR_MS], Dynamic,
-        "Up to this much is taken off segment.ms at random, in milliseconds.";
+        "Maximum random jitter subtracted from segment.ms, in milliseconds.";
     "segment.ms" Long Some("604800000"), Allowed::Range(1, LONG_MAX), ["log.roll.ms", "log.roll.hours" * HOUR_MS], Dynamic,
-        "Age above which the active segment ends, in milliseconds.";
+        "Age at which the active segment is rolled, in milliseconds.";
     "thalweg.durability" String Some("fsync"), Allowed::OneOf(DURABILITIES), ["thalweg.durability"], Dynamic,
-        "When a record counts as safe: on the disk (fsync) or in the memory (replicated) of every in-sync replica.";
+        "When a record counts as committed: once it is on disk (fsync) or in memory (replicated) \
+         on every in-sync replica.";
     "unclean.leader.election.enable" Boolean Some("false"), Allowed::Only("false", UNCLEAN_BY_COMMAND), ["unclean.leader.election.enable"], Dynamic,
-        "Always false: electing a replica that lost records takes an explicit command per partition.";
+        "Always false: an unclean leader election requires an explicit command for each partition.";
 };
 
 pub(super) const GROUP: &[Definition] = configs! {
     "consumer.assignment.interval.ms" Int None, Allowed::Range(0, INT_MAX), ["group.consumer.assignment.interval.ms"], Dynamic, ASSIGNED_AT_ONCE;
     "consumer.assignor.offload.enable" Boolean None, Allowed::Any, ["group.consumer.assignor.offload.enable"], Dynamic, ASSIGNED_AT_ONCE;
     "consumer.heartbeat.interval.ms" Int None, Allowed::Range(1, INT_MAX), ["group.consumer.heartbeat.interval.ms"], Dynamic,
-        "Time between two heartbeats of a member of the consumer protocol, in milliseconds.";
+        "Heartbeat interval of members that use the consumer protocol, in milliseconds.";
     "consumer.session.timeout.ms" Int None, Allowed::Range(1, INT_MAX), ["group.consumer.session.timeout.ms"], Dynamic,
-        "A member of the consumer protocol without a heartbeat for this long is given up, in milliseconds.";
+        "Time without a heartbeat after which a member that uses the consumer protocol is removed \
+         from the group, in milliseconds.";
 };
 
 pub(super) const BROKER: &[Definition] = configs! {
     "advertised.listeners" List None, Allowed::Any, [], ReadOnly,
-        "The address that Kafka clients are given for this node.";
+        "The address that this node advertises to Kafka clients.";
     "authorizer.class.name" String Some(""), Allowed::Any, [], ReadOnly,
-        "Empty: every client may do everything.";
+        "Empty: authorization is not supported, so all requests are allowed.";
     "auto.create.topics.enable" Boolean Some("true"), Allowed::Any, [], ReadOnly,
-        "Whether asking for an unknown topic's metadata creates it.";
+        "Whether a metadata request for an unknown topic creates it.";
     "auto.leader.rebalance.enable" Boolean Some("false"), Allowed::Any, [], ReadOnly,
-        "Whether leadership returns to the preferred leaders by itself.";
+        "Whether leadership returns to the preferred leaders automatically.";
     "background.threads" Int Some("10"), Allowed::Range(1, INT_MAX), [], Dynamic, KAFKA_TUNING;
     "broker.heartbeat.interval.ms" Int Some("2000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
-        "Time between two heartbeats of a broker, in milliseconds.";
+        "Interval between broker heartbeats, in milliseconds.";
     "broker.id" Int None, Allowed::Any, [], ReadOnly,
         "The same as node.id.";
     "broker.rack" String None, Allowed::Any, [], ReadOnly,
         "Rack of the broker; replicas of a partition are spread over racks.";
     "broker.session.timeout.ms" Int Some("9000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
-        "A broker without a heartbeat for this long is fenced, in milliseconds.";
+        "Time without a heartbeat after which a broker is fenced, in milliseconds.";
     "compression.gzip.level" Int Some("-1"), Allowed::RangeOr(1, 9, -1), [], Dynamic,
         "Default of the topic config of the same name.";
     "compression.lz4.level" Int Some("9"), Allowed::Range(1, 17), [], Dynamic,
@@ -154,35 +160,37 @@ pub(super) const BROKER: &[Definition] = configs! {
     "compression.zstd.level" Int Some("3"), Allowed::Range(-131_072, 22), [], Dynamic,
         "Default of the topic config of the same name.";
     "connections.max.idle.ms" Long Some("600000"), Allowed::Range(1, LONG_MAX), [], ReadOnly,
-        "A connection on which nothing moves for this long is closed.";
+        "Time after which an idle connection is closed, in milliseconds.";
     "controlled.shutdown.enable" Boolean Some("true"), Allowed::Any, [], ReadOnly,
-        "A broker hands over what it leads before it stops.";
+        "Whether a broker transfers its partition leaderships before it shuts down.";
     "cordoned.log.dirs" List None, Allowed::Among(&["*"]), [], Dynamic,
-        "With *, the broker gets no new partitions; what it has stays (KIP-1066).";
+        "With *, the broker gets no new partitions but keeps its existing ones (KIP-1066).";
     "default.replication.factor" Int Some("1"), Allowed::Range(1, 32_767), [], ReadOnly,
-        "Replicas of a topic created without a replication factor.";
+        "Default replication factor of new topics.";
     "delete.topic.enable" Boolean Some("true"), Allowed::Any, [], ReadOnly,
         "Whether topics can be deleted.";
     "fetch.max.bytes" Int Some("57671680"), Allowed::Range(1024, INT_MAX), [], ReadOnly,
-        "Largest answer to one fetch request, in bytes.";
+        "Maximum size of a fetch response, in bytes.";
     "follower.replication.throttled.rate" Long Some(LONG_MAX_TEXT), Allowed::Range(0, LONG_MAX), [], Dynamic,
-        "Bytes a second that each leader pushes to this broker's replicas while they are not in sync; the throttled replicas need not be named.";
+        "Maximum rate at which each leader sends to this broker's out-of-sync replicas, in bytes \
+         per second; the throttled replicas need not be listed.";
     "group.consumer.assignment.interval.ms" Int Some("0"), Allowed::Range(0, INT_MAX), [], Dynamic, ASSIGNED_AT_ONCE;
     "group.consumer.assignor.offload.enable" Boolean Some("false"), Allowed::Any, [], Dynamic, ASSIGNED_AT_ONCE;
     "group.consumer.heartbeat.interval.ms" Int Some("5000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "Default of the group config consumer.heartbeat.interval.ms.";
     "group.consumer.max.heartbeat.interval.ms" Int Some("15000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
-        "Longest consumer.heartbeat.interval.ms that a group may be given.";
+        "Maximum value of the group config consumer.heartbeat.interval.ms.";
     "group.consumer.max.session.timeout.ms" Int Some("60000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
-        "Longest consumer.session.timeout.ms that a group may be given.";
+        "Maximum value of the group config consumer.session.timeout.ms.";
     "group.consumer.max.size" Int Some("10000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
-        "Most members of a group of the consumer protocol.";
+        "Maximum number of members in a group that uses the consumer protocol.";
     "group.consumer.migration.policy" String Some("bidirectional"), Allowed::Any, [], ReadOnly,
-        "In which directions a group with members may change its protocol.";
+        "The directions in which a non-empty group may migrate between the classic and consumer \
+         protocols.";
     "group.consumer.min.heartbeat.interval.ms" Int Some("5000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
-        "Shortest consumer.heartbeat.interval.ms that a group may be given.";
+        "Minimum value of the group config consumer.heartbeat.interval.ms.";
     "group.consumer.min.session.timeout.ms" Int Some("45000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
-        "Shortest consumer.session.timeout.ms that a group may be given.";
+        "Minimum value of the group config consumer.session.timeout.ms.";
     "group.consumer.session.timeout.ms" Int Some("45000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "Default of the group config consumer.session.timeout.ms.";
     "group.coordinator.cached.buffer.max.bytes" Int Some("1048588"), Allowed::Range(0, INT_MAX), [], Dynamic, KAFKA_TUNING;
@@ -191,13 +199,14 @@ pub(super) const BROKER: &[Definition] = configs! {
     "group.initial.rebalance.delay.ms" Int Some("3000"), Allowed::Range(0, INT_MAX), [], ReadOnly,
         "How long a new classic group waits for more members, in milliseconds.";
     "group.max.session.timeout.ms" Int Some("1800000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
-        "Longest session that a classic member may ask for, in milliseconds.";
+        "Maximum session timeout that a classic group member may request, in milliseconds.";
     "group.max.size" Int Some("10000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
-        "Most members of a group of the classic protocol.";
+        "Maximum number of members in a classic group.";
     "group.min.session.timeout.ms" Int Some("6000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
-        "Shortest session that a classic member may ask for, in milliseconds.";
+        "Minimum session timeout that a classic group member may request, in milliseconds.";
     "leader.replication.throttled.rate" Long Some(LONG_MAX_TEXT), Allowed::Range(0, LONG_MAX), [], Dynamic,
-        "Bytes a second that this broker pushes to all replicas that are not in sync; the throttled replicas need not be named.";
+        "Maximum total rate at which this broker sends to out-of-sync replicas, in bytes per \
+         second; the throttled replicas need not be listed.";
     "listener.security.protocol.map" String Some("PLAINTEXT:PLAINTEXT"), Allowed::Any, [], ReadOnly,
         "Security protocol of each listener.";
     "listeners" List None, Allowed::Any, [], ReadOnly,
@@ -247,7 +256,7 @@ pub(super) const BROKER: &[Definition] = configs! {
     "log.retention.bytes" Long Some("-1"), Allowed::Range(-1, LONG_MAX), [], Dynamic,
         "Default of the topic config retention.bytes.";
     "log.retention.check.interval.ms" Long Some("300000"), Allowed::Range(1, LONG_MAX), [], ReadOnly,
-        "Time between two looks for segments to delete, in milliseconds.";
+        "Interval between checks for segments to delete, in milliseconds.";
     "log.retention.hours" Int Some("168"), Allowed::Range(-1, INT_MAX), [], ReadOnly,
         "Default of the topic config retention.ms, in hours, when neither log.retention.ms nor log.retention.minutes is set.";
     "log.retention.minutes" Int None, Allowed::Range(-1, INT_MAX), [], ReadOnly,
@@ -268,13 +277,13 @@ pub(super) const BROKER: &[Definition] = configs! {
     "log.segment.delete.delay.ms" Long Some("60000"), Allowed::Range(0, LONG_MAX), [], Dynamic,
         "Default of the topic config file.delete.delay.ms.";
     "max.connections" Int Some("2147483647"), Allowed::Range(0, INT_MAX), [], ReadOnly,
-        "Connections open at a time.";
+        "Maximum number of open connections.";
     "max.connections.per.ip" Int Some("2147483647"), Allowed::Range(0, INT_MAX), [], ReadOnly,
-        "Connections of one address open at a time.";
+        "Maximum number of open connections per IP address.";
     "max.decompressed.message.bytes" Int Some("2147483639"), Allowed::Only("2147483639", OWN_EXPANSION_LIMIT), [], Dynamic,
-        "Accepted at its default: batches have a fixed limit of expansion.";
+        "Only the default is accepted: the decompressed size of a batch has a fixed limit.";
     "max.incremental.fetch.session.cache.slots" Int Some("1000"), Allowed::Range(0, INT_MAX), [], ReadOnly,
-        "Fetch sessions kept at a time.";
+        "Maximum number of cached fetch sessions.";
     "message.max.bytes" Int Some("1048588"), Allowed::Range(0, BATCH_BYTES_MAX), [], Dynamic,
         "Default of the topic config max.message.bytes.";
     "min.insync.replicas" Int Some("1"), Allowed::Range(1, INT_MAX), [], AllBrokers,
@@ -284,27 +293,31 @@ pub(super) const BROKER: &[Definition] = configs! {
     "num.io.threads" Int Some("8"), Allowed::Range(1, INT_MAX), [], Dynamic, KAFKA_TUNING;
     "num.network.threads" Int Some("3"), Allowed::Range(1, INT_MAX), [], Dynamic, KAFKA_TUNING;
     "num.partitions" Int Some("1"), Allowed::Range(1, INT_MAX), [], ReadOnly,
-        "Partitions of a topic created without a number of them.";
+        "Default partition count of new topics.";
     "num.recovery.threads.per.data.dir" Int Some("2"), Allowed::Range(1, INT_MAX), [], Dynamic, KAFKA_TUNING;
     "num.replica.fetchers" Int Some("1"), Allowed::Range(1, INT_MAX), [], Dynamic, KAFKA_TUNING;
     "offset.metadata.max.bytes" Int Some("4096"), Allowed::Range(0, INT_MAX), [], ReadOnly,
-        "Longest metadata of a committed offset, in bytes.";
+        "Maximum size of a committed offset's metadata, in bytes.";
     "offsets.retention.minutes" Int Some("10080"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "How long the offsets of an empty group are kept, in minutes.";
     "offsets.topic.num.partitions" Int Some("50"), Allowed::Range(1, 10_000), [], ReadOnly,
-        "Partitions of the topic that holds groups and their offsets, which is made when it is first used.";
+        "Partition count of __consumer_offsets, which is created on first use.";
     "offsets.topic.replication.factor" Int Some("3"), Allowed::Range(1, 32_767), [], ReadOnly,
-        "Replicas of the topic that holds groups and their offsets; fewer when it is made while fewer brokers are live.";
+        "Replication factor of __consumer_offsets; reduced if fewer brokers are live when it is \
+         created.";
     "process.roles" List None, Allowed::Any, [], ReadOnly,
-        "What this node is: broker, coordinator or gateway. Only brokers store replicas.";
+        "The role of this node: broker, coordinator or gateway. Only brokers store replicas.";
     "producer.id.expiration.ms" Int Some("86400000"), Allowed::Range(1, INT_MAX), [], Dynamic,
-        "An idempotent producer not heard of for this long is forgotten, in milliseconds.";
+        "Time after which the state of an inactive idempotent producer expires, in milliseconds.";
     "replica.alter.log.dirs.io.max.bytes.per.second" Long Some(LONG_MAX_TEXT), Allowed::Range(0, LONG_MAX), [], Dynamic,
-        "Kept for Kafka's tools, which clear it after moves of partitions; there is one log directory.";
+        "Accepted because Kafka's tools clear it after a reassignment; a broker has only one log \
+         directory.";
     "replica.lag.time.max.ms" Long Some("30000"), Allowed::Range(1, LONG_MAX), [], ReadOnly,
-        "A follower that has not caught up for this long leaves the in-sync replicas, in milliseconds.";
+        "Time after which a follower that has not caught up is removed from the in-sync replicas, \
+         in milliseconds.";
     "replica.selector.class" String None, Allowed::OneOf(SELECTORS), [], Dynamic,
-        "With RackAwareReplicaSelector, consumers that name their rack are sent to an in-sync replica there; otherwise all read from leaders.";
+        "With RackAwareReplicaSelector, consumers that set client.rack fetch from an in-sync \
+         replica in that rack; otherwise all consumers fetch from leaders.";
     "sasl.kerberos.min.time.before.relogin" Long Some("60000"), Allowed::Any, [], Dynamic, WITHOUT_LOGIN;
     "sasl.kerberos.ticket.renew.jitter" Double Some("0.05"), Allowed::Any, [], Dynamic, WITHOUT_LOGIN;
     "sasl.kerberos.ticket.renew.window.factor" Double Some("0.8"), Allowed::Any, [], Dynamic, WITHOUT_LOGIN;
@@ -313,11 +326,11 @@ pub(super) const BROKER: &[Definition] = configs! {
     "sasl.login.refresh.window.factor" Double Some("0.8"), Allowed::Any, [], Dynamic, WITHOUT_LOGIN;
     "sasl.login.refresh.window.jitter" Double Some("0.05"), Allowed::Any, [], Dynamic, WITHOUT_LOGIN;
     "socket.request.max.bytes" Int Some("104857600"), Allowed::Range(1, INT_MAX), [], ReadOnly,
-        "Largest request, in bytes.";
+        "Maximum size of a request, in bytes.";
     "thalweg.durability" String Some("fsync"), Allowed::OneOf(DURABILITIES), [], AllBrokers,
         "Default of the topic config of the same name.";
     "transaction.max.timeout.ms" Int Some("900000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
-        "Longest transaction timeout a producer may ask for, in milliseconds.";
+        "Maximum transaction timeout that a producer may request, in milliseconds.";
     "unclean.leader.election.enable" Boolean Some("false"), Allowed::Only("false", UNCLEAN_BY_COMMAND), [], Dynamic,
-        "Always false: electing a replica that lost records takes an explicit command per partition.";
+        "Always false: an unclean leader election requires an explicit command for each partition.";
 };

@@ -83,13 +83,15 @@ pub enum InvalidConfig {
     Unsupported { name: String, reason: &'static str },
     #[error("invalid value {value:?} for config {name}: {allowed}")]
     Value { name: &'static str, value: String, allowed: String },
-    #[error("config {name} is no list: nothing can be appended to it or subtracted from it")]
+    #[error("config {name} is not a list and does not support append or subtract")]
     NotAList { name: &'static str },
-    #[error("the value of config {name} has {bytes} bytes, at most {VALUE_BYTES_MAX} are kept")]
+    #[error(
+        "the value of config {name} is too long: {bytes} bytes, the limit is {VALUE_BYTES_MAX}"
+    )]
     TooLong { name: &'static str, bytes: usize },
     #[error("config {name} needs a value")]
     Missing { name: &'static str },
-    #[error("config {name} must be {must} {other}, which is {limit}, and not {value}")]
+    #[error("config {name} must be {must} {other} ({limit}), but is {value}")]
     Related {
         name: &'static str,
         value: u64,
@@ -98,10 +100,11 @@ pub enum InvalidConfig {
         other: &'static str,
         limit: u64,
     },
-    #[error("config {name} can only be changed in the settings file, at start")]
+    #[error("config {name} cannot be changed at runtime: edit the settings file and restart")]
     ReadOnly { name: &'static str },
     #[error(
-        "config {name} cannot differ between brokers: set it as the default of all brokers (without a broker's id) or on topics"
+        "config {name} cannot differ between brokers: set it as the default for all brokers \
+         (without a broker id) or on topics"
     )]
     NotPerBroker { name: &'static str },
 }
@@ -203,7 +206,7 @@ impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Boolean => "true or false",
-            Self::String => "a text",
+            Self::String => "a string",
             Self::Int | Self::Short | Self::Long => "a whole number",
             Self::Double => "a number",
             Self::List => "a list",
@@ -221,7 +224,7 @@ impl fmt::Display for Allowed {
             Self::RangeOr(min, max, other) => write!(f, "from {min} to {max}, or {other}"),
             Self::OneOf(choices) => write!(f, "one of {}", choices.join(", ")),
             Self::Only(only, reason) => write!(f, "{only}, because {reason}"),
-            Self::Among(choices) => write!(f, "of any of {}", choices.join(", ")),
+            Self::Among(choices) => write!(f, "with items from: {}", choices.join(", ")),
         }
     }
 }

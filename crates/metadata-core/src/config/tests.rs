@@ -66,10 +66,11 @@ fn values_outside_their_range_are_refused_with_name_value_and_range() {
     );
     assert_eq!(
         refusal("cleanup.policy", "delete,shred"),
-        "invalid value \"delete,shred\" for config cleanup.policy: it must be a list of any of compact, delete"
+        "invalid value \"delete,shred\" for config cleanup.policy: it must be a list with items \
+         from: compact, delete"
     );
     refusal("cleanup.policy", ",");
-    assert!(refusal("remote.storage.enable", "true").ends_with("there is no tiered storage"));
+    assert!(refusal("remote.storage.enable", "true").ends_with("Thalweg has no tiered storage"));
     refusal("retention.ms", "-2");
     refusal("retention.ms", "soon");
     refusal("segment.bytes", "99999999999");
@@ -108,7 +109,8 @@ fn an_unknown_name_gets_the_name_meant_or_the_reason() {
     }
     assert_eq!(
         InvalidConfig::unknown_of_brokers("ssl.client.auth").to_string(),
-        "config ssl.client.auth is not supported: there is no TLS, authentication or authorization"
+        "config ssl.client.auth is not supported: Thalweg has no TLS, authentication or \
+         authorization"
     );
 }
 
@@ -249,11 +251,11 @@ fn an_unknown_name_is_told_with_what_it_is_called_elsewhere() {
     let of_topics = |name| InvalidConfig::unknown_of_topics(name).to_string();
     assert_eq!(
         of_brokers("retention.ms"),
-        "unknown broker config name: retention.ms; of brokers it is log.retention.ms"
+        "unknown broker config name: retention.ms; the equivalent broker config is log.retention.ms"
     );
     assert_eq!(
         of_topics("message.max.bytes"),
-        "unknown topic config name: message.max.bytes; of topics it is max.message.bytes"
+        "unknown topic config name: message.max.bytes; the equivalent topic config is max.message.bytes"
     );
     assert_eq!(of_topics("no.such"), "unknown topic config name: no.such");
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use super::definition::{Definition, InvalidConfig, SHOWN_CHARS_MAX};
 use super::{broker_configs, group_configs, topic_config, topic_configs};
 
-pub(super) const NO_TIERS: &str = "there is no tiered storage";
+pub(super) const NO_TIERS: &str = "Thalweg has no tiered storage";
 
 /// Kafka's configs that would mislead if they were accepted, by how their names begin.
 const UNSUPPORTED: &[(&[&str], &str)] = &[
@@ -19,12 +19,12 @@ const UNSUPPORTED: &[(&[&str], &str)] = &[
             "delegation.",
             "super.users",
         ],
-        "there is no TLS, authentication or authorization",
+        "Thalweg has no TLS, authentication or authorization",
     ),
     (&["remote.", "follower.fetch.last.tiered."], NO_TIERS),
-    (&["transaction.", "transactional."], "there are no transactions"),
-    (&["share.", "group.share.", "errors.deadletterqueue."], "there are no share groups"),
-    (&["streams.", "group.streams."], "there are no streams groups"),
+    (&["transaction.", "transactional."], "Thalweg has no transactions"),
+    (&["share.", "group.share.", "errors.deadletterqueue."], "Thalweg has no share groups"),
+    (&["streams.", "group.streams."], "Thalweg has no streams groups"),
     (&["metric.reporters", "config.providers"], "Java plugins cannot be loaded"),
     (
         &["max.connection.creation.rate", "max.connections.per.ip.overrides"],
@@ -37,11 +37,11 @@ const UNSUPPORTED: &[(&[&str], &str)] = &[
             "log.message.format.",
             "log.message.downconversion.",
         ],
-        "message format 2 is the only one",
+        "the message format is always version 2",
     ),
     (
         &["message.timestamp.difference.", "log.message.timestamp.difference."],
-        "message.timestamp.before.max.ms and message.timestamp.after.max.ms replace it",
+        "use message.timestamp.before.max.ms and message.timestamp.after.max.ms instead",
     ),
 ];
 
@@ -109,7 +109,7 @@ fn nearest(known: &[Definition], name: &str) -> Option<&'static str> {
 impl fmt::Display for Hint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Synonym { of, name } => write!(f, "of {of}s it is {name}"),
+            Self::Synonym { of, name } => write!(f, "the equivalent {of} config is {name}"),
             Self::Spelling(name) => write!(f, "did you mean {name}?"),
         }
     }

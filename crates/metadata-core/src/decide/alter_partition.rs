@@ -52,7 +52,7 @@ impl Image {
             .iter()
             .map(|request| {
                 if counts.get(&request.id) != Some(&1) {
-                    return Err(Error::InvalidProposal("the partition is named more than once"));
+                    return Err(Error::InvalidProposal("the partition is listed more than once"));
                 }
                 let state = self.alter_partition(request, policy)?;
                 let TopicIdPartition { topic_id, partition } = request.id;
@@ -99,7 +99,7 @@ impl Image {
             return Err(Error::FencedLeaderEpoch { given: leader_epoch, current });
         }
         if old.leader != Some(leader) {
-            return Err(Error::InvalidProposal("the sender does not lead the partition"));
+            return Err(Error::InvalidProposal("the sender is not the partition leader"));
         }
         let registered = self.node(leader).map_or(BrokerEpoch::NONE, |node| node.broker_epoch);
         if broker_epoch != registered {
@@ -129,20 +129,26 @@ fn check_members(request: &AlterPartition, old: &Partition) -> ItemResult<()> {
     let members = &request.isr;
     for (at, (id, _)) in members.iter().enumerate() {
         if !old.replicas.contains(id) {
-            return Err(Error::InvalidProposal("a member is no replica of the partition"));
+            return Err(Error::InvalidProposal(
+                "the proposed ISR contains a node that is not a replica of the partition",
+            ));
         }
         if members[..at].iter().any(|(other, _)| other == id) {
-            return Err(Error::InvalidProposal("a member is named more than once"));
+            return Err(Error::InvalidProposal("the proposed ISR contains a node more than once"));
         }
     }
     if !members.iter().any(|(id, _)| *id == request.leader) {
-        return Err(Error::InvalidProposal("the leader is not a member"));
+        return Err(Error::InvalidProposal("the proposed ISR does not contain the leader"));
     }
     if request.recovering && members.len() > 1 {
-        return Err(Error::InvalidProposal("a leader that has not recovered is alone"));
+        return Err(Error::InvalidProposal(
+            "the ISR must contain only the leader while the leader is recovering",
+        ));
     }
     if request.recovering && old.recovery == LeaderRecovery::Recovered {
-        return Err(Error::InvalidProposal("a leader that has recovered stays so"));
+        return Err(Error::InvalidProposal(
+            "the leader cannot change from recovered to recovering",
+        ));
     }
     Ok(())
 }

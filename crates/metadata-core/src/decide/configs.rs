@@ -252,7 +252,7 @@ impl fmt::Display for ConfigTarget {
             Self::Topic(name) => write!(f, "topic {name:?}"),
             Self::Group(group) => write!(f, "group {group:?}"),
             Self::Broker(id) => write!(f, "broker {id}"),
-            Self::Cluster => f.write_str("the default of all brokers"),
+            Self::Cluster => f.write_str("the cluster-wide broker default"),
         }
     }
 }

@@ -272,7 +272,9 @@ impl Image {
     fn check_returning(&self, request: &RegisterNode, node_id: NodeId) -> Result<(), Error> {
         let refuse = |reason| Err(Error::InvalidRegistration(reason));
         if let Some(given) = request.node_id.filter(|given| *given != node_id) {
-            return refuse(format!("the disk names node {given}, but belongs to node {node_id}"));
+            return refuse(format!(
+                "the log directory claims node id {given}, but is registered to node {node_id}"
+            ));
         }
         match self.node(node_id) {
             Some(node) if node.role != request.role => refuse(format!(
@@ -296,7 +298,8 @@ impl Image {
     fn new_node_id(&self, request: &RegisterNode) -> Result<NodeId, Error> {
         if let Some(given) = request.node_id {
             return Err(Error::InvalidRegistration(format!(
-                "the disk names node {given}, but this cluster has never seen disk {}",
+                "the log directory claims node id {given}, but its directory id {} is unknown to \
+                 this cluster",
                 request.dir_id
             )));
         }
@@ -326,17 +329,17 @@ impl RegisterNode {
         let refuse = |reason: &str| Err(Error::InvalidRegistration(reason.to_owned()));
         let named = |text: &str| !text.is_empty() && text.len() <= NAME_BYTES_MAX;
         if self.dir_id.is_zero() || self.incarnation.is_zero() {
-            return refuse("storage directory and incarnation must be given");
+            return refuse("directory id and incarnation id are required");
         }
         if self.endpoints.iter().any(|e| !named(&e.host) || !named(&e.listener) || e.port == 0) {
-            return refuse("an endpoint needs a listener's name, a host and a port");
+            return refuse("an endpoint needs a listener name, a host and a port");
         }
         let listeners: BTreeSet<_> = self.endpoints.iter().map(|e| &e.listener).collect();
         if listeners.len() != self.endpoints.len() {
-            return refuse("two endpoints have the same listener's name");
+            return refuse("two endpoints have the same listener name");
         }
         if self.rack.as_ref().is_some_and(|rack| !named(rack)) {
-            return refuse("a rack's name has 1 to 255 bytes");
+            return refuse("the rack name must be 1 to 255 bytes long");
         }
         Ok(())
     }

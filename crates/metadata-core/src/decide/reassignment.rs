@@ -80,7 +80,7 @@ impl Image {
         };
         let next = next.ok_or_else(|| Error::InvalidAssignment {
             partition: *partition,
-            reason: "none of its replicas would be complete".to_owned(),
+            reason: "no in-sync replica would remain".to_owned(),
         })?;
         let (topic_id, partition) = (topic.id, *partition);
         let state = next.succeeding(old);

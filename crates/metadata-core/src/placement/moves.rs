@@ -29,10 +29,11 @@ pub struct Staying {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum StayReason {
-    #[error("it is being moved already; plan again when that has ended")]
+    #[error("it is already being reassigned; plan again when that has finished")]
     BeingMoved,
     #[error(
-        "every other live broker has a replica of it already; add a broker, or lower its replication factor"
+        "every other live broker already has a replica of it; add a broker or lower its \
+         replication factor"
     )]
     NoOtherBroker,
 }

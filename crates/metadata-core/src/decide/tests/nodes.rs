@@ -53,7 +53,8 @@ fn a_new_disk_where_one_with_replicas_was_is_refused_unless_somebody_says_that_i
     assert_eq!(refused.code(), ErrorCode::InvalidRegistration);
     let said = refused.to_string();
     assert!(
-        said.contains("node 1 was at 127.0.0.1:9093") && said.contains("1 partitions"),
+        said.contains("node 1 was registered at the same address (127.0.0.1:9093)")
+            && said.contains("1 partitions"),
         "{said}"
     );
     assert!(cluster.image.decide_register_node(&broker(3)).is_ok(), "somewhere else");

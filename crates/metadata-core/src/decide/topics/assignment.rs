@@ -19,11 +19,14 @@ pub(in crate::decide) fn check(
         return refuse("it has no replicas".to_owned());
     }
     if let Some(count) = replica_count.filter(|count| *count != replicas.len()) {
-        return refuse(format!("it has {} replicas, other partitions {count}", replicas.len()));
+        return refuse(format!(
+            "it has {} replicas, but other partitions have {count}",
+            replicas.len()
+        ));
     }
     for (at, id) in replicas.iter().enumerate() {
         if replicas[..at].contains(id) {
-            return refuse(format!("broker {id} is named more than once"));
+            return refuse(format!("broker {id} is listed more than once"));
         }
         if image.node(*id).is_none_or(|node| node.role != NodeRole::Broker) {
             return refuse(no_broker(image, *id));
@@ -40,7 +43,7 @@ fn no_broker(image: &Image, id: NodeId) -> String {
     let Some(node) = image.node(id) else { return format!("there is no broker {id}") };
     let brokers: Vec<_> = image.live_brokers().map(|broker| broker.id.to_string()).collect();
     format!(
-        "node {id} is a {} and stores nothing; the brokers are {}",
+        "node {id} is a {} and cannot host replicas; the brokers are {}",
         node.role,
         brokers.join(", ")
     )
