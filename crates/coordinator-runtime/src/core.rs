@@ -82,9 +82,9 @@ pub enum Refusal {
     NotCoordinator,
     #[error("the partition is being loaded")]
     Loading,
-    #[error("too many calls wait for the log")]
+    #[error("too many requests are waiting for the coordinator's log")]
     Busy,
-    #[error("what is to be stored is larger than the log takes in one record")]
+    #[error("the record to be stored exceeds the log's maximum batch size")]
     TooLarge,
 }
 

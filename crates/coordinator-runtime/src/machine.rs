@@ -267,7 +267,9 @@ impl<C: Core, F: Fn() -> C> Machine<C, F> {
                     .gives_up_at(self.lease_until, &self.limits)
                     .is_some_and(|at| at <= now.moment) =>
             {
-                let why = "the log is silent, and the session may have ended".to_owned();
+                let why = "the partition leader is not responding, and the coordinator's session \
+                     may have expired"
+                    .to_owned();
                 self.settle(Err(Failure { why, refusal: Refusal::Loading }), now);
             }
             Phase::Serving(serving)

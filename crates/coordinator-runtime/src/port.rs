@@ -36,10 +36,10 @@ pub struct Condition {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PortError {
     /// Surely nothing was appended.
-    #[error("refused: {0}")]
+    #[error("rejected: {0}")]
     Refused(String),
     /// Surely nothing was appended, because a later coordinator is known.
-    #[error("the partition was given to another coordinator: {0}")]
+    #[error("the partition was assigned to another coordinator: {0}")]
     Deposed(String),
     /// It may have been appended, now or later.
     #[error("outcome unknown: {0}")]

@@ -496,14 +496,17 @@ impl<C: Core> Desk<C> {
             Report::Loading => {
                 set(Standing::Loading);
                 add(&counts.loads, 1);
-                debug!(partition = %name, %epoch, "loading");
+                debug!(partition = %name, %epoch, "coordinator is loading the partition");
             }
             Report::Serving { records, ms } => {
                 set(Standing::Serving);
                 self.failures = 0;
                 add(&counts.loaded_ms, ms);
                 add(&counts.loaded_records, records);
-                info!(partition = %name, %epoch, records, ms, "coordinates");
+                info!(
+                    partition = %name, %epoch, records, ms,
+                    "coordinator loaded the partition and is serving it"
+                );
             }
             Report::LoadFailed(why) => {
                 add(&counts.loads_failed, 1);
@@ -511,19 +514,28 @@ impl<C: Core> Desk<C> {
                 // At first, a topic or a leader is only new. Then it is worth a word, but not one a second.
                 if self.failures.is_multiple_of(FAILURES_PER_WARNING) {
                     let failures = self.failures;
-                    warn!(partition = %name, %epoch, failures, why, "cannot be loaded, is tried again");
+                    warn!(
+                        partition = %name, %epoch, failures, why,
+                        "coordinator cannot load the partition, retrying"
+                    );
                 } else {
-                    debug!(partition = %name, %epoch, why, "cannot be loaded, is tried again");
+                    debug!(
+                        partition = %name, %epoch, why,
+                        "coordinator's attempt to load the partition failed, retrying"
+                    );
                 }
             }
             Report::Dropped(why) => {
                 set(Standing::Loading);
                 add(&counts.dropped, 1);
-                warn!(partition = %name, %epoch, why, "what was not committed is void, loading anew");
+                warn!(
+                    partition = %name, %epoch, why,
+                    "coordinator discarded uncommitted state and is reloading the partition"
+                );
             }
             Report::Deposed(why) => {
                 set(Standing::Stopped);
-                info!(partition = %name, %epoch, why, "is coordinated by another node");
+                info!(partition = %name, %epoch, why, "partition moved to another coordinator");
             }
         }
     }

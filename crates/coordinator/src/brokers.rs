@@ -71,7 +71,7 @@ impl Brokers {
             Some(id) => vec![id],
             None => image.live_brokers().map(|node| node.id).collect(),
         };
-        let mut error = unavailable("no broker lives at present");
+        let mut error = unavailable("no live broker is available");
         for id in brokers {
             let answer = match self.client(image, id) {
                 Ok((_, client)) => timeout(ANSWER_TIME_MAX, ask(client)).await,
@@ -100,7 +100,7 @@ fn internal_endpoint(image: &Image, id: NodeId) -> Result<String, Error> {
     let node = image.node(id).ok_or_else(|| unavailable(format!("node {id} is not registered")))?;
     let endpoint = node
         .endpoint(Endpoint::INTERNAL)
-        .ok_or_else(|| unavailable(format!("node {id} has no address for other nodes")))?;
+        .ok_or_else(|| unavailable(format!("node {id} has no internal listener")))?;
     Ok(match endpoint.host.contains(':') {
         true => format!("[{}]:{}", endpoint.host, endpoint.port),
         false => format!("{}:{}", endpoint.host, endpoint.port),

@@ -126,7 +126,10 @@ impl Coordinator {
         if self.feed.image().topic(OFFSETS_TOPIC).is_none() {
             let topics = vec![NewTopic::with_defaults(OFFSETS_TOPIC)];
             if let Err(error) = self.controller.create_topics(topics, false).await {
-                tracing::warn!(%error, topic = OFFSETS_TOPIC, "could not be created");
+                tracing::warn!(
+                    %error, topic = OFFSETS_TOPIC,
+                    "coordinator failed to create the offsets topic"
+                );
             }
         }
         let served = async {
@@ -135,7 +138,10 @@ impl Coordinator {
             }
         };
         if tokio::time::timeout(READY_WAIT_MAX, served).await.is_err() {
-            tracing::debug!(group, "is not served here yet");
+            tracing::debug!(
+                group,
+                "timed out waiting for this coordinator to start serving the group"
+            );
         }
     }
 

@@ -52,12 +52,16 @@ impl proto::coordinator_server::Coordinator for InternalService {
             false => None,
         };
         let client = Client { id: client_id.into(), host: client_host.into() };
-        let response = answer(&self.coordinator, &client, version, request)
-            .await
-            .ok_or_else(|| Error::invalid_request(format!("call {api_key} is not about groups")))?;
+        let response =
+            answer(&self.coordinator, &client, version, request).await.ok_or_else(|| {
+                Error::invalid_request(format!("API key {api_key} is not a group API"))
+            })?;
         let mut writer = Writer::new();
         response.encode(version, &mut writer).map_err(|error| {
-            Error::new(ErrorCode::UnknownServerError, format!("the answer: {error}"))
+            Error::new(
+                ErrorCode::UnknownServerError,
+                format!("cannot encode the response: {error}"),
+            )
         })?;
         let body = writer.finish().to_bytes();
         Ok(Response::new(proto::CallResponse { body }))
@@ -74,7 +78,7 @@ fn waits_for_others(request: &KafkaRequest) -> bool {
 }
 
 fn too_many_wait() -> Error {
-    let message = "too many members wait for others at this coordinator";
+    let message = "too many JoinGroup and SyncGroup requests are waiting at this coordinator";
     Error::new(ErrorCode::CoordinatorNotAvailable, message).not_applied()
 }
 
@@ -82,13 +86,13 @@ fn decode(api_key: i32, version: i32, body: Bytes) -> Result<(i16, KafkaRequest)
     let key = i16::try_from(api_key).ok().and_then(ApiKey::from_code);
     let key = key.filter(|key| GROUP_APIS.contains(key));
     let (Some(key), Ok(version)) = (key, i16::try_from(version)) else {
-        let message = format!("call {api_key} in version {version} is not for coordinators");
+        let message = format!("coordinators do not support API key {api_key} version {version}");
         return Err(Error::invalid_request(message));
     };
     let mut reader = Reader::new(BytesMut::from(body));
     let request = KafkaRequest::decode(key, version, &mut reader)
         .and_then(|request| reader.finish().map(|()| request))
-        .map_err(|error| Error::invalid_request(format!("the request: {error}")))?;
+        .map_err(|error| Error::invalid_request(format!("cannot decode the request: {error}")))?;
     Ok((version, request))
 }
 

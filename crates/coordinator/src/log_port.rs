@@ -46,7 +46,7 @@ impl RoutedLog {
         let partition = image
             .partition(self.at.topic.as_str(), self.at.partition)
             .ok_or_else(|| unavailable(format!("there is no partition {}", self.at)))?;
-        partition.leader.ok_or_else(|| unavailable(format!("{} has no leader at present", self.at)))
+        partition.leader.ok_or_else(|| unavailable(format!("{} currently has no leader", self.at)))
     }
 
     fn client(&self) -> Result<Client, PortError> {
@@ -130,7 +130,9 @@ impl LogPort for RoutedLog {
             let answer = appended.map_err(refused)?;
             match timeout(patience, answer).await {
                 Ok(Ok(answer)) => answer.map_err(refused),
-                Ok(Err(_)) => Err(PortError::Unknown("the stream to the leader has ended".into())),
+                Ok(Err(_)) => Err(PortError::Unknown(
+                    "the append stream to the partition leader was closed".into(),
+                )),
                 Err(_) => Err(late()),
             }
         }
@@ -164,7 +166,7 @@ fn log_ends(answer: &proto::DescribeLogResponse) -> LogEnds {
 }
 
 fn late() -> PortError {
-    PortError::Unknown("the leader did not answer in time".into())
+    PortError::Unknown("the request to the partition leader timed out".into())
 }
 
 fn refused(error: Error) -> PortError {

@@ -33,7 +33,10 @@ impl Member for Coordinator {
 
     async fn served(&self, index: LogIndex) {
         if timeout(SERVED_WAIT_MAX, self.feed.wait_for(index)).await.is_err() {
-            tracing::warn!(%index, "the metadata is taking long to arrive");
+            tracing::warn!(
+                %index,
+                "timed out waiting for a metadata change to reach this coordinator"
+            );
         }
     }
 
@@ -73,7 +76,7 @@ impl Member for Coordinator {
         };
         let answer = self.appends.brokers().ask_any(&self.feed.image(), None, ask).await?;
         if answer.producer_id < 0 || answer.producer_epoch != 0 {
-            let message = format!("a broker gave out producer id {}", answer.producer_id);
+            let message = format!("a broker returned invalid producer id {}", answer.producer_id);
             return Err(Error::new(ErrorCode::UnknownServerError, message));
         }
         Ok(ProducerId(answer.producer_id))

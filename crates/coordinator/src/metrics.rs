@@ -54,25 +54,37 @@ impl Collector for Metrics {
                 "Partitions of internal topics that this node coordinates",
                 now.partitions as u64,
             ),
-            ("partitions_loading", "Those of them that are being loaded", now.loading as u64),
-            ("groups", "Groups with members, now or before, of these partitions", now.groups),
-            ("members", "Members of them", now.members),
-            ("offsets", "Offsets committed in these partitions", now.offsets),
-            ("rebalances", "Rebalances in these partitions since each was loaded", now.rebalances),
-            ("records", "Records decided since each was taken over", now.records),
+            (
+                "partitions_loading",
+                "Partitions that this coordinator is loading",
+                now.loading as u64,
+            ),
+            ("groups", "Groups on this coordinator that have or had members", now.groups),
+            ("members", "Group members on this coordinator", now.members),
+            ("offsets", "Committed offsets on this coordinator", now.offsets),
+            (
+                "rebalances",
+                "Rebalances in this coordinator's partitions since each was loaded",
+                now.rebalances,
+            ),
+            (
+                "records",
+                "Records generated for this coordinator's partitions since each was loaded",
+                now.records,
+            ),
         ] {
             let gauge = ConstGauge::new(i64::try_from(count).unwrap_or(i64::MAX));
             let name = format!("coordinator_{name}");
             gauge.encode(encoder.encode_descriptor(&name, help, None, MetricType::Gauge)?)?;
         }
         for (name, help, count) in [
-            ("loads", "Loads of a partition that were begun", now.loads),
-            ("loads_failed", "Times that a load could not go on", now.loads_failed),
-            ("load_milliseconds", "Time that loads took which got to their end", now.loaded_ms),
-            ("loaded_records", "Records that were replayed by them", now.loaded_records),
-            ("appends", "Batches appended on a condition, fences included", now.appends),
-            ("checks", "Checks that a partition is still this node's", now.checks),
-            ("dropped", "Times that what was not committed had to be thrown away", now.dropped),
+            ("loads", "Partition loads started", now.loads),
+            ("loads_failed", "Failures while loading a partition", now.loads_failed),
+            ("load_milliseconds", "Time spent in completed partition loads", now.loaded_ms),
+            ("loaded_records", "Records replayed by completed partition loads", now.loaded_records),
+            ("appends", "Batches appended conditionally, including fencing batches", now.appends),
+            ("checks", "Checks that this coordinator still owns a partition", now.checks),
+            ("dropped", "Times a partition's uncommitted state was discarded", now.dropped),
         ] {
             let name = format!("coordinator_{name}");
             let counter = ConstCounter::new(count);

@@ -198,7 +198,10 @@ impl Shards {
         let mut hosted = self.hosted.write();
         let broken = hosted.iter_mut().filter(|(_, shard)| shard.shell.standing() == Phase::Broken);
         for (partition, shard) in broken {
-            tracing::error!(%partition, topic = OFFSETS_TOPIC, "has ended by a panic, begins anew");
+            tracing::error!(
+                %partition, topic = OFFSETS_TOPIC,
+                "coordinator task for the partition panicked, restarting it"
+            );
             *shard = self.begin(*partition, shard.topic, shard.node, shard.epoch);
         }
     }

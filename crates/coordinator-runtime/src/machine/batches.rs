@@ -37,7 +37,7 @@ impl Batches {
     ) -> Result<(), BatchError> {
         let sizes = records.iter().map(size_bytes);
         if sizes.clone().any(|bytes| bytes + HEADER_BYTES > batch_bytes_max) {
-            return Err(BatchError::Full("what a batch of the partition may have"));
+            return Err(BatchError::Full("a record exceeds the partition's maximum batch size"));
         }
         let total: usize = sizes.sum();
         let mut room = match self.waiting.back() {

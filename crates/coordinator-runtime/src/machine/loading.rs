@@ -72,7 +72,9 @@ impl<C: Core> Loading<C> {
     pub(super) fn handle_located(&mut self, ends: LogEnds) -> Result<Next, Failure> {
         let next = *self.next.get_or_insert(ends.log_start_offset);
         if next > ends.log_end_offset || next < ends.log_start_offset || self.has_lost(&ends) {
-            let why = format!("replayed up to {next}, which is not in the log: {ends:?}");
+            let why = format!(
+                "the log no longer matches the records replayed up to offset {next}: {ends:?}"
+            );
             return Err(Failure { why, refusal: Refusal::Loading });
         }
         self.ends = Some(ends);

@@ -99,7 +99,7 @@ async fn run(client: Client, queued: mpsc::UnboundedReceiver<Queued>, is_closing
     let result = keep(client, queued, &waiting, &is_closing).await;
     is_closing.store(true, Ordering::Relaxed);
     if let Err(status) = result {
-        tracing::debug!(error = status.message(), "a stream of appends has ended");
+        tracing::debug!(error = status.message(), "coordinator's append stream to a broker failed");
     }
     waiting.lock().clear();
 }
@@ -136,7 +136,7 @@ pub(super) fn error(refusal: proto::Refusal) -> Error {
     match refusal.detail {
         Some(detail) => Error { status, ..Error::from_detail(detail) },
         None => {
-            let message = "a broker refused without saying why";
+            let message = "a broker rejected the request without error details";
             Error::new(ErrorCode::UnknownServerError, message).outcome_unknown()
         }
     }

@@ -31,7 +31,7 @@ pub enum Assignor {
 
 /// The name is of no assignor of the coordinator.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no assignor of the coordinator")]
+#[error("unknown server-side assignor {0:?}")]
 pub struct UnknownAssignor(pub String);
 
 /// One member, as an assignor sees it.

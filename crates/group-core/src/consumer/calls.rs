@@ -45,7 +45,8 @@ impl Groups {
             Some(AnyGroup::Classic(_)) if joins => self.upgrade(request, client, fresh, step),
             None if joins => {
                 if self.groups.len() >= step.config.groups_max {
-                    let message = "the coordinator has as many groups as it can have";
+                    let message = "cannot create the group: its __consumer_offsets partition has \
+                         the maximum number of groups";
                     return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message));
                 }
                 // Kept only if its first member is let in.
@@ -110,6 +111,6 @@ impl Groups {
 }
 
 pub(super) fn not_found(group: &GroupId) -> Refusal {
-    let message = format!("there is no group {group:?} of the consumer protocol");
+    let message = format!("group {group:?} does not exist or does not use the consumer protocol");
     Refusal::new(ErrorCode::GroupIdNotFound, message)
 }

@@ -106,12 +106,16 @@ fn check_upgrade(
         Ok(())
     } else if !config.consumer_migration.may_upgrade() {
         refused(
-            "the group speaks the classic protocol, and may not change that while it has members",
+            "cannot upgrade a non-empty classic group: group.consumer.migration.policy does not \
+             allow it",
         )
     } else if !classic.may_migrate() {
-        refused("the group speaks the classic protocol, and not to consume topics")
+        refused("cannot upgrade the classic group: its protocol type is not consumer")
     } else if migrants.len() > config.consumer_members_max {
-        refused("the group speaks the classic protocol, and has too many members for the other one")
+        refused(
+            "cannot upgrade the classic group: it has more members than group.consumer.max.size \
+             allows",
+        )
     } else {
         Ok(())
     }
@@ -151,7 +155,8 @@ impl Group {
         let (assigned, user_data) =
             embedded::decode_whole_assignment(&migrant.assignment).map_err(unreadable)?;
         if user_data.is_some_and(|bytes| !bytes.is_empty()) {
-            let message = "the group's assignor tells members more than what to read";
+            let message =
+                "cannot upgrade the classic group: its assignor puts user data in assignments";
             return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
         }
         let owned = match assigned {
@@ -223,7 +228,7 @@ impl Group {
 }
 
 fn unreadable(error: DecodeError) -> Refusal {
-    let message = format!("a member's metadata cannot be read: {error}");
+    let message = format!("cannot decode a member's metadata: {error}");
     Refusal::new(ErrorCode::GroupIdNotFound, message)
 }
 

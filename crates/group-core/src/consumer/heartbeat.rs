@@ -45,7 +45,8 @@ fn check_epoch(
         return Ok(());
     }
     let message = format!(
-        "the member's epoch is {epoch}, not {received}: it must give up its partitions and join again"
+        "the member epoch is {epoch}, not {received}: the member must give up its partitions and \
+         rejoin"
     );
     Err(Refusal::new(ErrorCode::FencedMemberEpoch, message))
 }
@@ -173,7 +174,9 @@ impl Group {
             return Err(fenced_instance(id, instance));
         }
         if !member.is_away() && member.classic().is_none() {
-            let message = format!("instance {instance} is another member's, which has not left");
+            let message = format!(
+                "instance id {instance} is in use by another member that has not left the group"
+            );
             return Err(Refusal::new(ErrorCode::UnreleasedInstanceId, message));
         }
         Ok(Sender::Returning { before: before.clone() })
@@ -230,7 +233,7 @@ impl Group {
             && let Some(expression) = &wish.subscribed_regex
         {
             Pattern::new(expression).map_err(|error| {
-                let message = format!("the subscription's regular expression: {error}");
+                let message = format!("invalid subscription regex: {error}");
                 Refusal::new(ErrorCode::InvalidRegularExpression, message)
             })?;
         }
@@ -266,7 +269,8 @@ impl Group {
         let is_unknown =
             self.members.get(id).is_some_and(|m| m.current.state == MemberState::Unknown);
         if is_unknown && owned.is_none_or(|owned| !owned.is_empty()) {
-            let message = "the member is in a state of a later version: it must join again";
+            let message =
+                "the member's state was written by a newer version: the member must rejoin";
             return Err(Refusal::new(ErrorCode::FencedMemberEpoch, message));
         }
         Ok(())
@@ -303,7 +307,7 @@ impl Group {
 }
 
 fn fenced_instance(id: &MemberId, instance: &InstanceId) -> Refusal {
-    let message = format!("instance {instance} is not member {id:?} any more");
+    let message = format!("member {id:?} is fenced: it does not own instance id {instance}");
     Refusal::new(ErrorCode::FencedInstanceId, message)
 }
 

@@ -31,7 +31,7 @@ pub struct Pattern(Regex);
 /// The expression is not valid, or too large.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidPattern {
-    #[error("an expression has at most {REGEX_BYTES_MAX} bytes, this one has {0}")]
+    #[error("the expression is too long: {0} bytes, the limit is {REGEX_BYTES_MAX}")]
     TooLong(usize),
     #[error("{0}")]
     Syntax(String),

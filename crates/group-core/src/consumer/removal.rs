@@ -30,11 +30,12 @@ impl Group {
             None => return Err(self.unknown_member(id)),
             Some(instance) => {
                 let Some((owner, _)) = self.static_member(instance) else {
-                    let message = format!("instance {instance} is not known to the group");
+                    let message = format!("the group has no member with instance id {instance}");
                     return Err(Refusal::new(ErrorCode::UnknownMemberId, message));
                 };
                 if owner != id {
-                    let message = format!("instance {instance} is not member {id:?} any more");
+                    let message =
+                        format!("member {id:?} is fenced: it does not own instance id {instance}");
                     return Err(Refusal::new(ErrorCode::FencedInstanceId, message));
                 }
             }

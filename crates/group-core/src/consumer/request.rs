@@ -29,20 +29,20 @@ pub(crate) fn check_request(
         return invalid("the rack id must not be empty");
     }
     if epoch.0 < AWAY.0 {
-        return invalid("there is no such member epoch");
+        return invalid("invalid member epoch");
     }
     if epoch == AWAY && request.instance.is_none() {
-        return invalid("only a member with an instance id leaves for a while");
+        return invalid("leaving temporarily (member epoch -2) requires an instance id");
     }
     if epoch.0 == 0 {
         if request.rebalance_timeout_ms.is_none() {
-            return invalid("a member that joins states its rebalance timeout");
+            return invalid("a joining member must set a rebalance timeout");
         }
         if request.owned.as_ref().is_none_or(|owned| !owned.is_empty()) {
-            return invalid("a member that joins owns no partitions, and says so");
+            return invalid("a joining member must send an empty list of owned partitions");
         }
         if request.subscribed_names.is_none() && request.subscribed_regex.is_none() {
-            return invalid("a member that joins states its subscription");
+            return invalid("a joining member must set subscribed topic names or a regex");
         }
     }
     if request.rebalance_timeout_ms.is_some_and(|timeout| timeout <= 0) {
@@ -53,7 +53,7 @@ pub(crate) fn check_request(
         && name.parse::<Assignor>().is_err()
     {
         let known: Vec<_> = Assignor::ALL.iter().map(|assignor| assignor.name()).collect();
-        let message = format!("there is no such assignor; there are {}", known.join(", "));
+        let message = format!("unsupported assignor; supported assignors: {}", known.join(", "));
         return Err(Refusal::new(ErrorCode::UnsupportedAssignor, message));
     }
     Ok(())
@@ -67,12 +67,13 @@ fn check_sizes(request: &ConsumerHeartbeat, bytes_max: usize) -> Result<(), Refu
         request.rack.as_deref().unwrap_or(""),
     ];
     if ids.iter().any(|id| id.len() > ID_BYTES_MAX) {
-        let message = format!("an id has at most {ID_BYTES_MAX} bytes");
+        let message = format!("an id in the request exceeds the limit of {ID_BYTES_MAX} bytes");
         return Err(Refusal::new(ErrorCode::InvalidRequest, message));
     }
     let names = request.subscribed_names.iter().flatten();
     if names.map(|name| name.as_str().len()).sum::<usize>() > bytes_max {
-        let message = format!("the names of a subscription have at most {bytes_max} bytes");
+        let message =
+            format!("the subscribed topic names exceed the limit of {bytes_max} bytes in total");
         return Err(Refusal::new(ErrorCode::InvalidRequest, message));
     }
     Ok(())

@@ -108,6 +108,6 @@ fn name_bytes(name: &TopicName) -> usize {
 }
 
 fn too_much(what: String) -> Refusal {
-    let message = format!("a subscription to {what} is more than one member may have");
+    let message = format!("a subscription to {what} is too large for one member");
     Refusal::new(ErrorCode::InvalidRequest, message)
 }

@@ -11,17 +11,17 @@ pub enum DecodeError {
     NegativeLength(i64),
     #[error("null where a value is required")]
     Null,
-    #[error("a text is not UTF-8")]
+    #[error("a string is not valid UTF-8")]
     NotText,
     #[error("{count} elements cannot fit into the {remaining} bytes that are left")]
     TooManyElements { count: usize, remaining: usize },
-    #[error("a variable-length number does not end within 32 bits")]
+    #[error("a varint exceeds 32 bits")]
     VarintTooLong,
-    #[error("tagged field {0} is not above the one before it")]
+    #[error("tagged field {0} is duplicated or out of order")]
     TagOrder(u32),
-    #[error("{0} bytes are left over")]
+    #[error("{0} unexpected trailing bytes")]
     TrailingBytes(usize),
-    #[error("version {version} of kind {kind} is not known")]
+    #[error("unknown version {version} of record type {kind}")]
     UnsupportedVersion { kind: i16, version: i16 },
     #[error(transparent)]
     TopicName(InvalidTopicName),
