@@ -23,40 +23,53 @@ fn figures(image: &Image) -> [(&'static str, &'static str, i64); 11] {
         ("cluster_partitions", "Partitions of all topics", health.total.into()),
         (
             "cluster_partitions_without_leader",
-            "Partitions that nobody leads: neither written nor read",
+            "Partitions without a leader, which cannot be written or read",
             health.without_leader.into(),
         ),
         (
             "cluster_partitions_below_minimum",
-            "Partitions with fewer replicas in sync than min.insync.replicas: not written with acks=all",
+            "Partitions with fewer in-sync replicas than min.insync.replicas, which reject \
+             acks=all",
             health.below_minimum.into(),
         ),
         (
             "cluster_partitions_under_replicated",
-            "Partitions of which not all replicas are in sync",
+            "Partitions with at least one out-of-sync replica",
             health.under_replicated.into(),
         ),
         (
             "cluster_partitions_reassigning",
-            "Partitions that are being moved",
+            "Partitions that are being reassigned",
             health.reassigning.into(),
         ),
         (
             "cluster_partitions_not_led_by_preferred",
-            "Partitions that another replica leads than the preferred one",
+            "Partitions whose leader is not the preferred leader",
             health.not_led_by_preferred.into(),
         ),
-        ("cluster_brokers_live", "Brokers that serve", live(NodeRole::Broker)),
-        ("cluster_coordinators_live", "Coordinators that serve", live(NodeRole::Coordinator)),
-        ("cluster_gateways_live", "Gateways that serve", live(NodeRole::Gateway)),
+        (
+            "cluster_brokers_live",
+            "Brokers that are registered and not fenced",
+            live(NodeRole::Broker),
+        ),
+        (
+            "cluster_coordinators_live",
+            "Coordinators that are registered and not fenced",
+            live(NodeRole::Coordinator),
+        ),
+        (
+            "cluster_gateways_live",
+            "Gateways that are registered and not fenced",
+            live(NodeRole::Gateway),
+        ),
         (
             "cluster_nodes_fenced",
-            "Registered nodes that do not serve, or not yet",
+            "Registered nodes that are fenced",
             i64::try_from(fenced).unwrap_or(i64::MAX),
         ),
         (
             "cluster_metadata_index",
-            "Last entry of the metadata log that this gateway goes by",
+            "Index of the last metadata log entry that this gateway has applied",
             i64::try_from(image.position().index.0).unwrap_or(i64::MAX),
         ),
     ]

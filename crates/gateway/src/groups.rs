@@ -171,8 +171,11 @@ pub(crate) fn error_of(code: i16, message: Option<&str>, what: &str) -> Option<E
 
 /// A coordinator answered with another message than was asked for.
 pub(crate) fn unexpected() -> Error {
-    Error::new(ErrorCode::UnknownServerError, "the coordinator answered with another message")
-        .outcome_unknown()
+    Error::new(
+        ErrorCode::UnknownServerError,
+        "the coordinator returned an unexpected response type",
+    )
+    .outcome_unknown()
 }
 
 /// `id`, if it can be one.

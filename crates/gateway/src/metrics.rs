@@ -55,18 +55,18 @@ impl Metrics {
             );
             registry.register_with_unit(
                 "call_duration",
-                "Life of a call or stream, by method",
+                "Duration of a gRPC call or stream, by method",
                 Unit::Seconds,
                 metrics.call_seconds.clone(),
             );
             registry.register(
                 "produced_records",
-                "Records handed to brokers",
+                "Records sent to brokers",
                 metrics.produced_records.clone(),
             );
             registry.register_with_unit(
                 "produced",
-                "Batches handed to brokers",
+                "Batches sent to brokers",
                 Unit::Bytes,
                 metrics.produced_bytes.clone(),
             );

@@ -183,7 +183,7 @@ impl BrokerPort for RoutedBrokers {
             join_all(brokers.map(|id| self.reads.await_metadata(id, index))).await;
         };
         if tokio::time::timeout(SERVED_WAIT_MAX, waiting).await.is_err() {
-            tracing::warn!(%index, "brokers are taking long to go by the metadata");
+            tracing::warn!(%index, "timed out waiting for brokers to apply a metadata change");
         }
     }
 

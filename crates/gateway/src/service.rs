@@ -51,9 +51,9 @@ impl Default for GatewayOptions {
 /// The gateway could not be started.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    #[error("the gRPC listener: {0}")]
+    #[error("gRPC listener failed: {0}")]
     Listen(#[from] io::Error),
-    #[error("the services' descriptors: {0}")]
+    #[error("cannot load the gRPC service descriptors: {0}")]
     Descriptors(#[from] tonic_reflection::server::Error),
 }
 

@@ -83,7 +83,10 @@ impl<B: BrokerPort> Shared<B> {
         let wait = OWN_CHANGE_WAIT_MAX.min(deadline.remaining());
         match tokio::time::timeout(wait, self.feed.wait_for(LogIndex(index))).await {
             Ok(Ok(_image)) => {}
-            Ok(Err(_)) | Err(_) => tracing::warn!(index, "own change is not in the metadata yet"),
+            Ok(Err(_)) | Err(_) => tracing::warn!(
+                index,
+                "a change made through this gateway is not yet visible in its metadata"
+            ),
         }
     }
 

@@ -42,10 +42,11 @@ pub(crate) fn acks(value: i32) -> Result<Acks, Error> {
         Ok(producer::Acks::Unspecified | producer::Acks::All) => Ok(Acks::All),
         Ok(producer::Acks::Leader) => Ok(Acks::Leader),
         Ok(producer::Acks::None) => Ok(Acks::None),
-        Err(_) => {
-            Err(Error::new(ErrorCode::InvalidRequiredAcks, format!("acks has no value {value}"))
-                .not_applied())
-        }
+        Err(_) => Err(Error::new(
+            ErrorCode::InvalidRequiredAcks,
+            format!("invalid value {value} for acks"),
+        )
+        .not_applied()),
     }
 }
 
@@ -60,7 +61,7 @@ pub(crate) fn compression(value: i32) -> Result<CompressionType, Error> {
         Ok(common::Compression::Zstd) => Ok(CompressionType::Zstd),
         Err(_) => Err(Error::new(
             ErrorCode::UnsupportedCompressionType,
-            format!("compression has no value {value}"),
+            format!("invalid value {value} for compression"),
         )
         .not_applied()),
     }
@@ -72,7 +73,7 @@ pub(crate) fn isolation_level(value: i32) -> Result<IsolationLevel, Error> {
             Ok(IsolationLevel::ReadUncommitted)
         }
         Ok(common::IsolationLevel::ReadCommitted) => Ok(IsolationLevel::ReadCommitted),
-        Err(_) => Err(Error::invalid_request(format!("isolation_level has no value {value}"))),
+        Err(_) => Err(Error::invalid_request(format!("invalid value {value} for isolation_level"))),
     }
 }
 

@@ -116,7 +116,12 @@ fn merge(wanted: Vec<Wanted>, results: Vec<Result<(), Error>>) -> Vec<Altered> {
     let mut results = results.into_iter();
     let mut result_of = |alteration: Result<Alteration, Refusal>| {
         alteration?;
-        let missing = || Err(Error::new(ErrorCode::UnknownServerError, "no answer"));
+        let missing = || {
+            Err(Error::new(
+                ErrorCode::UnknownServerError,
+                "the controller returned no result for this resource",
+            ))
+        };
         results.next().unwrap_or_else(missing).map_err(|error| (error.code, error.message))
     };
     let altered = |one: Wanted| Altered {
@@ -177,7 +182,7 @@ fn edit(
             return Err((ErrorCode::InvalidRequest, format!("config {name} has no value")));
         }
         (other, _) => {
-            let message = format!("config {name}: there is no operation {other}");
+            let message = format!("config {name}: unknown operation {other}");
             return Err((ErrorCode::InvalidRequest, message));
         }
     };

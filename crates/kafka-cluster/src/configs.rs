@@ -97,18 +97,20 @@ pub(crate) fn target(resource_type: i8, name: &str) -> Result<ConfigTarget, Refu
     match resource_type {
         TOPIC => Ok(ConfigTarget::Topic(name.to_owned())),
         BROKER if name.is_empty() => Ok(ConfigTarget::Cluster),
-        BROKER => name.parse().map(|id| ConfigTarget::Broker(NodeId(id))).map_err(|_| {
-            (ErrorCode::InvalidRequest, format!("{name:?} is not the number of a broker"))
-        }),
+        BROKER => name
+            .parse()
+            .map(|id| ConfigTarget::Broker(NodeId(id)))
+            .map_err(|_| (ErrorCode::InvalidRequest, format!("{name:?} is not a valid broker id"))),
         GROUP => Ok(ConfigTarget::Group(name.into())),
         BROKER_LOGGER => Err((
             ErrorCode::InvalidRequest,
-            "log levels are changed by IncrementalAlterConfigs".to_owned(),
+            "log levels can only be changed with IncrementalAlterConfigs".to_owned(),
         )),
         other => Err((
             ErrorCode::InvalidRequest,
             format!(
-                "resource type {other} has no configs here; 2 (topic), 4 (broker), 8 (broker logger) and 32 (group) have"
+                "unsupported resource type {other}; supported types: 2 (topic), 4 (broker), 8 \
+                 (broker logger), 32 (group)"
             ),
         )),
     }

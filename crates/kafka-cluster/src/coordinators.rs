@@ -23,7 +23,7 @@ const SHARE: i8 = 2;
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// What a client is told when it may ask again.
-const NO_COORDINATOR: &str = "no coordinator serves this group at present";
+const NO_COORDINATOR: &str = "no coordinator is currently available for this group";
 
 /// Clients try again for ever after most codes. On this one librdkafka and Java both give up and show the message.
 const FINAL: ErrorCode = ErrorCode::ClusterAuthorizationFailed;
@@ -72,11 +72,19 @@ async fn make_offsets_topic<M: Member>(member: &M) {
             // Somebody else may have been faster.
             let refused = answer.items.iter().filter_map(|item| item.as_ref().err());
             for error in refused.filter(|error| error.code != ErrorCode::TopicAlreadyExists) {
-                tracing::warn!(%error, topic = OFFSETS_TOPIC, "could not be created");
+                tracing::warn!(
+                    %error, topic = OFFSETS_TOPIC,
+                    "controller rejected the creation of the offsets topic"
+                );
             }
             member.served(answer.index).await;
         }
-        Err(error) => tracing::warn!(%error, topic = OFFSETS_TOPIC, "could not be created"),
+        Err(error) => {
+            tracing::warn!(
+                %error, topic = OFFSETS_TOPIC,
+                "request to create the offsets topic failed"
+            )
+        }
     }
 }
 
@@ -93,7 +101,7 @@ fn find(view: &View<'_>, key_type: i8, key: KafkaString) -> Coordinator {
         GROUP => {}
         TRANSACTION => return refused(key, FINAL, NO_TRANSACTIONS),
         SHARE => return refused(key, FINAL, NO_SHARE_GROUPS),
-        _ => return refused(key, ErrorCode::InvalidRequest, "unknown kind of coordinator"),
+        _ => return refused(key, ErrorCode::InvalidRequest, "unknown coordinator key type"),
     }
     let partition = view.image().group_partition(&key);
     let Some(node) = partition.and_then(|partition| view.coordinator(partition)) else {

@@ -56,7 +56,7 @@ fn update(image: &Image, version: i16, wanted: FeatureUpdateKey) -> Result<Featu
         UPGRADE => false,
         SAFE_DOWNGRADE | UNSAFE_DOWNGRADE => true,
         other => {
-            let message = format!("feature {name:?}: there is no upgrade type {other}");
+            let message = format!("feature {name:?}: unknown upgrade type {other}");
             return Err(Error::new(ErrorCode::InvalidUpdateVersion, message).not_applied());
         }
     };

@@ -50,6 +50,6 @@ fn check_node(member: &impl Member, node: &str) -> Result<(), Refusal> {
     }
     Err((
         ErrorCode::InvalidRequest,
-        format!("this is node {me}: ask each node for its own loggers"),
+        format!("this is node {me}: send logger requests to the node they refer to"),
     ))
 }

@@ -123,7 +123,7 @@ async fn create_missing<M: Member>(member: &M, wanted: &[MetadataRequestTopic]) 
     match member.controller().create_topics(topics, false).await {
         Ok(created) => member.served(created.index).await,
         Err(error) => {
-            tracing::warn!(%error, ?missing, "topics asked for could not be created");
+            tracing::warn!(%error, ?missing, "failed to auto-create topics");
         }
     }
 }

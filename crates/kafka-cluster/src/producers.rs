@@ -24,7 +24,7 @@ pub(crate) async fn init_producer_id<M: Member>(
             InitProducerIdResponse { producer_id: id.0, producer_epoch: 0, ..Default::default() }
         }
         Err(error) => {
-            tracing::warn!(%error, "no producer id to be had");
+            tracing::warn!(%error, "failed to allocate a producer id");
             refused(ErrorCode::CoordinatorLoadInProgress)
         }
     }

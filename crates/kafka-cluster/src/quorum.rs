@@ -50,7 +50,7 @@ fn unknown(request: DescribeQuorumRequest) -> DescribeQuorumResponse {
     let refused = |partition_index| PartitionData {
         partition_index,
         error_code: ErrorCode::UnknownTopicOrPartition.code(),
-        error_message: Some("the quorum has one log, partition 0 of __cluster_metadata".into()),
+        error_message: Some("only partition 0 of __cluster_metadata has a quorum".into()),
         ..Default::default()
     };
     let topics = request.topics.into_iter().map(|topic| TopicData {

@@ -22,7 +22,7 @@ const IDEMPOTENT_WRITE: i32 = 1 << 12;
 const NOT_ASKED: i32 = i32::MIN;
 
 const DISABLED: i16 = ErrorCode::SecurityDisabled as i16;
-const NO_AUTHORIZER: &str = "there is no authorizer: every client may do everything";
+const NO_AUTHORIZER: &str = "Thalweg has no authorizer: all requests are allowed";
 
 /// The kinds of things that a client has rights on.
 #[derive(Debug, Clone, Copy)]

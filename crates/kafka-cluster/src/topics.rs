@@ -164,7 +164,7 @@ fn selector(topic: &DeleteTopicState) -> Result<TopicSelector, Error> {
         None => Ok(TopicSelector::Id(TopicId(topic.topic_id))),
         Some(name) if topic.topic_id.is_zero() => Ok(TopicSelector::Name(name.to_string())),
         Some(_) => {
-            let message = "a topic is named by its name or by its id, not by both";
+            let message = "specify either the topic name or the topic id, not both";
             Err(Error::invalid_request(message).not_applied())
         }
     }

@@ -134,7 +134,7 @@ pub(super) async fn active_controller<B: BrokerPort>(
     match shared.controller.clone().describe_quorum(call).await {
         Ok(answer) => answer.into_inner().leader_id,
         Err(status) => {
-            tracing::debug!(%status, "the quorum could not be described");
+            tracing::debug!(%status, "failed to describe the controller quorum");
             None
         }
     }
@@ -165,7 +165,7 @@ fn check_assignments(topic: &proto::NewTopic, partitions: u32, replicas: u32) ->
     }
     if partitions != 0 && partitions as usize != assignments.len() {
         return Err(Error::invalid_request(format!(
-            "topic {}: partition_count {partitions} is not the number of assignments, {}",
+            "topic {}: partition_count {partitions} does not match the number of assignments ({})",
             topic.name,
             assignments.len()
         )));
@@ -174,7 +174,8 @@ fn check_assignments(topic: &proto::NewTopic, partitions: u32, replicas: u32) ->
         |assignment: &proto::ReplicaAssignment| assignment.replicas.len() != replicas as usize;
     if replicas != 0 && assignments.iter().any(differs) {
         return Err(Error::invalid_request(format!(
-            "topic {}: replication_factor {replicas} is not that of every assignment",
+            "topic {}: replication_factor {replicas} does not match the replica count of every \
+             assignment",
             topic.name
         )));
     }

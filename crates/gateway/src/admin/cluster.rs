@@ -148,7 +148,7 @@ pub(super) async fn plan_reassignment<B: BrokerPort>(
     request: proto::PlanReassignmentRequest,
     deadline: Deadline,
 ) -> Result<proto::PlanReassignmentResponse, Error> {
-    words::at_most("the number of leaving", request.leaving.len(), BROKERS_MAX)?;
+    words::at_most("the number of leaving brokers", request.leaving.len(), BROKERS_MAX)?;
     let moves_max = words::at_most("moves_max", request.moves_max, MOVES_MAX)?;
     let message = controller::PlanMovesRequest { leaving: request.leaving, moves_max };
     let call = on_behalf(message, deadline, CHANGE_TIME_MAX);
@@ -202,7 +202,7 @@ pub(super) fn named(
     partition: Option<proto::TopicPartition>,
 ) -> Result<proto::TopicPartition, Error> {
     let partition =
-        partition.ok_or_else(|| Error::invalid_request("partition must be given").not_applied())?;
+        partition.ok_or_else(|| Error::invalid_request("partition is required").not_applied())?;
     words::topic_name(&partition.topic)?;
     words::partition(partition.partition)?;
     Ok(partition)

@@ -129,8 +129,10 @@ fn change(change: proto::ConfigChange) -> Result<controller::ConfigChange, Error
         Some(Change::Append(items)) => (Some(items), ConfigEdit::Append),
         Some(Change::Subtract(items)) => (Some(items), ConfigEdit::Subtract),
         None => {
-            let message =
-                format!("the change of config {:?} does not say what", words::shown(&name));
+            let message = format!(
+                "the change to config {:?} needs one of set, unset, append or subtract",
+                words::shown(&name)
+            );
             return Err(Error::invalid_request(message));
         }
     };

@@ -69,7 +69,7 @@ pub(super) async fn list<B: BrokerPort>(
 fn known<T: TryFrom<i32>>(field: &str, value: i32) -> Result<(), Error> {
     match T::try_from(value) {
         Ok(_) if value != 0 => Ok(()),
-        _ => Err(Error::invalid_request(format!("{field} has no value {value}"))),
+        _ => Err(Error::invalid_request(format!("invalid value {value} for {field}"))),
     }
 }
 
@@ -148,7 +148,7 @@ pub(super) async fn reset<B: BrokerPort>(
 
 fn checked_target(to: Option<To>) -> Result<To, Error> {
     let wrong = match to {
-        None => "one of earliest, latest, timestamp_ms, shift and offset must be given".to_owned(),
+        None => "one of earliest, latest, timestamp_ms, shift or offset is required".to_owned(),
         Some(To::Earliest(false) | To::Latest(false)) => {
             "earliest and latest can only be true".to_owned()
         }

@@ -25,7 +25,8 @@ pub(super) async fn elect<B: BrokerPort>(
     let proto::ElectUncleanLeadersRequest { partitions, validate_only, accept_data_loss } = request;
     words::some_but_at_most("partitions", partitions.len(), PARTITIONS_MAX)?;
     if !validate_only && !accept_data_loss {
-        let message = "records may be lost for good: ask with validate_only what, and then set accept_data_loss";
+        let message = "an unclean election can lose records permanently: preview the loss with \
+             validate_only, then set accept_data_loss";
         return Err(Error::invalid_request(message).not_applied());
     }
     let name = |partition| {

@@ -98,7 +98,7 @@ fn position(given: proto::OffsetToCommit) -> Result<(Name, Position), Error> {
     if given.leader_epoch.is_some_and(|epoch| epoch < 0) {
         return Err(Error::invalid_request("leader_epoch must not be negative"));
     }
-    words::at_most("the bytes of metadata", given.metadata.len(), METADATA_BYTES_MAX)?;
+    words::at_most("the size of metadata in bytes", given.metadata.len(), METADATA_BYTES_MAX)?;
     let position = Position {
         offset: given.offset,
         leader_epoch: given.leader_epoch.unwrap_or(-1),
@@ -114,5 +114,5 @@ fn name(topic: String, partition: i32) -> Result<Name, Error> {
 }
 
 fn twice((topic, partition): &Name) -> Error {
-    Error::invalid_request(format!("{topic}-{partition} is given twice"))
+    Error::invalid_request(format!("{topic}-{partition} is listed twice"))
 }

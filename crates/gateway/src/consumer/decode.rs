@@ -43,7 +43,7 @@ impl Form {
         match proto::FetchFormat::try_from(value) {
             Ok(proto::FetchFormat::Unspecified | proto::FetchFormat::Records) => Ok(Self::Records),
             Ok(proto::FetchFormat::Batches) => Ok(Self::Batches),
-            Err(_) => Err(Error::invalid_request(format!("format has no value {value}"))),
+            Err(_) => Err(Error::invalid_request(format!("invalid value {value} for format"))),
         }
     }
 }
@@ -68,7 +68,10 @@ pub(super) async fn decode(
         Form::Records => as_records(&batches, from, budget_bytes),
     };
     result.map_err(|error| {
-        Error::new(error.code(), format!("the log's batch at or after {from}: {error}"))
+        Error::new(
+            error.code(),
+            format!("cannot decode the stored batch at or after offset {from}: {error}"),
+        )
     })
 }
 

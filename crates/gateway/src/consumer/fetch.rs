@@ -151,7 +151,7 @@ pub(super) fn partitions(given: Vec<proto::FetchPartition>) -> Result<Vec<FetchP
     for given in given {
         let partition = check(given)?;
         if !seen.insert((partition.topic.clone(), partition.partition)) {
-            let message = format!("{}-{} is given twice", partition.topic, partition.partition);
+            let message = format!("{}-{} is listed twice", partition.topic, partition.partition);
             return Err(Error::invalid_request(message));
         }
         partitions.push(partition);

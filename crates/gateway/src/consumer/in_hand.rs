@@ -127,8 +127,9 @@ fn split(batches: &[Bytes]) -> Result<VecDeque<Bytes>, Error> {
     let mut single = VecDeque::new();
     for bytes in batches {
         for batch in Batches::new(bytes) {
-            let (_, batch) = batch
-                .map_err(|error| Error::new(error.code(), format!("the log's batch: {error}")))?;
+            let (_, batch) = batch.map_err(|error| {
+                Error::new(error.code(), format!("cannot decode a stored batch: {error}"))
+            })?;
             single.push_back(bytes.slice_ref(batch));
         }
     }

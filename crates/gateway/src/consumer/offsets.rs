@@ -71,10 +71,10 @@ fn check(query: &proto::OffsetQuery) -> Result<(TopicName, PartitionIndex, Offse
             return Err(Error::invalid_request(message));
         }
         Ok(proto::OffsetSpec::Unspecified) => {
-            return Err(Error::invalid_request("spec must be given"));
+            return Err(Error::invalid_request("spec is required"));
         }
         Err(_) => {
-            return Err(Error::invalid_request(format!("spec has no value {}", query.spec)));
+            return Err(Error::invalid_request(format!("invalid value {} for spec", query.spec)));
         }
     };
     Ok((words::topic_name(&query.topic)?, words::partition(query.partition)?, at))

@@ -119,7 +119,7 @@ impl Credit {
         self.bytes += i128::from(bytes);
         match self.bytes > i128::from(CREDIT_BYTES_MAX) {
             true => Err(Error::invalid_request(format!(
-                "at most {CREDIT_BYTES_MAX} bytes of credit may be open"
+                "outstanding credit must not exceed {CREDIT_BYTES_MAX} bytes"
             ))),
             false => Ok(()),
         }

@@ -86,6 +86,7 @@ async fn subscribe<B: BrokerPort>(
     let credit_bytes = start.credit_bytes;
     let options = Options::from_wire(start, host)?;
     let membership = Membership::start(Arc::clone(&shared), options.joining());
+    let group = options.group.clone();
     let mut session = Session::new(Arc::clone(&shared), options, membership);
     session.grant(credit_bytes)?;
     let result = tokio::select! {
@@ -97,8 +98,8 @@ async fn subscribe<B: BrokerPort>(
     // What was acknowledged is not lost with the client.
     match timeout(LAST_COMMIT_WAIT_MAX, session.commit(false)).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::debug!(%error, "the last commit of a member failed"),
-        Err(_) => tracing::debug!("the last commit of a member took too long"),
+        Ok(Err(error)) => tracing::debug!(group, %error, "subscriber's final offset commit failed"),
+        Err(_) => tracing::debug!(group, "subscriber's final offset commit timed out"),
     }
     session.into_membership().leave().await;
     result

@@ -52,7 +52,8 @@ pub(crate) async fn list<B: BrokerPort>(
 
 fn listing(response: Response) -> Result<Vec<proto::GroupListing>, Error> {
     let Response::ListGroups(response) = response else { return Err(unexpected()) };
-    if let Some(error) = error_of(response.error_code, None, "the coordinator's groups") {
+    if let Some(error) = error_of(response.error_code, None, "cannot list the coordinator's groups")
+    {
         return Err(error);
     }
     let one = |group: thalweg_kafka::messages::list_groups::ListedGroup| proto::GroupListing {

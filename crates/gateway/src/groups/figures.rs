@@ -52,18 +52,19 @@ impl Figures {
     pub(crate) fn register(&self, registry: &mut Registry) {
         registry.register(
             "group_lag_records",
-            "Records of a topic that a group has not committed",
+            "Lag of a group on a topic: records after its committed offsets",
             self.records.clone(),
         );
         registry.register_with_unit(
             "group_lag",
-            "How long the first record of a topic that a group has not committed has been there",
+            "Age of the oldest record of a topic that a group has not committed",
             Unit::Seconds,
             self.seconds.clone(),
         );
         registry.register(
             "group_lag_left_out",
-            "Groups whose lag is not shown because there are too many, or because it could not be looked up",
+            "Groups whose lag is not reported because there are too many groups or the lookup \
+             failed",
             self.left_out.clone(),
         );
     }
@@ -101,7 +102,7 @@ pub(crate) async fn keep<B: BrokerPort>(shared: Arc<Shared<B>>, interval: Durati
         let deadline = Deadline::at(Instant::now() + LOOK_TIME_MAX);
         match look(&shared, deadline).await {
             Ok((found, left_out)) => shared.metrics.lag.show(found, left_out),
-            Err(error) => tracing::debug!(%error, "the lag of groups could not be looked up"),
+            Err(error) => tracing::debug!(%error, "failed to look up consumer group lag"),
         }
     }
 }

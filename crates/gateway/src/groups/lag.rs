@@ -172,7 +172,10 @@ async fn listed_ends<B: BrokerPort>(
     let (start, end) = (ask(OffsetQuery::Earliest).await?, ask(OffsetQuery::Latest).await?);
     match (start, end) {
         (Some(start), Some(end)) => Ok(Ends { start: start.offset, end: end.offset }),
-        _ => Err(Error::new(ErrorCode::OffsetNotAvailable, "the log has no known ends")),
+        _ => Err(Error::new(
+            ErrorCode::OffsetNotAvailable,
+            "the partition's start and end offsets are not available",
+        )),
     }
 }
 

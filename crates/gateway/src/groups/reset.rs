@@ -105,7 +105,7 @@ fn in_scope<B: BrokerPort>(
     for scope in scopes {
         let topic = words::topic_name(&scope.topic)?;
         if !topics.insert(topic.clone()) {
-            return Err(Error::invalid_request(format!("topic {topic} is given twice")));
+            return Err(Error::invalid_request(format!("topic {topic} is listed twice")));
         }
         let count =
             i32::try_from(shared.partition_count(&topic)?).map_err(|_| unknown_topic(&topic))?;
@@ -114,7 +114,10 @@ fn in_scope<B: BrokerPort>(
         }
         for partition in scope.partitions {
             if !(0..count).contains(&partition) {
-                let message = format!("{topic} has partitions 0 to {}: {partition}", count - 1);
+                let message = format!(
+                    "topic {topic} has no partition {partition}: its partitions are 0 to {}",
+                    count - 1
+                );
                 return Err(Error::new(ErrorCode::UnknownTopicOrPartition, message).not_applied());
             }
             names.insert((scope.topic.clone(), partition));
@@ -138,7 +141,7 @@ async fn target<B: BrokerPort>(
         To::Shift(records) => match previous {
             Some(previous) => previous.saturating_add(records),
             None => {
-                let message = "nothing was committed that could be shifted";
+                let message = "there is no committed offset to shift";
                 return Err(Error::invalid_request(message));
             }
         },
@@ -193,7 +196,7 @@ async fn commit<B: BrokerPort>(
 fn in_other_words(error: &Error) -> Error {
     match error.code {
         ErrorCode::UnknownMemberId => {
-            let message = "somebody has joined the group: stop it first";
+            let message = "a member has joined the group: stop it first";
             Error { outcome: error.outcome, ..Error::new(ErrorCode::NonEmptyGroup, message) }
         }
         _ => error.clone(),

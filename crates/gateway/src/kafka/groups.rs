@@ -89,7 +89,10 @@ impl Caller<'_> {
         match coordinators.call(group, self.client.clone(), request, self.version).await {
             Ok(response) => Reply::Response(response),
             Err(error) => {
-                tracing::debug!(%error, group, "no coordinator answered");
+                tracing::debug!(
+                    %error, group,
+                    "failed to forward a request to the group coordinator"
+                );
                 unanswered
             }
         }

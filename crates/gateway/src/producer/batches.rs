@@ -74,7 +74,10 @@ pub(super) async fn build<B: BrokerPort>(
     }
     match tokio::task::spawn_blocking(move || pack(&recipe, &records)).await {
         Ok(parts) => parts,
-        Err(_) => Err(Error::new(ErrorCode::UnknownServerError, "the records were not packed")),
+        Err(_) => Err(Error::new(
+            ErrorCode::UnknownServerError,
+            "failed to build batches from the records",
+        )),
     }
 }
 
@@ -164,7 +167,8 @@ fn push(builder: &mut BatchBuilder, record: &proto::Record, now: Timestamp) -> R
         return Err(Error::new(ErrorCode::InvalidTimestamp, message));
     }
     if record.headers.len() > HEADERS_MAX {
-        let message = format!("at most {HEADERS_MAX} headers, not {}", record.headers.len());
+        let message =
+            format!("too many headers: {}, the limit is {HEADERS_MAX}", record.headers.len());
         return Err(Error::new(ErrorCode::InvalidRecord, message));
     }
     let headers = record.headers.iter().map(header).collect::<Result<Vec<_>, _>>()?;
@@ -175,7 +179,7 @@ fn push(builder: &mut BatchBuilder, record: &proto::Record, now: Timestamp) -> R
 
 fn header(header: &Header) -> Result<RecordHeader<'_>, Error> {
     if header.key.len() > HEADER_KEY_BYTES_MAX {
-        let message = format!("a header key has at most {HEADER_KEY_BYTES_MAX} bytes");
+        let message = format!("a header key exceeds the limit of {HEADER_KEY_BYTES_MAX} bytes");
         return Err(Error::new(ErrorCode::InvalidRecord, message));
     }
     Ok(RecordHeader { key: header.key.as_bytes(), value: header.value.as_deref() })

@@ -55,17 +55,17 @@ pub(super) fn check(request: proto::ProduceRequest) -> Result<(Order, Load), Err
     };
     if order.expected_offset.is_some() && order.partition.is_none() {
         return Err(Error::invalid_request(
-            "partition is required with expected_offset: offsets are of one partition",
+            "partition is required with expected_offset: offsets are per partition",
         ));
     }
     if order.topic.is_internal() {
         return Err(Error::new(
             thalweg_types::ErrorCode::TopicAuthorizationFailed,
-            format!("topic {} is written by the system only", order.topic),
+            format!("cannot produce to internal topic {}", order.topic),
         ));
     }
     let load = match request.payload {
-        None => return Err(Error::invalid_request("records or batch must be given")),
+        None => return Err(Error::invalid_request("records or batch is required")),
         Some(Payload::Records(records)) => check_records(&order, records.records)?,
         Some(Payload::Batch(batch)) => check_batch(&order, batch)?,
     };
@@ -76,7 +76,7 @@ fn check_records(order: &Order, records: Vec<proto::Record>) -> Result<Load, Err
     words::some_but_at_most("records", records.len(), RECORDS_MAX)?;
     if order.producer.is_some() && order.partition.is_none() {
         return Err(Error::invalid_request(
-            "partition is required with producer: sequences are counted by partition",
+            "partition is required with producer: sequence numbers are per partition",
         ));
     }
     Ok(Load::Records(records))
@@ -87,10 +87,10 @@ fn check_batch(order: &Order, batch: Bytes) -> Result<Load, Error> {
         return Err(Error::invalid_request("partition is required with batch"));
     };
     if order.compression != CompressionType::None {
-        return Err(Error::invalid_request("compression must be left out with batch"));
+        return Err(Error::invalid_request("compression must not be set with batch"));
     }
     if order.producer.is_some() {
-        return Err(Error::invalid_request("producer must be left out with batch"));
+        return Err(Error::invalid_request("producer must not be set with batch"));
     }
     Ok(Load::Batch { partition, batch })
 }
@@ -114,7 +114,8 @@ fn check_producer(
             Ok((ProducerId(given.producer_id), ProducerEpoch(epoch), Sequence(given.base_sequence)))
         }
         _ => Err(Error::invalid_request(format!(
-            "producer id {}, epoch {} and base sequence {} must not be negative, the epoch at most 32767",
+            "producer id {}, epoch {} and base sequence {} must not be negative, and the epoch \
+             must be at most 32767",
             given.producer_id, given.producer_epoch, given.base_sequence
         ))),
     }

@@ -32,7 +32,10 @@ pub(super) async fn partition_count<B: BrokerPort>(
     };
     match order.partition {
         Some(partition) if u32::try_from(partition.0).is_ok_and(|index| index >= count) => {
-            let message = format!("topic {} has {count} partitions, not {partition}", order.topic);
+            let message = format!(
+                "topic {} has no partition {partition}: it has {count} partitions",
+                order.topic
+            );
             Err(Error::new(ErrorCode::UnknownTopicOrPartition, message))
         }
         _ => Ok((count, is_new)),

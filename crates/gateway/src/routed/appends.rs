@@ -218,7 +218,7 @@ fn check_size(bytes: usize) -> Result<(), Error> {
     if bytes <= BATCH_BYTES_MAX {
         return Ok(());
     }
-    let message = format!("a batch has at most {BATCH_BYTES_MAX} bytes, not {bytes}");
+    let message = format!("the batch is too large: {bytes} bytes, the limit is {BATCH_BYTES_MAX}");
     Err(Error::new(ErrorCode::MessageTooLarge, message).not_applied())
 }
 

@@ -78,7 +78,7 @@ impl RoutedCoordinators {
             let answer = match coordinator_of(&image, group) {
                 Ok(node) => {
                     let answer = self.call_node(&image, node, request.clone(), key, version);
-                    answer.await?.ok_or_else(|| not_available(group, "cannot be reached"))
+                    answer.await?.ok_or_else(|| not_available(group, "is unreachable"))
                 }
                 Err(nobody) => Err(nobody),
             };
@@ -108,7 +108,10 @@ impl RoutedCoordinators {
         };
         // Somebody else may have been faster.
         if let Some(error) = refused.filter(|error| error.code != ErrorCode::TopicAlreadyExists) {
-            tracing::warn!(%error, topic = OFFSETS_TOPIC, "could not be created");
+            tracing::warn!(
+                %error, topic = OFFSETS_TOPIC,
+                "gateway failed to create the offsets topic"
+            );
         }
     }
 
@@ -180,7 +183,8 @@ impl CoordinatorPort for RoutedCoordinators {
                 async move {
                     let answer = async {
                         let asked = self.call_node(image, id, request?, key, version);
-                        let unreachable = || words::unavailable(format!("node {id} is not there"));
+                        let unreachable =
+                            || words::unavailable(format!("node {id} is unreachable"));
                         match timeout(ANSWER_TIME_MAX, asked).await {
                             Ok(answer) => answer?.ok_or_else(unreachable),
                             Err(_) => Err(Error::timed_out(ANSWER_TIME_MAX)),
@@ -203,7 +207,7 @@ fn coordinator_of(image: &Image, group: &str) -> Result<NodeId, Error> {
 }
 
 fn not_available(group: &str, why: &str) -> Error {
-    let message = format!("the coordinator of group {group:?} {why} at present");
+    let message = format!("the coordinator of group {group:?} {why}");
     Error::new(ErrorCode::CoordinatorNotAvailable, message).not_applied()
 }
 
@@ -211,8 +215,11 @@ fn encode(client: &ClientRef, request: Request, version: i16) -> Result<proto::C
     let api_key = i32::from(request.api_key() as i16);
     let mut writer = Writer::new();
     request.encode(version, &mut writer).map_err(|error| {
-        Error::new(ErrorCode::InvalidRequest, format!("it cannot be passed on: {error}"))
-            .not_applied()
+        Error::new(
+            ErrorCode::InvalidRequest,
+            format!("cannot encode the request for the coordinator: {error}"),
+        )
+        .not_applied()
     })?;
     Ok(proto::CallRequest {
         api_key,
@@ -225,7 +232,7 @@ fn encode(client: &ClientRef, request: Request, version: i16) -> Result<proto::C
 
 fn decode(key: ApiKey, version: i16, body: Bytes) -> Result<Response, Error> {
     let unreadable = |error| {
-        let message = format!("a coordinator's answer cannot be read: {error}");
+        let message = format!("cannot decode the coordinator's response: {error}");
         Error::new(ErrorCode::UnknownServerError, message).outcome_unknown()
     };
     let mut reader = Reader::new(BytesMut::from(body));

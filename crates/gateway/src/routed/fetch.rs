@@ -445,16 +445,16 @@ impl Collecting<'_> {
                 }
                 let place = usize::try_from(partition.index).ok();
                 let Some(answer) = place.and_then(|place| answers.get_mut(place)) else {
-                    return Err(senseless("a partition that was not asked for"));
+                    return Err(senseless("a partition that was not requested"));
                 };
                 add(answer, partition);
             }
             bytes += piece_bytes;
             if bytes > self.max_bytes + MESSAGE_BYTES_MAX {
-                return Err(senseless("far more than was asked for"));
+                return Err(senseless("far more data than requested"));
             }
         }
-        let missing = || Err(senseless("nothing about a partition"));
+        let missing = || Err(senseless("no result for a requested partition"));
         Ok(answers.into_iter().map(|answer| answer.unwrap_or_else(missing)).collect())
     }
 
@@ -543,15 +543,15 @@ fn wire(number: usize) -> u32 {
 }
 
 fn unanswered(at: &TopicPartition) -> Error {
-    let message = format!("the leader of {at} does not answer");
+    let message = format!("the leader of {at} is not responding");
     Error::new(ErrorCode::LeaderNotAvailable, message).not_applied()
 }
 
 fn silent(node: NodeId) -> Error {
-    Error::new(ErrorCode::LeaderNotAvailable, format!("broker {node} does not answer"))
+    Error::new(ErrorCode::LeaderNotAvailable, format!("broker {node} is not responding"))
         .not_applied()
 }
 
 fn senseless(what: &str) -> Error {
-    Error::new(ErrorCode::UnknownServerError, format!("a broker answered {what}")).not_applied()
+    Error::new(ErrorCode::UnknownServerError, format!("a broker returned {what}")).not_applied()
 }

@@ -167,7 +167,7 @@ pub(super) fn internal_endpoint(image: &Image, id: NodeId) -> Result<String, Err
         image.node(id).ok_or_else(|| words::unavailable(format!("node {id} is not registered")))?;
     let endpoint = node.endpoint(Endpoint::INTERNAL).ok_or_else(|| {
         words::unavailable(format!(
-            "node {id} has no address for other nodes ({})",
+            "node {id} has no listener for other nodes ({})",
             Endpoint::INTERNAL
         ))
     })?;

@@ -187,7 +187,9 @@ impl Reads {
             ConfigTarget::Group(group) => (Target::Group(group.to_string()), None),
             ConfigTarget::Broker(id) => (Target::Broker(id.0), Some(*id)),
             ConfigTarget::Cluster => {
-                return Err(Error::invalid_request("no broker is asked about all brokers"));
+                return Err(Error::invalid_request(
+                    "cluster-wide defaults cannot be requested from a single broker",
+                ));
             }
         };
         if let Some(id) = only.filter(|id| self.feed.image().node(*id).is_none()) {
@@ -233,7 +235,7 @@ impl Reads {
             _ => Err(Error::new(
                 ErrorCode::UnknownServerError,
                 format!(
-                    "a broker gave out producer id {} with epoch {}",
+                    "a broker returned an invalid producer id or epoch: id {}, epoch {}",
                     answer.producer_id, answer.producer_epoch
                 ),
             )),
@@ -248,7 +250,10 @@ impl Reads {
             Err(error) => Err(error),
         };
         if let Err(error) = answer {
-            tracing::debug!(broker = %id, %error, "it does not say how far it goes by the metadata");
+            tracing::debug!(
+                broker = %id, %error,
+                "failed to confirm that a broker has applied a metadata change"
+            );
         }
     }
 
@@ -265,7 +270,7 @@ impl Reads {
         };
         let turn = self.turn.fetch_add(1, Ordering::Relaxed) % brokers.len().max(1);
         brokers.rotate_left(turn);
-        let mut error = words::unavailable("no broker lives at present");
+        let mut error = words::unavailable("no live broker is available");
         for id in brokers {
             let answer = match self.nodes.reads(&image, id) {
                 Ok(client) => timeout(ANSWER_TIME_MAX, ask(client)).await,

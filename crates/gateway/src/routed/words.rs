@@ -86,12 +86,12 @@ pub(super) fn storage(answer: proto::DescribeStorageResponse) -> Result<BrokerSt
 }
 
 fn nonsense(why: &impl std::fmt::Display) -> Error {
-    let message = format!("a broker answered what makes no sense: {why}");
+    let message = format!("invalid response from a broker: {why}");
     Error::new(ErrorCode::UnknownServerError, message).not_applied()
 }
 
 fn another_number() -> Error {
-    let message = "a broker answered about another number of partitions";
+    let message = "a broker returned the wrong number of partitions";
     Error::new(ErrorCode::UnknownServerError, message).outcome_unknown()
 }
 
@@ -112,7 +112,7 @@ pub(super) fn error(refusal: proto::Refusal) -> Error {
     match refusal.detail {
         Some(detail) => Error { status, ..Error::from_detail(detail) },
         None => {
-            let message = "a broker refused without saying why";
+            let message = "a broker rejected the request without error details";
             Error::new(ErrorCode::UnknownServerError, message).outcome_unknown()
         }
     }
@@ -163,8 +163,7 @@ pub(super) fn unavailable(message: impl Into<String>) -> Error {
 
 /// Nobody leads the partition at present.
 pub(super) fn leaderless(at: &TopicPartition) -> Error {
-    Error::new(ErrorCode::LeaderNotAvailable, format!("{at} has no leader at present"))
-        .not_applied()
+    Error::new(ErrorCode::LeaderNotAvailable, format!("{at} currently has no leader")).not_applied()
 }
 
 pub(super) fn unknown_topic_id(id: TopicId) -> Error {

@@ -181,8 +181,7 @@ impl<B: BrokerPort> Heart<B> {
             Err(refusal) => return self.refused(refusal).await.map(|()| None),
         };
         let assigned = decode_assignment(&bytes).map_err(|error| {
-            let message =
-                format!("the assignment by the leader of the group cannot be read: {error}");
+            let message = format!("cannot decode the assignment from the group leader: {error}");
             Stop::Failed(Error::new(ErrorCode::UnknownServerError, message).outcome_unknown())
         })?;
         self.memory = Memory { owned: assigned.clone(), generation: Some(generation) };

@@ -387,7 +387,10 @@ impl<B: BrokerPort> Heart<B> {
             ..Default::default()
         };
         if let Err(error) = self.ask(request, LEAVE_WAIT_MAX).await {
-            tracing::debug!(group = self.joining.group, %error, "a member could not say good-bye");
+            tracing::debug!(
+                group = self.joining.group, %error,
+                "subscriber failed to leave its consumer group"
+            );
         }
     }
 }

@@ -65,7 +65,7 @@ impl Options {
         let pattern = text("pattern", start.pattern.clone())?;
         words::at_most("the number of topics", start.topics.len(), TOPICS_MAX)?;
         if start.topics.is_empty() && pattern.is_none() {
-            return Err(Error::invalid_request("topics or a pattern must be given"));
+            return Err(Error::invalid_request("topics or pattern is required"));
         }
         for topic in &start.topics {
             words::topic_name(topic)?;
@@ -127,7 +127,9 @@ fn protocol(start: &proto::SubscribeStart, pattern: Option<&str>) -> Result<Prot
             )?,
             pattern: pattern.map(compiled).transpose()?,
         })),
-        Err(_) => Err(Error::invalid_request(format!("protocol has no value {}", start.protocol))),
+        Err(_) => {
+            Err(Error::invalid_request(format!("invalid value {} for protocol", start.protocol)))
+        }
     }
 }
 
@@ -139,7 +141,7 @@ fn assignors(list: Option<&str>) -> Result<Vec<Assignor>, Error> {
         let assignor = name.parse().map_err(|UnknownAssignor(name)| {
             let names: Vec<_> = Assignor::ALL.iter().map(|one| one.name()).collect();
             let message = format!(
-                "{:?} is no assignor of the classic protocol; there are {}",
+                "unsupported assignor {:?}; the classic protocol supports {}",
                 words::shown(&name),
                 names.join(", ")
             );
@@ -160,7 +162,7 @@ fn compiled(pattern: &str) -> Result<Pattern, Error> {
 }
 
 fn text(field: &str, text: String) -> Result<Option<String>, Error> {
-    words::at_most(&format!("the bytes of {field}"), text.len(), TEXT_BYTES_MAX)?;
+    words::at_most(&format!("the size of {field} in bytes"), text.len(), TEXT_BYTES_MAX)?;
     Ok((!text.is_empty()).then_some(text))
 }
 
@@ -178,6 +180,6 @@ fn reset(value: i32) -> Result<Reset, Error> {
         Ok(proto::OffsetReset::Unspecified | proto::OffsetReset::Latest) => Ok(Reset::Latest),
         Ok(proto::OffsetReset::Earliest) => Ok(Reset::Earliest),
         Ok(proto::OffsetReset::None) => Ok(Reset::Refuse),
-        Err(_) => Err(Error::invalid_request(format!("offset_reset has no value {value}"))),
+        Err(_) => Err(Error::invalid_request(format!("invalid value {value} for offset_reset"))),
     }
 }

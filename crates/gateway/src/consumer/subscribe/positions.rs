@@ -171,7 +171,8 @@ async fn find<B: BrokerPort>(
         Reset::Refuse => {
             let (topic, partition) = name;
             let message = format!(
-                "group {:?} has no offset in {topic}-{partition} that is there, and none may be chosen for it",
+                "group {:?} has no valid offset for {topic}-{partition}, and offset_reset is \
+                 OFFSET_RESET_NONE",
                 words::shown(&options.group)
             );
             return Err(Error::new(ErrorCode::OffsetOutOfRange, message).not_applied());

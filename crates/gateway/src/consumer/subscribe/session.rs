@@ -142,7 +142,7 @@ impl<B: BrokerPort> Session<B> {
         }
         if self.slots.is_waiting() && now >= self.heard_at + self.options.idle_wait {
             let message = format!(
-                "nothing was acknowledged nor asked for {} ms",
+                "the client has unacknowledged records and sent nothing for {} ms (idle_wait_ms)",
                 self.options.idle_wait.as_millis()
             );
             return Err(Error::new(ErrorCode::RequestTimedOut, message).not_applied());
@@ -167,7 +167,7 @@ impl<B: BrokerPort> Session<B> {
         self.credit_bytes += i128::from(bytes);
         match self.credit_bytes > i128::from(CREDIT_BYTES_MAX) {
             true => Err(Error::invalid_request(format!(
-                "at most {CREDIT_BYTES_MAX} bytes of credit may be open"
+                "outstanding credit must not exceed {CREDIT_BYTES_MAX} bytes"
             ))),
             false => Ok(()),
         }
@@ -197,8 +197,8 @@ impl<B: BrokerPort> Session<B> {
             Some(Asked::CreditBytes(_)) => {
                 Err(Error::invalid_request("credit_bytes must be more than 0"))
             }
-            Some(Asked::Start(_)) => Err(Error::invalid_request("start can be said only once")),
-            None => Err(Error::invalid_request("a message without anything in it")),
+            Some(Asked::Start(_)) => Err(Error::invalid_request("start can be sent only once")),
+            None => Err(Error::invalid_request("the request message is empty")),
         }
     }
 
@@ -213,7 +213,7 @@ impl<B: BrokerPort> Session<B> {
 
     fn tell(&mut self, told: Told) -> Result<(), Error> {
         if self.notices.len() >= NOTICES_MAX {
-            let message = "the client takes no messages";
+            let message = "the client is not reading responses from the stream";
             return Err(Error::new(ErrorCode::RequestTimedOut, message).resource_exhausted());
         }
         self.notices.push_back(told);

@@ -118,7 +118,8 @@ impl Slots {
         let furthest = self.furthest.get(name).map_or(slot.next, |sent| slot.next.max(*sent));
         if next > furthest {
             return Err(Error::invalid_request(format!(
-                "ack of {}-{} up to {next}, but only what lies before {furthest} was sent",
+                "cannot ack {}-{} up to offset {next}: only records before offset {furthest} were \
+                 sent",
                 name.0, name.1
             )));
         }

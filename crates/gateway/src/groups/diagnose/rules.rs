@@ -121,15 +121,17 @@ fn is_too_early(behind: &[&proto::PartitionLag], watched: &Watched) -> bool {
 
 fn nobody(lag: &proto::GroupLag) -> proto::Diagnosis {
     match lag.lag_records {
-        0 => told(
-            Kind::KeepsUp,
-            "The group has no members, and nothing is unread.".to_owned(),
-            "Nothing to do.",
-        ),
+        0 => {
+            told(Kind::KeepsUp, "The group has no members and no lag.".to_owned(), "Nothing to do.")
+        }
         records => told(
             Kind::NoMembers,
-            format!("The group has no members, and {records} records wait{}.", age(lag.lag_ms)),
-            "Start the consumers, or look why they stopped. If the group is not needed any more, delete it.",
+            format!(
+                "The group has no members, and {records} records are waiting{}.",
+                age(lag.lag_ms)
+            ),
+            "Start the consumers, or find out why they stopped. If the group is no longer needed, \
+             delete it.",
         ),
     }
 }
@@ -140,7 +142,8 @@ fn storm(watched: &Watched) -> Option<proto::Diagnosis> {
         return None;
     }
     let finding = format!(
-        "Members or their partitions changed {} times in {}, and the group was being rebalanced in {} of {} looks.",
+        "Members or their assignments changed {} times in {}, and the group was rebalancing in {} \
+         of {} samples.",
         watched.changes,
         seconds(watched.time),
         watched.unsettled_looks,
@@ -149,9 +152,9 @@ fn storm(watched: &Watched) -> Option<proto::Diagnosis> {
     Some(told(
         Kind::RebalanceStorm,
         finding,
-        "Look for consumers that are restarted over and over, or take longer between two polls than max.poll.interval.ms. Fewer records a \
-         poll (max.poll.records), static members (group.instance.id), and the consumer protocol or the cooperative-sticky assignor all \
-         make rebalances rarer and cheaper.",
+        "Look for consumers that restart repeatedly or exceed max.poll.interval.ms between polls. \
+         To make rebalances rarer and cheaper, lower max.poll.records, use static members \
+         (group.instance.id), and use the consumer protocol or the cooperative-sticky assignor.",
     ))
 }
 
@@ -180,11 +183,11 @@ fn stuck_members(watched: &Watched) -> Vec<&proto::MemberLag> {
 
 fn stuck_member(member: &proto::MemberLag, committed: i64, time: Duration) -> proto::Diagnosis {
     let others = match committed {
-        0 => "; nor has anybody else".to_owned(),
-        records => format!(", while the others committed {records}"),
+        0 => ", and neither has any other member".to_owned(),
+        records => format!(", while the others committed {records} records"),
     };
     let finding = format!(
-        "{} has committed nothing in {}{others}. {} records wait in its {} partitions{}.",
+        "{} has committed nothing in {}{others}. {} records are waiting in its {} partitions{}.",
         name(member),
         seconds(time),
         member.lag_records,
@@ -194,8 +197,9 @@ fn stuck_member(member: &proto::MemberLag, committed: i64, time: Duration) -> pr
     let told = told(
         Kind::StuckMember,
         finding,
-        "Look at this process: it is alive enough to send heartbeats, and does not get on. A record that cannot be worked off, a call \
-         without a time limit and a missing commit look the same from here. Restarting it hands its partitions to others.",
+        "Check this consumer: it sends heartbeats but makes no progress. Possible causes are a \
+         record it cannot process, a call without a timeout, or a missing commit. Restarting it \
+         moves its partitions to other members.",
     );
     proto::Diagnosis { member_id: member.member_id.clone(), ..told }
 }
@@ -216,7 +220,7 @@ fn hot_partition(lag: &proto::GroupLag) -> Option<&proto::PartitionLag> {
 
 fn hot_diagnosis(hot: &proto::PartitionLag, lag: &proto::GroupLag) -> proto::Diagnosis {
     let finding = format!(
-        "{} of the {} records that wait are in {}-{}{}.",
+        "{} of the {} waiting records are in {}-{}{}.",
         hot.lag_records.unwrap_or(0),
         lag.lag_records,
         hot.topic,
@@ -226,8 +230,8 @@ fn hot_diagnosis(hot: &proto::PartitionLag, lag: &proto::GroupLag) -> proto::Dia
     let told = told(
         Kind::HotPartition,
         finding,
-        "More members do not help one partition. Look which keys go there: spread a key that has most of the records over several, or choose \
-         another key.",
+        "Adding members does not help with a single hot partition. Check which keys map to it: \
+         split a dominant key into several, or choose a different key.",
     );
     proto::Diagnosis {
         topic: hot.topic.clone(),
@@ -250,14 +254,15 @@ fn unread_partitions(lag: &proto::GroupLag) -> Option<proto::Diagnosis> {
     };
     if let Some(row) = lag.partitions.iter().find(is_lost) {
         let finding = format!(
-            "Records of {}-{} were removed before they were read: the group has committed {}, and the log begins at {}.",
+            "Records of {}-{} were deleted before they were read: the committed offset is {}, but \
+             the log start offset is {}.",
             row.topic,
             row.partition,
             row.committed_offset.unwrap_or(0),
             row.log_start_offset.unwrap_or(0),
         );
         let advice =
-            "Keep records longer (retention.ms, retention.bytes) or let the group read faster.";
+            "Increase retention (retention.ms, retention.bytes) or speed up the consumers.";
         return Some(at(row, told(Kind::UnreadPartition, finding, advice)));
     }
     let abandoned: Vec<_> = lag
@@ -267,7 +272,7 @@ fn unread_partitions(lag: &proto::GroupLag) -> Option<proto::Diagnosis> {
         .collect();
     let row = abandoned.first()?;
     let finding = format!(
-        "{} partitions with unread records have no reader, {}-{} among them.",
+        "{} partitions with unread records are not assigned to any member, including {}-{}.",
         abandoned.len(),
         row.topic,
         row.partition
@@ -283,7 +288,7 @@ fn capacity(watched: &Watched, behind: &[&proto::PartitionLag]) -> proto::Diagno
     let waiting: i64 = behind.iter().filter_map(|row| row.lag_records).sum();
     let oldest = behind.iter().filter_map(|row| row.lag_ms).max();
     let finding = format!(
-        "{readers} members read {partitions} partitions; {waiting} records wait{}. {}.",
+        "{readers} members read {partitions} partitions; {waiting} records are waiting{}. {}.",
         age(oldest),
         trend(watched),
     );
@@ -292,8 +297,8 @@ fn capacity(watched: &Watched, behind: &[&proto::PartitionLag]) -> proto::Diagno
         false => told(
             Kind::AsManyMembersAsPartitions,
             finding,
-            "More members would have nothing to read. Make the work on a record faster (in batches, in parallel within a member), or add \
-             partitions: records with a key then go elsewhere.",
+            "Additional members would be idle. Process records faster (in batches, or in parallel \
+             within a member), or add partitions, which changes how keys map to partitions.",
         ),
     }
 }
@@ -302,7 +307,8 @@ fn watch_longer(watched: &Watched, behind: &[&proto::PartitionLag]) -> proto::Di
     let waiting: i64 = behind.iter().filter_map(|row| row.lag_records).sum();
     let oldest = behind.iter().filter_map(|row| row.lag_ms).max();
     let finding = format!(
-        "{waiting} records wait{}. In {}, members or their partitions changed {} times, and {} records were committed.",
+        "{waiting} records are waiting{}. In {}, members or their assignments changed {} times, \
+         and {} records were committed.",
         age(oldest),
         seconds(watched.time),
         watched.changes,
@@ -311,7 +317,8 @@ fn watch_longer(watched: &Watched, behind: &[&proto::PartitionLag]) -> proto::Di
     told(
         Kind::WatchLonger,
         finding,
-        "Ask again when the members have had their partitions for a while, and watch for longer than they take between two commits.",
+        "Try again once the assignment has been stable for a while, and watch for longer than the \
+         consumers' commit interval.",
     )
 }
 
@@ -319,7 +326,7 @@ fn idle_members(lag: &proto::GroupLag) -> Option<proto::Diagnosis> {
     let idle: Vec<_> = lag.members.iter().filter(|member| member.partition_count == 0).collect();
     let first = idle.first()?;
     let finding = format!(
-        "{} of {} members have no partition, {} among them.",
+        "{} of {} members have no partition, including {}.",
         idle.len(),
         lag.members.len(),
         name(first)
@@ -327,7 +334,7 @@ fn idle_members(lag: &proto::GroupLag) -> Option<proto::Diagnosis> {
     let told = told(
         Kind::IdleMember,
         finding,
-        "They are in reserve; if that is not wanted, stop them, or add partitions.",
+        "These members are on standby. If that is not intended, stop them or add partitions.",
     );
     Some(proto::Diagnosis { member_id: first.member_id.clone(), ..told })
 }
@@ -335,7 +342,7 @@ fn idle_members(lag: &proto::GroupLag) -> Option<proto::Diagnosis> {
 fn keeps_up(watched: &Watched) -> proto::Diagnosis {
     let last = &watched.last;
     let finding = format!(
-        "{} records wait{}. {}, and {} records were committed.",
+        "{} records are waiting{}. {}, and {} records were committed.",
         last.lag_records,
         age(last.lag_ms),
         trend(watched),
@@ -371,7 +378,7 @@ fn seconds(time: Duration) -> String {
 /// For how long the first record has waited.
 fn age(age_ms: Option<i64>) -> String {
     match age_ms {
-        Some(ms) if ms > 0 => format!(", the first for {:.1} s", ms as f64 / 1_000.0),
+        Some(ms) if ms > 0 => format!(", the oldest for {:.1} s", ms as f64 / 1_000.0),
         _ => String::new(),
     }
 }

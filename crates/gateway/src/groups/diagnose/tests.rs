@@ -251,6 +251,7 @@ fn a_lag_that_shrinks_is_told_in_words() {
     let rows = [row(0, "a", (0, 5_000_000), (3_000_007, 5_000_000))];
     assert_eq!(
         rules::judge(&watched(&rows, &["a"]))[0].finding,
-        "1999993 records wait, the first for 60.0 s. In 12 s the lag shrank by 3000007, and 3000007 records were committed."
+        "1999993 records are waiting, the oldest for 60.0 s. In 12 s the lag shrank by 3000007, \
+         and 3000007 records were committed."
     );
 }

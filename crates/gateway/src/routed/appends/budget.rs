@@ -23,7 +23,8 @@ impl Budget {
         let held = self.by_node.get(&node).copied().unwrap_or(0);
         let left_by_others = self.bytes_max.saturating_sub(self.bytes - held);
         if held + bytes > left_by_others / 2 {
-            let message = format!("{held} bytes wait for broker {node} already");
+            let message =
+                format!("the gateway's buffer for broker {node} is full: {held} bytes are pending");
             return Err(Error::new(ErrorCode::ThrottlingQuotaExceeded, message).not_applied());
         }
         self.bytes += bytes;

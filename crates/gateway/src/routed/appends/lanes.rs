@@ -222,7 +222,9 @@ impl Lanes {
         }
         let mut error = match &lane.stall {
             Some(stall) => stall.error.clone(),
-            None => Error::new(ErrorCode::RequestTimedOut, "the batch could not be sent in time"),
+            None => {
+                Error::new(ErrorCode::RequestTimedOut, "timed out before the batch could be sent")
+            }
         };
         error = match entry.is_in_doubt {
             true => Error::from(ErrorCode::RequestTimedOut).outcome_unknown(),
@@ -377,7 +379,7 @@ impl Lanes {
             sent.iter().for_each(|(_, number)| link.forget(*number));
         }
         let message =
-            "the broker it was sent to leads no longer, and does not say what became of it";
+            "the batch was sent to a broker that is no longer the leader and has not responded";
         let error = Error::new(ErrorCode::RequestTimedOut, message).outcome_unknown();
         for (position, _) in sent {
             self.refused(Ticket { lane: id, position }, error.clone(), now);
@@ -486,7 +488,7 @@ impl Lanes {
         self.links_by_node.retain(|_, kept| *kept != id);
         let now = Instant::now();
         for queued in link.take_queue() {
-            let error = words::unavailable("the broker takes nothing more");
+            let error = words::unavailable("the append stream to the broker is closing");
             self.stall(queued.lane, self.leader_of(queued.lane), error, now);
         }
     }

@@ -89,7 +89,10 @@ impl Link {
     }
 
     pub(super) fn retire(&mut self) -> Option<Waker> {
-        tracing::debug!(node = %self.node, endpoint = self.endpoint, "nothing more is sent to it");
+        tracing::debug!(
+            node = %self.node, endpoint = self.endpoint,
+            "gateway stopped using an append stream to a broker"
+        );
         self.is_retired = true;
         self.waker.take()
     }
@@ -173,7 +176,7 @@ pub(super) async fn run(shared: Arc<Shared>, id: LinkId, client: Client) {
         Ok(()) => Error::new(ErrorCode::NetworkException, "the broker ended the stream"),
         Err(status) => Error::from(status),
     };
-    tracing::debug!(%error, "a stream of appends has ended");
+    tracing::debug!(%error, "gateway's append stream to a broker ended");
     let error = Error::new(ErrorCode::NetworkException, error.message);
     shared.with(|lanes| lanes.lost(id, &error, Instant::now()));
 }

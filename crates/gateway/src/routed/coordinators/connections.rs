@@ -52,7 +52,7 @@ impl Connections {
             return Ok(free);
         }
         if connections.len() >= CONNECTIONS_MAX {
-            return Err(words::unavailable("too many calls wait for the coordinator"));
+            return Err(words::unavailable("too many requests are waiting for the coordinator"));
         }
         let connection = Connection::new(&self.endpoint)?;
         let taken = connection.take().expect("nobody else has a place on it yet");

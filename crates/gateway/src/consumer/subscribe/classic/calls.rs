@@ -179,7 +179,7 @@ impl<B: BrokerPort> Heart<B> {
         match self.ask(request.into(), LEAVE_VERSION, LEAVE_WAIT_MAX).await {
             Ok(Response::LeaveGroup(response)) if response.error_code == 0 => {}
             // It is missed when its session ends.
-            _ => tracing::debug!(group, "a member could not say good-bye"),
+            _ => tracing::debug!(group, "subscriber failed to leave its classic group"),
         }
     }
 

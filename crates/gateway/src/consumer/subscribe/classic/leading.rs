@@ -49,7 +49,7 @@ impl Leading {
             members.into_iter().zip(shares).map(share).collect()
         });
         let shares = assigning.await.map_err(|error| {
-            let message = format!("the assignment was not finished: {error}");
+            let message = format!("failed to compute the group assignment: {error}");
             Error::new(ErrorCode::UnknownServerError, message).not_applied()
         })?;
         Ok((leading, shares))
@@ -64,7 +64,10 @@ impl Leading {
 /// Who says what nobody can read gets nothing, and holds nobody up.
 fn member(told: JoinGroupResponseMember) -> Member {
     let subscription = Subscription::decode(&told.metadata).unwrap_or_else(|error| {
-        tracing::debug!(member = %told.member_id, %error, "a member's subscription cannot be read");
+        tracing::debug!(
+            member = %told.member_id, %error,
+            "cannot decode a group member's subscription"
+        );
         Subscription {
             version: 0,
             topics: Vec::new(),
