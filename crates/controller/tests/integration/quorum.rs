@@ -334,7 +334,7 @@ async fn a_controller_comes_and_another_goes() {
     loop {
         let refused = Error::from(client.add_voter(back.clone()).await.unwrap_err());
         if refused.code == ErrorCode::InvalidVoterKey {
-            assert!(refused.message.contains("not used again"), "{}", refused.message);
+            assert!(refused.message.contains("cannot be reused"), "{}", refused.message);
             break;
         }
         assert!(refused.retriable && waiting.elapsed() < PATIENCE, "{refused}");

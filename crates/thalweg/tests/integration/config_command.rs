@@ -112,11 +112,11 @@ fn refusals_say_what_to_do() {
     for (arguments, code, said) in [
         ("config set topic orders segment.bytes=14", 1, "1048576 to 2147483647"),
         ("config set topic orders no.such=1", 1, "config describe topic orders --all"),
-        ("config set cluster retention.ms=1d", 1, "of brokers it is log.retention.ms"),
+        ("config set cluster retention.ms=1d", 1, "equivalent broker config is log.retention.ms"),
         ("config set broker 1 num.partitions=3", 1, "settings file"),
         ("config set broker 1 min.insync.replicas=2", 1, "all brokers"),
         ("config set topic absent retention.ms=1d", 1, "UNKNOWN_TOPIC_OR_PARTITION"),
-        ("config append topic orders retention.ms=1d", 1, "no list"),
+        ("config append topic orders retention.ms=1d", 1, "not a list"),
         ("config describe topic absent", 1, "topic absent does not exist"),
         ("config describe broker 9", 1, "broker 9"),
         ("config set topic orders retention.ms", 2, "NAME=VALUE"),

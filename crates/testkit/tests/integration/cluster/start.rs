@@ -100,7 +100,7 @@ fn a_broker_with_an_empty_disk_takes_nobodys_place_by_itself() {
     cluster.spawn(broker);
     assert_eq!(cluster.wait_end(broker).code(), Some(1));
     let said = cluster.log(broker);
-    assert!(said.contains("the disk is not mounted, or lost"), "{said}");
+    assert!(said.contains("its disk is not mounted or is lost"), "{said}");
     assert!(said.contains("--accept-empty-dir"), "{said}");
 
     // It was not mounted.
