@@ -1,4 +1,4 @@
-# When somebody has to look. What each means and what to do is in docs/operations.md, under its name.
+# Alert rules. docs/operations.md explains each alert and its fix.
 
 groups:
   - name: thalweg
@@ -7,69 +7,69 @@ groups:
         expr: max(thalweg_cluster_partitions_without_leader) > 0
         for: 30s
         labels: { severity: critical }
-        annotations: { summary: "{{ $value }} partitions are neither written nor read" }
+        annotations: { summary: "{{ $value }} partitions have no leader" }
 
       - alert: ThalwegPartitionsBelowMinimum
         expr: max(thalweg_cluster_partitions_below_minimum) > 0
         for: 1m
         labels: { severity: critical }
-        annotations: { summary: "{{ $value }} partitions take nothing with acks=all" }
+        annotations: { summary: "{{ $value }} partitions are below min.insync.replicas and reject acks=all" }
 
       - alert: ThalwegPartitionsUnderReplicated
         expr: max(thalweg_cluster_partitions_under_replicated) > 0
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: "{{ $value }} partitions have replicas that are not in sync" }
+        annotations: { summary: "{{ $value }} partitions are under-replicated" }
 
       - alert: ThalwegReplicasLinger
         expr: thalweg_broker_lingering_replicas > 0
         for: 2m
         labels: { severity: warning }
-        annotations: { summary: "{{ $value }} replicas of partitions led by {{ $labels.instance }} do not come in sync" }
+        annotations: { summary: "{{ $value }} replicas of partitions led by {{ $labels.instance }} stay out of sync" }
 
       - alert: ThalwegNoActiveController
         expr: sum(thalweg_controller_active) != 1 or absent(thalweg_controller_active)
         for: 30s
         labels: { severity: critical }
-        annotations: { summary: "no controller decides, or more than one says so" }
+        annotations: { summary: "no controller is active, or more than one is" }
 
       - alert: ThalwegInstanceDown
         expr: up == 0
         for: 1m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.job }} {{ $labels.instance }} does not answer" }
+        annotations: { summary: "{{ $labels.job }} {{ $labels.instance }} is down" }
 
-      # A container that has stopped has no address, so that nobody is left who does not answer. Nine tenths of the hour: a moment in which an old
-      # and a new one are both known is none of them.
+      # A stopped container leaves DNS, so ThalwegInstanceDown does not fire for it. The 0.9 quantile ignores the
+      # short overlap of an old container and its replacement.
       - alert: ThalwegInstancesMissing
         expr: >-
           quantile_over_time(0.9, sum by (job) (up)[1h:1m])
           > (sum by (job) (up) or 0 * count by (job) (last_over_time(up[1h])))
         for: 1m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.job }}: fewer answer than over the last hour, when it was {{ printf \"%.0f\" $value }}" }
+        annotations: { summary: "{{ $labels.job }} is missing instances: the count in the last hour was {{ printf \"%.0f\" $value }}" }
 
       - alert: ThalwegNotReady
         expr: thalweg_ready == 0
         for: 2m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.job }} {{ $labels.instance }} is not ready; its /readyz says why" }
+        annotations: { summary: "{{ $labels.job }} {{ $labels.instance }} is not ready; see its /readyz" }
 
       - alert: ThalwegNodesFenced
         expr: max(thalweg_cluster_nodes_fenced) > 0
         for: 10m
         labels: { severity: warning }
-        annotations: { summary: "{{ $value }} registered nodes do not serve" }
+        annotations: { summary: "{{ $value }} registered nodes are fenced" }
 
       - alert: ThalwegLogDirFailed
         expr: thalweg_broker_log_dir_failed > 0
         labels: { severity: critical }
-        annotations: { summary: "broker {{ $labels.instance }} could not write or flush" }
+        annotations: { summary: "broker {{ $labels.instance }} has a failed log directory" }
 
       - alert: ThalwegDiskFull
         expr: thalweg_broker_disk_full > 0
         labels: { severity: critical }
-        annotations: { summary: "broker {{ $labels.instance }} refuses records: its disk is full" }
+        annotations: { summary: "broker {{ $labels.instance }} rejects records: its disk is full" }
 
       - alert: ThalwegDiskFillsUp
         expr: >-
@@ -77,30 +77,30 @@ groups:
           and thalweg_broker_disk_full == 0
         for: 15m
         labels: { severity: warning }
-        annotations: { summary: "broker {{ $labels.instance }} will refuse records within six hours" }
+        annotations: { summary: "broker {{ $labels.instance }} will run out of disk space within six hours" }
 
       - alert: ThalwegDamagedPlaces
         expr: thalweg_broker_damaged_places > 0
         labels: { severity: critical }
-        annotations: { summary: "broker {{ $labels.instance }} found damage on its disk" }
+        annotations: { summary: "broker {{ $labels.instance }} found corrupt data on its disk" }
 
       - alert: ThalwegProduceSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(thalweg_broker_produce_seconds_bucket[5m]))) > 1
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: "broker {{ $labels.instance }} acknowledges 1 % of batches after more than {{ $value }} s" }
+        annotations: { summary: "broker {{ $labels.instance }} has a p99 produce latency of {{ $value }} s" }
 
       - alert: ThalwegBatchesUnacknowledged
         expr: rate(thalweg_broker_unacknowledged_batches_total[5m]) > 0
         for: 1m
         labels: { severity: warning }
-        annotations: { summary: "broker {{ $labels.instance }} leaves batches unacknowledged" }
+        annotations: { summary: "broker {{ $labels.instance }} does not acknowledge batches in time" }
 
       - alert: ThalwegConnectionsRefused
         expr: rate(thalweg_kafka_connections_refused_total[5m]) > 0
         for: 1m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.job }} {{ $labels.instance }} has as many Kafka connections as it takes" }
+        annotations: { summary: "{{ $labels.job }} {{ $labels.instance }} has reached its Kafka connection limit" }
 
       - alert: ThalwegCoordinatorLoadsFail
         expr: rate(thalweg_coordinator_loads_failed_total[5m]) > 0

@@ -1,8 +1,9 @@
-# Prometheus and Grafana beside the cluster of deploy/compose.yaml.
+# Prometheus and Grafana for the cluster of deploy/compose.yaml.
 #
 #   THALWEG_OBSERVABILITY=1 make up
 #
-# Prometheus on 9090, Grafana on 3000 (dashboard "Thalweg", no login to look). Nothing in the cluster's own file knows of it.
+# Prometheus listens on 9090 and Grafana on 3000. Viewing the dashboard "Thalweg" needs no login.
+# deploy/compose.yaml does not depend on this file.
 
 services:
   prometheus:

@@ -1,6 +1,5 @@
-# What Prometheus looks at: every container of every service, by the names that the network's own DNS has for them. A service's name stands for
-# all its containers, so those that are added by scaling are found within seconds, and those that stop are forgotten as soon. Controllers are
-# always the same three.
+# Scrapes every container. A service's DNS name resolves to all its running containers, so the targets follow
+# scaling within seconds. The three controllers are static targets.
 
 global:
   scrape_interval: 5s
