@@ -1,5 +1,5 @@
-//! Bad input on the live Kafka socket: every case of the table is sent to a real server, and after each of them the server is as it
-//! was. The table with the observed answers is `docs/hostile-input.md`.
+//! Bad input on a live Kafka socket. Each case must get its expected response and leave the server working.
+//! `docs/limits.md` summarises the responses.
 
 mod batches;
 mod calls;
@@ -15,10 +15,8 @@ pub(crate) mod wire;
 pub(crate) mod witness;
 pub(crate) mod words;
 
-use std::fmt::Write as _;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use thalweg_kafka::messages::{ApiVersionsRequest, ApiVersionsResponse};
@@ -37,13 +35,6 @@ const GROWTH_BYTES_MAX: u64 = 96 * 1024 * 1024;
 /// that grows is held twice.
 const PEAK_GROWTH_BYTES_MAX: u64 = 192 * 1024 * 1024;
 
-/// One line of the report.
-struct Line {
-    id: &'static str,
-    input: String,
-    answer: String,
-}
-
 #[test]
 fn every_bad_input_gets_its_answer_and_harms_nobody() {
     let Some(mut server) = Server::start("bad input") else { return };
@@ -51,10 +42,10 @@ fn every_bad_input_gets_its_answer_and_harms_nobody() {
     witness.works();
     let before = server.resident_bytes();
     let mut end_offsets = witness.end_offsets();
-    let mut lines = Vec::new();
+    let cases = table();
     let mut wrong = Vec::new();
 
-    for case in table() {
+    for case in &cases {
         let name = format!("{} {}", case.id, case.input);
         let begin = Instant::now();
         let answer = case.observe(server.kafka());
@@ -73,20 +64,14 @@ fn every_bad_input_gets_its_answer_and_harms_nobody() {
                 case.appended
             ));
         }
-        let answer = match now - end_offsets {
-            0 => answer,
-            appended => format!("{answer}, {appended} appended"),
-        };
         end_offsets = now;
-        lines.push(Line { id: case.id, input: case.input, answer });
     }
 
     let after = resident_bytes_at_rest(&server, before + GROWTH_BYTES_MAX);
     let peak = server.resident_bytes_peak();
-    println!("{}", table_text(&lines));
     println!(
         "{} cases; resident: {} MiB before, {} after, {} at most; slowest good round trip: {:?}",
-        lines.len(),
+        cases.len(),
         before >> 20,
         after >> 20,
         peak >> 20,
@@ -97,7 +82,6 @@ fn every_bad_input_gets_its_answer_and_harms_nobody() {
     assert!(peak < before + PEAK_GROWTH_BYTES_MAX, "memory grew from {before} to {peak} bytes");
     assert_only_one_connection_is_left(server.http());
     survives_a_restart(&mut server, witness, end_offsets);
-    assert_documented(&table_text(&lines));
 }
 
 /// The memory once it is below `enough`, or some time later: what the allocator holds goes back after half a minute of not being used.
@@ -185,42 +169,4 @@ fn table() -> Vec<Case> {
     // By number, in the order they were written.
     cases.sort_by_key(|case| case.id[1..].parse::<u32>().expect("B and a number"));
     cases
-}
-
-fn table_text(lines: &[Line]) -> String {
-    let mut text = String::from("| Case | Sent | Answer |\n|---|---|---|\n");
-    for Line { id, input, answer } in lines {
-        writeln!(text, "| {id} | {input} | {answer} |").expect("writing to a string");
-    }
-    text
-}
-
-/// Run with `UPDATE_DOCS=1` to write the table anew.
-fn assert_documented(table: &str) {
-    let path = document();
-    let text = std::fs::read_to_string(&path).expect("the document is there");
-    let expected = with_section(&text, "cases", table);
-    if is_updating_documents() {
-        std::fs::write(&path, &expected).expect("writable");
-    }
-    assert!(
-        std::fs::read_to_string(&path).expect("readable") == expected,
-        "docs/hostile-input.md is behind the table: run the tests of thalweg-testkit with UPDATE_DOCS=1"
-    );
-}
-
-fn document() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/hostile-input.md")
-}
-
-fn is_updating_documents() -> bool {
-    std::env::var_os("UPDATE_DOCS").is_some()
-}
-
-/// The document with what stands between two comments replaced.
-fn with_section(text: &str, name: &str, section: &str) -> String {
-    let (begin, end) = (format!("<!-- {name}: begin -->\n"), format!("<!-- {name}: end -->"));
-    let (before, rest) = text.split_once(&begin).expect("where the section begins");
-    let (_, after) = rest.split_once(&end).expect("where the section ends");
-    format!("{before}{begin}{section}{end}{after}")
 }

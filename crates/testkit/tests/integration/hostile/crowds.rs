@@ -3,7 +3,6 @@
 //! B4: a million pipelined requests. A2: clients that begin large requests and stop, and clients that ask for much and do not read.
 //! B49: floods of connections. Each crowd is there for a window of time in which the witness goes on with its round trips.
 
-use std::fmt::Write as _;
 use std::io::Write as _;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,7 +16,6 @@ use thalweg_testkit::Server;
 use crate::hostile::wire::{Arrival, Connection, PATIENCE, frame};
 use crate::hostile::witness::{VICTIM, Witness};
 use crate::hostile::words::{FETCH, fetch_request};
-use crate::hostile::{document, is_updating_documents, with_section};
 
 const MIB: usize = 1024 * 1024;
 
@@ -87,8 +85,12 @@ fn crowds_keep_to_the_servers_limits_and_leave_room_for_a_well_behaved_client() 
         seen.push((name, noticed));
     }
 
-    let table = table(&seen);
-    println!("{table}");
+    for (name, Seen { round_trips, median, p99, resident_bytes }) in &seen {
+        println!(
+            "{name}: {round_trips} round trips, median {median:?}, p99 {p99:?}, {} MiB resident",
+            resident_bytes >> 20
+        );
+    }
     for (name, Seen { median, resident_bytes, .. }) in &seen {
         let bound = SLOW.max(seen[0].1.median * SLOWER_MAX);
         assert!(*median <= bound, "{name}: {median:?} is more than {bound:?}");
@@ -96,10 +98,6 @@ fn crowds_keep_to_the_servers_limits_and_leave_room_for_a_well_behaved_client() 
             *resident_bytes <= resident_bytes_max,
             "{name}: {resident_bytes} bytes are more than {resident_bytes_max}"
         );
-    }
-    if is_updating_documents() {
-        let text = std::fs::read_to_string(document()).expect("the document is there");
-        std::fs::write(document(), with_section(&text, "crowds", &table)).expect("writable");
     }
 }
 
@@ -135,31 +133,6 @@ impl Seen {
             resident_bytes,
         }
     }
-}
-
-fn table(seen: &[(String, Seen)]) -> String {
-    let mut text = String::from(
-        "| Crowd | Round trips | Median | 99 of 100 within | Resident at most |\n|---|---|---|---|---|\n",
-    );
-    let build = if cfg!(debug_assertions) { "debug" } else { "release" };
-    for (name, Seen { round_trips, median, p99, resident_bytes }) in seen {
-        let milliseconds = |time: &Duration| format!("{:.1} ms", time.as_secs_f64() * 1e3);
-        writeln!(
-            text,
-            "| {name} | {round_trips} | {} | {} | {} MiB |",
-            milliseconds(median),
-            milliseconds(p99),
-            resident_bytes >> 20
-        )
-        .expect("writing to a string");
-    }
-    let processors = std::thread::available_parallelism().map_or(1, usize::from);
-    writeln!(
-        text,
-        "\nOn {processors} processors, shared by server, crowd and witness; {build} build."
-    )
-    .expect("writing to a string");
-    text
 }
 
 // ---- crowds ----

@@ -1,6 +1,5 @@
 //! What is done to the gRPC socket, and what a well-behaved client beside it notices.
 
-use std::fmt::Write as _;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
@@ -13,8 +12,8 @@ use thalweg_testkit::http2::abuses::ABUSES;
 use tokio::runtime::Runtime;
 use tonic::transport::Channel;
 
+use crate::hostile::resident_bytes_at_rest;
 use crate::hostile::wire::PATIENCE;
-use crate::hostile::{document, is_updating_documents, resident_bytes_at_rest, with_section};
 
 /// How much more the server may hold after all of it.
 const GROWTH_BYTES_MAX: u64 = 96 * 1024 * 1024;
@@ -72,7 +71,6 @@ fn every_abuse_of_http_2_ends_by_itself_and_harms_nobody() {
     }
     let alone = caller.take_p99();
     let before = server.resident_bytes();
-    let mut table = String::from("| Sent | Answer |\n|---|---|\n");
     let mut wrong = Vec::new();
     for abuse in ABUSES {
         let hostile = std::thread::spawn(move || {
@@ -92,8 +90,6 @@ fn every_abuse_of_http_2_ends_by_itself_and_harms_nobody() {
         if !abuse.expected.contains(&outcome.as_str()) {
             wrong.push(format!("{}: {outcome} (expected one of {:?})", abuse.what, abuse.expected));
         }
-        let answers = abuse.expected.join(", or ");
-        writeln!(table, "| {} | {answers} |", abuse.what).expect("writing to a string");
     }
     let beside = caller.take_p99();
     let after = resident_bytes_at_rest(&server, before + GROWTH_BYTES_MAX);
@@ -108,16 +104,6 @@ fn every_abuse_of_http_2_ends_by_itself_and_harms_nobody() {
     assert!(wrong.is_empty(), "{} wrong:\n{}", wrong.len(), wrong.join("\n"));
     assert!(after < before + GROWTH_BYTES_MAX, "memory grew from {before} to {after} bytes");
     assert!(peak < before + PEAK_GROWTH_BYTES_MAX, "memory grew from {before} to {peak} bytes");
-    let path = document();
-    let text = std::fs::read_to_string(&path).expect("the document is there");
-    if is_updating_documents() {
-        std::fs::write(&path, with_section(&text, "http2", &table)).expect("writable");
-    } else {
-        assert!(
-            text == with_section(&text, "http2", &table),
-            "docs/hostile-input.md is behind the table: UPDATE_DOCS=1"
-        );
-    }
 }
 
 #[test]
