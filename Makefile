@@ -1,52 +1,56 @@
-# The entry points. Each is a short call; what it does is in scripts/ or in cargo.
+# The entry points. The work is done in scripts/ or by cargo.
 # A Rust toolchain that is installed but not in PATH is found too.
 export PATH := $(PATH):$(HOME)/.cargo/bin
 
 .DEFAULT_GOAL := help
-.PHONY: help build run test check fix fuzz bench doc soak image up down test-containers
+.PHONY: help build dist run test check fix fuzz bench doc soak image up down test-containers
 
 help: ## Show this list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' Makefile
 
-build: ## Build the binary, optimised: target/release/thalweg.
-	cargo build --release -p thalweg
-
-run: ## Build, start the whole system, move a real file through it, leave it running.
+run: ## Build without optimisation and start a server to try.
 	scripts/demo
 
-test: ## Run all tests, those with real client programs included.
+build: ## Build the optimised binary, target/release/thalweg.
+	scripts/install-build-tools
+	cargo build --release --locked -p thalweg
+
+dist: ## Pack the optimised binary as a .tar.gz in target/dist.
+	scripts/dist
+
+test: ## Run all tests, including those with real Kafka clients.
 	scripts/test
 
-check: ## Check form, layers, lints and docs; changes nothing.
+check: ## Check formatting, layers, lints and docs.
 	cargo fmt --all -- --check
 	cargo xtask layers
 	cargo xtask tidy
 	scripts/build-all
 
-fix: ## Format, and apply the lints' own suggestions.
+fix: ## Format the code and apply clippy's suggestions.
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
-fuzz: ## Fuzz one target, guided by coverage: make fuzz TARGET=name SECONDS=60; TARGET=all for each.
+fuzz: ## Fuzz TARGET=name (or all) for SECONDS=60.
 	scripts/fuzz $(or $(TARGET),list) $(SECONDS)
 
-bench: ## Measure a fresh system beside Apache Kafka: rates, latency, CPU, memory, ratios.
+bench: ## Measure throughput, latency and CPU beside Apache Kafka.
 	scripts/bench
 
 doc: ## Build the API documentation.
 	cargo doc --workspace --no-deps
 
-soak: ## Run simulated clusters on new seeds for SECONDS (default 600).
+soak: ## Run the simulators for SECONDS=600, then the slow tests.
 	scripts/soak $(SECONDS)
 
 image: ## Build the container image thalweg:latest.
 	scripts/cluster image
 
-up: ## Bring up a whole cluster in containers: Kafka on 9092, gRPC on 50051.
+up: ## Start a cluster in containers, with Kafka on port 9092.
 	scripts/cluster up
 
-down: ## Stop that cluster; what it stored is kept.
+down: ## Stop that cluster and keep its data.
 	scripts/cluster down
 
-test-containers: ## Try the cluster in containers from outside: break, scale, restart it under load.
+test-containers: ## Break, scale and restart a container cluster under load.
 	scripts/test-containers

@@ -1,7 +1,11 @@
-//! What the documents tell a reader to type: their blocks of code, in order, for tests that type it.
+//! The code blocks of the documents, for tests that run them.
+
+mod shell;
 
 use std::fs;
 use std::path::{Path, PathBuf};
+
+pub use shell::Shell;
 
 /// A fenced block.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,7 +39,19 @@ pub fn read(path: &str) -> String {
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-pub(crate) fn repository() -> PathBuf {
+/// The blocks of a document that have `tag` after their language, as one script.
+///
+/// # Panics
+/// If there are none.
+pub fn script(path: &str, tag: &str) -> String {
+    let tagged = blocks(&read(path)).into_iter().filter(|block| block.has(tag));
+    let script: String = tagged.map(|block| block.text).collect();
+    assert!(!script.is_empty(), "{path} has no block tagged {tag}");
+    script
+}
+
+/// The root of the checkout.
+pub fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 

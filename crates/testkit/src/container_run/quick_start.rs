@@ -45,6 +45,8 @@ pub fn quick_start(image: &str) {
     // Also when a command fails.
     let _gone_at_the_end = Leftovers { image };
     let directory = TempDir::new().expect("a temporary directory");
+    fs::write(directory.path().join("compose.dev.yaml"), read("deploy/compose.dev.yaml"))
+        .expect("it is writable");
     let blocks = blocks(&read("docs/quickstart.md"));
     for (words, _) in SHOWN {
         let is_run = |block: &Block| block.file.is_none() && block.text.contains(words);
@@ -75,13 +77,18 @@ fn run(block: &Block, image: &str, directory: &TempDir) {
     let place = if is_of_the_clone { root.as_path() } else { directory.path() };
     let path =
         format!("{}:{}", clients_directory().display(), env::var("PATH").unwrap_or_default());
-    let text = block.text.replace("thalweg:latest", image).replace("thalweg-single", PROJECT);
+    let text = block
+        .text
+        .replace("thalweg:latest", image)
+        .replace("thalweg-single", PROJECT)
+        .replace("docker compose", compose());
     let mut command = Command::new("bash");
     command
         .args(["-euo", "pipefail", "-c", &text])
         .current_dir(place)
         .env("PATH", path)
         .env("THALWEG_PROJECT", PROJECT)
+        .env("COMPOSE_PROJECT_NAME", PROJECT)
         .env("THALWEG_IMAGE", image);
     let printed = finish_within(&mut command, b"", PATIENCE).expect_success();
     for (words, shown) in SHOWN.iter().filter(|(words, _)| block.text.contains(words)) {
@@ -96,6 +103,16 @@ fn run(block: &Block, image: &str, directory: &TempDir) {
     eprintln!("line {}: done", block.line);
 }
 
+/// The generation of Compose that is installed.
+fn compose() -> &'static str {
+    let plugin = Command::new("docker").args(["compose", "version"]).output();
+    if plugin.is_ok_and(|output| output.status.success()) {
+        "docker compose"
+    } else {
+        "docker-compose"
+    }
+}
+
 struct Leftovers<'a> {
     image: &'a str,
 }
@@ -108,5 +125,7 @@ impl Drop for Leftovers<'_> {
             .env("THALWEG_PROJECT", PROJECT)
             .env("THALWEG_IMAGE", self.image)
             .output();
+        let volume = format!("{PROJECT}_thalweg");
+        let _ = Command::new("docker").args(["volume", "rm", &volume]).output();
     }
 }

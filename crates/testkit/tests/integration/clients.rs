@@ -2,13 +2,13 @@
 //! through the other protocol, and after a crash.
 
 mod diagnoses;
+mod examples;
 mod gateways;
 mod groups;
 mod grpc;
 mod kafka;
 mod kcat;
 mod kill_loop;
-mod readme;
 mod recompression;
 mod restart;
 

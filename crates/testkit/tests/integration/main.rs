@@ -5,5 +5,6 @@ mod cluster;
 mod cost;
 mod disks;
 mod hostile;
+mod installation;
 mod likeness;
 mod releases;

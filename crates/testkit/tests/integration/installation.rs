@@ -1,0 +1,104 @@
+//! Every way to install and start the program in docs/install.md, run outside the checkout.
+
+use std::fs;
+use std::time::Duration;
+
+use thalweg_testkit::documents::{Shell, repository, script};
+
+const PAGE: &str = "docs/install.md";
+
+/// Puts the archive of `make dist` into the shell's directory.
+fn pack(shell: &Shell) {
+    let dist = repository().join("scripts/dist");
+    let variables = [("DIST", dist.as_os_str()), ("THALWEG_BINARY", shell.program().as_os_str())];
+    shell.run(r#"umask 077; "$DIST" "$PWD""#, &variables);
+}
+
+#[test]
+fn the_archive_installs_a_program_that_serves_with_completions_and_licence() {
+    let Some(shell) = Shell::open("the archive") else { return };
+    pack(&shell);
+
+    let checks = r#"
+        test "$(command -v thalweg)" = ~/.local/bin/thalweg
+        test "$(readelf --sections ~/.local/bin/thalweg | grep -c symtab)" = 0
+        test "$(tar -tvf thalweg-*.tar.gz | grep -vc '^-rw.r-.r-. root/root')" = 0
+        . ~/.local/share/bash-completion/completions/thalweg
+        complete -p thalweg"#;
+    let commands = script(PAGE, "archive") + &script(PAGE, "standalone") + checks;
+    let printed = shell.run(&commands, &[("HOME", shell.directory().as_os_str())]);
+
+    assert!(printed.contains("\nhello\n"), "{printed}");
+    for (file, text) in [
+        ("share/doc/thalweg/LICENSE", "Apache License"),
+        ("share/zsh/site-functions/_thalweg", "#compdef thalweg"),
+        ("share/fish/vendor_completions.d/thalweg.fish", "complete -c thalweg"),
+        ("lib/systemd/system/thalweg@.service", "ExecStart="),
+    ] {
+        let content = fs::read_to_string(shell.directory().join(".local").join(file)).unwrap();
+        assert!(content.contains(text), "{file}");
+    }
+    let example = ".local/share/doc/thalweg/standalone.toml";
+    let settings = shell.run(&format!("thalweg standalone --config {example} --print-config"), &[]);
+    assert!(settings.contains("/var/lib/thalweg/standalone"), "{settings}");
+}
+
+#[test]
+fn the_cluster_of_processes_stores_and_returns_records() {
+    let Some(shell) = Shell::open("a cluster of processes") else { return };
+    let printed = shell.run(&script(PAGE, "cluster"), &[]);
+    assert!(printed.contains("\n1000\n"), "{printed}");
+}
+
+#[test]
+#[ignore = "compiles the last commit from nothing, optimised; part of make soak"]
+fn cargo_installs_a_program_that_serves() {
+    let Some(shell) = Shell::open("cargo install") else { return };
+    let shell = shell.with_patience(Duration::from_secs(2 * 3600));
+    let url = format!("file://{}", repository().canonicalize().unwrap().display());
+    let prepare = r#"
+        unset RUSTC_WORKSPACE_WRAPPER CARGO_TARGET_DIR
+        export CARGO_INSTALL_ROOT="$PWD" PATH="$PWD/bin:$PATH"
+    "#;
+
+    let commands = [prepare, &script(PAGE, "cargo"), &script(PAGE, "standalone")].concat();
+    let printed = shell.run(&commands, &[("REPOSITORY", url.as_ref())]);
+
+    assert!(shell.directory().join("bin/thalweg").exists());
+    assert!(printed.contains("\nhello\n"), "{printed}");
+}
+
+#[test]
+#[ignore = "boots Debian in a container, which needs root; part of make soak"]
+fn systemd_restarts_the_service_after_a_crash_but_not_with_invalid_settings() {
+    let Some(shell) = Shell::open("the systemd unit") else { return };
+    let shell = shell.with_patience(Duration::from_secs(900));
+    pack(&shell);
+    let trial = r#"
+        show() { systemctl show --value --property "$1" thalweg@standalone; }
+        echo kept | thalweg produce orders --create-topic
+        echo "owner: $(stat -c %U /var/lib/thalweg/standalone)"
+        kill -KILL "$(show MainPID)"
+        until [ "$(show NRestarts)" = 1 ] && thalweg health; do sleep 1; done
+        echo "after a crash: $(thalweg consume orders --from earliest)"
+        systemctl stop thalweg@standalone
+        echo "stop: $(show Result)"
+        echo 'adress = 1' >>/etc/thalweg/standalone.toml
+        systemctl start thalweg@standalone || true
+        sleep 5
+        echo "invalid settings: $(show ActiveState), $(show NRestarts) restarts"
+    "#;
+    fs::write(shell.directory().join("trial"), script(PAGE, "systemd") + trial).unwrap();
+
+    let boot = repository().join("scripts/lib/with-systemd");
+    let printed = shell.run(r#""$BOOT" <trial"#, &[("BOOT", boot.as_os_str())]);
+
+    for line in [
+        "owner: thalweg",
+        "after a crash: kept",
+        "stop: success",
+        "invalid settings: failed, 0 restarts",
+    ] {
+        assert!(printed.contains(line), "{line:?} is not in:\n{printed}");
+    }
+}
