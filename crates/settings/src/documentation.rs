@@ -47,7 +47,8 @@ fn row(key: &Key) -> String {
             )
         }
     };
-    let kafka = key.broker_config.map(|name| format!(" Kafka's `{name}`.")).unwrap_or_default();
+    let kafka =
+        key.broker_config.map(|name| format!(" Broker config `{name}`.")).unwrap_or_default();
     let cluster = if key.in_cluster_only { " Not read by `standalone`." } else { "" };
     let allowed = check::allowed(key.kind);
     format!("| `{}` | {default} | {allowed} | {}{kafka}{cluster} |", key.path, key.doc)

@@ -350,7 +350,7 @@ fn note_undecided(
             // One leader wrote one batch at one place: this is then the one that the segment has already.
             let is_other = log.epoch_at(base_offset) != Some(leader_epoch);
             if to == Some(base_offset) && is_below && is_other {
-                return Err(format!("its truncation to {base_offset} is not remembered"));
+                return Err(format!("no truncation to offset {base_offset} is recorded"));
             }
         }
         EntryKind::EpochStart { .. } | EntryKind::LogStart { .. } => {}

@@ -164,3 +164,32 @@ fn wrong_usage_is_refused_with_exit_code_two() {
         assert_eq!(error.exit_code(), 2, "{line}: {error}");
     }
 }
+
+/// Covers the commands that no test can run as written, such as the recovery steps with their placeholders.
+#[test]
+fn documents_name_only_commands_and_flags_that_exist() {
+    let mut root = Cli::command();
+    root.build();
+    let mut checked = 0;
+    for page in std::fs::read_dir(thalweg_testkit::documents::repository().join("docs")).unwrap() {
+        let text = std::fs::read_to_string(page.unwrap().path()).unwrap_or_default();
+        let pieces = text
+            .split(['\n', '`', '|', ';'])
+            .map(|piece| piece.trim().trim_start_matches("scripts/"));
+        for line in pieces.filter_map(|piece| piece.strip_prefix("thalweg ")) {
+            let mut command = &root;
+            for word in line.split_whitespace() {
+                if let Some(flag) = word.strip_prefix("--") {
+                    assert!(
+                        command.get_arguments().any(|known| known.get_long() == Some(flag)),
+                        "{line}"
+                    );
+                } else if command.has_subcommands() && word.starts_with(char::is_lowercase) {
+                    command = command.find_subcommand(word).unwrap_or_else(|| panic!("{line}"));
+                }
+            }
+            checked += 1;
+        }
+    }
+    assert!(checked > 50, "{checked}");
+}

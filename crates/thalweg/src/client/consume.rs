@@ -53,12 +53,12 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Consume) -> Result<(),
 
     let received = receive(&server, start, granted, messages).await;
     let written =
-        writing.join().map_err(|_| Failure::Protocol("the output thread panicked".to_owned()))?;
+        writing.join().map_err(|_| Failure::Incomplete("the output thread panicked".to_owned()))?;
     // The writer's end is the better story: a stream also ends because the writer had enough.
     match written {
         Ok(true) => Ok(()),
         Ok(false) => received.and_then(|()| {
-            Err(Failure::Protocol("the stream ended before all records were received".to_owned()))
+            Err(Failure::Incomplete("the stream ended before all records were received".to_owned()))
         }),
         Err(failure) => Err(failure),
     }

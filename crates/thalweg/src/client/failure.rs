@@ -35,6 +35,9 @@ pub(crate) enum Failure {
     /// The server answered something that makes no sense.
     #[error("unexpected response: {0}")]
     Protocol(String),
+    /// The command ended before its work was done.
+    #[error("{0}")]
+    Incomplete(String),
     /// Stored records that cannot be read.
     #[error("{0}")]
     Records(String),

@@ -118,7 +118,7 @@ fn all_listed(listed: &proto::ListGroupsResponse) -> Result<(), Failure> {
     }
     match listed.unreached.len() {
         0 => Ok(()),
-        count => Err(Failure::Protocol(format!("{count} coordinators did not respond"))),
+        count => Err(Failure::Incomplete(format!("{count} coordinators did not respond"))),
     }
 }
 

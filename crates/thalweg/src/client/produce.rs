@@ -80,8 +80,9 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Produce) -> Result<(),
             return Err(failure);
         }
     };
-    let packed =
-        packing.join().map_err(|_| Failure::Protocol("the batching thread panicked".to_owned()))?;
+    let packed = packing
+        .join()
+        .map_err(|_| Failure::Incomplete("the batching thread panicked".to_owned()))?;
     report(&arguments, &totals, started)?;
     packed.map_err(|error| named(error, arguments.file.as_deref()))
 }

@@ -189,9 +189,9 @@ fn read_cut(
         cut::Found::Nothing => Ok(None),
         cut::Found::Cut { to, is_settled } if to.id == id => Ok(Some((*to, is_settled))),
         cut::Found::Cut { .. } => {
-            Err(FolderError::damaged(id, "truncation is of another partition"))
+            Err(FolderError::damaged(id, "the truncation file belongs to another partition"))
         }
-        cut::Found::Damaged => Err(FolderError::damaged(id, "truncation is damaged")),
+        cut::Found::Damaged => Err(FolderError::damaged(id, "the truncation file is damaged")),
     }
 }
 
@@ -324,7 +324,7 @@ impl Opening<'_> {
         if end < next_offset {
             let base_offset = segment.base_offset;
             let reason = format!(
-                "segment {base_offset} ends at {end} and the next one is {next_offset}: what was between them is missing"
+                "segment {base_offset} ends at {end} and the next one is {next_offset}: the records between them are missing"
             );
             return Err(FolderError::damaged(self.id, reason));
         }
@@ -403,8 +403,10 @@ impl Opening<'_> {
             return Ok(());
         }
         if self.found.log_end().is_some_and(|end| end != base_offset) {
-            let reason =
-                format!("segment {base_offset} does not follow on {:?}", self.found.log_end());
+            let reason = format!(
+                "segment {base_offset} does not start at the previous end offset, {:?}",
+                self.found.log_end()
+            );
             return Err(FolderError::damaged(self.id, reason));
         }
         let mut scanned = self.read_batches(&segment, start)?;
@@ -412,7 +414,7 @@ impl Opening<'_> {
             && scanned.facts.next_offset != next
         {
             let reason = format!(
-                "segment {base_offset} is damaged at byte {} and others follow",
+                "segment {base_offset} is damaged at byte {} and is not the last segment",
                 scanned.facts.size_bytes
             );
             return Err(FolderError::damaged(self.id, reason));
@@ -483,8 +485,10 @@ impl Opening<'_> {
             return Ok(());
         };
         if end < checkpoint.active.next_offset {
-            let reason =
-                format!("ends at {end}, was durable up to {}", checkpoint.active.next_offset);
+            let reason = format!(
+                "the log ends at offset {end}, but was durable up to {}",
+                checkpoint.active.next_offset
+            );
             return Err(FolderError::damaged(self.id, reason));
         }
         Ok(())

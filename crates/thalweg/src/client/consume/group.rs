@@ -51,7 +51,7 @@ pub(super) async fn run(server: &Server, arguments: &Consume, group: &str) -> Re
             interrupt = tokio::signal::ctrl_c() => { interrupt?; break }
         };
         let Some(message) = message else {
-            return Err(Failure::Protocol("the server ended the stream".to_owned()));
+            return Err(Failure::Incomplete("the server ended the stream".to_owned()));
         };
         match message.message {
             Some(Told::Assigned(assigned)) => writer.begin_at(assigned),

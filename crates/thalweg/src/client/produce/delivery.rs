@@ -216,7 +216,7 @@ impl<'a> Delivery<'a> {
             biased;
             answer = stream.answers.message() => match answer {
                 Ok(Some(answer)) => Ok(Event::Answered(Box::new(answer))),
-                Ok(None) => Err(Broken::Retry(Failure::Protocol("the server ended the stream".to_owned()))),
+                Ok(None) => Err(Broken::Retry(Failure::Incomplete("the server ended the stream".to_owned()))),
                 Err(status) => Err(self.broken_by(status)),
             },
             // A request that is not taken any more shows in the answers.
@@ -306,7 +306,7 @@ impl<'a> Delivery<'a> {
     }
 
     fn out_of_time(&self) -> Failure {
-        self.given_up(&Failure::Protocol("the request timed out".to_owned()))
+        self.given_up(&Failure::Incomplete("the request timed out".to_owned()))
     }
 
     fn given_up(&self, last: &Failure) -> Failure {

@@ -36,7 +36,7 @@ fn presence(facts: &Facts, findings: &mut Vec<Finding>) {
     if !missed.is_empty() {
         findings.push(Finding::error(
             "brokers",
-            format!("brokers {} are offline and hold replicas", named(&missed)),
+            format!("offline brokers with replicas: {}", named(&missed)),
             "restart them; if their disks are lost, run `thalweg cluster reassign --empty-broker \
              ID`, then `thalweg cluster unregister-broker ID`",
         ));
@@ -45,7 +45,7 @@ fn presence(facts: &Facts, findings: &mut Vec<Finding>) {
     if !empty.is_empty() {
         findings.push(Finding::note(
             "brokers",
-            format!("brokers {} are offline and hold no replicas", named(&empty)),
+            format!("offline brokers without replicas: {}", named(&empty)),
             "if they will not return, run `thalweg cluster unregister-broker ID`",
         ));
     }
