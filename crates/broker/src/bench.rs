@@ -202,6 +202,7 @@ pub(crate) fn image(topics: &[(&str, i32)]) -> Image {
         broker_epoch: Some(BrokerEpoch(1)),
         endpoints: Vec::new(),
         rack: None,
+        features: thalweg_metadata_core::SupportedFeatures::known(),
         fenced: false,
         shutting_down_at: None,
     };

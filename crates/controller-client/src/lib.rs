@@ -180,6 +180,7 @@ impl ControllerClient {
             previous_broker_epoch: node.previous_broker_epoch.map(|epoch| epoch.0),
             endpoints: node.endpoints.iter().map(codec::endpoint_to_proto).collect(),
             rack: node.rack,
+            features: codec::features_to_proto(&thalweg_metadata_feed::own_features()),
             suspect: node.suspect.iter().map(replicas::topic_id_partition).collect(),
         };
         let answer = self.client.clone().register_node(request).await?.into_inner();

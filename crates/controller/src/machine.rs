@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use parking_lot::Mutex;
-use thalweg_metadata_core::{Image, Key, Position, Record};
+use thalweg_metadata_core::{Image, Key, Position, Record, SupportedFeatures};
 use thalweg_metadata_feed::{Feed, Publisher, decode_record, encode_record};
 use thalweg_raft::{CorruptState, KvChange, StateMachine};
 use thalweg_types::{ControllerEpoch, LogIndex};
@@ -28,19 +28,25 @@ const POSITION_BYTES: usize = 16;
 pub(crate) struct State {
     pub(crate) feed: Feed,
     pub(crate) history: Arc<Mutex<History>>,
+    /// The levels at which this controller can apply facts.
+    pub(crate) features: SupportedFeatures,
 }
 
 /// Owned by the quorum.
 pub(crate) struct Machine {
     publisher: Publisher,
+    features: SupportedFeatures,
     history: Arc<Mutex<History>>,
 }
 
 impl Machine {
-    pub(crate) fn new() -> (Self, State) {
+    pub(crate) fn new(features: SupportedFeatures) -> (Self, State) {
         let (feed, publisher) = Feed::manual(Image::default());
         let history = Arc::new(Mutex::new(History::default()));
-        (Self { publisher, history: Arc::clone(&history) }, State { feed, history })
+        (
+            Self { publisher, features: features.clone(), history: Arc::clone(&history) },
+            State { feed, history, features },
+        )
     }
 }
 
@@ -67,8 +73,8 @@ impl StateMachine for Machine {
         Ok(())
     }
 
-    /// Panics on a fact that this build cannot read: it must not go on with a state that lacks a committed fact, and the quorum stops with
-    /// this task.
+    /// Panics on a fact that this build cannot read or a level that it does not support, before anything of the entry is stored. The quorum
+    /// member stops with this task: it must not continue with a state that it has misread.
     fn apply(&mut self, at: thalweg_raft::Position, facts: &[Bytes]) -> Vec<KvChange> {
         let position = Position {
             index: at.index,
@@ -88,7 +94,11 @@ impl StateMachine for Machine {
         history.push(position, records.clone(), facts.iter().map(Bytes::len).sum());
         self.publisher.apply(position, records);
         drop(history);
-        kv_changes(&self.publisher.image(), &keys)
+        let image = self.publisher.image();
+        if let Err(error) = image.check_build(&self.features) {
+            panic!("cannot apply the metadata log at index {}: {error}", at.index);
+        }
+        kv_changes(&image, &keys)
     }
 }
 

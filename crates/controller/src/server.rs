@@ -1,5 +1,6 @@
 //! The gRPC face: translate, call, translate.
 
+mod features;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod hold;
@@ -53,6 +54,8 @@ pub struct Server {
     failed: Arc<Mutex<BTreeSet<NodeId>>>,
     /// Sessions whose nodes were asked to stop. Kept in memory: who asks does so until the node is gone.
     stop_requests: Arc<Mutex<BTreeMap<NodeId, BrokerEpoch>>>,
+    /// Held while a voter is added or a feature level changes, because each checks the other.
+    compatibility: Arc<tokio::sync::Mutex<()>>,
     /// Numbers the streams that hold sessions.
     holds: Arc<AtomicU64>,
     /// Whether what this controller knows can be taken for current.
@@ -81,6 +84,7 @@ impl Server {
             full: Arc::default(),
             failed: Arc::default(),
             stop_requests: Arc::default(),
+            compatibility: Arc::default(),
             holds: Arc::default(),
             in_touch,
             stop,
@@ -392,17 +396,7 @@ impl Controller for Server {
         &self,
         request: Request<proto::UpdateFeaturesRequest>,
     ) -> Result<Response<proto::UpdateFeaturesResponse>, Status> {
-        let request = request.into_inner();
-        let validate_only = request.validate_only;
-        let updates = translate::feature_updates(request.updates)?;
-        let told = updates.clone();
-        let decide = move |image: &Image| image.decide_update_features(&updates, validate_only);
-        let decided = self.calls.decide(decide).await;
-        let (index, ()) = decided.map_err(|error| self.status(error))?;
-        if !validate_only {
-            tracing::info!(updates = ?told, "feature levels updated");
-        }
-        Ok(Response::new(proto::UpdateFeaturesResponse { index: index.0 }))
+        features::update(self, request.into_inner()).await.map(Response::new)
     }
 
     async fn allocate_producer_ids(
@@ -442,8 +436,15 @@ impl Controller for Server {
             };
             self.calls.decide(is_free).await.map_err(|error| self.status(error))?;
         }
+        let exclusive = Arc::clone(&self.compatibility).try_lock_owned();
+        let exclusive = exclusive.map_err(|_| quorum::refused(ChangeError::UnderWay))?;
+        features::check_new_voter(self, &endpoint).await?;
         let changing = self.quorum.clone();
-        let added = in_full(async move { changing.add_voter(node_id, &endpoint).await }).await;
+        let add = async move {
+            let _exclusive = exclusive;
+            changing.add_voter(node_id, &endpoint).await
+        };
+        let added = in_full(add).await;
         added.map_err(|error| self.with_hint(quorum::refused(error)))?;
         tracing::info!(node_id, "controller added to the quorum as a voter");
         Ok(Response::new(proto::AddVoterResponse {}))

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use thalweg_env::fs::Fs;
 use thalweg_env::{Clock, Random, SystemClock};
-use thalweg_metadata_core::{Image, Policy, SessionTiming, StaticConfigs};
-use thalweg_metadata_feed::Feed;
+use thalweg_metadata_core::{Image, Policy, SessionTiming, StaticConfigs, SupportedFeatures};
+use thalweg_metadata_feed::{Feed, own_features};
 use thalweg_proto::internal::controller::v1::controller_server::ControllerServer;
 use thalweg_proto::internal::raft::v1::raft_server::RaftServer;
 use thalweg_raft::{Leadership, Quorum, QuorumOptions, Voter};
@@ -62,6 +62,8 @@ pub struct ControllerOptions {
     pub voters: Vec<Voter>,
     /// What is balanced without being asked; `None`: nothing.
     pub balancing: Option<Balancing>,
+    /// The feature levels that this controller supports.
+    pub features: SupportedFeatures,
 }
 
 impl ControllerOptions {
@@ -78,6 +80,7 @@ impl ControllerOptions {
             clock: Arc::new(SystemClock::new()),
             voters: Vec::new(),
             balancing: None,
+            features: own_features(),
         }
     }
 
@@ -98,6 +101,8 @@ pub enum StartError {
     Quorum(#[from] thalweg_raft::StartError),
     #[error("the controller could not become active: {0}")]
     Activation(String),
+    #[error(transparent)]
+    Incompatible(thalweg_metadata_core::Error),
 }
 
 /// A running controller. Dropping it stops it without waiting.
@@ -152,12 +157,17 @@ impl Controller {
     /// Starts the controller. A quorum of one takes up work, a new directory as a new cluster, and calls can be served on return. One of
     /// several returns at once: it must be served for the others to find it, and takes part when [`Handle::join`] has ended.
     pub async fn start(options: ControllerOptions) -> Result<Handle, StartError> {
-        let (machine, state) = Machine::new();
+        let (machine, state) = Machine::new(options.features);
         let is_alone = options.voters.is_empty();
         let quorum = match is_alone {
             true => Quorum::start(options.quorum, machine).await?,
             false => Quorum::open(options.quorum, machine, GrpcTransport::default()).await?,
         };
+        let compatible = state.feed.image().check_build(&state.features);
+        if let Err(error) = compatible {
+            quorum.shutdown().await;
+            return Err(StartError::Incompatible(error));
+        }
         let quorum = Arc::new(quorum);
         let policy = Arc::new(Policy { settings: options.configs, ..Policy::default() });
         let (calls, active) = Active::new(

@@ -198,6 +198,7 @@ impl Active {
         self.quorum.ensure_linearizable().await?;
         let new_cluster_id = ClusterId(Uuid::from_random_bits(self.random.next_u128()));
         let decision = self.state.feed.image().decide_activate(new_cluster_id, &self.policy);
+        self.state.feed.image().check_levels(&decision.records)?;
         // Facts about one partition each: of very many, some may come later than others.
         for facts in proposals(decision.records.iter().map(encode_record)) {
             self.quorum.propose(facts).await?;
@@ -274,6 +275,8 @@ impl Active {
         if records.is_empty() {
             return Ok(self.state.feed.image().position().index);
         }
+        // Decisions check this for each item. One that forgets must not stop the nodes that cannot read its facts.
+        self.state.feed.image().check_levels(records)?;
         let facts = records.iter().map(encode_record).collect();
         Ok(self.quorum.propose(facts).await?)
     }

@@ -8,7 +8,7 @@ use thalweg_coordinator_runtime::Lease;
 use thalweg_env::{SeededRandom, SystemClock};
 use thalweg_group_core::GroupConfig;
 use thalweg_metadata_core::{
-    Image, LeaderRecovery, NodeRole, Partition, Position, Record, Registration,
+    Image, LeaderRecovery, NodeRole, Partition, Position, Record, Registration, SupportedFeatures,
 };
 use thalweg_metadata_feed::Feed;
 use thalweg_rpc::channel;
@@ -50,6 +50,7 @@ pub(crate) fn image() -> Image {
         broker_epoch: Some(BrokerEpoch(1)),
         endpoints: Vec::new(),
         rack: None,
+        features: SupportedFeatures::known(),
         fenced: false,
         shutting_down_at: None,
     };

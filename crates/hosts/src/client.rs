@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use thalweg_metadata_feed::{Feed, FeedOptions, controllers};
+use thalweg_metadata_feed::codec::features_to_proto;
+use thalweg_metadata_feed::{Feed, FeedOptions, controllers, own_features};
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_proto::internal::controller::v1::controller_client::ControllerClient;
 use thalweg_proto::internal::metadata::v1 as metadata;
@@ -88,6 +89,7 @@ async fn beat(
 
 fn registration(life: u8) -> proto::RegisterNodeRequest {
     proto::RegisterNodeRequest {
+        features: features_to_proto(&own_features()),
         role: metadata::NodeRole::Broker.into(),
         dir_id: Bytes::from(vec![1; 16]),
         incarnation: Bytes::from(vec![life.max(1); 16]),

@@ -19,7 +19,11 @@ const UPGRADE_TYPE_SINCE: i16 = 1;
 
 /// What this build can do, and what of it is on.
 pub fn features(image: &Image) -> Features {
-    let supported = FEATURES.iter().map(|it| (it.name, it.level_min, it.level_max));
+    let own = thalweg_metadata_feed::own_features();
+    let supported = FEATURES.iter().map(|feature| {
+        let (min, max) = own.levels(feature.name).into_inner();
+        (feature.name, min, max)
+    });
     let finalized = image.features().map(|(name, level)| (name.to_owned(), level));
     Features {
         supported: supported.collect(),

@@ -2,7 +2,7 @@
 
 use thalweg_metadata_core::{
     Endpoint, Image, LeaderRecovery, NodeRole, Partition as State, Position, Record,
-    Registration as Node,
+    Registration as Node, SupportedFeatures,
 };
 use thalweg_types::{
     BrokerEpoch, CoordinatorEpoch, DirId, Durability, IncarnationId, LeaderEpoch, NodeId,
@@ -71,6 +71,7 @@ fn node(id: i32, role: NodeRole, fenced: bool) -> Node {
         broker_epoch: Some(BrokerEpoch(1)),
         endpoints: vec![endpoint],
         rack: None,
+        features: SupportedFeatures::known(),
         fenced,
         shutting_down_at: None,
     }

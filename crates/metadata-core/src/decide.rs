@@ -18,7 +18,7 @@ mod topics;
 pub use alter_partition::AlterPartition;
 pub use balancing::{BalanceLimits, Balanced, Pause};
 pub use configs::{AlterConfigs, AlteredResource, ConfigAlteration, ConfigChange, ConfigTarget};
-pub use features::FeatureUpdate;
+pub use features::{FeatureUpdate, QuorumSupport};
 pub use leaders::{Candidate, ElectUnclean, ElectedUnclean, PartitionReference};
 pub use nodes::{Heartbeat, HeartbeatAnswer, LostDisk, RegisterNode, Registered};
 pub use producer_ids::{PRODUCER_ID_BLOCK_COUNT, ProducerIdBlock};

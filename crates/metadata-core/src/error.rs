@@ -7,6 +7,11 @@ use thalweg_types::{
 
 use crate::config::InvalidConfig;
 use crate::decide::{ConfigTarget, LostDisk};
+use crate::features::RequiredLevel;
+use crate::record::NodeRole;
+
+/// Holdouts that one message names.
+const HOLDOUTS_SHOWN_MAX: usize = 20;
 
 /// Refusal of one request, or of one item of a request with several.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -128,6 +133,17 @@ pub enum Error {
     // Features
     #[error("feature {name:?}: {reason}")]
     InvalidFeature { name: String, reason: FeatureRefusal },
+    #[error(
+        "the cluster runs feature {name} at level {level}, but the node supports only levels {min} \
+         to {max}: run a release that supports level {level}"
+    )]
+    IncompatibleBuild { name: String, level: i16, min: i16, max: i16 },
+    #[error(
+        "{subject} needs feature {feature} at level {level}: upgrade every node, then run `thalweg \
+         cluster features {feature}={level}`",
+        subject = .0.subject, feature = .0.feature, level = .0.level
+    )]
+    LevelTooLow(RequiredLevel),
 
     // Configs
     #[error(transparent)]
@@ -153,6 +169,35 @@ pub enum FeatureRefusal {
     Higher { level: i16, current: i16 },
     #[error("listed more than once in the request")]
     Repeated,
+    #[error("its level cannot be lowered, because stored data may depend on it")]
+    Irreversible,
+    #[error(
+        "level {level} is not known to be supported by {}. Upgrade and start these nodes, or remove \
+         them. Restart a node that was upgraded before the controllers",
+        Holdout::list(holdouts)
+    )]
+    NotSupportedByAll { level: i16, holdouts: Vec<Holdout> },
+}
+
+/// A node or voter that keeps a feature from changing its level.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum Holdout {
+    #[error("controller {0}")]
+    Controller(u64),
+    #[error("controller {0} (unreachable)")]
+    UnreachableController(u64),
+    #[error("{0} {1}")]
+    Node(NodeRole, NodeId),
+}
+
+impl Holdout {
+    fn list(all: &[Self]) -> String {
+        let shown: Vec<_> = all.iter().take(HOLDOUTS_SHOWN_MAX).map(Self::to_string).collect();
+        match all.len() - shown.len() {
+            0 => shown.join(", "),
+            more => format!("{} and {more} more", shown.join(", ")),
+        }
+    }
 }
 
 impl Error {
@@ -175,6 +220,9 @@ impl Error {
             Self::ControllerBehind => ErrorCode::NotController,
             Self::FencedLeaderEpoch { .. } => ErrorCode::FencedLeaderEpoch,
             Self::StalePartitionEpoch { .. } => ErrorCode::InvalidUpdateVersion,
+            // Not Kafka's UNSUPPORTED_VERSION: coordinators and gateways of release 0.1.0 would retry that for ever.
+            Self::IncompatibleBuild { .. } => ErrorCode::InvalidRegistration,
+            Self::LevelTooLow(_) => ErrorCode::UnsupportedVersion,
             Self::IneligibleReplica(_) => ErrorCode::IneligibleReplica,
             Self::ProducerIdsExhausted | Self::TopicIdTaken => ErrorCode::UnknownServerError,
             Self::InvalidTopicName { .. } | Self::CollidingTopicName { .. } => {

@@ -1,31 +1,142 @@
-//! Features: what the whole cluster does or does not do yet, each by a level that an operator raises when every node can (KIP-584).
+//! Feature levels (KIP-584): what each build supports, and which facts need which level.
 //!
-//! What this build can do is the table here; what holds is a fact. A feature at level 0 is off, which is the same as not being named.
+//! The cluster's level of a feature is a fact. It rises only when every node and voter supports it, and afterwards a build without it cannot
+//! join. So anything that an older build would misread is safe behind a level: a fact through [`Record::required_level`], a message between
+//! nodes through [`Image::feature_level`](crate::Image::feature_level) at its sender.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::{Arc, LazyLock};
+
+use crate::record::Record;
 
 /// A feature this build knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Feature {
     pub name: &'static str,
-    /// Levels this build can work at.
+    /// Levels this build can work at. Level 0 means off.
     pub level_min: i16,
     pub level_max: i16,
-    /// Of a new cluster.
+    /// The level of a new cluster.
     pub level_default: i16,
+    /// False if a level leaves something stored that a build without it would misread.
+    pub is_reversible: bool,
 }
 
 /// The consumer group protocol of KIP-848.
 pub const GROUP_VERSION: &str = "group.version";
 
-/// All of them, in order of name, which are Kafka's.
-pub const FEATURES: &[Feature] =
-    &[Feature { name: GROUP_VERSION, level_min: 0, level_max: 1, level_default: 1 }];
+/// Facts and messages between nodes that belong to no other feature.
+///
+/// | level | allows |
+/// |---|---|
+/// | 0 | everything that release 0.1.0 understands |
+/// | 1 | an empty cleanup policy, which 0.1.0 reads as `delete` |
+pub const THALWEG_VERSION: &str = "thalweg.version";
+
+/// In order of name.
+pub const FEATURES: &[Feature] = &[
+    Feature {
+        name: GROUP_VERSION,
+        level_min: 0,
+        level_max: 1,
+        level_default: 1,
+        is_reversible: true,
+    },
+    Feature {
+        name: THALWEG_VERSION,
+        level_min: 0,
+        level_max: 1,
+        level_default: 1,
+        is_reversible: false,
+    },
+];
+
+/// The levels that one build supports. The default is a build that reports none, which is release 0.1.0. Cheap to clone.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SupportedFeatures(Arc<BTreeMap<String, RangeInclusive<i16>>>);
+
+/// The level that a fact has to wait for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RequiredLevel {
+    pub feature: &'static str,
+    pub level: i16,
+    /// What needs it, as the subject of an error message.
+    pub subject: &'static str,
+}
 
 impl Feature {
     pub fn find(name: &str) -> Option<&'static Self> {
         FEATURES.iter().find(|feature| feature.name == name)
     }
+}
 
-    pub fn supports(&self, level: i16) -> bool {
-        (self.level_min..=self.level_max).contains(&level)
+impl SupportedFeatures {
+    /// The levels of [`FEATURES`].
+    pub fn known() -> Self {
+        static KNOWN: LazyLock<SupportedFeatures> = LazyLock::new(|| {
+            FEATURES.iter().map(|it| (it.name.to_owned(), it.level_min..=it.level_max)).collect()
+        });
+        KNOWN.clone()
+    }
+
+    /// The same with one more level of the feature `name`, as a later build would have.
+    #[must_use]
+    pub fn with_next_level(mut self, name: &str) -> Self {
+        let (min, max) = self.levels(name).into_inner();
+        Arc::make_mut(&mut self.0).insert(name.to_owned(), min..=max.saturating_add(1));
+        self
+    }
+
+    pub fn levels(&self, name: &str) -> RangeInclusive<i16> {
+        match self.0.get(name) {
+            Some(levels) => levels.clone(),
+            // Release 0.1.0 has this feature without reporting it.
+            None if name == GROUP_VERSION => 0..=1,
+            None => 0..=0,
+        }
+    }
+
+    /// The features that the build reported, in order of name.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &RangeInclusive<i16>)> {
+        self.0.iter().map(|(name, levels)| (name.as_str(), levels))
+    }
+}
+
+impl FromIterator<(String, RangeInclusive<i16>)> for SupportedFeatures {
+    fn from_iter<I: IntoIterator<Item = (String, RangeInclusive<i16>)>>(features: I) -> Self {
+        Self(Arc::new(features.into_iter().collect()))
+    }
+}
+
+impl Record {
+    /// `None` if every release understands the fact. The match has no wildcard, so that a new kind of fact cannot be forgotten.
+    pub fn required_level(&self) -> Option<RequiredLevel> {
+        match self {
+            Self::ConfigSet { name, value, .. } => {
+                let is_policy = matches!(name.as_str(), "cleanup.policy" | "log.cleanup.policy");
+                (is_policy && value.is_empty()).then_some(RequiredLevel {
+                    feature: THALWEG_VERSION,
+                    level: 1,
+                    subject: "an empty cleanup policy",
+                })
+            }
+            Self::ClusterCreated { .. }
+            | Self::NodeIdAllocated { .. }
+            | Self::NodeRegistered(_)
+            | Self::NodeUnfenced { .. }
+            | Self::NodeFenced { .. }
+            | Self::NodeShuttingDown { .. }
+            | Self::NodeUnregistered { .. }
+            | Self::TopicCreated { .. }
+            | Self::PartitionRegistered { .. }
+            | Self::PartitionChanged { .. }
+            | Self::CoordinatorAssigned { .. }
+            | Self::TopicDeleted { .. }
+            | Self::ConfigRemoved { .. }
+            | Self::FeatureSet { .. }
+            | Self::VoterRetired { .. }
+            | Self::ProducerIdsAllocated { .. } => None,
+        }
     }
 }

@@ -17,6 +17,7 @@ use thalweg_types::{
     TopicId, TopicIdPartition, TopicName,
 };
 
+use crate::features::SupportedFeatures;
 use crate::key::Key;
 use crate::record::{ConfigResource, Endpoint, LeaderRecovery, NodeRole, Record};
 
@@ -63,6 +64,7 @@ pub struct Node {
     pub broker_epoch: BrokerEpoch,
     pub endpoints: Vec<Endpoint>,
     pub rack: Option<String>,
+    pub features: SupportedFeatures,
     /// Neither leads nor is in sync.
     pub fenced: bool,
     /// It has asked to stop, and neither leads nor is in sync: the log index at which others were told (R12).

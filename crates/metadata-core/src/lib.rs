@@ -45,10 +45,13 @@ pub use decide::{
     Decision, ElectUnclean, ElectedUnclean, FeatureUpdate, GrowTopic, Heartbeat, HeartbeatAnswer,
     ItemResult, LostDisk, OngoingReassignment, PARTITIONS_PER_REQUEST_MAX,
     PARTITIONS_PER_TOPIC_MAX, PRODUCER_ID_BLOCK_COUNT, PartitionReference, Pause, Policy,
-    ProducerIdBlock, Reassign, RegisterNode, Registered, RemovedTopic, TopicReference,
+    ProducerIdBlock, QuorumSupport, Reassign, RegisterNode, Registered, RemovedTopic,
+    TopicReference,
 };
-pub use error::{Error, FeatureRefusal};
-pub use features::{FEATURES, Feature, GROUP_VERSION};
+pub use error::{Error, FeatureRefusal, Holdout};
+pub use features::{
+    FEATURES, Feature, GROUP_VERSION, RequiredLevel, SupportedFeatures, THALWEG_VERSION,
+};
 pub use image::{Coordinator, Image, Node, Partition, Position, Topic};
 pub use key::Key;
 pub use placement::{StayReason, Staying};

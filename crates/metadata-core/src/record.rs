@@ -11,6 +11,7 @@ use thalweg_types::{
     PartitionIndex, ProducerId, TopicId, TopicIdPartition, TopicName,
 };
 
+use crate::features::SupportedFeatures;
 use crate::image::Partition;
 use crate::key::Key;
 
@@ -111,6 +112,7 @@ pub struct Registration {
     pub broker_epoch: Option<BrokerEpoch>,
     pub endpoints: Vec<Endpoint>,
     pub rack: Option<String>,
+    pub features: SupportedFeatures,
     pub fenced: bool,
     /// Log index at which it began to shut down; only in snapshots.
     pub shutting_down_at: Option<LogIndex>,

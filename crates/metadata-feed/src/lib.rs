@@ -11,10 +11,12 @@
 
 pub mod codec;
 mod controllers;
+mod features;
 mod feed;
 
 pub use codec::{DecodeError, decode_record, encode_record};
 pub use controllers::controllers;
+pub use features::own_features;
 pub use feed::{
     Change, Feed, FeedOptions, FeedStopped, MESSAGE_BYTES_MAX, Publisher, Subscription,
 };

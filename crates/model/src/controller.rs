@@ -11,7 +11,7 @@ use thalweg_invariants::EPOCHS;
 use thalweg_metadata_core::{
     AlterConfigs, AlterPartition, Candidate, ConfigAlteration, ConfigChange, ConfigTarget,
     CreateTopic, ElectUnclean, Endpoint, Heartbeat, Image, LeaderRecovery, NodeRole, Partition,
-    PartitionReference, Policy, Position, Reassign, Record, RegisterNode,
+    PartitionReference, Policy, Position, Reassign, Record, RegisterNode, SupportedFeatures,
 };
 use thalweg_replication_core as core;
 use thalweg_types::{
@@ -163,6 +163,7 @@ impl Controller {
                 port: 1,
             }],
             rack: None,
+            features: SupportedFeatures::known(),
             suspect: is_damaged.then(partition_id).into_iter().collect(),
         };
         let decision = self.image.decide_register_node(&request).expect("a good registration");

@@ -15,7 +15,7 @@ use thalweg_coordinator_runtime::{
     Action, Condition, Limits, LogEnds, Machine, Now, PortError, Refusal, Ticket, Token,
 };
 use thalweg_log_core::Continuation;
-use thalweg_metadata_core::{Endpoint, Image, NodeRole, RegisterNode};
+use thalweg_metadata_core::{Endpoint, Image, NodeRole, RegisterNode, SupportedFeatures};
 use thalweg_types::{
     BrokerEpoch, CoordinatorEpoch, DirId, ErrorCode, IncarnationId, LogIndex, Moment, NodeId,
     Offset, Outcome, PartitionIndex, Timestamp, TopicIdPartition, Uuid,
@@ -225,6 +225,7 @@ impl Coordinator {
                 port: u16::try_from(self.host + 1).unwrap_or(u16::MAX),
             }],
             rack: None,
+            features: SupportedFeatures::known(),
             suspect: std::collections::BTreeSet::new(),
         }
     }

@@ -1,6 +1,9 @@
-//! A cluster of an earlier release under load from both protocols, upgraded node by node as docs/operations.md says.
+//! A cluster of an earlier release under load from both protocols, upgraded node by node as docs/operations.md says: first to this build,
+//! then to one that supports one feature level more.
 
-use std::path::Path;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use crate::checker::{Verdict, check};
@@ -10,12 +13,15 @@ use crate::cluster_loop::{TOPIC, create_topic};
 use crate::load::crowd::{Crowd, Target};
 use crate::network::Party;
 use crate::node::{PATIENCE, program};
+use crate::process::{Finished, finish};
 
-/// Starts a prepared cluster with the program `old` and replaces one process after the other by this build. `between` is called before the
-/// first and after each. The cluster has three brokers and a gateway.
+const FEATURE: &str = "thalweg.version";
+
+/// Starts a prepared cluster with the program `old` and upgrades it twice. `between` is called before the first process is replaced and after
+/// each. The cluster has three brokers, a coordinator and a gateway.
 ///
 /// # Panics
-/// When a process does not stop cleanly or come back, a replica does not catch up, or a client gives up.
+/// If a process does not stop cleanly or come back, a replica does not catch up, a client gives up, or a level rises too early.
 pub fn rolling_upgrade(
     cluster: &mut Cluster,
     client: Client,
@@ -23,6 +29,8 @@ pub fn rolling_upgrade(
     mut between: impl FnMut(&Cluster),
 ) -> Verdict {
     let new = program().expect("the cluster was prepared with it");
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let next = next_build(&new, folder.path());
     let mut parties = cluster.parties();
     parties.sort_by_key(|party| matches!(party, Party::Gateway(_)));
     parties.iter().for_each(|party| cluster.set_program(*party, old.to_owned()));
@@ -32,17 +40,82 @@ pub fn rolling_upgrade(
     let (history, complaints) = Crowd::new(TOPIC).under(&target, |crowd| {
         crowd.wait_for_all();
         between(cluster);
-        for party in parties {
-            assert!(cluster.terminate(party).success(), "{}", cluster.log(party));
-            cluster.set_program(party, new.clone());
-            cluster.restart(party);
-            wait_in_sync(cluster);
-            crowd.wait_for_all();
-            between(cluster);
-        }
+        let mut upgrade = |cluster: &mut Cluster, program: &Path, level: i16| {
+            for party in &parties {
+                assert_level_waits_for(cluster, *party, level);
+                assert!(cluster.terminate(*party).success(), "{}", cluster.log(*party));
+                cluster.set_program(*party, program.to_owned());
+                cluster.restart(*party);
+                wait_in_sync(cluster);
+                crowd.wait_for_all();
+                between(cluster);
+            }
+        };
+        upgrade(cluster, &new, 1);
+        let needs_level_1 = ["topic", "create", "kept", "--config", "cleanup.policy="];
+        let refusal = run(cluster, &needs_level_1).expect_failure();
+        assert!(refusal.contains(&format!("{FEATURE}=1")), "{refusal}");
+        finish_levels(cluster, 1);
+        run(cluster, &needs_level_1).expect_success();
+        assert_no_way_back(cluster, Party::Broker(1), old, &new);
+        assert_no_way_back(cluster, Party::Coordinator(1), old, &new);
+
+        upgrade(cluster, &next, 2);
+        finish_levels(cluster, 2);
+        assert_no_way_back(cluster, Party::Broker(2), &new, &next);
+        assert_no_way_back(cluster, Party::Controller(1), &new, &next);
+        crowd.wait_for_all();
     });
     assert!(complaints.is_empty(), "{}", complaints.join("\n"));
     check(&history)
+}
+
+/// A program that is `build` with one more level. Only debug builds read the variable.
+fn next_build(build: &Path, folder: &Path) -> PathBuf {
+    let path = folder.join("next");
+    std::os::unix::fs::symlink(build, folder.join("next.build")).expect("a new folder");
+    let script =
+        format!("#!/bin/sh\nexport THALWEG_TEST_NEXT_LEVEL={FEATURE}\nexec \"$0.build\" \"$@\"\n");
+    fs::write(&path, script).expect("a new folder");
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).expect("our own file");
+    path
+}
+
+fn run(cluster: &Cluster, arguments: &[&str]) -> Finished {
+    finish(&mut cluster.command(arguments), b"")
+}
+
+fn assert_level_waits_for(cluster: &Cluster, party: Party, level: i16) {
+    let refusal =
+        run(cluster, &["cluster", "features", &format!("{FEATURE}={level}")]).expect_failure();
+    let named = match party {
+        Party::Broker(_) => "broker ",
+        Party::Coordinator(_) => "coordinator ",
+        Party::Gateway(_) => "gateway ",
+        // The active controller may itself be too old to know the level.
+        _ => FEATURE,
+    };
+    assert!(refusal.contains(named), "before {party} is upgraded: {refusal}");
+}
+
+fn finish_levels(cluster: &Cluster, level: i16) {
+    let table = run(cluster, &["cluster", "features", "--latest"]).expect_success();
+    let row = table.lines().find_map(|line| line.trim().strip_prefix(FEATURE));
+    let shown = row.and_then(|row| row.split_whitespace().next()?.parse().ok());
+    assert_eq!(shown, Some(level), "{table}");
+}
+
+/// The node fails to start with the `older` program, and returns unharmed with the `current` one.
+fn assert_no_way_back(cluster: &mut Cluster, party: Party, older: &Path, current: &Path) {
+    assert!(cluster.terminate(party).success(), "{}", cluster.log(party));
+    cluster.set_program(party, older.to_owned());
+    cluster.spawn(party);
+    assert!(!cluster.wait_end(party).success());
+    let log = cluster.log(party);
+    assert!(log.contains(&format!("the cluster runs feature {FEATURE} at level")), "{log}");
+    cluster.set_program(party, current.to_owned());
+    cluster.restart(party);
+    wait_in_sync(cluster);
 }
 
 fn wait_in_sync(cluster: &Cluster) {

@@ -1,6 +1,6 @@
 //! The state machine under the quorum: facts in, stored keys out, and back again.
 
-use thalweg_metadata_core::{ConfigResource, Endpoint, NodeRole, Registration};
+use thalweg_metadata_core::{ConfigResource, Endpoint, NodeRole, Registration, SupportedFeatures};
 use thalweg_types::{
     BrokerEpoch, ClusterId, DirId, IncarnationId, NodeId, TopicId, TopicName, Uuid,
 };
@@ -24,6 +24,7 @@ fn registered() -> Record {
             port: 1,
         }],
         rack: None,
+        features: SupportedFeatures::known(),
         fenced: true,
         shutting_down_at: None,
     })
@@ -38,7 +39,7 @@ struct Stored {
 
 impl Stored {
     fn new() -> Self {
-        let (machine, state) = Machine::new();
+        let (machine, state) = Machine::new(SupportedFeatures::known());
         Self { machine, state, entries: Default::default() }
     }
 
@@ -95,7 +96,7 @@ fn what_is_stored_rebuilds_the_image_position_and_broker_epochs_included() {
 
 #[test]
 fn stored_values_that_nobody_wrote_are_refused() {
-    let (mut machine, _state) = Machine::new();
+    let (mut machine, _state) = Machine::new(SupportedFeatures::known());
     let value = encode_record(&registered());
     let key = |key: Key| Bytes::from(key.to_bytes());
     let position = Bytes::from_static(POSITION_KEY);
@@ -106,4 +107,15 @@ fn stored_values_that_nobody_wrote_are_refused() {
     ] {
         assert!(machine.load(vec![entry]).is_err());
     }
+}
+
+#[test]
+#[should_panic(expected = "feature later.version at level 1")]
+fn a_level_that_this_build_lacks_stops_it() {
+    let (mut machine, _) = Machine::new(SupportedFeatures::known());
+    let raised = Record::FeatureSet { name: "later.version".to_owned(), level: 1 };
+    machine.apply(
+        thalweg_raft::Position { index: LogIndex(1), epoch: LogIndex(1) },
+        &[encode_record(&raised)],
+    );
 }

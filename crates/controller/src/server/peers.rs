@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use thalweg_metadata_feed::codec::uuid_to_proto;
+use thalweg_metadata_feed::codec::{features_to_proto, uuid_to_proto};
 use thalweg_proto::internal::raft::v1 as proto;
 use thalweg_proto::internal::raft::v1::install_snapshot_request::Message;
 use thalweg_proto::internal::raft::v1::raft_server::Raft;
@@ -74,6 +74,7 @@ impl Raft for Server {
         let cluster_id = self.state.feed.image().cluster_id();
         answer(identified.map(|who| proto::IdentifyResponse {
             cluster_id: cluster_id.map(|id| uuid_to_proto(id.0)).unwrap_or_default(),
+            features: features_to_proto(&self.state.features),
             ..who
         }))
     }

@@ -7,7 +7,7 @@ use thalweg_metadata_core::{
     Registered, RemovedTopic, TopicReference,
 };
 use thalweg_metadata_feed::codec::{
-    endpoint_from_proto, node_role_from_proto, uuid_from_proto, uuid_to_proto,
+    endpoint_from_proto, features_from_proto, node_role_from_proto, uuid_from_proto, uuid_to_proto,
 };
 use thalweg_proto::common::v1::ErrorDetail;
 use thalweg_proto::internal::controller::v1 as proto;
@@ -51,10 +51,12 @@ pub(super) fn register_node(request: proto::RegisterNodeRequest) -> Result<Regis
                 .map(endpoint_from_proto)
                 .collect::<Result<_, _>>()?,
             rack: request.rack.clone(),
+            features: features_from_proto(&request.features)?,
             suspect: suspect.collect::<Result<_, _>>()?,
         })
     };
     check_count(request.suspect.len())?;
+    check_count(request.features.len())?;
     check_count(request.endpoints.len())?;
     read().map_err(|error| unreadable(&error).into())
 }

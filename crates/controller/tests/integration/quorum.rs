@@ -5,6 +5,8 @@
     reason = "a test ends at the first thing that is not as it should be"
 )]
 
+mod features;
+
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::path::Path;
@@ -14,7 +16,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use thalweg_controller::{Controller, ControllerOptions, Handle, Voter};
 use thalweg_env::{OsRandom, fs::RealFs};
-use thalweg_metadata_feed::{Change, Feed, FeedOptions, controllers};
+use thalweg_metadata_core::SupportedFeatures;
+use thalweg_metadata_feed::codec::features_to_proto;
+use thalweg_metadata_feed::{Change, Feed, FeedOptions, controllers, own_features};
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_proto::internal::controller::v1::controller_client::ControllerClient;
 use thalweg_proto::internal::metadata::v1 as metadata;
@@ -41,6 +45,8 @@ struct Cluster {
     voters: Vec<Voter>,
     members: BTreeMap<u64, Member>,
     session_timeout: Duration,
+    /// Of the controllers that are started from now on.
+    features: SupportedFeatures,
 }
 
 impl Cluster {
@@ -57,6 +63,7 @@ impl Cluster {
             voters,
             members: BTreeMap::new(),
             session_timeout: Duration::from_secs(9),
+            features: own_features(),
         }
     }
 
@@ -79,6 +86,7 @@ impl Cluster {
             self.endpoint(id),
             self.voters[..3].to_vec(),
         );
+        options.features = self.features.clone();
         options.session_timeout = self.session_timeout;
         options.return_timeout = RETURN_TIMEOUT.min(self.session_timeout);
         let handle = Controller::start(options).await.unwrap();
@@ -145,6 +153,7 @@ async fn within<F: Future>(what: F) -> F::Output {
 
 fn node(disk: u8) -> proto::RegisterNodeRequest {
     proto::RegisterNodeRequest {
+        features: features_to_proto(&own_features()),
         role: metadata::NodeRole::Broker.into(),
         dir_id: Bytes::from(vec![disk; 16]),
         incarnation: Bytes::from(vec![200; 16]),

@@ -14,7 +14,8 @@ use thalweg_controller::{Controller, ControllerOptions, Handle};
 use thalweg_controller_client::NewTopic;
 use thalweg_env::{OsRandom, Random as _, fs::RealFs};
 use thalweg_metadata_core::{Image, StaticConfigs};
-use thalweg_metadata_feed::{Change, Feed, FeedOptions};
+use thalweg_metadata_feed::codec::features_to_proto;
+use thalweg_metadata_feed::{Change, Feed, FeedOptions, own_features};
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_proto::internal::controller::v1::controller_client::ControllerClient;
 use thalweg_proto::internal::controller::v1::watch_metadata_response::Event;
@@ -99,6 +100,7 @@ impl Life {
 
 fn node(disk: u8) -> proto::RegisterNodeRequest {
     proto::RegisterNodeRequest {
+        features: features_to_proto(&own_features()),
         role: metadata::NodeRole::Broker.into(),
         dir_id: Bytes::from(vec![disk; 16]),
         incarnation: Bytes::from(vec![200; 16]),

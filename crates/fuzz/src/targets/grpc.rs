@@ -5,6 +5,8 @@
 use bytes::Bytes;
 use prost::Message;
 use thalweg_gateway::fuzzing as gateway;
+use thalweg_metadata_feed::codec::features_to_proto;
+use thalweg_metadata_feed::own_features;
 use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::common::v1 as common;
 use thalweg_proto::consumer::v1 as consumer;
@@ -199,6 +201,7 @@ fn controller_requests() -> Vec<(u8, Vec<u8>)> {
         }],
     };
     let node = controller::RegisterNodeRequest {
+        features: features_to_proto(&own_features()),
         role: 1,
         dir_id: vec![1; 16].into(),
         incarnation: vec![2; 16].into(),

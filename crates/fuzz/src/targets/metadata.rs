@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use thalweg_metadata_core::{
     ConfigResource, Endpoint, LeaderRecovery, NodeRole, Partition, Record, Registration,
+    SupportedFeatures,
 };
 use thalweg_metadata_feed::codec::{decode_record, encode_record};
 use thalweg_types::{
@@ -50,6 +51,7 @@ pub(super) fn fact_seeds() -> Seeds {
         broker_epoch: Some(BrokerEpoch(5)),
         endpoints: vec![endpoint],
         rack: Some("r1".to_owned()),
+        features: SupportedFeatures::known(),
         fenced: true,
         shutting_down_at: Some(LogIndex(12)),
     };

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use thalweg_metadata_core::{FEATURES, Feature, Image};
+use thalweg_metadata_core::{FEATURES, Image};
+use thalweg_metadata_feed::own_features;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
 use thalweg_rpc::{Deadline, Error};
@@ -19,12 +20,12 @@ pub(super) fn describe(image: &Image) -> proto::DescribeFeaturesResponse {
     let known = FEATURES.iter().map(|feature| feature.name);
     let names: BTreeSet<&str> = known.chain(image.features().map(|(name, _)| name)).collect();
     let describe = |name: &str| {
-        let feature = Feature::find(name);
+        let (min, max) = own_features().levels(name).into_inner();
         proto::FeatureDescription {
             name: name.to_owned(),
             level: image.feature_level(name).into(),
-            level_min: feature.map_or(0, |feature| feature.level_min.into()),
-            level_max: feature.map_or(0, |feature| feature.level_max.into()),
+            level_min: min.into(),
+            level_max: max.into(),
         }
     };
     proto::DescribeFeaturesResponse {

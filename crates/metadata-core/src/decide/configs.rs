@@ -139,6 +139,7 @@ impl Image {
         if let ConfigResource::Group(group) = &resource {
             config::check_group(&self.with(&records), group, &policy.settings)?;
         }
+        self.check_levels(&records)?;
         Ok((resource, records))
     }
 

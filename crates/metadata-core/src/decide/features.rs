@@ -1,10 +1,10 @@
 //! Raising and lowering the levels of features (KIP-584). The changes of one request happen all or none.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Decision;
-use crate::error::{Error, FeatureRefusal};
-use crate::features::{FEATURES, Feature};
+use crate::error::{Error, FeatureRefusal, Holdout};
+use crate::features::{FEATURES, Feature, SupportedFeatures};
 use crate::image::Image;
 use crate::record::Record;
 
@@ -14,8 +14,16 @@ pub struct FeatureUpdate {
     pub name: String,
     /// 0 switches it off.
     pub level: i16,
-    /// Otherwise it may only be raised. What a lower level cannot work with is not looked for: whoever uses the feature is told so then.
+    /// Without this, the level may only rise.
     pub may_lower: bool,
+}
+
+/// What the controllers support. They do not register, so the active one asks the others before it decides.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QuorumSupport {
+    pub active: SupportedFeatures,
+    /// Every other voter and learner by id; `None` if it did not respond.
+    pub others: BTreeMap<u64, Option<SupportedFeatures>>,
 }
 
 impl Image {
@@ -32,6 +40,7 @@ impl Image {
         &self,
         updates: &[FeatureUpdate],
         validate_only: bool,
+        quorum: &QuorumSupport,
     ) -> Result<Decision<()>, Error> {
         let mut records = Vec::new();
         let mut seen = BTreeSet::new();
@@ -40,7 +49,7 @@ impl Image {
             if !seen.insert(&update.name) {
                 return Err(refuse(FeatureRefusal::Repeated));
             }
-            if self.check_update(update).map_err(refuse)? {
+            if self.check_update(update, quorum).map_err(refuse)? {
                 let (name, level) = (update.name.clone(), update.level);
                 records.push(Record::FeatureSet { name, level });
             }
@@ -52,20 +61,49 @@ impl Image {
     }
 
     /// Whether it changes anything.
-    fn check_update(&self, update: &FeatureUpdate) -> Result<bool, FeatureRefusal> {
+    fn check_update(
+        &self,
+        update: &FeatureUpdate,
+        quorum: &QuorumSupport,
+    ) -> Result<bool, FeatureRefusal> {
         let FeatureUpdate { name, level, may_lower } = update;
         let feature = Feature::find(name).ok_or(FeatureRefusal::Unknown)?;
-        if !feature.supports(*level) {
-            let (min, max) = (feature.level_min, feature.level_max);
+        let supported = quorum.active.levels(name);
+        if !supported.contains(level) {
+            let (min, max) = supported.into_inner();
             return Err(FeatureRefusal::Unsupported { level: *level, min, max });
         }
         let current = self.feature_level(name);
+        if *level == current {
+            return Ok(false);
+        }
+        if *level < current && !feature.is_reversible {
+            return Err(FeatureRefusal::Irreversible);
+        }
         if *level < current && !may_lower {
             return Err(FeatureRefusal::Lower { level: *level, current });
         }
         if *level > current && *may_lower {
             return Err(FeatureRefusal::Higher { level: *level, current });
         }
-        Ok(*level != current)
+        let holdouts = self.holdouts(update, quorum);
+        if !holdouts.is_empty() {
+            return Err(FeatureRefusal::NotSupportedByAll { level: *level, holdouts });
+        }
+        Ok(true)
+    }
+
+    /// Fenced brokers count too: they must be able to return with their replicas.
+    fn holdouts(&self, update: &FeatureUpdate, quorum: &QuorumSupport) -> Vec<Holdout> {
+        let lacks = |build: &SupportedFeatures| !build.levels(&update.name).contains(&update.level);
+        let controllers = quorum.others.iter().filter_map(|(id, build)| match build {
+            Some(build) => lacks(build).then_some(Holdout::Controller(*id)),
+            // It may run the oldest release.
+            None => {
+                lacks(&SupportedFeatures::default()).then_some(Holdout::UnreachableController(*id))
+            }
+        });
+        let nodes = self.nodes().filter(|node| lacks(&node.features));
+        controllers.chain(nodes.map(|node| Holdout::Node(node.role, node.id))).collect()
     }
 }

@@ -9,6 +9,7 @@ use thalweg_types::{
 
 use super::{Decision, Policy};
 use crate::error::Error;
+use crate::features::SupportedFeatures;
 use crate::image::{Image, Node};
 use crate::record::{Endpoint, NodeRole, Record, Registration};
 
@@ -33,6 +34,7 @@ pub struct RegisterNode {
     pub previous_broker_epoch: Option<BrokerEpoch>,
     pub endpoints: Vec<Endpoint>,
     pub rack: Option<String>,
+    pub features: SupportedFeatures,
     /// Replicas whose data on this disk cannot be trusted to be complete.
     pub suspect: BTreeSet<TopicIdPartition>,
 }
@@ -127,6 +129,7 @@ impl Image {
             return Err(Error::ForeignCluster { given, own: cluster_id });
         }
         request.check()?;
+        self.check_build(&request.features)?;
         let mut records = Vec::new();
         let node_id = match self.node_id_of(request.dir_id) {
             Some(node_id) => {
@@ -155,6 +158,7 @@ impl Image {
             broker_epoch: None,
             endpoints: request.endpoints.clone(),
             rack: request.rack.clone(),
+            features: request.features.clone(),
             fenced: true,
             shutting_down_at: None,
         }));
@@ -337,6 +341,9 @@ impl RegisterNode {
         let listeners: BTreeSet<_> = self.endpoints.iter().map(|e| &e.listener).collect();
         if listeners.len() != self.endpoints.len() {
             return refuse("two endpoints have the same listener name");
+        }
+        if self.features.iter().any(|(name, _)| !named(name)) {
+            return refuse("a feature name must be 1 to 255 bytes long");
         }
         if self.rack.as_ref().is_some_and(|rack| !named(rack)) {
             return refuse("the rack name must be 1 to 255 bytes long");

@@ -8,6 +8,7 @@ use thalweg_types::{
 };
 
 use super::*;
+use crate::features::SupportedFeatures;
 use crate::{
     ConfigResource, Endpoint, Key, NodeRole, Partition, Position, RegisterNode, StaticConfigs,
 };
@@ -200,6 +201,7 @@ fn broker(disk: u32) -> RegisterNode {
             port: 9092 + u16::try_from(disk).unwrap(),
         }],
         rack: None,
+        features: SupportedFeatures::known(),
         suspect: BTreeSet::new(),
     }
 }

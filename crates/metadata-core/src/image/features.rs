@@ -3,6 +3,9 @@
 use std::sync::Arc;
 
 use super::Image;
+use crate::error::Error;
+use crate::features::SupportedFeatures;
+use crate::record::Record;
 
 impl Image {
     /// The level at which a feature works; 0: it is off.
@@ -13,6 +16,26 @@ impl Image {
     /// Features that are on, in order of name.
     pub fn features(&self) -> impl Iterator<Item = (&str, i16)> {
         self.features.iter().map(|(name, level)| (name.as_str(), *level))
+    }
+
+    /// Refuses a build that cannot work at the cluster's levels.
+    pub fn check_build(&self, build: &SupportedFeatures) -> Result<(), Error> {
+        let enabled = self.features().map(|(name, _)| name);
+        for name in enabled.chain(build.iter().map(|(name, _)| name)) {
+            let (level, supported) = (self.feature_level(name), build.levels(name));
+            if !supported.contains(&level) {
+                let (min, max) = supported.into_inner();
+                return Err(Error::IncompatibleBuild { name: name.to_owned(), level, min, max });
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses facts that need a level which the cluster has not reached.
+    pub fn check_levels(&self, records: &[Record]) -> Result<(), Error> {
+        let mut required = records.iter().filter_map(Record::required_level);
+        let missing = required.find(|it| self.feature_level(it.feature) < it.level);
+        missing.map_or(Ok(()), |required| Err(Error::LevelTooLow(required)))
     }
 
     pub(super) fn set_feature(&mut self, name: &str, level: i16) {

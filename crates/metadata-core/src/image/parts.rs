@@ -23,6 +23,7 @@ impl Node {
             broker_epoch: registration.broker_epoch.unwrap_or(at),
             endpoints: registration.endpoints.clone(),
             rack: registration.rack.clone(),
+            features: registration.features.clone(),
             fenced: registration.fenced,
             shutting_down_at: registration.shutting_down_at,
         }
@@ -37,6 +38,7 @@ impl Node {
             broker_epoch: Some(self.broker_epoch),
             endpoints: self.endpoints.clone(),
             rack: self.rack.clone(),
+            features: self.features.clone(),
             fenced: self.fenced,
             shutting_down_at: self.shutting_down_at,
         }

@@ -7,6 +7,7 @@ use thalweg_types::{ClusterId, DirId, IncarnationId, Uuid};
 
 use super::*;
 use crate::decide::{Heartbeat, Policy};
+use crate::features::SupportedFeatures;
 use crate::image::Position;
 use crate::record::{Endpoint, NodeRole, Record};
 
@@ -31,6 +32,7 @@ fn registration(disk: u8, process: u8) -> RegisterNode {
             port: 9092,
         }],
         rack: None,
+        features: SupportedFeatures::known(),
         suspect: BTreeSet::new(),
     }
 }

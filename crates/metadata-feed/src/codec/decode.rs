@@ -2,6 +2,7 @@
 
 use thalweg_metadata_core::{
     ConfigResource, Endpoint, LeaderRecovery, NodeRole, Partition, Record, Registration,
+    SupportedFeatures,
 };
 use thalweg_proto::internal::metadata::v1::{self as proto, record::Fact};
 use thalweg_types::{
@@ -76,9 +77,24 @@ fn registered(fact: proto::NodeRegistered) -> Result<Registration, DecodeError> 
         broker_epoch: fact.broker_epoch.map(BrokerEpoch),
         endpoints: fact.endpoints.into_iter().map(endpoint_from_proto).collect::<Result<_, _>>()?,
         rack: fact.rack,
+        features: features_from_proto(&fact.features)?,
         fenced: fact.fenced,
         shutting_down_at: fact.shutting_down_at.map(LogIndex),
     })
+}
+
+pub fn features_from_proto(
+    features: &[proto::SupportedFeature],
+) -> Result<SupportedFeatures, DecodeError> {
+    let read =
+        |proto::SupportedFeature { name, level_min, level_max }: &proto::SupportedFeature| match (
+            i16::try_from(*level_min),
+            i16::try_from(*level_max),
+        ) {
+            (Ok(min @ 0..), Ok(max)) if min <= max => Ok((name.clone(), min..=max)),
+            _ => Err(invalid("features", format!("levels {level_min} to {level_max}"))),
+        };
+    features.iter().map(read).collect()
 }
 
 pub fn node_role_from_proto(role: i32) -> Result<NodeRole, DecodeError> {

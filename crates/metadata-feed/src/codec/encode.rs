@@ -2,6 +2,7 @@
 
 use thalweg_metadata_core::{
     ConfigResource, Endpoint, LeaderRecovery, NodeRole, Partition, Record, Registration,
+    SupportedFeatures,
 };
 use thalweg_proto::internal::metadata::v1::{self as proto, record::Fact};
 use thalweg_types::{Durability, NodeId};
@@ -92,9 +93,19 @@ fn registered(registration: &Registration) -> proto::NodeRegistered {
         broker_epoch: registration.broker_epoch.map(|epoch| epoch.0),
         endpoints: registration.endpoints.iter().map(endpoint_to_proto).collect(),
         rack: registration.rack.clone(),
+        features: features_to_proto(&registration.features),
         fenced: registration.fenced,
         shutting_down_at: registration.shutting_down_at.map(|index| index.0),
     }
+}
+
+pub fn features_to_proto(features: &SupportedFeatures) -> Vec<proto::SupportedFeature> {
+    let messages = features.iter().map(|(name, levels)| proto::SupportedFeature {
+        name: name.to_owned(),
+        level_min: (*levels.start()).into(),
+        level_max: (*levels.end()).into(),
+    });
+    messages.collect()
 }
 
 pub fn node_role_to_proto(role: NodeRole) -> proto::NodeRole {

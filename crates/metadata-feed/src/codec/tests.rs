@@ -1,7 +1,7 @@
 //! Every fact survives the way through bytes; bytes that are no fact are refused.
 
 use thalweg_metadata_core::{
-    ConfigResource, Endpoint, LeaderRecovery, NodeRole, Partition, Registration,
+    ConfigResource, Endpoint, LeaderRecovery, NodeRole, Partition, Registration, SupportedFeatures,
 };
 use thalweg_types::{
     BrokerEpoch, ClusterId, CoordinatorEpoch, DirId, Durability, IncarnationId, LeaderEpoch,
@@ -45,6 +45,7 @@ fn registration() -> Registration {
             port: 9092,
         }],
         rack: Some("r1".to_owned()),
+        features: SupportedFeatures::known(),
         fenced: true,
         shutting_down_at: None,
     }
@@ -133,4 +134,12 @@ fn an_identity_of_another_length_is_refused() {
     };
     let refused = DecodeError::Invalid { field: "cluster_id", value: "15 bytes".to_owned() };
     assert_eq!(record_from_proto(message), Err(refused));
+}
+
+#[test]
+fn impossible_ranges_of_levels_are_refused() {
+    for (level_min, level_max) in [(-1, 1), (2, 1), (0, 32_768)] {
+        let feature = proto::SupportedFeature { name: "a".to_owned(), level_min, level_max };
+        assert!(features_from_proto(&[feature]).is_err(), "{level_min} to {level_max}");
+    }
 }

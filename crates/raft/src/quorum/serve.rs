@@ -43,7 +43,7 @@ pub struct SnapshotReceiver {
 }
 
 impl Quorum {
-    /// Who this is. The cluster's id is for the owner of the state to add.
+    /// Who this is. The owner of the state adds the cluster's id and the features.
     pub async fn identify(&self) -> Result<proto::IdentifyResponse, StartError> {
         let initialised = self.engine.is_initialised().await?;
         let metrics = self.metrics.borrow_watched();
@@ -51,6 +51,7 @@ impl Quorum {
             node_id: self.own.node_id,
             dir_id: Bytes::copy_from_slice(self.own.peer.dir_id.0.as_bytes()),
             cluster_id: Bytes::new(),
+            features: Vec::new(),
             initialised,
             membership: Some(membership_to_proto(metrics.membership_config.membership())),
         })

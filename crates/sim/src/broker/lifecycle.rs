@@ -2,7 +2,7 @@
 
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_log_core::LogConfig;
-use thalweg_metadata_core::{Endpoint, Image, NodeRole, RegisterNode};
+use thalweg_metadata_core::{Endpoint, Image, NodeRole, RegisterNode, SupportedFeatures};
 use thalweg_replication_core::{AlterOutcome, ControllerLease, Fitness, Lease};
 use thalweg_types::{BrokerEpoch, DirId, IncarnationId, LogIndex, NodeId, TopicIdPartition, Uuid};
 
@@ -182,6 +182,7 @@ impl Broker {
                 port,
             }],
             rack: None,
+            features: SupportedFeatures::known(),
             suspect: suspect.map(|(id, _)| *id).collect(),
         };
         self.asked.retain(|_, asked| !matches!(asked, Asked::Register));

@@ -58,20 +58,24 @@ pub(crate) enum Cluster {
     /// Show or set cluster-wide feature levels.
     #[command(after_help = "Examples:
   thalweg cluster features
+  thalweg cluster features --latest
   thalweg cluster features group.version=1
   thalweg cluster features group.version=0 --downgrade
 
-Level 0 disables a feature. Raise a level only after every node runs a version
-that supports it.")]
+Level 0 disables a feature. A level is raised only if every node supports it.
+After that, a release without it can no longer join the cluster.")]
     Features {
         /// Levels to set, applied atomically.
-        #[arg(value_name = "NAME=LEVEL")]
+        #[arg(value_name = "NAME=LEVEL", group = "change")]
         levels: Vec<FeatureLevel>,
+        /// Raise every feature to its highest level, to finish an upgrade.
+        #[arg(long, group = "change", conflicts_with = "downgrade")]
+        latest: bool,
         /// Lower the levels.
         #[arg(long, requires = "levels")]
         downgrade: bool,
         /// Validate the changes without applying them.
-        #[arg(long, requires = "levels")]
+        #[arg(long, requires = "change")]
         dry_run: bool,
         #[command(flatten)]
         output: Output,

@@ -33,7 +33,8 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Cluster) -> Result<(), F
             elect(&server, &arguments.partitions, arguments.output.format).await
         }
         Cluster::Decommission(arguments) => decommission::run(&server, arguments).await,
-        Cluster::Features { levels, downgrade, dry_run, output } => {
+        Cluster::Features { levels, latest, downgrade, dry_run, output } => {
+            let levels = if latest { features::latest(&server).await? } else { levels };
             features::run(&server, levels, downgrade, dry_run, output.format).await
         }
         Cluster::ShutdownBroker { node_id, timeout, output } => {

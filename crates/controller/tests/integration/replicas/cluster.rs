@@ -7,6 +7,8 @@ use bytes::Bytes;
 use thalweg_controller::{Controller, ControllerOptions, Handle};
 use thalweg_env::{OsRandom, fs::RealFs};
 use thalweg_metadata_core::Partition;
+use thalweg_metadata_feed::codec::features_to_proto;
+use thalweg_metadata_feed::own_features;
 use thalweg_proto::common::v1::ErrorDetail;
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_proto::internal::controller::v1::controller_client::ControllerClient;
@@ -47,6 +49,7 @@ impl Cluster {
     /// Begins a session of a disk's node, as another process each life.
     pub(crate) async fn register(&mut self, disk: u8, life: u8) -> proto::RegisterNodeResponse {
         let request = proto::RegisterNodeRequest {
+            features: features_to_proto(&own_features()),
             role: metadata::NodeRole::Broker.into(),
             dir_id: Bytes::from(vec![disk; 16]),
             incarnation: Bytes::from(vec![life; 16]),

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use thalweg_env::SimClock;
 use thalweg_gateway::port::CoordinatorPort;
 use thalweg_gateway::{Gateway, GatewayHandle, GatewayOptions, Metrics, Parts};
-use thalweg_metadata_core::{Image, NodeRole, Record, Registration};
+use thalweg_metadata_core::{Image, NodeRole, Record, Registration, SupportedFeatures};
 use thalweg_metadata_feed::Feed;
 use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::consumer::v1 as consumer;
@@ -173,6 +173,7 @@ fn cluster() -> Vec<Record> {
                 port: 9092,
             }],
             rack: None,
+            features: SupportedFeatures::known(),
             fenced: false,
             shutting_down_at: None,
         }),

@@ -10,6 +10,7 @@ use thalweg_gateway::port::{BrokerPort as _, ProduceCall, Produced};
 use thalweg_gateway::{RoutedBrokers, RoutedOptions};
 use thalweg_metadata_core::{
     Endpoint, Image, LeaderRecovery, NodeRole, Partition, Position, Record, Registration,
+    SupportedFeatures,
 };
 use thalweg_metadata_feed::{Feed, Publisher};
 use thalweg_proto::internal::broker::v1::broker_server::BrokerServer;
@@ -219,6 +220,7 @@ fn registered(id: i32, port: u16, role: NodeRole) -> Record {
             port,
         }],
         rack: Some(format!("rack-{id}")),
+        features: SupportedFeatures::known(),
         fenced: true,
         shutting_down_at: None,
     })

@@ -1,10 +1,137 @@
 //! Features: what a new cluster has, and how levels move.
 
 use super::*;
-use crate::{FeatureUpdate, GROUP_VERSION};
+use crate::{FeatureRefusal, FeatureUpdate, GROUP_VERSION, Holdout, THALWEG_VERSION};
 
 fn to(name: &str, level: i16, may_lower: bool) -> FeatureUpdate {
     FeatureUpdate { name: name.to_owned(), level, may_lower }
+}
+
+/// Controller 1 is active and of this build; `others` are controllers 2 and up.
+fn quorum(others: &[Option<SupportedFeatures>]) -> QuorumSupport {
+    QuorumSupport {
+        active: SupportedFeatures::known(),
+        others: (2..).zip(others.to_vec()).collect(),
+    }
+}
+
+fn old(node: RegisterNode) -> RegisterNode {
+    RegisterNode { features: SupportedFeatures::default(), ..node }
+}
+
+impl Cluster {
+    /// Made by release 0.1.0; its one broker is upgraded.
+    fn upgraded() -> Self {
+        let mut cluster = Self::of_brokers(1);
+        cluster.commit(&[Record::FeatureSet { name: THALWEG_VERSION.to_owned(), level: 0 }]);
+        cluster
+    }
+
+    /// Raises `thalweg.version` to 1, or returns the nodes that prevent it.
+    fn raise(&mut self, quorum: &QuorumSupport) -> Vec<Holdout> {
+        match self.image.decide_update_features(&[to(THALWEG_VERSION, 1, false)], false, quorum) {
+            Ok(decision) => self.commit(&decision.records),
+            Err(Error::InvalidFeature {
+                reason: FeatureRefusal::NotSupportedByAll { holdouts, .. },
+                ..
+            }) => return holdouts,
+            Err(other) => panic!("{other}"),
+        }
+        assert_eq!(self.image.feature_level(THALWEG_VERSION), 1);
+        Vec::new()
+    }
+}
+
+#[test]
+fn a_level_rises_only_when_every_node_and_voter_supports_it() {
+    let mut cluster = Cluster::upgraded();
+    let fenced = cluster.register(&old(broker(2))).unwrap().node_id;
+    let gateway = RegisterNode { role: NodeRole::Gateway, ..broker(3) };
+    let gateway_id = cluster.register(&old(gateway.clone())).unwrap().node_id;
+    cluster.image = Image::restore(cluster.image.position(), &cluster.image.to_records());
+    let mixed =
+        quorum(&[Some(SupportedFeatures::default()), None, Some(SupportedFeatures::known())]);
+
+    let expected = [
+        Holdout::Controller(2),
+        Holdout::UnreachableController(3),
+        Holdout::Node(NodeRole::Broker, fenced),
+        Holdout::Node(NodeRole::Gateway, gateway_id),
+    ];
+    assert_eq!(cluster.raise(&mixed), expected);
+    let in_every_release = [to(GROUP_VERSION, 0, true)];
+    assert!(cluster.image.decide_update_features(&in_every_release, true, &mixed).is_ok());
+
+    cluster.register(&gateway).unwrap();
+    cluster.commit(&[Record::NodeUnregistered { node_id: fenced }]);
+    assert_eq!(cluster.raise(&mixed), expected[..2]);
+    assert_eq!(cluster.raise(&quorum(&[Some(SupportedFeatures::known())])), []);
+}
+
+#[test]
+fn a_build_that_is_too_old_or_too_new_cannot_register() {
+    let mut cluster = Cluster::of_brokers(1);
+    let too_new = [(THALWEG_VERSION.to_owned(), 0..=2), ("later.version".to_owned(), 1..=1)];
+    let too_new = RegisterNode { features: too_new.into_iter().collect(), ..broker(2) };
+    for request in [old(broker(1)), old(broker(2)), too_new] {
+        assert!(matches!(cluster.register(&request), Err(Error::IncompatibleBuild { .. })));
+    }
+    let features = SupportedFeatures::known()
+        .with_next_level(THALWEG_VERSION)
+        .with_next_level("later.version");
+    cluster.register(&RegisterNode { features, ..broker(2) }).unwrap();
+}
+
+#[test]
+fn a_level_that_stored_data_depends_on_is_never_lowered() {
+    let lowered = Cluster::new().image.decide_update_features(
+        &[to(THALWEG_VERSION, 0, true)],
+        false,
+        &quorum(&[]),
+    );
+    assert!(matches!(
+        lowered,
+        Err(Error::InvalidFeature { reason: FeatureRefusal::Irreversible, .. })
+    ));
+}
+
+#[test]
+fn an_empty_cleanup_policy_waits_for_its_level_however_it_is_set() {
+    let mut cluster = Cluster::upgraded();
+    let orders = cluster.topic("orders");
+    cluster.create_one(orders).unwrap();
+    let configs = vec![("cleanup.policy".to_owned(), Some(" ".to_owned()))];
+    let topic = CreateTopic { configs, ..cluster.topic("kept") };
+    let changes = [
+        (
+            ConfigTarget::Topic("orders".into()),
+            ConfigChange::Subtract { name: "cleanup.policy".into(), items: "delete".into() },
+        ),
+        (
+            ConfigTarget::Cluster,
+            ConfigChange::Set { name: "log.cleanup.policy".into(), value: String::new() },
+        ),
+    ];
+    let resources = changes.map(|(target, change)| ConfigAlteration {
+        target,
+        changes: vec![change],
+        replace: false,
+    });
+    let alter = AlterConfigs { resources: resources.to_vec(), validate_only: false };
+    let errors = |cluster: &mut Cluster| {
+        let altered = cluster.image.decide_alter_configs(&alter, &cluster.policy).response;
+        let created = cluster.create_one(topic.clone());
+        altered
+            .into_iter()
+            .filter_map(Result::err)
+            .chain(created.err())
+            .map(|error| error.code())
+            .collect::<Vec<_>>()
+    };
+
+    assert_eq!(errors(&mut cluster), [ErrorCode::UnsupportedVersion; 3]);
+    assert_eq!(cluster.raise(&quorum(&[])), []);
+    assert_eq!(errors(&mut cluster), []);
 }
 
 #[test]
@@ -12,7 +139,7 @@ fn a_new_cluster_has_the_default_levels_and_only_what_is_asked_for_moves_them() 
     let mut cluster = Cluster::of_brokers(1);
     assert_eq!(cluster.image.feature_level(GROUP_VERSION), 1);
     let mut update = |updates: &[FeatureUpdate], validate_only| {
-        let decision = cluster.image.decide_update_features(updates, validate_only);
+        let decision = cluster.image.decide_update_features(updates, validate_only, &quorum(&[]));
         let decision = decision.map_err(|error| error.code())?;
         cluster.commit(&decision.records);
         Ok((decision.records.len(), cluster.image.feature_level(GROUP_VERSION)))

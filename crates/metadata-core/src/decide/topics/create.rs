@@ -45,7 +45,7 @@ impl<'a> Creation<'a> {
         let request = &*internal::completed(&self.image, request, self.policy);
         let mut records =
             vec![Record::TopicCreated { topic_id: request.new_topic_id, name: name.clone() }];
-        records.extend(config_records(request)?);
+        records.extend(config_records(&self.image, request)?);
         let assigned = self.replicas(request)?;
         self.reserve(assigned.len())?;
 
@@ -186,7 +186,7 @@ fn first_partition(topic_id: TopicId, assigned: &[Vec<NodeId>]) -> Vec<Record> {
     assigned.first().map(registered).into_iter().collect()
 }
 
-fn config_records(request: &CreateTopic) -> ItemResult<Vec<Record>> {
+fn config_records(image: &Image, request: &CreateTopic) -> ItemResult<Vec<Record>> {
     let resource = ConfigResource::Topic(request.new_topic_id);
     let mut names = BTreeSet::new();
     let mut records = Vec::with_capacity(request.configs.len());
@@ -201,5 +201,6 @@ fn config_records(request: &CreateTopic) -> ItemResult<Vec<Record>> {
         let (resource, name) = (resource.clone(), name.clone());
         records.push(Record::ConfigSet { resource, name, value });
     }
+    image.check_levels(&records)?;
     Ok(records)
 }

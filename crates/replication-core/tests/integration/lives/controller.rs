@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_metadata_core::{
     AlterConfigs, AlterPartition, Candidate, ConfigAlteration, ConfigChange, ConfigTarget,
     CreateTopic, ElectUnclean, Endpoint, Heartbeat, Image, LeaderRecovery, NodeRole, Partition,
-    PartitionReference, Policy, Position, Reassign, Record, RegisterNode,
+    PartitionReference, Policy, Position, Reassign, Record, RegisterNode, SupportedFeatures,
 };
 use thalweg_replication_core as core;
 use thalweg_types::{
@@ -96,6 +96,7 @@ impl Controller {
                 port: 1,
             }],
             rack: None,
+            features: SupportedFeatures::known(),
             suspect: suspect.then(partition_id).into_iter().collect(),
         };
         let decision = self.image.decide_register_node(&request).expect("a good registration");

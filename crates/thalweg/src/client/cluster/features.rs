@@ -20,10 +20,7 @@ pub(super) async fn run(
         let request = proto::UpdateFeaturesRequest { updates, validate_only };
         server.admin().update_features(request).await.map_err(|status| server.failed(status))?;
     }
-    let request = proto::DescribeFeaturesRequest {};
-    let response =
-        server.admin().describe_features(request).await.map_err(|status| server.failed(status))?;
-    let features = response.into_inner().features;
+    let features = describe(server).await?;
     let facts: Vec<_> = features
         .iter()
         .map(|feature| {
@@ -40,4 +37,15 @@ pub(super) async fn run(
         vec![feature.name.clone(), feature.level.to_string(), supported]
     });
     Ok(output::write(format, &facts, &["feature", "level", "supported"], rows.collect())?)
+}
+
+/// The levels that the gateway supports and the cluster has not reached.
+pub(super) async fn latest(server: &Server) -> Result<Vec<FeatureLevel>, Failure> {
+    let behind = describe(server).await?.into_iter().filter(|it| it.level < it.level_max);
+    Ok(behind.map(|it| FeatureLevel { name: it.name, level: it.level_max }).collect())
+}
+
+async fn describe(server: &Server) -> Result<Vec<proto::FeatureDescription>, Failure> {
+    let response = server.admin().describe_features(proto::DescribeFeaturesRequest {}).await;
+    Ok(response.map_err(|status| server.failed(status))?.into_inner().features)
 }

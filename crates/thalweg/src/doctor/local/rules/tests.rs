@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use thalweg_controller::VoterIdentity;
-use thalweg_metadata_core::{Endpoint, Image, NodeRole, Position, Record, Registration};
+use thalweg_metadata_core::{
+    Endpoint, Image, NodeRole, Position, Record, Registration, SupportedFeatures,
+};
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_settings::{HostPort, Service};
 use thalweg_storage::StorageMeta;
@@ -170,6 +172,7 @@ fn cluster(fenced: bool) -> Arc<Image> {
         broker_epoch: None,
         endpoints: vec![endpoint()],
         rack: None,
+        features: SupportedFeatures::known(),
         fenced,
         shutting_down_at: None,
     };
