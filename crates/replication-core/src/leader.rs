@@ -38,7 +38,7 @@ pub struct Leader {
     me: Identity,
     timing: Timing,
     epoch: LeaderEpoch,
-    /// LESO: log end when this leader began.
+    /// The log end when this leader began.
     epoch_start_offset: Offset,
     ends: LogEnds,
     durable: DurableRule,

@@ -15,7 +15,7 @@
 //! room on the stream and says with [`Replica::pushed`] how far it got. A follower's driver sends [`Replica::take_report`] whenever there
 //! is one. Neither allocates.
 //!
-//! Which rule of the replication chapter is where:
+//! Which rule of docs/rules.md is where:
 //!
 //! | rule | what | where |
 //! |---|---|---|

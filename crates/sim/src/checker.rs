@@ -1,4 +1,4 @@
-//! What clients were told and shown, checked as it comes (reliability chapter, section 2).
+//! What clients were told and shown, checked as it comes.
 //!
 //! Values are unique and offsets known, so the order of a log is the order of its offsets and nothing has to be searched for.
 

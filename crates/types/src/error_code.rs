@@ -1,8 +1,8 @@
 //! The error codes of the Kafka protocol: one number space for both of our protocols.
 //!
 //! Each code also says whether the refused write definitely did not happen ([`Outcome`]) and whether trying again can help. The
-//! numbers and retry flags are facts of the Kafka protocol's error table; the outcomes are our promise (replication.md, outcome
-//! table). A place that knows better than its code (an error raised before anything was appended) says so itself.
+//! numbers and retry flags are facts of the Kafka protocol's error table; the outcomes are our promise (R4.1, R4.3 and I10 in
+//! docs/rules.md). A place that knows better than its code (an error raised before anything was appended) says so itself.
 
 use std::fmt;
 

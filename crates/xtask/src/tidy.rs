@@ -6,10 +6,12 @@
 //! - Nothing names a package registry's host or a path of one machine: both differ from reader to reader. The lock file names the
 //!   public index and nothing else.
 //! - The links, scripts and make targets that a document names exist (`references`).
+//! - Every cited rule id is defined exactly once in docs/rules.md (`rules`).
 
 use std::path::{Path, PathBuf};
 
 mod references;
+mod rules;
 #[cfg(test)]
 mod tests;
 
@@ -46,11 +48,13 @@ pub(crate) fn run(root: &Path) -> Result<String, Vec<String>> {
     let mut files = Vec::new();
     list(root, &mut files).map_err(|error| vec![format!("{}: {error}", root.display())])?;
     files.sort();
-    let mut violations = Vec::new();
+    let page = read_text(&root.join(rules::PAGE)).unwrap_or_default();
+    let (defined, mut violations) = rules::Defined::parse(&page);
     for path in &files {
         let name = path.strip_prefix(root).unwrap_or(path);
         if let Some(text) = read_text(path) {
             violations.extend(check(name, &text));
+            violations.extend(defined.check(name, &text));
             if name.extension().is_some_and(|extension| extension == "md") {
                 violations.extend(references::check(root, name, &text));
             }

@@ -41,7 +41,7 @@ impl Judge {
         self.answers += 1;
         let committed = self.history.len() as u64;
         if version > committed {
-            env.oracle.violated("G3", || {
+            env.oracle.violated("G4", || {
                 format!("{id}: {ask:?} is told {version} while {committed} are committed")
             });
             return;
@@ -53,7 +53,7 @@ impl Judge {
                 env.oracle.violated("G1", || format!("{id}: {by} is told {version}, of {owner:?}"));
             }
             Ask::Look if version < told_before => {
-                env.oracle.violated("G2", || {
+                env.oracle.violated("G1", || {
                     format!("{id}: {version} is seen after {told_before} was told")
                 });
             }

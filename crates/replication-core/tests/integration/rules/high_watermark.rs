@@ -126,7 +126,7 @@ fn the_high_watermark_is_not_the_true_one_before_it_reaches_the_epochs_start() {
     assert_eq!(bench.replica.true_high_watermark(), Some(Offset(10)));
 }
 
-/// R3: DEO counts in the present session only.
+/// R3: a follower's durable end counts in the present session only.
 #[test]
 fn what_an_earlier_session_had_flushed_does_not_count() {
     let mut bench = Bench::leading();

@@ -73,7 +73,7 @@ fn nobody_is_proposed_who_lacks_one_condition() {
     }
 }
 
-/// R5: LESO, the TLA+ finding; and M1.
+/// R5: a follower must reach the epoch start offset; and M1.
 #[test]
 fn a_follower_joins_only_from_the_epochs_start() {
     let joins_at_nine = || {
