@@ -15,6 +15,7 @@ use bytes::BytesMut;
 use thalweg_env::Clock;
 use thalweg_metadata_core::Image;
 use thalweg_metadata_feed::Feed;
+use thalweg_routes::Fetched;
 use thalweg_rpc::Error;
 use thalweg_storage::{Appended, DirFailed, LogDir};
 use thalweg_types::{
@@ -25,7 +26,7 @@ use thalweg_types::{
 use crate::admission::Admission;
 use crate::append;
 use crate::error::{AppendError, FetchError, ProduceError, Unknown};
-use crate::fetch::{FetchCall, FetchMemory, Fetched, fetch};
+use crate::fetch::{FetchCall, FetchMemory, fetch};
 use crate::hosting::{Hosted, Place};
 use crate::metrics::Metrics;
 use crate::options::BrokerOptions;

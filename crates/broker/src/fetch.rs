@@ -10,10 +10,9 @@
 //! threads, several partitions at a time, so that a slow disk holds up nobody else; their checksums are verified on the way (D2).
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use thalweg_routes::{Bounds, Fetched, ListedOffset, OffsetQuery, Wanted};
 use thalweg_storage::{Chunk, FileRange, ReadSlice};
 use thalweg_types::{IsolationLevel, LeaderEpoch, NodeId, Offset, Timestamp};
 use tokio::sync::Notify;
@@ -28,19 +27,14 @@ use thalweg_kafka::fetch::Lease;
 /// Reads of one fetch that wait for the disk at the same time. A disk is quicker at several; more would take threads from others.
 const READS_MAX: usize = 8;
 
-/// What a reader asks for.
+/// A fetch whose partitions have been looked up on this broker.
 #[derive(Debug)]
 pub struct FetchCall {
     pub partitions: Vec<FetchPartition>,
     /// Index of the partition that is looked at first, the others following in their order and then from the start: who comes late may
     /// find that `max_bytes` are used up.
     pub first: usize,
-    /// Wait until this many bytes are there; 0 answers at once.
-    pub min_bytes: usize,
-    /// Bound of the whole answer. The first batch found is sent even if it is larger, so that a reader always gets on.
-    pub max_bytes: usize,
-    pub max_wait: Duration,
-    pub isolation: IsolationLevel,
+    pub bounds: Bounds,
     pub replicas: Replicas,
 }
 
@@ -57,42 +51,7 @@ pub struct Replicas {
 pub struct FetchPartition {
     /// The partition, or why there is none.
     pub target: Result<Arc<Partition>, Unknown>,
-    pub offset: Offset,
-    pub max_bytes: usize,
-    /// The leader epoch the reader believes in; `LeaderEpoch::NONE` when it gives none.
-    pub reader_epoch: LeaderEpoch,
-}
-
-/// What one partition had to give.
-#[derive(Debug)]
-pub struct Fetched {
-    pub high_watermark: Offset,
-    pub last_stable_offset: Offset,
-    pub log_start_offset: Offset,
-    /// Whole batches, back to back; the first may begin below the offset asked for. A slice holds one batch or several.
-    pub batches: Vec<Bytes>,
-    /// Read there instead; then there are no batches.
-    pub read_at: Option<NodeId>,
-}
-
-/// Which offset a reader looks for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum OffsetQuery {
-    Earliest,
-    /// The next offset a reader of this isolation level will see appear.
-    Latest,
-    /// The record with the largest timestamp (KIP-734).
-    MaxTimestamp,
-    /// The first record at or after this time.
-    Timestamp(Timestamp),
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ListedOffset {
-    pub offset: Offset,
-    /// Of the record found; `Timestamp::NONE` for earliest and latest.
-    pub timestamp: Timestamp,
-    pub leader_epoch: LeaderEpoch,
+    pub wanted: Wanted,
 }
 
 /// What one look found, its segment ranges not yet read.
@@ -122,7 +81,7 @@ pub async fn fetch(
     call: &FetchCall,
     memory: Option<&FetchMemory>,
 ) -> Vec<Result<Fetched, FetchError>> {
-    let mut look = look(call, call.max_bytes);
+    let mut look = look(call, call.bounds.max_bytes);
     if !look.answers(call) {
         look = wait_for_more(call).await;
     }
@@ -187,14 +146,14 @@ pub async fn list_offset(
 async fn fit_into(memory: &FetchMemory, call: &FetchCall, mut found: Look) -> (Look, Lease) {
     let allowance = memory.allowance();
     if found.bytes > allowance {
-        found = look(call, allowance.min(call.max_bytes));
+        found = look(call, allowance.min(call.bounds.max_bytes));
     }
     let bytes = found.bytes + first_batch_excess(call, &found).await;
     if let Some(lease) = memory.try_take(bytes) {
         return (found, lease);
     }
     // Batches that were found in the tail would stay in memory, uncounted, for as long as this waits.
-    let max_bytes = found.bytes.min(call.max_bytes);
+    let max_bytes = found.bytes.min(call.bounds.max_bytes);
     drop(found);
     let lease = memory.take(bytes).await;
     (look(call, max_bytes), lease)
@@ -224,10 +183,10 @@ async fn first_batch_excess(call: &FetchCall, look: &Look) -> usize {
 }
 
 async fn wait_for_more(call: &FetchCall) -> Look {
-    let deadline = Instant::now() + call.max_wait;
+    let deadline = Instant::now() + call.bounds.max_wait;
     let registration = Registration::new(&call.partitions);
     loop {
-        let look = look(call, call.max_bytes);
+        let look = look(call, call.bounds.max_bytes);
         if look.answers(call) {
             return look;
         }
@@ -253,12 +212,12 @@ fn look(call: &FetchCall, max_bytes: usize) -> Look {
 }
 
 fn look_at(
-    wanted: &FetchPartition,
+    FetchPartition { target, wanted }: &FetchPartition,
     call: &FetchCall,
     max_bytes: usize,
     bytes_so_far: usize,
 ) -> Result<Found, FetchError> {
-    let partition = wanted.target.as_ref().map_err(Clone::clone)?;
+    let partition = target.as_ref().map_err(Clone::clone)?;
     let view = match call.replicas.followers_too {
         true => partition.any_view(wanted.reader_epoch)?,
         false => partition.view(wanted.reader_epoch)?,
@@ -277,7 +236,7 @@ fn look_at(
     {
         return Ok(Found::Elsewhere { view, node });
     }
-    let readable_end = readable_end(&view, call.isolation);
+    let readable_end = readable_end(&view, call.bounds.isolation);
     let room = max_bytes.saturating_sub(bytes_so_far).min(wanted.max_bytes);
     let first = bytes_so_far == 0;
     if wanted.offset >= readable_end || (room == 0 && !first) {
@@ -355,8 +314,8 @@ impl Look {
     /// An error is told at once, as Kafka does: the reader should not wait to learn that it is lost. Nor that it should be elsewhere.
     fn answers(&self, call: &FetchCall) -> bool {
         self.is_final
-            || self.bytes >= call.min_bytes
-            || call.max_wait.is_zero()
+            || self.bytes >= call.bounds.min_bytes
+            || call.bounds.max_wait.is_zero()
             || call.partitions.is_empty()
     }
 }

@@ -6,11 +6,10 @@
 
 mod append;
 mod configs;
+mod convert;
 mod fetch;
 mod records;
 mod replicas;
-mod storage;
-mod words;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -21,8 +20,9 @@ use futures_util::stream::BoxStream;
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_proto::internal::broker::v1::broker_server::BrokerServer;
+use thalweg_routes::wire;
 use thalweg_rpc::{MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, slices};
-use thalweg_types::{LeaderEpoch, LogIndex};
+use thalweg_types::LogIndex;
 use tokio::sync::watch;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
@@ -81,7 +81,7 @@ impl Service<http::Request<Body>> for InternalService {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        if request.uri().path() != fetch::PATH {
+        if request.uri().path() != wire::fetch::PATH {
             return self.generated.call(request);
         }
         let calls = self.calls.clone();
@@ -91,7 +91,7 @@ impl Service<http::Request<Body>> for InternalService {
                 proto::broker_server::Broker::fetch(&calls, Request::new(wanted)).await
             };
             Ok(match answer.await {
-                Ok(pieces) => slices::response(pieces.into_inner().map_ok(fetch::sliced)),
+                Ok(pieces) => slices::response(pieces.into_inner().map_ok(wire::fetch::sliced)),
                 Err(status) => status.into_http(),
             })
         }
@@ -125,8 +125,8 @@ impl proto::broker_server::Broker for Calls {
         &self,
         request: Request<proto::FetchRequest>,
     ) -> Result<Response<Self::FetchStream>, Status> {
-        let wanted = fetch::wanted(&self.broker, request.into_inner())?;
-        let pieces = fetch::pieces(Arc::clone(&self.broker), Arc::clone(&self.memory), wanted);
+        let resolved = fetch::resolve(&self.broker, request.into_inner())?;
+        let pieces = fetch::pieces(Arc::clone(&self.broker), Arc::clone(&self.memory), resolved);
         Ok(Response::new(pieces.boxed()))
     }
 
@@ -135,13 +135,13 @@ impl proto::broker_server::Broker for Calls {
         request: Request<proto::DescribeLogRequest>,
     ) -> Result<Response<proto::DescribeLogResponse>, Status> {
         let request = request.into_inner();
-        let at = words::partition(&request.topic, request.partition)?;
+        let at = wire::decode_partition(&request.topic, request.partition)?;
         let standing = match self.broker.partition(&TopicRef::Name(&request.topic), at.partition) {
             Ok(found) => found.standing().map_err(FetchError::from),
             Err(unknown) => Err(unknown.into()),
         };
-        let standing = standing.map_err(|error| words::unreadable(&self.broker, &error, &at))?;
-        Ok(Response::new(words::log_standing(standing)))
+        let standing = standing.map_err(|error| convert::unreadable(&self.broker, &error, &at))?;
+        Ok(Response::new(convert::log_standing(standing)))
     }
 
     async fn find_offset(
@@ -149,16 +149,13 @@ impl proto::broker_server::Broker for Calls {
         request: Request<proto::FindOffsetRequest>,
     ) -> Result<Response<proto::FindOffsetResponse>, Status> {
         let request = request.into_inner();
-        let at = words::partition(&request.topic, request.partition)?;
-        let query = words::offset_query(&request)?;
-        let isolation = words::isolation_level(request.isolation_level)?;
-        let reader_epoch = request.leader_epoch.map_or(LeaderEpoch::NONE, LeaderEpoch);
+        let (at, query, isolation, reader_epoch) = wire::offsets::decode_request(&request)?;
         let found = match self.broker.partition(&TopicRef::Name(&request.topic), at.partition) {
             Ok(found) => list_offset(&found, query, isolation, reader_epoch).await,
             Err(unknown) => Err(unknown.into()),
         };
-        let found = found.map_err(|error| words::unreadable(&self.broker, &error, &at))?;
-        Ok(Response::new(words::found_offset(found)))
+        let found = found.map_err(|error| convert::unreadable(&self.broker, &error, &at))?;
+        Ok(Response::new(wire::offsets::encode_response(found)))
     }
 
     async fn find_epoch_ends(
@@ -202,7 +199,8 @@ impl proto::broker_server::Broker for Calls {
         &self,
         request: Request<proto::DescribeStorageRequest>,
     ) -> Result<Response<proto::DescribeStorageResponse>, Status> {
-        Ok(Response::new(storage::describe(&self.broker, request.into_inner()).await))
+        let report = self.broker.storage_report(request.into_inner().sizes).await;
+        Ok(Response::new(wire::encode_storage(report)))
     }
 
     async fn await_metadata(

@@ -54,4 +54,3 @@ pub use partition::{
 };
 pub use replication::ReplicationService;
 pub use start::{Parts, StartError};
-pub use storage_report::StorageReport;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use rustix::process::{Resource, getrlimit};
-use thalweg_types::{Timestamp, TopicPartition};
+use thalweg_routes::BrokerStorage;
 
 use crate::blocking::blocking;
 use crate::broker::Broker;
@@ -12,31 +12,9 @@ use crate::kafka::log_dirs;
 /// Topics that are not hosted mostly share their reason.
 const PROBLEMS_MAX: usize = 20;
 
-/// A log directory at one moment.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StorageReport {
-    /// Absolute, on this machine.
-    pub log_dir: String,
-    /// It could not be written to; nothing is acknowledged until a restart, and nothing more is said of it.
-    pub failed: bool,
-    /// Why it failed, or why some topics are not hosted.
-    pub problems: Vec<String>,
-    /// Of the file system; `None`: not known.
-    pub total_bytes: Option<u64>,
-    /// Of those, what this process may still write.
-    pub usable_bytes: Option<u64>,
-    /// Empty unless asked for. Those found damaged are among them.
-    pub replicas: Vec<(TopicPartition, u64)>,
-    pub version: &'static str,
-    /// This broker's clock.
-    pub now: Timestamp,
-    /// Files and connections this process may have open; `None`: any number, or not known.
-    pub open_files_max: Option<u64>,
-}
-
 impl Broker {
     /// Looks at the log directory; with `sizes` also at what each replica takes.
-    pub async fn storage_report(&self, sizes: bool) -> StorageReport {
+    pub async fn storage_report(&self, sizes: bool) -> BrokerStorage {
         let (log_dir, hosted) = (Arc::clone(&self.log_dir), Arc::clone(&self.hosted));
         let now = self.clock.now();
         // The file system may take its time.
@@ -62,14 +40,14 @@ impl Broker {
                 Some(failure) => vec![failure.to_string()],
                 None => unhosted.map(|reason| reason.to_string()).collect(),
             };
-            StorageReport {
+            BrokerStorage {
                 log_dir: log_dirs::absolute(log_dir.path()),
                 failed,
                 problems,
                 total_bytes,
                 usable_bytes,
                 replicas,
-                version: env!("CARGO_PKG_VERSION"),
+                version: env!("CARGO_PKG_VERSION").to_owned(),
                 now,
                 open_files_max: getrlimit(Resource::Nofile).current,
             }

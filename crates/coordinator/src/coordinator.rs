@@ -13,13 +13,12 @@ use thalweg_group_core::response::ListedGroups;
 use thalweg_group_core::{Client, GroupConfig, Request, Response};
 use thalweg_metadata_core::StaticConfigs;
 use thalweg_metadata_feed::Feed;
+use thalweg_routes::RoutedBrokers;
 use thalweg_types::{ErrorCode, GroupId, Moment, NodeId, TopicId, Uuid};
 use tokio::task::JoinHandle;
 
-use crate::brokers::Brokers;
 use crate::hosted::Ask;
 use crate::kafka::refusal_of;
-use crate::log_port::Appends;
 use crate::metrics::Snapshot;
 use crate::shards::{OFFSETS_TOPIC, Resources, Shards};
 
@@ -49,7 +48,7 @@ pub struct Parts {
     pub feed: Feed,
     pub controller: ControllerClient,
     pub session: Arc<NodeSession>,
-    pub brokers: Brokers,
+    pub brokers: RoutedBrokers,
     pub clock: Arc<dyn Clock>,
     pub random: Arc<dyn Random>,
 }
@@ -60,7 +59,7 @@ pub struct Coordinator {
     pub(crate) feed: Feed,
     pub(crate) controller: ControllerClient,
     pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) appends: Arc<Appends>,
+    pub(crate) brokers: Arc<RoutedBrokers>,
     pub(crate) shards: Arc<Shards>,
     session: Arc<NodeSession>,
     random: Arc<dyn Random>,
@@ -76,10 +75,10 @@ impl Coordinator {
 
     pub(crate) fn start_with(parts: Parts, lease: Lease) -> Arc<Self> {
         let Parts { options, feed, controller, session, brokers, clock, random } = parts;
-        let appends = Arc::new(Appends::new(brokers));
+        let brokers = Arc::new(brokers);
         let shards = Arc::new(Shards::new(Resources {
             feed: feed.clone(),
-            appends: Arc::clone(&appends),
+            brokers: Arc::clone(&brokers),
             config: options.groups.clone(),
             clock: Arc::clone(&clock),
             random: Arc::clone(&random),
@@ -91,7 +90,7 @@ impl Coordinator {
             feed,
             controller,
             clock,
-            appends,
+            brokers,
             shards,
             session,
             random,

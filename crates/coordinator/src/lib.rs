@@ -14,11 +14,10 @@
 //! | question | file |
 //! |---|---|
 //! | which partitions are served at present? | `shards.rs` |
-//! | how is the log reached? | `log_port.rs`, `log_port/appends.rs` |
+//! | how is the log reached? | `log_port.rs`, then `routes` |
 //! | which Kafka calls are served, and how? | `kafka.rs`, `kafka/` |
 //! | what do gateways ask? | `internal.rs` |
 
-mod brokers;
 mod coordinator;
 mod hosted;
 mod internal;
@@ -30,7 +29,6 @@ mod shards;
 #[cfg(test)]
 mod testing;
 
-pub use brokers::Brokers;
 pub use coordinator::{Coordinator, CoordinatorOptions, Parts};
 pub use internal::{CALLS_MAX, InternalService};
 pub use kafka::{GROUP_APIS, KafkaBackend};

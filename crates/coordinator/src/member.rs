@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use thalweg_controller_client::ControllerClient;
-use thalweg_kafka_cluster::{Member, Refusal, View, entries_told};
-use thalweg_metadata_core::config::{Entry, StaticConfigs, describe_all_brokers};
+use thalweg_kafka_cluster::{Member, Refusal, View};
+use thalweg_metadata_core::config::{Entry, StaticConfigs};
 use thalweg_metadata_core::{ConfigTarget, Image};
-use thalweg_proto::internal::broker::v1 as proto;
+use thalweg_routes::BrokerPort as _;
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, LogIndex, ProducerId};
 use tokio::time::timeout;
@@ -50,36 +49,18 @@ impl Member for Coordinator {
 
     /// From any broker that lives, or of a broker from itself.
     async fn describe_configs(&self, target: &ConfigTarget) -> Result<Vec<Entry>, Refusal> {
-        use proto::describe_configs_request::Target;
-        let image = self.feed.image();
-        let (wire_target, only) = match target {
-            ConfigTarget::Topic(name) => (Target::Topic(name.clone()), None),
-            ConfigTarget::Group(group) => (Target::Group(group.to_string()), None),
-            ConfigTarget::Broker(id) => (Target::Broker(id.0), Some(*id)),
-            ConfigTarget::Cluster => return Ok(describe_all_brokers(&image)),
-        };
-        let request = proto::DescribeConfigsRequest { target: Some(wire_target) };
-        let ask = |mut client: crate::brokers::Client| {
-            let request = request.clone();
-            async move { client.describe_configs(request).await }.boxed()
-        };
-        match self.appends.brokers().ask_any(&image, only, ask).await {
-            Ok(answer) => Ok(entries_told(target, answer.configs)),
-            Err(error) => Err((error.code, error.message)),
+        if let ConfigTarget::Broker(id) = target
+            && self.feed.image().node(*id).is_none()
+        {
+            return Err((ErrorCode::BrokerNotAvailable, format!("node {id} is not registered")));
         }
+        let entries = self.brokers.describe_configs(target.clone()).await;
+        entries.map_err(|error| (error.code, error.message))
     }
 
     /// Brokers give them out; one of them is asked.
     async fn new_producer_id(&self) -> Result<ProducerId, Error> {
-        let ask = |mut client: crate::brokers::Client| {
-            async move { client.init_producer(proto::InitProducerRequest {}).await }.boxed()
-        };
-        let answer = self.appends.brokers().ask_any(&self.feed.image(), None, ask).await?;
-        if answer.producer_id < 0 || answer.producer_epoch != 0 {
-            let message = format!("a broker returned invalid producer id {}", answer.producer_id);
-            return Err(Error::new(ErrorCode::UnknownServerError, message));
-        }
-        Ok(ProducerId(answer.producer_id))
+        self.brokers.init_producer().await.map(|(id, _)| id)
     }
 
     fn now_ms(&self) -> i64 {

@@ -14,6 +14,7 @@ use thalweg_env::{Clock, Random};
 use thalweg_group_core::{GroupConfig, Response};
 use thalweg_metadata_core::{Image, Record};
 use thalweg_metadata_feed::{Change, Feed, FeedStopped};
+use thalweg_routes::{LeaderLog, RoutedBrokers};
 use thalweg_types::{
     CoordinatorEpoch, ErrorCode, Moment, NodeId, PartitionIndex, TopicId, TopicName,
     TopicPartition, coordinator_partition,
@@ -22,7 +23,7 @@ use tokio::sync::watch;
 use tokio::time::interval;
 
 use crate::hosted::{Ask, Figures, Hosted, TopicsChanged};
-use crate::log_port::{Appends, RoutedLog};
+use crate::log_port::RoutedLog;
 
 /// Where groups and their offsets are stored.
 pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
@@ -33,7 +34,7 @@ const REVIVAL_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) struct Shards {
     hosted: RwLock<HashMap<PartitionIndex, Shard>>,
     feed: Feed,
-    appends: Arc<Appends>,
+    brokers: Arc<RoutedBrokers>,
     config: GroupConfig,
     clock: Arc<dyn Clock>,
     random: Arc<dyn Random>,
@@ -51,7 +52,7 @@ struct Shard {
 
 pub(crate) struct Resources {
     pub(crate) feed: Feed,
-    pub(crate) appends: Arc<Appends>,
+    pub(crate) brokers: Arc<RoutedBrokers>,
     pub(crate) config: GroupConfig,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) random: Arc<dyn Random>,
@@ -60,11 +61,11 @@ pub(crate) struct Resources {
 
 impl Shards {
     pub(crate) fn new(resources: Resources) -> Self {
-        let Resources { feed, appends, config, clock, random, lease } = resources;
+        let Resources { feed, brokers, config, clock, random, lease } = resources;
         Self {
             hosted: RwLock::default(),
             feed,
-            appends,
+            brokers,
             config,
             clock,
             random,
@@ -229,7 +230,7 @@ impl Shards {
         let figures = Arc::<Figures>::default();
         let counted = Arc::clone(&figures);
         let make = move || Hosted::new(config.clone(), feed.clone(), Arc::clone(&counted));
-        let log = RoutedLog::new(at, self.feed.clone(), Arc::clone(&self.appends));
+        let log = RoutedLog(LeaderLog::new(Arc::clone(&self.brokers), at));
         let shell = Arc::new(Shell::start(make, log, options));
         Shard { topic, node, epoch, shell, figures }
     }

@@ -11,15 +11,14 @@ use thalweg_metadata_core::{
     Image, LeaderRecovery, NodeRole, Partition, Position, Record, Registration, SupportedFeatures,
 };
 use thalweg_metadata_feed::Feed;
+use thalweg_routes::{RoutedBrokers, RoutedOptions};
 use thalweg_rpc::channel;
 use thalweg_types::{
     BrokerEpoch, CoordinatorEpoch, DirId, Durability, IncarnationId, LeaderEpoch, Moment, NodeId,
     PartitionEpoch, PartitionIndex, TopicId, TopicName, Uuid,
 };
 
-use crate::brokers::Brokers;
 use crate::coordinator::{Coordinator, CoordinatorOptions, Parts};
-use crate::log_port::Appends;
 use crate::shards::{OFFSETS_TOPIC, Resources};
 
 pub(crate) const NODE: NodeId = NodeId(7);
@@ -70,8 +69,8 @@ pub(crate) fn image() -> Image {
 
 pub(crate) fn resources(feed: Feed, lease: Lease) -> Resources {
     Resources {
+        brokers: Arc::new(RoutedBrokers::new(feed.clone(), RoutedOptions::default())),
         feed,
-        appends: Arc::new(Appends::new(Brokers::remote())),
         config: GroupConfig::default(),
         clock: Arc::new(SystemClock::new()),
         random: Arc::new(SeededRandom::new(1)),
@@ -101,7 +100,7 @@ pub(crate) fn coordinator(image: Image) -> Arc<Coordinator> {
         session: Arc::new(NodeSession::start(controller.clone(), feed.clone(), session)),
         feed: feed.clone(),
         controller,
-        brokers: Brokers::remote(),
+        brokers: RoutedBrokers::new(feed.clone(), RoutedOptions::default()),
         clock,
         random: Arc::new(SeededRandom::new(1)),
     };

@@ -12,10 +12,10 @@ mod unclean;
 use std::sync::Arc;
 
 use thalweg_proto::admin::v1 as proto;
+use thalweg_routes::BrokerPort;
 use thalweg_rpc::deadline_of;
 use tonic::{Request, Response, Status};
 
-use crate::port::BrokerPort;
 use crate::shared::Shared;
 
 pub(crate) use describe::count_partitions;

@@ -15,12 +15,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use thalweg_proto::consumer::v1 as proto;
+use thalweg_routes::BrokerPort;
 use thalweg_rpc::{Error, deadline_of};
 use thalweg_types::{Offset, Timestamp};
 use tonic::transport::server::TcpConnectInfo;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::port::BrokerPort;
 use crate::shared::Shared;
 
 /// Implements `thalweg.consumer.v1.Consumer`.

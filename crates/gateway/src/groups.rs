@@ -15,11 +15,11 @@ use std::time::Duration;
 
 use thalweg_kafka::messages::{Request, Response};
 use thalweg_proto::admin::v1 as proto;
+use thalweg_routes::{BrokerPort, ClientRef};
 use thalweg_rpc::{Deadline, Error};
 use thalweg_types::{ErrorCode, Outcome};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::port::{BrokerPort, ClientRef};
 use crate::shared::Shared;
 use crate::words;
 

@@ -29,11 +29,10 @@ use thalweg_kafka::{ApiKey, ApiTable, Backend, Features, Reply, Request, Request
 use thalweg_kafka_cluster as kafka_cluster;
 use thalweg_metadata_core::StaticConfigs;
 use thalweg_metadata_feed::Feed;
+use thalweg_routes::{CoordinatorPort, RoutedBrokers};
 use thalweg_types::NodeId;
 use tokio::sync::watch;
 
-use crate::port::CoordinatorPort;
-use crate::routed::RoutedBrokers;
 use turns::Turns;
 
 /// What this listener allows itself and its clients.

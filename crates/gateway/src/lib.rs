@@ -1,7 +1,7 @@
 //! The gateway service: the public edge, over gRPC and over the Kafka protocol.
 //!
-//! It translates: requests in the public protocol to calls of the brokers ([`port::BrokerPort`]), of the coordinators
-//! ([`port::CoordinatorPort`]), of the controller, and to looks at the metadata image; what they answer back to the public protocol. It
+//! It translates: requests in the public protocol to calls of the brokers ([`thalweg_routes::BrokerPort`]), of the coordinators
+//! ([`thalweg_routes::CoordinatorPort`]), of the controller, and to looks at the metadata image; what they answer back to the public protocol. It
 //! keeps no state of its own, so any number of gateways serve the same cluster.
 //!
 //! ```text
@@ -22,9 +22,7 @@ mod groups;
 mod kafka;
 mod metrics;
 mod partitioner;
-pub mod port;
 mod producer;
-mod routed;
 mod service;
 mod shared;
 mod words;
@@ -32,6 +30,5 @@ mod words;
 pub use cluster_figures::register_cluster_figures;
 pub use kafka::{Advertised, KafkaBackend, KafkaOptions, KafkaParts};
 pub use metrics::Metrics;
-pub use routed::{RoutedBrokers, RoutedCoordinators, RoutedOptions};
 pub use service::{Gateway, GatewayHandle, GatewayOptions, StartError};
 pub use shared::Parts;

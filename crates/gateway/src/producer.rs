@@ -16,10 +16,10 @@ use std::sync::Arc;
 
 use futures_util::stream::BoxStream;
 use thalweg_proto::producer::v1 as proto;
+use thalweg_routes::BrokerPort;
 use thalweg_rpc::{Deadline, Error, deadline_of};
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::port::BrokerPort;
 use crate::shared::Shared;
 use batches::Part;
 use order::Order;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use thalweg_proto::admin::v1::admin_server::AdminServer;
 use thalweg_proto::consumer::v1::consumer_server::ConsumerServer;
 use thalweg_proto::producer::v1::producer_server::ProducerServer;
+use thalweg_routes::BrokerPort;
 use thalweg_rpc::{
     MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, Routes, Server, ServerHandle, ServerOptions,
 };
@@ -20,7 +21,6 @@ use tonic_health::server::HealthReporter;
 use crate::admin::AdminService;
 use crate::consumer::ConsumerService;
 use crate::groups::figures;
-use crate::port::BrokerPort;
 use crate::producer::ProducerService;
 use crate::shared::{Parts, Shared};
 

@@ -6,13 +6,13 @@ use std::time::Duration;
 use thalweg_env::Clock;
 use thalweg_metadata_feed::Feed;
 use thalweg_proto::internal::controller::v1 as controller;
+use thalweg_routes::{BrokerPort, CoordinatorPort};
 use thalweg_rpc::{Deadline, Error, LeaderChannel, MESSAGE_BYTES_MAX};
 use thalweg_types::{ErrorCode, LogIndex, TopicName};
 use tokio::sync::watch;
 
 use crate::metrics::Metrics;
 use crate::partitioner::Rotation;
-use crate::port::{BrokerPort, CoordinatorPort};
 use controller::controller_client::ControllerClient;
 
 /// Longest wait for this node to see a change it has made itself. The change stands in any case.

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use thalweg_gateway::{RoutedBrokers, RoutedOptions};
 use thalweg_metadata_feed::{Feed, FeedOptions, controllers};
+use thalweg_routes::{RoutedBrokers, RoutedOptions};
 use thalweg_testkit::history::{History, Place};
 use thalweg_types::{PartitionIndex, TopicName};
 use tokio::task::JoinSet;

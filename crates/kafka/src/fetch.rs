@@ -45,6 +45,7 @@ pub trait Call: Debug + Send {
 /// What a client wants of one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Wanted {
+    /// The first record wanted. If it lies within a batch, the whole batch is returned.
     pub offset: Offset,
     pub max_bytes: usize,
     /// The leader epoch the client believes in; [`LeaderEpoch::NONE`] when it gives none.
@@ -54,8 +55,9 @@ pub struct Wanted {
 /// What holds for a whole fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bounds {
-    /// At most `max_bytes`.
+    /// Wait until this many bytes are there; 0 answers at once. Sessions keep it at or below `max_bytes`.
     pub min_bytes: usize,
+    /// Limit of the whole answer. The first batch found is returned even if it is larger, so that a reader always makes progress.
     pub max_bytes: usize,
     pub max_wait: Duration,
     pub isolation: IsolationLevel,

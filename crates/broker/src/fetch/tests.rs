@@ -1,7 +1,8 @@
 //! Long poll, limits and look-ups over a real log directory.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use thalweg_record::{Batches, ProduceLimits, check_produced};
 use thalweg_types::{Acks, PartitionIndex};
 
@@ -18,15 +19,19 @@ fn call(partition: &Arc<Partition>, offset: i64) -> FetchCall {
     FetchCall {
         partitions: vec![FetchPartition {
             target: Ok(Arc::clone(partition)),
-            offset: Offset(offset),
-            max_bytes: 1 << 20,
-            reader_epoch: LeaderEpoch::NONE,
+            wanted: Wanted {
+                offset: Offset(offset),
+                max_bytes: 1 << 20,
+                reader_epoch: LeaderEpoch::NONE,
+            },
         }],
         first: 0,
-        min_bytes: 1,
-        max_bytes: 1 << 20,
-        max_wait: Duration::from_secs(20),
-        isolation: IsolationLevel::ReadUncommitted,
+        bounds: Bounds {
+            min_bytes: 1,
+            max_bytes: 1 << 20,
+            max_wait: Duration::from_secs(20),
+            isolation: IsolationLevel::ReadUncommitted,
+        },
         replicas: Replicas::default(),
     }
 }
@@ -89,7 +94,9 @@ async fn a_long_poll_without_news_ends_at_its_time_and_leaves_no_reader_behind()
     let asked = Instant::now();
 
     let wait = Duration::from_millis(30);
-    let fetched = only(FetchCall { max_wait: wait, ..call(&partition, 0) }).await.unwrap();
+    let mut request = call(&partition, 0);
+    request.bounds.max_wait = wait;
+    let fetched = only(request).await.unwrap();
 
     assert!(fetched.batches.is_empty());
     assert!(asked.elapsed() >= wait);
@@ -116,7 +123,9 @@ async fn a_batch_larger_than_the_limit_is_sent_when_it_is_the_first() {
     }
     bench.log_dir.step_flush().unwrap();
 
-    let fetched = only(FetchCall { max_bytes: 1, ..call(&partition, 0) }).await.unwrap();
+    let mut request = call(&partition, 0);
+    request.bounds.max_bytes = 1;
+    let fetched = only(request).await.unwrap();
 
     assert_eq!(base_offsets(&fetched), [0]);
 }
@@ -149,7 +158,8 @@ async fn what_is_read_from_the_disk_at_once_comes_back_in_the_order_asked() {
     bench.log_dir.shutdown().unwrap();
     let reopened = bench.reopen();
     let partition = reopened.leading_again();
-    let mut call = FetchCall { max_bytes: 50 << 20, ..call(&partition, 0) };
+    let mut call = call(&partition, 0);
+    call.bounds.max_bytes = 50 << 20;
     call.partitions =
         asked.iter().flat_map(|offset| self::call(&partition, *offset).partitions).collect();
 
@@ -185,9 +195,7 @@ async fn an_unknown_partition_does_not_keep_the_others_waiting() {
     let mut call = call(&partition, 0);
     call.partitions.push(FetchPartition {
         target: Err(Unknown::TopicOrPartition),
-        offset: Offset(0),
-        max_bytes: 1,
-        reader_epoch: LeaderEpoch::NONE,
+        wanted: Wanted { offset: Offset(0), max_bytes: 1, reader_epoch: LeaderEpoch::NONE },
     });
 
     let answer = fetch(&call, None).await;
@@ -203,13 +211,16 @@ async fn what_is_looked_at_first_gets_the_room_and_answers_keep_the_order_asked(
     let partition = bench.leading();
     produce(&partition, 50);
     bench.log_dir.step_flush().unwrap();
-    let mut call = FetchCall { max_bytes: 1, ..call(&partition, 0) };
+    let mut call = call(&partition, 0);
+    call.bounds.max_bytes = 1;
     for _ in 0..2 {
         call.partitions.push(FetchPartition {
             target: Ok(Arc::clone(&partition)),
-            offset: Offset(0),
-            max_bytes: 1 << 20,
-            reader_epoch: LeaderEpoch::NONE,
+            wanted: Wanted {
+                offset: Offset(0),
+                max_bytes: 1 << 20,
+                reader_epoch: LeaderEpoch::NONE,
+            },
         });
     }
 

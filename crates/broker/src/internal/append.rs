@@ -21,12 +21,13 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, Stream, StreamExt as _, stream};
 use thalweg_proto::internal::broker::v1 as proto;
+use thalweg_routes::{Target, wire};
 use thalweg_rpc::Error;
 use thalweg_types::{Acks, ErrorCode, Offset, Outcome, TopicPartition};
 use tokio::sync::watch;
 use tonic::{Status, Streaming};
 
-use super::words::{self, Target};
+use super::convert;
 use crate::broker::Broker;
 use crate::error::{AppendError, ProduceError};
 use crate::partition::{Condition, Pending};
@@ -84,7 +85,7 @@ struct Appends {
     refused: HashMap<Target, (u64, Error)>,
 }
 
-/// A request whose words have been checked.
+/// A validated request.
 struct Order {
     target: Target,
     batch: BytesMut,
@@ -193,7 +194,7 @@ impl Appends {
             let round = order.round();
             let Order { target, batch, acks, wait, condition, .. } = order;
             let bytes = batch.len();
-            let result = match (target.find(&broker), condition) {
+            let result = match (convert::find(&broker, &target), condition) {
                 (Ok(partition), Some(Condition::Coordinator(condition))) if batch.is_empty() => {
                     broker.check_condition(&partition, condition)
                 }
@@ -233,7 +234,7 @@ impl Appends {
             Ok(_) if acks == Acks::None => return Ok(Some(without_offsets(number))),
             Ok(pending) => pending,
             Err(error) => {
-                let error = words::not_produced(&self.broker, &error.into(), &target.at);
+                let error = convert::not_produced(&self.broker, &error.into(), &target.at);
                 if let Some(round) = round.filter(|_| is_sent_again(&error)) {
                     self.close(target, round, error.clone())?;
                 }
@@ -287,11 +288,11 @@ fn is_sent_again(error: &Error) -> bool {
 
 fn check(request: proto::AppendRequest) -> Result<Order, Error> {
     Ok(Order {
-        target: words::target(&request.topic, request.partition, &request.topic_id)?,
-        acks: words::acks(request.acks)?,
+        target: wire::decode_target(&request.topic, request.partition, &request.topic_id)?,
+        acks: wire::decode_acks(request.acks)?,
         wait: Duration::from_millis(request.timeout_ms.into()),
         round: request.round,
-        condition: words::condition(request.condition, !request.batch.is_empty())?,
+        condition: convert::condition(request.condition, !request.batch.is_empty())?,
         // The log stamps it in place. While another message is in the buffer it came in, this is a copy.
         batch: request.batch.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..])),
     })
@@ -311,7 +312,7 @@ fn acknowledged_result(
             log_append_time_ms: appended.log_append_time.map(|time| time.0),
             refusal: None,
         },
-        Err(error) => refused(number, &words::not_produced(broker, &error, at)),
+        Err(error) => refused(number, &convert::not_produced(broker, &error, at)),
     }
 }
 
@@ -326,7 +327,7 @@ fn without_offsets(number: u64) -> proto::AppendResult {
 }
 
 fn refused(number: u64, error: &Error) -> proto::AppendResult {
-    proto::AppendResult { refusal: Some(words::refusal(error)), ..without_offsets(number) }
+    proto::AppendResult { refusal: Some(wire::encode_refusal(error)), ..without_offsets(number) }
 }
 
 /// The stream broke in the middle of a request, which therefore was not begun.

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use thalweg_proto::internal::broker::v1 as proto;
+use thalweg_routes::wire;
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 
-use super::words;
+use super::convert;
 use crate::broker::{Broker, TopicRef};
 use crate::deletion::delete_records;
 use crate::error::{DeleteRecordsError, FetchError};
@@ -24,11 +25,11 @@ pub(super) fn epoch_ends(
     check_count(request.partitions.len())?;
     let mut partitions = Vec::with_capacity(request.partitions.len());
     for wanted in request.partitions {
-        let at = words::partition(&wanted.topic, wanted.partition)?;
+        let at = wire::decode_partition(&wanted.topic, wanted.partition)?;
         partitions.push(match epoch_end(broker, &at, &wanted) {
             Ok(found) => found,
             Err(error) => proto::EpochEnd {
-                refusal: Some(words::refusal(&words::unreadable(broker, &error, &at))),
+                refusal: Some(wire::encode_refusal(&convert::unreadable(broker, &error, &at))),
                 ..NOTHING_KNOWN
             },
         });
@@ -61,7 +62,7 @@ pub(super) async fn delete(
     check_count(request.partitions.len())?;
     let mut wanted = Vec::with_capacity(request.partitions.len());
     for deletion in request.partitions {
-        let at = words::partition(&deletion.topic, deletion.partition)?;
+        let at = wire::decode_partition(&deletion.topic, deletion.partition)?;
         let found = broker.partition(&TopicRef::Name(at.topic.as_str()), at.partition);
         wanted.push((Offset(deletion.before_offset), found));
     }
@@ -76,7 +77,10 @@ fn told(deleted: Result<Offset, DeleteRecordsError>) -> proto::Deleted {
         Err(error) => {
             let outcome = error.outcome();
             let error = Error { outcome, ..Error::new(error.code(), error.to_string()) };
-            proto::Deleted { log_start_offset: NO_OFFSET, refusal: Some(words::refusal(&error)) }
+            proto::Deleted {
+                log_start_offset: NO_OFFSET,
+                refusal: Some(wire::encode_refusal(&error)),
+            }
         }
     }
 }

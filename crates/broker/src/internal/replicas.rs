@@ -2,10 +2,10 @@
 
 use thalweg_metadata_feed::codec::uuid_from_proto;
 use thalweg_proto::internal::broker::v1 as proto;
+use thalweg_routes::wire;
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, LogIndex, PartitionIndex, TopicId, TopicIdPartition};
 
-use super::words;
 use crate::broker::Broker;
 
 /// Replicas of one call.
@@ -59,7 +59,7 @@ fn state(broker: &Broker, id: TopicIdPartition) -> proto::ReplicaState {
         },
         Err(error) => proto::ReplicaState {
             last_epoch: -1,
-            refusal: Some(words::refusal(&error.not_applied())),
+            refusal: Some(wire::encode_refusal(&error.not_applied())),
             ..Default::default()
         },
     }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use thalweg_env::Random;
 use thalweg_kafka::fetch::{
     BYTES_MAX, Bounds, Call, Hurry, NEW_SESSION, NO_SESSION, Session, Topic, WITHOUT_SESSION,
@@ -11,15 +10,13 @@ use thalweg_kafka::fetch::{
 };
 use thalweg_kafka::messages::fetch::{LeaderIdAndEpoch, PartitionData};
 use thalweg_kafka::messages::{FetchRequest, FetchResponse};
-use thalweg_record::Batches;
-use thalweg_types::{
-    CompressionType, ErrorCode, IsolationLevel, LeaderEpoch, NodeId, Offset, TopicId,
-};
+use thalweg_routes::{Fetched, kafka};
+use thalweg_types::{ErrorCode, IsolationLevel, LeaderEpoch, NodeId, Offset, TopicId};
 
 use super::{Readers, hints};
 use crate::broker::{Broker, TopicRef};
 use crate::error::{FetchError, Unknown};
-use crate::fetch::{FetchCall, FetchPartition, Fetched, Replicas};
+use crate::fetch::{FetchCall, FetchPartition, Replicas};
 
 /// What consumers read of this broker.
 pub(super) type Sessions = thalweg_kafka::fetch::Sessions<FetchCall>;
@@ -28,8 +25,6 @@ pub(super) type Sessions = thalweg_kafka::fetch::Sessions<FetchCall>;
 const TOPIC_IDS_SINCE: i16 = 13;
 /// First version in which a leader can name another replica (KIP-392).
 const FOLLOWERS_SINCE: i16 = 11;
-/// First version whose reader understands zstd (KIP-110).
-const ZSTD_SINCE: i16 = 10;
 
 /// The sessions of a broker that has none yet.
 pub(super) fn new_sessions(slots_max: usize, random: Arc<dyn Random>) -> Sessions {
@@ -142,7 +137,7 @@ async fn read(
     if let Some(fetched) = hurry.interrupt(broker.fetch_within(call, memory)).await {
         return fetched;
     }
-    call.max_wait = Duration::ZERO;
+    call.bounds.max_wait = Duration::ZERO;
     broker.fetch_within(call, memory).await
 }
 
@@ -162,25 +157,12 @@ fn partition_data(
     result: Result<Fetched, FetchError>,
     version: i16,
 ) -> PartitionData {
-    let refused = |code: ErrorCode, current_leader| PartitionData {
-        error_code: code.code(),
-        high_watermark: -1,
-        current_leader,
-        ..Default::default()
-    };
     match result {
-        Ok(fetched) if version < ZSTD_SINCE && holds_zstd(&fetched.batches) => {
-            refused(ErrorCode::UnsupportedCompressionType, LeaderIdAndEpoch::default())
-        }
-        Ok(fetched) => PartitionData {
-            high_watermark: fetched.high_watermark.0,
-            last_stable_offset: fetched.last_stable_offset.0,
-            log_start_offset: fetched.log_start_offset.0,
-            preferred_read_replica: fetched.read_at.unwrap_or(NodeId::NONE).0,
-            records: fetched.batches,
-            ..Default::default()
+        Ok(fetched) => kafka::partition_data(fetched, version),
+        Err(error) => PartitionData {
+            current_leader: leader_hint(broker, &error),
+            ..kafka::refused_partition(error.code())
         },
-        Err(error) => refused(error.code(), leader_hint(broker, &error)),
     }
 }
 
@@ -197,14 +179,6 @@ fn leader_hint(broker: NodeId, error: &FetchError) -> LeaderIdAndEpoch {
     })
 }
 
-fn holds_zstd(slices: &[Bytes]) -> bool {
-    slices
-        .iter()
-        .flat_map(|slice| Batches::new(slice))
-        .flatten()
-        .any(|(header, _)| header.attributes.compression() == Some(CompressionType::Zstd))
-}
-
 fn refuse_all(code: ErrorCode) -> FetchResponse {
     FetchResponse { error_code: code.code(), ..Default::default() }
 }
@@ -216,10 +190,12 @@ impl Call for FetchCall {
         Self {
             partitions: Vec::new(),
             first: 0,
-            min_bytes: 0,
-            max_bytes: 0,
-            max_wait: Duration::ZERO,
-            isolation: IsolationLevel::ReadUncommitted,
+            bounds: Bounds {
+                min_bytes: 0,
+                max_bytes: 0,
+                max_wait: Duration::ZERO,
+                isolation: IsolationLevel::ReadUncommitted,
+            },
             replicas: Replicas::default(),
         }
     }
@@ -227,16 +203,12 @@ impl Call for FetchCall {
     fn unresolved() -> FetchPartition {
         FetchPartition {
             target: Err(Unknown::TopicOrPartition),
-            offset: Offset::ZERO,
-            max_bytes: 0,
-            reader_epoch: LeaderEpoch::NONE,
+            wanted: Wanted { offset: Offset::ZERO, max_bytes: 0, reader_epoch: LeaderEpoch::NONE },
         }
     }
 
     fn ask(partition: &mut FetchPartition, wanted: Wanted) {
-        partition.offset = wanted.offset;
-        partition.max_bytes = wanted.max_bytes;
-        partition.reader_epoch = wanted.reader_epoch;
+        partition.wanted = wanted;
     }
 
     /// A session must not keep the files of a topic that was deleted.
@@ -249,10 +221,7 @@ impl Call for FetchCall {
     }
 
     fn set_bounds(&mut self, bounds: Bounds) {
-        self.min_bytes = bounds.min_bytes;
-        self.max_bytes = bounds.max_bytes;
-        self.max_wait = bounds.max_wait;
-        self.isolation = bounds.isolation;
+        self.bounds = bounds;
     }
 
     fn first_mut(&mut self) -> &mut usize {

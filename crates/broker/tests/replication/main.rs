@@ -15,8 +15,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use rig::{Rig, node_id, value_of};
 use thalweg_broker::error::FetchError;
-use thalweg_broker::fetch::Fetched;
 use thalweg_proto::internal::controller::v1 as proto;
+use thalweg_routes::Fetched;
 use thalweg_types::{Acks, ErrorCode, LeaderEpoch, NodeId, Offset};
 
 /// What was acknowledged, by where it is.
@@ -125,13 +125,13 @@ async fn followers_answer_readers_with_what_is_committed_and_leave_the_rest_to_t
         [(epoch.0 - 1, ErrorCode::FencedLeaderEpoch), (epoch.0 + 1, ErrorCode::UnknownLeaderEpoch)]
     {
         let mut call = follower(1);
-        call.partitions[0].reader_epoch = LeaderEpoch(given);
+        call.partitions[0].wanted.reader_epoch = LeaderEpoch(given);
         assert_eq!(code(rig.fetch(follows, call).await), expected);
     }
 
     // Who waits at a follower is woken by what becomes committed.
     let mut waiting = follower(5);
-    (waiting.min_bytes, waiting.max_wait) = (1, rig::PATIENCE);
+    (waiting.bounds.min_bytes, waiting.bounds.max_wait) = (1, rig::PATIENCE);
     let (woken, at) = tokio::join!(rig.fetch(follows, waiting), rig.produce("orders", b"news"));
     assert_eq!((woken.unwrap().batches.len(), at), (1, Offset(5)));
 

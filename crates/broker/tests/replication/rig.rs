@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use thalweg_broker::error::FetchError;
-use thalweg_broker::fetch::{FetchCall, FetchPartition, Fetched, Replicas};
+use thalweg_broker::fetch::{FetchCall, FetchPartition, Replicas};
 use thalweg_broker::{
     Broker, BrokerOptions, InternalService, InternalStreams, LogEvents, Metrics, Partition, Parts,
     TopicRef,
@@ -22,6 +22,7 @@ use thalweg_metadata_core::{Endpoint, Image};
 use thalweg_metadata_feed::{Feed, FeedOptions};
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_record::{BatchBuilder, Batches, DecompressLimits, records};
+use thalweg_routes::{Bounds, Fetched, Wanted};
 use thalweg_rpc::{Routes, Server, ServerHandle, ServerOptions, channel_in_memory};
 use thalweg_storage::{Chunk, Log, LogDir, LogDirOptions, OpenError, Reserve};
 use thalweg_telemetry::Registry;
@@ -267,17 +268,21 @@ impl Rig {
     ) -> FetchCall {
         let wanted = FetchPartition {
             target: Ok(self.partition(number, topic)),
-            offset: Offset(from),
-            max_bytes: 1 << 20,
-            reader_epoch: LeaderEpoch::NONE,
+            wanted: Wanted {
+                offset: Offset(from),
+                max_bytes: 1 << 20,
+                reader_epoch: LeaderEpoch::NONE,
+            },
         };
         FetchCall {
             partitions: vec![wanted],
             first: 0,
-            min_bytes: 0,
-            max_bytes: 1 << 20,
-            max_wait: Duration::ZERO,
-            isolation: IsolationLevel::ReadUncommitted,
+            bounds: Bounds {
+                min_bytes: 0,
+                max_bytes: 1 << 20,
+                max_wait: Duration::ZERO,
+                isolation: IsolationLevel::ReadUncommitted,
+            },
             replicas: Replicas { followers_too, ..Replicas::default() },
         }
     }

@@ -6,11 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
+use thalweg_routes::BrokerPort;
 use thalweg_rpc::{Deadline, Error};
 use thalweg_types::{LogIndex, TopicId, Uuid};
 
 use super::TOPICS_MAX;
-use crate::port::BrokerPort;
 use crate::shared::{Shared, on_behalf};
 use crate::words;
 

@@ -6,10 +6,10 @@ use thalweg_metadata_core::ConfigTarget;
 use thalweg_metadata_core::config::{Entry, Kind, Source, SourcedValue};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
+use thalweg_routes::BrokerPort;
 use thalweg_rpc::{Deadline, Error};
 use thalweg_types::{LogIndex, NodeId};
 
-use crate::port::BrokerPort;
 use crate::shared::{Shared, on_behalf};
 use crate::words;
 

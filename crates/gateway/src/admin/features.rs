@@ -6,10 +6,10 @@ use thalweg_metadata_core::{FEATURES, Image};
 use thalweg_metadata_feed::own_features;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
+use thalweg_routes::BrokerPort;
 use thalweg_rpc::{Deadline, Error};
 
 use super::changes::CHANGE_TIME_MAX;
-use crate::port::BrokerPort;
 use crate::shared::{Shared, on_behalf};
 use crate::words;
 

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use thalweg_proto::admin::v1 as proto;
+use thalweg_routes::BrokerPort;
 use thalweg_rpc::{Deadline, Error};
 
 use crate::groups::{
     describe as groups, diagnose as diagnosis, group_id, lag as lags, reset as resets,
 };
-use crate::port::BrokerPort;
 use crate::shared::Shared;
 use crate::words;
 use proto::reset_group_offsets_request::To;

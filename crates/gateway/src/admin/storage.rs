@@ -3,10 +3,10 @@
 use futures_util::stream::{self, StreamExt as _};
 use thalweg_metadata_core::{Image, NodeRole};
 use thalweg_proto::admin::v1 as proto;
+use thalweg_routes::{BrokerPort, BrokerStorage};
 use thalweg_rpc::Error;
 use thalweg_types::{NodeId, TopicPartition};
 
-use crate::port::{BrokerPort, BrokerStorage};
 use crate::shared::Shared;
 use crate::words;
 

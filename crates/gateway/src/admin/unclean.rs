@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
+use thalweg_routes::BrokerPort;
 use thalweg_rpc::{Deadline, Error};
 
 use super::cluster::named;
-use crate::port::BrokerPort;
 use crate::shared::{Shared, on_behalf};
 use crate::words;
 

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use thalweg_proto::consumer::v1 as proto;
+use thalweg_routes::BrokerPort;
 use thalweg_rpc::{Deadline, Error};
 use thalweg_types::Offset;
 
 use super::fetch::PARTITIONS_MAX;
 use crate::groups::offsets::{self, Member, Name, Position};
 use crate::groups::{self, group_id};
-use crate::port::BrokerPort;
 use crate::shared::Shared;
 use crate::words;
 

@@ -4,11 +4,13 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use thalweg_proto::consumer::v1 as proto;
+use thalweg_routes::{
+    Bounds, BrokerPort, FetchCall, FetchPartition, Fetched, FetchedPartition, Wanted,
+};
 use thalweg_rpc::{Deadline, Error};
 use thalweg_types::{LeaderEpoch, Offset};
 
 use super::decode::{self, Form};
-use crate::port::{BrokerPort, FetchCall, FetchPartition, Fetched, FetchedPartition};
 use crate::shared::Shared;
 use crate::words;
 
@@ -33,17 +35,21 @@ pub(super) async fn fetch<B: BrokerPort>(
     let min_bytes = words::at_most("min_bytes", request.min_bytes, BYTES_MAX)?;
     let max_wait_ms = words::at_most("max_wait_ms", request.max_wait_ms, WAIT_MS_MAX)?;
     let partitions = partitions(request.partitions)?;
-    let positions: Vec<Offset> = partitions.iter().map(|partition| partition.offset).collect();
-    let limits: Vec<usize> = partitions.iter().map(|partition| partition.max_bytes).collect();
+    let positions: Vec<Offset> =
+        partitions.iter().map(|partition| partition.wanted.offset).collect();
+    let limits: Vec<usize> =
+        partitions.iter().map(|partition| partition.wanted.max_bytes).collect();
 
     let patience = deadline.remaining().saturating_sub(ANSWER_MARGIN);
     let call = FetchCall {
         partitions,
-        // More than the answer may hold can never be there.
-        min_bytes: min_bytes.min(max_bytes) as usize,
-        max_bytes: max_bytes as usize,
-        max_wait: Duration::from_millis(max_wait_ms.into()).min(patience),
-        isolation,
+        bounds: Bounds {
+            // More than the answer may hold can never be there.
+            min_bytes: min_bytes.min(max_bytes) as usize,
+            max_bytes: max_bytes as usize,
+            max_wait: Duration::from_millis(max_wait_ms.into()).min(patience),
+            isolation,
+        },
         rack: words::rack(request.rack)?,
     };
     let fetched = shared.broker.fetch(call).await?;
@@ -172,8 +178,10 @@ fn check(given: proto::FetchPartition) -> Result<FetchPartition, Error> {
     Ok(FetchPartition {
         topic: words::topic_name(&given.topic)?,
         partition: words::partition(given.partition)?,
-        offset: Offset(given.offset),
-        max_bytes: bytes_or("max_bytes", given.max_bytes, PARTITION_BYTES_DEFAULT)? as usize,
-        current_leader_epoch: given.leader_epoch.map_or(LeaderEpoch::NONE, LeaderEpoch),
+        wanted: Wanted {
+            offset: Offset(given.offset),
+            max_bytes: bytes_or("max_bytes", given.max_bytes, PARTITION_BYTES_DEFAULT)? as usize,
+            reader_epoch: given.leader_epoch.map_or(LeaderEpoch::NONE, LeaderEpoch),
+        },
     })
 }

@@ -16,7 +16,7 @@ pub fn check_fetch(request: proto::FetchRequest) {
     let places: HashSet<_> =
         partitions.iter().map(|one| (one.topic.as_str(), one.partition)).collect();
     assert_eq!(places.len(), asked);
-    assert!(partitions.iter().all(|one| one.offset.0 >= 0 && one.max_bytes > 0));
+    assert!(partitions.iter().all(|one| one.wanted.offset.0 >= 0 && one.wanted.max_bytes > 0));
 }
 
 /// Decodes batches to records from an offset on: none is below it, they go up, and only the first may exceed the budget.

@@ -5,12 +5,12 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_record::Batches;
+use thalweg_routes::{FetchPartition, Fetched};
 use thalweg_rpc::Error;
 use thalweg_types::Offset;
 
 use super::decode::{self, Form};
 use super::fetch::with_positions;
-use crate::port::{FetchPartition, Fetched};
 
 pub(super) struct InHand {
     /// Its offset is where the next piece begins.
@@ -31,7 +31,7 @@ impl InHand {
         result: Result<Fetched, Error>,
         form: Form,
     ) -> Self {
-        let records_end = partition.offset;
+        let records_end = partition.wanted.offset;
         let empty = Self {
             partition,
             form,
@@ -76,7 +76,7 @@ impl InHand {
             }
         }
         answer.error = self.result.as_ref().err().map(Error::to_detail);
-        answer.next_offset = self.partition.offset.0;
+        answer.next_offset = self.partition.wanted.offset.0;
         (answer, bytes)
     }
 
@@ -93,13 +93,13 @@ impl InHand {
                     return Ok(used_bytes);
                 }
                 used_bytes += bytes;
-                self.partition.offset =
+                self.partition.wanted.offset =
                     Offset(record.offset).checked_add(1).unwrap_or(self.records_end);
                 answer.records.extend(self.records.pop_front());
             }
-            self.partition.offset = self.partition.offset.max(self.records_end);
+            self.partition.wanted.offset = self.partition.wanted.offset.max(self.records_end);
             let Some(batch) = self.batches.pop_front() else { return Ok(used_bytes) };
-            let from = self.partition.offset;
+            let from = self.partition.wanted.offset;
             let decoded = decode::decode(Form::Records, vec![batch], from, usize::MAX).await?;
             self.records = decoded.records.into();
             self.records_end = decoded.next_offset.unwrap_or(from);
@@ -110,8 +110,9 @@ impl InHand {
     async fn fill_batches(&mut self, answer: &mut proto::FetchedPartition) -> Result<usize, Error> {
         let batches = std::mem::take(&mut self.batches).into();
         let decoded =
-            decode::decode(Form::Batches, batches, self.partition.offset, usize::MAX).await?;
-        self.partition.offset = decoded.next_offset.unwrap_or(self.partition.offset);
+            decode::decode(Form::Batches, batches, self.partition.wanted.offset, usize::MAX)
+                .await?;
+        self.partition.wanted.offset = decoded.next_offset.unwrap_or(self.partition.wanted.offset);
         answer.batches = decoded.batches;
         Ok(decoded.bytes)
     }

@@ -2,11 +2,11 @@
 
 use futures_util::{StreamExt as _, stream};
 use thalweg_proto::consumer::v1 as proto;
+use thalweg_routes::{BrokerPort, ListedOffset, OffsetQuery};
 use thalweg_rpc::Error;
 use thalweg_types::{IsolationLevel, LeaderEpoch, PartitionIndex, Timestamp, TopicName};
 
 use super::fetch::PARTITIONS_MAX;
-use crate::port::{BrokerPort, ListedOffset, OffsetQuery};
 use crate::shared::Shared;
 use crate::words;
 

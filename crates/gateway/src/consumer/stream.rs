@@ -16,6 +16,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use thalweg_proto::consumer::v1 as proto;
+use thalweg_routes::{Bounds, BrokerPort, FetchCall, FetchPartition, FetchedPartition};
 use thalweg_rpc::{Deadline, Error};
 use thalweg_types::{ErrorCode, IsolationLevel, PartitionIndex, TopicName};
 use tokio::sync::mpsc;
@@ -26,7 +27,6 @@ use tonic::{Status, Streaming};
 use super::decode::Form;
 use super::fetch;
 use super::in_hand::InHand;
-use crate::port::{BrokerPort, FetchCall, FetchPartition, FetchedPartition};
 use crate::shared::{Shared, stopping_error};
 use crate::words;
 use proto::fetch_stream_request::Message;
@@ -210,10 +210,12 @@ impl Reader {
         let max_bytes = self.max_bytes.min(credit_bytes.max(1));
         let call = FetchCall {
             partitions: self.partitions.clone(),
-            min_bytes: self.min_bytes.min(max_bytes),
-            max_bytes,
-            max_wait: self.max_wait,
-            isolation: self.isolation,
+            bounds: Bounds {
+                min_bytes: self.min_bytes.min(max_bytes),
+                max_bytes,
+                max_wait: self.max_wait,
+                isolation: self.isolation,
+            },
             rack: self.rack.clone(),
         };
         let mut asking = std::pin::pin!(shared.broker.fetch(call));
@@ -299,18 +301,21 @@ pub(super) fn unreadable(status: Status) -> Error {
 #[cfg(test)]
 mod tests {
     use thalweg_record::BatchBuilder;
+    use thalweg_routes::Wanted;
     use thalweg_types::{CompressionType, LeaderEpoch, Offset, Timestamp};
 
     use super::*;
-    use crate::port::Fetched;
+    use thalweg_routes::Fetched;
 
     fn partition(index: i32) -> FetchPartition {
         FetchPartition {
             topic: TopicName::new("orders").unwrap(),
             partition: PartitionIndex(index),
-            offset: Offset::ZERO,
-            max_bytes: 1_000,
-            current_leader_epoch: LeaderEpoch::NONE,
+            wanted: Wanted {
+                offset: Offset::ZERO,
+                max_bytes: 1_000,
+                reader_epoch: LeaderEpoch::NONE,
+            },
         }
     }
 
@@ -331,6 +336,7 @@ mod tests {
             last_stable_offset: Offset(1),
             log_start_offset: Offset::ZERO,
             batches: Vec::new(),
+            read_at: None,
         }
     }
 
@@ -363,7 +369,7 @@ mod tests {
         let message = reader.next_message().await.unwrap();
         let told = message.partitions.iter().map(|one| (one.partition, one.error.is_some()));
         assert_eq!(told.collect::<Vec<_>>(), [(0, false), (1, true)]);
-        let next = reader.partitions.iter().map(|one| (one.partition.0, one.offset.0));
+        let next = reader.partitions.iter().map(|one| (one.partition.0, one.wanted.offset.0));
         assert_eq!(next.collect::<Vec<_>>(), [(2, 0), (3, 0), (0, 1)]);
     }
 }

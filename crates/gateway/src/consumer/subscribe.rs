@@ -26,6 +26,7 @@ use std::time::Duration;
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use thalweg_proto::consumer::v1 as proto;
+use thalweg_routes::BrokerPort;
 use thalweg_rpc::{Deadline, Error};
 use thalweg_types::ErrorCode;
 use tokio::sync::mpsc;
@@ -34,7 +35,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::stream::unreadable;
-use crate::port::BrokerPort;
 use crate::shared::{Shared, stopping_error};
 use membership::Membership;
 use options::Options;

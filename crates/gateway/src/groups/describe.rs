@@ -8,12 +8,12 @@ use thalweg_kafka::messages::{
     Response,
 };
 use thalweg_proto::admin::v1 as proto;
+use thalweg_routes::BrokerPort;
 use thalweg_rpc::{Deadline, Error};
 use thalweg_types::{ErrorCode, NodeId};
 use tokio::time::timeout;
 
 use super::{ANSWER_WAIT_MAX, GroupCall, ask, ask_as, by_topic, error_of, nobody, unexpected};
-use crate::port::BrokerPort;
 use crate::shared::Shared;
 
 const CONSUMER_DESCRIBE_VERSION: i16 = 1;

@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use thalweg_proto::admin::v1 as proto;
+use thalweg_routes::BrokerPort;
 use thalweg_rpc::{Deadline, Error};
 use tokio::time::{Instant, sleep_until};
 
 use super::{describe, lag};
-use crate::port::BrokerPort;
 use crate::shared::Shared;
 
 /// Pause between two looks at the members.

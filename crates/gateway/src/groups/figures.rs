@@ -11,11 +11,11 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
 use thalweg_proto::admin::v1 as proto;
+use thalweg_routes::BrokerPort;
 use thalweg_rpc::{Deadline, Error};
 use tokio::time::{Instant, sleep};
 
 use super::{describe, lag};
-use crate::port::BrokerPort;
 use crate::shared::Shared;
 
 /// Groups that are looked at, by the order of their ids, and figures that are shown.

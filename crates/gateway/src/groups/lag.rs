@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use thalweg_proto::admin::v1 as proto;
+use thalweg_routes::{Bounds, BrokerPort, FetchCall, FetchPartition, Fetched, OffsetQuery, Wanted};
 use thalweg_rpc::{Deadline, Error};
 use thalweg_types::{
     ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicName,
@@ -21,7 +22,6 @@ use thalweg_types::{
 use super::offsets::{Kept, Name};
 use super::{describe, offsets};
 use crate::consumer::first_timestamp;
-use crate::port::{BrokerPort, FetchCall, FetchPartition, Fetched, OffsetQuery};
 use crate::shared::Shared;
 use crate::words;
 
@@ -191,9 +191,7 @@ fn at(topic: &TopicName, partition: PartitionIndex, offset: i64) -> FetchPartiti
     FetchPartition {
         topic: topic.clone(),
         partition,
-        offset: Offset(offset),
-        max_bytes: 1,
-        current_leader_epoch: LeaderEpoch::NONE,
+        wanted: Wanted { offset: Offset(offset), max_bytes: 1, reader_epoch: LeaderEpoch::NONE },
     }
 }
 
@@ -201,10 +199,12 @@ fn at(topic: &TopicName, partition: PartitionIndex, offset: i64) -> FetchPartiti
 fn look(partitions: Vec<FetchPartition>, max_bytes: usize) -> FetchCall {
     FetchCall {
         partitions,
-        min_bytes: 0,
-        max_bytes,
-        max_wait: Duration::ZERO,
-        isolation: IsolationLevel::ReadUncommitted,
+        bounds: Bounds {
+            min_bytes: 0,
+            max_bytes,
+            max_wait: Duration::ZERO,
+            isolation: IsolationLevel::ReadUncommitted,
+        },
         rack: String::new(),
     }
 }

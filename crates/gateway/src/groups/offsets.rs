@@ -7,11 +7,11 @@ use thalweg_kafka::messages::offset_commit::{
 };
 use thalweg_kafka::messages::offset_fetch::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use thalweg_kafka::messages::{OffsetCommitRequest, OffsetFetchRequest, Response};
+use thalweg_routes::{BrokerPort, ClientRef};
 use thalweg_rpc::{Deadline, Error};
 use thalweg_types::ErrorCode;
 
 use super::{GroupCall, ask, ask_as, error_of, unexpected};
-use crate::port::{BrokerPort, ClientRef};
 use crate::shared::Shared;
 
 /// The last version in which topics go by name, which is what callers know.

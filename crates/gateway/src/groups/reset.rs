@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, stream};
 use thalweg_proto::admin::v1 as proto;
+use thalweg_routes::{BrokerPort, OffsetQuery};
 use thalweg_rpc::{Deadline, Error};
 use thalweg_types::{ErrorCode, IsolationLevel, Offset, Timestamp};
 
 use super::lag::{Ends, ends};
 use super::offsets::{self, Member, Name, Position};
 use super::{describe, nobody};
-use crate::port::{BrokerPort, OffsetQuery};
 use crate::shared::{Shared, unknown_topic};
 use crate::words;
 use proto::reset_group_offsets_request::To;

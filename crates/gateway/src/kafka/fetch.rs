@@ -4,26 +4,20 @@
 
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use thalweg_kafka::fetch::{
     Bounds, Call, Hurry, NEW_SESSION, NO_SESSION, Session, Topic, WITHOUT_SESSION, Wanted,
 };
 use thalweg_kafka::messages::fetch::PartitionData;
 use thalweg_kafka::messages::{FetchRequest, FetchResponse};
-use thalweg_record::Batches;
-use thalweg_types::{
-    CompressionType, ErrorCode, IsolationLevel, LeaderEpoch, Offset, TopicId, TopicPartition,
-};
+use thalweg_routes::kafka::{partition_data, refused_partition};
+use thalweg_routes::{FetchCall, FetchPartition, Target};
+use thalweg_types::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, TopicId, TopicPartition};
 
 use super::KafkaBackend;
 use super::words::{TopicRef, read_code};
-use crate::port::{FetchCall, FetchPartition, Fetched};
-use crate::routed::Target;
 
 /// First version that names topics by id (KIP-516).
 const TOPIC_IDS_SINCE: i16 = 13;
-/// First version whose reader understands zstd (KIP-110).
-const ZSTD_SINCE: i16 = 10;
 
 /// What a client reads.
 #[derive(Debug)]
@@ -77,8 +71,8 @@ async fn full(
     let rack = request.rack_id.to_string();
     drop(request);
     resolve(backend, &mut session);
-    let told = read(backend, session.call(), rack, version, hurry).await;
-    let responses = session.answer(told, true);
+    let results = read(backend, session.call(), rack, version, hurry).await;
+    let responses = session.answer(results, true);
     let session_id =
         if is_new { backend.sessions.keep(session, by_id, Instant::now()) } else { NO_SESSION };
     FetchResponse { session_id, responses, ..Default::default() }
@@ -109,8 +103,8 @@ async fn incremental(
         return FetchResponse::default();
     }
     resolve(backend, session);
-    let told = read(backend, session.call(), rack, version, hurry).await;
-    let responses = session.answer(told, false);
+    let results = read(backend, session.call(), rack, version, hurry).await;
+    let responses = session.answer(results, false);
     FetchResponse { session_id: lent.id(), responses, ..Default::default() }
 }
 
@@ -141,27 +135,26 @@ async fn read(
     version: i16,
     hurry: &Hurry,
 ) -> Vec<PartitionData> {
-    let mut told: Vec<_> = reading.partitions.iter().map(Asked::refusal).collect();
+    let mut results: Vec<_> = reading.partitions.iter().map(Asked::refusal).collect();
     let (call, topic_ids, places) = reading.call(rack.clone());
     let (brokers, memory) = (&backend.parts.brokers, &backend.memory);
     let fetched = match hurry.interrupt(brokers.fetch_within(call, topic_ids, memory)).await {
         Some(fetched) => fetched,
         None => {
-            let (call, topic_ids, _) = reading.call(rack);
-            brokers
-                .fetch_within(FetchCall { max_wait: Duration::ZERO, ..call }, topic_ids, memory)
-                .await
+            let (mut call, topic_ids, _) = reading.call(rack);
+            call.bounds.max_wait = Duration::ZERO;
+            brokers.fetch_within(call, topic_ids, memory).await
         }
     };
     for (place, fetched) in places.into_iter().zip(fetched) {
-        if let Some(told) = told.get_mut(place) {
-            *told = match fetched.result {
+        if let Some(result) = results.get_mut(place) {
+            *result = match fetched.result {
                 Ok(fetched) => partition_data(fetched, version),
-                Err(error) => refused(read_code(&error)),
+                Err(error) => refused_partition(read_code(&error)),
             };
         }
     }
-    told
+    results
 }
 
 impl Reading {
@@ -173,21 +166,15 @@ impl Reading {
         let found = places.filter_map(|place| {
             let Asked { target, wanted } = self.partitions.get(place)?;
             let Target { at, topic_id } = target.clone().ok()?;
-            let partition = FetchPartition {
-                topic: at.topic,
-                partition: at.partition,
-                offset: wanted.offset,
-                max_bytes: wanted.max_bytes,
-                current_leader_epoch: wanted.reader_epoch,
-            };
+            let partition =
+                FetchPartition { topic: at.topic, partition: at.partition, wanted: *wanted };
             Some(((partition, topic_id), place))
         });
         let ((partitions, topic_ids), places): ((Vec<_>, Vec<_>), Vec<_>) = found.unzip();
-        let Bounds { min_bytes, max_bytes, max_wait, isolation } = self.bounds;
         // A reader should not wait to learn that it is lost.
         let is_whole = partitions.len() == self.partitions.len();
-        let max_wait = if is_whole { max_wait } else { Duration::ZERO };
-        let call = FetchCall { partitions, min_bytes, max_bytes, max_wait, isolation, rack };
+        let max_wait = if is_whole { self.bounds.max_wait } else { Duration::ZERO };
+        let call = FetchCall { partitions, bounds: Bounds { max_wait, ..self.bounds }, rack };
         (call, topic_ids, places)
     }
 }
@@ -195,7 +182,9 @@ impl Reading {
 impl Asked {
     /// What is told unless something is found.
     fn refusal(&self) -> PartitionData {
-        refused(self.target.as_ref().err().copied().unwrap_or(ErrorCode::NotLeaderOrFollower))
+        refused_partition(
+            self.target.as_ref().err().copied().unwrap_or(ErrorCode::NotLeaderOrFollower),
+        )
     }
 }
 
@@ -236,33 +225,6 @@ impl Call for Reading {
     fn first_mut(&mut self) -> &mut usize {
         &mut self.first
     }
-}
-
-/// Of a partition whose number the session knows.
-fn partition_data(fetched: Fetched, version: i16) -> PartitionData {
-    if version < ZSTD_SINCE && holds_zstd(&fetched.batches) {
-        return refused(ErrorCode::UnsupportedCompressionType);
-    }
-    PartitionData {
-        high_watermark: fetched.high_watermark.0,
-        last_stable_offset: fetched.last_stable_offset.0,
-        log_start_offset: fetched.log_start_offset.0,
-        preferred_read_replica: -1,
-        records: fetched.batches,
-        ..Default::default()
-    }
-}
-
-fn refused(code: ErrorCode) -> PartitionData {
-    PartitionData { error_code: code.code(), high_watermark: -1, ..Default::default() }
-}
-
-fn holds_zstd(slices: &[Bytes]) -> bool {
-    slices
-        .iter()
-        .flat_map(|slice| Batches::new(slice))
-        .flatten()
-        .any(|(header, _)| header.attributes.compression() == Some(CompressionType::Zstd))
 }
 
 fn refuse_all(code: ErrorCode) -> FetchResponse {

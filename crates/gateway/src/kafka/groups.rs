@@ -13,11 +13,11 @@ use thalweg_kafka::messages::{
 };
 use thalweg_kafka::{ApiKey, KafkaString, Reply, Request, RequestContext, Response};
 use thalweg_kafka_cluster::{Member as _, refuse_group_call};
+use thalweg_routes::ClientRef;
 use thalweg_types::ErrorCode;
 use tokio::time::timeout;
 
 use super::KafkaBackend;
-use crate::port::ClientRef;
 
 /// The calls answered here.
 pub(super) const APIS: &[ApiKey] = &[

@@ -13,11 +13,11 @@ use thalweg_kafka::messages::describe_log_dirs::{
 };
 use thalweg_kafka::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use thalweg_kafka_cluster::Member as _;
+use thalweg_routes::{BrokerPort as _, BrokerStorage};
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, NodeId, TopicName};
 
 use super::KafkaBackend;
-use crate::port::{BrokerPort as _, BrokerStorage};
 
 /// Brokers asked at a time.
 const ASKED_AT_ONCE: usize = 32;

@@ -7,11 +7,11 @@ use thalweg_controller_client::ControllerClient;
 use thalweg_kafka_cluster::{Listed, Member, Refusal, View};
 use thalweg_metadata_core::config::Entry;
 use thalweg_metadata_core::{ConfigTarget, Image, StaticConfigs};
+use thalweg_routes::BrokerPort as _;
 use thalweg_rpc::Error;
 use thalweg_types::{LogIndex, NodeId, ProducerId};
 
 use super::{Advertised, KafkaBackend, log_dirs};
-use crate::port::BrokerPort as _;
 
 impl Member for KafkaBackend {
     fn image(&self) -> Arc<Image> {

@@ -9,9 +9,7 @@ use thalweg_kafka::KafkaString;
 use thalweg_kafka::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
-use thalweg_kafka::messages::list_offsets::{
-    ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
-};
+use thalweg_kafka::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopicResponse};
 use thalweg_kafka::messages::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderPartition, OffsetForLeaderTopicResult,
 };
@@ -19,15 +17,16 @@ use thalweg_kafka::messages::{
     DeleteRecordsRequest, DeleteRecordsResponse, ListOffsetsRequest, ListOffsetsResponse,
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
 };
+use thalweg_routes::ListedOffset;
+use thalweg_routes::kafka::{listed_partition, offset_query};
 use thalweg_rpc::Error;
 use thalweg_types::{
-    ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicPartition,
+    ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, TopicPartition,
 };
 use tokio::time::{Instant, timeout_at};
 
 use super::KafkaBackend;
 use super::words::{TopicRef, read_code, write_code};
-use crate::port::OffsetQuery;
 
 /// Partitions of one request that are asked for at a time. If so many are led by brokers that do not answer, the others have to wait.
 const ASKED_AT_ONCE: usize = 1_000;
@@ -40,21 +39,6 @@ const NO_LOW_WATERMARK: i64 = -1;
 
 // ---- ListOffsets ----------------------------------------------------------------------------------------------------------------
 
-/// Timestamps that stand for something else. Without tiers the local log is the whole log, so its earliest offset is the earliest of
-/// all (KIP-405), and nothing is in a tier or waits to be (KIP-1005, KIP-1023).
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
-const MAX_TIMESTAMP: i64 = -3;
-const EARLIEST_LOCAL: i64 = -4;
-const LATEST_TIERED: i64 = -5;
-const EARLIEST_PENDING_UPLOAD: i64 = -6;
-
-/// First version whose answer has room for the record's leader epoch (KIP-320); before it the field must stay unset.
-const WITH_LEADER_EPOCH: i16 = 4;
-
-/// First version whose clients know that a new leader may have to find out first (KIP-207); others are told a code that they try again on.
-const WITH_OFFSET_NOT_AVAILABLE: i16 = 5;
-
 pub(super) async fn list_offsets(
     backend: &KafkaBackend,
     version: i16,
@@ -64,14 +48,8 @@ pub(super) async fn list_offsets(
     let until = Instant::now() + ANSWER_TIME_MAX;
     let wanted = request.topics.into_iter().map(|topic| (topic.name, topic.partitions));
     let answers = each(wanted.collect(), |name, wanted: ListOffsetsPartition| async move {
-        let mut answer = match listed(backend, &name, &wanted, isolation, until).await {
-            Ok(answer) => answer,
-            Err(code) => not_listed(wanted.partition_index, version, code),
-        };
-        if version < WITH_LEADER_EPOCH {
-            answer.leader_epoch = ListOffsetsPartitionResponse::default().leader_epoch;
-        }
-        answer
+        let found = listed(backend, &name, &wanted, isolation, until).await;
+        listed_partition(wanted.partition_index, found, version)
     });
     let topic = |(name, partitions)| ListOffsetsTopicResponse { name, partitions };
     ListOffsetsResponse {
@@ -86,43 +64,13 @@ async fn listed(
     wanted: &ListOffsetsPartition,
     isolation: Option<IsolationLevel>,
     until: Instant,
-) -> Result<ListOffsetsPartitionResponse, ErrorCode> {
-    let partition_index = wanted.partition_index;
+) -> Result<Option<ListedOffset>, ErrorCode> {
     let isolation = isolation.ok_or(ErrorCode::InvalidRequest)?;
-    let query = match wanted.timestamp {
-        LATEST => OffsetQuery::Latest,
-        EARLIEST | EARLIEST_LOCAL => OffsetQuery::Earliest,
-        MAX_TIMESTAMP => OffsetQuery::MaxTimestamp,
-        // In a tier that no log has: no offset, no error.
-        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => {
-            return Ok(ListOffsetsPartitionResponse { partition_index, ..Default::default() });
-        }
-        at if at >= 0 => OffsetQuery::Timestamp(Timestamp(at)),
-        _ => return Err(ErrorCode::InvalidRequest),
-    };
-    let at = find(backend, topic, partition_index)?;
+    let Some(query) = offset_query(wanted.timestamp)? else { return Ok(None) };
+    let at = find(backend, topic, wanted.partition_index)?;
     let reader_epoch = LeaderEpoch(wanted.current_leader_epoch);
     let found = backend.parts.brokers.find_offset(at, query, isolation, reader_epoch);
-    Ok(match in_time(until, found).await.map_err(|error| read_code(&error))? {
-        None => ListOffsetsPartitionResponse { partition_index, ..Default::default() },
-        Some(found) => ListOffsetsPartitionResponse {
-            partition_index,
-            error_code: ErrorCode::None.code(),
-            timestamp: found.timestamp.0,
-            offset: found.offset.0,
-            leader_epoch: found.leader_epoch.0,
-        },
-    })
-}
-
-fn not_listed(partition_index: i32, version: i16, code: ErrorCode) -> ListOffsetsPartitionResponse {
-    let code = match code {
-        ErrorCode::OffsetNotAvailable if version < WITH_OFFSET_NOT_AVAILABLE => {
-            ErrorCode::LeaderNotAvailable
-        }
-        code => code,
-    };
-    ListOffsetsPartitionResponse { partition_index, error_code: code.code(), ..Default::default() }
+    in_time(until, found).await.map_err(|error| read_code(&error))
 }
 
 // ---- OffsetForLeaderEpoch -------------------------------------------------------------------------------------------------------

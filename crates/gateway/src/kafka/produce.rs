@@ -9,12 +9,12 @@ use thalweg_kafka::messages::{ProduceRequest, ProduceResponse};
 use thalweg_kafka::{KafkaString, Reply, Response, all_begun_at_once};
 use thalweg_metadata_core::Image;
 use thalweg_record::BatchHeader;
+use thalweg_routes::{ProduceCall, Produced};
 use thalweg_rpc::Error;
 use thalweg_types::{Acks, CompressionType, ErrorCode, Offset, PartitionIndex, TopicName};
 
 use super::KafkaBackend;
 use super::words::{TopicRef, write_code};
-use crate::port::{ProduceCall, Produced};
 
 /// First version that may carry zstd (KIP-110).
 const ZSTD_SINCE: i16 = 7;

@@ -6,6 +6,7 @@ use bytes::{Bytes, BytesMut};
 use thalweg_proto::common::v1::Header;
 use thalweg_proto::producer::v1 as proto;
 use thalweg_record::{BatchBuilder, BatchError, BatchHeader, RecordHeader};
+use thalweg_routes::BrokerPort;
 use thalweg_rpc::Error;
 use thalweg_types::{
     CompressionType, ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,
@@ -13,7 +14,6 @@ use thalweg_types::{
 
 use super::order::{Load, Order};
 use crate::partitioner;
-use crate::port::BrokerPort;
 use crate::shared::Shared;
 
 const HEADERS_MAX: usize = 1_000;

@@ -6,13 +6,13 @@ use std::time::Duration;
 use bytes::BytesMut;
 use futures_util::future::join_all;
 use thalweg_proto::producer::v1 as proto;
+use thalweg_routes::{BrokerPort, ProduceCall, Produced};
 use thalweg_rpc::{Deadline, Error};
 use thalweg_types::{Acks, ErrorCode, Offset, Outcome, PartitionIndex, TopicName};
 use tokio::time::Instant;
 
 use super::Plan;
 use super::batches::Part;
-use crate::port::{BrokerPort, ProduceCall, Produced};
 use crate::shared::Shared;
 
 /// Pause before a partition that is just being set up is tried again.

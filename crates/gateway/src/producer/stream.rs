@@ -13,13 +13,13 @@ use futures_util::stream::{BoxStream, FuturesOrdered};
 use futures_util::{FutureExt as _, StreamExt as _};
 use prost::Message as _;
 use thalweg_proto::producer::v1 as proto;
+use thalweg_routes::BrokerPort;
 use thalweg_rpc::{Deadline, Error};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::{delivery, plan};
-use crate::port::BrokerPort;
 use crate::shared::{Shared, stopping_error};
 use proto::produce_stream_response::Result as Answer;
 

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use thalweg_proto::internal::controller::v1 as controller;
+use thalweg_routes::BrokerPort;
 use thalweg_rpc::{Deadline, Error};
 use thalweg_types::{ErrorCode, TopicName};
 
 use super::order::Order;
-use crate::port::BrokerPort;
 use crate::shared::{Shared, on_behalf};
 
 /// Longest time a creation on the way may take.

@@ -8,6 +8,7 @@
 mod appends;
 mod brokers;
 mod cluster;
+mod conditional;
 mod coordinators;
 mod kafka;
 mod members;

@@ -9,9 +9,8 @@ use std::time::Duration;
 use bytes::BytesMut;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesOrdered;
-use thalweg_gateway::RoutedBrokers;
-use thalweg_gateway::port::{BrokerPort, ProduceCall, Produced};
 use thalweg_record::BatchBuilder;
+use thalweg_routes::{BrokerPort, ProduceCall, Produced, RoutedBrokers};
 use thalweg_rpc::Error;
 use thalweg_testkit::history::{Outcome as Told, Place, Send, Value};
 use thalweg_types::{

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_gateway::RoutedBrokers;
-use thalweg_gateway::port::{
-    BrokerPort, FetchCall, FetchPartition, Fetched, FetchedPartition, OffsetQuery,
-};
 use thalweg_record::{Batches, DecompressLimits, records};
+use thalweg_routes::{
+    Bounds, BrokerPort, FetchCall, FetchPartition, Fetched, FetchedPartition, OffsetQuery,
+    RoutedBrokers, Wanted,
+};
 use thalweg_testkit::history::{End, Place, Reading, Seen, Value};
 use thalweg_types::{ErrorCode, IsolationLevel, LeaderEpoch, Offset};
 use tokio::time::{Instant, timeout};
@@ -111,10 +111,12 @@ async fn fetch(
 ) -> bool {
     let call = FetchCall {
         partitions: positions.iter().map(Position::wanted).collect(),
-        min_bytes: 1,
-        max_bytes: BYTES_MAX,
-        max_wait: WAIT_MAX,
-        isolation: IsolationLevel::ReadUncommitted,
+        bounds: Bounds {
+            min_bytes: 1,
+            max_bytes: BYTES_MAX,
+            max_wait: WAIT_MAX,
+            isolation: IsolationLevel::ReadUncommitted,
+        },
         rack: rack.to_owned(),
     };
     let Ok(Ok(answers)) = timeout(ANSWER_TIME_MAX, brokers.fetch(call)).await else {
@@ -149,9 +151,11 @@ impl Position {
         FetchPartition {
             topic,
             partition,
-            offset: Offset(self.next),
-            max_bytes: BYTES_MAX,
-            current_leader_epoch: LeaderEpoch::NONE,
+            wanted: Wanted {
+                offset: Offset(self.next),
+                max_bytes: BYTES_MAX,
+                reader_epoch: LeaderEpoch::NONE,
+            },
         }
     }
 

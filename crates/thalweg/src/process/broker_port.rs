@@ -1,16 +1,16 @@
-//! The gateway's way to the broker in the same process: plain calls, and errors told with outcome and leader.
+//! The gateway's way to the broker in the same process: plain calls, and errors that carry outcome and leader.
 
 use std::sync::Arc;
 
 use thalweg_broker::error::{AppendError, FetchError, ProduceError, Unknown};
 use thalweg_broker::fetch::{self, list_offset};
 use thalweg_broker::{Broker, Condition, Partition, TopicRef};
-use thalweg_gateway::port::{
-    BrokerPort, BrokerStorage, FetchCall, Fetched, FetchedPartition, ListedOffset, OffsetQuery,
-    ProduceCall, Produced,
-};
 use thalweg_metadata_core::config::Entry;
 use thalweg_metadata_core::{ConfigTarget, Endpoint};
+use thalweg_routes::{
+    BrokerPort, BrokerStorage, FetchCall, FetchPartition, FetchedPartition, ListedOffset,
+    OffsetQuery, ProduceCall, Produced,
+};
 use thalweg_rpc::Error;
 use thalweg_types::{
     Acks, IsolationLevel, LeaderEpoch, LogIndex, NodeId, Offset, PartitionIndex, ProducerEpoch,
@@ -83,35 +83,18 @@ impl BrokerPort for LocalBroker {
 
     async fn fetch(&self, call: FetchCall) -> Result<Vec<FetchedPartition>, Error> {
         let mut partitions = Vec::with_capacity(call.partitions.len());
-        for wanted in &call.partitions {
-            partitions.push(fetch::FetchPartition {
-                target: self.partition(&wanted.topic, wanted.partition).await,
-                offset: wanted.offset,
-                max_bytes: wanted.max_bytes,
-                reader_epoch: wanted.current_leader_epoch,
-            });
+        for FetchPartition { topic, partition, wanted } in &call.partitions {
+            let target = self.partition(topic, *partition).await;
+            partitions.push(fetch::FetchPartition { target, wanted: *wanted });
         }
-        let broker_call = fetch::FetchCall {
-            partitions,
-            first: 0,
-            min_bytes: call.min_bytes,
-            max_bytes: call.max_bytes.min(self.broker.options().fetch_bytes_max),
-            max_wait: call.max_wait,
-            isolation: call.isolation,
-            replicas: fetch::Replicas::default(),
-        };
+        let mut bounds = call.bounds;
+        bounds.max_bytes = bounds.max_bytes.min(self.broker.options().fetch_bytes_max);
+        let broker_call =
+            fetch::FetchCall { partitions, first: 0, bounds, replicas: fetch::Replicas::default() };
         let results = self.broker.fetch(&broker_call).await;
         let answer = call.partitions.into_iter().zip(results).map(|(wanted, result)| {
             let at = TopicPartition { topic: wanted.topic, partition: wanted.partition };
-            let result = match result {
-                Ok(fetched) => Ok(Fetched {
-                    high_watermark: fetched.high_watermark,
-                    last_stable_offset: fetched.last_stable_offset,
-                    log_start_offset: fetched.log_start_offset,
-                    batches: fetched.batches,
-                }),
-                Err(error) => Err(self.unreadable(&error, &at)),
-            };
+            let result = result.map_err(|error| self.unreadable(&error, &at));
             FetchedPartition { topic: at.topic, partition: at.partition, result }
         });
         Ok(answer.collect())
@@ -121,26 +104,15 @@ impl BrokerPort for LocalBroker {
         &self,
         topic: TopicName,
         partition: PartitionIndex,
-        at: OffsetQuery,
+        query: OffsetQuery,
         isolation: IsolationLevel,
     ) -> Result<Option<ListedOffset>, Error> {
         let name = TopicPartition { topic, partition };
-        let query = match at {
-            OffsetQuery::Earliest => fetch::OffsetQuery::Earliest,
-            OffsetQuery::Latest => fetch::OffsetQuery::Latest,
-            OffsetQuery::MaxTimestamp => fetch::OffsetQuery::MaxTimestamp,
-            OffsetQuery::Timestamp(timestamp) => fetch::OffsetQuery::Timestamp(timestamp),
-        };
         let found = match self.partition(&name.topic, partition).await {
             Ok(found) => list_offset(&found, query, isolation, LeaderEpoch::NONE).await,
             Err(unknown) => Err(unknown.into()),
         };
-        let found = found.map_err(|error| self.unreadable(&error, &name))?;
-        Ok(found.map(|found| ListedOffset {
-            offset: found.offset,
-            timestamp: found.timestamp,
-            leader_epoch: found.leader_epoch,
-        }))
+        found.map_err(|error| self.unreadable(&error, &name))
     }
 
     async fn describe_configs(&self, target: ConfigTarget) -> Result<Vec<Entry>, Error> {
@@ -162,18 +134,7 @@ impl BrokerPort for LocalBroker {
         if broker != self.broker.node_id() {
             return Err(Error::invalid_request(format!("there is no broker {broker}")));
         }
-        let report = self.broker.storage_report(sizes).await;
-        Ok(BrokerStorage {
-            log_dir: report.log_dir,
-            failed: report.failed,
-            problems: report.problems,
-            total_bytes: report.total_bytes,
-            usable_bytes: report.usable_bytes,
-            replicas: report.replicas,
-            version: report.version.to_owned(),
-            now: report.now,
-            open_files_max: report.open_files_max,
-        })
+        Ok(self.broker.storage_report(sizes).await)
     }
 
     async fn init_producer(&self) -> Result<(ProducerId, ProducerEpoch), Error> {

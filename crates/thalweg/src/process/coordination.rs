@@ -7,13 +7,13 @@ use futures_util::future::BoxFuture;
 use thalweg_broker as broker;
 use thalweg_controller_client::{ControllerClient, NodeSession, SessionOptions};
 use thalweg_coordinator::{
-    Brokers, Coordinator, CoordinatorOptions, GROUP_APIS, KafkaBackend, Metrics, Parts,
+    Coordinator, CoordinatorOptions, GROUP_APIS, KafkaBackend, Metrics, Parts,
 };
-use thalweg_gateway::port::{ClientRef, CoordinatorPort};
 use thalweg_group_core::{Assignor, Client, GroupConfig, Migration};
 use thalweg_kafka::{ApiTable, Backend, Features, Reply, Request, RequestContext, Response};
 use thalweg_metadata_core::{Endpoint, NodeRole, StaticConfigs};
 use thalweg_metadata_feed::Feed;
+use thalweg_routes::{ClientRef, CoordinatorPort, RoutedBrokers};
 use thalweg_rpc::Error;
 use thalweg_settings::{GroupAssignor, GroupMigration, Groups, Settings};
 use thalweg_types::{DirId, IncarnationId, NodeId, Uuid};
@@ -34,7 +34,7 @@ pub(super) fn start(
     machine: &Machine,
     feed: &Feed,
     controller: &ControllerClient,
-    brokers: Brokers,
+    brokers: RoutedBrokers,
     node: Node,
 ) -> (Arc<Coordinator>, Arc<NodeSession>) {
     let own = &settings.coordinator;

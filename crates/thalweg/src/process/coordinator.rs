@@ -10,10 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_controller_client::ControllerClient;
-use thalweg_coordinator::{Brokers, CALLS_MAX, InternalService, KafkaBackend};
+use thalweg_coordinator::{CALLS_MAX, InternalService, KafkaBackend};
 use thalweg_kafka::listener::{Bound, ListenerHandle, ListenerOptions};
 use thalweg_metadata_core::{Endpoint, StaticConfigs};
 use thalweg_metadata_feed::{Feed, FeedOptions, controllers};
+use thalweg_routes::{RoutedBrokers, RoutedOptions};
 use thalweg_rpc::{Routes, Server, ServerHandle, ServerOptions};
 use thalweg_settings::{Loaded, Service, Settings};
 use thalweg_types::{DirId, LogIndex, Uuid};
@@ -64,7 +65,7 @@ impl Composition for Coordinator {
             endpoints: advertised(settings, &kafka, listener.local_addr()?.port()),
         };
         let controller = ControllerClient::new(controllers);
-        let brokers = Brokers::remote();
+        let brokers = RoutedBrokers::new(feed.clone(), RoutedOptions::default());
         let (coordinator, session) =
             coordination::start(settings, &machine, &feed, &controller, brokers, node);
         // Nobody comes before the metadata names this node, and the others are told about then.

@@ -12,14 +12,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_controller_client::{ControllerClient, NodeSession, SessionOptions};
-use thalweg_gateway::port::{BrokerPort, CoordinatorPort};
 use thalweg_gateway::{
     Advertised, GatewayHandle, GatewayOptions, KafkaBackend, KafkaOptions, KafkaParts, Metrics,
-    Parts, RoutedBrokers, RoutedCoordinators, RoutedOptions, register_cluster_figures,
+    Parts, register_cluster_figures,
 };
 use thalweg_kafka::listener::{Bound, ListenerHandle};
 use thalweg_metadata_core::{Endpoint, NodeRole, StaticConfigs};
 use thalweg_metadata_feed::{Feed, FeedOptions, controllers};
+use thalweg_routes::{
+    BrokerPort, CoordinatorPort, RoutedBrokers, RoutedCoordinators, RoutedOptions,
+};
 use thalweg_rpc::{LeaderChannel, ServerOptions};
 use thalweg_settings::{Loaded, Service, Settings};
 use thalweg_types::{DirId, IncarnationId, LogIndex, Uuid};

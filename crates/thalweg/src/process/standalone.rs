@@ -17,11 +17,12 @@ use std::sync::Arc;
 use thalweg_broker::{Broker, InternalService, InternalStreams, LogEvents, Parts};
 use thalweg_controller::{Controller, ControllerOptions};
 use thalweg_controller_client::ControllerClient;
-use thalweg_coordinator::{Brokers, Coordinator, KafkaBackend};
+use thalweg_coordinator::{Coordinator, KafkaBackend};
 use thalweg_gateway::GatewayHandle;
 use thalweg_kafka::listener::{Bound, ListenerHandle};
 use thalweg_metadata_core::{Endpoint, StaticConfigs};
 use thalweg_metadata_feed::{Feed, FeedOptions};
+use thalweg_routes::{RoutedBrokers, RoutedOptions};
 use thalweg_rpc::{Routes, Server, ServerHandle, ServerOptions, channel_in_memory};
 use thalweg_settings::{Loaded, Service, Settings};
 use thalweg_storage::LogDir;
@@ -104,7 +105,11 @@ impl Composition for Standalone {
             &machine,
             &feed,
             &ControllerClient::new(channel.clone()),
-            Brokers::local(channel_in_memory(connector)),
+            RoutedBrokers::local(
+                feed.clone(),
+                channel_in_memory(connector),
+                RoutedOptions::default(),
+            ),
             Node {
                 configs,
                 identity,

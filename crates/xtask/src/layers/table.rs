@@ -205,6 +205,17 @@ pub(super) const CRATES: &[Crate] = &[
         never_named: &[],
     },
     Crate {
+        name: "routes",
+        layer: Layer::Adapters,
+        never: &[
+            Never::AnyCoreBut("metadata-core"),
+            Never::Crate("storage"),
+            Never::Crate("raft"),
+            Never::External(&["openraft"]),
+        ],
+        never_named: &[],
+    },
+    Crate {
         name: "rpc",
         layer: Layer::Adapters,
         never: &[

@@ -22,6 +22,7 @@ use std::time::Duration;
 use thalweg_group_core::Pattern;
 use thalweg_group_core::leader::Assignor;
 use thalweg_group_core::record::embedded::{Memory, decode_assignment};
+use thalweg_routes::BrokerPort;
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, GenerationId, TopicName};
 use tokio::sync::{mpsc, watch};
@@ -29,7 +30,6 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::membership::{Change, FAILURE_PAUSE, JOINS, Joining, is_passing};
 use crate::groups::offsets::{Member, Name};
-use crate::port::BrokerPort;
 use crate::shared::Shared;
 use calls::{Joined, Refusal};
 use leading::Leading;

@@ -20,6 +20,7 @@ use thalweg_kafka::messages::consumer_group_heartbeat::OwnedTopicPartitions;
 use thalweg_kafka::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, Response,
 };
+use thalweg_routes::{BrokerPort, ClientRef};
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, TopicId, Uuid};
 use tokio::sync::{mpsc, watch};
@@ -28,7 +29,6 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::classic;
 use crate::groups::offsets::{Member, Name};
 use crate::groups::{self, GroupCall, error_of, unexpected};
-use crate::port::{BrokerPort, ClientRef};
 use crate::shared::Shared;
 
 const VERSION: i16 = 1;

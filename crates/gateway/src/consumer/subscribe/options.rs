@@ -5,6 +5,7 @@ use std::time::Duration;
 use thalweg_group_core::leader::Assignor;
 use thalweg_group_core::{Pattern, UnknownAssignor};
 use thalweg_proto::consumer::v1 as proto;
+use thalweg_routes::ClientRef;
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, IsolationLevel};
 
@@ -13,7 +14,6 @@ use super::membership::{Joining, Protocol};
 use crate::consumer::decode::Form;
 use crate::consumer::fetch;
 use crate::groups::group_id;
-use crate::port::ClientRef;
 use crate::words;
 
 const TOPICS_MAX: usize = 1_000;

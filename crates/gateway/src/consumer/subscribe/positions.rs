@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use thalweg_routes::{BrokerPort, OffsetQuery};
 use thalweg_rpc::{Deadline, Error};
 use thalweg_types::{ErrorCode, IsolationLevel};
 use tokio::time::{Instant, sleep_until};
@@ -15,7 +16,6 @@ use tokio::time::{Instant, sleep_until};
 use super::options::{Options, Reset};
 use crate::consumer::stream::is_about_leader;
 use crate::groups::offsets::{self, Kept, Name};
-use crate::port::{BrokerPort, OffsetQuery};
 use crate::shared::Shared;
 use crate::words;
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::{Stream, TryStreamExt as _};
 use thalweg_proto::consumer::v1 as proto;
+use thalweg_routes::{Bounds, BrokerPort, FetchCall, FetchPartition, FetchedPartition, Wanted};
 use thalweg_rpc::{Deadline, Error};
 use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
 use tokio::time::{Instant, sleep_until};
@@ -22,7 +23,6 @@ use crate::consumer::fetch;
 use crate::consumer::in_hand::InHand;
 use crate::consumer::stream::{CREDIT_BYTES_MAX, is_about_leader, unreadable};
 use crate::groups::offsets::{self, Name};
-use crate::port::{BrokerPort, FetchCall, FetchPartition, FetchedPartition};
 use crate::shared::Shared;
 use crate::words;
 use proto::subscribe_request::Message as Asked;
@@ -339,9 +339,7 @@ impl<B: BrokerPort> Session<B> {
             Some(FetchPartition {
                 topic: words::topic_name(topic).ok()?,
                 partition: words::partition(*partition).ok()?,
-                offset,
-                max_bytes,
-                current_leader_epoch: LeaderEpoch::NONE,
+                wanted: Wanted { offset, max_bytes, reader_epoch: LeaderEpoch::NONE },
             })
         });
         let mut partitions: Vec<_> = readable.collect();
@@ -353,10 +351,12 @@ impl<B: BrokerPort> Session<B> {
         self.turn = self.turn.wrapping_add(1);
         let call = FetchCall {
             partitions: partitions.clone(),
-            min_bytes: 1,
-            max_bytes,
-            max_wait: FETCH_WAIT,
-            isolation: self.options.isolation,
+            bounds: Bounds {
+                min_bytes: 1,
+                max_bytes,
+                max_wait: FETCH_WAIT,
+                isolation: self.options.isolation,
+            },
             rack: String::new(),
         };
         let shared = Arc::clone(&self.shared);
@@ -379,7 +379,7 @@ impl<B: BrokerPort> Session<B> {
         };
         for (asked, fetched) in asked.into_iter().zip(fetched) {
             let name = (asked.topic.to_string(), asked.partition.0);
-            if !self.slots.wants(&name, asked.offset) {
+            if !self.slots.wants(&name, asked.wanted.offset) {
                 continue;
             }
             let bytes = fetch::size_bytes(&fetched);
@@ -416,7 +416,7 @@ impl<B: BrokerPort> Session<B> {
             && let Some(hand) = self.in_hand.front_mut()
         {
             let name = (hand.partition.topic.to_string(), hand.partition.partition.0);
-            if !self.slots.wants(&name, hand.partition.offset) {
+            if !self.slots.wants(&name, hand.partition.wanted.offset) {
                 self.in_hand.pop_front();
                 continue;
             }

@@ -13,6 +13,10 @@ use thalweg_kafka::messages::{
 use thalweg_metadata_core::config::Entry;
 use thalweg_metadata_core::{ConfigTarget, Image, Position, Record};
 use thalweg_metadata_feed::{Feed, Publisher};
+use thalweg_routes::{
+    BrokerStorage, ClientRef, CoordinatorPort, FetchCall, FetchedPartition, ListedOffset,
+    OffsetQuery, ProduceCall, Produced,
+};
 use thalweg_telemetry::Registry;
 use thalweg_types::{
     ControllerEpoch, IsolationLevel, LeaderEpoch, LogIndex, NodeId, Offset, PartitionIndex,
@@ -23,10 +27,6 @@ use tokio::task::JoinHandle;
 
 use super::*;
 use crate::metrics::Metrics;
-use crate::port::{
-    BrokerStorage, ClientRef, CoordinatorPort, FetchCall, FetchedPartition, ListedOffset,
-    OffsetQuery, ProduceCall, Produced,
-};
 use crate::shared::Parts;
 use proto::subscribe_response::Message as Told;
 

@@ -6,16 +6,16 @@ use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use thalweg_gateway::port::{
-    BrokerPort, BrokerStorage, FetchCall, FetchPartition, Fetched, FetchedPartition, ListedOffset,
-    OffsetQuery, ProduceCall, Produced,
-};
 use thalweg_metadata_core::ConfigTarget;
 use thalweg_metadata_core::config::{
     Entry, StaticConfigs, describe_all_brokers, describe_broker, describe_group, describe_topic,
 };
 use thalweg_metadata_feed::Feed;
 use thalweg_record::{BatchHeader, ProduceLimits, check_produced, stamp};
+use thalweg_routes::{
+    BrokerPort, BrokerStorage, FetchCall, FetchPartition, Fetched, FetchedPartition, ListedOffset,
+    OffsetQuery, ProduceCall, Produced,
+};
 use thalweg_rpc::{Error, LeaderHint};
 use thalweg_types::{
     Acks, ErrorCode, IsolationLevel, LeaderEpoch, LogIndex, NodeId, Offset, PartitionIndex,
@@ -110,23 +110,23 @@ impl MemoryBroker {
         Ok(Produced { base_offset, log_append_time: None, log_start_offset: Offset::ZERO })
     }
 
-    fn read(&self, wanted: &FetchPartition, left_bytes: usize) -> Result<Fetched, Error> {
-        self.check(&wanted.topic, wanted.partition)?;
-        let end = self.end(&wanted.topic, wanted.partition);
-        if wanted.offset > end {
-            let message = format!("offset {} is beyond the end {end}", wanted.offset);
+    fn read(&self, asked: &FetchPartition, left_bytes: usize) -> Result<Fetched, Error> {
+        self.check(&asked.topic, asked.partition)?;
+        let end = self.end(&asked.topic, asked.partition);
+        if asked.wanted.offset > end {
+            let message = format!("offset {} is beyond the end {end}", asked.wanted.offset);
             return Err(Error::new(ErrorCode::OffsetOutOfRange, message));
         }
         let logs = self.logs.lock().unwrap();
-        let log = logs.get(&(wanted.topic.clone(), wanted.partition));
+        let log = logs.get(&(asked.topic.clone(), asked.partition));
         let mut batches: Vec<Bytes> = Vec::new();
         let mut bytes = 0;
         for (header, batch) in log.into_iter().flatten() {
-            if header.next_offset() <= wanted.offset {
+            if header.next_offset() <= asked.wanted.offset {
                 continue;
             }
             bytes += batch.len();
-            if !batches.is_empty() && bytes > wanted.max_bytes.min(left_bytes) {
+            if !batches.is_empty() && bytes > asked.wanted.max_bytes.min(left_bytes) {
                 break;
             }
             batches.push(batch.clone());
@@ -136,23 +136,24 @@ impl MemoryBroker {
             last_stable_offset: end,
             log_start_offset: Offset::ZERO,
             batches,
+            read_at: None,
         })
     }
 
     fn read_all(&self, call: &FetchCall) -> (Vec<FetchedPartition>, usize, bool) {
         let (mut total_bytes, mut has_error) = (0, false);
         let mut answers = Vec::new();
-        for wanted in &call.partitions {
-            let left_bytes = call.max_bytes.saturating_sub(total_bytes);
-            let mut result = self.read(wanted, left_bytes);
+        for asked in &call.partitions {
+            let left_bytes = call.bounds.max_bytes.saturating_sub(total_bytes);
+            let mut result = self.read(asked, left_bytes);
             match &mut result {
                 Ok(fetched) if left_bytes == 0 => fetched.batches.clear(),
                 Ok(fetched) => total_bytes += fetched.batches.iter().map(Bytes::len).sum::<usize>(),
                 Err(_) => has_error = true,
             }
             answers.push(FetchedPartition {
-                topic: wanted.topic.clone(),
-                partition: wanted.partition,
+                topic: asked.topic.clone(),
+                partition: asked.partition,
                 result,
             });
         }
@@ -179,11 +180,11 @@ impl BrokerPort for MemoryBroker {
     async fn fetch(&self, call: FetchCall) -> Result<Vec<FetchedPartition>, Error> {
         self.fetches.fetch_add(1, Ordering::SeqCst);
         let mut appended = self.appended.subscribe();
-        let give_up_at = Instant::now() + call.max_wait;
+        let give_up_at = Instant::now() + call.bounds.max_wait;
         loop {
             appended.borrow_and_update();
             let (answers, bytes, has_error) = self.read_all(&call);
-            if bytes >= call.min_bytes || has_error {
+            if bytes >= call.bounds.min_bytes || has_error {
                 return Ok(answers);
             }
             if tokio::time::timeout_at(give_up_at, appended.changed()).await.is_err() {

@@ -5,7 +5,6 @@ use std::sync::Mutex;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use thalweg_gateway::port::{ClientRef, CoordinatorPort};
 use thalweg_kafka::consumer_protocol::{Assignment, Subscription, TopicPartitions};
 use thalweg_kafka::messages::{
     ConsumerGroupDescribeResponse, DeleteGroupsResponse, DescribeGroupsResponse,
@@ -13,6 +12,7 @@ use thalweg_kafka::messages::{
     OffsetFetchResponse, Request, Response, consumer_group_describe, delete_groups,
     describe_groups, list_groups, offset_commit, offset_fetch,
 };
+use thalweg_routes::{ClientRef, CoordinatorPort};
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, NodeId};
 

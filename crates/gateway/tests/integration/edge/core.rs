@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
-use thalweg_gateway::port::{ClientRef, CoordinatorPort};
 use thalweg_group_core::{
     Call, Client, Effects, GroupConfig, Groups, Now, Request, Response, Token,
 };
@@ -19,6 +18,7 @@ use thalweg_kafka::messages::{
 };
 use thalweg_metadata_core::Image;
 use thalweg_metadata_feed::Feed;
+use thalweg_routes::{ClientRef, CoordinatorPort};
 use thalweg_rpc::Error;
 use thalweg_types::{
     ErrorCode, LeaderEpoch, MemberEpoch, Moment, NodeId, Offset, PartitionIndex, Timestamp,

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_env::SimClock;
-use thalweg_gateway::port::CoordinatorPort;
 use thalweg_gateway::{Gateway, GatewayHandle, GatewayOptions, Metrics, Parts};
 use thalweg_metadata_core::{Image, NodeRole, Record, Registration, SupportedFeatures};
 use thalweg_metadata_feed::Feed;
@@ -13,6 +12,7 @@ use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::consumer::v1 as consumer;
 use thalweg_proto::internal::controller::v1::controller_server::ControllerServer;
 use thalweg_proto::producer::v1 as producer;
+use thalweg_routes::CoordinatorPort;
 use thalweg_rpc::{
     Error, MESSAGE_BYTES_MAX, Routes, Server, ServerHandle, ServerOptions, channel,
     channel_in_memory,

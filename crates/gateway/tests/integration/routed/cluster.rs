@@ -6,8 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use thalweg_gateway::port::{BrokerPort as _, ProduceCall, Produced};
-use thalweg_gateway::{RoutedBrokers, RoutedOptions};
 use thalweg_metadata_core::{
     Endpoint, Image, LeaderRecovery, NodeRole, Partition, Position, Record, Registration,
     SupportedFeatures,
@@ -15,6 +13,7 @@ use thalweg_metadata_core::{
 use thalweg_metadata_feed::{Feed, Publisher};
 use thalweg_proto::internal::broker::v1::broker_server::BrokerServer;
 use thalweg_record::{BatchBuilder, BatchHeader, DecompressLimits, records};
+use thalweg_routes::{BrokerPort as _, ProduceCall, Produced, RoutedBrokers, RoutedOptions};
 use thalweg_rpc::{Error, Routes, Server, ServerHandle, ServerOptions};
 use thalweg_types::{
     Acks, BrokerEpoch, CompressionType, ControllerEpoch, CoordinatorEpoch, DirId, Durability,

@@ -5,12 +5,11 @@ use std::sync::{Arc, Mutex};
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, poll_immediate};
 use thalweg_controller_client::ControllerClient;
-use thalweg_gateway::RoutedCoordinators;
-use thalweg_gateway::port::{ClientRef, CoordinatorPort};
 use thalweg_kafka::messages::{
     HeartbeatRequest, OffsetCommitRequest, OffsetCommitResponse, offset_commit,
 };
 use thalweg_kafka::{Request, Response};
+use thalweg_routes::{ClientRef, CoordinatorPort, RoutedCoordinators};
 use thalweg_rpc::{Error, channel};
 use thalweg_types::{ErrorCode, NodeId, Outcome};
 use tokio::sync::Semaphore;

@@ -7,14 +7,14 @@ use bytes::Bytes;
 use futures_util::future::poll_immediate;
 use thalweg_controller_client::{ControllerClient, Registered, Standing};
 use thalweg_env::{OsRandom, SystemClock};
-use thalweg_gateway::port::{CoordinatorPort, NoCoordinators};
-use thalweg_gateway::{Advertised, KafkaBackend, KafkaOptions, KafkaParts, RoutedOptions};
+use thalweg_gateway::{Advertised, KafkaBackend, KafkaOptions, KafkaParts};
 use thalweg_kafka::messages::{
     DeleteRecordsRequest, DescribeLogDirsRequest, FetchRequest, FetchResponse, HeartbeatRequest,
     ListOffsetsRequest, MetadataRequest, OffsetForLeaderEpochRequest, ProduceRequest,
     delete_records, describe_log_dirs, fetch, list_offsets, offset_for_leader_epoch, produce,
 };
 use thalweg_kafka::{ApiKey, Backend as _, Reply, Request, RequestContext, Response};
+use thalweg_routes::{CoordinatorPort, NoCoordinators, RoutedOptions};
 use thalweg_rpc::channel;
 use thalweg_types::{BrokerEpoch, ClusterId, ErrorCode, NodeId, Outcome, TopicId, Uuid};
 use tokio::sync::watch;

@@ -5,8 +5,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use thalweg_controller_client::ControllerClient;
-use thalweg_gateway::RoutedCoordinators;
-use thalweg_gateway::port::{ClientRef, CoordinatorPort as _};
 use thalweg_kafka::messages::{
     HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse,
 };
@@ -15,6 +13,7 @@ use thalweg_proto::internal::coordinator::v1 as proto;
 use thalweg_proto::internal::coordinator::v1::coordinator_server::{
     Coordinator, CoordinatorServer,
 };
+use thalweg_routes::{ClientRef, CoordinatorPort as _, RoutedCoordinators};
 use thalweg_rpc::{Routes, STREAMS_PER_CONNECTION_MAX, Server, ServerOptions, channel};
 use tokio::sync::{Barrier, Semaphore};
 use tokio::time::timeout;

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_gateway::RoutedOptions;
-use thalweg_gateway::port::{
-    BrokerPort as _, FetchCall, FetchPartition, FetchedPartition, OffsetQuery, ProduceCall,
-};
 use thalweg_metadata_core::ConfigTarget;
+use thalweg_routes::{
+    Bounds, BrokerPort as _, FetchCall, FetchPartition, FetchedPartition, OffsetQuery, ProduceCall,
+    RoutedOptions, Wanted,
+};
 use thalweg_rpc::Error;
 use thalweg_types::{
     ErrorCode, IsolationLevel, LeaderEpoch, NodeId, Offset, Outcome, PartitionIndex, TopicName,
@@ -20,19 +20,23 @@ fn from(partition: i32, offset: i64) -> FetchPartition {
     FetchPartition {
         topic: TopicName::new("orders").unwrap(),
         partition: PartitionIndex(partition),
-        offset: Offset(offset),
-        max_bytes: 1 << 20,
-        current_leader_epoch: LeaderEpoch::NONE,
+        wanted: Wanted {
+            offset: Offset(offset),
+            max_bytes: 1 << 20,
+            reader_epoch: LeaderEpoch::NONE,
+        },
     }
 }
 
 fn call(partitions: Vec<FetchPartition>, min_bytes: usize, max_wait: Duration) -> FetchCall {
     FetchCall {
         partitions,
-        min_bytes,
-        max_bytes: 1 << 20,
-        max_wait,
-        isolation: IsolationLevel::ReadUncommitted,
+        bounds: Bounds {
+            min_bytes,
+            max_bytes: 1 << 20,
+            max_wait,
+            isolation: IsolationLevel::ReadUncommitted,
+        },
         rack: String::new(),
     }
 }
@@ -102,10 +106,12 @@ async fn all_brokers_together_stay_within_the_bound_of_the_call() {
     let cluster = filled().await;
     let one = cluster.logs.of("orders", 0)[0].len();
     let partitions = vec![from(0, 0), from(1, 0), from(2, 0)];
-    let call = FetchCall { max_bytes: 2 * one, ..call(partitions, 1, PATIENCE) };
+    let mut call = call(partitions, 1, PATIENCE);
+    call.bounds.max_bytes = 2 * one;
     let fetched = fetch(&cluster, call.clone()).await;
     assert_eq!(shape(&fetched), [(0, Ok(1)), (1, Ok(1)), (2, Ok(0))]);
-    let fetched = fetch(&cluster, FetchCall { max_bytes: 1, ..call }).await;
+    call.bounds.max_bytes = 1;
+    let fetched = fetch(&cluster, call).await;
     assert_eq!(shape(&fetched), [(0, Ok(1)), (1, Ok(0)), (2, Ok(0))]);
 }
 

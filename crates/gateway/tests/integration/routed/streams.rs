@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_env::SimClock;
-use thalweg_gateway::port::NoCoordinators;
 use thalweg_gateway::{Gateway, GatewayHandle, GatewayOptions, Metrics, Parts};
 use thalweg_proto::consumer::v1 as consumer;
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_proto::producer::v1 as producer;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
+use thalweg_routes::NoCoordinators;
 use thalweg_rpc::channel;
 use thalweg_telemetry::Registry;
 use thalweg_types::Timestamp;

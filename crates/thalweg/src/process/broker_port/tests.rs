@@ -7,9 +7,8 @@ mod suite;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_gateway::port::{BrokerPort as _, ProduceCall};
-use thalweg_gateway::{RoutedBrokers, RoutedOptions};
 use thalweg_metadata_core::ConfigTarget;
+use thalweg_routes::{BrokerPort as _, ProduceCall, RoutedBrokers, RoutedOptions};
 use thalweg_types::{ErrorCode, LogIndex, Outcome, PartitionIndex};
 use tokio::time::{sleep, timeout};
 

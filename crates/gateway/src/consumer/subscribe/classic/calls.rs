@@ -10,13 +10,13 @@ use thalweg_kafka::messages::{
     HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, Request, Response,
     SyncGroupRequest,
 };
+use thalweg_routes::BrokerPort;
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, GenerationId, PartitionIndex, TopicName};
 
 use super::super::membership::{HEARTBEAT_WAIT_MAX, LEAVE_WAIT_MAX, is_passing};
 use super::{Heart, Stop};
 use crate::groups::{self, GroupCall, error_of, unexpected};
-use crate::port::BrokerPort;
 
 const JOIN_VERSION: i16 = 9;
 const SYNC_VERSION: i16 = 5;

@@ -7,11 +7,11 @@ use thalweg_group_core::record::embedded::{SUBSCRIPTION_VERSION, Subscription, e
 use thalweg_kafka::messages::join_group::JoinGroupResponseMember;
 use thalweg_kafka::messages::sync_group::SyncGroupRequestAssignment;
 use thalweg_metadata_core::Image;
+use thalweg_routes::BrokerPort;
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, TopicName};
 
 use super::calls::Joined;
-use crate::port::BrokerPort;
 use crate::shared::Shared;
 
 /// Of a generation.

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use thalweg_gateway::port::ClientRef;
 use thalweg_group_core::{Request, Response, request};
 use thalweg_kafka::KafkaString;
 use thalweg_kafka::messages::{
     HeartbeatResponse, JoinGroupResponse, LeaveGroupResponse, Request as KafkaRequest,
     Response as KafkaResponse, SyncGroupResponse, join_group, leave_group,
 };
+use thalweg_routes::ClientRef;
 use thalweg_types::{GenerationId, InstanceId, MemberId};
 
 use super::CoreCoordinator;

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::future::{join, join_all, poll_immediate};
-use thalweg_gateway::port::{
-    BrokerPort, FetchCall, FetchPartition, Fetched, ListedOffset, OffsetQuery, ProduceCall,
-};
 use thalweg_metadata_core::ConfigTarget;
 use thalweg_record::{BatchBuilder, BatchHeader, DecompressLimits, records};
+use thalweg_routes::{
+    Bounds, BrokerPort, FetchCall, FetchPartition, Fetched, ListedOffset, OffsetQuery, ProduceCall,
+    Wanted,
+};
 use thalweg_rpc::Error;
 use thalweg_types::{
     Acks, CompressionType, ErrorCode, IsolationLevel, LeaderEpoch, NodeId, Offset, Outcome,
@@ -147,9 +148,11 @@ impl<B: BrokerPort> Suite<'_, B> {
             found.iter().map(|found| found.as_ref().unwrap().batches.len()).collect();
         assert_eq!(found, [0, 1]);
 
-        let at_once = FetchCall { min_bytes: 0, ..fetch(&[from(self.topic, 0, end)], PATIENCE) };
+        let mut at_once = fetch(&[from(self.topic, 0, end)], PATIENCE);
+        at_once.bounds.min_bytes = 0;
         assert_eq!(self.fetch(at_once).await[0].as_ref().unwrap().high_watermark, Offset(end));
-        let one = FetchCall { max_bytes: 1, ..fetch(&[from(self.topic, 1, 0)], PATIENCE) };
+        let mut one = fetch(&[from(self.topic, 1, 0)], PATIENCE);
+        one.bounds.max_bytes = 1;
         let found = self.fetch(one).await.remove(0).unwrap();
         assert_eq!(found.batches.len(), 1, "one batch comes in any case");
         let header = BatchHeader::parse(&found.batches[0]).unwrap();
@@ -157,9 +160,10 @@ impl<B: BrokerPort> Suite<'_, B> {
     }
 
     async fn a_fetch_tells_errors_in_their_place(&self) {
-        let fenced =
-            FetchPartition { current_leader_epoch: LeaderEpoch(0), ..from(self.topic, 0, 0) };
-        let ahead = FetchPartition { current_leader_epoch: LeaderEpoch(99), ..fenced.clone() };
+        let mut fenced = from(self.topic, 0, 0);
+        fenced.wanted.reader_epoch = LeaderEpoch(0);
+        let mut ahead = fenced.clone();
+        ahead.wanted.reader_epoch = LeaderEpoch(99);
         let cases = [
             (from(self.topic, 0, 1 << 40), ErrorCode::OffsetOutOfRange),
             (from(self.topic, 99, 0), ErrorCode::UnknownTopicOrPartition),
@@ -226,7 +230,8 @@ pub(super) async fn read<B: BrokerPort>(port: &B, topic: &str, partition: i32) -
     let mut texts = Vec::new();
     let mut next = Offset(0);
     loop {
-        let call = FetchCall { min_bytes: 0, ..fetch(&[from(topic, partition, next.0)], PATIENCE) };
+        let mut call = fetch(&[from(topic, partition, next.0)], PATIENCE);
+        call.bounds.min_bytes = 0;
         let found = timeout(PATIENCE, port.fetch(call)).await.unwrap().unwrap().remove(0);
         let found = found.result.unwrap();
         for slice in &found.batches {
@@ -282,10 +287,12 @@ fn filled(mut builder: BatchBuilder, values: &[&str]) -> BytesMut {
 fn fetch(partitions: &[FetchPartition], max_wait: Duration) -> FetchCall {
     FetchCall {
         partitions: partitions.to_vec(),
-        min_bytes: 1,
-        max_bytes: 1 << 20,
-        max_wait,
-        isolation: IsolationLevel::ReadUncommitted,
+        bounds: Bounds {
+            min_bytes: 1,
+            max_bytes: 1 << 20,
+            max_wait,
+            isolation: IsolationLevel::ReadUncommitted,
+        },
         rack: String::new(),
     }
 }
@@ -294,9 +301,11 @@ fn from(topic: &str, partition: i32, offset: i64) -> FetchPartition {
     FetchPartition {
         topic: TopicName::new(topic).unwrap(),
         partition: PartitionIndex(partition),
-        offset: Offset(offset),
-        max_bytes: 1 << 20,
-        current_leader_epoch: LeaderEpoch::NONE,
+        wanted: Wanted {
+            offset: Offset(offset),
+            max_bytes: 1 << 20,
+            reader_epoch: LeaderEpoch::NONE,
+        },
     }
 }
 

@@ -1,4 +1,4 @@
-//! Producing through the leaders: batches to lanes, lanes to links, and whoever keeps the lanes going when leaders change.
+//! Appends at the leaders: batches go to lanes, lanes to links, and a planner task reroutes lanes when leaders change.
 
 mod budget;
 mod lanes;
@@ -10,17 +10,20 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thalweg_metadata_core::Image;
 use thalweg_metadata_feed::Feed;
+use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_record::BatchHeader;
 use thalweg_rpc::{Error, REQUEST_BYTES_MAX};
 use thalweg_types::{ErrorCode, NodeId, ProducerId, TopicId, TopicPartition};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use super::RoutedOptions;
 use super::nodes::Nodes;
-use super::{RoutedOptions, Target, words};
-use crate::port::{ProduceCall, Produced};
-use lanes::{LaneId, Lanes, Leader, NewBatch, Plan, Ticket};
+use crate::calls::{ProduceCall, Produced};
+use crate::errors;
+use crate::target::Target;
+use lanes::{LaneId, Lanes, Leader, NewBatch, Plan, Ticket, Verdict};
 use link::LinkId;
 
 /// Longest batch that a broker reads: its request also has a topic's name and some numbers. One that is longer would end the stream, and
@@ -30,11 +33,11 @@ const BATCH_BYTES_MAX: usize = REQUEST_BYTES_MAX - 1024;
 /// How much longer than its producer said a batch that was sent is waited for: the broker counts the same time from when it came.
 const ANSWER_GRACE: Duration = Duration::from_millis(500);
 
-/// Appends of one gateway.
+/// The appends of one node.
 #[derive(Debug)]
 pub(super) struct Appends {
     shared: Arc<Shared>,
-    shepherd: JoinHandle<()>,
+    planner: JoinHandle<()>,
 }
 
 #[derive(Debug)]
@@ -57,8 +60,8 @@ impl Appends {
         let lanes = Lanes::new(options.append_bytes_max, options.drain_time_max);
         let shared =
             Arc::new(Shared { feed, nodes, lanes: Mutex::new(lanes), plan: Notify::new() });
-        let shepherd = tokio::spawn(shepherd(Arc::clone(&shared)));
-        Self { shared, shepherd }
+        let planner = tokio::spawn(planner(Arc::clone(&shared)));
+        Self { shared, planner }
     }
 
     /// Hands the batch over before it waits.
@@ -98,17 +101,31 @@ impl Appends {
             Err(_) => Err(Error::timed_out(timeout).outcome_unknown()),
         }
     }
+
+    /// Queues a request on the stream to `node`, behind those queued before. It joins no lane, so it is never held back or resent. If the
+    /// stream ends first, the receiver is closed without an answer.
+    pub(super) fn send_once(
+        &self,
+        image: &Image,
+        node: NodeId,
+        request: proto::AppendRequest,
+    ) -> Result<oneshot::Receiver<Verdict>, Error> {
+        self.shared.with(|lanes| {
+            let link = self.shared.link(lanes, node, image)?;
+            Ok(lanes.send_once(link, request))
+        })
+    }
 }
 
 impl Drop for Appends {
     fn drop(&mut self) {
-        self.shepherd.abort();
+        self.planner.abort();
         self.shared.with(Lanes::close);
     }
 }
 
 impl Shared {
-    /// Works on the lanes, and tells everyone concerned when the lock is released.
+    /// Runs `work` under the lock, then sends verdicts and wakes tasks outside it.
     fn with<T>(&self, work: impl FnOnce(&mut Lanes) -> T) -> T {
         let (result, effects) = {
             let mut lanes = self.lanes.lock();
@@ -176,7 +193,7 @@ impl Shared {
 }
 
 /// Keeps lanes going that cannot be sent at once: whenever the metadata changes, a lane stalls or drains, or a pause is over.
-async fn shepherd(shared: Arc<Shared>) {
+async fn planner(shared: Arc<Shared>) {
     let mut changed = shared.feed.changed();
     let mut is_new = true;
     loop {
@@ -209,7 +226,7 @@ fn leader(image: &Image, target: &Target) -> Result<Leader, Error> {
     let Target { at, .. } = target;
     let partition = image
         .partition(at.topic.as_str(), at.partition)
-        .ok_or_else(|| words::unknown_partition(at))?;
+        .ok_or_else(|| errors::unknown_partition(at))?;
     let node = partition.leader.unwrap_or(NodeId::NONE);
     Ok(Leader { node, epoch: partition.leader_epoch })
 }
@@ -238,7 +255,7 @@ impl Waiting<'_> {
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        // Whatever the verdict would be, nobody hears it.
+        // The producer no longer waits for the verdict.
         let _ = self.give_up(true);
     }
 }
@@ -247,7 +264,6 @@ impl Drop for Waiting<'_> {
 mod tests {
     use bytes::Bytes;
     use prost::Message as _;
-    use thalweg_proto::internal::broker::v1 as proto;
 
     use super::*;
 

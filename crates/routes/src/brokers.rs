@@ -7,16 +7,15 @@
 //!  fetch ────► split by leader ──► one call to each ──► merged in the order of the call
 //! ```
 //!
-//! What may be sent again: what was surely not applied, and batches of idempotent producers, which brokers recognise. Everything else that
-//! is left without an answer ends as unknown. A broker that is slow, frozen or gone holds up its own partitions only.
+//! A batch is resent only if it was certainly not applied, or if its producer is idempotent. Any other batch without an answer has an
+//! unknown outcome. A coordinator's appends ([`LeaderLog`]) use the same links but no lane, and are never resent. A broker that is
+//! slow, frozen or gone delays only its own partitions.
 
 mod appends;
-mod coordinators;
 mod fetch;
+mod log;
 mod nodes;
 mod reads;
-mod target;
-mod words;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,21 +30,24 @@ use thalweg_types::{
     IsolationLevel, LeaderEpoch, LogIndex, NodeId, Offset, PartitionIndex, ProducerEpoch,
     ProducerId, TopicId, TopicName, TopicPartition,
 };
+use tonic::transport::Channel;
 
-use crate::port::{
-    BrokerPort, BrokerStorage, FetchCall, FetchedPartition, ListedOffset, OffsetQuery, ProduceCall,
+use crate::calls::{
+    BrokerStorage, EpochEnd, FetchCall, FetchedPartition, ListedOffset, OffsetQuery, ProduceCall,
     Produced,
 };
+use crate::errors;
+use crate::port::BrokerPort;
 use appends::Appends;
-pub use coordinators::RoutedCoordinators;
+pub use log::LeaderLog;
 use nodes::Nodes;
+pub(crate) use nodes::internal_endpoint;
 use reads::Reads;
-pub(crate) use target::Target;
 
-/// Longest wait for brokers to go by new metadata. Those that take longer are behind for everybody.
+/// Longest wait for brokers to apply new metadata.
 const SERVED_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// What a gateway allows itself towards brokers.
+/// Limits of calls to brokers.
 #[derive(Debug, Clone)]
 pub struct RoutedOptions {
     /// Batches without an answer, of all producers together. Those for one broker may take half of what the others leave.
@@ -67,13 +69,6 @@ impl Default for RoutedOptions {
     }
 }
 
-/// Where a leader epoch ends in a log: offset of the record behind its last.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct EpochEnd {
-    pub(crate) epoch: LeaderEpoch,
-    pub(crate) end_offset: Offset,
-}
-
 /// All brokers of a cluster. Dropping it ends its connections; what is under way then ends as unknown.
 #[derive(Debug)]
 pub struct RoutedBrokers {
@@ -83,26 +78,35 @@ pub struct RoutedBrokers {
 }
 
 impl RoutedBrokers {
-    /// Goes by the metadata of `feed`. Must be called within a tokio runtime.
+    /// Routes by the metadata of `feed`. Must be called within a tokio runtime.
     pub fn new(feed: Feed, options: RoutedOptions) -> Self {
-        let nodes = Arc::new(Nodes::new());
-        let appends = Appends::start(feed.clone(), Arc::clone(&nodes), &options);
+        Self::with_nodes(feed, Nodes::new(None), &options)
+    }
+
+    /// For a cluster whose only broker is behind `channel`, whatever address it has registered.
+    pub fn local(feed: Feed, channel: Channel, options: RoutedOptions) -> Self {
+        Self::with_nodes(feed, Nodes::new(Some(channel)), &options)
+    }
+
+    fn with_nodes(feed: Feed, nodes: Nodes, options: &RoutedOptions) -> Self {
+        let nodes = Arc::new(nodes);
+        let appends = Appends::start(feed.clone(), Arc::clone(&nodes), options);
         let reads = Reads::new(feed.clone(), nodes, options.leader_wait_max);
         Self { feed, appends, reads }
     }
 
     /// Appends as [`BrokerPort::produce`] does, and with an id to no other topic than that.
-    pub(crate) async fn produce_to(
+    pub async fn produce_to(
         &self,
         topic_id: Option<TopicId>,
         call: ProduceCall,
     ) -> Result<Produced, Error> {
-        self.appends.produce(topic_id, call).await.map_err(words::for_clients)
+        self.appends.produce(topic_id, call).await.map_err(errors::for_clients)
     }
 
     /// Reads as [`BrokerPort::fetch`] does, counting in `memory` what is not sent yet. Each partition has its place in `topic_ids`: with an id
     /// it is read of no other topic than that.
-    pub(crate) async fn fetch_within(
+    pub async fn fetch_within(
         &self,
         call: FetchCall,
         topic_ids: Vec<Option<TopicId>>,
@@ -112,7 +116,7 @@ impl RoutedBrokers {
     }
 
     /// Finds an offset for a reader that believes in `reader_epoch`.
-    pub(crate) async fn find_offset(
+    pub async fn find_offset(
         &self,
         at: TopicPartition,
         query: OffsetQuery,
@@ -123,7 +127,7 @@ impl RoutedBrokers {
     }
 
     /// Where a leader epoch ends; `None` if the leader's log knows nothing of it.
-    pub(crate) async fn find_epoch_end(
+    pub async fn find_epoch_end(
         &self,
         at: TopicPartition,
         epoch: LeaderEpoch,
@@ -134,7 +138,7 @@ impl RoutedBrokers {
 
     /// Moves the log start up to `before`; [`Offset::NONE`] asks for everything that is committed. Returns the log start once every live
     /// replica has it, for which the leader `wait`s at most so long.
-    pub(crate) async fn delete_records(
+    pub async fn delete_records(
         &self,
         at: TopicPartition,
         before: Offset,
@@ -165,7 +169,7 @@ impl BrokerPort for RoutedBrokers {
         self.reads
             .find_offset(name, at, isolation, LeaderEpoch::NONE)
             .await
-            .map_err(words::for_clients)
+            .map_err(errors::for_clients)
     }
 
     async fn describe_configs(&self, target: ConfigTarget) -> Result<Vec<Entry>, Error> {

@@ -11,7 +11,7 @@ use thalweg_rpc::{Error, MESSAGE_BYTES_MAX, STREAMS_PER_CONNECTION_MAX, channel}
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::transport::Channel;
 
-use crate::routed::words;
+use crate::errors;
 
 /// Of each kind. On so many, more members wait than a coordinator lets wait at a time.
 const CONNECTIONS_MAX: usize = 25;
@@ -52,7 +52,7 @@ impl Connections {
             return Ok(free);
         }
         if connections.len() >= CONNECTIONS_MAX {
-            return Err(words::unavailable("too many requests are waiting for the coordinator"));
+            return Err(errors::unavailable("too many requests are waiting for the coordinator"));
         }
         let connection = Connection::new(&self.endpoint)?;
         let taken = connection.take().expect("nobody else has a place on it yet");
@@ -63,7 +63,7 @@ impl Connections {
 
 impl Connection {
     fn new(endpoint: &str) -> Result<Self, Error> {
-        let channel = channel(endpoint).map_err(|error| words::unavailable(error.to_string()))?;
+        let channel = channel(endpoint).map_err(|error| errors::unavailable(error.to_string()))?;
         let client = CoordinatorClient::new(channel)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);

@@ -16,7 +16,7 @@ use tokio::runtime::{self, Handle, RuntimeFlavor};
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
-use super::words;
+use crate::errors;
 
 pub(super) type Client = BrokerClient<Channel>;
 
@@ -28,8 +28,10 @@ const READ_CONNECTIONS: usize = 4;
 
 #[derive(Debug)]
 pub(super) struct Nodes {
-    /// Where connections live, whoever needs them first: callers may be on runtimes that end before this one.
+    /// The runtime of all shared connections. A caller's own runtime may end earlier.
     pub(super) runtime: Handle,
+    /// Leads to the only broker, in this process. It replaces every connection.
+    local: Option<Channel>,
     known: Mutex<HashMap<NodeId, Known>>,
 }
 
@@ -53,8 +55,8 @@ struct Turns {
 
 impl Nodes {
     /// Must be called within a tokio runtime.
-    pub(super) fn new() -> Self {
-        Self { runtime: Handle::current(), known: Mutex::default() }
+    pub(super) fn new(local: Option<Channel>) -> Self {
+        Self { runtime: Handle::current(), local, known: Mutex::default() }
     }
 
     /// To append at a broker, and the address behind it.
@@ -71,7 +73,7 @@ impl Nodes {
     pub(super) fn fetches(&self, image: &Image, id: NodeId) -> Result<Channel, Error> {
         let here = Handle::current();
         self.with(image, id, |known| match here.runtime_flavor() {
-            RuntimeFlavor::CurrentThread => known.own(here.id()),
+            RuntimeFlavor::CurrentThread if self.local.is_none() => known.own(here.id()),
             _ => Ok(known.reads.next()),
         })?
     }
@@ -108,13 +110,16 @@ impl Nodes {
         id: NodeId,
         take: impl FnOnce(&mut Known) -> T,
     ) -> Result<T, Error> {
-        let endpoint = internal_endpoint(image, id)?;
+        let endpoint = match self.local {
+            Some(_) => String::new(),
+            None => internal_endpoint(image, id)?,
+        };
         let mut known = self.known.lock();
         if let Some(known) = known.get_mut(&id).filter(|known| known.endpoint == endpoint) {
             return Ok(take(known));
         }
         let _connections_live_there = self.runtime.enter();
-        let mut made = Known::new(endpoint)?;
+        let mut made = Known::new(endpoint, self.local.as_ref())?;
         let taken = take(&mut made);
         known.insert(id, made);
         Ok(taken)
@@ -122,9 +127,13 @@ impl Nodes {
 }
 
 impl Known {
-    fn new(endpoint: String) -> Result<Self, Error> {
-        let appends = client(connection(&endpoint)?);
-        let reads = Turns::new(&endpoint)?;
+    fn new(endpoint: String, local: Option<&Channel>) -> Result<Self, Error> {
+        let (appends, reads) = match local {
+            Some(local) => {
+                (client(local.clone()), Turns { channels: vec![local.clone()], turn: 0 })
+            }
+            None => (client(connection(&endpoint)?), Turns::new(&endpoint)?),
+        };
         Ok(Self { appends, reads, own: HashMap::new(), endpoint, silent_until: None })
     }
 
@@ -153,7 +162,7 @@ impl Turns {
 }
 
 fn connection(endpoint: &str) -> Result<Channel, Error> {
-    channel(endpoint).map_err(|invalid| words::unavailable(invalid.to_string()))
+    channel(endpoint).map_err(|invalid| errors::unavailable(invalid.to_string()))
 }
 
 fn client(channel: Channel) -> Client {
@@ -162,11 +171,12 @@ fn client(channel: Channel) -> Client {
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-pub(super) fn internal_endpoint(image: &Image, id: NodeId) -> Result<String, Error> {
-    let node =
-        image.node(id).ok_or_else(|| words::unavailable(format!("node {id} is not registered")))?;
+pub(crate) fn internal_endpoint(image: &Image, id: NodeId) -> Result<String, Error> {
+    let node = image
+        .node(id)
+        .ok_or_else(|| errors::unavailable(format!("node {id} is not registered")))?;
     let endpoint = node.endpoint(Endpoint::INTERNAL).ok_or_else(|| {
-        words::unavailable(format!(
+        errors::unavailable(format!(
             "node {id} has no listener for other nodes ({})",
             Endpoint::INTERNAL
         ))

@@ -11,14 +11,16 @@ use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_proto::internal::broker::v1::append_request::Condition;
 use thalweg_rpc::Error;
 use thalweg_types::{Acks, ErrorCode, NodeId, Offset};
+use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use tonic::Status;
 
 use super::Shared;
-use super::lanes::{LaneId, Ticket};
-use crate::routed::nodes::Client;
-use crate::routed::{Target, words};
+use super::lanes::{LaneId, Ticket, Verdict};
+use crate::brokers::nodes::Client;
+use crate::target::Target;
+use crate::wire;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct LinkId(pub(super) u64);
@@ -42,10 +44,19 @@ pub(super) enum Taken {
         expected_offset: Option<Offset>,
         round: u64,
     },
+    /// A request that belongs to no lane.
+    Once(proto::AppendRequest),
     /// Nothing at present; the waker is kept.
     Nothing,
     /// Nothing ever.
     Finished,
+}
+
+/// Where the answer to a sent request goes.
+#[derive(Debug)]
+pub(super) enum Sent {
+    Lane(Ticket),
+    Once(oneshot::Sender<Verdict>),
 }
 
 #[derive(Debug)]
@@ -53,8 +64,11 @@ pub(super) struct Link {
     pub(super) endpoint: String,
     node: NodeId,
     queue: VecDeque<Queued>,
+    /// Requests that belong to no lane. They are sent on this link, even if it is retired, or not at all. Their callers bound them: a
+    /// coordinator has a limited number of appends in flight for each partition.
+    once: VecDeque<(proto::AppendRequest, oneshot::Sender<Verdict>)>,
     /// Without an answer, by number.
-    sent: BTreeMap<u64, Ticket>,
+    sent: BTreeMap<u64, Sent>,
     sent_count: u64,
     is_retired: bool,
     waker: Option<Waker>,
@@ -67,6 +81,7 @@ impl Link {
             endpoint,
             node,
             queue: VecDeque::new(),
+            once: VecDeque::new(),
             sent: BTreeMap::new(),
             sent_count: 0,
             is_retired: false,
@@ -83,7 +98,22 @@ impl Link {
         self.queue.push_back(queued);
     }
 
-    /// Who waits for the queue to fill.
+    pub(super) fn queue_once(
+        &mut self,
+        request: proto::AppendRequest,
+        verdict: oneshot::Sender<Verdict>,
+    ) {
+        self.once.push_back((request, verdict));
+    }
+
+    /// Takes the next request that belongs to no lane, and counts it as sent.
+    pub(super) fn next_once(&mut self) -> Option<proto::AppendRequest> {
+        let (request, verdict) = self.once.pop_front()?;
+        self.send(Sent::Once(verdict));
+        Some(request)
+    }
+
+    /// The waker of the task that waits for the queue to fill.
     pub(super) fn wake(&mut self) -> Option<Waker> {
         self.waker.take()
     }
@@ -91,32 +121,30 @@ impl Link {
     pub(super) fn retire(&mut self) -> Option<Waker> {
         tracing::debug!(
             node = %self.node, endpoint = self.endpoint,
-            "gateway stopped using an append stream to a broker"
+            "stopped using an append stream to a broker"
         );
         self.is_retired = true;
         self.waker.take()
     }
 
-    pub(super) fn next(&mut self, waker: &Waker) -> Result<Queued, Taken> {
-        match self.queue.pop_front() {
-            Some(queued) => Ok(queued),
-            None if self.is_retired => Err(Taken::Finished),
-            None => {
-                self.waker = Some(waker.clone());
-                Err(Taken::Nothing)
-            }
+    /// The next batch of a lane. If there is none yet, `waker` is kept.
+    pub(super) fn next(&mut self, waker: &Waker) -> Option<Queued> {
+        let next = self.queue.pop_front();
+        if next.is_none() && self.is_open() {
+            self.waker = Some(waker.clone());
         }
+        next
     }
 
     /// Counts a batch as sent; returns its number.
-    pub(super) fn send(&mut self, ticket: Ticket) -> u64 {
+    pub(super) fn send(&mut self, sent: Sent) -> u64 {
         let number = self.sent_count;
         self.sent_count += 1;
-        self.sent.insert(number, ticket);
+        self.sent.insert(number, sent);
         number
     }
 
-    pub(super) fn answered(&mut self, number: u64) -> Option<Ticket> {
+    pub(super) fn answered(&mut self, number: u64) -> Option<Sent> {
         self.sent.remove(&number)
     }
 
@@ -125,9 +153,13 @@ impl Link {
         self.sent.remove(&number);
     }
 
-    /// In the order in which they were sent.
+    /// The unanswered batches of lanes, in the order they were sent. The receivers of other requests are closed.
     pub(super) fn take_sent(&mut self) -> Vec<Ticket> {
-        std::mem::take(&mut self.sent).into_values().collect()
+        let ticket = |sent| match sent {
+            Sent::Lane(ticket) => Some(ticket),
+            Sent::Once(_) => None,
+        };
+        std::mem::take(&mut self.sent).into_values().filter_map(ticket).collect()
     }
 
     pub(super) fn take_queue(&mut self) -> VecDeque<Queued> {
@@ -152,13 +184,14 @@ impl Stream for Outbound {
         match self.shared.with(|lanes| lanes.take(self.id, context.waker())) {
             Taken::Finished => Poll::Ready(None),
             Taken::Nothing => Poll::Pending,
+            Taken::Once(request) => Poll::Ready(Some(request)),
             Taken::Batch { target, bytes, acks, deadline, expected_offset, round } => {
                 let left = deadline.saturating_duration_since(Instant::now());
                 Poll::Ready(Some(proto::AppendRequest {
                     topic: target.at.topic.to_string(),
                     partition: target.at.partition.0,
                     batch: bytes,
-                    acks: words::acks(acks).into(),
+                    acks: wire::encode_acks(acks).into(),
                     timeout_ms: u32::try_from(left.as_millis()).unwrap_or(u32::MAX),
                     round,
                     condition: expected_offset.map(|offset| Condition::ExpectedOffset(offset.0)),
@@ -176,7 +209,7 @@ pub(super) async fn run(shared: Arc<Shared>, id: LinkId, client: Client) {
         Ok(()) => Error::new(ErrorCode::NetworkException, "the broker ended the stream"),
         Err(status) => Error::from(status),
     };
-    tracing::debug!(%error, "gateway's append stream to a broker ended");
+    tracing::debug!(%error, "append stream to a broker ended");
     let error = Error::new(ErrorCode::NetworkException, error.message);
     shared.with(|lanes| lanes.lost(id, &error, Instant::now()));
 }
@@ -192,7 +225,7 @@ async fn keep(
         let now = Instant::now();
         shared.with(|lanes| {
             for result in answer.results {
-                lanes.answered(id, result.number, words::produced(result), now);
+                lanes.answered(id, result.number, wire::decode_produced(result), now);
             }
             if answer.closing {
                 lanes.retire(id);

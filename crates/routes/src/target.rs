@@ -6,27 +6,27 @@ use thalweg_metadata_feed::codec::uuid_to_proto;
 use thalweg_rpc::Error;
 use thalweg_types::{TopicId, TopicPartition};
 
-use super::words;
+use crate::errors;
 
 /// Where a batch is to go, or records are to come from.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Target {
-    pub(crate) at: TopicPartition,
+pub struct Target {
+    pub at: TopicPartition,
     /// The topic that is meant, whatever else has its name by now. `None`: any of that name.
-    pub(crate) topic_id: Option<TopicId>,
+    pub topic_id: Option<TopicId>,
 }
 
 impl Target {
     /// Refuses a topic that is gone, though there may be another of its name.
-    pub(super) fn check_topic(&self, image: &Image) -> Result<(), Error> {
+    pub(crate) fn check_topic(&self, image: &Image) -> Result<(), Error> {
         match self.topic_id {
-            Some(id) if image.topic_by_id(id).is_none() => Err(words::unknown_topic_id(id)),
+            Some(id) if image.topic_by_id(id).is_none() => Err(errors::unknown_topic_id(id)),
             _ => Ok(()),
         }
     }
 
     /// The topic's id as it is sent to brokers.
-    pub(super) fn wire_topic_id(&self) -> Bytes {
+    pub(crate) fn wire_topic_id(&self) -> Bytes {
         self.topic_id.map_or_else(Bytes::new, |id| uuid_to_proto(id.0))
     }
 }

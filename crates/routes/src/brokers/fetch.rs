@@ -4,7 +4,7 @@
 //! part; so whenever one answers, either there is enough, or it is asked again for correspondingly more. When the wait is over, those that
 //! still wait are asked for what they have, without waiting.
 //!
-//! Who says where it is, is answered by an in-sync replica there (KIP-392), and by the leader where that one cannot.
+//! A reader that names its rack is served by an in-sync replica in that rack (KIP-392), or else by the leader.
 //!
 //! A partition without a leader, or whose leader does not answer, is looked for again whenever the metadata changes, as long as there is
 //! nothing to answer with; then its error is in its place.
@@ -16,19 +16,18 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
-use thalweg_kafka::fetch::FetchMemory;
+use thalweg_kafka::fetch::{Bounds, FetchMemory, Wanted};
 use thalweg_metadata_core::Image;
 use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_rpc::{Error, MESSAGE_BYTES_MAX, slices};
-use thalweg_types::{ErrorCode, NodeId, Offset, TopicId, TopicPartition};
+use thalweg_types::{ErrorCode, IsolationLevel, NodeId, TopicId, TopicPartition};
 use tokio::time::{Instant, sleep_until, timeout};
 use tonic::transport::Channel;
 
 use super::reads::{Reads, leader, nearest};
-use super::{Target, words};
-use crate::port::{FetchCall, FetchPartition, Fetched, FetchedPartition};
-
-const PATH: &str = "/thalweg.internal.broker.v1.Broker/Fetch";
+use crate::calls::{FetchCall, FetchPartition, Fetched, FetchedPartition};
+use crate::target::Target;
+use crate::{errors, wire};
 
 /// Longest time for a broker to answer what it need not wait for.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
@@ -62,7 +61,7 @@ struct Fetch<'a> {
     shares: Vec<Share>,
     /// Partitions that a follower could not answer: their leaders are asked.
     refused: BTreeSet<usize>,
-    /// A partition does not exist: that is told at once.
+    /// A partition does not exist, which ends the wait at once.
     is_over: bool,
 }
 
@@ -74,18 +73,32 @@ pub(super) async fn fetch(
     memory: Option<&FetchMemory>,
 ) -> Vec<FetchedPartition> {
     if let Some(memory) = memory {
-        call.max_bytes = call.max_bytes.min(memory.allowance());
-        call.min_bytes = call.min_bytes.min(call.max_bytes);
+        call.bounds.max_bytes = call.bounds.max_bytes.min(memory.allowance());
+        call.bounds.min_bytes = call.bounds.min_bytes.min(call.bounds.max_bytes);
     }
     let answers = {
         let mut fetch = Fetch::new(reads, &call, topic_ids, memory);
-        match call.min_bytes == 0 || call.max_wait.is_zero() {
+        match call.bounds.min_bytes == 0 || call.bounds.max_wait.is_zero() {
             true => fetch.look(fetch.all(), Min::Nothing, ANSWER_TIME_MAX).await,
             false => fetch.wait().await,
         }
         fetch.answers
     };
     merge(call, answers)
+}
+
+/// Reads one partition from one broker, without waiting for records and without retrying.
+pub(super) async fn fetch_once(channel: Channel, target: &Target, wanted: Wanted) -> Answer {
+    let max_bytes = wanted.max_bytes;
+    let bounds = Bounds {
+        min_bytes: 0,
+        max_bytes,
+        max_wait: Duration::ZERO,
+        isolation: IsolationLevel::ReadUncommitted,
+    };
+    let request = wire::fetch::encode_request([(target, wanted)], bounds, false);
+    let collecting = Collecting { count: 1, max_bytes, memory: None };
+    collecting.collect(channel, request).await?.pop().expect("one answer for each partition")
 }
 
 impl<'a> Fetch<'a> {
@@ -104,7 +117,7 @@ impl<'a> Fetch<'a> {
             call,
             memory,
             targets: call.partitions.iter().zip(topic_ids).map(target).collect(),
-            until: Instant::now() + call.max_wait,
+            until: Instant::now() + call.bounds.max_wait,
             answers: call.partitions.iter().map(|_| None).collect(),
             shares: Vec::new(),
             refused: BTreeSet::new(),
@@ -117,25 +130,25 @@ impl<'a> Fetch<'a> {
         let mut asking = Asking::new();
         let mut changed = self.reads.feed.changed();
         changed.mark_unchanged();
-        let mut homeless = self.ask_for(self.all(), Min::Part, &mut asking);
+        let mut unrouted = self.ask_for(self.all(), Min::Part, &mut asking);
         let end = self.until + LAST_LOOK_TIME_MAX;
         let mut retry_at = Instant::now() + RETRY_PAUSE;
-        while !self.is_enough() && (!asking.is_empty() || !homeless.is_empty()) {
+        while !self.is_enough() && (!asking.is_empty() || !unrouted.is_empty()) {
             tokio::select! {
                 biased;
                 Some((number, answer)) = asking.next(), if !asking.is_empty() => {
-                    homeless.extend(self.take(number, answer, true));
+                    unrouted.extend(self.take(number, answer, true));
                     if !self.is_enough() && !self.asks_again(number, &mut asking) {
                         break;
                     }
                 }
                 Ok(()) = changed.changed() => {
-                    homeless.extend(self.moved());
-                    homeless = self.ask_for(homeless, Min::Part, &mut asking);
+                    unrouted.extend(self.moved());
+                    unrouted = self.ask_for(unrouted, Min::Part, &mut asking);
                 }
-                () = sleep_until(retry_at), if !homeless.is_empty() => {
+                () = sleep_until(retry_at), if !unrouted.is_empty() => {
                     retry_at = Instant::now() + RETRY_PAUSE;
-                    homeless = self.ask_for(homeless, Min::Part, &mut asking);
+                    unrouted = self.ask_for(unrouted, Min::Part, &mut asking);
                 }
                 () = sleep_until(self.until), if asking.is_empty() => break,
                 () = sleep_until(end) => break,
@@ -167,7 +180,7 @@ impl<'a> Fetch<'a> {
         self.ask_for(indexes.clone(), min, &mut asking);
         let all = async {
             while let Some((number, answer)) = asking.next().await {
-                // Who was not near enough: its leader, this once.
+                // Partitions that a follower refused get one try at their leader.
                 let refused = self.take(number, answer, false);
                 self.ask_for(refused, min, &mut asking);
             }
@@ -188,7 +201,7 @@ impl<'a> Fetch<'a> {
         }
         let image = self.reads.feed.image();
         let first_new = self.shares.len();
-        let mut homeless = Vec::new();
+        let mut unrouted = Vec::new();
         for index in indexes {
             match self.place(&image, index) {
                 Ok(node) if min == Min::NothingMore && self.reads.nodes.is_silent(node) => {
@@ -203,7 +216,7 @@ impl<'a> Fetch<'a> {
                         ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => {
                             self.is_over = true;
                         }
-                        _ => homeless.push(index),
+                        _ => unrouted.push(index),
                     }
                     self.answers[index] = Some(Err(error));
                 }
@@ -213,17 +226,17 @@ impl<'a> Fetch<'a> {
             let node = self.shares[number].node;
             let min_bytes = match min {
                 Min::Nothing | Min::NothingMore => 0,
-                Min::Part => self.part(self.call.min_bytes),
+                Min::Part => self.part(self.call.bounds.min_bytes),
             };
             match self.reads.nodes.fetches(&image, node) {
                 Ok(channel) => asking.push(self.ask(number, channel, min_bytes)),
-                Err(error) => homeless.extend(self.take(number, Err(error), true)),
+                Err(error) => unrouted.extend(self.take(number, Err(error), true)),
             }
         }
-        homeless
+        unrouted
     }
 
-    /// Who is to be asked for a partition.
+    /// The broker to ask for a partition.
     fn place(&self, image: &Image, index: usize) -> Result<NodeId, Error> {
         let target = &self.targets[index];
         target.check_topic(image)?;
@@ -256,28 +269,14 @@ impl<'a> Fetch<'a> {
             _ => self.until.saturating_duration_since(Instant::now()),
         };
         let max_bytes = self.share_max();
-        let request = proto::FetchRequest {
-            partitions: share.indexes.iter().map(|index| self.wanted(*index)).collect(),
-            min_bytes: wire(min_bytes),
-            max_bytes: wire(max_bytes),
-            max_wait_ms: wire(usize::try_from(wait.as_millis()).unwrap_or(usize::MAX)),
-            isolation_level: words::isolation_level(self.call.isolation).into(),
-            followers_too: !self.call.rack.is_empty(),
-        };
+        let bounds = Bounds { min_bytes, max_bytes, max_wait: wait, ..self.call.bounds };
+        let partitions = share
+            .indexes
+            .iter()
+            .map(|index| (&self.targets[*index], self.call.partitions[*index].wanted));
+        let request = wire::fetch::encode_request(partitions, bounds, !self.call.rack.is_empty());
         let collecting = Collecting { count: share.indexes.len(), max_bytes, memory: self.memory };
         async move { (number, collecting.collect(channel, request).await) }.boxed()
-    }
-
-    fn wanted(&self, index: usize) -> proto::FetchPartition {
-        let wanted = &self.call.partitions[index];
-        proto::FetchPartition {
-            topic: wanted.topic.to_string(),
-            partition: wanted.partition.0,
-            offset: wanted.offset.0,
-            max_bytes: wire(wanted.max_bytes),
-            leader_epoch: wanted.current_leader_epoch.0,
-            topic_id: self.targets[index].wire_topic_id(),
-        }
     }
 
     /// Keeps what a broker answered. Returns the partitions to be looked for again.
@@ -303,18 +302,18 @@ impl<'a> Fetch<'a> {
             !self.call.rack.is_empty()
                 && leader(&image, &self.targets[index].at).is_ok_and(|it| it != share.node)
         };
-        let mut homeless = Vec::new();
+        let mut unrouted = Vec::new();
         share.bytes = 0;
         for (index, answer) in std::mem::take(&mut share.indexes).into_iter().zip(answers) {
             self.answers[index] = match answer {
                 // Only the leader knows whether the reader is wrong.
                 Err(_) if !self.refused.contains(&index) && is_followed(index) => {
                     self.refused.insert(index);
-                    homeless.push(index);
+                    unrouted.push(index);
                     None
                 }
-                Err(error) if waits && words::is_read_elsewhere(&error) => {
-                    homeless.push(index);
+                Err(error) if waits && errors::is_read_elsewhere(&error) => {
+                    unrouted.push(index);
                     Some(Err(error))
                 }
                 answer => {
@@ -324,23 +323,23 @@ impl<'a> Fetch<'a> {
                 }
             };
         }
-        homeless
+        unrouted
     }
 
     /// Whether the wait is over.
     fn is_enough(&self) -> bool {
         let is_final = |answer: &Answer| match answer {
             Ok(_) => false,
-            Err(error) => !words::is_read_elsewhere(error),
+            Err(error) => !errors::is_read_elsewhere(error),
         };
         self.is_over
-            || self.found_bytes() >= self.call.min_bytes
+            || self.found_bytes() >= self.call.bounds.min_bytes
             || self.answers.iter().flatten().any(is_final)
     }
 
     /// Asks a broker that has answered for more than it had; false if it has all it may send.
     fn asks_again(&mut self, number: usize, asking: &mut Asking<'a>) -> bool {
-        let missing = self.call.min_bytes.saturating_sub(self.found_bytes());
+        let missing = self.call.bounds.min_bytes.saturating_sub(self.found_bytes());
         let Some(share) = self.shares.get(number).filter(|share| !share.is_void) else {
             return true;
         };
@@ -360,7 +359,7 @@ impl<'a> Fetch<'a> {
     /// Takes partitions back from brokers that do not lead them any more and have not said so.
     fn moved(&mut self) -> Vec<usize> {
         let image = self.reads.feed.image();
-        let mut homeless = Vec::new();
+        let mut unrouted = Vec::new();
         for share in self.shares.iter_mut().filter(|share| !share.is_void) {
             let has_moved = share.indexes.iter().any(|index| {
                 let at = &self.targets[*index].at;
@@ -373,10 +372,10 @@ impl<'a> Fetch<'a> {
             if has_moved {
                 share.is_void = true;
                 share.bytes = 0;
-                homeless.append(&mut share.indexes);
+                unrouted.append(&mut share.indexes);
             }
         }
-        homeless
+        unrouted
     }
 
     fn note_silence(&self) {
@@ -398,7 +397,7 @@ impl<'a> Fetch<'a> {
     }
 
     fn share_max(&self) -> usize {
-        (self.call.max_bytes / self.share_count()).max(1)
+        (self.call.bounds.max_bytes / self.share_count()).max(1)
     }
 
     fn share_count(&self) -> usize {
@@ -425,14 +424,15 @@ struct Collecting<'a> {
 }
 
 impl Collecting<'_> {
-    /// The whole answer, in the order of the request. Without memory for the rest of the records these are left out: whoever holds some
-    /// does not wait for more, so that readers never wait for each other.
+    /// The whole answer, in the order of the request. If memory runs out, the remaining records are left out: a reader that holds
+    /// memory never waits for more, so readers cannot block each other.
     async fn collect(
         self,
         channel: Channel,
         request: proto::FetchRequest,
     ) -> Result<Vec<Answer>, Error> {
-        let mut pieces = slices::call::<proto::FetchResponse>(channel, PATH, &request).await?;
+        let mut pieces =
+            slices::call::<proto::FetchResponse>(channel, wire::fetch::PATH, &request).await?;
         let mut answers: Vec<Option<Answer>> = (0..self.count).map(|_| None).collect();
         let mut bytes = 0;
         let mut is_full = false;
@@ -445,20 +445,20 @@ impl Collecting<'_> {
                 }
                 let place = usize::try_from(partition.index).ok();
                 let Some(answer) = place.and_then(|place| answers.get_mut(place)) else {
-                    return Err(senseless("a partition that was not requested"));
+                    return Err(invalid_response("a partition that was not requested"));
                 };
-                add(answer, partition);
+                wire::fetch::decode_piece(answer, partition);
             }
             bytes += piece_bytes;
             if bytes > self.max_bytes + MESSAGE_BYTES_MAX {
-                return Err(senseless("far more data than requested"));
+                return Err(invalid_response("far more data than requested"));
             }
         }
-        let missing = || Err(senseless("no result for a requested partition"));
+        let missing = || Err(invalid_response("no result for a requested partition"));
         Ok(answers.into_iter().map(|answer| answer.unwrap_or_else(missing)).collect())
     }
 
-    /// Ties the memory of a piece to its records; false if there is none, and nothing is held yet that would have to be waited with.
+    /// Charges a piece's records to the memory budget. Returns false if the budget is used up; only the first piece waits for it.
     async fn count_in(
         &self,
         piece: &mut proto::FetchResponse,
@@ -486,29 +486,9 @@ fn bytes_of(piece: &proto::FetchResponse) -> usize {
     piece.partitions.iter().flat_map(|one| &one.batches).map(Bytes::len).sum()
 }
 
-/// Adds a piece to what is known of a partition.
-fn add(answer: &mut Option<Answer>, piece: proto::FetchedPartition) {
-    if let Some(refusal) = piece.refusal {
-        *answer = Some(Err(words::error(refusal).not_applied()));
-        return;
-    }
-    match answer {
-        Some(Ok(fetched)) => fetched.batches.extend(piece.batches),
-        Some(Err(_)) => {}
-        None => {
-            *answer = Some(Ok(Fetched {
-                high_watermark: Offset(piece.high_watermark),
-                last_stable_offset: Offset(piece.last_stable_offset),
-                log_start_offset: Offset(piece.log_start_offset),
-                batches: piece.batches,
-            }));
-        }
-    }
-}
-
 /// The answers in the order of the call, within its bound: the first batch is answered in any case.
 fn merge(call: FetchCall, answers: Vec<Option<Answer>>) -> Vec<FetchedPartition> {
-    let mut left_bytes = call.max_bytes;
+    let mut left_bytes = call.bounds.max_bytes;
     let mut is_first = true;
     let merged = call.partitions.into_iter().zip(answers).map(|(wanted, answer)| {
         let FetchPartition { topic, partition, .. } = wanted;
@@ -528,7 +508,7 @@ fn merge(call: FetchCall, answers: Vec<Option<Answer>>) -> Vec<FetchedPartition>
             let count = fits.count();
             fetched.batches.truncate(count);
         }
-        let result = result.map_err(|error| words::for_clients(error.not_applied()));
+        let result = result.map_err(|error| errors::for_clients(error.not_applied()));
         FetchedPartition { topic, partition, result }
     });
     merged.collect()
@@ -536,10 +516,6 @@ fn merge(call: FetchCall, answers: Vec<Option<Answer>>) -> Vec<FetchedPartition>
 
 fn size_bytes(fetched: &Fetched) -> usize {
     fetched.batches.iter().map(Bytes::len).sum()
-}
-
-fn wire(number: usize) -> u32 {
-    u32::try_from(number).unwrap_or(u32::MAX)
 }
 
 fn unanswered(at: &TopicPartition) -> Error {
@@ -552,6 +528,6 @@ fn silent(node: NodeId) -> Error {
         .not_applied()
 }
 
-fn senseless(what: &str) -> Error {
+fn invalid_response(what: &str) -> Error {
     Error::new(ErrorCode::UnknownServerError, format!("a broker returned {what}")).not_applied()
 }

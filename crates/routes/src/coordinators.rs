@@ -1,8 +1,7 @@
 //! The coordinators of a cluster, as one: a call goes to the node that the metadata names for the group.
 //!
-//! A coordinator that does not coordinate the group (any more, or yet) says so in the answer; then the metadata here or there are behind,
-//! and the call is made again when they change. The topic that holds the groups is made when the first of them is asked for. What was sent and not answered is not sent again: the client knows better what that
-//! means for it.
+//! If the node answers NOT_COORDINATOR, the metadata on one side is stale, and the call is retried. The offsets topic is created on
+//! first use. A call that was sent and not answered is not resent: that decision is the client's.
 
 mod connections;
 
@@ -27,8 +26,8 @@ use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
 
 use self::connections::Connections;
-use super::nodes::internal_endpoint;
-use super::words;
+use crate::brokers::internal_endpoint;
+use crate::errors;
 use crate::port::{ClientRef, CoordinatorPort};
 
 /// Holds the groups.
@@ -49,13 +48,13 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 pub struct RoutedCoordinators {
     feed: Feed,
     controller: ControllerClient,
-    /// Where connections live, whoever needs them first.
+    /// The runtime of all connections.
     runtime: Handle,
     known: Mutex<HashMap<NodeId, Connections>>,
 }
 
 impl RoutedCoordinators {
-    /// Goes by the metadata of `feed`. Must be called within a tokio runtime.
+    /// Routes by the metadata of `feed`. Must be called within a tokio runtime.
     pub fn new(feed: Feed, controller: ControllerClient) -> Self {
         Self { feed, controller, runtime: Handle::current(), known: Mutex::default() }
     }
@@ -69,7 +68,7 @@ impl RoutedCoordinators {
     ) -> Result<Response, Error> {
         let end = Instant::now() + COORDINATOR_WAIT_MAX;
         let mut pause = RETRY_PAUSE_FIRST;
-        // What does not come of it is answered by the metadata: nobody coordinates the group.
+        // If this fails, the lookup below reports that the group has no coordinator.
         let _ = timeout(COORDINATOR_WAIT_MAX, self.make_offsets_topic()).await;
         loop {
             let mut changed = self.feed.changed();
@@ -87,7 +86,7 @@ impl RoutedCoordinators {
                 Ok(answer) if is_last || !is_elsewhere(&answer) => return Ok(answer),
                 Err(error) if is_last => return Err(error),
                 _ => {
-                    // News or not, somebody may coordinate it by then.
+                    // Retry after the pause even if the metadata has not changed.
                     let _ = timeout(pause, changed.changed()).await;
                     pause = (pause * 2).min(RETRY_PAUSE_MAX);
                 }
@@ -95,7 +94,7 @@ impl RoutedCoordinators {
         }
     }
 
-    /// Once there is somebody to write to it.
+    /// Creates the topic if it is missing and a coordinator is live.
     async fn make_offsets_topic(&self) {
         let image = self.feed.image();
         if image.topic(OFFSETS_TOPIC).is_some() || image.live_coordinators().next().is_none() {
@@ -110,7 +109,7 @@ impl RoutedCoordinators {
         if let Some(error) = refused.filter(|error| error.code != ErrorCode::TopicAlreadyExists) {
             tracing::warn!(
                 %error, topic = OFFSETS_TOPIC,
-                "gateway failed to create the offsets topic"
+                "failed to create the offsets topic"
             );
         }
     }
@@ -129,7 +128,7 @@ impl RoutedCoordinators {
             Ok(answer) => decode(key, version, answer.into_inner().body).map(Some),
             Err(status) => {
                 let error = Error::from(status);
-                if words::is_about_place(&error) { Ok(None) } else { Err(error) }
+                if errors::is_misrouted(&error) { Ok(None) } else { Err(error) }
             }
         }
     }
@@ -184,7 +183,7 @@ impl CoordinatorPort for RoutedCoordinators {
                     let answer = async {
                         let asked = self.call_node(image, id, request?, key, version);
                         let unreachable =
-                            || words::unavailable(format!("node {id} is unreachable"));
+                            || errors::unavailable(format!("node {id} is unreachable"));
                         match timeout(ANSWER_TIME_MAX, asked).await {
                             Ok(answer) => answer?.ok_or_else(unreachable),
                             Err(_) => Err(Error::timed_out(ANSWER_TIME_MAX)),
@@ -199,7 +198,7 @@ impl CoordinatorPort for RoutedCoordinators {
     }
 }
 
-/// Who coordinates a group, as far as the metadata say.
+/// The coordinator of a group according to the metadata.
 fn coordinator_of(image: &Image, group: &str) -> Result<NodeId, Error> {
     let nobody = || not_available(group, "is not known");
     let partition = image.group_partition(group).ok_or_else(nobody)?;

@@ -19,6 +19,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use bytes::Bytes;
+use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_rpc::Error;
 use thalweg_types::{Acks, ErrorCode, LeaderEpoch, NodeId, Offset, Outcome};
 use tokio::sync::oneshot;
@@ -26,9 +27,10 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use super::budget::Budget;
-use super::link::{Link, LinkId, Queued, Taken};
-use crate::port::Produced;
-use crate::routed::{Target, words};
+use super::link::{Link, LinkId, Queued, Sent, Taken};
+use crate::calls::Produced;
+use crate::errors;
+use crate::target::Target;
 
 /// Wait before a partition is tried again at the leader that has just refused; doubled with every further refusal.
 const RETRY_PAUSE_FIRST: Duration = Duration::from_millis(5);
@@ -37,7 +39,7 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_millis(250);
 /// Brokers asked one after the other, as each names the next.
 const TRIES_AT_ONCE_MAX: u32 = 3;
 
-/// What a producer is told.
+/// The result of an append.
 pub(super) type Verdict = Result<Produced, Error>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -50,7 +52,7 @@ pub(super) struct Ticket {
     position: u64,
 }
 
-/// Who leads a partition. [`NodeId::NONE`]: nobody.
+/// The leader of a partition. [`NodeId::NONE`]: it has none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Leader {
     pub(super) node: NodeId,
@@ -69,7 +71,7 @@ pub(super) struct NewBatch {
     pub(super) expected_offset: Option<Offset>,
 }
 
-/// What is to be done with a lane now.
+/// The next step for a lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Plan {
     /// Dispatch what waits.
@@ -78,7 +80,7 @@ pub(super) enum Plan {
     Wait(Option<Instant>),
 }
 
-/// What is left to do when the lock on the lanes has been released.
+/// Work to do after the lock on the lanes is released.
 #[derive(Debug, Default)]
 #[must_use = "dropping it leaves somebody waiting"]
 pub(super) struct Effects {
@@ -115,7 +117,7 @@ struct Lane {
     stall: Option<Stall>,
     /// Refusals since the last success.
     tries: u32,
-    /// What a refusal told of the leader.
+    /// The leader named by the last refusal.
     hint: Option<Leader>,
 }
 
@@ -150,7 +152,7 @@ struct Route {
 /// Why nothing of a lane is sent.
 #[derive(Debug)]
 struct Stall {
-    /// Who did not take it.
+    /// The leader that refused.
     refused_by: Option<Leader>,
     retry_at: Instant,
     /// When batches sent to a leader of the past are given up.
@@ -265,7 +267,7 @@ impl Lanes {
         Some(entry)
     }
 
-    fn tell(&mut self, ticket: Ticket, verdict: Verdict) {
+    fn finish(&mut self, ticket: Ticket, verdict: Verdict) {
         let Some(entry) = self.remove(ticket) else { return };
         let verdict = match verdict {
             Err(error) if entry.is_in_doubt => Err(error.outcome_unknown()),
@@ -316,11 +318,11 @@ impl Lanes {
         match (is_stalled, route) {
             (false, Some(route)) if !has_moved => return Plan::Send(route.leader),
             (false, _) if sent_count > 0 => {
-                let error = words::leaderless(&lane.target.at);
+                let error = errors::leaderless(&lane.target.at);
                 self.stall(id, None, error, now);
             }
             (false, _) if leader.node == NodeId::NONE => {
-                let error = words::leaderless(&lane.target.at);
+                let error = errors::leaderless(&lane.target.at);
                 self.stall(id, Some(leader), error, now);
             }
             (false, _) => return Plan::Send(leader),
@@ -392,7 +394,7 @@ impl Lanes {
         let round = self.count();
         let Some(lane) = self.lanes.get_mut(&id) else { return };
         if lane.sent_count > 0 && lane.route.is_some_and(|route| route.link != link) {
-            let error = words::unavailable("the broker has moved to another address");
+            let error = errors::unavailable("the broker has moved to another address");
             return self.stall(id, None, error, Instant::now());
         }
         let Some(stream) = self.links.get_mut(&link) else { return };
@@ -401,7 +403,7 @@ impl Lanes {
         let route = match lane.route {
             Some(route) if route.link == link && !was_stalled => route,
             _ => {
-                // What is queued elsewhere goes here, too.
+                // Batches queued at another link move to this one.
                 lane.waiting_from = 0;
                 Route { link, leader, round }
             }
@@ -423,21 +425,21 @@ impl Lanes {
         self.stall(id, Some(leader), error, now);
     }
 
-    /// The partition is gone: whoever waits for it is told, and what was sent is answered by the broker.
+    /// The partition is gone: unsent batches fail, and the broker answers those already sent.
     pub(super) fn end(&mut self, id: LaneId, error: &Error) {
         let Some(lane) = self.lanes.get(&id) else { return };
         let unsent = lane.entries.iter().filter(|(_, entry)| entry.place == Place::Waiting);
         let unsent: Vec<u64> = unsent.map(|(position, _)| *position).collect();
         for position in unsent {
-            self.tell(Ticket { lane: id, position }, Err(error.clone()));
+            self.finish(Ticket { lane: id, position }, Err(error.clone()));
         }
     }
 
     fn stall(&mut self, id: LaneId, refused_by: Option<Leader>, error: Error, now: Instant) {
         let Some(lane) = self.lanes.get_mut(&id) else { return };
-        let told = error.leader.as_ref().filter(|hint| hint.node_id != NodeId::NONE);
-        if let Some(told) = told.filter(|told| told.partition == lane.target.at) {
-            lane.hint = Some(Leader { node: told.node_id, epoch: told.leader_epoch });
+        let hint = error.leader.as_ref().filter(|hint| hint.node_id != NodeId::NONE);
+        if let Some(hint) = hint.filter(|hint| hint.partition == lane.target.at) {
+            lane.hint = Some(Leader { node: hint.node_id, epoch: hint.leader_epoch });
         }
         if lane.stall.is_some() {
             return;
@@ -488,7 +490,7 @@ impl Lanes {
         self.links_by_node.retain(|_, kept| *kept != id);
         let now = Instant::now();
         for queued in link.take_queue() {
-            let error = words::unavailable("the append stream to the broker is closing");
+            let error = errors::unavailable("the append stream to the broker is closing");
             self.stall(queued.lane, self.leader_of(queued.lane), error, now);
         }
     }
@@ -501,13 +503,31 @@ impl Lanes {
         self.links_by_node.iter().filter_map(of).collect()
     }
 
+    /// Queues a request that belongs to no lane.
+    pub(super) fn send_once(
+        &mut self,
+        id: LinkId,
+        request: proto::AppendRequest,
+    ) -> oneshot::Receiver<Verdict> {
+        let (verdict, receiver) = oneshot::channel();
+        if let Some(link) = self.links.get_mut(&id) {
+            link.queue_once(request, verdict);
+            self.effects.wakers.extend(link.wake());
+        }
+        receiver
+    }
+
     /// The next batch for a link to send.
     pub(super) fn take(&mut self, id: LinkId, waker: &Waker) -> Taken {
         loop {
             let Some(link) = self.links.get_mut(&id) else { return Taken::Finished };
+            if let Some(request) = link.next_once() {
+                return Taken::Once(request);
+            }
             let queued = match link.next(waker) {
-                Ok(queued) => queued,
-                Err(nothing) => return nothing,
+                Some(queued) => queued,
+                None if link.is_open() => return Taken::Nothing,
+                None => return Taken::Finished,
             };
             let Some(lane) = self.lanes.get_mut(&queued.lane) else { continue };
             let is_current = lane.route.is_some_and(|route| route.round == queued.round);
@@ -516,7 +536,7 @@ impl Lanes {
                 continue;
             }
             let ticket = Ticket { lane: queued.lane, position: queued.position };
-            entry.place = Place::Sent(link.send(ticket));
+            entry.place = Place::Sent(link.send(Sent::Lane(ticket)));
             lane.sent_count += 1;
             return Taken::Batch {
                 target: lane.target.clone(),
@@ -531,16 +551,19 @@ impl Lanes {
 
     /// A broker's answer to one batch.
     pub(super) fn answered(&mut self, id: LinkId, number: u64, verdict: Verdict, now: Instant) {
-        let ticket = self.links.get_mut(&id).and_then(|link| link.answered(number));
-        // An answer to nothing, or to what was given up: nobody waits for it.
-        let Some(ticket) = ticket else { return };
+        let ticket = match self.links.get_mut(&id).and_then(|link| link.answered(number)) {
+            Some(Sent::Lane(ticket)) => ticket,
+            Some(Sent::Once(sender)) => return self.effects.verdicts.push((sender, verdict)),
+            // The number is unknown, or its batch was given up.
+            None => return,
+        };
         let Some(lane) = self.lanes.get_mut(&ticket.lane) else { return };
         lane.sent_count = lane.sent_count.saturating_sub(1);
         self.effects.needs_plan |= lane.stall.is_some() && lane.sent_count == 0;
         match verdict {
             Ok(produced) => {
                 lane.tries = 0;
-                self.tell(ticket, Ok(produced));
+                self.finish(ticket, Ok(produced));
             }
             Err(error) => self.refused(ticket, error, now),
         }
@@ -585,15 +608,15 @@ impl Lanes {
         self.lanes.get(&id).and_then(|lane| lane.route).map(|route| route.leader)
     }
 
-    /// A batch that is not sent any more was not, or not surely, appended: it goes again, or its producer is told.
+    /// Handles a batch that was refused or left unanswered: retries it, or returns the error to its producer.
     fn refused(&mut self, ticket: Ticket, error: Error, now: Instant) {
         let Some(lane) = self.lanes.get_mut(&ticket.lane) else { return };
         let refused_by = lane.route.map(|route| route.leader);
         let Some(entry) = lane.entries.get_mut(&ticket.position) else { return };
         let is_waited_for = now < entry.batch.deadline
             && entry.verdict.as_ref().is_some_and(|one| !one.is_closed());
-        if !is_waited_for || !goes_again(&error, entry.batch.is_idempotent) {
-            return self.tell(ticket, Err(error));
+        if !is_waited_for || !is_retried(&error, entry.batch.is_idempotent) {
+            return self.finish(ticket, Err(error));
         }
         entry.place = Place::Waiting;
         entry.is_in_doubt |= error.outcome == Outcome::Unknown;
@@ -602,9 +625,9 @@ impl Lanes {
     }
 }
 
-fn goes_again(error: &Error, is_idempotent: bool) -> bool {
+fn is_retried(error: &Error, is_idempotent: bool) -> bool {
     match error.outcome {
-        Outcome::NotApplied => words::is_about_place(error),
+        Outcome::NotApplied => errors::is_misrouted(error),
         Outcome::Unknown => {
             is_idempotent
                 && matches!(error.code, ErrorCode::RequestTimedOut | ErrorCode::NetworkException)
@@ -616,7 +639,7 @@ impl Effects {
     /// Call without holding any lock.
     pub(super) fn perform(self) {
         for (producer, verdict) in self.verdicts {
-            // The producer may have given up meanwhile: then nobody is there to be told.
+            // The producer may have stopped waiting.
             let _ = producer.send(verdict);
         }
         self.wakers.into_iter().for_each(Waker::wake);

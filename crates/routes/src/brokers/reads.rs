@@ -1,4 +1,4 @@
-//! Calls that change nothing: they may be made again, and elsewhere, until somebody answers. So may deletions up to an offset.
+//! Calls that are safe to retry, also at another broker: reads, and deletions up to an offset.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,8 +19,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tonic::{Response, Status};
 
 use super::nodes::{Client, Nodes};
-use super::{EpochEnd, words};
-use crate::port::{BrokerStorage, ListedOffset, OffsetQuery};
+use crate::calls::{BrokerStorage, EpochEnd, ListedOffset, OffsetQuery};
+use crate::{errors, wire};
 
 /// Wait before a call is made again when the metadata says nothing new; doubled every time.
 const RETRY_PAUSE_FIRST: Duration = Duration::from_millis(10);
@@ -52,21 +52,13 @@ impl Reads {
         isolation: IsolationLevel,
         reader_epoch: LeaderEpoch,
     ) -> Result<Option<ListedOffset>, Error> {
-        let (place, timestamp) = words::offset_place(query);
-        let request = proto::FindOffsetRequest {
-            topic: at.topic.to_string(),
-            partition: at.partition.0,
-            place: place.into(),
-            timestamp_ms: timestamp.0,
-            isolation_level: words::isolation_level(isolation).into(),
-            leader_epoch: Some(reader_epoch.0).filter(|epoch| *epoch != LeaderEpoch::NONE.0),
-        };
+        let request = wire::offsets::encode_request(&at, query, isolation, reader_epoch);
         let time_max = self.leader_wait_max;
-        let found = self.ask_until_led((&at, time_max), words::is_read_elsewhere, |mut client| {
+        let found = self.ask_until_led((&at, time_max), errors::is_read_elsewhere, |mut client| {
             let request = request.clone();
             async move { Ok(client.find_offset(request).await?.into_inner()) }.boxed()
         });
-        Ok(words::listed_offset(&found.await.map_err(Error::not_applied)?))
+        Ok(wire::offsets::decode_response(&found.await.map_err(Error::not_applied)?))
     }
 
     /// Where a leader epoch ends; `None` if the leader's log knows nothing of it.
@@ -83,10 +75,10 @@ impl Reads {
             leader_epoch: reader_epoch.0,
         };
         let time_max = self.leader_wait_max;
-        let found = self.ask_until_led((&at, time_max), words::is_read_elsewhere, |mut client| {
+        let found = self.ask_until_led((&at, time_max), errors::is_read_elsewhere, |mut client| {
             let request = proto::FindEpochEndsRequest { partitions: vec![query.clone()] };
             let asked = async move { client.find_epoch_ends(request).await };
-            asked.map(|answer| words::epoch_end(answer?.into_inner())).boxed()
+            asked.map(|answer| wire::decode_epoch_end(answer?.into_inner())).boxed()
         });
         found.await.map_err(Error::not_applied)
     }
@@ -104,29 +96,29 @@ impl Reads {
             before_offset: before.0,
         };
         // A second time, what is committed may be more than the caller meant.
-        let goes_again = |error: &Error| {
+        let is_retried = |error: &Error| {
             let is_same_again = before != Offset::NONE || error.outcome == Outcome::NotApplied;
             // The leader has waited for the other replicas as long as the caller does.
             let is_over = error.code == ErrorCode::RequestTimedOut;
-            words::is_read_elsewhere(error) && is_same_again && !is_over
+            errors::is_read_elsewhere(error) && is_same_again && !is_over
         };
         let timeout_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
         let time_max = self.leader_wait_max.max(wait);
-        let deleted = self.ask_until_led((&at, time_max), goes_again, |mut client| {
+        let deleted = self.ask_until_led((&at, time_max), is_retried, |mut client| {
             let partitions = vec![deletion.clone()];
             let request = proto::DeleteRecordsRequest { partitions, timeout_ms };
             let asked = async move { client.delete_records(request).await };
-            asked.map(|answer| words::deleted(answer?.into_inner())).boxed()
+            asked.map(|answer| wire::decode_deleted(answer?.into_inner())).boxed()
         });
         deleted.await
     }
 
-    /// Asks the leader of a partition, whoever that comes to be within `time_max`, as long as the call `goes_again` after an error. The last
-    /// error says whether any of the tries may have been applied.
+    /// Calls the current leader of a partition, and retries for at most `time_max` while the error `is_retried`. The last error says
+    /// whether any attempt may have been applied.
     async fn ask_until_led<T>(
         &self,
         (at, time_max): (&TopicPartition, Duration),
-        goes_again: impl Fn(&Error) -> bool,
+        is_retried: impl Fn(&Error) -> bool,
         ask: impl Fn(Client) -> BoxFuture<'static, Result<T, Error>>,
     ) -> Result<T, Error> {
         let end = Instant::now() + time_max;
@@ -136,7 +128,7 @@ impl Reads {
             let mut changed = self.feed.changed();
             changed.mark_unchanged();
             if !exists(&self.feed.image(), at) {
-                return Err(words::unknown_partition(at));
+                return Err(errors::unknown_partition(at));
             }
             let answer = timeout_at(end, self.ask_leader(at, &ask)).await;
             let error = match answer {
@@ -145,10 +137,10 @@ impl Reads {
                 Err(_) => Error::timed_out(time_max),
             };
             is_in_doubt |= error.outcome == Outcome::Unknown;
-            if !goes_again(&error) || Instant::now() + pause >= end {
+            if !is_retried(&error) || Instant::now() + pause >= end {
                 return Err(if is_in_doubt { error.outcome_unknown() } else { error });
             }
-            // News or not, the broker may be able to answer by then.
+            // Retry after the pause even if the metadata has not changed.
             let _ = timeout(pause, changed.changed()).await;
             pause = (pause * 2).min(RETRY_PAUSE_MAX);
         }
@@ -165,11 +157,11 @@ impl Reads {
         tokio::select! {
             answer = ask(client) => answer,
             // The former leader may have done it all the same.
-            () = self.moved(at, node) => Err(words::leaderless(at).outcome_unknown()),
+            () = self.moved(at, node) => Err(errors::leaderless(at).outcome_unknown()),
         }
     }
 
-    /// Resolves when somebody else than `node` leads.
+    /// Resolves when `node` is no longer the leader.
     async fn moved(&self, at: &TopicPartition, node: NodeId) {
         let mut changed = self.feed.changed();
         let has_moved = |_: &LogIndex| leader(&self.feed.image(), at).ok() != Some(node);
@@ -205,7 +197,7 @@ impl Reads {
         Ok(thalweg_kafka_cluster::entries_told(&target, answer.configs))
     }
 
-    /// What a broker says of its log directory.
+    /// Describes a broker's log directory.
     pub(super) async fn describe_storage(
         &self,
         id: NodeId,
@@ -217,7 +209,7 @@ impl Reads {
                 async move { client.describe_storage(request).await }.boxed()
             })
             .await?;
-        words::storage(answer)
+        wire::decode_storage(answer)
     }
 
     /// From any broker that lives.
@@ -242,7 +234,7 @@ impl Reads {
         }
     }
 
-    /// Waits until a broker goes by the metadata up to `index`. What hinders it is only logged: the metadata holds in any case.
+    /// Waits until a broker has applied the metadata up to `index`. A failure is only logged: the change stands in any case.
     pub(super) async fn await_metadata(&self, id: NodeId, index: LogIndex) {
         let request = proto::AwaitMetadataRequest { index: index.0 };
         let answer = match self.nodes.reads(&self.feed.image(), id) {
@@ -270,7 +262,7 @@ impl Reads {
         };
         let turn = self.turn.fetch_add(1, Ordering::Relaxed) % brokers.len().max(1);
         brokers.rotate_left(turn);
-        let mut error = words::unavailable("no live broker is available");
+        let mut error = errors::unavailable("no live broker is available");
         for id in brokers {
             let answer = match self.nodes.reads(&image, id) {
                 Ok(client) => timeout(ANSWER_TIME_MAX, ask(client)).await,
@@ -284,7 +276,7 @@ impl Reads {
                 Ok(Err(status)) => Error::from(status),
                 Err(_) => Error::timed_out(ANSWER_TIME_MAX),
             };
-            if !words::is_read_elsewhere(&error) {
+            if !errors::is_read_elsewhere(&error) {
                 break;
             }
         }
@@ -296,7 +288,7 @@ fn exists(image: &Image, at: &TopicPartition) -> bool {
     image.partition(at.topic.as_str(), at.partition).is_some()
 }
 
-/// Who is to be asked for records: an in-sync replica where the reader is, or else the leader.
+/// The broker to read from: an in-sync replica in the reader's rack, or else the leader.
 pub(super) fn nearest(image: &Image, at: &TopicPartition, rack: &str) -> Result<NodeId, Error> {
     let leader = leader(image, at)?;
     let is_there =
@@ -309,10 +301,10 @@ pub(super) fn nearest(image: &Image, at: &TopicPartition, rack: &str) -> Result<
     Ok(nearer.next().copied().unwrap_or(leader))
 }
 
-/// Who leads a partition now.
+/// The current leader of a partition.
 pub(super) fn leader(image: &Image, at: &TopicPartition) -> Result<NodeId, Error> {
     let partition = image
         .partition(at.topic.as_str(), at.partition)
-        .ok_or_else(|| words::unknown_partition(at))?;
-    partition.leader.ok_or_else(|| words::leaderless(at))
+        .ok_or_else(|| errors::unknown_partition(at))?;
+    partition.leader.ok_or_else(|| errors::leaderless(at))
 }

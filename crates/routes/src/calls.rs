@@ -1,0 +1,118 @@
+//! Calls to brokers and their answers.
+
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use thalweg_kafka::fetch::{Bounds, Wanted};
+use thalweg_rpc::Error;
+use thalweg_types::{
+    Acks, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, TopicName, TopicPartition,
+};
+
+/// One batch for one partition.
+#[derive(Debug)]
+pub struct ProduceCall {
+    pub topic: TopicName,
+    pub partition: PartitionIndex,
+    /// One RecordBatch v2, the only handle to its bytes, so that they can be stamped in place.
+    pub batch: BytesMut,
+    pub acks: Acks,
+    /// Longest wait for replicas.
+    pub timeout: Duration,
+    /// The offset that its first record gets, if it is to be appended at all.
+    pub expected_offset: Option<Offset>,
+}
+
+/// Where a batch went.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Produced {
+    pub base_offset: Offset,
+    /// The timestamp its records were given, on topics that do so.
+    pub log_append_time: Option<Timestamp>,
+    pub log_start_offset: Offset,
+}
+
+/// Positions to read from.
+#[derive(Debug, Clone)]
+pub struct FetchCall {
+    pub partitions: Vec<FetchPartition>,
+    pub bounds: Bounds,
+    /// Where the reader is: replicas there are preferred. Empty: read from leaders.
+    pub rack: String,
+}
+
+#[derive(Debug, Clone)]
+pub struct FetchPartition {
+    pub topic: TopicName,
+    pub partition: PartitionIndex,
+    pub wanted: Wanted,
+}
+
+#[derive(Debug, Clone)]
+pub struct FetchedPartition {
+    pub topic: TopicName,
+    pub partition: PartitionIndex,
+    pub result: Result<Fetched, Error>,
+}
+
+/// The result of reading one partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Fetched {
+    pub high_watermark: Offset,
+    pub last_stable_offset: Offset,
+    pub log_start_offset: Offset,
+    /// Whole batches, back to back; the first may begin below the offset asked for. A slice holds one batch or several.
+    pub batches: Vec<Bytes>,
+    /// The replica that a Kafka reader should use instead (KIP-392); then there are no batches. Routed fetches never set it.
+    pub read_at: Option<NodeId>,
+}
+
+/// A broker's log directory at one moment.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BrokerStorage {
+    /// The broker's own path.
+    pub log_dir: String,
+    /// A write failed. Nothing is acknowledged until a restart, and no sizes are reported.
+    pub failed: bool,
+    /// Why it failed, or why some topics are not hosted.
+    pub problems: Vec<String>,
+    /// Of the file system; `None`: not known.
+    pub total_bytes: Option<u64>,
+    /// Of those, what the broker may still write.
+    pub usable_bytes: Option<u64>,
+    /// Sizes in bytes, by topic and partition, damaged replicas included. Empty unless requested.
+    pub replicas: Vec<(TopicPartition, u64)>,
+    pub version: String,
+    /// The broker's clock.
+    pub now: Timestamp,
+    /// Files and connections it may have open; `None`: not known.
+    pub open_files_max: Option<u64>,
+}
+
+/// Which offset a reader looks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OffsetQuery {
+    Earliest,
+    /// The next offset a reader of this isolation level will see appear.
+    Latest,
+    /// The record with the largest timestamp (KIP-734).
+    MaxTimestamp,
+    /// The first record at or after this time.
+    Timestamp(Timestamp),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ListedOffset {
+    pub offset: Offset,
+    /// Of the record found; [`Timestamp::NONE`] for the ends of the log.
+    pub timestamp: Timestamp,
+    /// [`LeaderEpoch::NONE`]: not known.
+    pub leader_epoch: LeaderEpoch,
+}
+
+/// Where a leader epoch ends in a log: offset of the record behind its last.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct EpochEnd {
+    pub epoch: LeaderEpoch,
+    pub end_offset: Offset,
+}

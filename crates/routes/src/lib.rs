@@ -1,0 +1,30 @@
+//! The way to partition leaders and to coordinators, for every service that needs one.
+//!
+//! ```text
+//!  gateway ─────► BrokerPort ──────► RoutedBrokers ──────► the leader that the metadata names
+//!  coordinator ─► LeaderLog ───────►   (one append stream for each broker)
+//!  gateway ─────► CoordinatorPort ─► RoutedCoordinators ─► the coordinator that the metadata names
+//! ```
+//!
+//! Callers and brokers share the types of calls and answers. [`wire`] converts them to and from protobuf, [`kafka`] to and from Kafka's
+//! messages. The crate knows no service, no storage and no rules of groups, so any service may use it.
+
+mod brokers;
+mod calls;
+mod coordinators;
+mod errors;
+pub mod kafka;
+mod port;
+mod target;
+pub mod wire;
+
+pub use brokers::{LeaderLog, RoutedBrokers, RoutedOptions};
+pub use calls::{
+    BrokerStorage, EpochEnd, FetchCall, FetchPartition, Fetched, FetchedPartition, ListedOffset,
+    OffsetQuery, ProduceCall, Produced,
+};
+pub use coordinators::RoutedCoordinators;
+pub use port::{BrokerPort, ClientRef, CoordinatorPort, NoCoordinators};
+pub use target::Target;
+// Fetch sessions keep these two, so they are defined beside them.
+pub use thalweg_kafka::fetch::{Bounds, Wanted};

@@ -1,0 +1,130 @@
+//! Brokers and coordinators as traits: plain calls within one process, routed calls in a cluster.
+//!
+//! The caller has validated the arguments: topic names are valid, numbers are not negative, a batch is one whole batch by its header.
+//! The broker checks the rest (topic, checksum, offset range) and returns an [`Error`] with Kafka's code and the outcome.
+
+use futures_util::future::BoxFuture;
+
+use thalweg_kafka::{KafkaString, Request, Response};
+use thalweg_metadata_core::ConfigTarget;
+use thalweg_metadata_core::config::Entry;
+use thalweg_rpc::Error;
+use thalweg_types::{
+    ErrorCode, IsolationLevel, LogIndex, NodeId, PartitionIndex, ProducerEpoch, ProducerId,
+    TopicName,
+};
+
+use crate::calls::{
+    BrokerStorage, FetchCall, FetchedPartition, ListedOffset, OffsetQuery, ProduceCall, Produced,
+};
+
+/// The brokers of a cluster.
+pub trait BrokerPort: Send + Sync + 'static {
+    /// Appends one batch. The first poll of the future hands it over: of two calls for one partition, the one polled first is
+    /// appended first. With `Acks::None` the future resolves after that, without offsets (`Offset::NONE`).
+    fn produce(&self, call: ProduceCall) -> impl Future<Output = Result<Produced, Error>> + Send;
+
+    /// Reads from several partitions, waiting for `min_bytes` at most `max_wait`. An error of one partition is in its place in the
+    /// answer (and ends the wait); answers come in the order of the call.
+    fn fetch(
+        &self,
+        call: FetchCall,
+    ) -> impl Future<Output = Result<Vec<FetchedPartition>, Error>> + Send;
+
+    /// Finds an offset; `None` if no record matches.
+    fn list_offset(
+        &self,
+        topic: TopicName,
+        partition: PartitionIndex,
+        at: OffsetQuery,
+        isolation: IsolationLevel,
+    ) -> impl Future<Output = Result<Option<ListedOffset>, Error>> + Send;
+
+    /// Every config of a resource, set or not; those of a broker are known to that broker alone.
+    fn describe_configs(
+        &self,
+        target: ConfigTarget,
+    ) -> impl Future<Output = Result<Vec<Entry>, Error>> + Send;
+
+    /// Waits, for a limited time, until the live brokers have applied the metadata up to `index`.
+    fn served(&self, index: LogIndex) -> impl Future<Output = ()> + Send;
+
+    /// Why a broker in this process cannot host a topic that the metadata has from `index` on, if it cannot. Waits until it has tried.
+    fn hosting_failure(
+        &self,
+        _topic: &str,
+        _index: LogIndex,
+    ) -> impl Future<Output = Option<Error>> + Send {
+        std::future::ready(None)
+    }
+
+    /// Describes a broker's log directory and process; with `sizes` also the size of each replica.
+    fn describe_storage(
+        &self,
+        broker: NodeId,
+        sizes: bool,
+    ) -> impl Future<Output = Result<BrokerStorage, Error>> + Send;
+
+    /// A new identity for an idempotent producer.
+    fn init_producer(
+        &self,
+    ) -> impl Future<Output = Result<(ProducerId, ProducerEpoch), Error>> + Send;
+}
+
+/// The coordinators of a cluster. Calls and answers are Kafka's messages.
+///
+/// Used as a trait object, unlike [`BrokerPort`]: boxing a future is cheap compared with a group call.
+pub trait CoordinatorPort: Send + Sync + 'static {
+    /// Asks the coordinator of `group`. A call of a group's member may be answered as late as its rebalance ends; dropping the future
+    /// withdraws it. Refusals of the coordinator itself, `NOT_COORDINATOR` among them, are in the response; the error says that none came.
+    fn call(
+        &self,
+        group: &str,
+        client: ClientRef,
+        request: Request,
+        version: i16,
+    ) -> BoxFuture<'_, Result<Response, Error>>;
+
+    /// Asks every live coordinator: each answers for the groups it has.
+    fn call_each(
+        &self,
+        client: ClientRef,
+        request: Request,
+        version: i16,
+    ) -> BoxFuture<'_, Vec<(NodeId, Result<Response, Error>)>>;
+}
+
+/// On whose behalf a coordinator is asked: what it shows of the member.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClientRef {
+    pub id: KafkaString,
+    /// Its address, as text.
+    pub host: KafkaString,
+}
+
+/// A cluster without coordinators: there are no groups, and none can be made.
+#[derive(Debug, Clone, Copy)]
+pub struct NoCoordinators;
+
+impl CoordinatorPort for NoCoordinators {
+    fn call(
+        &self,
+        group: &str,
+        _client: ClientRef,
+        _request: Request,
+        _version: i16,
+    ) -> BoxFuture<'_, Result<Response, Error>> {
+        let message = format!("no coordinator is known for group {group:?}");
+        let error = Error::new(ErrorCode::CoordinatorNotAvailable, message).not_applied();
+        Box::pin(std::future::ready(Err(error)))
+    }
+
+    fn call_each(
+        &self,
+        _client: ClientRef,
+        _request: Request,
+        _version: i16,
+    ) -> BoxFuture<'_, Vec<(NodeId, Result<Response, Error>)>> {
+        Box::pin(std::future::ready(Vec::new()))
+    }
+}
