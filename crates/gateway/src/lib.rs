@@ -21,7 +21,6 @@ pub mod fuzzing;
 mod groups;
 mod kafka;
 mod metrics;
-mod partitioner;
 mod producer;
 mod service;
 mod shared;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_client_core::partitioner::Rotation;
 use thalweg_env::Clock;
 use thalweg_metadata_feed::Feed;
 use thalweg_proto::internal::controller::v1 as controller;
@@ -12,7 +13,6 @@ use thalweg_types::{ErrorCode, LogIndex, TopicName};
 use tokio::sync::watch;
 
 use crate::metrics::Metrics;
-use crate::partitioner::Rotation;
 use controller::controller_client::ControllerClient;
 
 /// Longest wait for this node to see a change it has made itself. The change stands in any case.

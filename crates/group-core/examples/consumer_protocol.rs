@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use thalweg_client_core::PartitionSet;
+use thalweg_client_core::assignor::Subscriber;
 use thalweg_group_core::request::ConsumerHeartbeat;
 use thalweg_group_core::{
-    Assignor, Call, Client, GroupConfig, Groups, Now, PartitionSet, Request, Response, Subscriber,
-    Token, TopicFacts, Topics,
+    Assignor, Call, Client, GroupConfig, Groups, Now, Request, Response, Token, TopicFacts, Topics,
 };
 use thalweg_types::{MemberEpoch, Moment, PartitionIndex, Timestamp, TopicId, TopicName, Uuid};
 

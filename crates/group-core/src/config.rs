@@ -3,10 +3,10 @@
 //! The shell takes them from its settings; the defaults are Kafka's where Kafka has one. Everything that a client can make us keep has a
 //! limit here.
 
-use crate::consumer::Assignor;
+use thalweg_client_core::assignor::Assignor;
 
 /// Longest group, member and instance id, protocol name and client id, in bytes: what the stored format can say.
-pub const ID_BYTES_MAX: usize = i16::MAX as usize;
+pub const ID_BYTES_MAX: usize = thalweg_client_core::codec::TEXT_BYTES_MAX;
 
 /// What one coordinator asks of all its groups.
 #[derive(Debug, Clone, PartialEq)]

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | what is a group, and what do its records say? | `consumer/group.rs`, `consumer/member.rs` |
 //! | what may a heartbeat say, and what is answered? | `consumer/request.rs`, `consumer/heartbeat.rs` |
-//! | who shall own what? | `consumer/target.rs`, `consumer/assignor.rs` |
+//! | who shall own what? | `consumer/target.rs`, `assignor.rs` in `client-core` |
 //! | when may a member be given a partition (G3)? | `consumer/reconcile.rs` |
 //! | when is a member removed? | `consumer/removal.rs` |
 //! | what does a group subscribe to, and when is that something else? | `consumer/subscription.rs`, `consumer/regex.rs` |
@@ -13,7 +13,6 @@
 //! | what is too much for one member? | `consumer/sizes.rs` |
 //! | who may commit (G2)? | `consumer/offsets.rs` |
 
-mod assignor;
 mod calls;
 mod classic_members;
 mod convert;
@@ -22,7 +21,6 @@ mod group;
 mod heartbeat;
 mod member;
 mod offsets;
-mod partitions;
 mod reconcile;
 mod refusal;
 mod regex;
@@ -32,9 +30,7 @@ mod sizes;
 mod subscription;
 mod target;
 
-pub use assignor::{Assignor, Subscriber, UnknownAssignor};
 pub(crate) use group::Group;
-pub use partitions::PartitionSet;
 pub use regex::{InvalidPattern, Pattern, REGEX_BYTES_MAX};
 
 #[cfg(test)]

@@ -29,7 +29,7 @@
 //! | who shall read what, by the consumer protocol? | `consumer.rs` has the map of the rules |
 //! | who gets a call, and what is said when there is no group? | `groups/calls.rs` |
 //! | what is refused for its size? | `config.rs` |
-//! | who reads what, where the members agree among themselves? | `leader.rs` |
+//! | who reads what, where the members agree among themselves? | `classic.rs` in `client-core` |
 
 mod alarm;
 mod alarms;
@@ -38,7 +38,6 @@ mod config;
 mod consumer;
 mod effects;
 mod groups;
-pub mod leader;
 mod offsets;
 pub mod record;
 pub mod request;
@@ -49,12 +48,11 @@ mod testing;
 mod topics;
 
 pub use config::{GroupConfig, ID_BYTES_MAX, Migration};
-pub use consumer::{
-    Assignor, InvalidPattern, PartitionSet, Pattern, REGEX_BYTES_MAX, Subscriber, UnknownAssignor,
-};
+pub use consumer::{InvalidPattern, Pattern, REGEX_BYTES_MAX};
 pub use effects::{Effects, Now, Token};
 pub use groups::{Counts, Groups};
 pub use record::Record;
 pub use request::{Call, Client, Request};
 pub use response::Response;
+pub use thalweg_client_core::assignor::Assignor;
 pub use topics::{OwnTimes, TopicFacts, Topics};

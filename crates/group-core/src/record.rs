@@ -22,17 +22,14 @@
 
 mod classic;
 mod consumer;
-pub mod embedded;
-mod error;
 mod key;
 mod offset;
-mod reader;
 #[cfg(test)]
 mod tests;
-mod writer;
 
 use bytes::Bytes;
 
+use thalweg_client_core::codec::Reader;
 use thalweg_types::{AssignmentEpoch, GroupId, MemberId, PartitionIndex, TopicId, TopicName};
 
 pub use classic::{ClassicMember, GroupMetadata};
@@ -40,12 +37,11 @@ pub use consumer::{
     ClassicMemberMetadata, ConsumerGroupMetadata, CurrentAssignment, MemberMetadata,
     RegularExpression, TopicMetadata,
 };
-pub use error::DecodeError;
 pub use key::{MemberKey, OffsetKey, RegularExpressionKey};
 pub use offset::CommittedOffset;
+pub use thalweg_client_core::codec::DecodeError;
 
 use key::Kind;
-use reader::Reader;
 
 /// Partitions by topic, as several values have them.
 pub type AssignedPartitions = Vec<(TopicId, Vec<PartitionIndex>)>;

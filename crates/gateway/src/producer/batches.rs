@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
+use thalweg_client_core::partitioner;
 use thalweg_proto::common::v1::Header;
 use thalweg_proto::producer::v1 as proto;
 use thalweg_record::{BatchBuilder, BatchError, BatchHeader, RecordHeader};
@@ -13,7 +14,6 @@ use thalweg_types::{
 };
 
 use super::order::{Load, Order};
-use crate::partitioner;
 use crate::shared::Shared;
 
 const HEADERS_MAX: usize = 1_000;

@@ -7,15 +7,15 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use thalweg_client_core::PartitionSet;
+use thalweg_client_core::embedded::{self, NamedPartitions, Subscription};
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::{ErrorCode, GenerationId, InstanceId, MemberId, Uuid};
 
 use super::group::Group;
 use super::member::Member;
-use super::partitions::PartitionSet;
 use super::reconcile::{MemberState, Report};
 use crate::classic::CONSUMER_PROTOCOL_TYPE;
-use crate::record::embedded::{self, NamedPartitions, Subscription};
 use crate::record::{ClassicMemberMetadata, MemberMetadata};
 use crate::request::{Client, Heartbeat, Join, Leave, LeavingMember, Sync};
 use crate::response::{Joined, Left, LeftMember, Synced};

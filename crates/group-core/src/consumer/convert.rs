@@ -7,6 +7,8 @@
 
 use bytes::Bytes;
 
+use thalweg_client_core::PartitionSet;
+use thalweg_client_core::embedded::{self, Subscription};
 use thalweg_types::{
     AssignmentEpoch, ErrorCode, GenerationId, GroupEpoch, GroupId, MemberEpoch, MemberId, Uuid,
 };
@@ -15,13 +17,11 @@ use super::calls::not_found;
 use super::classic_members::{by_id, by_name};
 use super::group::Group;
 use super::member::Member;
-use super::partitions::PartitionSet;
 use super::reconcile::{Current, MemberState};
 use super::refusal::Refusal;
 use crate::classic::{self, Migrant};
 use crate::config::GroupConfig;
 use crate::groups::{AnyGroup, Groups};
-use crate::record::embedded::{self, Subscription};
 use crate::record::{
     ClassicMemberMetadata, ConsumerGroupMetadata, DecodeError, MemberMetadata, Record,
 };

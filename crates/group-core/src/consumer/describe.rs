@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use thalweg_client_core::PartitionSet;
 use thalweg_types::ErrorCode;
 
 use super::group::Group;
 use super::member::Member;
-use super::partitions::PartitionSet;
 use crate::config::GroupConfig;
 use crate::response::{DescribedConsumerGroup, DescribedConsumerMember, DescribedPartitions};
 use crate::topics::Topics;

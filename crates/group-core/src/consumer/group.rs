@@ -13,13 +13,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use thalweg_client_core::PartitionSet;
 use thalweg_types::{
     AssignmentEpoch, GroupEpoch, GroupId, InstanceId, MemberId, Moment, PartitionIndex, Timestamp,
     TopicId, TopicName,
 };
 
 use super::member::{LEAVING, Member};
-use super::partitions::PartitionSet;
 use super::reconcile::Current;
 use crate::alarm::Alarm;
 use crate::record::{CurrentAssignment, MemberKey, Record};

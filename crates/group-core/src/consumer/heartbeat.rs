@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
+use thalweg_client_core::PartitionSet;
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::{ErrorCode, InstanceId, MemberEpoch, MemberId, Uuid};
 
 use super::group::Group;
 use super::member::{AWAY, LEAVING, Member};
-use super::partitions::PartitionSet;
 use super::reconcile::{Current, MemberState, Report, Target};
 use super::refusal::Refusal;
 use super::regex::Pattern;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use thalweg_client_core::PartitionSet;
 use thalweg_types::{InstanceId, MemberEpoch, Moment, PartitionIndex, TopicId};
 
-use super::partitions::PartitionSet;
 use super::reconcile::{Current, MemberState};
 use crate::record::{ClassicMemberMetadata, CurrentAssignment, MemberMetadata};
 

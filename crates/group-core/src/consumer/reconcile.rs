@@ -21,9 +21,8 @@
 //! speak again. Two things are relied on: a member's requests arrive in the order it sent them, and a member whose answer was lost takes up nothing
 //! more before it is answered again.
 
+use thalweg_client_core::PartitionSet;
 use thalweg_types::{AssignmentEpoch, MemberEpoch, PartitionIndex, TopicId};
-
-use super::partitions::PartitionSet;
 
 /// How far a member is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

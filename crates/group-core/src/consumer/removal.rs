@@ -4,11 +4,11 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_client_core::PartitionSet;
 use thalweg_types::{ErrorCode, MemberEpoch, MemberId, Moment};
 
 use super::group::Group;
 use super::member::{AWAY, Member};
-use super::partitions::PartitionSet;
 use super::reconcile::{Current, MemberState};
 use super::refusal::Refusal;
 use crate::request::ConsumerHeartbeat;

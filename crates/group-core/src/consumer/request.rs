@@ -1,8 +1,8 @@
 //! What is wrong with a heartbeat whatever the state of its group.
 
+use thalweg_client_core::assignor::Assignor;
 use thalweg_types::{ErrorCode, InstanceId};
 
-use super::assignor::Assignor;
 use super::member::{AWAY, LEAVING};
 use super::refusal::Refusal;
 use crate::config::ID_BYTES_MAX;

@@ -6,9 +6,9 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_client_core::PartitionSet;
 use thalweg_types::{ErrorCode, TopicName};
 
-use super::partitions::PartitionSet;
 use super::refusal::Refusal;
 use super::regex::Pattern;
 use crate::record::MemberMetadata;

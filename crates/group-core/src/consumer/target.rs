@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use thalweg_client_core::PartitionSet;
+use thalweg_client_core::assignor::{Assignor, Subscriber};
 use thalweg_types::{AssignmentEpoch, MemberId, TopicId, TopicName};
 
-use super::assignor::{Assignor, Subscriber};
 use super::group::Group;
 use super::member::Member;
-use super::partitions::PartitionSet;
 use super::sizes::Room;
 use crate::record::Record;
 use crate::step::Step;

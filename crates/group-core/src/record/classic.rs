@@ -4,12 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use thalweg_client_core::codec::{Reader, Writer};
 use thalweg_types::{GenerationId, InstanceId, MemberId, Timestamp};
 
 use super::DecodeError;
 use super::key::Kind;
-use super::reader::Reader;
-use super::writer::Writer;
 
 const VERSION: i16 = 3;
 const VERSION_MAX: i16 = 4;

@@ -4,14 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use thalweg_client_core::codec::{Reader, Writer};
 use thalweg_types::{
     AssignmentEpoch, GroupEpoch, InstanceId, MemberEpoch, PartitionIndex, Timestamp, TopicId,
     TopicName,
 };
 
 use super::key::Kind;
-use super::reader::Reader;
-use super::writer::Writer;
 use super::{AssignedPartitions, DecodeError, topic_name};
 
 /// All these values have one version.

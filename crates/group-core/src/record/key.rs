@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use thalweg_client_core::codec::{Reader, Writer};
 use thalweg_types::{GroupId, MemberId, PartitionIndex, TopicName};
 
-use super::reader::Reader;
-use super::writer::Writer;
 use super::{DecodeError, topic_name};
 
 /// The kinds that we read.

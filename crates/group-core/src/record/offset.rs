@@ -4,12 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use thalweg_client_core::codec::{Reader, Writer};
 use thalweg_types::{LeaderEpoch, Offset, Timestamp, TopicId};
 
 use super::DecodeError;
 use super::key::Kind;
-use super::reader::Reader;
-use super::writer::Writer;
 
 /// Version with an expiry of its own, and the one that is written otherwise.
 const VERSION_WITH_EXPIRY: i16 = 1;

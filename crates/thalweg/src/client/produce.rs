@@ -14,7 +14,6 @@ mod delivery;
 mod json;
 mod lines;
 mod packer;
-mod partitioner;
 mod progress;
 mod records;
 mod text;

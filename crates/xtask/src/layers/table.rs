@@ -129,6 +129,12 @@ pub(super) const CRATES: &[Crate] = &[
     Crate { name: "log-core", layer: Layer::Cores, never: &[], never_named: &[] },
     Crate { name: "replication-core", layer: Layer::Cores, never: &[], never_named: &[] },
     Crate { name: "metadata-core", layer: Layer::Cores, never: &[], never_named: &[] },
+    Crate {
+        name: "client-core",
+        layer: Layer::Cores,
+        never: &[Never::Any(Layer::Cores)],
+        never_named: &[],
+    },
     Crate { name: "group-core", layer: Layer::Cores, never: &[], never_named: &[] },
     Crate { name: "txn-core", layer: Layer::Cores, never: &[], never_named: &[] },
     // Adapters.

@@ -19,9 +19,9 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_client_core::classic::Assignor;
+use thalweg_client_core::embedded::{Memory, decode_assignment};
 use thalweg_group_core::Pattern;
-use thalweg_group_core::leader::Assignor;
-use thalweg_group_core::record::embedded::{Memory, decode_assignment};
 use thalweg_routes::BrokerPort;
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, GenerationId, TopicName};

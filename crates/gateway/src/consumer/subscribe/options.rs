@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use thalweg_group_core::leader::Assignor;
-use thalweg_group_core::{Pattern, UnknownAssignor};
+use thalweg_client_core::assignor::UnknownAssignor;
+use thalweg_client_core::classic::Assignor;
+use thalweg_group_core::Pattern;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_routes::ClientRef;
 use thalweg_rpc::Error;

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
+use thalweg_client_core::PartitionSet;
 use thalweg_invariants::{Mutant, Plant};
 use thalweg_types::{ErrorCode, PartitionIndex, TopicName};
 
 use super::world::{World, beat, join};
 use crate::Topics as _;
-use crate::consumer::PartitionSet;
 use crate::request::{CommitOffsets, ConsumerHeartbeat};
 use crate::response::ConsumerHeartbeatAnswer;
 

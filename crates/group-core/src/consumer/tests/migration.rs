@@ -1,12 +1,12 @@
 //! Clients of both protocols in one group, and groups that change from one to the other.
 
 use bytes::Bytes;
+use thalweg_client_core::embedded::{self, NamedPartitions};
 use thalweg_types::{
     ErrorCode, GenerationId, InstanceId, MemberEpoch, MemberId, TopicId, TopicName,
 };
 
 use super::world::{World, as_instance, beat, id, join, lists, owning};
-use crate::record::embedded::{self, NamedPartitions};
 use crate::request::{self, CommitOffsets, Leave, LeavingMember, Protocol, Request, Sync};
 use crate::response::{Joined, Left, Response, Synced};
 use crate::testing::commit;

@@ -2,14 +2,14 @@
 //! another member reads, and in the end everything is read.
 
 use proptest::prelude::*;
+use thalweg_client_core::PartitionSet;
+use thalweg_client_core::embedded::{self, Subscription};
 use thalweg_types::{ErrorCode, GenerationId, PartitionIndex};
 
 use super::migration::subscription;
 use super::world::{World, beat, join};
-use crate::consumer::PartitionSet;
 use crate::consumer::classic_members::{by_id, by_name};
 use crate::groups::AnyGroup;
-use crate::record::embedded::{self, Subscription};
 use crate::request::{self, ConsumerHeartbeat, Protocol, Request};
 use crate::response::{Joined, JoinedMember, Response, Synced};
 use crate::{Token, Topics as _};

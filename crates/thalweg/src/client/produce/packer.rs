@@ -3,6 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use thalweg_client_core::partitioner;
 use thalweg_record::{BatchBuilder, RecordHeader};
 use thalweg_types::{
     CompressionType, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,
@@ -11,7 +12,6 @@ use tokio::sync::mpsc;
 
 use crate::cli::Produce;
 use crate::client::Failure;
-use crate::client::produce::partitioner;
 
 /// Records between two looks at the clock: a look costs more than encoding a short record.
 const RECORDS_PER_CLOCK_READ: u32 = 256;
@@ -127,7 +127,9 @@ impl Packer {
             self.flush()?;
         }
         let position = match line.key {
-            Some(key) if self.open.len() > 1 => partitioner::position(key, self.open.len()),
+            Some(key) if self.open.len() > 1 => {
+                partitioner::partition_of(key, self.open.len() as u32).0 as usize
+            }
             _ => self.keyless,
         };
         let timestamp = line.timestamp.unwrap_or_else(|| self.now());
@@ -295,7 +297,8 @@ mod tests {
         );
         assert_eq!(packed.len(), 6);
         for (partition, key, _) in &packed {
-            let expected = partitioner::position(key.as_deref().unwrap().as_bytes(), 8);
+            let expected =
+                partitioner::partition_of(key.as_deref().unwrap().as_bytes(), 8).0 as usize;
             assert_eq!(usize::try_from(*partition).unwrap(), expected);
         }
     }

@@ -1,8 +1,8 @@
 //! The calls of a classic member, and what their answers mean for it.
 
 use bytes::Bytes;
-use thalweg_group_core::leader::Assignor;
-use thalweg_group_core::record::embedded::{NamedPartitions, SUBSCRIPTION_VERSION, Subscription};
+use thalweg_client_core::classic::Assignor;
+use thalweg_client_core::embedded::{NamedPartitions, SUBSCRIPTION_VERSION, Subscription};
 use thalweg_kafka::messages::join_group::{JoinGroupRequestProtocol, JoinGroupResponseMember};
 use thalweg_kafka::messages::leave_group::MemberIdentity;
 use thalweg_kafka::messages::sync_group::SyncGroupRequestAssignment;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_group_core::leader::Member;
-use thalweg_group_core::record::embedded::{SUBSCRIPTION_VERSION, Subscription, encode_assignment};
+use thalweg_client_core::classic::Member;
+use thalweg_client_core::embedded::{SUBSCRIPTION_VERSION, Subscription, encode_assignment};
 use thalweg_kafka::messages::join_group::JoinGroupResponseMember;
 use thalweg_kafka::messages::sync_group::SyncGroupRequestAssignment;
 use thalweg_metadata_core::Image;

@@ -4,49 +4,50 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use thalweg_types::Uuid;
 
-use crate::config::ID_BYTES_MAX;
+/// The longest string that a 16-bit length can describe. Longer ones are truncated.
+pub const TEXT_BYTES_MAX: usize = i16::MAX as usize;
 
 #[derive(Debug)]
-pub(super) struct Writer {
+pub struct Writer {
     bytes: BytesMut,
     flexible: bool,
 }
 
 impl Writer {
     /// Begins a key of this kind or a value of this version.
-    pub(super) fn new(kind_or_version: i16) -> Self {
+    pub fn new(kind_or_version: i16) -> Self {
         let mut bytes = BytesMut::with_capacity(64);
         bytes.put_i16(kind_or_version);
         Self { bytes, flexible: false }
     }
 
     /// Begins something without either.
-    pub(super) fn bare() -> Self {
+    pub fn bare() -> Self {
         Self { bytes: BytesMut::with_capacity(64), flexible: false }
     }
 
     /// The same, for a value with compact lengths and tagged fields.
-    pub(super) fn flexible(version: i16) -> Self {
+    pub fn flexible(version: i16) -> Self {
         Self { flexible: true, ..Self::new(version) }
     }
 
-    pub(super) fn finish(self) -> Bytes {
+    pub fn finish(self) -> Bytes {
         self.bytes.freeze()
     }
 
-    pub(super) fn i8(&mut self, value: i8) {
+    pub fn i8(&mut self, value: i8) {
         self.bytes.put_i8(value);
     }
 
-    pub(super) fn i32(&mut self, value: i32) {
+    pub fn i32(&mut self, value: i32) {
         self.bytes.put_i32(value);
     }
 
-    pub(super) fn i64(&mut self, value: i64) {
+    pub fn i64(&mut self, value: i64) {
         self.bytes.put_i64(value);
     }
 
-    pub(super) fn uuid(&mut self, value: Uuid) {
+    pub fn uuid(&mut self, value: Uuid) {
         self.bytes.put_slice(value.as_bytes());
     }
 
@@ -58,12 +59,12 @@ impl Writer {
         self.bytes.put_u8(value as u8);
     }
 
-    pub(super) fn text(&mut self, text: &str) {
+    pub fn text(&mut self, text: &str) {
         self.nullable_text(Some(text));
     }
 
-    pub(super) fn nullable_text(&mut self, text: Option<&str>) {
-        let text = text.map(|text| cut(text, ID_BYTES_MAX));
+    pub fn nullable_text(&mut self, text: Option<&str>) {
+        let text = text.map(|text| cut(text, TEXT_BYTES_MAX));
         match (self.flexible, text) {
             (true, None) => self.unsigned_varint(0),
             (true, Some(text)) => self.unsigned_varint(text.len() + 1),
@@ -74,17 +75,17 @@ impl Writer {
         self.bytes.put_slice(text.unwrap_or_default().as_bytes());
     }
 
-    pub(super) fn bytes(&mut self, bytes: &[u8]) {
+    pub fn bytes(&mut self, bytes: &[u8]) {
         self.count(bytes.len());
         self.bytes.put_slice(bytes);
     }
 
     /// A byte field that is not there; never in flexible versions here.
-    pub(super) fn no_bytes(&mut self) {
+    pub fn no_bytes(&mut self) {
         self.bytes.put_i32(-1);
     }
 
-    /// Length of a list or of a byte field. What has one is held to a limit far below 31 bits before.
+    /// Length of a list or of a byte field. Callers limit both to far less than 31 bits.
     fn count(&mut self, count: usize) {
         if self.flexible {
             self.unsigned_varint(count + 1);
@@ -93,19 +94,19 @@ impl Writer {
         }
     }
 
-    pub(super) fn list<T>(&mut self, list: &[T], mut element: impl FnMut(&mut Self, &T)) {
+    pub fn list<T>(&mut self, list: &[T], mut element: impl FnMut(&mut Self, &T)) {
         self.count(list.len());
         list.iter().for_each(|item| element(self, item));
     }
 
-    pub(super) fn no_tagged(&mut self) {
+    pub fn no_tagged(&mut self) {
         if self.flexible {
             self.bytes.put_u8(0);
         }
     }
 
     /// The structure's tagged fields: none, or this one.
-    pub(super) fn tagged(&mut self, field: Option<(usize, Bytes)>) {
+    pub fn tagged(&mut self, field: Option<(usize, Bytes)>) {
         let Some((tag, value)) = field else { return self.no_tagged() };
         self.unsigned_varint(1);
         self.unsigned_varint(tag);
@@ -114,7 +115,7 @@ impl Writer {
     }
 
     /// The bytes of a tagged field.
-    pub(super) fn field(write: impl FnOnce(&mut Self)) -> Bytes {
+    pub fn field(write: impl FnOnce(&mut Self)) -> Bytes {
         let mut writer = Self { bytes: BytesMut::new(), flexible: true };
         write(&mut writer);
         writer.finish()

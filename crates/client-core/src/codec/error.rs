@@ -1,4 +1,4 @@
-//! What can be wrong with stored bytes.
+//! Errors of decoding.
 
 use thalweg_types::InvalidTopicName;
 

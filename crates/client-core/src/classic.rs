@@ -1,4 +1,4 @@
-//! What the leader of a group of the classic protocol decides: who shall read what.
+//! The assignors of the classic group protocol.
 //!
 //! In that protocol the members assign among themselves: the coordinator makes one of them the leader and hands it everybody's subscription. So
 //! these rules run in clients, and in gateways on behalf of theirs. All members of a group must agree on an assignor, whose name they offer to
@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `range` | Of each topic, consecutive partitions in the order of the members, as Kafka gives them without racks. |
 //! | `roundrobin` | All partitions, topic by topic, to one subscriber after the other, as Kafka gives them. |
-//! | `sticky` | As even as the subscriptions allow; nothing moves that need not. Who joins gives up everything first. |
+//! | `sticky` | As even as the subscriptions allow; nothing moves that need not. Members revoke all partitions before they rejoin. |
 //! | `cooperative-sticky` | The same, but members keep what they have while they join: a partition that goes to somebody else is given up in one generation and assigned in a later one. |
 //!
 //! The order of members is that of their instance ids, then of their member ids; static members come first.
@@ -23,8 +23,8 @@ use bytes::Bytes;
 
 use thalweg_types::{GenerationId, InstanceId, MemberId, PartitionIndex, TopicName};
 
-use crate::consumer::UnknownAssignor;
-use crate::record::embedded::{Memory, NamedPartitions, Subscription};
+use crate::assignor::UnknownAssignor;
+use crate::embedded::{Memory, NamedPartitions, Subscription};
 
 /// An assignor that runs in the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -64,7 +64,7 @@ impl Assignor {
         self == Self::CooperativeSticky
     }
 
-    /// What each of `members` shall read, in their order. Topics without an entry in `partition_counts` do not exist.
+    /// The partitions of each of `members`, in their order. Topics without an entry in `partition_counts` do not exist.
     pub fn assign(
         self,
         members: &[Member],
@@ -83,7 +83,7 @@ impl Assignor {
         shares.into_iter().map(|share| share.into_iter().collect()).collect()
     }
 
-    /// What a member says for this assignor of what it had last, beside what every subscription says.
+    /// The user data that a member sends for this assignor about its last assignment.
     pub fn user_data(self, memory: &Memory) -> Option<Bytes> {
         match self {
             Self::Range | Self::RoundRobin => None,

@@ -9,7 +9,7 @@ use thalweg_types::TopicId;
 
 use super::Subscriber;
 use super::spread::{Spread, index};
-use crate::consumer::partitions::PartitionSet;
+use crate::partitions::PartitionSet;
 
 pub(super) fn assign(
     members: &[Subscriber<'_>],

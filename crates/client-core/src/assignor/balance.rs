@@ -13,7 +13,7 @@ use thalweg_types::TopicId;
 
 use super::Subscriber;
 use super::spread::{FREE, Spread, index};
-use crate::consumer::partitions::PartitionSet;
+use crate::partitions::PartitionSet;
 
 /// Most looks at a topic or an owner while chains are searched, some hundred milliseconds: an assignment that is not quite even is
 /// better than a coordinator that answers nobody.

@@ -1,5 +1,5 @@
-//! Which partition a record goes to when its producer does not say: the same as Kafka's default partitioner, so that producers of
-//! both protocols keep equal keys together.
+//! The partition of a record that names none. Keys are hashed as by Kafka's default partitioner, so all clients keep equal keys
+//! together.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -10,18 +10,18 @@ const SEED: u32 = 0x9747_b28c;
 
 /// Chooses partitions for records without a key: one for a whole request, so that batches stay large, then the next one.
 #[derive(Debug, Default)]
-pub(crate) struct Rotation(AtomicU32);
+pub struct Rotation(AtomicU32);
 
 impl Rotation {
     /// The next partition out of `partition_count`, which is at least 1.
-    pub(crate) fn next(&self, partition_count: u32) -> PartitionIndex {
+    pub fn next(&self, partition_count: u32) -> PartitionIndex {
         let turn = self.0.fetch_add(1, Ordering::Relaxed);
         index(turn, partition_count)
     }
 }
 
 /// The partition of a key out of `partition_count`, which is at least 1.
-pub(crate) fn partition_of(key: &[u8], partition_count: u32) -> PartitionIndex {
+pub fn partition_of(key: &[u8], partition_count: u32) -> PartitionIndex {
     index(murmur2(key) & 0x7fff_ffff, partition_count)
 }
 
@@ -68,6 +68,14 @@ mod tests {
         for (key, hash) in expected {
             assert_eq!(murmur2(key.as_bytes()).cast_signed(), hash, "{key}");
         }
+    }
+
+    #[test]
+    fn every_partition_is_within_the_count() {
+        for key in 0..1000_u32 {
+            assert!((0..7).contains(&partition_of(&key.to_be_bytes(), 7).0));
+        }
+        assert_eq!(partition_of(b"", 1), PartitionIndex(0));
     }
 
     #[test]

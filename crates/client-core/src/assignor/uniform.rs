@@ -11,7 +11,7 @@ use thalweg_types::TopicId;
 
 use super::Subscriber;
 use super::spread::{FREE, Spread, index};
-use crate::consumer::partitions::PartitionSet;
+use crate::partitions::PartitionSet;
 
 pub(super) fn assign(
     members: &[Subscriber<'_>],
@@ -27,7 +27,7 @@ pub(super) fn assign(
     spread.into_sets()
 }
 
-/// How many partitions each member shall own: the larger shares go to whoever owns most.
+/// How many partitions each member shall own: the larger shares go to the members that own most.
 fn quotas(spread: &Spread) -> Vec<usize> {
     let count: usize = spread.owners.iter().map(Vec::len).sum();
     let (share, extra) = (count / spread.loads.len(), count % spread.loads.len());

@@ -1,7 +1,7 @@
 //! `sticky` and `cooperative-sticky`: as even as can be, and nothing moves that need not.
 //!
-//! What members had is what they say; who was away says something old, so a partition that several claim is believed to be with the
-//! one of the newest generation, and with nobody if that is not one. From there on it is the coordinator's `uniform`.
+//! Members report their previous partitions, and a report may be stale. If several members claim a partition, the newest generation
+//! wins; on a tie it has no owner. The `uniform` assignor does the rest.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -9,16 +9,17 @@ use std::rc::Rc;
 use thalweg_types::{PartitionIndex, TopicId, TopicName, Uuid};
 
 use super::{Member, Share};
-use crate::consumer::{Assignor as Coordinators, PartitionSet, Subscriber};
-use crate::record::embedded::{Memory, NamedPartitions};
+use crate::assignor::{Assignor, Subscriber};
+use crate::embedded::{Memory, NamedPartitions};
+use crate::partitions::PartitionSet;
 
-/// What a member had, and the number of the generation it had it in; -1: not known.
+/// A member's previous partitions and their generation; -1 if unknown.
 pub(super) struct Claim {
     owned: NamedPartitions,
     generation: i32,
 }
 
-/// What members of `sticky` remember. They have given it up to join.
+/// The partitions that members of `sticky` revoked in order to rejoin.
 pub(super) fn remembered(members: &[Member]) -> Vec<Claim> {
     let claim = |member: &Member| {
         let memory = Memory::decode(member.subscription.user_data.as_ref());
@@ -27,7 +28,7 @@ pub(super) fn remembered(members: &[Member]) -> Vec<Claim> {
     members.iter().map(claim).collect()
 }
 
-/// What members of `cooperative-sticky` have still.
+/// The partitions that members of `cooperative-sticky` still own.
 pub(super) fn kept(members: &[Member]) -> Vec<Claim> {
     let claim = |member: &Member| {
         let memory = Memory::decode(member.subscription.user_data.as_ref());
@@ -47,7 +48,7 @@ pub(super) fn assign(
     let number = |topic: &TopicName| numbered.binary_search(&topic).ok().map(id);
     let counts: BTreeMap<TopicId, i32> =
         partition_counts.values().enumerate().map(|(at, count)| (id(at), *count)).collect();
-    // Ascending, as sets like it. What somebody does not subscribe to, or is not there, is left out behind.
+    // In ascending order, which is cheapest for sets. The assignor drops unsubscribed and missing partitions.
     let mut had: Vec<Vec<(TopicId, PartitionIndex)>> = vec![Vec::new(); members.len()];
     for ((topic, partition), owner) in owners(claims) {
         if let Some(had) = owner.and_then(|place| had.get_mut(place))
@@ -78,7 +79,7 @@ pub(super) fn assign(
         })
         .collect();
     let mut shares = vec![Share::new(); members.len()];
-    let sets = Coordinators::Uniform.assign(&subscribers, &counts);
+    let sets = Assignor::Uniform.assign(&subscribers, &counts);
     for (place, set) in places.into_iter().zip(sets) {
         let Some(share) = shares.get_mut(place) else { continue };
         for (topic, partitions) in set.topics() {
@@ -90,8 +91,8 @@ pub(super) fn assign(
     shares
 }
 
-/// Leaves out what somebody else has still: it is assigned in the generation that follows its being given up. Whoever claims it is taken
-/// at its word, old as it may be, for it may be reading.
+/// Leaves out partitions that another member still owns: they are assigned in the generation after their revocation. Even a stale claim
+/// counts, because that member may still be reading.
 pub(super) fn without_those_not_given_up(mut shares: Vec<Share>, claims: &[Claim]) -> Vec<Share> {
     let mut holders: BTreeMap<(&TopicName, PartitionIndex), Vec<usize>> = BTreeMap::new();
     for (place, claim) in claims.iter().enumerate() {
@@ -113,7 +114,7 @@ pub(super) fn without_those_not_given_up(mut shares: Vec<Share>, claims: &[Claim
     shares
 }
 
-/// Who is believed to have each partition that is claimed.
+/// The presumed owner of each claimed partition.
 fn owners(claims: &[Claim]) -> BTreeMap<(&TopicName, PartitionIndex), Option<usize>> {
     let mut newest: BTreeMap<(&TopicName, PartitionIndex), (i32, Option<usize>)> = BTreeMap::new();
     for (place, claim) in claims.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! Assignors of the consumer protocol: who shall own which partition.
+//! The assignors of the consumer protocol (KIP-848). Coordinators run them, and the classic sticky assignors are built on `uniform`.
 //!
 //! Pure functions from subscriptions, partition counts and the assignment so far to the next one. What every assignor promises: each
 //! partition of a subscribed topic has exactly one owner, who is subscribed to it; the same input gives the same result.
@@ -19,7 +19,7 @@ use std::str::FromStr;
 
 use thalweg_types::TopicId;
 
-use super::partitions::PartitionSet;
+use crate::partitions::PartitionSet;
 
 /// An assignor that runs in the coordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -41,7 +41,7 @@ pub struct Subscriber<'a> {
     pub instance_id: Option<&'a str>,
     /// Ascending, without duplicates; shared by members that subscribe to the same.
     pub topics: Rc<[TopicId]>,
-    /// What it was to own by the last assignment.
+    /// Its partitions in the previous target assignment.
     pub target: &'a PartitionSet,
 }
 
@@ -56,7 +56,7 @@ impl Assignor {
         }
     }
 
-    /// What each of `members` shall own, in their order. Topics without an entry in `partition_counts` do not exist.
+    /// The partitions of each of `members`, in their order. Topics without an entry in `partition_counts` do not exist.
     pub fn assign(
         self,
         members: &[Subscriber<'_>],

@@ -85,7 +85,7 @@ fn range_and_round_robin_give_what_those_of_kafka_give() {
                 Member { instance, ..member(id, &topics) }
             })
             .collect();
-        let told: Vec<BTreeSet<Partition>> = shares
+        let expected: Vec<BTreeSet<Partition>> = shares
             .split(';')
             .map(|share| {
                 let one = |text: &String| {
@@ -97,7 +97,7 @@ fn range_and_round_robin_give_what_those_of_kafka_give() {
             .collect();
         let assignor: Assignor = assignor.parse().unwrap();
         let ours = assignor.assign(&members, &counts);
-        assert_eq!(ours.iter().map(partitions).collect::<Vec<_>>(), told, "{line}");
+        assert_eq!(ours.iter().map(partitions).collect::<Vec<_>>(), expected, "{line}");
     }
 }
 

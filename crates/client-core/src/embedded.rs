@@ -1,5 +1,5 @@
-//! What consumers of the classic protocol tell each other inside JoinGroup and SyncGroup: read by coordinators that assign themselves, read and
-//! written by those who take part as clients.
+//! The subscriptions and assignments that classic consumers embed in JoinGroup and SyncGroup. Coordinators read them too when they
+//! assign partitions themselves.
 //!
 //! ```text
 //!   subscription   version: i16   topics: [string]   user data: bytes or null
@@ -15,9 +15,7 @@ use bytes::Bytes;
 
 use thalweg_types::{GenerationId, PartitionIndex, TopicName};
 
-use super::DecodeError;
-use super::reader::Reader;
-use super::writer::Writer;
+use crate::codec::{DecodeError, Reader, Writer};
 
 /// The version that is written here, the newest there is.
 pub const SUBSCRIPTION_VERSION: i16 = 3;
@@ -28,7 +26,7 @@ const TOPIC_BYTES_MIN: usize = 6;
 /// Partitions by the names of their topics.
 pub type NamedPartitions = Vec<(TopicName, Vec<PartitionIndex>)>;
 
-/// What a member wants to read, and what it still does.
+/// The topics a member subscribes to, and the partitions it still owns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Subscription {
     pub version: i16,
@@ -37,7 +35,7 @@ pub struct Subscription {
     pub user_data: Option<Bytes>,
     /// Empty before version 1, when members gave everything up to join.
     pub owned: NamedPartitions,
-    /// In which it was given what it owns; `None` where it is not said: before version 2, and by who owns nothing yet.
+    /// The generation in which it got `owned`. `None` before version 2, and if it owns nothing yet.
     pub generation: Option<GenerationId>,
     pub rack: Option<Arc<str>>,
 }
@@ -73,13 +71,13 @@ impl Subscription {
     }
 }
 
-/// What a member was assigned; nothing if there are no bytes.
+/// A member's partitions; none if `bytes` is empty.
 pub fn decode_assignment(bytes: &Bytes) -> Result<NamedPartitions, DecodeError> {
     decode_whole_assignment(bytes).map(|(assigned, _)| assigned)
 }
 
-/// The same, and what the assignor told the member besides.
-pub(crate) fn decode_whole_assignment(
+/// The same, with the assignor's user data.
+pub fn decode_whole_assignment(
     bytes: &Bytes,
 ) -> Result<(NamedPartitions, Option<Bytes>), DecodeError> {
     if bytes.is_empty() {
@@ -98,8 +96,7 @@ pub fn encode_assignment(version: i16, assigned: &NamedPartitions) -> Bytes {
     writer.finish()
 }
 
-/// What members of `sticky` say of themselves in their user data: what they had last, and in which generation. Of `cooperative-sticky`, the
-/// generation alone.
+/// The user data of `sticky`: a member's last assignment and its generation. For `cooperative-sticky`, only the generation.
 ///
 /// ```text
 ///   sticky               [topic: string, partitions: [i32]]   from version 1 on: generation: i32
@@ -112,7 +109,7 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// Nothing, if the bytes are something else: then there is nothing to go by, which is no reason to refuse the member.
+    /// Invalid bytes count as no previous assignment; they are no reason to reject the member.
     pub(crate) fn decode(bytes: Option<&Bytes>) -> Self {
         let Some(bytes) = bytes else { return Self::default() };
         let mut reader = Reader::new(bytes);
@@ -227,8 +224,11 @@ mod tests {
         assert_eq!(bytes[..2], [0, 1]);
         assert_eq!(bytes[bytes.len() - 4..], [0xff; 4], "no user data");
         assert_eq!(decode_assignment(&bytes), Ok(assigned.clone()));
-        let told = Bytes::from([&bytes[..bytes.len() - 4], &[0, 0, 0, 1, 7]].concat());
-        assert_eq!(decode_whole_assignment(&told), Ok((assigned, Some(Bytes::from_static(&[7])))));
+        let with_data = Bytes::from([&bytes[..bytes.len() - 4], &[0, 0, 0, 1, 7]].concat());
+        assert_eq!(
+            decode_whole_assignment(&with_data),
+            Ok((assigned, Some(Bytes::from_static(&[7]))))
+        );
         assert_eq!(decode_assignment(&Bytes::new()), Ok(vec![]));
         assert!(decode_assignment(&bytes.slice(..9)).is_err());
     }

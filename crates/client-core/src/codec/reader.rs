@@ -16,23 +16,23 @@ const VARINT_BITS: u32 = 7;
 const VARINT_BYTES_MAX: u32 = 5;
 
 #[derive(Debug)]
-pub(super) struct Reader {
+pub struct Reader {
     bytes: Bytes,
     /// Whether lengths are compact and tagged fields follow each structure.
     flexible: bool,
 }
 
 impl Reader {
-    pub(super) fn new(bytes: &Bytes) -> Self {
+    pub fn new(bytes: &Bytes) -> Self {
         Self { bytes: bytes.clone(), flexible: false }
     }
 
     /// From here on, lengths are compact and structures end in tagged fields.
-    pub(super) fn set_flexible(&mut self, flexible: bool) {
+    pub fn set_flexible(&mut self, flexible: bool) {
         self.flexible = flexible;
     }
 
-    pub(super) fn end(&self) -> Result<(), DecodeError> {
+    pub fn end(&self) -> Result<(), DecodeError> {
         match self.bytes.len() {
             0 => Ok(()),
             left => Err(DecodeError::TrailingBytes(left)),
@@ -47,27 +47,27 @@ impl Reader {
         Ok(())
     }
 
-    pub(super) fn i8(&mut self) -> Result<i8, DecodeError> {
+    pub fn i8(&mut self) -> Result<i8, DecodeError> {
         self.need(1)?;
         Ok(self.bytes.get_i8())
     }
 
-    pub(super) fn i16(&mut self) -> Result<i16, DecodeError> {
+    pub fn i16(&mut self) -> Result<i16, DecodeError> {
         self.need(2)?;
         Ok(self.bytes.get_i16())
     }
 
-    pub(super) fn i32(&mut self) -> Result<i32, DecodeError> {
+    pub fn i32(&mut self) -> Result<i32, DecodeError> {
         self.need(4)?;
         Ok(self.bytes.get_i32())
     }
 
-    pub(super) fn i64(&mut self) -> Result<i64, DecodeError> {
+    pub fn i64(&mut self) -> Result<i64, DecodeError> {
         self.need(8)?;
         Ok(self.bytes.get_i64())
     }
 
-    pub(super) fn uuid(&mut self) -> Result<Uuid, DecodeError> {
+    pub fn uuid(&mut self) -> Result<Uuid, DecodeError> {
         self.need(16)?;
         let mut bytes = [0; 16];
         self.bytes.copy_to_slice(&mut bytes);
@@ -100,7 +100,7 @@ impl Reader {
         }
     }
 
-    pub(super) fn nullable_text(&mut self) -> Result<Option<Arc<str>>, DecodeError> {
+    pub fn nullable_text(&mut self) -> Result<Option<Arc<str>>, DecodeError> {
         let Some(length) = self.length(true)? else { return Ok(None) };
         self.need(length)?;
         let bytes = self.bytes.split_to(length);
@@ -108,29 +108,29 @@ impl Reader {
         Ok(Some(Arc::from(text)))
     }
 
-    pub(super) fn text(&mut self) -> Result<Arc<str>, DecodeError> {
+    pub fn text(&mut self) -> Result<Arc<str>, DecodeError> {
         self.nullable_text()?.ok_or(DecodeError::Null)
     }
 
-    /// A text that names somebody.
-    pub(super) fn id<T: From<Arc<str>>>(&mut self) -> Result<T, DecodeError> {
+    /// A string that is an id.
+    pub fn id<T: From<Arc<str>>>(&mut self) -> Result<T, DecodeError> {
         self.text().map(T::from)
     }
 
-    pub(super) fn bytes(&mut self) -> Result<Bytes, DecodeError> {
+    pub fn bytes(&mut self) -> Result<Bytes, DecodeError> {
         let length = self.length(false)?.ok_or(DecodeError::Null)?;
         self.need(length)?;
         Ok(self.bytes.split_to(length))
     }
 
-    pub(super) fn nullable_bytes(&mut self) -> Result<Option<Bytes>, DecodeError> {
+    pub fn nullable_bytes(&mut self) -> Result<Option<Bytes>, DecodeError> {
         let Some(length) = self.length(false)? else { return Ok(None) };
         self.need(length)?;
         Ok(Some(self.bytes.split_to(length)))
     }
 
     /// A list whose elements take at least `element_bytes_min` each.
-    pub(super) fn list<T>(
+    pub fn list<T>(
         &mut self,
         element_bytes_min: usize,
         mut element: impl FnMut(&mut Self) -> Result<T, DecodeError>,
@@ -148,7 +148,7 @@ impl Reader {
     }
 
     /// The tagged fields of a structure, if this version has any: `known` takes what it knows, the rest is skipped.
-    pub(super) fn tagged(
+    pub fn tagged(
         &mut self,
         mut known: impl FnMut(u32, &mut Self) -> Result<bool, DecodeError>,
     ) -> Result<(), DecodeError> {
@@ -174,7 +174,7 @@ impl Reader {
     }
 
     /// Tagged fields of which we know none.
-    pub(super) fn no_tagged(&mut self) -> Result<(), DecodeError> {
+    pub fn no_tagged(&mut self) -> Result<(), DecodeError> {
         self.tagged(|_, _| Ok(false))
     }
 }

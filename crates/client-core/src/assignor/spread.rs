@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use thalweg_types::{PartitionIndex, TopicId};
 
 use super::Subscriber;
-use crate::consumer::partitions::PartitionSet;
+use crate::partitions::PartitionSet;
 
 /// Nobody.
 pub(super) const FREE: u32 = u32::MAX;

@@ -1,4 +1,4 @@
-//! `range` and `roundrobin`: dealt out anew every time, by the order of the members alone.
+//! `range` and `roundrobin`: computed from scratch every time, by the order of the members alone.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ pub(super) fn range(members: &[Member], partition_counts: &BTreeMap<TopicName, i
     shares
 }
 
-/// One partition after the other to one member after the other, leaving out who does not subscribe to it.
+/// One partition after the other to one member after the other, skipping members that do not subscribe to it.
 pub(super) fn round_robin(
     members: &[Member],
     partition_counts: &BTreeMap<TopicName, i32>,

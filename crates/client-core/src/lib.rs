@@ -1,0 +1,19 @@
+//! The rules that clients follow, without I/O. The gateway and the command line are clients too.
+//!
+//! | question | module |
+//! |---|---|
+//! | which partition does a key belong to? | [`partitioner`] |
+//! | how does the leader of a classic group assign partitions? | [`classic`] |
+//! | what do members send inside JoinGroup and SyncGroup? | [`embedded`] |
+//! | how are partitions balanced with few moves? | [`assignor`] |
+//!
+//! Coordinators need the last two as well, so `group-core` depends on this crate. This crate depends on no other core.
+
+pub mod assignor;
+pub mod classic;
+pub mod codec;
+pub mod embedded;
+pub mod partitioner;
+mod partitions;
+
+pub use partitions::PartitionSet;
