@@ -1,7 +1,6 @@
 //! The Consumer service: reading by position or as a member of a group, and keeping how far groups have read.
 
 mod commit;
-mod decode;
 mod fetch;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
@@ -12,12 +11,10 @@ mod subscribe;
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_routes::BrokerPort;
-use thalweg_rpc::{Error, deadline_of};
-use thalweg_types::{Offset, Timestamp};
+use thalweg_rpc::deadline_of;
 use tonic::transport::server::TcpConnectInfo;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -88,15 +85,4 @@ impl<B: BrokerPort> proto::consumer_server::Consumer for ConsumerService<B> {
         );
         Ok(Response::new(records))
     }
-}
-
-/// The time of the first record at or behind `from`; `None` if there is no record, or none with a time.
-pub(crate) async fn first_timestamp(
-    batches: Vec<Bytes>,
-    from: Offset,
-) -> Result<Option<Timestamp>, Error> {
-    // A budget of one byte lets the first record through and nothing else.
-    let decoded = decode::decode(decode::Form::Records, batches, from, 1).await?;
-    let first = decoded.records.first().map(|record| Timestamp(record.timestamp_ms));
-    Ok(first.filter(|timestamp| *timestamp != Timestamp::NONE))
 }

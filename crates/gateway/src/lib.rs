@@ -16,6 +16,7 @@
 mod admin;
 mod cluster_figures;
 mod consumer;
+mod decode;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod groups;

@@ -10,7 +10,7 @@ use thalweg_routes::{
 use thalweg_rpc::{Deadline, Error};
 use thalweg_types::{LeaderEpoch, Offset};
 
-use super::decode::{self, Form};
+use crate::decode::{self, Form};
 use crate::shared::Shared;
 use crate::words;
 

@@ -6,7 +6,8 @@ use bytes::Bytes;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_types::Offset;
 
-use super::{decode, fetch};
+use super::fetch;
+use crate::decode;
 
 /// Checks the partitions of a request: each once, nothing negative.
 pub fn check_fetch(request: proto::FetchRequest) {

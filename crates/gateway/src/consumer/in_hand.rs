@@ -9,8 +9,8 @@ use thalweg_routes::{FetchPartition, Fetched};
 use thalweg_rpc::Error;
 use thalweg_types::Offset;
 
-use super::decode::{self, Form};
 use super::fetch::with_positions;
+use crate::decode::{self, Form};
 
 pub(super) struct InHand {
     /// Its offset is where the next piece begins.

@@ -24,9 +24,9 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::decode::Form;
 use super::fetch;
 use super::in_hand::InHand;
+use crate::decode::Form;
 use crate::shared::{Shared, stopping_error};
 use crate::words;
 use proto::fetch_stream_request::Message;

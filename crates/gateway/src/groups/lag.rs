@@ -21,7 +21,7 @@ use thalweg_types::{
 
 use super::offsets::{Kept, Name};
 use super::{describe, offsets};
-use crate::consumer::first_timestamp;
+use crate::decode::first_timestamp;
 use crate::shared::Shared;
 use crate::words;
 

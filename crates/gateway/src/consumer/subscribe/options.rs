@@ -12,8 +12,8 @@ use thalweg_types::{ErrorCode, IsolationLevel};
 
 use super::classic::Terms;
 use super::membership::{Joining, Protocol};
-use crate::consumer::decode::Form;
 use crate::consumer::fetch;
+use crate::decode::Form;
 use crate::groups::group_id;
 use crate::words;
 

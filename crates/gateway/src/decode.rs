@@ -1,4 +1,4 @@
-//! Batches as they are in the log to what a consumer asked for.
+//! Decodes stored batches into the form that a reader asked for.
 //!
 //! Payloads of uncompressed batches are handed out as slices of the batch's own bytes. Those of compressed ones are slices of one
 //! buffer per batch.
@@ -8,11 +8,11 @@ use thalweg_proto::common::v1::Header;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_record::{BatchError, BatchHeader, Batches, DecompressLimits, Record, records};
 use thalweg_rpc::Error;
-use thalweg_types::{CompressionType, Offset};
+use thalweg_types::{CompressionType, Offset, Timestamp};
 
 use crate::words;
 
-/// What a record takes from a budget besides its key, value and headers: its fields' tags, lengths and numbers, rounded up.
+/// The size of a record without its key, value and headers: tags, lengths and numbers, rounded up.
 const RECORD_OVERHEAD_BYTES: usize = 32;
 
 /// Up to here decompressing takes less time than handing the work to another thread is worth.
@@ -20,26 +20,26 @@ const DECOMPRESS_INLINE_BYTES_MAX: usize = 64 * 1024;
 
 /// In which form records are answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Form {
+pub(crate) enum Form {
     Records,
     Batches,
 }
 
-/// What was made of some batches.
+/// The result of decoding some batches.
 #[derive(Debug, Default)]
-pub(super) struct Decoded {
-    pub(super) records: Vec<proto::Record>,
-    pub(super) batches: Vec<Bytes>,
+pub(crate) struct Decoded {
+    pub(crate) records: Vec<proto::Record>,
+    pub(crate) batches: Vec<Bytes>,
     /// Size of the above, as budgets and credit count it.
-    pub(super) bytes: usize,
+    pub(crate) bytes: usize,
     /// Where to read on; `None`: where the reading began.
-    pub(super) next_offset: Option<Offset>,
+    pub(crate) next_offset: Option<Offset>,
     /// The budget ended before the batches did.
-    pub(super) is_cut: bool,
+    pub(crate) is_cut: bool,
 }
 
 impl Form {
-    pub(super) fn from_wire(value: i32) -> Result<Self, Error> {
+    pub(crate) fn from_wire(value: i32) -> Result<Self, Error> {
         match proto::FetchFormat::try_from(value) {
             Ok(proto::FetchFormat::Unspecified | proto::FetchFormat::Records) => Ok(Self::Records),
             Ok(proto::FetchFormat::Batches) => Ok(Self::Batches),
@@ -48,9 +48,20 @@ impl Form {
     }
 }
 
+/// The time of the first record at or behind `from`; `None` if there is no record, or none with a time.
+pub(crate) async fn first_timestamp(
+    batches: Vec<Bytes>,
+    from: Offset,
+) -> Result<Option<Timestamp>, Error> {
+    // A budget of one byte lets the first record through and nothing else.
+    let decoded = decode(Form::Records, batches, from, 1).await?;
+    let first = decoded.records.first().map(|record| Timestamp(record.timestamp_ms));
+    Ok(first.filter(|timestamp| *timestamp != Timestamp::NONE))
+}
+
 /// Turns batches into the form asked for, from the record at `from` on, until about `budget_bytes` are used up: the first record
 /// (or, as batches, everything) is taken in any case.
-pub(super) async fn decode(
+pub(crate) async fn decode(
     form: Form,
     batches: Vec<Bytes>,
     from: Offset,
@@ -98,7 +109,7 @@ fn as_they_are(batches: Vec<Bytes>) -> Result<Decoded, BatchError> {
     Ok(decoded)
 }
 
-pub(super) fn as_records(
+pub(crate) fn as_records(
     batches: &[Bytes],
     from: Offset,
     budget_bytes: usize,
@@ -155,8 +166,8 @@ fn take_batch(
     Ok(())
 }
 
-/// What a record takes from a budget or a credit.
-pub(super) fn charged_bytes(record: &proto::Record) -> usize {
+/// The size of a record without its key, value and headers: tags, lengths and numbers, rounded up.
+pub(crate) fn charged_bytes(record: &proto::Record) -> usize {
     let length = |field: &Option<Bytes>| field.as_ref().map_or(0, Bytes::len);
     let headers = record.headers.iter().map(|header| header.key.len() + length(&header.value));
     RECORD_OVERHEAD_BYTES + length(&record.key) + length(&record.value) + headers.sum::<usize>()
