@@ -2,6 +2,7 @@
 //!
 //! `cargo run --release -p thalweg-coordinator-runtime --example load -- 1000000`
 
+use std::convert::Infallible;
 use std::future::{Future, ready};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -9,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use thalweg_coordinator_runtime::{
-    Condition, Core, CorruptRecord, Counts, Effects, Limits, LogEnds, LogPort, Now, PortError,
-    Shell, ShellOptions, Standing, Token,
+    Condition, Core, CorruptRecord, Counts, Effects, Limits, LogEnds, LogPort, NoOrders, Now,
+    PortError, Shell, ShellOptions, Standing, Token,
 };
 use thalweg_env::SystemClock;
 use thalweg_group_core::record::{CommittedOffset, OffsetKey, decode, encode};
@@ -32,6 +33,7 @@ impl Core for Hosted {
     type Request = ();
     type Response = ();
     type Event = ();
+    type Order = Infallible;
 
     fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord> {
         let value = value.map(Bytes::copy_from_slice);
@@ -47,7 +49,7 @@ impl Core for Hosted {
     }
 
     fn handle(&mut self, token: Token, (): (), _now: Now) -> Effects<()> {
-        Effects { records: Vec::new(), answers: vec![(token, ())] }
+        Effects { records: Vec::new(), answers: vec![(token, ())], orders: Vec::new() }
     }
 
     fn handle_event(&mut self, (): (), _now: Now) -> Effects<()> {
@@ -161,7 +163,8 @@ async fn main() {
         counts: Arc::clone(&counts),
     };
     let begun = Instant::now();
-    let shell = Shell::start(|| Hosted(Groups::new(GroupConfig::default())), log, options);
+    let shell =
+        Shell::start(|| Hosted(Groups::new(GroupConfig::default())), log, NoOrders, options);
     while shell.standing() != Standing::Serving {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }

@@ -1,9 +1,11 @@
-//! What a partition's host asks of the core it hosts.
+//! The interface between the runtime and the core it hosts.
+
+use std::convert::Infallible;
 
 use bytes::Bytes;
 use thalweg_types::{ErrorCode, Moment, Timestamp};
 
-/// Names one call and whoever waits for its answer; given by the shell, never twice.
+/// Identifies one call. The shell never reuses a token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub u64);
 
@@ -21,17 +23,18 @@ pub struct KeyValue {
     pub value: Option<Bytes>,
 }
 
-/// What a core has decided, and applied to itself already: records to append, and answers that may leave once these and all earlier
-/// records are committed.
+/// A decision that the core has already applied to itself. Its answers are sent, and its orders carried out, once its records and all
+/// earlier ones are committed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Effects<R> {
+pub struct Effects<R, O = Infallible> {
     pub records: Vec<KeyValue>,
     pub answers: Vec<(Token, R)>,
+    pub orders: Vec<O>,
 }
 
-impl<R> Default for Effects<R> {
+impl<R, O> Default for Effects<R, O> {
     fn default() -> Self {
-        Self { records: Vec::new(), answers: Vec::new() }
+        Self { records: Vec::new(), answers: Vec::new(), orders: Vec::new() }
     }
 }
 
@@ -44,21 +47,34 @@ pub struct CorruptRecord(pub String);
 pub trait Core {
     type Request;
     type Response;
-    /// What the world tells it beside calls: that topics have changed, for example.
+    /// An input other than a call: a change of topics, or the result of an order.
     type Event;
+    /// Work outside the partition, such as writing a transaction marker; [`Infallible`] if the core has none. Each order yields one event.
+    ///
+    /// Orders are not stored. They are dropped with the core, so [`Core::start`] must order again what the records show as unfinished. An
+    /// order may therefore run twice, also on a coordinator that has just been replaced.
+    type Order;
 
     /// Takes in a stored record. Kinds it does not know are skipped.
     fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord>;
 
     /// The replay is over and the partition is this coordinator's.
-    fn start(&mut self, now: Now) -> Effects<Self::Response>;
+    fn start(&mut self, now: Now) -> Effects<Self::Response, Self::Order>;
 
-    fn handle(&mut self, token: Token, request: Self::Request, now: Now)
-    -> Effects<Self::Response>;
+    fn handle(
+        &mut self,
+        token: Token,
+        request: Self::Request,
+        now: Now,
+    ) -> Effects<Self::Response, Self::Order>;
 
-    fn handle_event(&mut self, event: Self::Event, now: Now) -> Effects<Self::Response>;
+    fn handle_event(
+        &mut self,
+        event: Self::Event,
+        now: Now,
+    ) -> Effects<Self::Response, Self::Order>;
 
-    fn handle_deadline(&mut self, now: Now) -> Effects<Self::Response>;
+    fn handle_deadline(&mut self, now: Now) -> Effects<Self::Response, Self::Order>;
 
     fn next_deadline(&self) -> Option<Moment>;
 
@@ -69,13 +85,13 @@ pub trait Core {
     /// older by less than a lease will do. Asked for calls that turn out to need no record.
     fn must_be_current(request: &Self::Request) -> bool;
 
-    /// Whether it is decided in a moment, so that the thread of whoever asks may do it.
+    /// Whether the call is cheap enough to be decided on the caller's thread.
     fn is_light(_request: &Self::Request) -> bool {
         false
     }
 }
 
-/// Why a call was not, or not surely, served by the core. Whoever repeats it later is served.
+/// Why a call was not, or not certainly, served by the core. The caller may retry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     #[error("another coordinator serves this partition")]

@@ -5,9 +5,11 @@
 
 mod batches;
 mod loading;
+mod orders;
 mod serving;
 
 use std::collections::{BTreeSet, VecDeque};
+use std::convert::Infallible;
 
 use bytes::Bytes;
 use thalweg_types::{CoordinatorEpoch, Moment, NodeId, Offset};
@@ -21,7 +23,7 @@ use serving::{Proof, Serving};
 const PAUSE_MS_MIN: u64 = 20;
 const PAUSE_MS_MAX: u64 = 1_000;
 
-/// Names one question to the log.
+/// Identifies one request to the log, or one order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
@@ -36,7 +38,9 @@ pub struct Limits {
     pub waiting_bytes_max: usize,
     /// Calls without an answer; beyond it calls are refused.
     pub calls_max: usize,
-    /// How long the log may be silent once the lease is over; whoever waits is then sent to another coordinator.
+    /// Orders without a result; beyond it calls are refused.
+    pub orders_max: usize,
+    /// How long the log may be silent once the lease is over; waiting callers are then sent to another coordinator.
     pub silence_ms_max: u64,
 }
 
@@ -47,6 +51,8 @@ impl Default for Limits {
             batch_bytes_max: 900 << 10,
             waiting_bytes_max: 16 << 20,
             calls_max: 50_000,
+            // One for each call that may wait.
+            orders_max: 50_000,
             // A flush that stalls takes less. A member with the shortest session needs the rest of it to find the next coordinator.
             silence_ms_max: 1_500,
         }
@@ -55,7 +61,7 @@ impl Default for Limits {
 
 /// What the shell has to do.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Action<R> {
+pub enum Action<R, O = Infallible> {
     Locate {
         ticket: Ticket,
     },
@@ -72,6 +78,11 @@ pub enum Action<R> {
     Answer {
         token: Token,
         answer: Result<R, Refusal>,
+    },
+    /// Carry it out and pass the result to [`Machine::handle_executed`]. Cancel it at the next [`Report::Dropped`] or [`Report::Deposed`].
+    Order {
+        ticket: Ticket,
+        order: O,
     },
     Report(Report),
 }
@@ -107,7 +118,7 @@ pub struct Machine<C: Core, F> {
     pause_ms: u64,
     /// Calls that the core has taken and nobody has been answered.
     calls: BTreeSet<Token>,
-    actions: VecDeque<Action<C::Response>>,
+    actions: VecDeque<Action<C::Response, C::Order>>,
 }
 
 enum Phase<C: Core> {
@@ -169,6 +180,7 @@ impl<C: Core, F: Fn() -> C> Machine<C, F> {
             Phase::Stopped => Some(Refusal::NotCoordinator),
             Phase::Serving(serving) => {
                 let is_full = self.calls.len() >= self.limits.calls_max
+                    || serving.orders.unfinished_count() >= self.limits.orders_max
                     || serving.waiting_bytes() >= self.limits.waiting_bytes_max;
                 is_full.then_some(Refusal::Busy)
             }
@@ -200,6 +212,15 @@ impl<C: Core, F: Fn() -> C> Machine<C, F> {
         let effects = serving.core.handle_event(event, now);
         let decided = serving.decide(effects, proof, now, &self.limits);
         self.settle(decided, now);
+    }
+
+    /// The result of an order. It reaches only the core that gave the order, and only once.
+    pub fn handle_executed(&mut self, ticket: Ticket, result: C::Event, now: Now) {
+        if let Phase::Serving(serving) = &mut self.phase
+            && serving.orders.finish(ticket)
+        {
+            self.handle_event(result, now);
+        }
     }
 
     /// The lease of this coordinator's session.
@@ -292,11 +313,14 @@ impl<C: Core, F: Fn() -> C> Machine<C, F> {
 
     // ---- Outputs ----
 
-    pub fn poll_action(&mut self) -> Option<Action<C::Response>> {
+    pub fn poll_action(&mut self) -> Option<Action<C::Response, C::Order>> {
         if let Some(action) = self.actions.pop_front() {
             return Some(action);
         }
         let Phase::Serving(serving) = &mut self.phase else { return None };
+        if let Some((ticket, order)) = serving.poll_order(&mut self.tickets) {
+            return Some(Action::Order { ticket, order });
+        }
         let (ticket, condition, batch) =
             serving.poll_append(&mut self.tickets, self.epoch, &self.limits)?;
         Some(Action::Append { ticket, condition, batch })

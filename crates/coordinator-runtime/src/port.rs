@@ -1,9 +1,13 @@
-//! The way to the partition's log, at whichever broker leads it.
+//! The runtime's ways out: to the partition's log, and to the code that carries out orders.
 
+use std::convert::Infallible;
 use std::future::Future;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use thalweg_types::{CoordinatorEpoch, LeaderEpoch, Offset};
+
+use crate::core::Core;
 
 /// Where the log stands, as its leader says.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,4 +68,21 @@ pub trait LogPort: Send + Sync + 'static {
         condition: Condition,
         batch: Bytes,
     ) -> impl Future<Output = Result<(), PortError>> + Send + 'static;
+}
+
+/// Carries out the orders of a core.
+pub trait OrderPort<C: Core>: Send + 'static {
+    /// Starts one order and yields its result, a failure included. Orders start in the order they were decided and run concurrently on the
+    /// partition's task, so they must not block. The future is dropped when the core is.
+    fn execute(&self, order: C::Order) -> BoxFuture<'static, C::Event>;
+}
+
+/// The [`OrderPort`] of a core that gives no orders.
+#[derive(Debug, Clone, Copy)]
+pub struct NoOrders;
+
+impl<C: Core<Order = Infallible>> OrderPort<C> for NoOrders {
+    fn execute(&self, order: Infallible) -> BoxFuture<'static, C::Event> {
+        match order {}
+    }
 }

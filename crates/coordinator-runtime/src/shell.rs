@@ -1,20 +1,21 @@
-//! Drives one machine: calls in, answers out, questions to the log.
+//! Drives one machine: calls in, answers out, log requests and orders.
 //!
-//! A task of its own takes in what comes, in the order in which it came, and waits for the log. What is decided in a moment, as heartbeats
-//! are, is decided on the thread of whoever asks, if nothing else waits: two threads fewer have to be woken for it.
+//! A task processes inputs in arrival order and waits for the log and for orders. A light call, such as a heartbeat, is decided on the
+//! caller's thread if no input is queued, which saves two thread wake-ups.
 //!
 //! ```text
-//!   call ─┬─ inputs ─► task ──────────────┬─► machine ─► answers; questions to the log ─► task
+//!   call ─┬─ inputs ─► task ──────────────┬─► machine ─► answers; log requests and orders ─► task
 //!         └─ the caller, if that is light ─┘
 //! ```
 
 use std::collections::{HashMap, VecDeque};
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::{Mutex, MutexGuard};
 use thalweg_env::Clock;
@@ -24,13 +25,13 @@ use tracing::{debug, info, warn};
 
 use crate::core::{Core, Now, Refusal, Token};
 use crate::machine::{Action, Limits, Machine, Report, Ticket};
-use crate::port::{Condition, LogEnds, LogPort, PortError};
+use crate::port::{Condition, LogEnds, LogPort, OrderPort, PortError};
 
 /// Inputs taken in before what they led to is sent: what they decide shares batches.
 const INPUTS_AT_ONCE: usize = 256;
 
-/// How often a light call looks whether the desk is free, and how long it pauses in between: some ten microseconds together.
-const DESK_TRIES: u32 = 40;
+/// How often a light call looks whether the driver is free, and how long it pauses in between: some ten microseconds together.
+const DRIVER_TRIES: u32 = 40;
 const PAUSES_PER_TRY: u32 = 8;
 
 const FAILURES_PER_WARNING: u32 = 10;
@@ -68,7 +69,7 @@ pub enum Standing {
     Loading,
     Serving,
     Stopped,
-    /// By a panic. Whoever began it may begin another one.
+    /// A panic ended it. Its owner may start a new shell.
     Broken,
 }
 
@@ -86,17 +87,17 @@ pub struct Counts {
     pub dropped: AtomicU64,
 }
 
-/// Common to the task and to whoever calls.
+/// Shared by the task and the callers.
 struct Shared<C: Core> {
     inputs: Mutex<Inputs<C>>,
     /// Held while something is decided, and never while anybody waits.
-    desk: Mutex<Desk<C>>,
+    driver: Mutex<Driver<C>>,
     /// There is something for the task.
     news: Notify,
     standing: AtomicU8,
 }
 
-/// What came and was not taken in yet.
+/// Inputs that the task has not processed yet.
 struct Inputs<C: Core> {
     waiting: VecDeque<Input<C>>,
     is_closed: bool,
@@ -108,7 +109,7 @@ enum Input<C: Core> {
     Event(C::Event),
 }
 
-/// What became of a call on the thread of who made it.
+/// The outcome of trying a call on the caller's thread.
 enum Here<C: Core> {
     Answered(Answer<C>),
     /// Decided, and it will be answered.
@@ -119,25 +120,28 @@ enum Here<C: Core> {
 type Answer<C> = Result<<C as Core>::Response, Refusal>;
 
 /// The machine and what belongs to its actions.
-struct Desk<C: Core> {
+struct Driver<C: Core> {
     machine: Machine<C, Box<dyn Fn() -> C + Send>>,
     options: ShellOptions,
     callers: HashMap<Token, oneshot::Sender<Answer<C>>>,
     /// Whose call is being decided on its own thread, and its answer.
     here: Option<(Token, Option<Answer<C>>)>,
-    /// For the task to ask, in this order.
-    questions: Vec<Question>,
+    /// For the task to start, in this order.
+    jobs: Vec<Job<C::Order>>,
     /// For what is due then, the task wakes up by itself.
     wakes_for: Moment,
     /// Loads that failed since the last one that did not.
     failures: u32,
 }
 
-/// To the log.
-enum Question {
+/// Work that only the task can start.
+enum Job<O> {
     Locate(Ticket),
     Read(Ticket, Offset),
     Append(Ticket, Condition, Bytes),
+    Order(Ticket, O),
+    /// The core that gave the running orders is gone.
+    CancelOrders,
 }
 
 /// An answer of the log.
@@ -147,8 +151,6 @@ enum Done {
     Appended(Ticket, Result<(), PortError>),
 }
 
-type Asking = Pin<Box<dyn Future<Output = Done> + Send>>;
-
 // ---- Shell ----
 
 impl<C> Shell<C>
@@ -157,9 +159,10 @@ where
     C::Request: Send,
     C::Response: Send,
     C::Event: Send,
+    C::Order: Send,
 {
     /// Begins to load. `make` makes the core of every load.
-    pub fn start<F, P>(make: F, port: P, options: ShellOptions) -> Self
+    pub fn start<F, P>(make: F, log: P, orders: impl OrderPort<C>, options: ShellOptions) -> Self
     where
         F: Fn() -> C + Send + 'static,
         P: LogPort,
@@ -167,26 +170,26 @@ where
         let now = now_of(&*options.clock);
         let (limits, node, epoch) = (options.limits, options.node, options.epoch);
         let make: Box<dyn Fn() -> C + Send> = Box::new(make);
-        let desk = Desk {
+        let driver = Driver {
             machine: Machine::new(make, limits, node, epoch, options.chain_base, now),
             options,
             callers: HashMap::new(),
             here: None,
-            questions: Vec::new(),
+            jobs: Vec::new(),
             wakes_for: now.moment,
             failures: 0,
         };
         let shared = Arc::new(Shared {
             inputs: Mutex::new(Inputs { waiting: VecDeque::new(), is_closed: false }),
-            desk: Mutex::new(desk),
+            driver: Mutex::new(driver),
             news: Notify::new(),
             standing: AtomicU8::new(Standing::Loading as u8),
         });
-        tokio::spawn(run(Arc::clone(&shared), port));
+        tokio::spawn(run(Arc::clone(&shared), log, orders));
         Self { shared, tokens: AtomicU64::new(0) }
     }
 
-    /// Has the core serve a call. Dropping the future is no longer to wait for the answer; what was decided stays.
+    /// Passes a call to the core. Dropping the future only stops waiting; the decision stands.
     pub async fn call(&self, request: C::Request) -> Result<C::Response, Refusal> {
         let token = Token(self.tokens.fetch_add(1, Ordering::Relaxed));
         let answered = match self.shared.decide_here(token, request) {
@@ -201,18 +204,18 @@ where
         let mut waiting = Waiting { shared: &self.shared, token: Some(token) };
         let answer = answered.await;
         waiting.token = None;
-        // Whoever held the other end has stopped.
+        // The sender is dropped when the shell stops.
         answer.unwrap_or(Err(Refusal::NotCoordinator))
     }
 
-    /// Tells the core what has happened; a core that does not serve is not told.
-    pub fn tell(&self, event: C::Event) {
+    /// Passes an event to the core. It is discarded unless the partition is being served.
+    pub fn notify(&self, event: C::Event) {
         self.shared.put(Input::Event(event));
     }
 }
 
 impl<C: Core> Shell<C> {
-    /// Gives the partition up: whoever waits is told that another coordinator serves.
+    /// Gives the partition up. Waiting calls fail with [`Refusal::NotCoordinator`], and running orders are cancelled.
     pub fn stop(&self) {
         self.shared.close();
     }
@@ -262,14 +265,14 @@ impl<C: Core> Shared<C> {
         self.news.notify_one();
     }
 
-    /// The desk, if it is free within the time of a light call or two: to hand a call over wakes two threads.
-    fn desk_soon(&self) -> Option<MutexGuard<'_, Desk<C>>> {
-        (0..DESK_TRIES).find_map(|_| {
-            let desk = self.desk.try_lock();
-            if desk.is_none() {
+    /// The driver, if it is free within the time of a light call or two: to hand a call over wakes two threads.
+    fn driver_soon(&self) -> Option<MutexGuard<'_, Driver<C>>> {
+        (0..DRIVER_TRIES).find_map(|_| {
+            let driver = self.driver.try_lock();
+            if driver.is_none() {
                 (0..PAUSES_PER_TRY).for_each(|_| std::hint::spin_loop());
             }
-            desk
+            driver
         })
     }
 
@@ -279,35 +282,35 @@ impl<C: Core> Shared<C> {
             return Here::NotDecided(request);
         }
         let _abandoning = AbandonOnPanic(self);
-        let Some(mut desk) = self.desk_soon() else { return Here::NotDecided(request) };
+        let Some(mut driver) = self.driver_soon() else { return Here::NotDecided(request) };
         {
             let inputs = self.inputs.lock();
             if inputs.is_closed || !inputs.waiting.is_empty() {
                 return Here::NotDecided(request);
             }
         }
-        desk.here = Some((token, None));
-        desk.renew_lease();
-        let now = desk.now();
-        desk.machine.handle_call(token, request, now);
-        desk.act(&self.standing);
-        let here = match desk.here.take() {
+        driver.here = Some((token, None));
+        driver.renew_lease();
+        let now = driver.now();
+        driver.machine.handle_call(token, request, now);
+        driver.act(&self.standing);
+        let here = match driver.here.take() {
             Some((_, Some(answer))) => Here::Answered(answer),
             _ => {
                 let (answer, answered) = oneshot::channel();
-                desk.callers.insert(token, answer);
+                driver.callers.insert(token, answer);
                 Here::Waits(answered)
             }
         };
-        if !desk.questions.is_empty() || desk.next_due() < desk.wakes_for {
+        if !driver.jobs.is_empty() || driver.next_due() < driver.wakes_for {
             self.news.notify_one();
         }
         here
     }
 
-    /// A part of the task's work. Returns what to ask the log, and how long to wait if nothing happens; `None` when it is over.
-    fn take_some(&self) -> Option<(Vec<Question>, Duration)> {
-        let mut desk = self.desk.lock();
+    /// One round of the task. Returns the jobs to start and how long to sleep if nothing happens; `None` once the shell is closed.
+    fn take_some(&self) -> Option<(Vec<Job<C::Order>>, Duration)> {
+        let mut driver = self.driver.lock();
         let some: Vec<_> = {
             let mut inputs = self.inputs.lock();
             if inputs.is_closed {
@@ -320,18 +323,18 @@ impl<C: Core> Shared<C> {
             inputs.waiting.drain(..count).collect()
         };
         for input in some {
-            desk.take(input);
+            driver.take(input);
         }
         // Not only after a pause: a busy partition has none.
-        if desk.next_due() <= desk.now().moment {
-            desk.take_deadline();
+        if driver.next_due() <= driver.now().moment {
+            driver.take_deadline();
         }
-        desk.act(&self.standing);
-        let now = desk.now().moment;
-        desk.wakes_for = desk.next_due().min(now.saturating_add_ms(PAUSE_MS_MAX));
+        driver.act(&self.standing);
+        let now = driver.now().moment;
+        driver.wakes_for = driver.next_due().min(now.saturating_add_ms(PAUSE_MS_MAX));
         // A deadline is met a moment after it, never before.
-        let pause_ms = desk.wakes_for.ms_since(now) + 1;
-        Some((std::mem::take(&mut desk.questions), Duration::from_millis(pause_ms)))
+        let pause_ms = driver.wakes_for.ms_since(now) + 1;
+        Some((std::mem::take(&mut driver.jobs), Duration::from_millis(pause_ms)))
     }
 
     /// Nothing more is taken in. Those who wait for an answer see that nobody will give it.
@@ -347,14 +350,14 @@ impl<C: Core> Shared<C> {
     /// The same when nobody is there who could answer those whose calls were taken in.
     fn abandon(&self) {
         self.close();
-        self.desk.lock().callers.clear();
+        self.driver.lock().callers.clear();
         let standing = if std::thread::panicking() { Standing::Broken } else { Standing::Stopped };
         // The task ends in order after a panic on another thread.
         self.standing.fetch_max(standing as u8, Ordering::Relaxed);
     }
 }
 
-/// Nobody goes on with what a panic has left behind.
+/// Stops the shell on a panic, because the core may be inconsistent.
 struct AbandonOnPanic<'a, C: Core>(&'a Shared<C>);
 
 impl<C: Core> Drop for AbandonOnPanic<'_, C> {
@@ -376,43 +379,46 @@ impl<C: Core> Drop for AbandonAtEnd<C> {
     }
 }
 
-async fn run<C: Core, P: LogPort>(shared: Arc<Shared<C>>, port: P) {
+async fn run<C: Core>(shared: Arc<Shared<C>>, log: impl LogPort, orders: impl OrderPort<C>) {
     let end = AbandonAtEnd(shared);
     let shared = &end.0;
-    let mut pending = FuturesUnordered::new();
-    while let Some((questions, pause)) = shared.take_some() {
-        pending.extend(questions.into_iter().map(|question| ask(&port, question)));
+    let mut pending = FuturesUnordered::<BoxFuture<'static, Done>>::new();
+    let mut running = FuturesUnordered::new();
+    while let Some((jobs, pause)) = shared.take_some() {
+        for job in jobs {
+            match job {
+                Job::Locate(ticket) => {
+                    pending.push(log.locate().map(move |ends| Done::Located(ticket, ends)).boxed());
+                }
+                Job::Read(ticket, from) => {
+                    pending.push(log.read(from).map(move |read| Done::Read(ticket, read)).boxed());
+                }
+                Job::Append(ticket, condition, batch) => {
+                    let appended = log.append(condition, batch);
+                    pending
+                        .push(appended.map(move |result| Done::Appended(ticket, result)).boxed());
+                }
+                Job::Order(ticket, order) => {
+                    running.push(orders.execute(order).map(move |result| (ticket, result)));
+                }
+                Job::CancelOrders => running.clear(),
+            }
+        }
         tokio::select! {
             () = shared.news.notified() => {}
-            Some(done) = pending.next() => shared.desk.lock().take_done(done),
+            Some(done) = pending.next() => shared.driver.lock().take_done(done),
+            Some((ticket, result)) = running.next() => shared.driver.lock().take_executed(ticket, result),
             () = tokio::time::sleep(pause) => {}
         }
     }
-    let mut desk = shared.desk.lock();
-    desk.machine.stop();
-    desk.act(&shared.standing);
+    let mut driver = shared.driver.lock();
+    driver.machine.stop();
+    driver.act(&shared.standing);
 }
 
-fn ask<P: LogPort>(port: &P, question: Question) -> Asking {
-    match question {
-        Question::Locate(ticket) => {
-            let located = port.locate();
-            Box::pin(async move { Done::Located(ticket, located.await) })
-        }
-        Question::Read(ticket, from) => {
-            let read = port.read(from);
-            Box::pin(async move { Done::Read(ticket, read.await) })
-        }
-        Question::Append(ticket, condition, batch) => {
-            let appended = port.append(condition, batch);
-            Box::pin(async move { Done::Appended(ticket, appended.await) })
-        }
-    }
-}
+// ---- Driver ----
 
-// ---- Desk ----
-
-impl<C: Core> Desk<C> {
+impl<C: Core> Driver<C> {
     fn now(&self) -> Now {
         now_of(&*self.options.clock)
     }
@@ -452,6 +458,11 @@ impl<C: Core> Desk<C> {
         }
     }
 
+    fn take_executed(&mut self, ticket: Ticket, result: C::Event) {
+        self.renew_lease();
+        self.machine.handle_executed(ticket, result, self.now());
+    }
+
     fn take_deadline(&mut self) {
         self.renew_lease();
         self.machine.handle_deadline(self.now());
@@ -459,14 +470,14 @@ impl<C: Core> Desk<C> {
 
     fn act(&mut self, standing: &AtomicU8) {
         while let Some(action) = self.machine.poll_action() {
-            let question = match action {
-                Action::Locate { ticket } => Question::Locate(ticket),
-                Action::Read { ticket, from } => Question::Read(ticket, from),
+            let job = match action {
+                Action::Locate { ticket } => Job::Locate(ticket),
+                Action::Read { ticket, from } => Job::Read(ticket, from),
                 Action::Append { ticket, condition, batch } => {
                     let counts = &self.options.counts;
                     let count = if batch.is_empty() { &counts.checks } else { &counts.appends };
                     count.fetch_add(1, Ordering::Relaxed);
-                    Question::Append(ticket, condition, batch)
+                    Job::Append(ticket, condition, batch)
                 }
                 Action::Answer { token, answer } => {
                     if let Some((here, given)) = &mut self.here
@@ -474,17 +485,21 @@ impl<C: Core> Desk<C> {
                     {
                         *given = Some(answer);
                     } else if let Some(caller) = self.callers.remove(&token) {
-                        // Whoever does not wait any more has taken the call back, or is about to.
+                        // A caller that stopped waiting has cancelled the call, or is about to.
                         let _ = caller.send(answer);
                     }
                     continue;
                 }
+                Action::Order { ticket, order } => Job::Order(ticket, order),
                 Action::Report(report) => {
+                    if matches!(report, Report::Dropped(_) | Report::Deposed(_)) {
+                        self.jobs.push(Job::CancelOrders);
+                    }
                     self.report(report, standing);
                     continue;
                 }
             };
-            self.questions.push(question);
+            self.jobs.push(job);
         }
     }
 
@@ -511,7 +526,7 @@ impl<C: Core> Desk<C> {
             Report::LoadFailed(why) => {
                 add(&counts.loads_failed, 1);
                 self.failures += 1;
-                // At first, a topic or a leader is only new. Then it is worth a word, but not one a second.
+                // A few failures are normal for a new topic or leader. After that, warn at intervals.
                 if self.failures.is_multiple_of(FAILURES_PER_WARNING) {
                     let failures = self.failures;
                     warn!(

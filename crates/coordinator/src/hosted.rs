@@ -1,5 +1,6 @@
 //! The groups of one partition as the runtime hosts them, and the cluster's topics as the groups see them.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -67,6 +68,7 @@ impl Hosted {
         runtime::Effects {
             records: effects.records.iter().map(stored).collect(),
             answers: answers.map(|(token, answer)| (runtime::Token(token.0), answer)).collect(),
+            orders: Vec::new(),
         }
     }
 }
@@ -95,6 +97,7 @@ impl Core for Hosted {
     type Request = Ask;
     type Response = core::Response;
     type Event = TopicsChanged;
+    type Order = Infallible;
 
     fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord> {
         // Copies: what is kept of a record must not keep the megabytes it was read with.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::RwLock;
 use thalweg_controller_client::Standing;
 use thalweg_coordinator_runtime::{
-    Counts, Lease, Limits, Refusal, Shell, ShellOptions, Standing as Phase,
+    Counts, Lease, Limits, NoOrders, Refusal, Shell, ShellOptions, Standing as Phase,
 };
 use thalweg_env::{Clock, Random};
 use thalweg_group_core::{GroupConfig, Response};
@@ -168,7 +168,7 @@ impl Shards {
 
     fn tell_topics_changed(&self) {
         for shard in self.hosted.read().values() {
-            shard.shell.tell(TopicsChanged);
+            shard.shell.notify(TopicsChanged);
         }
     }
 
@@ -231,7 +231,7 @@ impl Shards {
         let counted = Arc::clone(&figures);
         let make = move || Hosted::new(config.clone(), feed.clone(), Arc::clone(&counted));
         let log = RoutedLog(LeaderLog::new(Arc::clone(&self.brokers), at));
-        let shell = Arc::new(Shell::start(make, log, options));
+        let shell = Arc::new(Shell::start(make, log, NoOrders, options));
         Shard { topic, node, epoch, shell, figures }
     }
 

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use thalweg_types::{CoordinatorEpoch, LeaderEpoch, Moment, NodeId, Offset};
 
 use super::batches::Batches;
+use super::orders::Orders;
 use super::{Failure, Limits, Ticket, take_ticket};
 use crate::core::{Core, Effects, Now, Refusal, Token};
 use crate::fence::Fence;
@@ -19,6 +20,7 @@ use crate::port::Condition;
 
 pub(super) struct Serving<C: Core> {
     pub(super) core: C,
+    pub(super) orders: Orders<C::Order>,
     leader_epoch: LeaderEpoch,
     /// As it was taken over. Said again, it proves that it still is.
     fence: Fence,
@@ -84,6 +86,7 @@ impl<C: Core> Serving<C> {
         let Condition { leader_epoch, coordinator_epoch, chain, .. } = fence;
         Self {
             core,
+            orders: Orders::new(),
             leader_epoch,
             fence: Fence { coordinator_epoch, node, chain },
             ends: Ends { committed: end, sent: end, decided: end },
@@ -103,12 +106,12 @@ impl<C: Core> Serving<C> {
     /// Takes what the core has decided. Returns the answers that may leave at once.
     pub(super) fn decide(
         &mut self,
-        effects: Effects<C::Response>,
+        effects: Effects<C::Response, C::Order>,
         proof: Proof,
         now: Now,
         limits: &Limits,
     ) -> Result<Vec<(Token, C::Response)>, Failure> {
-        let Effects { mut records, answers } = effects;
+        let Effects { mut records, answers, orders } = effects;
         // Whatever is not sent yet proves it as well.
         let has_unsent = !self.waiting.is_empty() || !records.is_empty();
         if proof == Proof::Append && !answers.is_empty() && !has_unsent {
@@ -119,6 +122,7 @@ impl<C: Core> Serving<C> {
             refusal: Refusal::TooLarge,
         })?;
         self.ends.decided = Offset(self.ends.decided.0 + records.len() as i64);
+        self.orders.park(orders, self.ends.decided);
         let mut free = Vec::new();
         for (token, response) in answers {
             if proof == Proof::Check && self.waiting.is_empty() {
@@ -178,6 +182,11 @@ impl<C: Core> Serving<C> {
         }
         self.silent_since = self.awaits_any().then_some(now);
         answers
+    }
+
+    /// The next order whose preceding records are all committed.
+    pub(super) fn poll_order(&mut self, tickets: &mut u64) -> Option<(Ticket, C::Order)> {
+        self.orders.start(self.ends.committed, tickets)
     }
 
     /// The next thing to send: a batch if there is room in the pipeline, or the check that questions wait for.

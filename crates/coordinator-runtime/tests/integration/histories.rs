@@ -51,6 +51,7 @@ fn much_happens_in_these_histories() {
     println!("{total:?}");
     assert!(total.adds > 1_000 && total.looks > 500, "{total:?}");
     assert!(total.dropped > 100 && total.refused > 100 && total.leader_changes > 100, "{total:?}");
+    assert!(total.orders > 300, "{total:?}");
     assert!(total.served_after_another > 40, "{total:?}");
 }
 
@@ -108,7 +109,7 @@ fn takes_an_append_of_a_load_given_up(log_knows_chains: bool) -> bool {
                         machine.handle_call(Token(2), Ask::Add(2), now(ms));
                     }
                 }
-                Action::Answer { .. } | Action::Report(_) => {}
+                Action::Answer { .. } | Action::Order { .. } | Action::Report(_) => {}
             }
         }
     }

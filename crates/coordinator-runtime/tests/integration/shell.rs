@@ -1,5 +1,8 @@
 //! A shell and its callers: what is decided on whose thread, in which order, and what becomes of calls when it ends.
 
+mod orders;
+
+use std::convert::Infallible;
 use std::future::{Future, ready};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,8 +10,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use thalweg_coordinator_runtime::{
-    Condition, Core, CorruptRecord, Counts, Effects, Limits, LogEnds, LogPort, Now, PortError,
-    Refusal, Shell, ShellOptions, Standing, Token,
+    Condition, Core, CorruptRecord, Counts, Effects, Limits, LogEnds, LogPort, NoOrders, Now,
+    PortError, Refusal, Shell, ShellOptions, Standing, Token,
 };
 use thalweg_env::{Clock, SimClock, SystemClock};
 use thalweg_types::{CoordinatorEpoch, LeaderEpoch, Moment, NodeId, Offset, Timestamp};
@@ -88,6 +91,7 @@ impl Core for Counting {
     type Request = Ask;
     type Response = u64;
     type Event = ();
+    type Order = Infallible;
 
     fn replay(&mut self, _key: &[u8], _value: Option<&[u8]>) -> Result<(), CorruptRecord> {
         Ok(())
@@ -100,7 +104,7 @@ impl Core for Counting {
     fn handle(&mut self, token: Token, ask: Ask, _now: Now) -> Effects<u64> {
         assert_ne!(ask, Ask::Panic);
         self.heard += 1;
-        Effects { records: Vec::new(), answers: vec![(token, self.heard)] }
+        Effects { records: Vec::new(), answers: vec![(token, self.heard)], orders: Vec::new() }
     }
 
     fn handle_event(&mut self, (): (), _now: Now) -> Effects<u64> {
@@ -128,12 +132,8 @@ impl Core for Counting {
     }
 }
 
-async fn serving() -> Arc<Shell<Counting>> {
-    serving_by(Arc::new(SystemClock::new())).await
-}
-
-async fn serving_by(clock: Arc<dyn Clock>) -> Arc<Shell<Counting>> {
-    let options = ShellOptions {
+fn options(clock: Arc<dyn Clock>) -> ShellOptions {
+    ShellOptions {
         name: "test".to_owned(),
         limits: Limits::default(),
         node: NodeId(1),
@@ -142,8 +142,15 @@ async fn serving_by(clock: Arc<dyn Clock>) -> Arc<Shell<Counting>> {
         clock,
         lease: Arc::new(|| Some(Moment(u64::MAX))),
         counts: Arc::new(Counts::default()),
-    };
-    let shell = Shell::start(Counting::default, Empty, options);
+    }
+}
+
+async fn serving() -> Arc<Shell<Counting>> {
+    serving_by(Arc::new(SystemClock::new())).await
+}
+
+async fn serving_by(clock: Arc<dyn Clock>) -> Arc<Shell<Counting>> {
+    let shell = Shell::start(Counting::default, Empty, NoOrders, options(clock));
     while shell.standing() != Standing::Serving {
         tokio::task::yield_now().await;
     }

@@ -1,5 +1,7 @@
 //! What a simulated coordinator hosts: on one partition a ledger, on the other groups.
 
+use std::convert::Infallible;
+
 use thalweg_coordinator_runtime::{Core, CorruptRecord, Effects, Now, Token};
 use thalweg_group_core as group_core;
 use thalweg_types::{Moment, PartitionIndex};
@@ -40,19 +42,20 @@ pub(super) fn of(partition: PartitionIndex) -> (fn() -> Deciding, usize) {
 fn of_ledger(effects: Effects<ledger::Version>) -> Effects<Telling> {
     let answers = effects.answers.into_iter();
     let answers = answers.map(|(token, version)| (token, Telling::Ledger(version))).collect();
-    Effects { records: effects.records, answers }
+    Effects { records: effects.records, answers, orders: effects.orders }
 }
 
 fn of_groups(effects: Effects<group_core::Response>) -> Effects<Telling> {
     let answers = effects.answers.into_iter();
     let answers = answers.map(|(token, told)| (token, Telling::Groups(Box::new(told)))).collect();
-    Effects { records: effects.records, answers }
+    Effects { records: effects.records, answers, orders: effects.orders }
 }
 
 impl Core for Deciding {
     type Request = Asking;
     type Response = Telling;
     type Event = ();
+    type Order = Infallible;
 
     fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord> {
         match self {

@@ -1,5 +1,7 @@
 //! What simulated coordinators decide: a core of which it can be told what it knew. It counts, and every record says who counted.
 
+use std::convert::Infallible;
+
 use bytes::{BufMut as _, Bytes, BytesMut};
 use thalweg_coordinator_runtime::{Core, CorruptRecord, Effects, KeyValue, Now, Token};
 use thalweg_types::Moment;
@@ -51,6 +53,7 @@ impl Core for Ledger {
     type Request = Ask;
     type Response = Version;
     type Event = ();
+    type Order = Infallible;
 
     fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord> {
         let Some((version, _)) = read(Some(key), value) else {
@@ -65,7 +68,7 @@ impl Core for Ledger {
 
     fn start(&mut self, now: Now) -> Effects<Version> {
         self.alarm = Some(now.moment.saturating_add_ms(ALARM_MS));
-        Effects { records: vec![self.add(BY_ITSELF)], answers: Vec::new() }
+        Effects { records: vec![self.add(BY_ITSELF)], answers: Vec::new(), orders: Vec::new() }
     }
 
     fn handle(&mut self, token: Token, request: Ask, _now: Now) -> Effects<Version> {
@@ -73,7 +76,7 @@ impl Core for Ledger {
             Ask::Add(by) => vec![self.add(by)],
             Ask::Look => Vec::new(),
         };
-        Effects { records, answers: vec![(token, Version(self.version))] }
+        Effects { records, answers: vec![(token, Version(self.version))], orders: Vec::new() }
     }
 
     fn handle_event(&mut self, (): (), _now: Now) -> Effects<Version> {

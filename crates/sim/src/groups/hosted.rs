@@ -1,5 +1,7 @@
 //! `group-core` as simulated coordinators host it, with the one topic that all groups read.
 
+use std::convert::Infallible;
+
 use bytes::Bytes;
 use thalweg_coordinator_runtime as runtime;
 use thalweg_coordinator_runtime::{Core, CorruptRecord, KeyValue};
@@ -36,6 +38,7 @@ fn effects(effects: core::Effects) -> runtime::Effects<Response> {
     runtime::Effects {
         records: effects.records.iter().map(stored).collect(),
         answers: answers.map(|(token, answer)| (runtime::Token(token.0), answer)).collect(),
+        orders: Vec::new(),
     }
 }
 
@@ -47,6 +50,7 @@ impl Core for Hosted {
     type Request = Request;
     type Response = Response;
     type Event = ();
+    type Order = Infallible;
 
     fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord> {
         let value = value.map(Bytes::copy_from_slice);

@@ -3,7 +3,7 @@
 use thalweg_coordinator_runtime::{Action, Limits, LogEnds, Machine, Now, PortError, Token};
 use thalweg_types::{CoordinatorEpoch, LeaderEpoch, Moment, NodeId, Offset, Timestamp};
 
-use crate::histories::ledger::{Ask, Ledger, Version};
+use crate::histories::ledger::{Ask, Ledger, Publish, Version};
 use crate::histories::log::Log;
 
 type Coordinator = Machine<Ledger, fn() -> Ledger>;
@@ -24,7 +24,7 @@ fn coordinator(epoch: i32) -> Coordinator {
 }
 
 /// Has the log do what it is asked.
-fn obey(log: &mut Log, machine: &mut Coordinator, action: Action<Version>, now: Now) {
+fn obey(log: &mut Log, machine: &mut Coordinator, action: Action<Version, Publish>, now: Now) {
     match action {
         Action::Locate { ticket } => machine.handle_located(ticket, Ok(log.ends()), now),
         Action::Read { ticket, from } => {
@@ -35,7 +35,7 @@ fn obey(log: &mut Log, machine: &mut Coordinator, action: Action<Version>, now: 
             log.replicate(1);
             machine.handle_appended(ticket, Ok(()), now);
         }
-        Action::Answer { .. } | Action::Report(_) => {}
+        Action::Answer { .. } | Action::Order { .. } | Action::Report(_) => {}
     }
 }
 
@@ -59,7 +59,7 @@ fn log() -> Log {
 fn take_over(
     log: &mut Log,
     machine: &mut Coordinator,
-    mut change: impl FnMut(&mut Coordinator, &Action<Version>, Now) -> bool,
+    mut change: impl FnMut(&mut Coordinator, &Action<Version, Publish>, Now) -> bool,
 ) -> Vec<i64> {
     let mut reads = Vec::new();
     for now in (0..1_000).map(at) {

@@ -8,7 +8,7 @@ use thalweg_coordinator_runtime::{
 };
 use thalweg_types::{CoordinatorEpoch, Moment, NodeId, Offset, Timestamp};
 
-use crate::histories::ledger::{Ask, Ledger, Version};
+use crate::histories::ledger::{Ask, Event, Ledger, Publish, Version};
 use crate::histories::log::Log;
 
 type Coordinator = Machine<Ledger, fn() -> Ledger>;
@@ -23,6 +23,7 @@ pub(crate) struct Wrong(String);
 pub(crate) struct Counts {
     pub(crate) adds: usize,
     pub(crate) looks: usize,
+    pub(crate) orders: usize,
     pub(crate) refused: usize,
     pub(crate) dropped: usize,
     pub(crate) leader_changes: usize,
@@ -50,6 +51,8 @@ pub(crate) struct World {
     /// Versions told so far, with the largest; and who was told that he had counted.
     told: u64,
     owners: BTreeSet<u64>,
+    /// Calls whose order has not been carried out.
+    ordering: BTreeMap<u64, Ask>,
     pub(crate) counts: Counts,
 }
 
@@ -69,6 +72,7 @@ enum Answer {
     Located(Ticket, Result<LogEnds, PortError>),
     Read(Ticket, Result<Vec<Bytes>, PortError>),
     Appended(Ticket, Result<(), PortError>),
+    Executed(Ticket, Publish),
 }
 
 impl World {
@@ -88,6 +92,7 @@ impl World {
             asked: 0,
             told: 0,
             owners: BTreeSet::new(),
+            ordering: BTreeMap::new(),
             counts: Counts::default(),
         };
         world.assign();
@@ -126,7 +131,7 @@ impl World {
             69..71 => {
                 let (who, now) = (self.any_coordinator(), self.moment());
                 if let Some(coordinator) = self.coordinators.get_mut(&who) {
-                    coordinator.handle_event((), now);
+                    coordinator.handle_event(Event::CountTwice, now);
                 }
             }
             _ => self.now += self.random % 5,
@@ -178,10 +183,15 @@ impl World {
     fn ask(&mut self) {
         let who = self.any_coordinator();
         let request = match self.below(10) {
-            0..6 => Ask::Add(self.asked),
+            0..4 => Ask::Add(self.asked),
+            4..6 => Ask::AddAndPublish(self.asked),
             6..9 => Ask::Look,
+            _ if self.asked.is_multiple_of(2) => Ask::Publish(self.asked),
             _ => Ask::Peek,
         };
+        if let Ask::AddAndPublish(call) | Ask::Publish(call) = request {
+            self.ordering.insert(call, request);
+        }
         let token = Token(self.asked);
         self.asked += 1;
         let (now, lease) = (self.moment(), Moment(self.now + LEASE_MS));
@@ -229,6 +239,14 @@ impl World {
                     self.question(who, Question::Append(ticket, condition, batch));
                 }
                 Action::Answer { token, answer } => self.judge(token, answer)?,
+                Action::Order { ticket, order } => {
+                    self.judge_order(order)?;
+                    // The result comes twice, and sometimes after the partition has been reloaded.
+                    for delay_ms in [order.call % 60, 150] {
+                        let result = Message::ToCoordinator(who, Answer::Executed(ticket, order));
+                        self.post(self.now + delay_ms, result);
+                    }
+                }
                 Action::Report(Report::Dropped(_)) => self.counts.dropped += 1,
                 Action::Report(Report::Serving { records, .. }) => {
                     self.counts.served_after_another += usize::from(records > 0 && who > 1);
@@ -309,6 +327,9 @@ impl World {
         let Some(coordinator) = self.coordinators.get_mut(&who) else { return };
         match answer {
             Answer::Located(ticket, result) => coordinator.handle_located(ticket, result, now),
+            Answer::Executed(ticket, order) => {
+                coordinator.handle_executed(ticket, Event::Published(order), now);
+            }
             Answer::Read(ticket, result) => coordinator.handle_read(ticket, result, now),
             Answer::Appended(ticket, result) => coordinator.handle_appended(ticket, result, now),
         }
@@ -330,7 +351,7 @@ impl World {
             return Err(Wrong(format!("told {version} while {committed} are committed")));
         }
         match request {
-            Ask::Add(by) => {
+            Ask::Add(by) | Ask::AddAndPublish(by) => {
                 self.counts.adds += 1;
                 let owner = history.get(version as usize - 1);
                 if owner != Some(&by) || !self.owners.insert(by) {
@@ -343,10 +364,24 @@ impl World {
                     return Err(Wrong(format!("saw {version} after {told_before} was told")));
                 }
             }
-            Ask::Peek => {}
+            Ask::Peek | Ask::Publish(_) => {}
         }
         self.told = self.told.max(version);
         Ok(())
+    }
+
+    /// An order runs at most once, and only on a committed decision.
+    fn judge_order(&mut self, order: Publish) -> Result<(), Wrong> {
+        self.counts.orders += 1;
+        let history = self.log.history().map_err(Wrong)?;
+        match (self.ordering.remove(&order.call), history.get(order.version as usize - 1)) {
+            (None, _) => Err(Wrong(format!("{order:?} runs twice"))),
+            (_, None) => Err(Wrong(format!("{order:?} runs before its version is committed"))),
+            (Some(Ask::AddAndPublish(by)), Some(owner)) if by != *owner => {
+                Err(Wrong(format!("{order:?} runs although its decision was dropped")))
+            }
+            _ => Ok(()),
+        }
     }
 
     // ---- Small things ----
@@ -391,6 +426,7 @@ impl Counts {
     pub(crate) fn add(&mut self, other: &Self) {
         self.adds += other.adds;
         self.looks += other.looks;
+        self.orders += other.orders;
         self.refused += other.refused;
         self.dropped += other.dropped;
         self.leader_changes += other.leader_changes;
