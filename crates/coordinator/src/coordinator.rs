@@ -17,10 +17,10 @@ use thalweg_routes::RoutedBrokers;
 use thalweg_types::{ErrorCode, GroupId, Moment, NodeId, TopicId, Uuid};
 use tokio::task::JoinHandle;
 
-use crate::hosted::Ask;
+use crate::groups::{Ask, GroupTenant, OFFSETS_TOPIC};
 use crate::kafka::refusal_of;
 use crate::metrics::Snapshot;
-use crate::shards::{OFFSETS_TOPIC, Resources, Shards};
+use crate::shards::{Resources, Shards};
 
 /// How often the session is looked at while there is none.
 const SESSION_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -60,7 +60,7 @@ pub struct Coordinator {
     pub(crate) controller: ControllerClient,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) brokers: Arc<RoutedBrokers>,
-    pub(crate) shards: Arc<Shards>,
+    pub(crate) groups: Arc<Shards<GroupTenant>>,
     session: Arc<NodeSession>,
     random: Arc<dyn Random>,
     follower: JoinHandle<()>,
@@ -76,22 +76,23 @@ impl Coordinator {
     pub(crate) fn start_with(parts: Parts, lease: Lease) -> Arc<Self> {
         let Parts { options, feed, controller, session, brokers, clock, random } = parts;
         let brokers = Arc::new(brokers);
-        let shards = Arc::new(Shards::new(Resources {
+        let resources = Arc::new(Resources {
             feed: feed.clone(),
-            brokers: Arc::clone(&brokers),
-            config: options.groups.clone(),
+            logs: Arc::clone(&brokers),
             clock: Arc::clone(&clock),
             random: Arc::clone(&random),
             lease,
-        }));
-        let follower = tokio::spawn(Arc::clone(&shards).follow(session.standing()));
+        });
+        let tenant = GroupTenant { config: options.groups.clone(), feed: feed.clone() };
+        let groups = Arc::new(Shards::new(tenant, resources));
+        let follower = tokio::spawn(Arc::clone(&groups).follow(session.standing()));
         Arc::new(Self {
             options,
             feed,
             controller,
             clock,
             brokers,
-            shards,
+            groups,
             session,
             random,
             follower,
@@ -107,7 +108,7 @@ impl Coordinator {
     /// Gives everything up at once.
     pub fn stop(&self) {
         self.follower.abort();
-        self.shards.clear();
+        self.groups.clear();
     }
 
     /// Answers a Kafka call about groups for whoever `client` is; `None` for every other call.
@@ -132,7 +133,7 @@ impl Coordinator {
             }
         }
         let served = async {
-            while !self.shards.serves(group) {
+            while !self.groups.serves(group) {
                 tokio::time::sleep(READY_CHECK_INTERVAL).await;
             }
         };
@@ -182,7 +183,7 @@ impl Coordinator {
             self.hold_while_loading(group).await;
         }
         let ask = self.ask(client, request.clone());
-        match self.shards.ask(group, ask).await {
+        match self.groups.ask(group, ask).await {
             Ok(response) => response,
             Err(error) => refused(refusal_of(&request, error)),
         }
@@ -191,7 +192,7 @@ impl Coordinator {
     /// Clients back off for seconds when they hear of a load, which mostly takes a fraction of one.
     async fn hold_while_loading(&self, group: &str) {
         let deadline = tokio::time::Instant::now() + HOLD_MAX;
-        while self.shards.is_about_to_serve(group, self.node_id())
+        while self.groups.is_about_to_serve(group, self.node_id())
             && tokio::time::Instant::now() < deadline
         {
             tokio::time::sleep(READY_CHECK_INTERVAL).await;
@@ -207,7 +208,7 @@ impl Coordinator {
     ) -> Vec<Response> {
         let mut by_partition = std::collections::BTreeMap::<_, Vec<GroupId>>::new();
         for group in groups {
-            by_partition.entry(self.shards.partition_of(group.as_str())).or_default().push(group);
+            by_partition.entry(self.groups.partition_of(group.as_str())).or_default().push(group);
         }
         let answers = by_partition.into_iter().map(|(partition, groups)| {
             let request = make(groups);
@@ -216,7 +217,7 @@ impl Coordinator {
                     return Response::refused(&request, ErrorCode::CoordinatorNotAvailable);
                 };
                 let ask = self.ask(client, request.clone());
-                let answer = self.shards.ask_partition(partition, ask).await;
+                let answer = self.groups.ask_partition(partition, ask).await;
                 answer.unwrap_or_else(|error| Response::refused(&request, error))
             }
         });
@@ -225,9 +226,9 @@ impl Coordinator {
 
     /// The groups of all partitions that are this coordinator's.
     pub(crate) async fn list_groups(&self, client: &Client, filter: ListGroups) -> ListedGroups {
-        let asked = self.shards.partitions().into_iter().map(|partition| {
+        let asked = self.groups.partitions().into_iter().map(|partition| {
             let ask = self.ask(client, Request::ListGroups(filter.clone()));
-            self.shards.ask_partition(partition, ask)
+            self.groups.ask_partition(partition, ask)
         });
         let mut listed = ListedGroups { error: ErrorCode::None, groups: Vec::new() };
         for answer in join_all(asked).await {
@@ -264,10 +265,10 @@ impl Coordinator {
 
     /// Figures of this moment.
     pub(crate) fn snapshot(&self) -> Snapshot {
-        let counts = self.shards.counts();
+        let counts = self.groups.counts();
         Snapshot {
-            partitions: self.shards.count(),
-            loading: self.shards.loading_count(),
+            partitions: self.groups.count(),
+            loading: self.groups.loading_count(),
             loads: counts.loads.load(Ordering::Relaxed),
             loads_failed: counts.loads_failed.load(Ordering::Relaxed),
             loaded_ms: counts.loaded_ms.load(Ordering::Relaxed),
@@ -275,11 +276,11 @@ impl Coordinator {
             appends: counts.appends.load(Ordering::Relaxed),
             checks: counts.checks.load(Ordering::Relaxed),
             dropped: counts.dropped.load(Ordering::Relaxed),
-            groups: self.shards.sum(|figures| &figures.groups),
-            members: self.shards.sum(|figures| &figures.members),
-            offsets: self.shards.sum(|figures| &figures.offsets),
-            rebalances: self.shards.sum(|figures| &figures.rebalances),
-            records: self.shards.sum(|figures| &figures.records),
+            groups: self.groups.sum(|figures| &figures.groups),
+            members: self.groups.sum(|figures| &figures.members),
+            offsets: self.groups.sum(|figures| &figures.offsets),
+            rebalances: self.groups.sum(|figures| &figures.rebalances),
+            records: self.groups.sum(|figures| &figures.records),
         }
     }
 }

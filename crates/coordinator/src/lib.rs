@@ -14,18 +14,20 @@
 //! | question | file |
 //! |---|---|
 //! | which partitions are served at present? | `shards.rs` |
+//! | which cores are hosted, on which topics? | `tenant.rs`; the first one is `groups.rs` |
 //! | how is the log reached? | `log_port.rs`, then `routes` |
 //! | which Kafka calls are served, and how? | `kafka.rs`, `kafka/` |
 //! | what do gateways ask? | `internal.rs` |
 
 mod coordinator;
-mod hosted;
+mod groups;
 mod internal;
 mod kafka;
 mod log_port;
 mod member;
 mod metrics;
 mod shards;
+mod tenant;
 #[cfg(test)]
 mod testing;
 

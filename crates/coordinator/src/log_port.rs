@@ -1,14 +1,15 @@
 //! A partition's log as the runtime's [`LogPort`]: time limits, and the mapping of errors.
 
 use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_coordinator_runtime::{Condition, LogEnds, LogPort, PortError};
 use thalweg_proto::internal::broker::v1 as proto;
-use thalweg_routes::LeaderLog;
+use thalweg_routes::{LeaderLog, RoutedBrokers};
 use thalweg_rpc::Error;
-use thalweg_types::{ErrorCode, LeaderEpoch, Offset, Outcome};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, Outcome, TopicPartition};
 use tokio::time::timeout;
 
 /// Longest time for the leader to say where the log stands, or to begin to send what is in it.
@@ -20,7 +21,22 @@ const COMMIT_TIME_MAX: Duration = Duration::from_secs(10);
 /// Of one read while loading. Records of it are replayed in one go: some milliseconds.
 const READ_BYTES_MAX: usize = 2 << 20;
 
-pub(crate) struct RoutedLog(pub(crate) LeaderLog);
+/// Opens the logs of partitions.
+pub(crate) trait Logs: Send + Sync + 'static {
+    type Log: LogPort;
+
+    fn open(self: &Arc<Self>, at: TopicPartition) -> Self::Log;
+}
+
+pub(crate) struct RoutedLog(LeaderLog);
+
+impl Logs for RoutedBrokers {
+    type Log = RoutedLog;
+
+    fn open(self: &Arc<Self>, at: TopicPartition) -> RoutedLog {
+        RoutedLog(LeaderLog::new(Arc::clone(self), at))
+    }
+}
 
 impl LogPort for RoutedLog {
     fn locate(&self) -> impl Future<Output = Result<LogEnds, PortError>> + Send + 'static {

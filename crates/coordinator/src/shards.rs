@@ -1,4 +1,4 @@
-//! The partitions that this coordinator serves: begun and ended as the metadata says.
+//! The partitions of one internal topic that this coordinator serves, started and stopped as the metadata assigns them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,88 +8,83 @@ use std::time::Duration;
 use parking_lot::RwLock;
 use thalweg_controller_client::Standing;
 use thalweg_coordinator_runtime::{
-    Counts, Lease, Limits, NoOrders, Refusal, Shell, ShellOptions, Standing as Phase,
+    Core, Counts, Lease, Limits, Refusal, Shell, ShellOptions, Standing as Phase,
 };
 use thalweg_env::{Clock, Random};
-use thalweg_group_core::{GroupConfig, Response};
-use thalweg_metadata_core::{Image, Record};
-use thalweg_metadata_feed::{Change, Feed, FeedStopped};
-use thalweg_routes::{LeaderLog, RoutedBrokers};
+use thalweg_metadata_core::Image;
+use thalweg_metadata_feed::{Feed, FeedStopped};
+use thalweg_routes::RoutedBrokers;
 use thalweg_types::{
-    CoordinatorEpoch, ErrorCode, Moment, NodeId, PartitionIndex, TopicId, TopicName,
-    TopicPartition, coordinator_partition,
+    CoordinatorEpoch, ErrorCode, Moment, NodeId, PartitionIndex, TopicId, TopicIdPartition,
+    TopicName, TopicPartition, coordinator_partition,
 };
 use tokio::sync::watch;
 use tokio::time::interval;
 
-use crate::hosted::{Ask, Figures, Hosted, TopicsChanged};
-use crate::log_port::RoutedLog;
+use crate::log_port::Logs;
+use crate::tenant::Tenant;
 
-/// Where groups and their offsets are stored.
-pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
-
-/// How often partitions are looked for that a panic has ended. What has made it panic may be in the log, and do so again at once.
+/// How often partitions that panicked are restarted. The cause may be in the log and strike again at once.
 const REVIVAL_INTERVAL: Duration = Duration::from_secs(5);
 
-pub(crate) struct Shards {
-    hosted: RwLock<HashMap<PartitionIndex, Shard>>,
-    feed: Feed,
-    brokers: Arc<RoutedBrokers>,
-    config: GroupConfig,
-    clock: Arc<dyn Clock>,
-    random: Arc<dyn Random>,
-    lease: Lease,
+type Request<T> = <<T as Tenant>::Core as Core>::Request;
+type Response<T> = <<T as Tenant>::Core as Core>::Response;
+
+/// The partitions of one tenant's topic on this node. A key, such as a group id, belongs to one partition.
+pub(crate) struct Shards<T: Tenant, L = RoutedBrokers> {
+    tenant: Arc<T>,
+    resources: Arc<Resources<L>>,
+    hosted: RwLock<HashMap<PartitionIndex, Shard<T>>>,
     counts: Arc<Counts>,
 }
 
-struct Shard {
+struct Shard<T: Tenant> {
     topic: TopicId,
     node: NodeId,
     epoch: CoordinatorEpoch,
-    shell: Arc<Shell<Hosted>>,
-    figures: Arc<Figures>,
+    shell: Arc<Shell<T::Core>>,
+    figures: Arc<T::Figures>,
 }
 
-pub(crate) struct Resources {
+/// Shared by all tenants of a node.
+pub(crate) struct Resources<L> {
     pub(crate) feed: Feed,
-    pub(crate) brokers: Arc<RoutedBrokers>,
-    pub(crate) config: GroupConfig,
+    pub(crate) logs: Arc<L>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) random: Arc<dyn Random>,
     pub(crate) lease: Lease,
 }
 
-impl Shards {
-    pub(crate) fn new(resources: Resources) -> Self {
-        let Resources { feed, brokers, config, clock, random, lease } = resources;
+impl<T: Tenant, L: Logs> Shards<T, L> {
+    pub(crate) fn new(tenant: T, resources: Arc<Resources<L>>) -> Self {
         Self {
+            tenant: Arc::new(tenant),
+            resources,
             hosted: RwLock::default(),
-            feed,
-            brokers,
-            config,
-            clock,
-            random,
-            lease,
             counts: Arc::default(),
         }
     }
 
-    /// Has the partition of a group answer.
-    pub(crate) async fn ask(&self, group: &str, ask: Ask) -> Result<Response, ErrorCode> {
-        let Some(partition) = self.partition_of(group) else {
+    /// Passes a request to the partition of `key`.
+    pub(crate) async fn ask(
+        &self,
+        key: &str,
+        request: Request<T>,
+    ) -> Result<Response<T>, ErrorCode> {
+        let Some(partition) = self.partition_of(key) else {
             return Err(ErrorCode::CoordinatorNotAvailable);
         };
-        self.ask_partition(partition, ask).await
+        self.ask_partition(partition, request).await
     }
 
     pub(crate) async fn ask_partition(
         &self,
         partition: PartitionIndex,
-        ask: Ask,
-    ) -> Result<Response, ErrorCode> {
+        request: Request<T>,
+    ) -> Result<Response<T>, ErrorCode> {
         let shell = self.hosted.read().get(&partition).map(|shard| Arc::clone(&shard.shell));
         match shell {
-            Some(shell) => shell.call(ask).await.map_err(Refusal::code),
+            Some(shell) => shell.call(request).await.map_err(Refusal::code),
             None => Err(ErrorCode::NotCoordinator),
         }
     }
@@ -106,30 +101,34 @@ impl Shards {
         hosted.values().filter(|shard| shard.shell.standing() == Phase::Loading).count()
     }
 
-    pub(crate) fn partition_of(&self, group: &str) -> Option<PartitionIndex> {
-        let image = self.feed.image();
-        let count = image.topic(OFFSETS_TOPIC)?.partitions.len();
-        coordinator_partition(group, i32::try_from(count).ok()?)
+    pub(crate) fn partition_of(&self, key: &str) -> Option<PartitionIndex> {
+        Self::locate(&self.resources.feed.image(), key).map(|id| id.partition)
     }
 
-    /// Whether the group's partition is served here at this moment.
-    pub(crate) fn serves(&self, group: &str) -> bool {
+    fn locate(image: &Image, key: &str) -> Option<TopicIdPartition> {
+        let topic = image.topic(T::TOPIC)?;
+        let partition = coordinator_partition(key, topic.partition_count())?;
+        Some(TopicIdPartition { topic_id: topic.id, partition })
+    }
+
+    /// Whether the key's partition is served here at this moment.
+    pub(crate) fn serves(&self, key: &str) -> bool {
         let hosted = self.hosted.read();
-        let shard = self.partition_of(group).and_then(|partition| hosted.get(&partition));
+        let shard = self.partition_of(key).and_then(|partition| hosted.get(&partition));
         shard.is_some_and(|shard| shard.shell.standing() == Phase::Serving)
     }
 
-    /// Whether the metadata gives the group's partition to `node`, whose session holds, and it is not loaded yet.
-    pub(crate) fn is_about_to_serve(&self, group: &str, node: NodeId) -> bool {
-        let image = self.feed.image();
-        let assigned = image.group_partition(group).and_then(|id| image.coordinator_node(id));
-        let now = Moment(self.clock.monotonic_ns() / 1_000_000);
+    /// Whether the metadata gives the key's partition to `node`, whose session holds, and it is not loaded yet.
+    pub(crate) fn is_about_to_serve(&self, key: &str, node: NodeId) -> bool {
+        let image = self.resources.feed.image();
+        let assigned = Self::locate(&image, key).and_then(|id| image.coordinator_node(id));
+        let now = Moment(self.resources.clock.monotonic_ns() / 1_000_000);
         assigned.is_some_and(|assigned| assigned.id == node)
-            && !self.serves(group)
-            && (self.lease)().is_some_and(|until| now < until)
+            && !self.serves(key)
+            && (self.resources.lease)().is_some_and(|until| now < until)
     }
 
-    /// Gives everything up: whoever waits is told that another coordinator serves.
+    /// Stops all partitions. Waiting calls fail with NOT_COORDINATOR.
     pub(crate) fn clear(&self) {
         for (_, shard) in self.hosted.write().drain() {
             shard.shell.stop();
@@ -138,7 +137,7 @@ impl Shards {
 
     /// Follows the metadata until the feed ends.
     pub(crate) async fn follow(self: Arc<Self>, mut session: watch::Receiver<Standing>) {
-        let mut changes = self.feed.subscribe();
+        let mut changes = self.resources.feed.subscribe();
         let mut revival = interval(REVIVAL_INTERVAL);
         loop {
             let change = tokio::select! {
@@ -159,22 +158,18 @@ impl Shards {
                 Standing::Held(registered) => Some(registered.node_id),
                 _ => None,
             };
-            self.settle(&self.feed.image(), node);
-            if change.is_some_and(|change| concerns_topics(&change)) {
-                self.tell_topics_changed();
+            self.settle(&self.resources.feed.image(), node);
+            if let Some(event) = change.as_ref().and_then(T::event_for) {
+                for shard in self.hosted.read().values() {
+                    shard.shell.notify(event.clone());
+                }
             }
-        }
-    }
-
-    fn tell_topics_changed(&self) {
-        for shard in self.hosted.read().values() {
-            shard.shell.notify(TopicsChanged);
         }
     }
 
     /// Begins and ends partitions until they are those that the metadata gives to this node.
     pub(crate) fn settle(&self, image: &Image, node: Option<NodeId>) {
-        let topic = image.topic(OFFSETS_TOPIC);
+        let topic = image.topic(T::TOPIC);
         let mut wanted = HashMap::new();
         if let (Some(topic), Some(node)) = (topic, node) {
             let own = image.coordinated_by(node).filter(|(id, _)| id.topic_id == topic.id);
@@ -184,7 +179,7 @@ impl Shards {
         hosted.retain(|partition, shard| {
             let is_kept = wanted.get(partition) == Some(&(shard.topic, shard.node, shard.epoch));
             if !is_kept {
-                // Calls that wait in it hold it as well: it must be told.
+                // Waiting calls hold the shell too, so dropping it here would not stop it.
                 shard.shell.stop();
             }
             is_kept
@@ -194,13 +189,13 @@ impl Shards {
         }
     }
 
-    /// Begins those anew that a panic has ended.
+    /// Restarts the partitions that panicked.
     fn revive(&self) {
         let mut hosted = self.hosted.write();
         let broken = hosted.iter_mut().filter(|(_, shard)| shard.shell.standing() == Phase::Broken);
         for (partition, shard) in broken {
             tracing::error!(
-                %partition, topic = OFFSETS_TOPIC,
+                %partition, topic = T::TOPIC,
                 "coordinator task for the partition panicked, restarting it"
             );
             *shard = self.begin(*partition, shard.topic, shard.node, shard.epoch);
@@ -213,25 +208,24 @@ impl Shards {
         topic: TopicId,
         node: NodeId,
         epoch: CoordinatorEpoch,
-    ) -> Shard {
-        let name = TopicName::new(OFFSETS_TOPIC).expect("the topic's name is a valid one");
+    ) -> Shard<T> {
+        let name = TopicName::new(T::TOPIC).expect("the topic's name is a valid one");
         let at = TopicPartition { topic: name, partition };
         let options = ShellOptions {
             name: at.to_string(),
             limits: Limits::default(),
             node,
             epoch,
-            chain_base: self.random.next_u64(),
-            clock: Arc::clone(&self.clock),
-            lease: Arc::clone(&self.lease),
+            chain_base: self.resources.random.next_u64(),
+            clock: Arc::clone(&self.resources.clock),
+            lease: Arc::clone(&self.resources.lease),
             counts: Arc::clone(&self.counts),
         };
-        let (config, feed) = (self.config.clone(), self.feed.clone());
-        let figures = Arc::<Figures>::default();
-        let counted = Arc::clone(&figures);
-        let make = move || Hosted::new(config.clone(), feed.clone(), Arc::clone(&counted));
-        let log = RoutedLog(LeaderLog::new(Arc::clone(&self.brokers), at));
-        let shell = Arc::new(Shell::start(make, log, NoOrders, options));
+        let figures = Arc::<T::Figures>::default();
+        let (tenant, counted) = (Arc::clone(&self.tenant), Arc::clone(&figures));
+        let make = move || tenant.core(Arc::clone(&counted));
+        let orders = self.tenant.orders(partition, epoch);
+        let shell = Arc::new(Shell::start(make, self.resources.logs.open(at), orders, options));
         Shard { topic, node, epoch, shell, figures }
     }
 
@@ -241,7 +235,7 @@ impl Shards {
     }
 
     /// One figure, of all partitions together.
-    pub(crate) fn sum(&self, figure: impl Fn(&Figures) -> &AtomicU64) -> u64 {
+    pub(crate) fn sum(&self, figure: impl Fn(&T::Figures) -> &AtomicU64) -> u64 {
         let hosted = self.hosted.read();
         hosted.values().map(|shard| figure(&shard.figures).load(Ordering::Relaxed)).sum()
     }
@@ -251,63 +245,5 @@ impl Shards {
     }
 }
 
-fn concerns_topics(change: &Change) -> bool {
-    match change {
-        Change::Replaced { .. } => true,
-        Change::Applied { records, .. } => records.iter().any(|record| {
-            matches!(
-                record,
-                Record::TopicCreated { .. }
-                    | Record::PartitionRegistered { .. }
-                    | Record::TopicDeleted { .. }
-            )
-        }),
-    }
-}
-
 #[cfg(test)]
-mod tests {
-    use std::sync::atomic::AtomicBool;
-
-    use thalweg_controller_client::Registered;
-    use thalweg_types::{BrokerEpoch, ClusterId};
-    use tokio::time::sleep;
-
-    use super::*;
-    use crate::testing;
-
-    /// Time passes as soon as nobody has anything to do.
-    #[tokio::test(start_paused = true)]
-    async fn a_partition_that_a_panic_has_ended_begins_anew() {
-        let panics = Arc::new(AtomicBool::new(true));
-        let lease = {
-            let panics = Arc::clone(&panics);
-            Arc::new(move || {
-                assert!(!panics.load(Ordering::Relaxed), "as planned");
-                Some(Moment(u64::MAX))
-            })
-        };
-        let (feed, _publisher) = Feed::manual(testing::image());
-        let shards = Arc::new(Shards::new(testing::resources(feed, lease)));
-        let (session, standing) = watch::channel(Standing::Registering);
-        let follower = tokio::spawn(Arc::clone(&shards).follow(standing));
-        session.send_replace(Standing::Held(Registered {
-            cluster_id: ClusterId::ZERO,
-            node_id: testing::NODE,
-            broker_epoch: BrokerEpoch(1),
-        }));
-        let becomes = async |wanted: Phase| {
-            let standing = || {
-                let hosted = shards.hosted.read();
-                hosted.get(&PartitionIndex(0)).map(|shard| shard.shell.standing())
-            };
-            while standing() != Some(wanted) {
-                sleep(Duration::from_millis(1)).await;
-            }
-        };
-        becomes(Phase::Broken).await;
-        panics.store(false, Ordering::Relaxed);
-        becomes(Phase::Loading).await;
-        follower.abort();
-    }
-}
+mod tests;

@@ -4,9 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_controller_client::{ControllerClient, NodeSession, SessionOptions};
-use thalweg_coordinator_runtime::Lease;
 use thalweg_env::{SeededRandom, SystemClock};
-use thalweg_group_core::GroupConfig;
 use thalweg_metadata_core::{
     Image, LeaderRecovery, NodeRole, Partition, Position, Record, Registration, SupportedFeatures,
 };
@@ -19,7 +17,7 @@ use thalweg_types::{
 };
 
 use crate::coordinator::{Coordinator, CoordinatorOptions, Parts};
-use crate::shards::{OFFSETS_TOPIC, Resources};
+use crate::groups::OFFSETS_TOPIC;
 
 pub(crate) const NODE: NodeId = NodeId(7);
 
@@ -67,17 +65,6 @@ pub(crate) fn image() -> Image {
     image
 }
 
-pub(crate) fn resources(feed: Feed, lease: Lease) -> Resources {
-    Resources {
-        brokers: Arc::new(RoutedBrokers::new(feed.clone(), RoutedOptions::default())),
-        feed,
-        config: GroupConfig::default(),
-        clock: Arc::new(SystemClock::new()),
-        random: Arc::new(SeededRandom::new(1)),
-        lease,
-    }
-}
-
 /// With what the image gives to this node.
 pub(crate) fn coordinator(image: Image) -> Arc<Coordinator> {
     let (feed, _) = Feed::manual(image);
@@ -107,6 +94,6 @@ pub(crate) fn coordinator(image: Image) -> Arc<Coordinator> {
     let coordinator = Coordinator::start_with(parts, Arc::new(|| Some(Moment(u64::MAX))));
     // It does not follow its session, which never begins.
     coordinator.stop();
-    coordinator.shards.settle(&feed.image(), Some(NODE));
+    coordinator.groups.settle(&feed.image(), Some(NODE));
     coordinator
 }

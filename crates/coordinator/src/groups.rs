@@ -1,4 +1,4 @@
-//! The groups of one partition as the runtime hosts them, and the cluster's topics as the groups see them.
+//! The tenant of `__consumer_offsets`: `group-core` as the runtime hosts it, and the cluster's topics as the groups see them.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -6,13 +6,23 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use thalweg_coordinator_runtime as runtime;
-use thalweg_coordinator_runtime::{Core, CorruptRecord, KeyValue};
+use thalweg_coordinator_runtime::{Core, CorruptRecord, KeyValue, NoOrders};
 use thalweg_group_core as core;
 use thalweg_group_core::{Call, Client, Groups, OwnTimes, Record, TopicFacts, Topics};
-use thalweg_metadata_core::Image;
 use thalweg_metadata_core::config::GroupConfig;
-use thalweg_metadata_feed::Feed;
-use thalweg_types::{GroupId, Moment, TopicId, TopicName, Uuid};
+use thalweg_metadata_core::{Image, Record as Fact};
+use thalweg_metadata_feed::{Change, Feed};
+use thalweg_types::{CoordinatorEpoch, GroupId, Moment, PartitionIndex, TopicId, TopicName, Uuid};
+
+use crate::tenant::Tenant;
+
+/// Where groups and their offsets are stored.
+pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
+
+pub(crate) struct GroupTenant {
+    pub(crate) config: core::GroupConfig,
+    pub(crate) feed: Feed,
+}
 
 /// A call, before it has a token.
 #[derive(Debug)]
@@ -49,11 +59,42 @@ pub(crate) struct Figures {
 /// Counting looks at every group of the partition: not with every call.
 const FIGURES_INTERVAL_MS: u64 = 2_000;
 
-impl Hosted {
-    pub(crate) fn new(config: core::GroupConfig, feed: Feed, figures: Arc<Figures>) -> Self {
-        Self { groups: Groups::new(config), feed, figures, figures_due: Moment(0) }
+impl Tenant for GroupTenant {
+    const TOPIC: &'static str = OFFSETS_TOPIC;
+
+    type Core = Hosted;
+    type Orders = NoOrders;
+    type Figures = Figures;
+
+    fn core(&self, figures: Arc<Figures>) -> Hosted {
+        let groups = Groups::new(self.config.clone());
+        Hosted { groups, feed: self.feed.clone(), figures, figures_due: Moment(0) }
     }
 
+    fn orders(&self, _: PartitionIndex, _: CoordinatorEpoch) -> NoOrders {
+        NoOrders
+    }
+
+    fn event_for(change: &Change) -> Option<TopicsChanged> {
+        concerns_topics(change).then_some(TopicsChanged)
+    }
+}
+
+fn concerns_topics(change: &Change) -> bool {
+    match change {
+        Change::Replaced { .. } => true,
+        Change::Applied { records, .. } => records.iter().any(|record| {
+            matches!(
+                record,
+                Fact::TopicCreated { .. }
+                    | Fact::PartitionRegistered { .. }
+                    | Fact::TopicDeleted { .. }
+            )
+        }),
+    }
+}
+
+impl Hosted {
     fn effects(
         &mut self,
         effects: core::Effects,
@@ -71,9 +112,7 @@ impl Hosted {
             orders: Vec::new(),
         }
     }
-}
 
-impl Hosted {
     fn count(&mut self, records: usize, now: runtime::Now) {
         let figures = &self.figures;
         figures.records.fetch_add(records as u64, Ordering::Relaxed);
@@ -148,7 +187,7 @@ impl Core for Hosted {
         self.groups.cancel(core::Token(token.0));
     }
 
-    /// What members ask in their turn is checked again with every call; what is looked at once has to be right.
+    /// Members repeat their calls, so a slightly stale answer is corrected. One-off calls need a current answer.
     fn must_be_current(ask: &Ask) -> bool {
         match &ask.request {
             core::Request::Join(_)
