@@ -60,14 +60,14 @@ impl Backend for KafkaBackend {
     }
 
     async fn handle(self: &Arc<Self>, context: RequestContext, request: Request) -> Reply {
-        let (broker, version) = (&*self.broker, context.api_version);
+        let (broker, context) = (&*self.broker, &context);
         match request {
-            Request::Produce(request) => produce::produce(broker, version, request).await,
+            Request::Produce(request) => produce::produce(broker, context, request).await,
             Request::Fetch(request) => {
-                fetch::fetch(broker, &self.readers, version, request, context.hurry).await.into()
+                fetch::fetch(broker, &self.readers, context, request).await.into()
             }
             Request::ListOffsets(request) => {
-                list_offsets::list_offsets(broker, version, request).await.into()
+                list_offsets::list_offsets(broker, context, request).await.into()
             }
             Request::DeleteRecords(request) => {
                 delete_records::delete_records(broker, request).await.into()
@@ -78,7 +78,7 @@ impl Backend for KafkaBackend {
             Request::DescribeLogDirs(request) => {
                 log_dirs::describe_log_dirs(broker, request).await.into()
             }
-            request => kafka_cluster::answer(broker, version, request).await,
+            request => kafka_cluster::answer(broker, context, request).await,
         }
     }
 }

@@ -10,10 +10,10 @@ use thalweg_coordinator_runtime::Lease;
 use thalweg_env::{Clock, Random};
 use thalweg_group_core::request::ListGroups;
 use thalweg_group_core::response::ListedGroups;
-use thalweg_group_core::{Client, GroupConfig, Request, Response};
+use thalweg_group_core::{GroupConfig, Request, Response};
 use thalweg_metadata_core::StaticConfigs;
 use thalweg_metadata_feed::Feed;
-use thalweg_routes::RoutedBrokers;
+use thalweg_routes::{ClientRef, RoutedBrokers};
 use thalweg_types::{ErrorCode, GroupId, Moment, NodeId, TopicId, Uuid};
 use tokio::task::JoinHandle;
 
@@ -111,10 +111,10 @@ impl Coordinator {
         self.groups.clear();
     }
 
-    /// Answers a Kafka call about groups for whoever `client` is; `None` for every other call.
+    /// Answers a Kafka call about groups on behalf of `client`; `None` for every other call.
     pub async fn answer(
         &self,
-        client: &Client,
+        client: &ClientRef,
         version: i16,
         request: thalweg_kafka::Request,
     ) -> Option<thalweg_kafka::Response> {
@@ -171,7 +171,7 @@ impl Coordinator {
     /// Asks for one group.
     pub(crate) async fn ask_group(
         &self,
-        client: &Client,
+        client: &ClientRef,
         group: &str,
         request: Request,
     ) -> Response {
@@ -202,7 +202,7 @@ impl Coordinator {
     /// Asks for several groups, each where it is: `make` makes the request for some of them. Answers come in no particular order.
     pub(crate) async fn ask_groups(
         &self,
-        client: &Client,
+        client: &ClientRef,
         groups: Vec<GroupId>,
         make: impl Fn(Vec<GroupId>) -> Request,
     ) -> Vec<Response> {
@@ -225,7 +225,7 @@ impl Coordinator {
     }
 
     /// The groups of all partitions that are this coordinator's.
-    pub(crate) async fn list_groups(&self, client: &Client, filter: ListGroups) -> ListedGroups {
+    pub(crate) async fn list_groups(&self, client: &ClientRef, filter: ListGroups) -> ListedGroups {
         let asked = self.groups.partitions().into_iter().map(|partition| {
             let ask = self.ask(client, Request::ListGroups(filter.clone()));
             self.groups.ask_partition(partition, ask)
@@ -252,7 +252,7 @@ impl Coordinator {
         self.feed.image().topic(name).map(|topic| topic.id)
     }
 
-    fn ask(&self, client: &Client, request: Request) -> Ask {
+    fn ask(&self, client: &ClientRef, request: Request) -> Ask {
         // Every random number is a system call; a member that has an id needs none.
         let may_need_id = match &request {
             Request::Join(_) => true,

@@ -12,6 +12,7 @@ use thalweg_group_core::{Call, Client, Groups, OwnTimes, Record, TopicFacts, Top
 use thalweg_metadata_core::config::GroupConfig;
 use thalweg_metadata_core::{Image, Record as Fact};
 use thalweg_metadata_feed::{Change, Feed};
+use thalweg_routes::ClientRef;
 use thalweg_types::{CoordinatorEpoch, GroupId, Moment, PartitionIndex, TopicId, TopicName, Uuid};
 
 use crate::tenant::Tenant;
@@ -27,7 +28,7 @@ pub(crate) struct GroupTenant {
 /// A call, before it has a token.
 #[derive(Debug)]
 pub(crate) struct Ask {
-    pub(crate) client: Client,
+    pub(crate) client: ClientRef,
     /// Randomness for the id of a member that may come without one.
     pub(crate) fresh: Uuid,
     pub(crate) request: core::Request,
@@ -159,9 +160,18 @@ impl Core for Hosted {
         ask: Ask,
         now: runtime::Now,
     ) -> runtime::Effects<core::Response> {
-        let Ask { client, fresh, request } = ask;
+        let Ask { client: ClientRef { id, host, caller }, fresh, request } = ask;
+        let client = Client { id: id.into(), host: host.into() };
         let call = Call { token: core::Token(token.0), client, fresh, request };
         let effects = self.groups.handle(call, &ImageTopics(self.feed.image()), moment(now));
+        if !effects.records.is_empty() {
+            tracing::debug!(
+                principal = &*caller.identity.principal,
+                listener = &*caller.listener,
+                records = effects.records.len(),
+                "request changed a group or its offsets"
+            );
+        }
         self.effects(effects, now)
     }
 

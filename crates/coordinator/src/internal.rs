@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use thalweg_group_core::Client;
 use thalweg_kafka::{ApiKey, Reader, Request as KafkaRequest, Writer};
 use thalweg_proto::internal::coordinator::v1 as proto;
 use thalweg_proto::internal::coordinator::v1::coordinator_server::CoordinatorServer;
+use thalweg_routes::wire;
 use thalweg_rpc::{Error, MESSAGE_BYTES_MAX};
 use thalweg_types::ErrorCode;
 use tokio::sync::Semaphore;
@@ -44,14 +44,13 @@ impl proto::coordinator_server::Coordinator for InternalService {
         &self,
         request: Request<proto::CallRequest>,
     ) -> Result<Response<proto::CallResponse>, Status> {
-        let proto::CallRequest { api_key, api_version, client_id, client_host, body } =
-            request.into_inner();
+        let client = wire::client::decode(request.get_ref())?;
+        let proto::CallRequest { api_key, api_version, body, .. } = request.into_inner();
         let (version, request) = decode(api_key, api_version, body)?;
         let _place = match waits_for_others(&request) {
             true => Some(self.waiting.try_acquire().map_err(|_| too_many_wait())?),
             false => None,
         };
-        let client = Client { id: client_id.into(), host: client_host.into() };
         let response =
             answer(&self.coordinator, &client, version, request).await.ok_or_else(|| {
                 Error::invalid_request(format!("API key {api_key} is not a group API"))

@@ -13,11 +13,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use thalweg_group_core as group_core;
-use thalweg_group_core::Client;
 use thalweg_kafka::{
     ApiKey, ApiTable, Backend, Features, KafkaString, Reply, Request, RequestContext, Response,
 };
 use thalweg_kafka_cluster as kafka_cluster;
+use thalweg_routes::ClientRef;
 use thalweg_types::ErrorCode;
 
 use crate::coordinator::Coordinator;
@@ -80,7 +80,7 @@ impl Backend for KafkaBackend {
         tokio::select! {
             biased;
             () = self.coordinator.cut_off() => Reply::Close,
-            reply = kafka_cluster::answer(&*self.coordinator, context.api_version, request) => reply,
+            reply = kafka_cluster::answer(&*self.coordinator, &context, request) => reply,
         }
     }
 }
@@ -88,7 +88,7 @@ impl Backend for KafkaBackend {
 /// Answers one of [`GROUP_APIS`]; `None` for every other request.
 pub(crate) async fn answer(
     coordinator: &Coordinator,
-    client: &Client,
+    client: &ClientRef,
     version: i16,
     request: Request,
 ) -> Option<Response> {
@@ -114,7 +114,7 @@ pub(crate) async fn answer(
 #[derive(Clone, Copy)]
 struct To<'a> {
     coordinator: &'a Coordinator,
-    client: &'a Client,
+    client: &'a ClientRef,
     version: i16,
 }
 
@@ -132,9 +132,12 @@ pub(crate) fn refusal_of(request: &group_core::Request, refused: ErrorCode) -> E
     }
 }
 
-fn client_of(context: &RequestContext) -> Client {
-    let id = context.client_id.as_ref().map_or("", KafkaString::as_str);
-    Client { id: id.into(), host: host_of(context.peer.ip()) }
+fn client_of(context: &RequestContext) -> ClientRef {
+    ClientRef {
+        id: context.client_id.clone().unwrap_or_default(),
+        host: host_of(context.peer.ip()).into(),
+        caller: Arc::clone(&context.caller),
+    }
 }
 
 /// An address as Kafka writes it. The last ones are kept: heartbeats come from the same clients over and over.
@@ -163,12 +166,14 @@ mod tests {
         HeartbeatRequest, JoinGroupRequest, OffsetFetchRequest, SyncGroupRequest,
     };
     use thalweg_metadata_core::Image;
+    use thalweg_types::Caller;
 
     use super::*;
     use crate::testing;
 
     async fn code(coordinator: &Coordinator, version: i16, request: Request) -> ErrorCode {
-        let client = Client { id: "c".into(), host: "/127.0.0.1".into() };
+        let client =
+            ClientRef { id: "c".into(), host: "/127.0.0.1".into(), caller: Caller::local().into() };
         let code = match answer(coordinator, &client, version, request).await {
             Some(Response::JoinGroup(answer)) => answer.error_code,
             Some(Response::SyncGroup(answer)) => answer.error_code,

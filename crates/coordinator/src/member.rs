@@ -22,8 +22,8 @@ impl Member for Coordinator {
         self.feed.image()
     }
 
-    fn view<'a>(&'a self, image: &'a Image) -> View<'a> {
-        View::direct(image, self.node_id())
+    fn view<'a>(&'a self, image: &'a Image, listener: &'a str) -> View<'a> {
+        View::direct(image, listener, self.node_id())
     }
 
     fn controller(&self) -> &ControllerClient {

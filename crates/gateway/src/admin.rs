@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::BrokerPort;
-use thalweg_rpc::deadline_of;
+use thalweg_rpc::context_of;
 use tonic::{Request, Response, Status};
 
 use crate::shared::Shared;
@@ -32,8 +32,8 @@ impl<B: BrokerPort> proto::admin_server::Admin for AdminService<B> {
         &self,
         request: Request<proto::CreateTopicsRequest>,
     ) -> Result<Response<proto::CreateTopicsResponse>, Status> {
-        let deadline = deadline_of(&request);
-        let answer = changes::create_topics(&self.0, request.into_inner(), deadline).await?;
+        let context = context_of(&request);
+        let answer = changes::create_topics(&self.0, request.into_inner(), &context).await?;
         Ok(Response::new(answer))
     }
 
@@ -41,8 +41,8 @@ impl<B: BrokerPort> proto::admin_server::Admin for AdminService<B> {
         &self,
         request: Request<proto::DeleteTopicsRequest>,
     ) -> Result<Response<proto::DeleteTopicsResponse>, Status> {
-        let deadline = deadline_of(&request);
-        let answer = changes::delete_topics(&self.0, request.into_inner(), deadline).await?;
+        let context = context_of(&request);
+        let answer = changes::delete_topics(&self.0, request.into_inner(), &context).await?;
         Ok(Response::new(answer))
     }
 
@@ -50,8 +50,8 @@ impl<B: BrokerPort> proto::admin_server::Admin for AdminService<B> {
         &self,
         request: Request<proto::CreatePartitionsRequest>,
     ) -> Result<Response<proto::CreatePartitionsResponse>, Status> {
-        let deadline = deadline_of(&request);
-        let answer = changes::create_partitions(&self.0, request.into_inner(), deadline).await?;
+        let context = context_of(&request);
+        let answer = changes::create_partitions(&self.0, request.into_inner(), &context).await?;
         Ok(Response::new(answer))
     }
 
@@ -82,15 +82,15 @@ impl<B: BrokerPort> proto::admin_server::Admin for AdminService<B> {
         &self,
         request: Request<proto::AlterConfigsRequest>,
     ) -> Result<Response<proto::AlterConfigsResponse>, Status> {
-        let deadline = deadline_of(&request);
-        Ok(Response::new(configs::alter(&self.0, request.into_inner(), deadline).await?))
+        let context = context_of(&request);
+        Ok(Response::new(configs::alter(&self.0, request.into_inner(), &context).await?))
     }
 
     async fn describe_cluster(
         &self,
         request: Request<proto::DescribeClusterRequest>,
     ) -> Result<Response<proto::DescribeClusterResponse>, Status> {
-        let controller_id = changes::active_controller(&self.0, deadline_of(&request)).await;
+        let controller_id = changes::active_controller(&self.0, &context_of(&request)).await;
         let image = self.0.feed.image();
         Ok(Response::new(describe::describe_cluster(&image, controller_id)))
     }
@@ -106,41 +106,41 @@ impl<B: BrokerPort> proto::admin_server::Admin for AdminService<B> {
         &self,
         request: Request<proto::DescribeQuorumRequest>,
     ) -> Result<Response<proto::DescribeQuorumResponse>, Status> {
-        let deadline = deadline_of(&request);
-        Ok(Response::new(cluster::describe_quorum(&self.0, deadline).await?))
+        let context = context_of(&request);
+        Ok(Response::new(cluster::describe_quorum(&self.0, &context).await?))
     }
 
     async fn add_voter(
         &self,
         request: Request<proto::AddVoterRequest>,
     ) -> Result<Response<proto::AddVoterResponse>, Status> {
-        let deadline = deadline_of(&request);
-        Ok(Response::new(cluster::add_voter(&self.0, request.into_inner(), deadline).await?))
+        let context = context_of(&request);
+        Ok(Response::new(cluster::add_voter(&self.0, request.into_inner(), &context).await?))
     }
 
     async fn remove_voter(
         &self,
         request: Request<proto::RemoveVoterRequest>,
     ) -> Result<Response<proto::RemoveVoterResponse>, Status> {
-        let deadline = deadline_of(&request);
-        Ok(Response::new(cluster::remove_voter(&self.0, request.into_inner(), deadline).await?))
+        let context = context_of(&request);
+        Ok(Response::new(cluster::remove_voter(&self.0, request.into_inner(), &context).await?))
     }
 
     async fn reassign(
         &self,
         request: Request<proto::ReassignRequest>,
     ) -> Result<Response<proto::ReassignResponse>, Status> {
-        let deadline = deadline_of(&request);
-        Ok(Response::new(cluster::reassign(&self.0, request.into_inner(), deadline).await?))
+        let context = context_of(&request);
+        Ok(Response::new(cluster::reassign(&self.0, request.into_inner(), &context).await?))
     }
 
     async fn plan_reassignment(
         &self,
         request: Request<proto::PlanReassignmentRequest>,
     ) -> Result<Response<proto::PlanReassignmentResponse>, Status> {
-        let deadline = deadline_of(&request);
+        let context = context_of(&request);
         Ok(Response::new(
-            cluster::plan_reassignment(&self.0, request.into_inner(), deadline).await?,
+            cluster::plan_reassignment(&self.0, request.into_inner(), &context).await?,
         ))
     }
 
@@ -148,9 +148,9 @@ impl<B: BrokerPort> proto::admin_server::Admin for AdminService<B> {
         &self,
         request: Request<proto::ElectPreferredLeadersRequest>,
     ) -> Result<Response<proto::ElectPreferredLeadersResponse>, Status> {
-        let deadline = deadline_of(&request);
+        let context = context_of(&request);
         Ok(Response::new(
-            cluster::elect_preferred_leaders(&self.0, request.into_inner(), deadline).await?,
+            cluster::elect_preferred_leaders(&self.0, request.into_inner(), &context).await?,
         ))
     }
 
@@ -158,16 +158,16 @@ impl<B: BrokerPort> proto::admin_server::Admin for AdminService<B> {
         &self,
         request: Request<proto::ElectUncleanLeadersRequest>,
     ) -> Result<Response<proto::ElectUncleanLeadersResponse>, Status> {
-        let deadline = deadline_of(&request);
-        Ok(Response::new(unclean::elect(&self.0, request.into_inner(), deadline).await?))
+        let context = context_of(&request);
+        Ok(Response::new(unclean::elect(&self.0, request.into_inner(), &context).await?))
     }
 
     async fn shut_down_broker(
         &self,
         request: Request<proto::ShutDownBrokerRequest>,
     ) -> Result<Response<proto::ShutDownBrokerResponse>, Status> {
-        let deadline = deadline_of(&request);
-        Ok(Response::new(cluster::shut_down_broker(&self.0, request.into_inner(), deadline).await?))
+        let context = context_of(&request);
+        Ok(Response::new(cluster::shut_down_broker(&self.0, request.into_inner(), &context).await?))
     }
 
     async fn describe_features(
@@ -181,17 +181,17 @@ impl<B: BrokerPort> proto::admin_server::Admin for AdminService<B> {
         &self,
         request: Request<proto::UpdateFeaturesRequest>,
     ) -> Result<Response<proto::UpdateFeaturesResponse>, Status> {
-        let deadline = deadline_of(&request);
-        Ok(Response::new(features::update(&self.0, request.into_inner(), deadline).await?))
+        let context = context_of(&request);
+        Ok(Response::new(features::update(&self.0, request.into_inner(), context.deadline).await?))
     }
 
     async fn unregister_broker(
         &self,
         request: Request<proto::UnregisterBrokerRequest>,
     ) -> Result<Response<proto::UnregisterBrokerResponse>, Status> {
-        let deadline = deadline_of(&request);
+        let context = context_of(&request);
         Ok(Response::new(
-            cluster::unregister_broker(&self.0, request.into_inner(), deadline).await?,
+            cluster::unregister_broker(&self.0, request.into_inner(), &context).await?,
         ))
     }
 
@@ -207,47 +207,47 @@ impl<B: BrokerPort> proto::admin_server::Admin for AdminService<B> {
         &self,
         request: Request<proto::ListGroupsRequest>,
     ) -> Result<Response<proto::ListGroupsResponse>, Status> {
-        let deadline = deadline_of(&request);
-        Ok(Response::new(groups::list(&self.0, request.into_inner(), deadline).await?))
+        let context = context_of(&request);
+        Ok(Response::new(groups::list(&self.0, request.into_inner(), &context).await?))
     }
 
     async fn describe_groups(
         &self,
         request: Request<proto::DescribeGroupsRequest>,
     ) -> Result<Response<proto::DescribeGroupsResponse>, Status> {
-        let deadline = deadline_of(&request);
-        Ok(Response::new(groups::describe(&self.0, request.into_inner(), deadline).await?))
+        let context = context_of(&request);
+        Ok(Response::new(groups::describe(&self.0, request.into_inner(), &context).await?))
     }
 
     async fn group_lag(
         &self,
         request: Request<proto::GroupLagRequest>,
     ) -> Result<Response<proto::GroupLagResponse>, Status> {
-        let deadline = deadline_of(&request);
-        Ok(Response::new(groups::lag(&self.0, request.into_inner(), deadline).await?))
+        let context = context_of(&request);
+        Ok(Response::new(groups::lag(&self.0, request.into_inner(), &context).await?))
     }
 
     async fn diagnose_group(
         &self,
         request: Request<proto::DiagnoseGroupRequest>,
     ) -> Result<Response<proto::DiagnoseGroupResponse>, Status> {
-        let deadline = deadline_of(&request);
-        Ok(Response::new(groups::diagnose(&self.0, request.into_inner(), deadline).await?))
+        let context = context_of(&request);
+        Ok(Response::new(groups::diagnose(&self.0, request.into_inner(), &context).await?))
     }
 
     async fn reset_group_offsets(
         &self,
         request: Request<proto::ResetGroupOffsetsRequest>,
     ) -> Result<Response<proto::ResetGroupOffsetsResponse>, Status> {
-        let deadline = deadline_of(&request);
-        Ok(Response::new(groups::reset(&self.0, request.into_inner(), deadline).await?))
+        let context = context_of(&request);
+        Ok(Response::new(groups::reset(&self.0, request.into_inner(), &context).await?))
     }
 
     async fn delete_groups(
         &self,
         request: Request<proto::DeleteGroupsRequest>,
     ) -> Result<Response<proto::DeleteGroupsResponse>, Status> {
-        let deadline = deadline_of(&request);
-        Ok(Response::new(groups::delete(&self.0, request.into_inner(), deadline).await?))
+        let context = context_of(&request);
+        Ok(Response::new(groups::delete(&self.0, request.into_inner(), &context).await?))
     }
 }

@@ -14,8 +14,7 @@ use std::sync::Arc;
 use futures_util::stream::BoxStream;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_routes::BrokerPort;
-use thalweg_rpc::deadline_of;
-use tonic::transport::server::TcpConnectInfo;
+use thalweg_rpc::context_of;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::shared::Shared;
@@ -29,8 +28,8 @@ impl<B: BrokerPort> proto::consumer_server::Consumer for ConsumerService<B> {
         &self,
         request: Request<proto::FetchRequest>,
     ) -> Result<Response<proto::FetchResponse>, Status> {
-        let deadline = deadline_of(&request);
-        Ok(Response::new(fetch::fetch(&self.0, request.into_inner(), deadline).await?))
+        let context = context_of(&request);
+        Ok(Response::new(fetch::fetch(&self.0, request.into_inner(), &context).await?))
     }
 
     type FetchStreamStream = BoxStream<'static, Result<proto::FetchStreamResponse, Status>>;
@@ -39,8 +38,8 @@ impl<B: BrokerPort> proto::consumer_server::Consumer for ConsumerService<B> {
         &self,
         request: Request<Streaming<proto::FetchStreamRequest>>,
     ) -> Result<Response<Self::FetchStreamStream>, Status> {
-        let deadline = deadline_of(&request);
-        let records = stream::records(Arc::clone(&self.0), request.into_inner(), deadline);
+        let context = context_of(&request);
+        let records = stream::records(Arc::clone(&self.0), request.into_inner(), context);
         Ok(Response::new(records))
     }
 
@@ -55,16 +54,16 @@ impl<B: BrokerPort> proto::consumer_server::Consumer for ConsumerService<B> {
         &self,
         request: Request<proto::CommitRequest>,
     ) -> Result<Response<proto::CommitResponse>, Status> {
-        let deadline = deadline_of(&request);
-        Ok(Response::new(commit::commit(&self.0, request.into_inner(), deadline).await?))
+        let context = context_of(&request);
+        Ok(Response::new(commit::commit(&self.0, request.into_inner(), &context).await?))
     }
 
     async fn committed_offsets(
         &self,
         request: Request<proto::CommittedOffsetsRequest>,
     ) -> Result<Response<proto::CommittedOffsetsResponse>, Status> {
-        let deadline = deadline_of(&request);
-        Ok(Response::new(commit::committed(&self.0, request.into_inner(), deadline).await?))
+        let context = context_of(&request);
+        Ok(Response::new(commit::committed(&self.0, request.into_inner(), &context).await?))
     }
 
     type SubscribeStream = BoxStream<'static, Result<proto::SubscribeResponse, Status>>;
@@ -73,16 +72,8 @@ impl<B: BrokerPort> proto::consumer_server::Consumer for ConsumerService<B> {
         &self,
         request: Request<Streaming<proto::SubscribeRequest>>,
     ) -> Result<Response<Self::SubscribeStream>, Status> {
-        let deadline = deadline_of(&request);
-        let address = request.extensions().get::<TcpConnectInfo>();
-        let host =
-            address.and_then(TcpConnectInfo::remote_addr).map(|address| address.ip().to_string());
-        let records = subscribe::records(
-            Arc::clone(&self.0),
-            request.into_inner(),
-            deadline,
-            host.unwrap_or_default(),
-        );
+        let context = context_of(&request);
+        let records = subscribe::records(Arc::clone(&self.0), request.into_inner(), context);
         Ok(Response::new(records))
     }
 }

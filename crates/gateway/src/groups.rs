@@ -11,12 +11,13 @@ pub(crate) mod offsets;
 pub(crate) mod reset;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_kafka::messages::{Request, Response};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::{BrokerPort, ClientRef};
-use thalweg_rpc::{Deadline, Error};
+use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{ErrorCode, Outcome};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -36,16 +37,16 @@ const GROUP_ID_BYTES_MAX: usize = i16::MAX as usize;
 /// What coordinators show of calls that are not a member's.
 const CLIENT_ID: &str = "thalweg-gateway";
 
-/// Asks the coordinator of `group` on nobody's behalf, and goes on asking while it only says that it is not the one, or not ready yet.
+/// Asks the coordinator of `group` for a caller that is not a member, and goes on asking while it only says that it is not the one, or not ready yet.
 pub(crate) async fn ask<B: BrokerPort>(
     shared: &Shared<B>,
     group: &str,
     request: impl Into<Request>,
     version: i16,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<Response, Error> {
-    let call = GroupCall { group, client: nobody(), request: request.into(), version };
-    let answer = ask_as(shared, call, ANSWER_WAIT_MAX.min(deadline.remaining())).await?;
+    let call = GroupCall { group, client: non_member(context), request: request.into(), version };
+    let answer = ask_as(shared, call, ANSWER_WAIT_MAX.min(context.deadline.remaining())).await?;
     Ok(answer.response)
 }
 
@@ -63,7 +64,7 @@ pub(crate) struct Answer {
     pub(crate) may_be_applied: bool,
 }
 
-/// The same on behalf of a client; an answer may take `answer_wait_max`.
+/// The same for any client; an answer may take `answer_wait_max`.
 pub(crate) async fn ask_as<B: BrokerPort>(
     shared: &Shared<B>,
     call: GroupCall<'_>,
@@ -103,8 +104,8 @@ fn changes_something(request: &Request) -> bool {
     )
 }
 
-pub(crate) fn nobody() -> ClientRef {
-    ClientRef { id: CLIENT_ID.into(), host: "".into() }
+pub(crate) fn non_member(context: &CallContext) -> ClientRef {
+    ClientRef { id: CLIENT_ID.into(), host: "".into(), caller: Arc::clone(&context.caller) }
 }
 
 fn refused(group: &str, code: ErrorCode) -> Error {

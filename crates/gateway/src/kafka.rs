@@ -124,26 +124,23 @@ impl Backend for KafkaBackend {
     }
 
     async fn handle(self: &Arc<Self>, context: RequestContext, request: Request) -> Reply {
-        let version = context.api_version;
         match request {
-            Request::Produce(request) => produce::produce(self, version, request).await,
-            Request::Fetch(request) => {
-                fetch::fetch(self, version, request, &context.hurry).await.into()
-            }
+            Request::Produce(request) => produce::produce(self, &context, request).await,
+            Request::Fetch(request) => fetch::fetch(self, &context, request).await.into(),
             Request::ListOffsets(request) => {
-                offsets::list_offsets(self, version, request).await.into()
+                offsets::list_offsets(self, &context, request).await.into()
             }
             Request::OffsetForLeaderEpoch(request) => {
                 offsets::offset_for_leader_epoch(self, request).await.into()
             }
             Request::DescribeLogDirs(request) => {
-                log_dirs::describe_log_dirs(self, request).await.into()
+                log_dirs::describe_log_dirs(self, &context, request).await.into()
             }
             Request::DeleteRecords(request) => offsets::delete_records(self, request).await.into(),
             request if groups::APIS.contains(&context.api_key) => {
                 groups::answer(self, &context, request).await
             }
-            request => kafka_cluster::answer(&**self, version, request).await,
+            request => kafka_cluster::answer(&**self, &context, request).await,
         }
     }
 }

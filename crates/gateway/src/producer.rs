@@ -17,7 +17,7 @@ use std::sync::Arc;
 use futures_util::stream::BoxStream;
 use thalweg_proto::producer::v1 as proto;
 use thalweg_routes::BrokerPort;
-use thalweg_rpc::{Deadline, Error, deadline_of};
+use thalweg_rpc::{CallContext, Error, context_of};
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::shared::Shared;
@@ -41,9 +41,9 @@ impl<B: BrokerPort> proto::producer_server::Producer for ProducerService<B> {
         &self,
         request: Request<proto::ProduceRequest>,
     ) -> Result<Response<proto::ProduceResponse>, Status> {
-        let deadline = deadline_of(&request);
-        let plan = plan(&self.0, request.into_inner(), deadline).await?;
-        let answer = delivery::deliver(Arc::clone(&self.0), plan, deadline).await?;
+        let context = context_of(&request);
+        let plan = plan(&self.0, request.into_inner(), &context).await?;
+        let answer = delivery::deliver(Arc::clone(&self.0), plan, context.deadline).await?;
         Ok(Response::new(answer))
     }
 
@@ -53,8 +53,8 @@ impl<B: BrokerPort> proto::producer_server::Producer for ProducerService<B> {
         &self,
         request: Request<Streaming<proto::ProduceRequest>>,
     ) -> Result<Response<Self::ProduceStreamStream>, Status> {
-        let deadline = deadline_of(&request);
-        let answers = stream::answers(Arc::clone(&self.0), request.into_inner(), deadline);
+        let context = context_of(&request);
+        let answers = stream::answers(Arc::clone(&self.0), request.into_inner(), context);
         Ok(Response::new(answers))
     }
 
@@ -74,11 +74,11 @@ impl<B: BrokerPort> proto::producer_server::Producer for ProducerService<B> {
 async fn plan<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::ProduceRequest,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<Plan, Error> {
     let (order, load) = order::check(request).map_err(Error::not_applied)?;
     let (partition_count, topic_is_new) =
-        topics::partition_count(shared, &order, deadline).await.map_err(Error::not_applied)?;
+        topics::partition_count(shared, &order, context).await.map_err(Error::not_applied)?;
     let parts =
         batches::build(shared, &order, load, partition_count).await.map_err(Error::not_applied)?;
     Ok(Plan { order, parts, topic_is_new })

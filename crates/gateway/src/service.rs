@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_metadata_core::Endpoint;
 use thalweg_proto::admin::v1::admin_server::AdminServer;
 use thalweg_proto::consumer::v1::consumer_server::ConsumerServer;
 use thalweg_proto::producer::v1::producer_server::ProducerServer;
@@ -41,7 +42,7 @@ pub struct GatewayOptions {
 impl Default for GatewayOptions {
     fn default() -> Self {
         Self {
-            server: ServerOptions::default(),
+            server: ServerOptions { name: Endpoint::PUBLIC.to_owned(), ..ServerOptions::default() },
             leader_wait_max: Duration::from_secs(60),
             lag_interval: Duration::from_secs(30),
         }

@@ -15,7 +15,7 @@ use thalweg_types::ErrorCode;
 
 use crate::broker_configs::definition;
 use crate::configs::{BROKER_LOGGER, target};
-use crate::{Member, Refusal, loggers};
+use crate::{Call, Member, Refusal, loggers};
 use thalweg_controller_client::{Alteration, ConfigEdit};
 
 /// Numbers of the operations of IncrementalAlterConfigs (KIP-339).
@@ -40,11 +40,11 @@ struct Wanted {
 }
 
 pub(crate) async fn alter_configs<M: Member>(
-    member: &M,
+    call: &Call<'_, M>,
     request: AlterConfigsRequest,
 ) -> AlterConfigsResponse {
     let wanted = request.resources.into_iter().map(Wanted::whole).collect();
-    let altered = alter(member, wanted, request.validate_only).await;
+    let altered = alter(call, wanted, request.validate_only).await;
     let response = |altered: Altered| {
         let (error_code, error_message) = told(altered.result);
         whole::AlterConfigsResourceResponse {
@@ -61,7 +61,7 @@ pub(crate) async fn alter_configs<M: Member>(
 }
 
 pub(crate) async fn incremental_alter_configs<M: Member>(
-    member: &M,
+    call: &Call<'_, M>,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
     let (local, stored): (Vec<_>, Vec<_>) = request
@@ -71,11 +71,11 @@ pub(crate) async fn incremental_alter_configs<M: Member>(
         .partition(|(_, resource)| resource.resource_type == BROKER_LOGGER);
     let (places, wanted): (Vec<_>, _) =
         stored.into_iter().map(|(at, resource)| (at, Wanted::single(resource))).unzip();
-    let altered = alter(member, wanted, request.validate_only).await;
+    let altered = alter(call, wanted, request.validate_only).await;
     let mut altered: BTreeMap<_, _> = places.into_iter().zip(altered).collect();
     for (at, single::AlterConfigsResource { resource_type, resource_name, configs }) in local {
         let result = edits(configs)
-            .and_then(|edits| loggers::alter(member, &resource_name, edits, request.validate_only));
+            .and_then(|edits| loggers::alter(call, &resource_name, edits, request.validate_only));
         altered.insert(at, Altered { resource_type, resource_name, result });
     }
     let response = |altered: Altered| {
@@ -94,15 +94,19 @@ pub(crate) async fn incremental_alter_configs<M: Member>(
 }
 
 /// Asks the controller for everything that can be asked of it, in one call.
-async fn alter<M: Member>(member: &M, wanted: Vec<Wanted>, validate_only: bool) -> Vec<Altered> {
+async fn alter<M: Member>(
+    call: &Call<'_, M>,
+    wanted: Vec<Wanted>,
+    validate_only: bool,
+) -> Vec<Altered> {
     let asked: Vec<_> =
         wanted.iter().filter_map(|one| one.alteration.as_ref().ok()).cloned().collect();
     let asked_count = asked.len();
     let results: Vec<Result<(), Error>> = match asked_count {
         0 => Vec::new(),
-        _ => match member.controller().alter_configs(asked, validate_only).await {
+        _ => match call.member.controller().alter_configs(asked, validate_only).await {
             Ok(answer) => {
-                member.served(answer.index).await;
+                call.member.served(answer.index).await;
                 answer.items
             }
             Err(error) => vec![Err(error); asked_count],

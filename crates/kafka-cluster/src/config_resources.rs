@@ -69,7 +69,7 @@ mod tests {
             value: "50000".to_owned(),
         };
         image.apply(Position::START, &set);
-        let view = View::direct(&image, NodeId(1));
+        let view = View::direct(&image, "kafka", NodeId(1));
         let request = ListConfigResourcesRequest { resource_types: kinds.into() };
         let answer = list_config_resources(&view, version, &request);
         let resources = answer.config_resources.into_iter();

@@ -10,7 +10,7 @@ use thalweg_metadata_core::ConfigTarget;
 use thalweg_metadata_core::config::{Entry, Source, SourcedValue, describe_broker, topic_config};
 use thalweg_types::{ErrorCode, NodeId};
 
-use crate::{Member, Refusal, loggers};
+use crate::{Call, Member, Refusal, loggers};
 
 /// Kafka's numbers for what a config can belong to.
 pub(crate) const TOPIC: i8 = 2;
@@ -19,12 +19,12 @@ pub(crate) const BROKER_LOGGER: i8 = 8;
 pub(crate) const GROUP: i8 = 32;
 
 pub(crate) async fn describe_configs<M: Member>(
-    member: &M,
+    call: &Call<'_, M>,
     request: &DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
     let mut results = Vec::with_capacity(request.resources.len());
     for resource in &request.resources {
-        let (error_code, error_message, configs) = match describe(member, resource, request).await {
+        let (error_code, error_message, configs) = match describe(call, resource, request).await {
             Ok(configs) => (ErrorCode::None, None, configs),
             Err((code, message)) => (code, Some(KafkaString::from(message)), Vec::new()),
         };
@@ -40,15 +40,15 @@ pub(crate) async fn describe_configs<M: Member>(
 }
 
 async fn describe<M: Member>(
-    member: &M,
+    call: &Call<'_, M>,
     resource: &DescribeConfigsResource,
     request: &DescribeConfigsRequest,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
     let mut configs = match resource.resource_type {
-        BROKER_LOGGER => loggers::describe(member, &resource.resource_name)?,
+        BROKER_LOGGER => loggers::describe(call, &resource.resource_name)?,
         kind => {
             let target = target(kind, &resource.resource_name)?;
-            let entries = entries(member, &target).await?.into_iter();
+            let entries = entries(call, &target).await?.into_iter();
             entries.map(|entry| result(with_kafkas_synonyms(entry, &target), request)).collect()
         }
     };
@@ -59,13 +59,16 @@ async fn describe<M: Member>(
     Ok(configs)
 }
 
-async fn entries<M: Member>(member: &M, target: &ConfigTarget) -> Result<Vec<Entry>, Refusal> {
-    let image = member.image();
-    let me = member.view(&image).me();
+async fn entries<M: Member>(
+    call: &Call<'_, M>,
+    target: &ConfigTarget,
+) -> Result<Vec<Entry>, Refusal> {
+    let image = call.member.image();
+    let me = call.view(&image).me();
     if *target == ConfigTarget::Broker(me) {
-        return Ok(describe_broker(&image, Some(me), member.settings()));
+        return Ok(describe_broker(&image, Some(me), call.member.settings()));
     }
-    let mut entries = member.describe_configs(target).await?;
+    let mut entries = call.member.describe_configs(target).await?;
     if *target == ConfigTarget::Cluster {
         // Kafka's tools take everything that is told of all brokers for set.
         let is_set = |value: &SourcedValue| value.source == Source::DynamicDefaultBroker;

@@ -9,7 +9,7 @@ use thalweg_kafka::messages::find_coordinator::Coordinator;
 use thalweg_kafka::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use thalweg_types::{ErrorCode, NodeId};
 
-use crate::{Member, View};
+use crate::{Call, Member, View};
 
 /// First version that asks for several coordinators at once (KIP-699).
 const MANY_KEYS_SINCE: i16 = 4;
@@ -32,19 +32,19 @@ const NO_TRANSACTIONS: &str =
 const NO_SHARE_GROUPS: &str = "Thalweg does not support share groups";
 
 pub(crate) async fn find_coordinator<M: Member>(
-    member: &M,
-    version: i16,
+    call: &Call<'_, M>,
     request: FindCoordinatorRequest,
 ) -> FindCoordinatorResponse {
+    let version = call.context.api_version;
     let keys = match version {
         ..MANY_KEYS_SINCE => vec![request.key],
         _ => request.coordinator_keys,
     };
     if request.key_type == GROUP && !keys.is_empty() {
-        make_offsets_topic(member).await;
+        make_offsets_topic(call).await;
     }
-    let image = member.image();
-    let view = member.view(&image);
+    let image = call.member.image();
+    let view = call.view(&image);
     let mut found = keys.into_iter().map(|key| find(&view, request.key_type, key));
     if version >= MANY_KEYS_SINCE {
         return FindCoordinatorResponse { coordinators: found.collect(), ..Default::default() };
@@ -61,13 +61,13 @@ pub(crate) async fn find_coordinator<M: Member>(
 }
 
 /// Once there is somebody to write to it. What fails is answered by the image afterwards: nobody coordinates the group.
-async fn make_offsets_topic<M: Member>(member: &M) {
-    let image = member.image();
+async fn make_offsets_topic<M: Member>(call: &Call<'_, M>) {
+    let image = call.member.image();
     if image.topic(OFFSETS_TOPIC).is_some() || image.live_coordinators().next().is_none() {
         return;
     }
     let topics = vec![NewTopic::with_defaults(OFFSETS_TOPIC)];
-    match member.controller().create_topics(topics, false).await {
+    match call.member.controller().create_topics(topics, false).await {
         Ok(answer) => {
             // Somebody else may have been faster.
             let refused = answer.items.iter().filter_map(|item| item.as_ref().err());
@@ -77,7 +77,7 @@ async fn make_offsets_topic<M: Member>(member: &M) {
                     "controller rejected the creation of the offsets topic"
                 );
             }
-            member.served(answer.index).await;
+            call.member.served(answer.index).await;
         }
         Err(error) => {
             tracing::warn!(
@@ -134,7 +134,7 @@ mod tests {
     fn a_group_is_sent_to_the_coordinator_of_its_partition() {
         let nodes = [coordinator(7, false), coordinator(8, false)];
         let image = sample::coordinated(50, &nodes);
-        let view = View::direct(&image, NodeId(1));
+        let view = View::direct(&image, "kafka", NodeId(1));
         let mut nodes = BTreeSet::new();
         for group in (0..100).map(|number| format!("group-{number}")) {
             let partition = image.group_partition(&group).unwrap();
@@ -152,7 +152,7 @@ mod tests {
         let nodes = [coordinator(7, false), gateway(8, false), gateway(9, false)];
         let image = sample::coordinated(50, &nodes);
         let me = Listed { id: NodeId(8), host: "me".into(), port: 1, rack: None, fenced: false };
-        let view = View::through_gateways(&image, me);
+        let view = View::through_gateways(&image, "kafka", me);
         let (node, code) = found(&view, "g");
         assert!([8, 9].contains(&node) && code == 0, "{node} {code}");
     }
@@ -161,12 +161,12 @@ mod tests {
     fn who_cannot_be_told_a_coordinator_may_ask_again() {
         let unavailable = ErrorCode::CoordinatorNotAvailable.code();
         let no_topic = sample::with_nodes(&[], &[coordinator(7, false)]);
-        assert_eq!(found(&View::direct(&no_topic, NodeId(1)), "g"), (-1, unavailable));
+        assert_eq!(found(&View::direct(&no_topic, "kafka", NodeId(1)), "g"), (-1, unavailable));
         let nobody = sample::coordinated(50, &[]);
-        assert_eq!(found(&View::direct(&nobody, NodeId(1)), "g"), (-1, unavailable));
+        assert_eq!(found(&View::direct(&nobody, "kafka", NodeId(1)), "g"), (-1, unavailable));
         let stopping = sample::coordinated(50, &[coordinator(7, true)]);
-        assert_eq!(found(&View::direct(&stopping, NodeId(1)), "g"), (-1, unavailable));
-        let view = View::direct(&nobody, NodeId(1));
+        assert_eq!(found(&View::direct(&stopping, "kafka", NodeId(1)), "g"), (-1, unavailable));
+        let view = View::direct(&nobody, "kafka", NodeId(1));
         assert_eq!(find(&view, TRANSACTION, "t".into()).error_code, FINAL.code());
         assert_eq!(find(&view, 9, "t".into()).error_code, ErrorCode::InvalidRequest.code());
     }

@@ -9,7 +9,7 @@ use thalweg_metadata_core::{Image, PartitionReference};
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, LogIndex, PartitionIndex};
 
-use crate::Member;
+use crate::{Call, Member};
 
 /// Values of `election_type`.
 const PREFERRED: i8 = 0;
@@ -23,7 +23,7 @@ const UNCLEAN_PER_CALL: usize = 1_000;
 type Elected = (PartitionReference, Result<(), Error>);
 
 pub(crate) async fn elect_leaders<M: Member>(
-    member: &M,
+    call: &Call<'_, M>,
     request: ElectLeadersRequest,
 ) -> ElectLeadersResponse {
     let named: Option<Vec<_>> = request.topic_partitions.map(|topics| {
@@ -34,11 +34,11 @@ pub(crate) async fn elect_leaders<M: Member>(
         references.collect()
     });
     let wants_all = named.is_none();
-    let image = member.image();
+    let image = call.member.image();
     let wanted = named.unwrap_or_else(|| everything(&image, request.election_type));
     let elected = match request.election_type {
-        PREFERRED => elect_preferred(member, &wanted).await,
-        UNCLEAN => elect_unclean(member, wanted).await,
+        PREFERRED => elect_preferred(call, &wanted).await,
+        UNCLEAN => elect_unclean(call, wanted).await,
         other => Err(Error::invalid_request(format!("unknown election type {other}"))),
     };
     match elected {
@@ -74,34 +74,34 @@ fn everything(image: &Image, election_type: i8) -> Vec<PartitionReference> {
 }
 
 async fn elect_preferred<M: Member>(
-    member: &M,
+    call: &Call<'_, M>,
     wanted: &[PartitionReference],
 ) -> Result<Vec<Elected>, Error> {
     let mut elected = Vec::with_capacity(wanted.len());
     let mut index = LogIndex::ZERO;
     for some in wanted.chunks(PARTITIONS_PER_CALL) {
-        let answer = member.controller().elect_preferred_leaders(some).await?;
+        let answer = call.member.controller().elect_preferred_leaders(some).await?;
         index = index.max(answer.index);
         elected.extend(some.iter().cloned().zip(answer.items));
     }
-    member.served(index).await;
+    call.member.served(index).await;
     Ok(elected)
 }
 
 /// R14: who asks for this has chosen to go on with what is left; what that is, the controller finds out and says in its log.
 async fn elect_unclean<M: Member>(
-    member: &M,
+    call: &Call<'_, M>,
     wanted: Vec<PartitionReference>,
 ) -> Result<Vec<Elected>, Error> {
     let wanted: Vec<_> = wanted.into_iter().collect::<BTreeSet<_>>().into_iter().collect();
     let mut elected = Vec::with_capacity(wanted.len());
     let mut index = LogIndex::ZERO;
     for some in wanted.chunks(UNCLEAN_PER_CALL) {
-        let answer = member.controller().elect_unclean_leaders(some).await?;
+        let answer = call.member.controller().elect_unclean_leaders(some).await?;
         index = index.max(answer.index);
         elected.extend(some.iter().cloned().zip(answer.items));
     }
-    member.served(index).await;
+    call.member.served(index).await;
     Ok(elected)
 }
 

@@ -30,7 +30,7 @@ use std::sync::Arc;
 
 use thalweg_controller_client::ControllerClient;
 use thalweg_kafka::messages::{DescribeLogDirsResponse, ListGroupsResponse};
-use thalweg_kafka::{Reply, Request};
+use thalweg_kafka::{Reply, Request, RequestContext};
 use thalweg_metadata_core::config::Entry;
 use thalweg_metadata_core::{ConfigTarget, Image, StaticConfigs};
 use thalweg_rpc::Error;
@@ -50,8 +50,8 @@ pub trait Member: Send + Sync {
     /// The cluster as this node knows it.
     fn image(&self) -> Arc<Image>;
 
-    /// Which of its nodes this node's clients are shown.
-    fn view<'a>(&'a self, image: &'a Image) -> View<'a>;
+    /// The nodes that clients of this node's `listener` are shown.
+    fn view<'a>(&'a self, image: &'a Image, listener: &'a str) -> View<'a>;
 
     fn controller(&self) -> &ControllerClient;
 
@@ -69,8 +69,8 @@ pub trait Member: Send + Sync {
     /// The broker configs that this node's settings give.
     fn settings(&self) -> &StaticConfigs;
 
-    /// The log directories that this node describes, as it names them, each with its broker.
-    fn log_dirs(&self) -> impl Future<Output = Vec<(NodeId, String)>> + Send {
+    /// The log directories that this node describes to clients of a listener, as it names them, each with its broker.
+    fn log_dirs(&self, _listener: &str) -> impl Future<Output = Vec<(NodeId, String)>> + Send {
         async { Vec::new() }
     }
 
@@ -87,57 +87,63 @@ pub trait Member: Send + Sync {
     fn now_ms(&self) -> i64;
 }
 
+/// One request at one node.
+struct Call<'a, M> {
+    member: &'a M,
+    context: &'a RequestContext,
+}
+
+impl<M: Member> Call<'_, M> {
+    /// The cluster as seen through the listener that was asked.
+    fn view<'a>(&'a self, image: &'a Image) -> View<'a> {
+        self.member.view(image, &self.context.caller.listener)
+    }
+}
+
 /// Answers any call that the node does not serve itself. For those about records and groups, the client is sent elsewhere.
-pub async fn answer<M: Member>(member: &M, version: i16, request: Request) -> Reply {
+pub async fn answer<M: Member>(member: &M, context: &RequestContext, request: Request) -> Reply {
+    let (call, version) = (&Call { member, context }, context.api_version);
     match request {
-        Request::Metadata(request) => metadata::metadata(member, version, request).await.into(),
-        Request::DescribeCluster(request) => metadata::describe_cluster(member, &request).into(),
+        Request::Metadata(request) => metadata::metadata(call, request).await.into(),
+        Request::DescribeCluster(request) => metadata::describe_cluster(call, &request).into(),
         Request::DescribeTopicPartitions(request) => {
             let image = member.image();
-            topic_partitions::describe_topic_partitions(&member.view(&image), request).into()
+            topic_partitions::describe_topic_partitions(&call.view(&image), request).into()
         }
         Request::FindCoordinator(request) => {
-            coordinators::find_coordinator(member, version, request).await.into()
+            coordinators::find_coordinator(call, request).await.into()
         }
         Request::InitProducerId(request) => {
-            producers::init_producer_id(member, &request).await.into()
+            producers::init_producer_id(call, &request).await.into()
         }
-        Request::CreateTopics(request) => topics::create_topics(member, request).await.into(),
-        Request::DeleteTopics(request) => {
-            topics::delete_topics(member, version, request).await.into()
-        }
-        Request::CreatePartitions(request) => {
-            topics::create_partitions(member, request).await.into()
-        }
-        Request::DescribeConfigs(request) => {
-            configs::describe_configs(member, &request).await.into()
-        }
-        Request::AlterConfigs(request) => {
-            alter_configs::alter_configs(member, request).await.into()
-        }
+        Request::CreateTopics(request) => topics::create_topics(call, request).await.into(),
+        Request::DeleteTopics(request) => topics::delete_topics(call, request).await.into(),
+        Request::CreatePartitions(request) => topics::create_partitions(call, request).await.into(),
+        Request::DescribeConfigs(request) => configs::describe_configs(call, &request).await.into(),
+        Request::AlterConfigs(request) => alter_configs::alter_configs(call, request).await.into(),
         Request::IncrementalAlterConfigs(request) => {
-            alter_configs::incremental_alter_configs(member, request).await.into()
+            alter_configs::incremental_alter_configs(call, request).await.into()
         }
         Request::ListConfigResources(request) => {
             let image = member.image();
-            config_resources::list_config_resources(&member.view(&image), version, &request).into()
+            config_resources::list_config_resources(&call.view(&image), version, &request).into()
         }
-        Request::ElectLeaders(request) => elections::elect_leaders(member, request).await.into(),
+        Request::ElectLeaders(request) => elections::elect_leaders(call, request).await.into(),
         Request::AlterPartitionReassignments(request) => {
-            reassignments::alter(member, request).await.into()
+            reassignments::alter(call, request).await.into()
         }
         Request::ListPartitionReassignments(request) => {
             reassignments::list(&member.image(), &request).into()
         }
-        Request::DescribeQuorum(request) => quorum::describe_quorum(member, request).await.into(),
+        Request::DescribeQuorum(request) => quorum::describe_quorum(call, request).await.into(),
         Request::UpdateFeatures(request) => {
             features::update_features(member, version, request).await.into()
         }
         Request::UnregisterBroker(request) => {
-            quorum::unregister_broker(member, &request).await.into()
+            quorum::unregister_broker(call, &request).await.into()
         }
         Request::AlterReplicaLogDirs(request) => {
-            log_dirs::alter_replica_log_dirs(member, request).await.into()
+            log_dirs::alter_replica_log_dirs(call, request).await.into()
         }
         Request::SaslHandshake(_) => security::sasl_handshake().into(),
         Request::DescribeAcls(_) => security::describe_acls().into(),

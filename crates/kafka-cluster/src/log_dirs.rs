@@ -8,14 +8,14 @@ use thalweg_kafka::messages::alter_replica_log_dirs::{
 use thalweg_kafka::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 use thalweg_types::{ErrorCode, PartitionIndex};
 
-use crate::Member;
+use crate::{Call, Member};
 
 pub(crate) async fn alter_replica_log_dirs(
-    member: &impl Member,
+    call: &Call<'_, impl Member>,
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
-    let log_dirs = member.log_dirs().await;
-    let image = member.image();
+    let log_dirs = call.member.log_dirs(&call.context.caller.listener).await;
+    let image = call.member.image();
     let mut results = Vec::new();
     for dir in request.dirs {
         let target = log_dirs.iter().find(|(_, path)| Path::new(path) == Path::new(&*dir.path));

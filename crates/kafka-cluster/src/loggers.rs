@@ -5,16 +5,16 @@ use thalweg_kafka::messages::describe_configs::DescribeConfigsResourceResult;
 use thalweg_telemetry::{log_levels, set_log_levels};
 use thalweg_types::ErrorCode;
 
-use crate::{Member, Refusal};
+use crate::{Call, Member, Refusal};
 
 /// Kafka's number of this source of configs.
 const DYNAMIC_BROKER_LOGGER: i8 = 6;
 
 pub(crate) fn describe(
-    member: &impl Member,
+    call: &Call<'_, impl Member>,
     node: &str,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
-    check_node(member, node)?;
+    check_node(call, node)?;
     let result = |(name, level): (String, String)| DescribeConfigsResourceResult {
         name: name.into(),
         value: Some(level.into()),
@@ -25,12 +25,12 @@ pub(crate) fn describe(
 }
 
 pub(crate) fn alter(
-    member: &impl Member,
+    call: &Call<'_, impl Member>,
     node: &str,
     edits: Vec<(String, ConfigEdit)>,
     validate_only: bool,
 ) -> Result<(), Refusal> {
-    check_node(member, node)?;
+    check_node(call, node)?;
     let change = |(name, edit)| match edit {
         ConfigEdit::Set(level) => Ok((name, Some(level))),
         ConfigEdit::Delete => Ok((name, None)),
@@ -43,8 +43,8 @@ pub(crate) fn alter(
         .map_err(|error| (ErrorCode::InvalidConfig, error.to_string()))
 }
 
-fn check_node(member: &impl Member, node: &str) -> Result<(), Refusal> {
-    let me = member.view(&member.image()).me();
+fn check_node(call: &Call<'_, impl Member>, node: &str) -> Result<(), Refusal> {
+    let me = call.view(&call.member.image()).me();
     if node.parse() == Ok(me.0) {
         return Ok(());
     }

@@ -18,16 +18,16 @@ use thalweg_kafka::messages::{
 use thalweg_metadata_core::{Image, Partition, Topic};
 use thalweg_types::{ErrorCode, NodeId, PartitionIndex, TopicId, TopicName};
 
-use crate::{Listed, Member, Resource, View};
+use crate::{Call, Listed, Member, Resource, View};
 
 /// The endpoint type that a client asks DescribeCluster for: brokers are 1, controllers 2 (KIP-919).
 const ENDPOINT_BROKERS: i8 = 1;
 
 pub(crate) async fn metadata<M: Member>(
-    member: &M,
-    version: i16,
+    call: &Call<'_, M>,
     request: MetadataRequest,
 ) -> MetadataResponse {
+    let version = call.context.api_version;
     let topics = match request.topics {
         // Version 0 could not say "all" in any other way.
         Some(topics) if topics.is_empty() && version == 0 => None,
@@ -35,13 +35,13 @@ pub(crate) async fn metadata<M: Member>(
     };
     if let Some(topics) = &topics
         && request.allow_auto_topic_creation
-        && member.auto_create_topics()
+        && call.member.auto_create_topics()
     {
-        create_missing(member, topics).await;
+        create_missing(call, topics).await;
     }
 
-    let image = member.image();
-    let view = member.view(&image);
+    let image = call.member.image();
+    let view = call.view(&image);
     let mut topics: Vec<_> = match topics {
         None => image.topics().map(|topic| describe(&view, topic)).collect(),
         Some(topics) => topics.iter().map(|wanted| answer(&view, wanted)).collect(),
@@ -61,7 +61,7 @@ pub(crate) async fn metadata<M: Member>(
 }
 
 pub(crate) fn describe_cluster<M: Member>(
-    member: &M,
+    call: &Call<'_, M>,
     request: &DescribeClusterRequest,
 ) -> DescribeClusterResponse {
     if request.endpoint_type != ENDPOINT_BROKERS {
@@ -72,8 +72,8 @@ pub(crate) fn describe_cluster<M: Member>(
             ..Default::default()
         };
     }
-    let image = member.image();
-    let view = member.view(&image).without_coordinators();
+    let image = call.member.image();
+    let view = call.view(&image).without_coordinators();
     let brokers = view
         .nodes()
         .filter(|node| request.include_fenced_brokers || !node.fenced)
@@ -108,8 +108,8 @@ fn each_once(mut wanted: Vec<MetadataRequestTopic>) -> Vec<MetadataRequestTopic>
 
 /// Creates the topics that are asked for by a valid name and do not exist. What fails is answered by the image afterwards: the topic
 /// is simply not there.
-async fn create_missing<M: Member>(member: &M, wanted: &[MetadataRequestTopic]) {
-    let image = member.image();
+async fn create_missing<M: Member>(call: &Call<'_, M>, wanted: &[MetadataRequestTopic]) {
+    let image = call.member.image();
     let missing: Vec<TopicName> = wanted
         .iter()
         .filter(|topic| topic.topic_id.is_zero())
@@ -120,8 +120,8 @@ async fn create_missing<M: Member>(member: &M, wanted: &[MetadataRequestTopic]) 
         return;
     }
     let topics = missing.iter().map(|name| NewTopic::with_defaults(name.as_str())).collect();
-    match member.controller().create_topics(topics, false).await {
-        Ok(created) => member.served(created.index).await,
+    match call.member.controller().create_topics(topics, false).await {
+        Ok(created) => call.member.served(created.index).await,
         Err(error) => {
             tracing::warn!(%error, ?missing, "failed to auto-create topics");
         }

@@ -3,10 +3,10 @@
 use thalweg_kafka::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use thalweg_types::{ErrorCode, ProducerEpoch, ProducerId};
 
-use crate::Member;
+use crate::{Call, Member};
 
 pub(crate) async fn init_producer_id<M: Member>(
-    member: &M,
+    call: &Call<'_, M>,
     request: &InitProducerIdRequest,
 ) -> InitProducerIdResponse {
     let refused = |code: ErrorCode| InitProducerIdResponse {
@@ -19,7 +19,7 @@ pub(crate) async fn init_producer_id<M: Member>(
         // There are no transactions, and this code is final for every client.
         return refused(ErrorCode::TransactionalIdAuthorizationFailed);
     }
-    match member.new_producer_id().await {
+    match call.member.new_producer_id().await {
         Ok(id) => {
             InitProducerIdResponse { producer_id: id.0, producer_epoch: 0, ..Default::default() }
         }

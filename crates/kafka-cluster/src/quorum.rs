@@ -10,7 +10,7 @@ use thalweg_kafka::messages::{
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_types::{ErrorCode, NodeId, Uuid};
 
-use crate::Member;
+use crate::{Call, Member};
 
 /// Kafka's name for the quorum's log, which has one partition.
 const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -19,14 +19,14 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 const CONTROLLER_LISTENER: &str = "CONTROLLER";
 
 pub(crate) async fn describe_quorum<M: Member>(
-    member: &M,
+    call: &Call<'_, M>,
     request: DescribeQuorumRequest,
 ) -> DescribeQuorumResponse {
     if !asks_for_metadata(&request.topics) {
         return unknown(request);
     }
-    match member.controller().describe_quorum().await {
-        Ok(quorum) => described(&quorum, member.now_ms()),
+    match call.member.controller().describe_quorum().await {
+        Ok(quorum) => described(&quorum, call.member.now_ms()),
         Err(error) => DescribeQuorumResponse {
             error_code: error.code.code(),
             error_message: Some(error.message.into()),
@@ -135,12 +135,12 @@ fn uuid(bytes: &[u8]) -> Uuid {
 }
 
 pub(crate) async fn unregister_broker<M: Member>(
-    member: &M,
+    call: &Call<'_, M>,
     request: &UnregisterBrokerRequest,
 ) -> UnregisterBrokerResponse {
-    match member.controller().unregister_node(NodeId(request.broker_id)).await {
+    match call.member.controller().unregister_node(NodeId(request.broker_id)).await {
         Ok(index) => {
-            member.served(index).await;
+            call.member.served(index).await;
             UnregisterBrokerResponse { error_message: None, ..Default::default() }
         }
         Err(error) => UnregisterBrokerResponse {

@@ -18,17 +18,17 @@ use thalweg_metadata_core::{Image, OngoingReassignment, Reassign};
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, LogIndex, NodeId, PartitionIndex};
 
-use crate::Member;
 use crate::metadata::node_numbers;
+use crate::{Call, Member};
 
 /// Moves of one call to the controller.
 const MOVES_PER_CALL: usize = 5_000;
 
 pub(crate) async fn alter<M: Member>(
-    member: &M,
+    call: &Call<'_, M>,
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
-    let image = member.image();
+    let image = call.member.image();
     let keeps_factor = !request.allow_replication_factor_change;
     let mut steps = Vec::new();
     let mut refused = Vec::new();
@@ -49,9 +49,9 @@ pub(crate) async fn alter<M: Member>(
             refused.push(refusal);
         }
     }
-    let mut results = match in_calls(&steps, |some| member.controller().reassign(some)).await {
+    let mut results = match in_calls(&steps, |some| call.member.controller().reassign(some)).await {
         Ok(answer) => {
-            member.served(answer.index).await;
+            call.member.served(answer.index).await;
             answer.items.into_iter()
         }
         Err(error) => {

@@ -161,7 +161,7 @@ mod tests {
         image: &Image,
         request: DescribeTopicPartitionsRequest,
     ) -> DescribeTopicPartitionsResponse {
-        describe_topic_partitions(&View::direct(image, NodeId(1)), request)
+        describe_topic_partitions(&View::direct(image, "kafka", NodeId(1)), request)
     }
 
     /// Follows the cursors to the end: per page, the topics and the first and last partition of each (-1: none).

@@ -19,7 +19,7 @@ use thalweg_metadata_core::config::describe_new_topic;
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, NodeId, PartitionIndex, TopicId};
 
-use crate::Member;
+use crate::{Call, Member};
 use thalweg_controller_client::{Created, NewPartitions, NewTopic, TopicSelector};
 
 /// First version of DeleteTopics that may name topics by id.
@@ -29,7 +29,7 @@ const DELETE_BY_ID_SINCE: i16 = 6;
 type Configs = Vec<(String, Option<String>)>;
 
 pub(crate) async fn create_topics<M: Member>(
-    member: &M,
+    call: &Call<'_, M>,
     request: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
     let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
@@ -45,9 +45,10 @@ pub(crate) async fn create_topics<M: Member>(
     }
     let asked = topics.len();
     let configs: Vec<_> = topics.iter().map(|topic| topic.configs.clone()).collect();
-    let results = match member.controller().create_topics(topics, request.validate_only).await {
+    let results = match call.member.controller().create_topics(topics, request.validate_only).await
+    {
         Ok(answer) => {
-            member.served(answer.index).await;
+            call.member.served(answer.index).await;
             answer.items
         }
         Err(error) => vec![Err(error); asked],
@@ -56,17 +57,17 @@ pub(crate) async fn create_topics<M: Member>(
         results.into_iter().zip(configs).map(|(result, configs)| Ok((result?, configs)));
     let topics = names.into_iter().zip(refused).filter_map(|(name, refused)| {
         let result = refused.map_or_else(|| results.next(), |error| Some(Err(error)))?;
-        let result = unless_unhosted(member, &name, result);
-        Some(creatable_result(member, name, result))
+        let result = unless_unhosted(call, &name, result);
+        Some(creatable_result(call, name, result))
     });
     CreateTopicsResponse { topics: topics.collect(), ..Default::default() }
 }
 
 pub(crate) async fn delete_topics<M: Member>(
-    member: &M,
-    version: i16,
+    call: &Call<'_, M>,
     request: DeleteTopicsRequest,
 ) -> DeleteTopicsResponse {
+    let version = call.context.api_version;
     let wanted: Vec<DeleteTopicState> = match version {
         DELETE_BY_ID_SINCE.. => request.topics,
         _ => {
@@ -85,9 +86,9 @@ pub(crate) async fn delete_topics<M: Member>(
         }
     }
     let asked = selectors.len();
-    let results = match member.controller().delete_topics(selectors).await {
+    let results = match call.member.controller().delete_topics(selectors).await {
         Ok(answer) => {
-            member.served(answer.index).await;
+            call.member.served(answer.index).await;
             answer.items
         }
         Err(error) => vec![Err(error); asked],
@@ -113,7 +114,7 @@ pub(crate) async fn delete_topics<M: Member>(
 }
 
 pub(crate) async fn create_partitions<M: Member>(
-    member: &M,
+    call: &Call<'_, M>,
     request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
     let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
@@ -128,17 +129,18 @@ pub(crate) async fn create_partitions<M: Member>(
             }),
         })
         .collect();
-    let results = match member.controller().create_partitions(topics, request.validate_only).await {
-        Ok(answer) => {
-            member.served(answer.index).await;
-            answer.items
-        }
-        Err(error) => names.iter().map(|_| Err(error.clone())).collect(),
-    };
+    let results =
+        match call.member.controller().create_partitions(topics, request.validate_only).await {
+            Ok(answer) => {
+                call.member.served(answer.index).await;
+                answer.items
+            }
+            Err(error) => names.iter().map(|_| Err(error.clone())).collect(),
+        };
     let results = names
         .into_iter()
         .zip(results)
-        .map(|(name, result)| match unless_unhosted(member, &name, result) {
+        .map(|(name, result)| match unless_unhosted(call, &name, result) {
             Ok(()) => CreatePartitionsTopicResult { name, ..Default::default() },
             Err(error) => CreatePartitionsTopicResult {
                 name,
@@ -151,11 +153,11 @@ pub(crate) async fn create_partitions<M: Member>(
 }
 
 fn unless_unhosted<T>(
-    member: &impl Member,
+    call: &Call<'_, impl Member>,
     topic: &str,
     result: Result<T, Error>,
 ) -> Result<T, Error> {
-    result.and_then(|done| member.hosting_failure(topic).map_or(Ok(done), Err))
+    result.and_then(|done| call.member.hosting_failure(topic).map_or(Ok(done), Err))
 }
 
 /// By name or by id. With both, they may be of two topics: one that is gone, and one that was made in its place.
@@ -201,7 +203,7 @@ fn nodes(ids: &[i32]) -> Vec<NodeId> {
 }
 
 fn creatable_result<M: Member>(
-    member: &M,
+    call: &Call<'_, M>,
     name: KafkaString,
     result: Result<(Created, Configs), Error>,
 ) -> CreatableTopicResult {
@@ -211,7 +213,7 @@ fn creatable_result<M: Member>(
             topic_id: created.topic_id.0,
             num_partitions: created.partition_count,
             replication_factor: created.replication_factor,
-            configs: Some(effective_configs(member, &created, &configs)),
+            configs: Some(effective_configs(call, &created, &configs)),
             error_message: None,
             ..Default::default()
         },
@@ -227,14 +229,14 @@ fn creatable_result<M: Member>(
 
 /// The configs that the new topic has, or would have if it was only validated (KIP-525).
 fn effective_configs<M: Member>(
-    member: &M,
+    call: &Call<'_, M>,
     created: &Created,
     configs: &Configs,
 ) -> Vec<CreatableTopicConfigs> {
     let replica_count = usize::try_from(created.replication_factor).unwrap_or(0);
-    let image = member.image();
-    let me = Some(member.view(&image).me());
-    describe_new_topic(&image, created.topic_id, configs, replica_count, me, member.settings())
+    let image = call.member.image();
+    let me = Some(call.view(&image).me());
+    describe_new_topic(&image, created.topic_id, configs, replica_count, me, call.member.settings())
         .into_iter()
         .map(|entry| CreatableTopicConfigs {
             name: entry.name.into(),

@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use thalweg_metadata_core::{Endpoint, Image, Node, NodeRole, Partition};
+use thalweg_metadata_core::{Image, Node, NodeRole, Partition};
 use thalweg_types::{NodeId, PartitionIndex, TopicId, TopicIdPartition};
 
 /// A node as a client is told of it.
@@ -23,6 +23,8 @@ pub struct Listed<'a> {
 #[derive(Debug)]
 pub struct View<'a> {
     image: &'a Image,
+    /// Nodes are shown with their endpoint of this name.
+    listener: &'a str,
     /// The node that answers.
     me: NodeId,
     /// In order of id, the fenced ones included.
@@ -32,10 +34,10 @@ pub struct View<'a> {
 
 impl<'a> View<'a> {
     /// Brokers and coordinators, as they are; `me` is one of them.
-    pub fn direct(image: &'a Image, me: NodeId) -> Self {
+    pub fn direct(image: &'a Image, listener: &'a str, me: NodeId) -> Self {
         let listed = |role| {
             let nodes = image.nodes().filter(move |node| node.role == role);
-            nodes.filter_map(|node| Listed::of(node))
+            nodes.filter_map(move |node| Listed::of(node, listener))
         };
         let mut nodes: Vec<_> = listed(NodeRole::Broker).collect();
         // Where a broker and a coordinator are one process behind one listener, clients are shown one node: some of them tell nodes apart by
@@ -47,16 +49,16 @@ impl<'a> View<'a> {
         let apart = apart.collect::<Vec<_>>();
         nodes.extend(apart);
         nodes.sort_by_key(|node| node.id);
-        Self { image, me, nodes, is_gateways: false }
+        Self { image, listener, me, nodes, is_gateways: false }
     }
 
     /// Gateways only. The one that answers is among them even if the others do not know it yet. Those behind one address are shown as one
     /// node, the first of them: it does not matter which of them a client reaches.
-    pub fn through_gateways(image: &'a Image, me: Listed<'a>) -> Self {
+    pub fn through_gateways(image: &'a Image, listener: &'a str, me: Listed<'a>) -> Self {
         let others = image
             .nodes()
             .filter(|node| node.role == NodeRole::Gateway && node.id != me.id)
-            .filter_map(|node| Listed::of(node));
+            .filter_map(move |node| Listed::of(node, listener));
         let mut all: Vec<_> = others.chain([me.clone()]).collect();
         all.sort_by_key(|node| node.id);
         let mut nodes: Vec<Listed<'a>> = Vec::with_capacity(all.len());
@@ -67,7 +69,7 @@ impl<'a> View<'a> {
         }
         let shown = nodes.iter().find(|node| !node.fenced && node.is_at_address_of(&me));
         let me = shown.map_or(me.id, |node| node.id);
-        Self { image, me, nodes, is_gateways: true }
+        Self { image, listener, me, nodes, is_gateways: true }
     }
 
     pub fn image(&self) -> &'a Image {
@@ -129,7 +131,7 @@ impl<'a> View<'a> {
     pub fn coordinator(&self, id: TopicIdPartition) -> Option<&Listed<'a>> {
         let node = self.image.coordinator_node(id)?;
         if !self.is_gateways {
-            let own = Listed::of(node)?;
+            let own = Listed::of(node, self.listener)?;
             return self.live_nodes().find(|shown| shown.is_at_address_of(&own));
         }
         let (high, low) = halves(id.topic_id);
@@ -159,9 +161,9 @@ impl<'a> Listed<'a> {
         (&self.host, self.port) == (&other.host, other.port)
     }
 
-    /// None if the node does not speak Kafka.
-    fn of(node: &'a Node) -> Option<Self> {
-        let endpoint = node.endpoint(Endpoint::KAFKA)?;
+    /// `None` if the node has no such listener.
+    fn of(node: &'a Node, listener: &str) -> Option<Self> {
+        let endpoint = node.endpoint(listener)?;
         Some(Self {
             id: node.id,
             host: Cow::Borrowed(&endpoint.host),
@@ -189,14 +191,14 @@ fn mix(value: u64) -> u64 {
 mod tests {
     use std::collections::BTreeMap;
 
-    use thalweg_metadata_core::Registration;
+    use thalweg_metadata_core::{Endpoint, Registration};
 
     use super::*;
     use crate::sample::{self, gateway};
 
     fn leaders(image: &Image, me: i32) -> BTreeMap<PartitionIndex, NodeId> {
         let me = Listed { id: NodeId(me), host: "me".into(), port: 1, rack: None, fenced: false };
-        let view = View::through_gateways(image, me);
+        let view = View::through_gateways(image, "kafka", me);
         let topic = image.topic("many").unwrap();
         let leader = |(index, partition): (&PartitionIndex, &Partition)| {
             (*index, view.leader(topic.id, *index, partition).unwrap())
@@ -205,12 +207,26 @@ mod tests {
     }
 
     #[test]
+    fn nodes_are_shown_with_their_endpoint_of_the_listener_that_was_asked() {
+        let mut both = sample::coordinator(7, false);
+        both.endpoints.push(Endpoint { listener: "outside".into(), host: "far".into(), port: 1 });
+        let image = sample::coordinated(1, &[both]);
+        let topic_id = image.topic("__consumer_offsets").unwrap().id;
+        let partition = TopicIdPartition { topic_id, partition: PartitionIndex(0) };
+        for (listener, hosts) in [("kafka", &["host-1", "host-7"][..]), ("outside", &["far"])] {
+            let view = View::direct(&image, listener, NodeId(7));
+            assert_eq!(view.nodes().map(|node| &*node.host).collect::<Vec<_>>(), hosts);
+            assert_eq!(view.coordinator(partition), view.nodes().last());
+        }
+    }
+
+    #[test]
     fn inside_everybody_is_shown_as_it_is_but_gateways() {
         let image = sample::with_nodes(&[("many", 2)], &[gateway(7, false)]);
-        let view = View::direct(&image, NodeId(1));
+        let view = View::direct(&image, "kafka", NodeId(1));
         assert_eq!(view.nodes().map(|node| node.id).collect::<Vec<_>>(), [NodeId(1)]);
         assert_eq!(view.controller_id(), NodeId(1));
-        assert_eq!(View::direct(&image, NodeId(9)).controller_id(), NodeId::NONE);
+        assert_eq!(View::direct(&image, "kafka", NodeId(9)).controller_id(), NodeId::NONE);
     }
 
     #[test]
@@ -218,7 +234,7 @@ mod tests {
         let mut beside = sample::coordinator(7, false);
         beside.endpoints[0].host = "host-1".to_owned();
         let image = sample::coordinated(1, &[beside]);
-        let view = View::direct(&image, NodeId(1));
+        let view = View::direct(&image, "kafka", NodeId(1));
         assert_eq!(view.nodes().map(|node| node.id).collect::<Vec<_>>(), [NodeId(1)]);
         let topic_id = image.topic("__consumer_offsets").unwrap().id;
         let partition = TopicIdPartition { topic_id, partition: PartitionIndex(0) };
@@ -231,7 +247,7 @@ mod tests {
         later.endpoints[0].host = "host-2".to_owned();
         let gone = Registration { role: NodeRole::Broker, ..gateway(2, true) };
         let image = sample::coordinated(1, &[gone, later]);
-        let view = View::direct(&image, NodeId(1));
+        let view = View::direct(&image, "kafka", NodeId(1));
         assert_eq!(
             view.live_nodes().map(|node| node.id).collect::<Vec<_>>(),
             [NodeId(1), NodeId(7)]
@@ -282,7 +298,7 @@ mod tests {
             fenced: false,
         };
         for id in [7, 9] {
-            let view = View::through_gateways(&image, beside(id));
+            let view = View::through_gateways(&image, "kafka", beside(id));
             assert_eq!(
                 view.nodes().map(|node| node.id).collect::<Vec<_>>(),
                 [NodeId(7), NodeId(8)]
@@ -297,7 +313,7 @@ mod tests {
         let me = Listed { id: NodeId(7), host: "me".into(), port: 1, rack: None, fenced: false };
         let topic = image.topic("many").unwrap();
         let partition = Partition { leader: None, ..topic.partitions[&PartitionIndex(0)].clone() };
-        let view = View::through_gateways(&image, me);
+        let view = View::through_gateways(&image, "kafka", me);
         assert_eq!(view.leader(topic.id, PartitionIndex(0), &partition), None);
     }
 }

@@ -7,6 +7,7 @@ use std::task::Poll;
 use std::time::Instant;
 
 use futures_util::future::{join_all, maybe_done};
+use thalweg_types::Caller;
 
 use crate::api::ApiTable;
 use crate::codec::KafkaString;
@@ -22,6 +23,8 @@ pub struct RequestContext {
     pub client_id: Option<KafkaString>,
     /// The client's program, once it has said so in a valid way (KIP-511).
     pub client_software: Option<ClientSoftware>,
+    /// The client's identity and the name of this listener.
+    pub caller: Arc<Caller>,
     pub peer: SocketAddr,
     /// The address of this listener that the client has reached.
     pub listener: SocketAddr,

@@ -49,6 +49,8 @@ const HANDOVER_MAX: usize = 64;
 /// Where to listen, and how much any client may take.
 #[derive(Debug, Clone)]
 pub struct ListenerOptions {
+    /// The name under which nodes register this listener. Clients are shown the endpoints of that name.
+    pub name: String,
     /// Port 0 lets the system choose one: see [`ListenerHandle::local_addr`].
     pub address: SocketAddr,
     /// Threads, each with its own event loop; at least one. About as many as there are cores.
@@ -79,6 +81,7 @@ pub struct ListenerOptions {
 impl ListenerOptions {
     pub fn new(address: SocketAddr) -> Self {
         Self {
+            name: "kafka".to_owned(),
             address,
             runtimes: std::thread::available_parallelism().map_or(1, usize::from),
             // Kafka's socket.request.max.bytes.

@@ -27,8 +27,8 @@ use tonic::transport::Channel;
 
 use self::connections::Connections;
 use crate::brokers::internal_endpoint;
-use crate::errors;
 use crate::port::{ClientRef, CoordinatorPort};
+use crate::{errors, wire};
 
 /// Holds the groups.
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
@@ -223,9 +223,8 @@ fn encode(client: &ClientRef, request: Request, version: i16) -> Result<proto::C
     Ok(proto::CallRequest {
         api_key,
         api_version: version.into(),
-        client_id: client.id.to_string(),
-        client_host: client.host.to_string(),
         body: writer.finish().to_bytes(),
+        ..wire::client::encode(client)
     })
 }
 
@@ -276,15 +275,18 @@ fn is_elsewhere(response: &Response) -> bool {
 #[cfg(test)]
 mod tests {
     use thalweg_kafka::messages::{HeartbeatRequest, HeartbeatResponse};
+    use thalweg_types::Caller;
 
     use super::*;
 
     #[test]
     fn calls_and_answers_pass_unchanged() {
-        let client = ClientRef { id: "c".into(), host: "/127.0.0.1".into() };
+        let client =
+            ClientRef { id: "c".into(), host: "/127.0.0.1".into(), caller: Caller::local().into() };
         let request = HeartbeatRequest { group_id: "g".into(), ..Default::default() };
         let wire = encode(&client, request.clone().into(), 4).unwrap();
         assert_eq!((wire.api_key, wire.api_version), (12, 4));
+        assert_eq!(wire::client::decode(&wire), Ok(client));
         let mut reader = Reader::new(BytesMut::from(wire.body));
         let read = Request::decode(ApiKey::Heartbeat, 4, &mut reader).unwrap();
         assert_eq!(read, Request::from(request));

@@ -3,6 +3,8 @@
 //! The caller has validated the arguments: topic names are valid, numbers are not negative, a batch is one whole batch by its header.
 //! The broker checks the rest (topic, checksum, offset range) and returns an [`Error`] with Kafka's code and the outcome.
 
+use std::sync::Arc;
+
 use futures_util::future::BoxFuture;
 
 use thalweg_kafka::{KafkaString, Request, Response};
@@ -10,7 +12,7 @@ use thalweg_metadata_core::ConfigTarget;
 use thalweg_metadata_core::config::Entry;
 use thalweg_rpc::Error;
 use thalweg_types::{
-    ErrorCode, IsolationLevel, LogIndex, NodeId, PartitionIndex, ProducerEpoch, ProducerId,
+    Caller, ErrorCode, IsolationLevel, LogIndex, NodeId, PartitionIndex, ProducerEpoch, ProducerId,
     TopicName,
 };
 
@@ -94,12 +96,14 @@ pub trait CoordinatorPort: Send + Sync + 'static {
     ) -> BoxFuture<'_, Vec<(NodeId, Result<Response, Error>)>>;
 }
 
-/// On whose behalf a coordinator is asked: what it shows of the member.
+/// The client on whose behalf a coordinator is called. A group shows `id` and `host` for its members.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientRef {
     pub id: KafkaString,
     /// Its address, as text.
     pub host: KafkaString,
+    /// The identity and the listener of its connection.
+    pub caller: Arc<Caller>,
 }
 
 /// A cluster without coordinators: there are no groups, and none can be made.

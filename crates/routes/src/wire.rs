@@ -1,7 +1,8 @@
 //! Calls and answers as protobuf messages between nodes, in both directions.
 //!
-//! Decoding trusts nothing: an invalid value is an error. The public functions are the broker's side.
+//! Decoding trusts nothing: an invalid value is an error. The public functions are the serving side.
 
+pub mod client;
 pub mod fetch;
 pub mod offsets;
 

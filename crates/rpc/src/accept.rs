@@ -6,7 +6,7 @@
 use std::any::Any;
 use std::collections::HashMap;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use futures_util::{Stream, StreamExt as _};
 use parking_lot::Mutex;
+use thalweg_types::Caller;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 use tokio::time::Sleep;
@@ -28,6 +29,7 @@ const FIRST_BYTE_TIME_MAX: Duration = Duration::from_secs(10);
 /// What the connections of one server share.
 #[derive(Debug, Clone)]
 pub(crate) struct Gate {
+    listener: String,
     total_max: usize,
     per_ip_max: usize,
     open: Arc<Mutex<Open>>,
@@ -53,9 +55,14 @@ struct Place {
 impl Gate {
     /// At most so many connections, in total and from one address. Further ones are closed at once: who waited for a place behind others that
     /// do nothing would wait for ever.
-    pub(crate) fn new(total_max: usize, per_ip_max: usize, closing: watch::Receiver<bool>) -> Self {
+    pub(crate) fn new(
+        listener: String,
+        total_max: usize,
+        per_ip_max: usize,
+        closing: watch::Receiver<bool>,
+    ) -> Self {
         let (total_max, per_ip_max) = (total_max.max(1), per_ip_max.max(1));
-        Self { total_max, per_ip_max, open: Arc::default(), closing }
+        Self { listener, total_max, per_ip_max, open: Arc::default(), closing }
     }
 
     /// The connections of `incoming` that are let in.
@@ -71,10 +78,19 @@ impl Gate {
             loop {
                 match incoming.next().await? {
                     Ok(io) => {
+                        let peer = peer_of(&io);
+                        // An IPv4 address counts the same when it is mapped to IPv6.
+                        let ip = peer.map(|peer| peer.ip().to_canonical());
                         // Dropped without a place, and so closed.
-                        let Some(place) = gate.place(ip_of(&io)) else { continue };
-                        let connection =
-                            Connection::new(io, place, gate.closing.clone(), FIRST_BYTE_TIME_MAX);
+                        let Some(place) = gate.place(ip) else { continue };
+                        let caller = Caller::anonymous(&gate.listener, peer);
+                        let connection = Connection::new(
+                            io,
+                            caller,
+                            place,
+                            gate.closing.clone(),
+                            FIRST_BYTE_TIME_MAX,
+                        );
                         return Some((Ok(connection), (gate, incoming)));
                     }
                     Err(error) => {
@@ -104,11 +120,10 @@ impl Gate {
 }
 
 /// `None`: it does not come over the network.
-fn ip_of<IO: Connected>(io: &IO) -> Option<IpAddr> {
+fn peer_of<IO: Connected>(io: &IO) -> Option<SocketAddr> {
     let info = io.connect_info();
     let info = (&info as &dyn Any).downcast_ref::<TcpConnectInfo>()?;
-    // The same machine, whichever way it is written.
-    info.remote_addr().map(|address| address.ip().to_canonical())
+    info.remote_addr()
 }
 
 impl Drop for Place {
@@ -128,6 +143,7 @@ impl Drop for Place {
 /// One admitted connection.
 pub(crate) struct Connection<IO> {
     io: IO,
+    caller: Arc<Caller>,
     closing: Pin<Box<dyn Future<Output = ()> + Send>>,
     /// Until when something must have come; `None` once it has.
     first_byte_due: Option<Pin<Box<Sleep>>>,
@@ -138,6 +154,7 @@ impl<IO> Connection<IO> {
     /// Something must have come of it within `first_byte_time_max`.
     fn new(
         io: IO,
+        caller: Caller,
         place: Place,
         mut closing: watch::Receiver<bool>,
         first_byte_time_max: Duration,
@@ -147,7 +164,7 @@ impl<IO> Connection<IO> {
             let _ = closing.wait_for(|closing| *closing).await;
         });
         let first_byte_due = Some(Box::pin(tokio::time::sleep(first_byte_time_max)));
-        Self { io, closing, first_byte_due, _place: place }
+        Self { io, caller: Arc::new(caller), closing, first_byte_due, _place: place }
     }
 }
 
@@ -204,11 +221,12 @@ impl<IO: AsyncWrite + Unpin> AsyncWrite for Connection<IO> {
     }
 }
 
-impl<IO: Connected> Connected for Connection<IO> {
-    type ConnectInfo = IO::ConnectInfo;
+/// The gRPC library puts the caller into the extensions of every request of the connection.
+impl<IO> Connected for Connection<IO> {
+    type ConnectInfo = Arc<Caller>;
 
-    fn connect_info(&self) -> IO::ConnectInfo {
-        self.io.connect_info()
+    fn connect_info(&self) -> Arc<Caller> {
+        Arc::clone(&self.caller)
     }
 }
 
@@ -217,7 +235,7 @@ mod tests {
     use super::*;
 
     fn gate(total_max: usize, per_ip_max: usize) -> Gate {
-        Gate::new(total_max, per_ip_max, watch::channel(false).1)
+        Gate::new("test".to_owned(), total_max, per_ip_max, watch::channel(false).1)
     }
 
     #[test]
@@ -244,14 +262,24 @@ mod tests {
         let time_max = Duration::from_millis(50);
         let (silent, _other) = tokio::io::duplex(16);
         let closing = watch::channel(false);
-        let mut silent =
-            Connection::new(silent, gate.place(None).unwrap(), closing.1.clone(), time_max);
+        let mut silent = Connection::new(
+            silent,
+            Caller::local(),
+            gate.place(None).unwrap(),
+            closing.1.clone(),
+            time_max,
+        );
         let error = silent.read_u8().await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
         drop(silent);
         let (spoken, mut other) = tokio::io::duplex(16);
-        let mut spoken =
-            Connection::new(spoken, gate.place(None).unwrap(), closing.1.clone(), time_max);
+        let mut spoken = Connection::new(
+            spoken,
+            Caller::local(),
+            gate.place(None).unwrap(),
+            closing.1.clone(),
+            time_max,
+        );
         tokio::io::AsyncWriteExt::write_all(&mut other, b"x").await.unwrap();
         assert_eq!(spoken.read_u8().await.unwrap(), b'x');
         let more = spoken.read_u8();

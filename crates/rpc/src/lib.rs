@@ -9,12 +9,14 @@
 //! * [`slices`]: answers whose payload is not copied on its way;
 //! * [`Error`]: what went wrong by Kafka's code, whether it may have been applied, and where to go instead; both ways to and from a
 //!   [`tonic::Status`];
+//! * [`CallContext`]: who calls, through which listener;
 //! * [`Deadline`]: when the caller stops waiting, for services that wait themselves.
 //!
 //! It knows no service, no storage and no consensus.
 
 mod accept;
 mod channel;
+mod context;
 mod deadline;
 mod error;
 mod leader;
@@ -27,6 +29,7 @@ pub mod slices;
 pub mod stack;
 
 pub use channel::{InvalidEndpoint, channel, channel_in_memory};
+pub use context::{CallContext, context_of};
 pub use deadline::{Deadline, deadline_of};
 pub use error::{Error, LeaderHint};
 pub use leader::{InvalidEndpoints, LeaderChannel, LeaderOptions};

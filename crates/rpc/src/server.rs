@@ -25,6 +25,8 @@ use crate::stack::{self, StackOptions};
 /// What a server allows.
 #[derive(Debug, Clone)]
 pub struct ServerOptions {
+    /// The listener's name in every [`CallContext`](crate::CallContext). The default is that of the listener between nodes.
+    pub name: String,
     /// Connections open at a time; further ones are closed at once.
     pub connections_max: usize,
     /// The same for one IP address.
@@ -58,6 +60,7 @@ pub struct ServerHandle {
 impl Default for ServerOptions {
     fn default() -> Self {
         Self {
+            name: "internal".to_owned(),
             connections_max: 10_000,
             connections_per_ip_max: usize::MAX,
             calls_max: 8_192,
@@ -125,7 +128,7 @@ impl Server {
         let (stop, mut stopped) = watch::channel(false);
         let (close, closing) = watch::channel(false);
         let ServerOptions { connections_max, connections_per_ip_max, .. } = self.options;
-        let gate = Gate::new(connections_max, connections_per_ip_max, closing);
+        let gate = Gate::new(self.options.name, connections_max, connections_per_ip_max, closing);
         let incoming = gate.admit(incoming);
         let task = tokio::spawn(async move {
             let signal = async move {

@@ -6,6 +6,7 @@
 //! Rules that hold for every type: positions are exclusive ends or next positions unless the name says `last`; the wire value
 //! `-1` ("none" in the Kafka protocol) is a named constant, never a bare literal; conversions to raw integers are explicit.
 
+mod caller;
 mod epoch;
 mod error_code;
 mod group;
@@ -17,6 +18,7 @@ mod time;
 mod topic;
 mod uuid;
 
+pub use caller::{Caller, Identity};
 pub use epoch::{
     AssignmentEpoch, BrokerEpoch, ControllerEpoch, CoordinatorEpoch, GenerationId, GroupEpoch,
     LeaderEpoch, MemberEpoch, PartitionEpoch,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use thalweg_env::Random;
+use thalweg_kafka::RequestContext;
 use thalweg_kafka::fetch::{
     BYTES_MAX, Bounds, Call, Hurry, NEW_SESSION, NO_SESSION, Session, Topic, WITHOUT_SESSION,
     Wanted,
@@ -34,10 +35,10 @@ pub(super) fn new_sessions(slots_max: usize, random: Arc<dyn Random>) -> Session
 pub(super) async fn fetch(
     broker: &Broker,
     readers: &Readers,
-    version: i16,
+    context: &RequestContext,
     request: FetchRequest,
-    hurry: Hurry,
 ) -> FetchResponse {
+    let version = context.api_version;
     if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
         // Followers do not replicate over this listener; a client that poses as one must not move anything.
         return refuse_all(ErrorCode::ClusterAuthorizationFailed);
@@ -46,10 +47,10 @@ pub(super) async fn fetch(
         return refuse_all(ErrorCode::InvalidRequest);
     };
     let replicas = replicas(broker, version, &request);
-    let reading = Reading { isolation, replicas, hurry };
+    let reading = Reading { isolation, replicas };
     match request.session_epoch {
-        NEW_SESSION | WITHOUT_SESSION => full(broker, readers, version, request, reading).await,
-        _ => incremental(broker, readers, version, request, reading).await,
+        NEW_SESSION | WITHOUT_SESSION => full(broker, readers, context, request, reading).await,
+        _ => incremental(broker, readers, context, request, reading).await,
     }
 }
 
@@ -57,7 +58,6 @@ pub(super) async fn fetch(
 struct Reading {
     isolation: IsolationLevel,
     replicas: Replicas,
-    hurry: Hurry,
 }
 
 /// Who may answer (KIP-392): a client of such a version turns to the leader when a follower refuses it.
@@ -72,10 +72,11 @@ fn replicas(broker: &Broker, version: i16, request: &FetchRequest) -> Replicas {
 async fn full(
     broker: &Broker,
     readers: &Readers,
-    version: i16,
+    context: &RequestContext,
     request: FetchRequest,
     reading: Reading,
 ) -> FetchResponse {
+    let version = context.api_version;
     if request.session_id != NO_SESSION {
         readers.sessions.close(request.session_id);
     }
@@ -86,12 +87,12 @@ async fn full(
     session.call_mut().replicas = reading.replicas;
     drop(request);
     resolve(broker, &mut session);
-    let fetched = read(broker, readers, session.call_mut(), &reading.hurry).await;
+    let fetched = read(broker, readers, session.call_mut(), &context.hurry).await;
     let told = fetched.into_iter().map(|one| partition_data(broker.node_id(), one, version));
     let responses = session.answer(told, true);
     let session_id =
         if is_new { readers.sessions.keep(session, by_id, Instant::now()) } else { NO_SESSION };
-    let node_endpoints = hints::fetch_endpoints(broker, &responses);
+    let node_endpoints = hints::fetch_endpoints(broker, &context.caller.listener, &responses);
     FetchResponse { session_id, responses, node_endpoints, ..Default::default() }
 }
 
@@ -99,10 +100,11 @@ async fn full(
 async fn incremental(
     broker: &Broker,
     readers: &Readers,
-    version: i16,
+    context: &RequestContext,
     request: FetchRequest,
     reading: Reading,
 ) -> FetchResponse {
+    let version = context.api_version;
     let by_id = version >= TOPIC_IDS_SINCE;
     let lent =
         readers.sessions.lend(request.session_id, request.session_epoch, by_id, Instant::now());
@@ -120,10 +122,10 @@ async fn incremental(
         return FetchResponse::default();
     }
     resolve(broker, session);
-    let fetched = read(broker, readers, session.call_mut(), &reading.hurry).await;
+    let fetched = read(broker, readers, session.call_mut(), &context.hurry).await;
     let told = fetched.into_iter().map(|one| partition_data(broker.node_id(), one, version));
     let responses = session.answer(told, false);
-    let node_endpoints = hints::fetch_endpoints(broker, &responses);
+    let node_endpoints = hints::fetch_endpoints(broker, &context.caller.listener, &responses);
     FetchResponse { session_id: lent.id(), responses, node_endpoints, ..Default::default() }
 }
 

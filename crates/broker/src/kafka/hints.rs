@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use thalweg_kafka::KafkaString;
 use thalweg_kafka::messages::{fetch, produce};
-use thalweg_metadata_core::{Endpoint, Image};
+use thalweg_metadata_core::Image;
 use thalweg_types::{LeaderEpoch, NodeId};
 
 use crate::broker::Broker;
@@ -32,11 +32,12 @@ pub(super) fn of_unknown(error: &Unknown) -> Option<Leader> {
 /// Where the leaders are that the answers name; none, as good as always, costs nothing.
 pub(super) fn produce_endpoints(
     broker: &Broker,
+    listener: &str,
     responses: &[produce::TopicProduceResponse],
 ) -> Vec<produce::NodeEndpoint> {
     let partitions = responses.iter().flat_map(|topic| &topic.partition_responses);
     let named = partitions.map(|partition| partition.current_leader.leader_id);
-    endpoints(broker, named, |node_id, host, port, rack| produce::NodeEndpoint {
+    endpoints(broker, listener, named, |node_id, host, port, rack| produce::NodeEndpoint {
         node_id,
         host,
         port,
@@ -46,11 +47,12 @@ pub(super) fn produce_endpoints(
 
 pub(super) fn fetch_endpoints(
     broker: &Broker,
+    listener: &str,
     responses: &[fetch::FetchableTopicResponse],
 ) -> Vec<fetch::NodeEndpoint> {
     let partitions = responses.iter().flat_map(|topic| &topic.partitions);
     let named = partitions.map(|partition| partition.current_leader.leader_id);
-    endpoints(broker, named, |node_id, host, port, rack| fetch::NodeEndpoint {
+    endpoints(broker, listener, named, |node_id, host, port, rack| fetch::NodeEndpoint {
         node_id,
         host,
         port,
@@ -60,6 +62,7 @@ pub(super) fn fetch_endpoints(
 
 fn endpoints<N>(
     broker: &Broker,
+    listener: &str,
     named: impl Iterator<Item = i32>,
     make: impl Fn(i32, KafkaString, i32, Option<KafkaString>) -> N,
 ) -> Vec<N> {
@@ -70,7 +73,7 @@ fn endpoints<N>(
     let image: &Image = &broker.image();
     let endpoint = |id: NodeId| {
         let node = image.node(id)?;
-        let endpoint = node.endpoint(Endpoint::KAFKA)?;
+        let endpoint = node.endpoint(listener)?;
         let rack = node.rack.as_deref().map(KafkaString::from);
         Some(make(id.0, endpoint.host.as_str().into(), i32::from(endpoint.port), rack))
     };

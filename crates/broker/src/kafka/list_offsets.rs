@@ -1,5 +1,6 @@
 //! ListOffsets: an end of the log, or the first record at or after a time.
 
+use thalweg_kafka::RequestContext;
 use thalweg_kafka::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopicResponse};
 use thalweg_kafka::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use thalweg_routes::ListedOffset;
@@ -11,9 +12,10 @@ use crate::fetch::list_offset;
 
 pub(super) async fn list_offsets(
     broker: &Broker,
-    version: i16,
+    context: &RequestContext,
     request: ListOffsetsRequest,
 ) -> ListOffsetsResponse {
+    let version = context.api_version;
     let isolation = IsolationLevel::from_wire(request.isolation_level);
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {

@@ -17,8 +17,8 @@ impl Member for Broker {
         Self::image(self)
     }
 
-    fn view<'a>(&'a self, image: &'a Image) -> View<'a> {
-        View::direct(image, self.node_id())
+    fn view<'a>(&'a self, image: &'a Image, listener: &'a str) -> View<'a> {
+        View::direct(image, listener, self.node_id())
     }
 
     fn controller(&self) -> &ControllerClient {
@@ -42,7 +42,7 @@ impl Member for Broker {
         &self.options.static_configs
     }
 
-    async fn log_dirs(&self) -> Vec<(NodeId, String)> {
+    async fn log_dirs(&self, _listener: &str) -> Vec<(NodeId, String)> {
         vec![(self.node_id(), absolute(self.log_dir.path()))]
     }
 

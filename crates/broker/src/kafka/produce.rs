@@ -8,7 +8,7 @@ use thalweg_kafka::messages::ProduceResponse;
 use thalweg_kafka::messages::produce::{
     LeaderIdAndEpoch, PartitionProduceData, PartitionProduceResponse, TopicProduceResponse,
 };
-use thalweg_kafka::{KafkaString, Reply, Response, all_begun_at_once};
+use thalweg_kafka::{KafkaString, Reply, RequestContext, Response, all_begun_at_once};
 use thalweg_record::BatchHeader;
 use thalweg_storage::Appended;
 use thalweg_types::{Acks, CompressionType, ErrorCode, NodeId, PartitionIndex};
@@ -22,7 +22,12 @@ const ZSTD_SINCE: i16 = 7;
 /// First version that names topics by id (KIP-516).
 const TOPIC_IDS_SINCE: i16 = 13;
 
-pub(super) async fn produce(broker: &Broker, version: i16, request: ProduceRequest) -> Reply {
+pub(super) async fn produce(
+    broker: &Broker,
+    context: &RequestContext,
+    request: ProduceRequest,
+) -> Reply {
+    let version = context.api_version;
     let Some(acks) = Acks::from_wire(request.acks) else {
         return Reply::Response(Response::Produce(refuse_all(
             request,
@@ -61,7 +66,7 @@ pub(super) async fn produce(broker: &Broker, version: i16, request: ProduceReque
         partition_responses: answers.by_ref().take(count).collect(),
     });
     let responses: Vec<_> = responses.collect();
-    let node_endpoints = hints::produce_endpoints(broker, &responses);
+    let node_endpoints = hints::produce_endpoints(broker, &context.caller.listener, &responses);
     let response = ProduceResponse { responses, node_endpoints, ..Default::default() };
     Reply::Response(Response::Produce(response))
 }

@@ -12,7 +12,7 @@ use thalweg_kafka::{ApiKey, Backend as _, Reply, RequestContext, Response};
 use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_proto::internal::broker::v1::broker_client::BrokerClient;
 use thalweg_rpc::Error;
-use thalweg_types::{ErrorCode, Offset, Outcome};
+use thalweg_types::{Caller, ErrorCode, Offset, Outcome};
 
 use crate::produce;
 use crate::rig::{PATIENCE, Rig};
@@ -29,6 +29,7 @@ async fn delete(rig: &Rig, number: usize, to: i64, wait: Duration) -> Result<i64
         correlation_id: 1,
         client_id: None,
         client_software: None,
+        caller: Arc::new(Caller::anonymous("kafka", Some(nowhere))),
         peer: nowhere,
         listener: nowhere,
         connection: 1,

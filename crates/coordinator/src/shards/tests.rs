@@ -14,8 +14,8 @@ use thalweg_env::{SeededRandom, SystemClock};
 use thalweg_group_core as group_core;
 use thalweg_metadata_core::{Position, Record};
 use thalweg_metadata_feed::Change;
-use thalweg_routes::RoutedOptions;
-use thalweg_types::{BrokerEpoch, ClusterId, LeaderEpoch, LogIndex, Offset, Uuid};
+use thalweg_routes::{ClientRef, RoutedOptions};
+use thalweg_types::{BrokerEpoch, Caller, ClusterId, LeaderEpoch, LogIndex, Offset, Uuid};
 use tokio::time::sleep;
 
 use super::*;
@@ -186,7 +186,7 @@ async fn two_tenants_are_served_side_by_side_each_on_its_own_topic() {
         idle().await;
     };
     let ask_groups = async || {
-        let client = group_core::Client { id: "c".into(), host: "".into() };
+        let client = ClientRef { id: "c".into(), host: "".into(), caller: Caller::local().into() };
         let request = group_core::Request::DescribeGroups(vec!["a".into()]);
         groups.ask("a", Ask { client, fresh: Uuid::ZERO, request }).await.map(drop)
     };

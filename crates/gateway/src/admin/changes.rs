@@ -7,7 +7,7 @@ use bytes::Bytes;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
 use thalweg_routes::BrokerPort;
-use thalweg_rpc::{Deadline, Error};
+use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{LogIndex, TopicId, Uuid};
 
 use super::TOPICS_MAX;
@@ -29,14 +29,14 @@ const DEFAULT: i32 = -1;
 pub(super) async fn create_topics<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::CreateTopicsRequest,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::CreateTopicsResponse, Error> {
     words::some_but_at_most("topics", request.topics.len(), TOPICS_MAX)?;
     let topics = request.topics.into_iter().map(new_topic).collect::<Result<Vec<_>, _>>()?;
     let message = controller::CreateTopicsRequest { topics, validate_only: request.validate_only };
-    let call = on_behalf(message, deadline, CHANGE_TIME_MAX);
+    let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
     let mut answer = shared.controller.clone().create_topics(call).await?.into_inner();
-    shared.see(answer.index, deadline).await;
+    shared.see(answer.index, context.deadline).await;
     let ask_broker = async {
         for topic in answer.topics.iter_mut().filter(|topic| topic.error.is_none()) {
             let failure = shared.broker.hosting_failure(&topic.name, LogIndex(answer.index)).await;
@@ -44,7 +44,7 @@ pub(super) async fn create_topics<B: BrokerPort>(
         }
     };
     // The topics exist: a broker that is slow to make them must not turn that into a timeout.
-    let _ = tokio::time::timeout(deadline.remaining() / 2, ask_broker).await;
+    let _ = tokio::time::timeout(context.deadline.remaining() / 2, ask_broker).await;
     let topics = answer
         .topics
         .into_iter()
@@ -62,7 +62,7 @@ pub(super) async fn create_topics<B: BrokerPort>(
 pub(super) async fn delete_topics<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::DeleteTopicsRequest,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::DeleteTopicsResponse, Error> {
     use controller::topic_reference::Reference;
     let count = request.names.len() + request.topic_ids.len();
@@ -79,9 +79,9 @@ pub(super) async fn delete_topics<B: BrokerPort>(
         })
         .collect::<Result<Vec<_>, Error>>()?;
     let message = controller::DeleteTopicsRequest { topics };
-    let call = on_behalf(message, deadline, CHANGE_TIME_MAX);
+    let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
     let answer = shared.controller.clone().delete_topics(call).await?.into_inner();
-    shared.see(answer.index, deadline).await;
+    shared.see(answer.index, context.deadline).await;
     let topics = answer
         .topics
         .into_iter()
@@ -97,7 +97,7 @@ pub(super) async fn delete_topics<B: BrokerPort>(
 pub(super) async fn create_partitions<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::CreatePartitionsRequest,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::CreatePartitionsResponse, Error> {
     words::some_but_at_most("topics", request.topics.len(), TOPICS_MAX)?;
     let topics = request
@@ -114,9 +114,9 @@ pub(super) async fn create_partitions<B: BrokerPort>(
         .collect::<Result<Vec<_>, Error>>()?;
     let message =
         controller::CreatePartitionsRequest { topics, validate_only: request.validate_only };
-    let call = on_behalf(message, deadline, CHANGE_TIME_MAX);
+    let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
     let answer = shared.controller.clone().create_partitions(call).await?.into_inner();
-    shared.see(answer.index, deadline).await;
+    shared.see(answer.index, context.deadline).await;
     let topics = answer
         .topics
         .into_iter()
@@ -128,9 +128,9 @@ pub(super) async fn create_partitions<B: BrokerPort>(
 /// Who leads the quorum; `None` if that cannot be learnt now.
 pub(super) async fn active_controller<B: BrokerPort>(
     shared: &Shared<B>,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Option<u64> {
-    let call = on_behalf(controller::DescribeQuorumRequest {}, deadline, QUESTION_TIME_MAX);
+    let call = on_behalf(controller::DescribeQuorumRequest {}, context.deadline, QUESTION_TIME_MAX);
     match shared.controller.clone().describe_quorum(call).await {
         Ok(answer) => answer.into_inner().leader_id,
         Err(status) => {

@@ -7,7 +7,7 @@ use thalweg_metadata_core::Image;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
 use thalweg_routes::BrokerPort;
-use thalweg_rpc::{Deadline, Error};
+use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{PartitionIndex, Uuid};
 
 use super::changes::CHANGE_TIME_MAX;
@@ -30,9 +30,9 @@ const VOTER_TIME_MAX: Duration = Duration::from_secs(120);
 
 pub(super) async fn describe_quorum<B: BrokerPort>(
     shared: &Shared<B>,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::DescribeQuorumResponse, Error> {
-    let call = on_behalf(controller::DescribeQuorumRequest {}, deadline, CHANGE_TIME_MAX);
+    let call = on_behalf(controller::DescribeQuorumRequest {}, context.deadline, CHANGE_TIME_MAX);
     let quorum = shared.controller.clone().describe_quorum(call).await?.into_inner();
     let last_index = quorum.last_index;
     let member = |member: controller::QuorumMember| proto::QuorumMember {
@@ -57,14 +57,14 @@ pub(super) async fn describe_quorum<B: BrokerPort>(
 pub(super) async fn add_voter<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::AddVoterRequest,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::AddVoterResponse, Error> {
     let proto::AddVoterRequest { controller_id, endpoint } = request;
     if controller_id == 0 {
         return Err(Error::invalid_request("controller_id must be at least 1").not_applied());
     }
     let message = controller::AddVoterRequest { node_id: controller_id, endpoint };
-    let call = on_behalf(message, deadline, VOTER_TIME_MAX);
+    let call = on_behalf(message, context.deadline, VOTER_TIME_MAX);
     shared.controller.clone().add_voter(call).await?;
     Ok(proto::AddVoterResponse {})
 }
@@ -72,10 +72,10 @@ pub(super) async fn add_voter<B: BrokerPort>(
 pub(super) async fn remove_voter<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::RemoveVoterRequest,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::RemoveVoterResponse, Error> {
     let message = controller::RemoveVoterRequest { node_id: request.controller_id };
-    let call = on_behalf(message, deadline, CHANGE_TIME_MAX);
+    let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
     shared.controller.clone().remove_voter(call).await?;
     Ok(proto::RemoveVoterResponse {})
 }
@@ -85,7 +85,7 @@ pub(super) async fn remove_voter<B: BrokerPort>(
 pub(super) async fn reassign<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::ReassignRequest,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::ReassignResponse, Error> {
     words::some_but_at_most("reassignments", request.reassignments.len(), PARTITIONS_MAX)?;
     let mut partitions = Vec::with_capacity(request.reassignments.len());
@@ -103,9 +103,9 @@ pub(super) async fn reassign<B: BrokerPort>(
         });
         partitions.push(partition);
     }
-    let call = on_behalf(controller::ReassignRequest { moves }, deadline, CHANGE_TIME_MAX);
+    let call = on_behalf(controller::ReassignRequest { moves }, context.deadline, CHANGE_TIME_MAX);
     let answer = shared.controller.clone().reassign(call).await?.into_inner();
-    shared.see(answer.index, deadline).await;
+    shared.see(answer.index, context.deadline).await;
     let result = |(partition, answer): (proto::TopicPartition, controller::ReassignedPartition)| {
         proto::PartitionResult { partition: Some(partition), error: answer.error }
     };
@@ -146,12 +146,12 @@ pub(super) fn list_reassignments(
 pub(super) async fn plan_reassignment<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::PlanReassignmentRequest,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::PlanReassignmentResponse, Error> {
     words::at_most("the number of leaving brokers", request.leaving.len(), BROKERS_MAX)?;
     let moves_max = words::at_most("moves_max", request.moves_max, MOVES_MAX)?;
     let message = controller::PlanMovesRequest { leaving: request.leaving, moves_max };
-    let call = on_behalf(message, deadline, CHANGE_TIME_MAX);
+    let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
     let answer = shared.controller.clone().plan_moves(call).await?.into_inner();
     let planned = |step: controller::Move| proto::Reassignment {
         partition: Some(proto::TopicPartition { topic: step.topic, partition: step.partition }),
@@ -172,7 +172,7 @@ pub(super) async fn plan_reassignment<B: BrokerPort>(
 pub(super) async fn elect_preferred_leaders<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::ElectPreferredLeadersRequest,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::ElectPreferredLeadersResponse, Error> {
     words::at_most("the number of partitions", request.partitions.len(), PARTITIONS_MAX)?;
     let all = request.partitions.is_empty();
@@ -184,9 +184,9 @@ pub(super) async fn elect_preferred_leaders<B: BrokerPort>(
     });
     let partitions = partitions.collect::<Result<_, _>>()?;
     let message = controller::ElectPreferredLeadersRequest { partitions, all };
-    let call = on_behalf(message, deadline, CHANGE_TIME_MAX);
+    let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
     let answer = shared.controller.clone().elect_preferred_leaders(call).await?.into_inner();
-    shared.see(answer.index, deadline).await;
+    shared.see(answer.index, context.deadline).await;
     let result = |elected: controller::ElectedLeader| proto::PartitionResult {
         partition: elected
             .partition
@@ -213,10 +213,10 @@ pub(super) fn named(
 pub(super) async fn shut_down_broker<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::ShutDownBrokerRequest,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::ShutDownBrokerResponse, Error> {
     let message = controller::RequestShutdownRequest { node_id: request.node_id };
-    let call = on_behalf(message, deadline, CHANGE_TIME_MAX);
+    let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
     let answer = shared.controller.clone().request_shutdown(call).await?.into_inner();
     Ok(proto::ShutDownBrokerResponse { broker_epoch: answer.broker_epoch })
 }
@@ -224,11 +224,11 @@ pub(super) async fn shut_down_broker<B: BrokerPort>(
 pub(super) async fn unregister_broker<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::UnregisterBrokerRequest,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::UnregisterBrokerResponse, Error> {
     let message = controller::UnregisterNodeRequest { node_id: request.node_id };
-    let call = on_behalf(message, deadline, CHANGE_TIME_MAX);
+    let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
     let answer = shared.controller.clone().unregister_node(call).await?.into_inner();
-    shared.see(answer.index, deadline).await;
+    shared.see(answer.index, context.deadline).await;
     Ok(proto::UnregisterBrokerResponse {})
 }

@@ -7,7 +7,7 @@ use thalweg_metadata_core::config::{Entry, Kind, Source, SourcedValue};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
 use thalweg_routes::BrokerPort;
-use thalweg_rpc::{Deadline, Error};
+use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{LogIndex, NodeId};
 
 use crate::shared::{Shared, on_behalf};
@@ -42,7 +42,7 @@ pub(super) async fn describe<B: BrokerPort>(
 pub(super) async fn alter<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::AlterConfigsRequest,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::AlterConfigsResponse, Error> {
     words::some_but_at_most("alterations", request.alterations.len(), ITEMS_MAX)?;
     let wanted: Vec<_> = request
@@ -53,7 +53,7 @@ pub(super) async fn alter<B: BrokerPort>(
     let asked: Vec<_> = wanted.iter().filter_map(|(_, one)| one.as_ref().ok()).cloned().collect();
     let mut answers = match asked.is_empty() {
         true => Vec::new(),
-        false => ask(shared, asked, request.validate_only, deadline).await?,
+        false => ask(shared, asked, request.validate_only, context).await?,
     }
     .into_iter();
     let resources = wanted
@@ -74,12 +74,12 @@ async fn ask<B: BrokerPort>(
     shared: &Shared<B>,
     resources: Vec<controller::ConfigAlteration>,
     validate_only: bool,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<Vec<controller::AlteredResource>, Error> {
     let message = controller::AlterConfigsRequest { resources, validate_only };
-    let call = on_behalf(message, deadline, CHANGE_TIME_MAX);
+    let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
     let answer = shared.controller.clone().alter_configs(call).await?.into_inner();
-    shared.see(answer.index, deadline).await;
+    shared.see(answer.index, context.deadline).await;
     shared.broker.served(LogIndex(answer.index)).await;
     Ok(answer.resources)
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::BrokerPort;
-use thalweg_rpc::{Deadline, Error};
+use thalweg_rpc::{CallContext, Error};
 
 use crate::groups::{
     describe as groups, diagnose as diagnosis, group_id, lag as lags, reset as resets,
@@ -34,7 +34,7 @@ const WATCH_MS_MAX: u32 = 60_000;
 pub(super) async fn list<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::ListGroupsRequest,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::ListGroupsResponse, Error> {
     let page_size = match words::at_most("page_size", request.page_size, PAGE_SIZE_MAX)? {
         0 => PAGE_SIZE_DEFAULT,
@@ -46,7 +46,7 @@ pub(super) async fn list<B: BrokerPort>(
     for r#type in &request.types {
         known::<proto::GroupType>("types", *r#type)?;
     }
-    let listed = groups::list(shared, deadline).await?;
+    let listed = groups::list(shared, context).await?;
     let passes = |filter: &[i32], value: i32| filter.is_empty() || filter.contains(&value);
     let mut rest = listed
         .groups
@@ -76,12 +76,12 @@ fn known<T: TryFrom<i32>>(field: &str, value: i32) -> Result<(), Error> {
 pub(super) async fn describe<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::DescribeGroupsRequest,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::DescribeGroupsResponse, Error> {
     words::some_but_at_most("group_ids", request.group_ids.len(), GROUPS_MAX)?;
     let answers = request.group_ids.into_iter().map(|id| async move {
         let described = match group_id(&id) {
-            Ok(group) => groups::describe(shared, group, deadline).await,
+            Ok(group) => groups::describe(shared, group, context).await,
             Err(error) => Err(error),
         };
         described.unwrap_or_else(|error| proto::GroupDescription {
@@ -98,13 +98,13 @@ pub(super) async fn describe<B: BrokerPort>(
 pub(super) async fn lag<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::GroupLagRequest,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::GroupLagResponse, Error> {
     words::some_but_at_most("group_ids", request.group_ids.len(), GROUPS_MAX)?;
     let with_time = !request.records_only;
     let answers = request.group_ids.into_iter().map(|id| async move {
         let lag = match group_id(&id) {
-            Ok(group) => lags::lag(shared, group, with_time, deadline).await,
+            Ok(group) => lags::lag(shared, group, with_time, context).await,
             Err(error) => Err(error),
         };
         lag.unwrap_or_else(|error| proto::GroupLag {
@@ -121,20 +121,20 @@ pub(super) async fn lag<B: BrokerPort>(
 pub(super) async fn diagnose<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::DiagnoseGroupRequest,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::DiagnoseGroupResponse, Error> {
     let group = group_id(&request.group_id)?;
     let watch_ms = match words::at_most("watch_ms", request.watch_ms, WATCH_MS_MAX)? {
         0 => WATCH_MS_DEFAULT,
         ms => ms,
     };
-    diagnosis::diagnose(shared, group, Duration::from_millis(watch_ms.into()), deadline).await
+    diagnosis::diagnose(shared, group, Duration::from_millis(watch_ms.into()), context).await
 }
 
 pub(super) async fn reset<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::ResetGroupOffsetsRequest,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::ResetGroupOffsetsResponse, Error> {
     let group = group_id(&request.group_id)?;
     words::at_most("the number of scopes", request.scopes.len(), SCOPES_MAX)?;
@@ -142,7 +142,7 @@ pub(super) async fn reset<B: BrokerPort>(
     words::at_most("the number of partitions", named, SCOPE_PARTITIONS_MAX)?;
     let to = checked_target(request.to)?;
     let partitions =
-        resets::reset(shared, group, request.scopes, to, request.dry_run, deadline).await?;
+        resets::reset(shared, group, request.scopes, to, request.dry_run, context).await?;
     Ok(proto::ResetGroupOffsetsResponse { partitions })
 }
 
@@ -164,13 +164,13 @@ fn checked_target(to: Option<To>) -> Result<To, Error> {
 pub(super) async fn delete<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::DeleteGroupsRequest,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::DeleteGroupsResponse, Error> {
     words::some_but_at_most("group_ids", request.group_ids.len(), GROUPS_MAX)?;
     let mut answers = Vec::with_capacity(request.group_ids.len());
     for id in request.group_ids {
         let deleted = match group_id(&id) {
-            Ok(group) => groups::delete(shared, group, deadline).await,
+            Ok(group) => groups::delete(shared, group, context).await,
             Err(error) => Err(error),
         };
         let error = deleted.err().map(|error| error.to_detail());

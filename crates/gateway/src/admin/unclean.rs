@@ -5,7 +5,7 @@ use std::time::Duration;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
 use thalweg_routes::BrokerPort;
-use thalweg_rpc::{Deadline, Error};
+use thalweg_rpc::{CallContext, Error};
 
 use super::cluster::named;
 use crate::shared::{Shared, on_behalf};
@@ -20,7 +20,7 @@ const ELECTION_TIME_MAX: Duration = Duration::from_secs(30);
 pub(super) async fn elect<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::ElectUncleanLeadersRequest,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::ElectUncleanLeadersResponse, Error> {
     let proto::ElectUncleanLeadersRequest { partitions, validate_only, accept_data_loss } = request;
     words::some_but_at_most("partitions", partitions.len(), PARTITIONS_MAX)?;
@@ -37,9 +37,9 @@ pub(super) async fn elect<B: BrokerPort>(
     };
     let partitions = partitions.into_iter().map(name).collect::<Result<_, _>>()?;
     let message = controller::ElectUncleanLeadersRequest { partitions, validate_only };
-    let call = on_behalf(message, deadline, ELECTION_TIME_MAX);
+    let call = on_behalf(message, context.deadline, ELECTION_TIME_MAX);
     let answer = shared.controller.clone().elect_unclean_leaders(call).await?.into_inner();
-    shared.see(answer.index, deadline).await;
+    shared.see(answer.index, context.deadline).await;
     let elections = answer.partitions.into_iter().map(election).collect();
     Ok(proto::ElectUncleanLeadersResponse { elections })
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_routes::BrokerPort;
-use thalweg_rpc::{Deadline, Error};
+use thalweg_rpc::{CallContext, Error};
 use thalweg_types::Offset;
 
 use super::fetch::PARTITIONS_MAX;
@@ -19,7 +19,7 @@ const METADATA_BYTES_MAX: usize = i16::MAX as usize;
 pub(super) async fn commit<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::CommitRequest,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::CommitResponse, Error> {
     let group = group_id(&request.group_id)?;
     words::some_but_at_most("offsets", request.offsets.len(), PARTITIONS_MAX)?;
@@ -33,8 +33,9 @@ pub(super) async fn commit<B: BrokerPort>(
         }
         order.push(name);
     }
-    let client = groups::nobody();
-    let mut results = offsets::commit(shared, group, client, member, positions, deadline).await?;
+    let client = groups::non_member(context);
+    let mut results =
+        offsets::commit(shared, group, client, member, positions, context.deadline).await?;
     let answer = |name: Name| proto::CommittedPartition {
         error: results.remove(&name).and_then(Result::err).map(|error| error.to_detail()),
         topic: name.0,
@@ -46,7 +47,7 @@ pub(super) async fn commit<B: BrokerPort>(
 pub(super) async fn committed<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::CommittedOffsetsRequest,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::CommittedOffsetsResponse, Error> {
     let group = group_id(&request.group_id)?;
     words::at_most("the number of partitions", request.partitions.len(), PARTITIONS_MAX)?;
@@ -59,7 +60,7 @@ pub(super) async fn committed<B: BrokerPort>(
         return Err(twice(&pair[0]));
     }
     let names = (!names.is_empty()).then_some(names);
-    let kept = offsets::committed(shared, group, names, request.require_stable, deadline).await?;
+    let kept = offsets::committed(shared, group, names, request.require_stable, context).await?;
     let answer = |((topic, partition), kept): (Name, offsets::Kept)| {
         let answer = proto::CommittedOffset { topic, partition, ..Default::default() };
         match kept {

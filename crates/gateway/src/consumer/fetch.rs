@@ -7,7 +7,7 @@ use thalweg_proto::consumer::v1 as proto;
 use thalweg_routes::{
     Bounds, BrokerPort, FetchCall, FetchPartition, Fetched, FetchedPartition, Wanted,
 };
-use thalweg_rpc::{Deadline, Error};
+use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{LeaderEpoch, Offset};
 
 use crate::decode::{self, Form};
@@ -27,7 +27,7 @@ const ANSWER_MARGIN: Duration = Duration::from_millis(20);
 pub(super) async fn fetch<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::FetchRequest,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::FetchResponse, Error> {
     let form = Form::from_wire(request.format)?;
     let isolation = words::isolation_level(request.isolation_level)?;
@@ -40,7 +40,7 @@ pub(super) async fn fetch<B: BrokerPort>(
     let limits: Vec<usize> =
         partitions.iter().map(|partition| partition.wanted.max_bytes).collect();
 
-    let patience = deadline.remaining().saturating_sub(ANSWER_MARGIN);
+    let patience = context.deadline.remaining().saturating_sub(ANSWER_MARGIN);
     let call = FetchCall {
         partitions,
         bounds: Bounds {

@@ -17,7 +17,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_routes::{Bounds, BrokerPort, FetchCall, FetchPartition, FetchedPartition};
-use thalweg_rpc::{Deadline, Error};
+use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{ErrorCode, IsolationLevel, PartitionIndex, TopicName};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -48,7 +48,7 @@ type Messages = mpsc::Sender<Result<proto::FetchStreamResponse, Status>>;
 pub(super) fn records<B: BrokerPort>(
     shared: Arc<Shared<B>>,
     requests: Streaming<proto::FetchStreamRequest>,
-    deadline: Deadline,
+    context: CallContext,
 ) -> BoxStream<'static, Result<proto::FetchStreamResponse, Status>> {
     let (messages, stream) = mpsc::channel(MESSAGES_WAITING_MAX);
     tokio::spawn(async move {
@@ -56,7 +56,7 @@ pub(super) fn records<B: BrokerPort>(
             biased;
             () = messages.closed() => return,
             () = shared.stopped() => Err(stopping_error()),
-            () = deadline.passed() => Err(Error::new(
+            () = context.deadline.passed() => Err(Error::new(
                 ErrorCode::RequestTimedOut,
                 "the stream's deadline has passed",
             ).not_applied()),

@@ -27,7 +27,7 @@ use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_routes::BrokerPort;
-use thalweg_rpc::{Deadline, Error};
+use thalweg_rpc::{CallContext, Error};
 use thalweg_types::ErrorCode;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -53,12 +53,11 @@ type Messages = mpsc::Sender<Result<proto::SubscribeResponse, Status>>;
 pub(super) fn records<B: BrokerPort>(
     shared: Arc<Shared<B>>,
     requests: Streaming<proto::SubscribeRequest>,
-    deadline: Deadline,
-    host: String,
+    context: CallContext,
 ) -> BoxStream<'static, Result<proto::SubscribeResponse, Status>> {
     let (messages, stream) = mpsc::channel(MESSAGES_WAITING_MAX);
     tokio::spawn(async move {
-        if let Err(error) = subscribe(shared, requests, deadline, host, &messages).await {
+        if let Err(error) = subscribe(shared, requests, context, &messages).await {
             // Only fails when the client is gone, and then nobody is interested.
             let _ = messages.send(Err(error.into())).await;
         }
@@ -69,14 +68,13 @@ pub(super) fn records<B: BrokerPort>(
 async fn subscribe<B: BrokerPort>(
     shared: Arc<Shared<B>>,
     mut requests: impl Stream<Item = Result<proto::SubscribeRequest, Status>> + Unpin,
-    deadline: Deadline,
-    host: String,
+    context: CallContext,
     messages: &Messages,
 ) -> Result<(), Error> {
     let first = tokio::select! {
         () = messages.closed() => return Ok(()),
         () = shared.stopped() => return Err(stopping_error()),
-        () = deadline.passed() => return Err(too_late()),
+        () = context.deadline.passed() => return Err(too_late()),
         first = requests.try_next() => first.map_err(unreadable)?,
     };
     let Some(first) = first else { return Ok(()) };
@@ -84,7 +82,7 @@ async fn subscribe<B: BrokerPort>(
         return Err(Error::invalid_request("the first message must be start"));
     };
     let credit_bytes = start.credit_bytes;
-    let options = Options::from_wire(start, host)?;
+    let options = Options::from_wire(start, Arc::clone(&context.caller))?;
     let membership = Membership::start(Arc::clone(&shared), options.joining());
     let group = options.group.clone();
     let mut session = Session::new(Arc::clone(&shared), options, membership);
@@ -92,7 +90,7 @@ async fn subscribe<B: BrokerPort>(
     let result = tokio::select! {
         () = messages.closed() => Ok(()),
         () = shared.stopped() => Err(stopping_error()),
-        () = deadline.passed() => Err(too_late()),
+        () = context.deadline.passed() => Err(too_late()),
         result = session.run(&mut requests, messages) => result,
     };
     // What was acknowledged is not lost with the client.

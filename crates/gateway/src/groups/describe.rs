@@ -9,11 +9,11 @@ use thalweg_kafka::messages::{
 };
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::BrokerPort;
-use thalweg_rpc::{Deadline, Error};
+use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{ErrorCode, NodeId};
 use tokio::time::timeout;
 
-use super::{ANSWER_WAIT_MAX, GroupCall, ask, ask_as, by_topic, error_of, nobody, unexpected};
+use super::{ANSWER_WAIT_MAX, GroupCall, ask, ask_as, by_topic, error_of, non_member, unexpected};
 use crate::shared::Shared;
 
 const CONSUMER_DESCRIBE_VERSION: i16 = 1;
@@ -31,11 +31,14 @@ pub(crate) struct Listed {
 /// What there is, in order of the ids.
 pub(crate) async fn list<B: BrokerPort>(
     shared: &Shared<B>,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<Listed, Error> {
-    let wait_max = ANSWER_WAIT_MAX.min(deadline.remaining());
-    let asking =
-        shared.coordinators.call_each(nobody(), ListGroupsRequest::default().into(), LIST_VERSION);
+    let wait_max = ANSWER_WAIT_MAX.min(context.deadline.remaining());
+    let asking = shared.coordinators.call_each(
+        non_member(context),
+        ListGroupsRequest::default().into(),
+        LIST_VERSION,
+    );
     let answers = timeout(wait_max, asking).await.map_err(|_| Error::timed_out(wait_max))?;
     let mut listed = Listed { groups: Vec::new(), unreached: Vec::new() };
     for (node_id, answer) in answers {
@@ -69,11 +72,11 @@ fn listing(response: Response) -> Result<Vec<proto::GroupListing>, Error> {
 pub(crate) async fn describe<B: BrokerPort>(
     shared: &Shared<B>,
     group: &str,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::GroupDescription, Error> {
     let request =
         ConsumerGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
-    let answer = ask(shared, group, request, CONSUMER_DESCRIBE_VERSION, deadline).await?;
+    let answer = ask(shared, group, request, CONSUMER_DESCRIBE_VERSION, context).await?;
     let Response::ConsumerGroupDescribe(mut answer) = answer else { return Err(unexpected()) };
     let found = answer.groups.pop().ok_or_else(unexpected)?;
     match error_of(found.error_code, found.error_message.as_deref(), &what(group)) {
@@ -82,7 +85,7 @@ pub(crate) async fn describe<B: BrokerPort>(
         Some(error) => return Err(error),
     }
     let request = DescribeGroupsRequest { groups: vec![group.into()], ..Default::default() };
-    let answer = ask(shared, group, request, DESCRIBE_VERSION, deadline).await?;
+    let answer = ask(shared, group, request, DESCRIBE_VERSION, context).await?;
     let Response::DescribeGroups(mut answer) = answer else { return Err(unexpected()) };
     let found = answer.groups.pop().ok_or_else(unexpected)?;
     match error_of(found.error_code, found.error_message.as_deref(), &what(group)) {
@@ -95,11 +98,11 @@ pub(crate) async fn describe<B: BrokerPort>(
 pub(crate) async fn delete<B: BrokerPort>(
     shared: &Shared<B>,
     group: &str,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<(), Error> {
     let request = DeleteGroupsRequest { groups_names: vec![group.into()] }.into();
-    let call = GroupCall { group, client: nobody(), request, version: DELETE_VERSION };
-    let answer = ask_as(shared, call, ANSWER_WAIT_MAX.min(deadline.remaining())).await?;
+    let call = GroupCall { group, client: non_member(context), request, version: DELETE_VERSION };
+    let answer = ask_as(shared, call, ANSWER_WAIT_MAX.min(context.deadline.remaining())).await?;
     let Response::DeleteGroups(mut response) = answer.response else { return Err(unexpected()) };
     let result = response.results.pop().ok_or_else(unexpected)?;
     match error_of(result.error_code, None, &what(group)) {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::BrokerPort;
-use thalweg_rpc::{Deadline, Error};
+use thalweg_rpc::{CallContext, Error};
 use tokio::time::{Instant, sleep_until};
 
 use super::{describe, lag};
@@ -36,21 +36,21 @@ pub(crate) async fn diagnose<B: BrokerPort>(
     shared: &Shared<B>,
     group: &str,
     time: Duration,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::DiagnoseGroupResponse, Error> {
     let start = Instant::now();
-    let first = lag::lag(shared, group, true, deadline).await?;
+    let first = lag::lag(shared, group, true, context).await?;
     let mut watched = Watched { first, ..Watched::default() };
     let mut changes = Changes::default();
     let end = start + time;
     while Instant::now() < end {
-        let seen = describe::describe(shared, group, deadline).await?;
+        let seen = describe::describe(shared, group, context).await?;
         watched.looks += 1;
         watched.unsettled_looks += u32::from(is_unsettled(&seen));
         changes.see(seen);
         sleep_until(end.min(Instant::now() + LOOK_PAUSE)).await;
     }
-    watched.last = lag::lag(shared, group, true, deadline).await?;
+    watched.last = lag::lag(shared, group, true, context).await?;
     (watched.time, watched.changes) = (start.elapsed(), changes.count);
     let diagnoses = rules::judge(&watched);
     Ok(proto::DiagnoseGroupResponse {

@@ -12,7 +12,8 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::BrokerPort;
-use thalweg_rpc::{Deadline, Error};
+use thalweg_rpc::{CallContext, Deadline, Error};
+use thalweg_types::Caller;
 use tokio::time::{Instant, sleep};
 
 use super::{describe, lag};
@@ -100,7 +101,8 @@ pub(crate) async fn keep<B: BrokerPort>(shared: Arc<Shared<B>>, interval: Durati
             () = sleep(interval) => {}
         }
         let deadline = Deadline::at(Instant::now() + LOOK_TIME_MAX);
-        match look(&shared, deadline).await {
+        let context = CallContext { caller: Arc::new(Caller::local()), deadline };
+        match look(&shared, &context).await {
             Ok((found, left_out)) => shared.metrics.lag.show(found, left_out),
             Err(error) => tracing::debug!(%error, "failed to look up consumer group lag"),
         }
@@ -110,15 +112,15 @@ pub(crate) async fn keep<B: BrokerPort>(shared: Arc<Shared<B>>, interval: Durati
 /// The lag of the first groups, and how many others there are.
 async fn look<B: BrokerPort>(
     shared: &Shared<B>,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<(BTreeMap<Labels, TopicLag>, usize), Error> {
-    let listed = describe::list(shared, deadline).await?;
+    let listed = describe::list(shared, context).await?;
     let ids: Vec<_> = listed.groups.into_iter().map(|group| group.group_id).collect();
     let mut left_out = ids.len().saturating_sub(GROUPS_MAX);
     let looks: Vec<_> = ids
         .into_iter()
         .take(GROUPS_MAX)
-        .map(|id| async move { lag::lag(shared, &id, true, deadline).await })
+        .map(|id| async move { lag::lag(shared, &id, true, context).await })
         .collect();
     let mut found = BTreeMap::new();
     let mut looks = stream::iter(looks).buffered(LOOKS_IN_FLIGHT_MAX);

@@ -14,7 +14,7 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::{Bounds, BrokerPort, FetchCall, FetchPartition, Fetched, OffsetQuery, Wanted};
-use thalweg_rpc::{Deadline, Error};
+use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{
     ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicName,
 };
@@ -42,10 +42,10 @@ pub(crate) async fn lag<B: BrokerPort>(
     shared: &Shared<B>,
     group: &str,
     with_time: bool,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::GroupLag, Error> {
-    let description = describe::describe(shared, group, deadline).await?;
-    let committed = offsets::committed(shared, group, None, false, deadline).await?;
+    let description = describe::describe(shared, group, context).await?;
+    let committed = offsets::committed(shared, group, None, false, context).await?;
     let readers = readers(&description);
     let mut rows = rows(committed, &readers);
     let near = |(name, row): (&Name, &proto::PartitionLag)| {

@@ -8,7 +8,7 @@ use thalweg_kafka::messages::offset_commit::{
 use thalweg_kafka::messages::offset_fetch::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use thalweg_kafka::messages::{OffsetCommitRequest, OffsetFetchRequest, Response};
 use thalweg_routes::{BrokerPort, ClientRef};
-use thalweg_rpc::{Deadline, Error};
+use thalweg_rpc::{CallContext, Deadline, Error};
 use thalweg_types::ErrorCode;
 
 use super::{GroupCall, ask, ask_as, error_of, unexpected};
@@ -130,7 +130,7 @@ pub(crate) async fn committed<B: BrokerPort>(
     group: &str,
     names: Option<Vec<Name>>,
     require_stable: bool,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<BTreeMap<Name, Kept>, Error> {
     let request = OffsetFetchRequest {
         groups: vec![OffsetFetchRequestGroup {
@@ -141,7 +141,7 @@ pub(crate) async fn committed<B: BrokerPort>(
         require_stable,
         ..Default::default()
     };
-    let response = ask(shared, group, request, FETCH_VERSION, deadline).await?;
+    let response = ask(shared, group, request, FETCH_VERSION, context).await?;
     let Response::OffsetFetch(mut response) = response else { return Err(unexpected()) };
     let Some(answer) = response.groups.pop() else { return Err(unexpected()) };
     if let Some(error) = error_of(answer.error_code, None, &format!("offsets of group {group:?}")) {

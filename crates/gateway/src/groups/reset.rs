@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::{StreamExt as _, stream};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::{BrokerPort, OffsetQuery};
-use thalweg_rpc::{Deadline, Error};
+use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{ErrorCode, IsolationLevel, Offset, Timestamp};
 
 use super::lag::{Ends, ends};
 use super::offsets::{self, Member, Name, Position};
-use super::{describe, nobody};
+use super::{describe, non_member};
 use crate::shared::{Shared, unknown_topic};
 use crate::words;
 use proto::reset_group_offsets_request::To;
@@ -32,10 +32,10 @@ pub(crate) async fn reset<B: BrokerPort>(
     scopes: Vec<proto::ResetScope>,
     to: To,
     dry_run: bool,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<Vec<Row>, Error> {
-    check_empty(shared, group, deadline).await?;
-    let committed = offsets::committed(shared, group, None, false, deadline).await?;
+    check_empty(shared, group, context).await?;
+    let committed = offsets::committed(shared, group, None, false, context).await?;
     let names = match scopes.is_empty() {
         true => committed.keys().cloned().collect(),
         false => in_scope(shared, scopes)?,
@@ -62,7 +62,7 @@ pub(crate) async fn reset<B: BrokerPort>(
     let rows = stream::iter(rows).buffered(LOOKUPS_IN_FLIGHT_MAX).collect::<Vec<Row>>().await;
     match dry_run {
         true => Ok(rows),
-        false => commit(shared, group, rows, deadline).await,
+        false => commit(shared, group, rows, context).await,
     }
 }
 
@@ -70,9 +70,9 @@ pub(crate) async fn reset<B: BrokerPort>(
 async fn check_empty<B: BrokerPort>(
     shared: &Shared<B>,
     group: &str,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<(), Error> {
-    let members = match describe::describe(shared, group, deadline).await {
+    let members = match describe::describe(shared, group, context).await {
         Ok(description) => description.members,
         Err(error) if error.code == ErrorCode::GroupIdNotFound => return Ok(()),
         Err(error) => return Err(error),
@@ -168,7 +168,7 @@ async fn commit<B: BrokerPort>(
     shared: &Shared<B>,
     group: &str,
     mut rows: Vec<Row>,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<Vec<Row>, Error> {
     for chunk in rows.chunks_mut(PARTITIONS_PER_COMMIT) {
         let positions: BTreeMap<Name, Position> = chunk
@@ -180,8 +180,15 @@ async fn commit<B: BrokerPort>(
             continue;
         }
         let nobody_of_it = Member::default();
-        let results =
-            offsets::commit(shared, group, nobody(), nobody_of_it, positions, deadline).await?;
+        let results = offsets::commit(
+            shared,
+            group,
+            non_member(context),
+            nobody_of_it,
+            positions,
+            context.deadline,
+        )
+        .await?;
         for row in chunk {
             let name = (row.topic.clone(), row.partition);
             if let Some(Err(error)) = results.get(&name) {

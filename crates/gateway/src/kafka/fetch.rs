@@ -4,8 +4,9 @@
 
 use std::time::{Duration, Instant};
 
+use thalweg_kafka::RequestContext;
 use thalweg_kafka::fetch::{
-    Bounds, Call, Hurry, NEW_SESSION, NO_SESSION, Session, Topic, WITHOUT_SESSION, Wanted,
+    Bounds, Call, NEW_SESSION, NO_SESSION, Session, Topic, WITHOUT_SESSION, Wanted,
 };
 use thalweg_kafka::messages::fetch::PartitionData;
 use thalweg_kafka::messages::{FetchRequest, FetchResponse};
@@ -36,9 +37,8 @@ pub(super) struct Asked {
 
 pub(super) async fn fetch(
     backend: &KafkaBackend,
-    version: i16,
+    context: &RequestContext,
     request: FetchRequest,
-    hurry: &Hurry,
 ) -> FetchResponse {
     if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
         // Followers do not replicate over this listener; a client that poses as one must not move anything.
@@ -48,30 +48,29 @@ pub(super) async fn fetch(
         return refuse_all(ErrorCode::InvalidRequest);
     };
     match request.session_epoch {
-        NEW_SESSION | WITHOUT_SESSION => full(backend, version, request, hurry, isolation).await,
-        _ => incremental(backend, version, request, hurry, isolation).await,
+        NEW_SESSION | WITHOUT_SESSION => full(backend, context, request, isolation).await,
+        _ => incremental(backend, context, request, isolation).await,
     }
 }
 
 /// Names everything the client reads and is answered with everything. Closes the session it names.
 async fn full(
     backend: &KafkaBackend,
-    version: i16,
+    context: &RequestContext,
     request: FetchRequest,
-    hurry: &Hurry,
     isolation: IsolationLevel,
 ) -> FetchResponse {
     if request.session_id != NO_SESSION {
         backend.sessions.close(request.session_id);
     }
-    let by_id = version >= TOPIC_IDS_SINCE;
+    let by_id = context.api_version >= TOPIC_IDS_SINCE;
     let is_new = request.session_epoch == NEW_SESSION;
     let mut session = Session::<Reading>::default();
     session.update(&request, by_id, isolation, backend.options.fetch_bytes_max);
     let rack = request.rack_id.to_string();
     drop(request);
     resolve(backend, &mut session);
-    let results = read(backend, session.call(), rack, version, hurry).await;
+    let results = read(backend, session.call(), rack, context).await;
     let responses = session.answer(results, true);
     let session_id =
         if is_new { backend.sessions.keep(session, by_id, Instant::now()) } else { NO_SESSION };
@@ -81,12 +80,11 @@ async fn full(
 /// Names what has changed in what the client reads and is answered with what is news.
 async fn incremental(
     backend: &KafkaBackend,
-    version: i16,
+    context: &RequestContext,
     request: FetchRequest,
-    hurry: &Hurry,
     isolation: IsolationLevel,
 ) -> FetchResponse {
-    let by_id = version >= TOPIC_IDS_SINCE;
+    let by_id = context.api_version >= TOPIC_IDS_SINCE;
     let lent =
         backend.sessions.lend(request.session_id, request.session_epoch, by_id, Instant::now());
     let mut lent = match lent {
@@ -103,7 +101,7 @@ async fn incremental(
         return FetchResponse::default();
     }
     resolve(backend, session);
-    let results = read(backend, session.call(), rack, version, hurry).await;
+    let results = read(backend, session.call(), rack, context).await;
     let responses = session.answer(results, false);
     FetchResponse { session_id: lent.id(), responses, ..Default::default() }
 }
@@ -132,13 +130,13 @@ async fn read(
     backend: &KafkaBackend,
     reading: &Reading,
     rack: String,
-    version: i16,
-    hurry: &Hurry,
+    context: &RequestContext,
 ) -> Vec<PartitionData> {
     let mut results: Vec<_> = reading.partitions.iter().map(Asked::refusal).collect();
     let (call, topic_ids, places) = reading.call(rack.clone());
     let (brokers, memory) = (&backend.parts.brokers, &backend.memory);
-    let fetched = match hurry.interrupt(brokers.fetch_within(call, topic_ids, memory)).await {
+    let fetched = match context.hurry.interrupt(brokers.fetch_within(call, topic_ids, memory)).await
+    {
         Some(fetched) => fetched,
         None => {
             let (mut call, topic_ids, _) = reading.call(rack);
@@ -149,7 +147,7 @@ async fn read(
     for (place, fetched) in places.into_iter().zip(fetched) {
         if let Some(result) = results.get_mut(place) {
             *result = match fetched.result {
-                Ok(fetched) => partition_data(fetched, version),
+                Ok(fetched) => partition_data(fetched, context.api_version),
                 Err(error) => refused_partition(read_code(&error)),
             };
         }

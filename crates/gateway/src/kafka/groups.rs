@@ -3,6 +3,7 @@
 //! When no coordinator answers, the client is told `COORDINATOR_NOT_AVAILABLE`, on which it looks for the coordinator and asks again.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _};
@@ -45,7 +46,7 @@ const ASKED_AT_ONCE: usize = 64;
 const TURN_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// On whose behalf, and in which version.
-struct Caller<'a> {
+struct Forwarder<'a> {
     backend: &'a KafkaBackend,
     client: ClientRef,
     version: i16,
@@ -56,32 +57,35 @@ pub(super) async fn answer(
     context: &RequestContext,
     request: Request,
 ) -> Reply {
-    let caller = Caller {
+    let forwarder = Forwarder {
         backend,
         client: ClientRef {
             id: context.client_id.clone().unwrap_or_default(),
             // As Kafka shows it.
             host: KafkaString::from(format!("/{}", context.peer.ip())),
+            caller: Arc::clone(&context.caller),
         },
         version: context.api_version,
     };
     match request {
-        Request::OffsetFetch(request) if caller.version >= FETCHES_MANY_SINCE => {
-            caller.fetch_offsets(request).await.into()
+        Request::OffsetFetch(request) if forwarder.version >= FETCHES_MANY_SINCE => {
+            forwarder.fetch_offsets(request).await.into()
         }
-        Request::OffsetCommit(request) => caller.commit(context.connection, request).await,
-        Request::DescribeGroups(request) => caller.describe(request).await.into(),
-        Request::ConsumerGroupDescribe(request) => caller.describe_consumer(request).await.into(),
-        Request::DeleteGroups(request) => caller.delete(request).await.into(),
-        Request::ListGroups(request) => caller.list(request).await.into(),
+        Request::OffsetCommit(request) => forwarder.commit(context.connection, request).await,
+        Request::DescribeGroups(request) => forwarder.describe(request).await.into(),
+        Request::ConsumerGroupDescribe(request) => {
+            forwarder.describe_consumer(request).await.into()
+        }
+        Request::DeleteGroups(request) => forwarder.delete(request).await.into(),
+        Request::ListGroups(request) => forwarder.list(request).await.into(),
         request => match group_of(&request) {
-            Some(group) => caller.ask(&group, request).await,
+            Some(group) => forwarder.ask(&group, request).await,
             None => Reply::Close,
         },
     }
 }
 
-impl Caller<'_> {
+impl Forwarder<'_> {
     /// Passes on a call about one group.
     async fn ask(&self, group: &str, request: Request) -> Reply {
         let unanswered = unanswered(&request);
@@ -175,7 +179,7 @@ impl Caller<'_> {
         let answers =
             coordinators.call_each(self.client.clone(), request.into(), self.version).await;
         let image = self.backend.image();
-        let view = self.backend.view(&image);
+        let view = self.backend.view(&image, &self.client.caller.listener);
         let mut whole = ListGroupsResponse::default();
         for (_, answer) in answers.into_iter().filter(|(node, _)| view.stands_for(*node)) {
             match answer {

@@ -7,11 +7,11 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use futures_util::stream::{self, StreamExt as _};
-use thalweg_kafka::KafkaString;
 use thalweg_kafka::messages::describe_log_dirs::{
     DescribableLogDirTopic, DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use thalweg_kafka::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use thalweg_kafka::{KafkaString, RequestContext};
 use thalweg_kafka_cluster::Member as _;
 use thalweg_routes::{BrokerPort as _, BrokerStorage};
 use thalweg_rpc::Error;
@@ -30,19 +30,22 @@ type Wanted = Option<HashMap<String, HashSet<i32>>>;
 
 pub(super) async fn describe_log_dirs(
     backend: &KafkaBackend,
+    context: &RequestContext,
     request: DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {
-    let described = of_brokers(backend, &request.topics.map(by_topic)).await;
+    let described =
+        of_brokers(backend, &context.caller.listener, &request.topics.map(by_topic)).await;
     let results = described.into_iter().map(|(_, result)| result).collect();
     DescribeLogDirsResponse { results, ..Default::default() }
 }
 
 pub(super) async fn of_brokers(
     backend: &KafkaBackend,
+    listener: &str,
     wanted: &Wanted,
 ) -> Vec<(NodeId, DescribeLogDirsResult)> {
     let image = backend.image();
-    let view = backend.view(&image);
+    let view = backend.view(&image, listener);
     let brokers: Vec<_> =
         image.live_brokers().map(|node| node.id).filter(|id| view.stands_for(*id)).collect();
     let asked = brokers

@@ -18,7 +18,7 @@ impl Member for KafkaBackend {
         self.parts.feed.image()
     }
 
-    fn view<'a>(&'a self, image: &'a Image) -> View<'a> {
+    fn view<'a>(&'a self, image: &'a Image, listener: &'a str) -> View<'a> {
         let Advertised { host, port, rack } = &self.parts.advertised;
         let me = Listed {
             id: self.node_id(),
@@ -27,7 +27,7 @@ impl Member for KafkaBackend {
             rack: rack.as_deref().map(Into::into),
             fenced: false,
         };
-        View::through_gateways(image, me)
+        View::through_gateways(image, listener, me)
     }
 
     fn controller(&self) -> &ControllerClient {
@@ -47,9 +47,9 @@ impl Member for KafkaBackend {
         &self.options.static_configs
     }
 
-    async fn log_dirs(&self) -> Vec<(NodeId, String)> {
+    async fn log_dirs(&self, listener: &str) -> Vec<(NodeId, String)> {
         let none = Some(HashMap::new());
-        let described = log_dirs::of_brokers(self, &none).await;
+        let described = log_dirs::of_brokers(self, listener, &none).await;
         described.into_iter().map(|(id, dir)| (id, dir.log_dir.to_string())).collect()
     }
 

@@ -5,7 +5,6 @@
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _};
-use thalweg_kafka::KafkaString;
 use thalweg_kafka::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
@@ -17,6 +16,7 @@ use thalweg_kafka::messages::{
     DeleteRecordsRequest, DeleteRecordsResponse, ListOffsetsRequest, ListOffsetsResponse,
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
 };
+use thalweg_kafka::{KafkaString, RequestContext};
 use thalweg_routes::ListedOffset;
 use thalweg_routes::kafka::{listed_partition, offset_query};
 use thalweg_rpc::Error;
@@ -41,9 +41,10 @@ const NO_LOW_WATERMARK: i64 = -1;
 
 pub(super) async fn list_offsets(
     backend: &KafkaBackend,
-    version: i16,
+    context: &RequestContext,
     request: ListOffsetsRequest,
 ) -> ListOffsetsResponse {
+    let version = context.api_version;
     let isolation = IsolationLevel::from_wire(request.isolation_level);
     let until = Instant::now() + ANSWER_TIME_MAX;
     let wanted = request.topics.into_iter().map(|topic| (topic.name, topic.partitions));

@@ -6,7 +6,7 @@ use thalweg_kafka::messages::produce::{
     PartitionProduceData, PartitionProduceResponse, TopicProduceResponse,
 };
 use thalweg_kafka::messages::{ProduceRequest, ProduceResponse};
-use thalweg_kafka::{KafkaString, Reply, Response, all_begun_at_once};
+use thalweg_kafka::{KafkaString, Reply, RequestContext, Response, all_begun_at_once};
 use thalweg_metadata_core::Image;
 use thalweg_record::BatchHeader;
 use thalweg_routes::{ProduceCall, Produced};
@@ -29,9 +29,10 @@ const UNREPLICATED_TIME_MAX: Duration = Duration::from_secs(30);
 
 pub(super) async fn produce(
     backend: &KafkaBackend,
-    version: i16,
+    context: &RequestContext,
     request: ProduceRequest,
 ) -> Reply {
+    let version = context.api_version;
     let Some(acks) = Acks::from_wire(request.acks) else {
         return Reply::Response(Response::Produce(refuse_all(request)));
     };

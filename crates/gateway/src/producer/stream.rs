@@ -14,7 +14,7 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use prost::Message as _;
 use thalweg_proto::producer::v1 as proto;
 use thalweg_routes::BrokerPort;
-use thalweg_rpc::{Deadline, Error};
+use thalweg_rpc::{CallContext, Error};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -40,12 +40,12 @@ type Answers = mpsc::Sender<Result<proto::ProduceStreamResponse, Status>>;
 pub(super) fn answers<B: BrokerPort>(
     shared: Arc<Shared<B>>,
     requests: Streaming<proto::ProduceRequest>,
-    deadline: Deadline,
+    context: CallContext,
 ) -> BoxStream<'static, Result<proto::ProduceStreamResponse, Status>> {
     let (answers, stream) = mpsc::channel(ANSWERS_WAITING_MAX);
     let pipeline = Pipeline {
         shared,
-        deadline,
+        context,
         delivering: FuturesOrdered::new(),
         sizes: VecDeque::new(),
         bytes_in_flight: 0,
@@ -68,7 +68,7 @@ pub(super) fn answers<B: BrokerPort>(
 
 struct Pipeline<B> {
     shared: Arc<Shared<B>>,
-    deadline: Deadline,
+    context: CallContext,
     /// Unanswered requests, oldest first.
     delivering: FuturesOrdered<Delivering>,
     /// Their sizes in bytes.
@@ -99,7 +99,7 @@ impl<B: BrokerPort> Pipeline<B> {
                 Some(result) = self.delivering.next(), if !self.delivering.is_empty() => {
                     self.answer(result, answers).await;
                 }
-                () = self.deadline.passed() => {
+                () = self.context.deadline.passed() => {
                     return Err(Error::new(
                         thalweg_types::ErrorCode::RequestTimedOut,
                         "the stream's deadline has passed",
@@ -123,8 +123,8 @@ impl<B: BrokerPort> Pipeline<B> {
     /// Takes up a request. When this returns, its batches are in the brokers' hands, before those of any later request.
     async fn begin(&mut self, request: proto::ProduceRequest) {
         let size_bytes = request.encoded_len();
-        let deadline = self.deadline;
-        let delivering: Delivering = match plan(&self.shared, request, deadline).await {
+        let deadline = self.context.deadline;
+        let delivering: Delivering = match plan(&self.shared, request, &self.context).await {
             Ok(plan) => {
                 let shared = Arc::clone(&self.shared);
                 let mut delivering = delivery::deliver(shared, plan, deadline).boxed();

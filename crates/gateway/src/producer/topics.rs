@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use thalweg_proto::internal::controller::v1 as controller;
 use thalweg_routes::BrokerPort;
-use thalweg_rpc::{Deadline, Error};
+use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{ErrorCode, TopicName};
 
 use super::order::Order;
@@ -20,12 +20,12 @@ const DEFAULT: i32 = -1;
 pub(super) async fn partition_count<B: BrokerPort>(
     shared: &Shared<B>,
     order: &Order,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<(u32, bool), Error> {
     let (count, is_new) = match shared.partition_count(&order.topic) {
         Ok(count) => (count, false),
         Err(_) if order.create_topic => {
-            create(shared, &order.topic, deadline).await?;
+            create(shared, &order.topic, context).await?;
             (shared.partition_count(&order.topic)?, true)
         }
         Err(unknown) => return Err(unknown),
@@ -45,7 +45,7 @@ pub(super) async fn partition_count<B: BrokerPort>(
 async fn create<B: BrokerPort>(
     shared: &Shared<B>,
     topic: &TopicName,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<(), Error> {
     let request = controller::CreateTopicsRequest {
         topics: vec![controller::NewTopic {
@@ -56,13 +56,13 @@ async fn create<B: BrokerPort>(
         }],
         validate_only: false,
     };
-    let request = on_behalf(request, deadline, CREATE_TIME_MAX);
+    let request = on_behalf(request, context.deadline, CREATE_TIME_MAX);
     let answer = shared.controller.clone().create_topics(request).await?.into_inner();
     let refused = answer.topics.into_iter().next().and_then(|topic| topic.error);
     match refused.map(Error::from_detail) {
         // Somebody else was faster.
         Some(error) if error.code != ErrorCode::TopicAlreadyExists => return Err(error),
-        _ => shared.see(answer.index, deadline).await,
+        _ => shared.see(answer.index, context.deadline).await,
     }
     Ok(())
 }

@@ -7,6 +7,7 @@
 
 mod appends;
 mod brokers;
+mod callers;
 mod cluster;
 mod conditional;
 mod coordinators;

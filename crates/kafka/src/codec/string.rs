@@ -56,6 +56,12 @@ impl From<Arc<str>> for KafkaString {
     }
 }
 
+impl From<KafkaString> for Arc<str> {
+    fn from(text: KafkaString) -> Self {
+        text.0
+    }
+}
+
 impl From<&TopicName> for KafkaString {
     fn from(name: &TopicName) -> Self {
         Self::from(name.as_str())

@@ -21,9 +21,11 @@ use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use bytes::BytesMut;
+use thalweg_types::Caller;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::Sleep;
+use tracing::Instrument as _;
 
 use super::frames::Frames;
 use super::log_limit::escaped;
@@ -133,8 +135,16 @@ pub(super) async fn serve<B: Backend>(
         }
     };
     let listener = socket.local_addr().unwrap_or(shared.options.address);
+    let caller = Arc::new(Caller::anonymous(&shared.options.name, Some(peer)));
+    let span = tracing::debug_span!(
+        "kafka",
+        %peer,
+        listener = &*caller.listener,
+        principal = &*caller.identity.principal,
+    );
     let mut connection = Connection {
         client: Client {
+            caller,
             peer,
             listener,
             connection: number,
@@ -170,7 +180,7 @@ pub(super) async fn serve<B: Backend>(
         }
         connection.poll(context)
     });
-    if let Err(error) = ended.await {
+    if let Err(error) = ended.instrument(span).await {
         tracing::debug!(%error, %peer, "Kafka connection failed");
     }
 }

@@ -1,11 +1,12 @@
 //! From a frame to a request and from a reply to segments: headers, versions, and ApiVersions, which the listener answers itself.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::BytesMut;
 
-use thalweg_types::ErrorCode;
+use thalweg_types::{Caller, ErrorCode};
 
 use crate::api::ApiTable;
 use crate::backend::{ClientSoftware, Features, RequestContext};
@@ -53,6 +54,7 @@ pub(super) struct Client {
     pub(super) peer: SocketAddr,
     pub(super) listener: SocketAddr,
     pub(super) connection: u64,
+    pub(super) caller: Arc<Caller>,
     pub(super) software: Option<ClientSoftware>,
     pub(super) hurry: Hurry,
 }
@@ -70,6 +72,7 @@ impl Client {
             correlation_id: question.correlation_id,
             client_id,
             client_software: self.software.clone(),
+            caller: Arc::clone(&self.caller),
             peer: self.peer,
             listener: self.listener,
             connection: self.connection,

@@ -3,8 +3,8 @@
 use std::future::Future;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, TcpStream};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
@@ -19,6 +19,7 @@ use thalweg_kafka::messages::{
 use thalweg_kafka::{
     ApiKey, ApiTable, Backend, KafkaString, Message, Reader, Reply, Request, RequestContext, Writer,
 };
+use thalweg_types::Caller;
 use tokio::sync::Semaphore;
 
 /// Any port.
@@ -34,6 +35,7 @@ struct Echo {
     release: Semaphore,
     parked: AtomicUsize,
     handled: AtomicUsize,
+    callers: Mutex<Vec<Arc<Caller>>>,
 }
 
 impl Backend for Echo {
@@ -47,6 +49,7 @@ impl Backend for Echo {
         request: Request,
     ) -> impl Future<Output = Reply> + Send {
         let order = self.handled.fetch_add(1, Ordering::SeqCst);
+        self.callers.lock().expect("not poisoned").push(Arc::clone(&context.caller));
         let echo = Arc::clone(self);
         async move {
             match request {
@@ -131,6 +134,7 @@ fn serve_on(bound: Bound, change: impl FnOnce(&mut ListenerOptions)) -> Served {
         release: Semaphore::new(0),
         parked: AtomicUsize::new(0),
         handled: AtomicUsize::new(0),
+        callers: Mutex::default(),
     });
     let mut options = ListenerOptions::new(bound.local_addr());
     options.runtimes = 2;
@@ -231,6 +235,21 @@ fn assert_closed(socket: &mut TcpStream) {
 }
 
 // ---- order and overlap ----
+
+#[test]
+fn requests_of_a_connection_share_one_caller_that_names_the_listener() {
+    let served = serve(|options| options.name = "outside".to_owned());
+    let mut sockets = [served.connect(), served.connect()];
+    for number in [0, 0, 1] {
+        sockets[number].write_all(&metadata(1)).expect("writes");
+        answer::<MetadataResponse>(&mut sockets[number], 9, 1);
+    }
+    let callers = served.echo.callers.lock().unwrap();
+    assert!(Arc::ptr_eq(&callers[0], &callers[1]));
+    for (caller, socket) in callers[1..].iter().zip(&sockets) {
+        assert_eq!(**caller, Caller::anonymous("outside", socket.local_addr().ok()));
+    }
+}
 
 #[test]
 fn clients_of_an_address_that_is_taken_are_refused_or_wait_until_it_is_served() {

@@ -6,10 +6,10 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use http::{HeaderMap, Request, Response};
+use thalweg_types::Caller;
 use tokio::time::Instant;
 use tonic::Code;
 use tonic::body::Body;
-use tonic::transport::server::TcpConnectInfo;
 use tower::{Layer, Service, ServiceExt as _};
 use tracing::{Instrument as _, Span};
 
@@ -104,16 +104,14 @@ impl Call {
     fn begin(request: &Request<Body>, observer: Arc<dyn CallObserver>) -> Self {
         observer.started();
         let method = request.uri().path();
+        let caller = request.extensions().get::<Arc<Caller>>();
         let span = tracing::debug_span!(
             "grpc",
             method = %method.chars().take(PATH_CHARS_MAX).collect::<String>().escape_debug(),
-            peer = tracing::field::Empty,
+            peer = caller.and_then(|caller| caller.peer).map(tracing::field::display),
+            listener = caller.map(|caller| &*caller.listener),
+            principal = caller.map(|caller| &*caller.identity.principal),
         );
-        let peer =
-            request.extensions().get::<TcpConnectInfo>().and_then(TcpConnectInfo::remote_addr);
-        if let Some(peer) = peer {
-            span.record("peer", tracing::field::display(peer));
-        }
         Self { observer, method: method.to_owned(), started: Instant::now(), span, code: None }
     }
 

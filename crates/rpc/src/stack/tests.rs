@@ -4,7 +4,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use thalweg_proto::producer::v1 as producer;
-use thalweg_types::{ErrorCode, Outcome};
+use thalweg_types::{Caller, ErrorCode, Outcome};
 use tokio::sync::Notify;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::codec::CompressionEncoding;
@@ -13,7 +13,9 @@ use tonic::{Code, Status, Streaming};
 use tower::ServiceExt as _;
 
 use super::*;
-use crate::{Server, ServerHandle, ServerOptions, channel, channel_in_memory, deadline_of};
+use crate::{
+    Server, ServerHandle, ServerOptions, channel, channel_in_memory, context_of, deadline_of,
+};
 use producer::producer_client::ProducerClient;
 use producer::producer_server::{Producer, ProducerServer};
 
@@ -21,6 +23,7 @@ use producer::producer_server::{Producer, ProducerServer};
 #[derive(Default)]
 struct Probe {
     let_go: Notify,
+    callers: Mutex<Vec<Arc<Caller>>>,
     dropped: Arc<AtomicUsize>,
 }
 
@@ -38,6 +41,7 @@ impl Producer for Probe {
         &self,
         request: tonic::Request<producer::ProduceRequest>,
     ) -> Result<tonic::Response<producer::ProduceResponse>, Status> {
+        self.callers.lock().unwrap().push(context_of(&request).caller);
         let left = deadline_of(&request).remaining().as_millis().to_string();
         Ok(tonic::Response::new(producer::ProduceResponse { topic: left, partitions: vec![] }))
     }
@@ -375,4 +379,17 @@ async fn addresses_that_cannot_be_called_are_refused_by_name() {
     }
     channel("localhost:50051").unwrap();
     channel("http://[::1]:50051").unwrap();
+}
+
+#[tokio::test]
+async fn calls_of_a_connection_share_one_caller_that_names_the_listener() {
+    let live = live(ServerOptions { name: "outside".to_owned(), ..ServerOptions::default() });
+    let other = channel(&live.server.local_addr().unwrap().to_string()).unwrap();
+    for mut client in [live.client(), live.client(), ProducerClient::new(other)] {
+        client.produce(producer::ProduceRequest::default()).await.unwrap();
+    }
+    let callers = live.probe.callers.lock().unwrap();
+    assert!(Arc::ptr_eq(&callers[0], &callers[1]));
+    assert_eq!(*callers[0], Caller::anonymous("outside", callers[0].peer));
+    assert_ne!(callers[0].peer.unwrap(), callers[2].peer.unwrap());
 }

@@ -9,7 +9,7 @@ use thalweg_controller_client::{ControllerClient, NodeSession, SessionOptions};
 use thalweg_coordinator::{
     Coordinator, CoordinatorOptions, GROUP_APIS, KafkaBackend, Metrics, Parts,
 };
-use thalweg_group_core::{Assignor, Client, GroupConfig, Migration};
+use thalweg_group_core::{Assignor, GroupConfig, Migration};
 use thalweg_kafka::{ApiTable, Backend, Features, Reply, Request, RequestContext, Response};
 use thalweg_metadata_core::{Endpoint, NodeRole, StaticConfigs};
 use thalweg_metadata_feed::Feed;
@@ -149,7 +149,6 @@ impl LocalCoordinator {
         version: i16,
     ) -> Result<Response, Error> {
         let key = request.api_key();
-        let client = Client { id: client.id.as_str().into(), host: client.host.as_str().into() };
         let answer = self.0.answer(&client, version, request).await;
         answer.ok_or_else(|| Error::invalid_request(format!("{key:?} is not a group request")))
     }

@@ -101,6 +101,7 @@ fn serve(
     machine: &Machine,
 ) -> Result<ListenerHandle, StartError> {
     let mut options = ListenerOptions::new(bound.local_addr());
+    options.name = Endpoint::KAFKA.to_owned();
     // It has no settings for these; they follow the memory as a broker's defaults do.
     if let Some(memory_bytes) = thalweg_settings::memory_limit() {
         let share = usize::try_from(memory_bytes / 8).unwrap_or(usize::MAX);

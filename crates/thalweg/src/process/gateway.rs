@@ -177,6 +177,7 @@ pub(super) async fn serve(
 ) -> Result<GatewayHandle, StartError> {
     let grpc = &settings.gateway.grpc;
     let server = ServerOptions {
+        name: Endpoint::PUBLIC.to_owned(),
         connections_max: grpc.connections_max,
         connections_per_ip_max: grpc.connections_per_ip_max,
         calls_max: grpc.calls_max,

@@ -25,6 +25,7 @@ pub(super) fn serve(
     machine: &Machine,
 ) -> Result<ListenerHandle, StartError> {
     let options = ListenerOptions {
+        name: Endpoint::KAFKA.to_owned(),
         runtimes: kafka.runtimes,
         frame_bytes_max: kafka.frame_bytes_max,
         in_flight_max: kafka.in_flight_max,

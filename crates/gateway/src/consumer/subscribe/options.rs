@@ -1,5 +1,6 @@
 //! What a client asks for at the start, checked.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_client_core::assignor::UnknownAssignor;
@@ -8,7 +9,7 @@ use thalweg_group_core::Pattern;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_routes::ClientRef;
 use thalweg_rpc::Error;
-use thalweg_types::{ErrorCode, IsolationLevel};
+use thalweg_types::{Caller, ErrorCode, IsolationLevel};
 
 use super::classic::Terms;
 use super::membership::{Joining, Protocol};
@@ -61,7 +62,10 @@ pub(super) struct Options {
 }
 
 impl Options {
-    pub(super) fn from_wire(start: proto::SubscribeStart, host: String) -> Result<Self, Error> {
+    pub(super) fn from_wire(
+        start: proto::SubscribeStart,
+        caller: Arc<Caller>,
+    ) -> Result<Self, Error> {
         group_id(&start.group_id)?;
         let pattern = text("pattern", start.pattern.clone())?;
         words::at_most("the number of topics", start.topics.len(), TOPICS_MAX)?;
@@ -75,9 +79,10 @@ impl Options {
         let client_id = text("client_id", start.client_id)?;
         let client_id = client_id.unwrap_or_else(|| CLIENT_ID_DEFAULT.to_owned());
         let max_bytes = fetch::bytes_or("max_bytes", start.max_bytes, MESSAGE_BYTES_DEFAULT)?;
+        let host = caller.peer.map(|peer| peer.ip().to_string()).unwrap_or_default();
         Ok(Self {
             group: start.group_id,
-            client: ClientRef { id: client_id.into(), host: host.into() },
+            client: ClientRef { id: client_id.into(), host: host.into(), caller },
             topics: start.topics,
             pattern,
             instance_id: text("instance_id", start.instance_id)?,

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use thalweg_routes::{BrokerPort, OffsetQuery};
-use thalweg_rpc::{Deadline, Error};
+use thalweg_rpc::{CallContext, Deadline, Error};
 use thalweg_types::{ErrorCode, IsolationLevel};
 use tokio::time::{Instant, sleep_until};
 
@@ -141,8 +141,9 @@ impl<B: BrokerPort> Search<B> {
             let mut kept = BTreeMap::new();
             if !assigned.is_empty() {
                 let deadline = Deadline::at(Instant::now() + COMMITTED_WAIT_MAX);
+                let context = CallContext { caller: Arc::clone(&options.client.caller), deadline };
                 let wanted = Some(assigned);
-                kept = offsets::committed(&shared, &options.group, wanted, false, deadline).await?;
+                kept = offsets::committed(&shared, &options.group, wanted, false, &context).await?;
             }
             kept.extend(astray.into_iter().map(|name| (name, Ok(None))));
             let look = move |(name, kept)| {

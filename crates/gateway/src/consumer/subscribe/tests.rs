@@ -17,9 +17,10 @@ use thalweg_routes::{
     BrokerStorage, ClientRef, CoordinatorPort, FetchCall, FetchedPartition, ListedOffset,
     OffsetQuery, ProduceCall, Produced,
 };
+use thalweg_rpc::{CallContext, Deadline};
 use thalweg_telemetry::Registry;
 use thalweg_types::{
-    ControllerEpoch, IsolationLevel, LeaderEpoch, LogIndex, NodeId, Offset, PartitionIndex,
+    Caller, ControllerEpoch, IsolationLevel, LeaderEpoch, LogIndex, NodeId, Offset, PartitionIndex,
     ProducerEpoch, ProducerId, Timestamp, TopicId, TopicName, Uuid,
 };
 use tokio::sync::watch;
@@ -249,7 +250,8 @@ impl Client {
         let (told, messages) = mpsc::channel(MESSAGES_WAITING_MAX);
         let subscribed = tokio::spawn(async move {
             let deadline = Deadline::at(tokio::time::Instant::now() + 10 * PATIENCE);
-            subscribe(shared, ReceiverStream::new(asked), deadline, String::new(), &told).await
+            let context = CallContext { caller: Arc::new(Caller::local()), deadline };
+            subscribe(shared, ReceiverStream::new(asked), context, &told).await
         });
         let alive = (publisher, stop);
         let client = Self { logs, coordinator, requests, messages, subscribed, _alive: alive };

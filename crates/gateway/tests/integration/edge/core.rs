@@ -21,7 +21,7 @@ use thalweg_metadata_feed::Feed;
 use thalweg_routes::{ClientRef, CoordinatorPort};
 use thalweg_rpc::Error;
 use thalweg_types::{
-    ErrorCode, LeaderEpoch, MemberEpoch, Moment, NodeId, Offset, PartitionIndex, Timestamp,
+    Caller, ErrorCode, LeaderEpoch, MemberEpoch, Moment, NodeId, Offset, PartitionIndex, Timestamp,
     TopicId, TopicName, Uuid,
 };
 
@@ -308,7 +308,7 @@ impl CoreCoordinator {
 }
 
 fn nobody() -> ClientRef {
-    ClientRef { id: "test".into(), host: "".into() }
+    ClientRef { id: "test".into(), host: "".into(), caller: Caller::local().into() }
 }
 
 fn name(topic: request::TopicRef) -> thalweg_kafka::KafkaString {

@@ -125,6 +125,14 @@ impl Cluster {
         ]);
     }
 
+    /// Registers another gateway, which has only an internal listener.
+    pub(crate) fn add_gateway(&self, id: i32) {
+        self.publish(vec![
+            registered(id, 1, NodeRole::Gateway),
+            Record::NodeUnfenced { node_id: NodeId(id) },
+        ]);
+    }
+
     /// Cuts every connection of a broker and takes its port away.
     pub(crate) fn kill(&mut self, id: i32) -> Dead {
         let Running { broker, server } = self.brokers.remove(&id).unwrap();

@@ -11,7 +11,7 @@ use thalweg_kafka::messages::{
 use thalweg_kafka::{Request, Response};
 use thalweg_routes::{ClientRef, CoordinatorPort, RoutedCoordinators};
 use thalweg_rpc::{Error, channel};
-use thalweg_types::{ErrorCode, NodeId, Outcome};
+use thalweg_types::{Caller, ErrorCode, NodeId, Outcome};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -25,7 +25,8 @@ async fn a_coordinator_that_cannot_be_reached_is_not_looked_for_without_end() {
     cluster.coordinate(7, 1);
     let controller = ControllerClient::new(channel("127.0.0.1:1").unwrap());
     let coordinators = RoutedCoordinators::new(cluster.feed(), controller);
-    let client = ClientRef { id: "c".into(), host: "/127.0.0.1".into() };
+    let client =
+        ClientRef { id: "c".into(), host: "/127.0.0.1".into(), caller: Caller::local().into() };
     let request = HeartbeatRequest { group_id: "g".into(), ..Default::default() };
     let asked = timeout(PATIENCE, coordinators.call("g", client, request.into(), 4));
     let error = asked.await.expect("it takes less").unwrap_err();

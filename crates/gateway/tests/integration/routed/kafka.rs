@@ -16,7 +16,7 @@ use thalweg_kafka::messages::{
 use thalweg_kafka::{ApiKey, Backend as _, Reply, Request, RequestContext, Response};
 use thalweg_routes::{CoordinatorPort, NoCoordinators, RoutedOptions};
 use thalweg_rpc::channel;
-use thalweg_types::{BrokerEpoch, ClusterId, ErrorCode, NodeId, Outcome, TopicId, Uuid};
+use thalweg_types::{BrokerEpoch, Caller, ClusterId, ErrorCode, NodeId, Outcome, TopicId, Uuid};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -68,6 +68,15 @@ pub(crate) async fn ask(
     version: i16,
     request: impl Into<Request>,
 ) -> Reply {
+    ask_as(Caller::anonymous("kafka", None), backend, version, request).await
+}
+
+pub(crate) async fn ask_as(
+    caller: Caller,
+    backend: &Arc<KafkaBackend>,
+    version: i16,
+    request: impl Into<Request>,
+) -> Reply {
     let request = request.into();
     let context = RequestContext {
         hurry: Default::default(),
@@ -76,6 +85,7 @@ pub(crate) async fn ask(
         correlation_id: 1,
         client_id: None,
         client_software: None,
+        caller: Arc::new(caller),
         peer: "127.0.0.1:1".parse().unwrap(),
         listener: "127.0.0.1:2".parse().unwrap(),
         connection: 1,

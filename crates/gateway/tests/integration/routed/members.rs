@@ -15,6 +15,7 @@ use thalweg_proto::internal::coordinator::v1::coordinator_server::{
 };
 use thalweg_routes::{ClientRef, CoordinatorPort as _, RoutedCoordinators};
 use thalweg_rpc::{Routes, STREAMS_PER_CONNECTION_MAX, Server, ServerOptions, channel};
+use thalweg_types::Caller;
 use tokio::sync::{Barrier, Semaphore};
 use tokio::time::timeout;
 use tonic::Status;
@@ -68,7 +69,8 @@ async fn members_that_wait_for_each_other_keep_nobody_out() {
     let coordinators = Arc::new(RoutedCoordinators::new(cluster.feed(), controller));
     let call = |version: i16, request: Request| {
         let coordinators = Arc::clone(&coordinators);
-        let client = ClientRef { id: "c".into(), host: "/127.0.0.1".into() };
+        let client =
+            ClientRef { id: "c".into(), host: "/127.0.0.1".into(), caller: Caller::local().into() };
         tokio::spawn(async move {
             let answer = coordinators.call("g", client, request, version);
             timeout(PATIENCE, answer).await.expect("it takes less").unwrap()
