@@ -18,8 +18,8 @@ use thalweg_types::Acks;
 use tokio::time::timeout;
 
 use crate::admission::Admission;
-use crate::error::{AppendError, ProduceError};
-use crate::partition::{AckError, AppendRules, Compression, Condition, Partition, Pending};
+use crate::error::{AckError, AppendError, ProduceError};
+use crate::partition::{AppendRules, Compression, Condition, Partition, Pending};
 
 /// What a batch may unpack to while it is compressed anew, as a multiple of the largest batch allowed; the memory is the thread's for the
 /// while.

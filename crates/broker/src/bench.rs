@@ -21,8 +21,7 @@ use thalweg_types::{
 };
 
 use crate::log_events::LogEvents;
-use crate::partition::{AppendRules, Partition};
-use crate::replication::{Hub, Lease};
+use crate::partition::{AppendRules, Hub, Lease, Partition};
 
 /// What topics of tests ask of every batch.
 const RULES: AppendRules =

@@ -25,12 +25,12 @@ use thalweg_types::{
 
 use crate::admission::Admission;
 use crate::append;
-use crate::error::{AppendError, FetchError, ProduceError, Unknown};
+use crate::error::{AppendError, ConditionError, FetchError, ProduceError, Unknown};
 use crate::fetch::{FetchCall, FetchMemory, fetch};
 use crate::hosting::{Hosted, Place};
 use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
-use crate::partition::{Condition, ConditionError, CoordinatorCondition, Partition, Pending};
+use crate::partition::{Condition, CoordinatorCondition, Partition, Pending};
 use crate::producer_ids::ProducerIds;
 use crate::replication::ReplicationService;
 use crate::tasks::{Session, Tasks};

@@ -3,10 +3,8 @@
 use std::sync::Arc;
 
 use thalweg_record::BatchError;
-use thalweg_replication_core::AppendRefusal;
-use thalweg_types::{ErrorCode, LeaderEpoch, NodeId, Offset, Outcome};
-
-use crate::partition::{AckError, ConditionError};
+use thalweg_replication_core::{AckFailure, AppendRefusal};
+use thalweg_types::{CoordinatorEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, Outcome};
 
 /// This broker cannot serve the partition as its leader in the epoch the caller means.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -42,6 +40,38 @@ pub enum Unknown {
     /// It should be led here; with the reason why it is not.
     #[error("{0}")]
     Unhosted(Arc<str>),
+}
+
+/// The log is not where the author of an append believes it to be, or not the author's to write. Nothing was appended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum ConditionError {
+    #[error("the log ends at {end}, not at {expected}")]
+    End { expected: Offset, end: Offset },
+    #[error("the log end offset matches, but another writer made the last append")]
+    Chain,
+    #[error("coordinator epoch {given} is fenced: the current epoch is {current}")]
+    Deposed { given: CoordinatorEpoch, current: CoordinatorEpoch },
+    #[error("coordinator epoch {given} is newer than {current}, the latest known to this broker")]
+    UnknownCoordinator { given: CoordinatorEpoch, current: CoordinatorEpoch },
+    #[error("coordinator appends are not allowed on this topic")]
+    NotCoordinated,
+    #[error("coordinator appends require acks=all")]
+    WeakAcks,
+}
+
+/// The append happened, but its acknowledgement will not come. Whether the records stay in the log is not known here.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum AckError {
+    #[error("this broker stopped leading the partition before the records were committed")]
+    LeadershipLost,
+    #[error("the records were not committed within the request timeout")]
+    TimedOut,
+    #[error("the log directory failed before the records were flushed")]
+    LogDirFailed,
+    #[error("the broker is shutting down")]
+    ShuttingDown,
+    #[error("the records were appended, but fewer replicas than min.insync.replicas are in sync")]
+    NotEnoughReplicas,
 }
 
 /// Nothing was appended; but for a log directory that failed in the middle of it, of which nobody knows ([`ProduceError::outcome`]).
@@ -165,6 +195,34 @@ impl Unknown {
             Self::TopicId => ErrorCode::UnknownTopicId,
             Self::Elsewhere { .. } => ErrorCode::NotLeaderOrFollower,
             Self::Unhosted(_) => ErrorCode::KafkaStorageError,
+        }
+    }
+}
+
+impl ConditionError {
+    pub fn code(self) -> ErrorCode {
+        match self {
+            Self::End { .. } | Self::Chain => ErrorCode::InvalidUpdateVersion,
+            Self::Deposed { .. } => ErrorCode::NotCoordinator,
+            Self::UnknownCoordinator { .. } => ErrorCode::UnknownLeaderEpoch,
+            Self::NotCoordinated => ErrorCode::InvalidRequest,
+            Self::WeakAcks => ErrorCode::InvalidRequiredAcks,
+        }
+    }
+}
+
+impl AckError {
+    /// Always unknown: the records are in the local log, and may yet be committed by a later leader.
+    pub fn outcome(self) -> Outcome {
+        Outcome::Unknown
+    }
+}
+
+impl From<AckFailure> for AckError {
+    fn from(failure: AckFailure) -> Self {
+        match failure {
+            AckFailure::LeadershipLost => Self::LeadershipLost,
+            AckFailure::NotEnoughReplicas => Self::NotEnoughReplicas,
         }
     }
 }

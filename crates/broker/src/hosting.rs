@@ -17,10 +17,13 @@ use thalweg_replication_core::Metadata;
 use thalweg_storage::{AppendError, LogDir, NewLog, StorageError};
 use thalweg_types::{NodeId, PartitionIndex, TopicId, TopicIdPartition, TopicPartition};
 
-use crate::partition::{AckError, AppendRules, Compression, Partition};
-use crate::replication::{Hub, of_image, peers};
+use crate::error::AckError;
+use crate::partition::{AppendRules, Compression, Hub, Partition};
+pub(crate) use registration::of_image;
+use registration::peers;
 
 mod backlog;
+mod registration;
 
 pub(crate) use backlog::{Backlog, Place};
 

@@ -9,9 +9,11 @@
 //! | [`fetch`] | long poll and offset look-up |
 //! | `deletion` | deleting records on every replica |
 //! | `hosting` | following the metadata image |
-//! | `replication` | what partitions share with their other replicas |
+//! | `replication` | the streams and tasks between replicas |
 //! | `kafka` | the Kafka calls, translated |
 //! | `internal` | the calls of gateways, translated |
+//!
+//! Imports point one way: `kafka` and `internal`, `broker`, `tasks`, `replication`, `hosting`, `partition`, `error`.
 //!
 //! The rules of a log are `log-core`'s, its files `storage`'s, the wire `kafka`'s; this crate ties them together and adds what only
 //! a broker knows: who may be answered when.
@@ -26,7 +28,6 @@ mod configs;
 mod deletion;
 pub mod error;
 pub mod fetch;
-mod hold;
 mod hosting;
 mod internal;
 mod kafka;
@@ -44,13 +45,12 @@ mod tasks;
 
 pub use broker::{Awaited, Broker, TopicRef};
 pub use configs::DescribeConfigsError;
+pub use error::{AckError, ConditionError};
 pub use internal::{InternalService, InternalStreams};
 pub use kafka::KafkaBackend;
 pub use log_events::LogEvents;
 pub use metrics::Metrics;
 pub use options::BrokerOptions;
-pub use partition::{
-    AckError, Condition, ConditionError, CoordinatorCondition, Partition, Pending,
-};
+pub use partition::{Condition, CoordinatorCondition, Partition, Pending};
 pub use replication::ReplicationService;
 pub use start::{Parts, StartError};

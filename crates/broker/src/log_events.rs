@@ -9,8 +9,8 @@ use thalweg_storage::{DirFailed, Log, LogObserver};
 use thalweg_types::Offset;
 use tokio::sync::{Notify, watch};
 
+use crate::error::AckError;
 use crate::hosting::Hosted;
-use crate::partition::AckError;
 
 /// Handed to [`thalweg_storage::LogDir::open`] before there is a broker, and to the broker afterwards.
 #[derive(Debug, Default)]

@@ -13,7 +13,9 @@
 
 mod condition;
 mod deleting;
+mod downstream;
 mod following;
+mod hub;
 mod leading;
 mod reading;
 mod settle;
@@ -35,18 +37,18 @@ use thalweg_types::{
 };
 use tokio::sync::{Notify, oneshot};
 
-use crate::error::{AppendError, NotLeading};
-use crate::replication::Hub;
+use crate::error::{AckError, AppendError, NotLeading};
 pub(crate) use condition::LogStanding;
-pub use condition::{Condition, ConditionError, CoordinatorCondition};
+pub use condition::{Condition, CoordinatorCondition};
 use deleting::DeletionWaiters;
+pub(crate) use downstream::Downstream;
 use following::{Cut, ToLeader};
 pub(crate) use following::{PushError, ReceivedPush};
+pub(crate) use hub::{Hub, Lease, Upstream};
 use leading::Link;
-pub(crate) use leading::{NextPush, OwnedPush};
+pub(crate) use leading::{Lacking, NextPush, OwnedPush};
 pub(crate) use reading::View;
 use settle::view_of;
-pub use waiters::AckError;
 use waiters::{AckPosition, AckVerdict, AckWaiters, Reached};
 
 /// A partition replica on this broker.

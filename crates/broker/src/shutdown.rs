@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::blocking::spawn_blocking;
 use crate::broker::Broker;
-use crate::partition::AckError;
+use crate::error::AckError;
 
 /// Between two looks at who still waits for an acknowledgement.
 const DRAIN_INTERVAL: Duration = Duration::from_millis(2);

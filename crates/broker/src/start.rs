@@ -26,8 +26,9 @@ use crate::hosting::Reconciler;
 use crate::log_events::LogEvents;
 use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
+use crate::partition::{Hub, Lease};
 use crate::producer_ids::ProducerIds;
-use crate::replication::{Hub, Lease, ReplicationService};
+use crate::replication::ReplicationService;
 use crate::tasks::{Session, Tasks};
 use thalweg_controller_client::{ControllerClient, Registered, Registering};
 

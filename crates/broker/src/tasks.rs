@@ -1,5 +1,7 @@
 //! What goes on in a broker without anybody asking: following the metadata, heartbeats, retention.
 
+mod hold;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -16,12 +18,12 @@ use tokio::task::JoinHandle;
 
 use crate::admission::Admission;
 use crate::blocking::spawn_blocking;
-use crate::hold;
 use crate::hosting::{Hosted, Reconciler};
 use crate::log_events::LogEvents;
 use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
-use crate::replication::{self, Hub};
+use crate::partition::Hub;
+use crate::replication;
 use thalweg_controller_client::{Beat, BeatAnswer, ControllerClient, Registered};
 
 /// After a heartbeat that was not heard.

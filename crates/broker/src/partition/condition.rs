@@ -9,7 +9,7 @@ use thalweg_types::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerId, Timestamp
 
 use super::waiters::AckPosition;
 use super::{Inner, Partition, Pending};
-use crate::error::{AppendError, NotLeading};
+use crate::error::{AppendError, ConditionError, NotLeading};
 
 /// What must hold for an append to take place.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,23 +30,6 @@ pub struct CoordinatorCondition {
     pub chain: Option<u64>,
     /// The append may follow upon anything, and begins the chain.
     pub opens_chain: bool,
-}
-
-/// The log is not where the author of an append believes it to be, or not the author's to write. Nothing was appended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum ConditionError {
-    #[error("the log ends at {end}, not at {expected}")]
-    End { expected: Offset, end: Offset },
-    #[error("the log end offset matches, but another writer made the last append")]
-    Chain,
-    #[error("coordinator epoch {given} is fenced: the current epoch is {current}")]
-    Deposed { given: CoordinatorEpoch, current: CoordinatorEpoch },
-    #[error("coordinator epoch {given} is newer than {current}, the latest known to this broker")]
-    UnknownCoordinator { given: CoordinatorEpoch, current: CoordinatorEpoch },
-    #[error("coordinator appends are not allowed on this topic")]
-    NotCoordinated,
-    #[error("coordinator appends require acks=all")]
-    WeakAcks,
 }
 
 /// Where a partition's log stands.
@@ -153,19 +136,6 @@ impl CoordinatorCondition {
     fn continuation(&self) -> Continuation {
         let Self { leader_epoch, expected_end, chain, opens_chain, .. } = *self;
         Continuation { leader_epoch, expected_end, chain, opens_chain }
-    }
-}
-
-impl ConditionError {
-    pub fn code(self) -> thalweg_types::ErrorCode {
-        use thalweg_types::ErrorCode;
-        match self {
-            Self::End { .. } | Self::Chain => ErrorCode::InvalidUpdateVersion,
-            Self::Deposed { .. } => ErrorCode::NotCoordinator,
-            Self::UnknownCoordinator { .. } => ErrorCode::UnknownLeaderEpoch,
-            Self::NotCoordinated => ErrorCode::InvalidRequest,
-            Self::WeakAcks => ErrorCode::InvalidRequiredAcks,
-        }
     }
 }
 

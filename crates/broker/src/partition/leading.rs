@@ -1,6 +1,6 @@
 //! What followers ask of this partition's leader, and what there is to push to them.
 //!
-//! For each follower whose handshake was accepted there is a link to the stream it came on. Whatever gives the follower something to be told
+//! For each follower whose handshake was accepted there is a link to the stream it came on. Any change that the follower needs
 //! puts the partition on that stream's list, once; the stream's sender takes it from there when there is room on the wire.
 
 use std::sync::Arc;
@@ -8,24 +8,23 @@ use std::sync::Arc;
 use bytes::Bytes;
 use thalweg_record::Batches;
 use thalweg_replication_core::{
-    AlterOutcome, Fitness, Handshake, PushCursor, Report, ReportRefusal, Role, Verdict,
+    AlterOutcome, Fitness, Handshake, OutOfSync, PushCursor, Report, ReportRefusal, Role, Verdict,
 };
 use thalweg_rpc::Error;
 use thalweg_storage::{Chunk, ReadError, ReadSlice};
-use thalweg_types::{LeaderEpoch, Moment, NodeId, Offset};
+use thalweg_types::{LeaderEpoch, Moment, NodeId, Offset, TopicIdPartition, TopicPartition};
 
 use super::settle::{Entered, view_of};
-use super::{Inner, Partition};
-use crate::replication::{FollowerStream, Lacking};
+use super::{Downstream, Inner, Partition};
 
 /// A follower that is pushed to.
 #[derive(Debug)]
 pub(super) struct Link {
     pub(super) node: NodeId,
-    /// Sessions are numbered anew in each.
+    /// Session numbers restart in each epoch.
     pub(super) epoch: LeaderEpoch,
     pub(super) session: u32,
-    pub(super) stream: Arc<FollowerStream>,
+    pub(super) stream: Arc<dyn Downstream>,
     /// It is on the stream's list, or what it is to be sent is being read.
     pub(super) is_listed: bool,
 }
@@ -44,7 +43,7 @@ pub(crate) enum NextPush {
         cursor: PushCursor,
         slice: ReadSlice,
     },
-    /// The follower's place in the log is gone: it is to ask anew.
+    /// The follower's place in the log is gone: it must send a new handshake.
     Closed {
         session: u32,
     },
@@ -58,6 +57,15 @@ pub(crate) struct OwnedPush {
     pub(crate) bytes: usize,
 }
 
+/// A replica that is not in sync with its leader here.
+#[derive(Debug, Clone)]
+pub(crate) struct Lacking {
+    pub(crate) id: TopicIdPartition,
+    pub(crate) name: TopicPartition,
+    pub(crate) node: NodeId,
+    pub(crate) why: OutOfSync,
+}
+
 impl Partition {
     // ---- Inputs ----
 
@@ -65,11 +73,11 @@ impl Partition {
     ///
     /// # Errors
     ///
-    /// It asks more than it listens.
+    /// The follower has too many unacknowledged responses.
     pub(crate) fn handle_handshake(
         &self,
         handshake: &Handshake,
-        stream: &Arc<FollowerStream>,
+        stream: &Arc<impl Downstream>,
     ) -> Result<(), Error> {
         self.enter(|entered| {
             // A newer stream closes the older one before anything is asked on it.
@@ -99,13 +107,13 @@ impl Partition {
     pub(crate) fn handle_report(
         &self,
         report: &Report,
-        stream: &FollowerStream,
+        follower: NodeId,
     ) -> Result<(), ReportRefusal> {
         self.enter(|entered| {
             let now = entered.now;
-            match entered.inner.replica.handle_report(stream.node(), report, now) {
+            match entered.inner.replica.handle_report(follower, report, now) {
                 Err(refusal @ ReportRefusal::InvalidPosition { .. })
-                    if entered.inner.has_link(stream.node(), report.session) =>
+                    if entered.inner.has_link(follower, report.session) =>
                 {
                     Err(refusal)
                 }
@@ -115,10 +123,10 @@ impl Partition {
     }
 
     /// The stream is gone.
-    pub(crate) fn handle_stream_gone(&self, stream: &Arc<FollowerStream>) {
+    pub(crate) fn handle_stream_gone(&self, stream: &Arc<impl Downstream>) {
         self.enter(|entered| {
             let links = &entered.inner.links;
-            if links.iter().any(|link| Arc::ptr_eq(&link.stream, stream)) {
+            if links.iter().any(|link| link.is_on(stream)) {
                 entered.unlink(stream.node());
             }
         });
@@ -152,9 +160,9 @@ impl Partition {
 
     /// What to send on `stream` now, of at most `bytes_max` bytes or one batch. The partition is off the stream's list with this, and
     /// comes back when there is more; with [`NextPush::Cold`], after [`Self::finish_push`].
-    pub(crate) fn next_push(&self, stream: &Arc<FollowerStream>, bytes_max: usize) -> NextPush {
+    pub(crate) fn next_push(&self, stream: &Arc<impl Downstream>, bytes_max: usize) -> NextPush {
         let mut inner = self.inner.lock();
-        let Some(at) = inner.links.iter().position(|link| Arc::ptr_eq(&link.stream, stream)) else {
+        let Some(at) = inner.links.iter().position(|link| link.is_on(stream)) else {
             return NextPush::Nothing;
         };
         let Inner { replica, links, .. } = &mut *inner;
@@ -212,14 +220,14 @@ impl Partition {
     /// What [`NextPush::Cold`] asked for was read. `None`: the follower is not waiting for it any more. Also says whether there is more.
     pub(crate) fn finish_push(
         &self,
-        stream: &Arc<FollowerStream>,
+        stream: &Arc<impl Downstream>,
         cursor: PushCursor,
         batches: Vec<Bytes>,
     ) -> Option<(OwnedPush, bool)> {
         let mut inner = self.inner.lock();
         let Inner { replica, links, .. } = &mut *inner;
         // Another epoch may have begun while it was read.
-        let is_it = |link: &&mut Link| Arc::ptr_eq(&link.stream, stream) && link.is_of(&cursor);
+        let is_it = |link: &&mut Link| link.is_on(stream) && link.is_of(&cursor);
         let link = links.iter_mut().find(is_it)?;
         let push = OwnedPush::new(cursor, batches);
         replica.pushed(link.node, &cursor, push.end());
@@ -228,7 +236,7 @@ impl Partition {
     }
 
     /// What a follower needs cannot be read: if it is damaged, another replica should lead, which has it whole.
-    pub(crate) fn handle_read_failure(&self, stream: &Arc<FollowerStream>, error: &ReadError) {
+    pub(crate) fn handle_read_failure(&self, stream: &Arc<impl Downstream>, error: &ReadError) {
         tracing::error!(
             partition = %self.name, %error,
             "cannot read batches to send to a follower"
@@ -268,7 +276,7 @@ impl Entered<'_> {
         });
     }
 
-    /// Puts the partition on the lists of the streams that have something to be told.
+    /// Puts the partition on the lists of the streams that have something to send.
     pub(super) fn list_pushes(&mut self) {
         if self.inner.links.is_empty() {
             return;
@@ -289,6 +297,10 @@ impl Entered<'_> {
 }
 
 impl Link {
+    fn is_on(&self, stream: &Arc<impl Downstream>) -> bool {
+        std::ptr::addr_eq(Arc::as_ptr(&self.stream), Arc::as_ptr(stream))
+    }
+
     fn is_of(&self, cursor: &PushCursor) -> bool {
         self.session == cursor.session && self.epoch == cursor.leader_epoch
     }

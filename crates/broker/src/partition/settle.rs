@@ -11,7 +11,8 @@ use thalweg_types::{Moment, Offset};
 
 use super::following::Cut;
 use super::waiters::Due;
-use super::{AckError, Inner, Partition};
+use super::{Inner, Partition};
+use crate::error::AckError;
 
 /// Between two looks whether the lease lets those be answered who need nobody but this leader.
 const DOUBT_LOOK_INTERVAL_MS: u64 = 50;

@@ -7,12 +7,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use thalweg_replication_core::AckFailure;
-use thalweg_types::{Acks, NodeId, Offset, Outcome};
+use thalweg_types::{Acks, NodeId, Offset};
 use tokio::sync::{Notify, oneshot};
 
-use super::Partition;
-use crate::replication::FollowerStream;
+use super::{Downstream, Partition};
+use crate::error::AckError;
 
 /// Which position must reach the end of the appended batch before its producer is answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,37 +30,6 @@ pub(crate) struct Reached {
     pub(crate) durable_end: Offset,
     pub(crate) high_watermark: Offset,
     pub(crate) standing: Offset,
-}
-
-/// The append happened, but its acknowledgement will not come. Whether the records stay in the log is not known here.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum AckError {
-    #[error("this broker stopped leading the partition before the records were committed")]
-    LeadershipLost,
-    #[error("the records were not committed within the request timeout")]
-    TimedOut,
-    #[error("the log directory failed before the records were flushed")]
-    LogDirFailed,
-    #[error("the broker is shutting down")]
-    ShuttingDown,
-    #[error("the records were appended, but fewer replicas than min.insync.replicas are in sync")]
-    NotEnoughReplicas,
-}
-
-impl AckError {
-    /// Always unknown: the records are in the local log, and may yet be committed by a later leader.
-    pub fn outcome(self) -> Outcome {
-        Outcome::Unknown
-    }
-}
-
-impl From<AckFailure> for AckError {
-    fn from(failure: AckFailure) -> Self {
-        match failure {
-            AckFailure::LeadershipLost => Self::LeadershipLost,
-            AckFailure::NotEnoughReplicas => Self::NotEnoughReplicas,
-        }
-    }
 }
 
 /// What an ack waiter is told.
@@ -89,7 +57,7 @@ pub(crate) struct Due {
     deletions: Vec<oneshot::Sender<()>>,
     readers: Vec<Arc<Notify>>,
     /// Streams of followers that have something to be told of the partition.
-    streams: Vec<Arc<FollowerStream>>,
+    streams: Vec<Arc<dyn Downstream>>,
     /// The leader that has something to be told of it.
     leader: Option<NodeId>,
     /// The replica waits for a cut.
@@ -175,7 +143,7 @@ impl Due {
         self.readers.extend(readers.iter().cloned());
     }
 
-    pub(crate) fn stream(&mut self, stream: &Arc<FollowerStream>) {
+    pub(crate) fn stream(&mut self, stream: &Arc<dyn Downstream>) {
         self.streams.push(Arc::clone(stream));
     }
 
@@ -219,7 +187,7 @@ impl Due {
             stream.list(Arc::clone(&itself));
         }
         if let Some(leader) = self.leader {
-            partition.hub.upstream(leader).outbox.put(Arc::clone(&itself));
+            partition.hub.upstreams.get(leader).outbox.put(Arc::clone(&itself));
         }
         if self.log_start {
             partition.hub.log_starts.put(Arc::clone(&itself));

@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 
-use super::Hub;
 use crate::blocking::spawn_blocking;
-use crate::partition::Partition;
+use crate::partition::{Hub, Partition};
 
 /// Cuts made at a time.
 const CUTS_MAX: usize = 4;

@@ -9,9 +9,9 @@ use std::time::Duration;
 use thalweg_replication_core::OutOfSync;
 use thalweg_types::{Moment, NodeId, TopicIdPartition, TopicPartition};
 
-use super::Hub;
 use crate::hosting::Hosted;
 use crate::metrics::Metrics;
+use crate::partition::{Hub, Lacking};
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -19,15 +19,6 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 const TOLD_AFTER_MS: u64 = 15_000;
 
 const TOLD_AGAIN_AFTER_MS: u64 = 60_000;
-
-/// A replica that is not in sync with its leader here.
-#[derive(Debug, Clone)]
-pub(crate) struct Lacking {
-    pub(crate) id: TopicIdPartition,
-    pub(crate) name: TopicPartition,
-    pub(crate) node: NodeId,
-    pub(crate) why: OutOfSync,
-}
 
 /// What is to be told of one follower.
 #[derive(Debug, PartialEq, Eq)]

@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use thalweg_storage::{LogDir, WriteError};
 
-use super::Hub;
 use crate::blocking::blocking;
-use crate::partition::Partition;
+use crate::partition::{Hub, Partition};
 
 /// Between two attempts to flush on a full disk.
 const NO_SPACE_PAUSE: Duration = Duration::from_secs(1);

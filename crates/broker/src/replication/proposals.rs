@@ -12,8 +12,8 @@ use thalweg_replication_core::{AlterOutcome, Proposal};
 use thalweg_rpc::Error;
 use thalweg_types::TopicIdPartition;
 
-use super::{Hub, of_image};
-use crate::hosting::Hosted;
+use crate::hosting::{Hosted, of_image};
+use crate::partition::Hub;
 use thalweg_controller_client::ControllerClient;
 
 /// Proposals in one call.

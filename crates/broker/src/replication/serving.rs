@@ -30,11 +30,11 @@ use thalweg_rpc::Error;
 use thalweg_types::{BrokerEpoch, ErrorCode, NodeId, TopicIdPartition};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::Hub;
 use super::wire::{self, Malformed};
 use crate::hosting::Hosted;
-pub(crate) use stream::FollowerStream;
-pub(crate) use throttle::Throttle;
+use crate::partition::{Downstream, Hub};
+use stream::FollowerStream;
+use throttle::Throttle;
 pub(crate) use window::PUSH_BYTES;
 
 /// How long a stream may be open before the follower has said who it is.
@@ -52,6 +52,8 @@ struct Serving {
     hub: Arc<Hub>,
     hosted: Arc<Hosted>,
     feed: Feed,
+    /// This leader's catch-up rate limit, shared by all streams.
+    catch_up: Arc<Mutex<Throttle>>,
     /// The newest of each follower. At most one for each node there ever was.
     streams: Mutex<HashMap<NodeId, Arc<FollowerStream>>>,
     is_closed: AtomicBool,
@@ -63,6 +65,7 @@ impl ReplicationService {
             hub,
             hosted,
             feed,
+            catch_up: Arc::default(),
             streams: Mutex::default(),
             is_closed: AtomicBool::new(false),
         }))
@@ -133,7 +136,8 @@ impl Serving {
             );
             return Err(Error::new(ErrorCode::StaleBrokerEpoch, message));
         }
-        let stream = FollowerStream::new(node, (epoch, hello.stream), hello, &self.hub);
+        let stream =
+            FollowerStream::new(node, (epoch, hello.stream), hello, &self.hub, &self.catch_up);
         let mut streams = self.streams.lock();
         if self.is_closed.load(Ordering::Acquire) {
             let message = format!("node {} is shutting down", me.node);
@@ -211,7 +215,7 @@ impl Serving {
         for report in request.reports {
             let (id, report) = wire::report_from_proto(report)?;
             let Some(partition) = self.hosted.get(id) else { continue };
-            partition.handle_report(&report, stream).map_err(|refusal| {
+            partition.handle_report(&report, stream.node()).map_err(|refusal| {
                 Error::invalid_request(format!("{}: {refusal}", partition.name()))
             })?;
         }

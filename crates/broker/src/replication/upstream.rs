@@ -6,26 +6,22 @@
 //! ```
 //!
 //! A stream is opened when a partition has something to say to the leader, and opened again, after waits that grow, as long as one has. When
-//! it breaks, every partition that follows that leader is told, and asks anew.
+//! it breaks, every partition that follows that leader is notified and sends a new handshake.
 
 mod exchange;
 
-use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use thalweg_metadata_core::Endpoint;
 use thalweg_metadata_feed::Feed;
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, NodeId};
 use tokio::task::JoinSet;
 
-use super::{Hub, Mailbox};
 use crate::admission::Admission;
 use crate::hosting::Hosted;
-use crate::partition::Partition;
+use crate::partition::{Hub, Upstream};
 
 /// Waits between attempts to open a stream to a leader.
 const RETRY_WAIT_FIRST: Duration = Duration::from_millis(20);
@@ -34,23 +30,6 @@ const RETRY_WAIT_MAX: Duration = Duration::from_secs(1);
 /// A stream that lived this long was a good one: the next attempt does not wait.
 const GOOD_LIFE: Duration = Duration::from_secs(5);
 
-/// What partitions have to say to one leader.
-#[derive(Debug)]
-pub(crate) struct Upstream {
-    leader: NodeId,
-    pub(crate) outbox: Mailbox<Arc<Partition>>,
-}
-
-/// All of them, and the leaders for which nobody sends yet.
-#[derive(Debug, Default)]
-pub(crate) struct Upstreams {
-    /// At most one for each node there ever was.
-    by_leader: Mutex<HashMap<NodeId, Arc<Upstream>>>,
-    unserved: Mailbox<Arc<Upstream>>,
-    /// Numbers the streams opened in this session, whomever to.
-    streams: AtomicU64,
-}
-
 /// What it takes to follow.
 #[derive(Debug)]
 pub(crate) struct Following {
@@ -58,22 +37,6 @@ pub(crate) struct Following {
     pub(crate) hosted: Arc<Hosted>,
     pub(crate) feed: Feed,
     pub(crate) admission: Arc<Admission>,
-}
-
-impl Upstreams {
-    pub(crate) fn get(&self, leader: NodeId) -> Arc<Upstream> {
-        let mut by_leader = self.by_leader.lock();
-        let upstream = by_leader.entry(leader).or_insert_with(|| {
-            let upstream = Arc::new(Upstream { leader, outbox: Mailbox::default() });
-            self.unserved.put(Arc::clone(&upstream));
-            upstream
-        });
-        Arc::clone(upstream)
-    }
-
-    fn next_stream(&self) -> u64 {
-        self.streams.fetch_add(1, Ordering::Relaxed) + 1
-    }
 }
 
 /// Keeps a stream to every leader that is followed here.

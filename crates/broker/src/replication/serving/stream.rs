@@ -1,6 +1,6 @@
 //! One follower's stream: the partitions that have something for it, and the responses it is sent.
 //!
-//! Partitions list themselves, each once. Whoever sends asks them in turn for a bounded piece: one that has more goes to the end of the
+//! Partitions list themselves, each once. The sender asks them in turn for a bounded piece: one that has more goes to the end of the
 //! list, so that a replica far behind holds up no other by more than its piece. What has to be read from the disk is read beside, a few at
 //! a time, while the others go on. Responses are made when the connection asks for one, so nothing is made that cannot be sent.
 //!
@@ -25,8 +25,8 @@ use tonic::Status;
 use super::throttle::Throttle;
 use super::window::Window;
 use crate::blocking::spawn_blocking;
-use crate::partition::{NextPush, OwnedPush, Partition};
-use crate::replication::{Hub, wire};
+use crate::partition::{Downstream, Hub, NextPush, OwnedPush, Partition};
+use crate::replication::wire;
 
 /// Bytes of batches in one response, besides what was read from the disk for it: large enough that its costs do not matter, small enough
 /// that what is appended meanwhile does not wait long for its end.
@@ -48,15 +48,17 @@ const RESPONSES_MAX: usize = 100_000;
 const READS_MAX: usize = 2;
 
 #[derive(Debug)]
-pub(crate) struct FollowerStream {
+pub(super) struct FollowerStream {
     node: NodeId,
     /// The follower's session and its count of streams: what is larger is newer.
     number: (BrokerEpoch, u64),
     state: Mutex<State>,
     hub: Arc<Hub>,
+    /// Shared with the streams of all other followers.
+    leader_catch_up: Arc<Mutex<Throttle>>,
     /// There may be something to send.
     filled: Notify,
-    /// Wakes whoever reads the follower's requests.
+    /// Wakes the task that reads the follower's requests.
     closing: Notify,
 }
 
@@ -114,6 +116,7 @@ impl FollowerStream {
         number: (BrokerEpoch, u64),
         hello: &proto::Hello,
         hub: &Arc<Hub>,
+        leader_catch_up: &Arc<Mutex<Throttle>>,
     ) -> Self {
         let bounded =
             |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX).min(WINDOW_BYTES_MAX);
@@ -132,12 +135,16 @@ impl FollowerStream {
             end: None,
         };
         let state = Mutex::new(state);
-        let hub = Arc::clone(hub);
-        Self { node, number, state, hub, filled: Notify::new(), closing: Notify::new() }
-    }
-
-    pub(crate) fn node(&self) -> NodeId {
-        self.node
+        let (hub, leader_catch_up) = (Arc::clone(hub), Arc::clone(leader_catch_up));
+        Self {
+            node,
+            number,
+            state,
+            hub,
+            leader_catch_up,
+            filled: Notify::new(),
+            closing: Notify::new(),
+        }
     }
 
     pub(super) fn number(&self) -> (BrokerEpoch, u64) {
@@ -145,31 +152,6 @@ impl FollowerStream {
     }
 
     // ---- Inputs ----
-
-    /// The partition has something to be sent. It lists itself once until it is asked.
-    pub(crate) fn list(&self, partition: Arc<Partition>) {
-        self.state.lock().listed.push_back(partition);
-        self.filled.notify_one();
-    }
-
-    /// An answer to a handshake of the follower. It may be put under the partition's lock, and must be if it begins a session.
-    ///
-    /// # Errors
-    ///
-    /// The follower asks and asks, and takes in nothing.
-    pub(crate) fn answer(&self, id: TopicIdPartition, answer: &Answer) -> Result<(), Error> {
-        let answer = wire::answer_to_proto(id, answer);
-        let mut state = self.state.lock();
-        if state.answers.len() >= ANSWERS_MAX || state.window.responses() >= RESPONSES_MAX {
-            return Err(Error::invalid_request(
-                "the follower has too many unacknowledged responses",
-            ));
-        }
-        state.answers.push(answer);
-        drop(state);
-        self.filled.notify_one();
-        Ok(())
-    }
 
     /// The follower has taken in so many responses.
     pub(super) fn taken(&self, count: u64) -> Result<(), Error> {
@@ -184,8 +166,8 @@ impl FollowerStream {
         Ok(())
     }
 
-    /// Nothing is taken in or sent any more; the follower is told why, if there is a reason.
-    pub(crate) fn close(&self, error: Option<Error>) {
+    /// Nothing is taken in or sent any more; the follower receives the error, if there is one.
+    pub(super) fn close(&self, error: Option<Error>) {
         let mut state = self.state.lock();
         if state.end.is_none() {
             state.end = Some(error.map_or(End::Quiet, End::Failed));
@@ -197,10 +179,6 @@ impl FollowerStream {
         drop(state);
         self.filled.notify_one();
         self.closing.notify_one();
-    }
-
-    pub(crate) fn is_closed(&self) -> bool {
-        self.state.lock().end.is_some()
     }
 
     /// Resolves when it is closed. For one task.
@@ -231,7 +209,7 @@ impl FollowerStream {
                 continue;
             }
             let wait = Duration::from_millis(self.catch_up_wait_ms());
-            // Whoever is woken by something else looks at those that wait as well.
+            // Any other wake-up checks the throttled partitions too.
             let _ = tokio::time::timeout(wait, self.filled.notified()).await;
         }
     }
@@ -243,7 +221,7 @@ impl FollowerStream {
             let Some(loaded) = self.state.lock().loaded.pop_front() else { break };
             self.take_loaded(loaded, &mut response);
         }
-        // Whoever is in sync has its turn beside it, however much was read.
+        // In-sync partitions still get their turn, however much was read.
         let loaded_bytes = response.bytes;
         let is_limited = self.limits_catch_up();
         self.take_back_throttled();
@@ -288,12 +266,12 @@ impl FollowerStream {
         let now = self.hub.now();
         let of_leader = self.hub.configs().leader_catch_up_rate;
         let of_follower = self.hub.follower_catch_up_rate(self.node);
-        let all = self.hub.catch_up.lock().wait_ms(of_leader, now);
+        let all = self.leader_catch_up.lock().wait_ms(of_leader, now);
         all.max(self.state.lock().catch_up.wait_ms(of_follower, now))
     }
 
     fn pay_for_catch_up(&self, bytes: usize) {
-        self.hub.catch_up.lock().spend(bytes);
+        self.leader_catch_up.lock().spend(bytes);
         self.state.lock().catch_up.spend(bytes);
     }
 
@@ -368,6 +346,35 @@ impl FollowerStream {
     }
 }
 
+impl Downstream for FollowerStream {
+    fn node(&self) -> NodeId {
+        self.node
+    }
+
+    fn list(&self, partition: Arc<Partition>) {
+        self.state.lock().listed.push_back(partition);
+        self.filled.notify_one();
+    }
+
+    fn answer(&self, id: TopicIdPartition, answer: &Answer) -> Result<(), Error> {
+        let answer = wire::answer_to_proto(id, answer);
+        let mut state = self.state.lock();
+        if state.answers.len() >= ANSWERS_MAX || state.window.responses() >= RESPONSES_MAX {
+            return Err(Error::invalid_request(
+                "the follower has too many unacknowledged responses",
+            ));
+        }
+        state.answers.push(answer);
+        drop(state);
+        self.filled.notify_one();
+        Ok(())
+    }
+
+    fn is_closed(&self) -> bool {
+        self.state.lock().end.is_some()
+    }
+}
+
 fn load(slice: ReadSlice) -> Result<Vec<Bytes>, ReadError> {
     let read = |chunk| match chunk {
         Chunk::Tail(bytes) => Ok(bytes),
@@ -383,7 +390,7 @@ impl Response {
         self.message.pushes.push(wire::push_to_proto(id, &push.cursor, push.batches));
     }
 
-    /// The follower is to ask anew.
+    /// The follower must send a new handshake.
     fn close(&mut self, id: TopicIdPartition, session: u32) {
         let partition = Some(wire::id_to_proto(id));
         self.message.closings.push(proto::Closing { partition, session });

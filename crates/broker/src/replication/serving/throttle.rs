@@ -10,7 +10,7 @@ const WAIT_MS_MAX: u64 = 1_000;
 
 /// Bytes that may be sent, and since when that many.
 #[derive(Debug, Default)]
-pub(crate) struct Throttle {
+pub(super) struct Throttle {
     /// Below 0: what is still to be paid for.
     left: i64,
     at: Moment,
@@ -18,10 +18,10 @@ pub(crate) struct Throttle {
 
 impl Throttle {
     /// A rate at which nothing is held back.
-    pub(crate) const UNLIMITED: u64 = i64::MAX.unsigned_abs();
+    pub(super) const UNLIMITED: u64 = i64::MAX.unsigned_abs();
 
     /// How many milliseconds to wait at `rate` bytes a second before anything is sent; 0: it may be sent now.
-    pub(crate) fn wait_ms(&mut self, rate: u64, now: Moment) -> u64 {
+    pub(super) fn wait_ms(&mut self, rate: u64, now: Moment) -> u64 {
         if rate >= Self::UNLIMITED {
             self.left = 0;
             self.at = now;
@@ -44,7 +44,7 @@ impl Throttle {
     }
 
     /// So much was sent.
-    pub(crate) fn spend(&mut self, bytes: usize) {
+    pub(super) fn spend(&mut self, bytes: usize) {
         self.left = self.left.saturating_sub(i64::try_from(bytes).unwrap_or(i64::MAX));
     }
 }

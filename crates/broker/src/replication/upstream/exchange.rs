@@ -14,8 +14,8 @@ use thalweg_storage::AppendError;
 use thalweg_types::{ClusterId, ErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 use tokio::sync::Notify;
 
-use super::{Following, Upstream};
-use crate::partition::{PushError, ReceivedPush};
+use super::Following;
+use crate::partition::{PushError, ReceivedPush, Upstream};
 use crate::replication::serving::PUSH_BYTES;
 use crate::replication::wire;
 

@@ -37,7 +37,13 @@ fn stream(bench: &Bench) -> Arc<FollowerStream> {
     let window = 1 << 30;
     let hello =
         proto::Hello { window_bytes: window, partition_window_bytes: window, ..Default::default() };
-    Arc::new(FollowerStream::new(FOLLOWER, (BrokerEpoch(1), 1), &hello, &bench.hub))
+    Arc::new(FollowerStream::new(
+        FOLLOWER,
+        (BrokerEpoch(1), 1),
+        &hello,
+        &bench.hub,
+        &Arc::default(),
+    ))
 }
 
 fn handshake(attempt: u32) -> Handshake {

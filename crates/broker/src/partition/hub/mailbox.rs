@@ -1,6 +1,6 @@
-//! Things gathered by many for one task, which takes them all at once.
+//! A queue with many writers and one task that takes all items at once.
 //!
-//! Putting never waits and may happen under a partition's lock, on any thread. There is no bound here: each use puts at most one thing for
+//! Putting never waits and may happen under a partition's lock, on any thread. There is no bound here: each use puts at most one item for
 //! each partition until it is taken.
 
 use parking_lot::Mutex;
@@ -24,7 +24,7 @@ impl<T> Mailbox<T> {
         self.filled.notify_one();
     }
 
-    /// Lets whoever waits look again: one that does not wait any more may have been told instead.
+    /// Wakes the waiting task again, in case the last wake-up went to a task that has stopped waiting.
     pub(crate) fn nudge(&self) {
         self.filled.notify_one();
     }

@@ -1,4 +1,4 @@
-//! From the metadata image to what the rules of replication go by.
+//! Converts partitions and nodes of the metadata image to the types of `replication-core`.
 
 use std::sync::Arc;
 
@@ -21,8 +21,8 @@ pub(crate) fn of_image(state: &Partition) -> replication::Partition {
     }
 }
 
-/// Those of its replicas that are registered.
-pub(crate) fn peers(image: &Image, state: &Partition) -> Vec<Peer> {
+/// The partition's replicas whose brokers are registered.
+pub(super) fn peers(image: &Image, state: &Partition) -> Vec<Peer> {
     let peer = |node: &Arc<Node>| Peer {
         node: node.id,
         broker_epoch: node.broker_epoch,

@@ -2,7 +2,7 @@
 //! controller need not wait until it misses them.
 //!
 //! When only the connection broke, a heartbeat says so at once. A broker that reaches no controller any more must expect to be given up
-//! within the time that the controller waits for it to come back, so it doubts its lease. Who still follows the metadata need not: it
+//! within the time that the controller waits for it to come back, so it doubts its lease. A broker that still receives metadata need not: it
 //! learns of its successor.
 
 use std::time::Duration;
@@ -12,17 +12,17 @@ use tokio::time::sleep;
 
 use thalweg_controller_client::Registered;
 
-use crate::tasks::Session;
+use super::Session;
 
-/// Between two looks whether a controller tells anything while the session is not held.
+/// How often to check for contact with a controller while the session is not held.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Until it is aborted.
-pub(crate) async fn hold_session(session: Session, registered: Registered) {
-    let (held, told) = watch::channel(false);
+pub(super) async fn hold_session(session: Session, registered: Registered) {
+    let (held, is_held) = watch::channel(false);
     tokio::select! {
         never = session.controller.hold_session(registered, held) => match never {},
-        () = doubt_while_alone(&session, told) => {}
+        () = doubt_while_alone(&session, is_held) => {}
     }
 }
 

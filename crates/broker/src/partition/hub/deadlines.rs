@@ -1,7 +1,7 @@
-//! One timer for all partitions.
+//! The deadlines of all partitions, for one timer.
 //!
 //! A partition puts the moment at which it wants to be looked at, and puts another one only when that is earlier; so most partitions have
-//! one entry here at a time, and one that is idle has none. Entries are not taken back: who is woken for nothing looks and sleeps on.
+//! one entry here at a time, and one that is idle has none. Entries are never removed early: a partition ignores a stale wake-up.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 #[derive(Debug, Default)]
 pub(crate) struct Deadlines {
     waiting: Mutex<BinaryHeap<Reverse<(Moment, TopicIdPartition)>>>,
-    /// The earliest deadline is another one now.
+    /// The earliest deadline has changed.
     changed: Notify,
 }
 

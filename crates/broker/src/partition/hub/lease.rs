@@ -12,7 +12,7 @@ use thalweg_types::Moment;
 #[derive(Debug)]
 pub(crate) struct Lease {
     rule: Mutex<ControllerLease>,
-    /// What the rule says in milliseconds; 0 before the first confirmation. The second is never before the first.
+    /// The rule's two deadlines in milliseconds; 0 before the first confirmation. The second is never before the first.
     sure_until: AtomicU64,
     ends_at: AtomicU64,
 }
@@ -30,7 +30,7 @@ impl Lease {
         self.change(|rule| rule.confirm(sent_at));
     }
 
-    /// What holds the session ended at `at`, and no controller tells anything.
+    /// The session stream ended at `at`, and no controller is reachable.
     pub(crate) fn doubt(&self, at: Moment) {
         self.change(|rule| rule.doubt(at));
     }

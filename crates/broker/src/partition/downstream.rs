@@ -1,0 +1,28 @@
+//! The interface through which a leading partition reaches a follower's stream. `replication` implements it.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use thalweg_replication_core::Answer;
+use thalweg_rpc::Error;
+use thalweg_types::{NodeId, TopicIdPartition};
+
+use super::Partition;
+
+/// The stream to one follower. No method may wait or take a partition's lock.
+pub(crate) trait Downstream: Debug + Send + Sync + 'static {
+    /// The follower.
+    fn node(&self) -> NodeId;
+
+    /// Queues a partition that has something to push. A partition lists itself once until the stream calls [`Partition::next_push`].
+    fn list(&self, partition: Arc<Partition>);
+
+    /// Queues the answer to a handshake. An answer that begins a session must be queued under the partition's lock.
+    ///
+    /// # Errors
+    ///
+    /// The follower has too many unacknowledged responses.
+    fn answer(&self, id: TopicIdPartition, answer: &Answer) -> Result<(), Error>;
+
+    fn is_closed(&self) -> bool;
+}

@@ -1,0 +1,104 @@
+//! State that all partitions of a broker share: identity, clock, lease, configs and work queues.
+//!
+//! A partition never waits, so it queues work that needs the network or the disk. The hub runs nothing itself: the tasks in `replication`
+//! drain the queues.
+
+mod deadlines;
+mod lease;
+mod mailbox;
+mod upstreams;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use thalweg_env::Clock;
+use thalweg_metadata_core::config::BrokerConfig;
+use thalweg_metadata_core::{Image, StaticConfigs};
+use thalweg_replication_core::{Fitness, Identity, Proposal, Replica, Timing};
+use thalweg_types::{Moment, NodeId, TopicIdPartition};
+
+use super::Partition;
+use deadlines::Deadlines;
+pub(crate) use lease::Lease;
+use mailbox::Mailbox;
+pub(crate) use upstreams::Upstream;
+use upstreams::Upstreams;
+
+#[derive(Debug)]
+pub(crate) struct Hub {
+    me: Identity,
+    timing: Timing,
+    configs: ArcSwap<Configs>,
+    clock: Arc<dyn Clock>,
+    pub(crate) lease: Lease,
+    pub(crate) deadlines: Deadlines,
+    /// For the controller. The partition always receives the outcome.
+    pub(crate) proposals: Mailbox<(TopicIdPartition, Proposal)>,
+    /// For the controller: local replicas whose data may be incomplete.
+    pub(crate) unfit: Mailbox<(TopicIdPartition, Fitness)>,
+    /// Followers whose logs must be truncated.
+    pub(crate) cuts: Mailbox<Arc<Partition>>,
+    /// Followers whose log start offset has moved.
+    pub(crate) log_starts: Mailbox<Arc<Partition>>,
+    pub(crate) upstreams: Upstreams,
+}
+
+/// The configs that replication uses.
+#[derive(Debug, Default)]
+struct Configs {
+    own: BrokerConfig,
+    /// How fast each broker's replicas may catch up.
+    followers: HashMap<NodeId, u64>,
+}
+
+impl Hub {
+    pub(crate) fn new(me: Identity, timing: Timing, lease: Lease, clock: Arc<dyn Clock>) -> Self {
+        Self {
+            me,
+            timing,
+            configs: ArcSwap::default(),
+            clock,
+            lease,
+            deadlines: Deadlines::default(),
+            proposals: Mailbox::default(),
+            unfit: Mailbox::default(),
+            cuts: Mailbox::default(),
+            log_starts: Mailbox::default(),
+            upstreams: Upstreams::default(),
+        }
+    }
+
+    pub(crate) fn me(&self) -> Identity {
+        self.me
+    }
+
+    /// This broker's current configs.
+    pub(crate) fn configs(&self) -> BrokerConfig {
+        self.configs.load().own
+    }
+
+    /// Reloads the configs from the metadata image.
+    pub(crate) fn configure(&self, image: &Image, settings: &StaticConfigs) {
+        let own = BrokerConfig::resolve(image, self.me.node, settings);
+        let defaults = StaticConfigs::default();
+        let rate = |id| BrokerConfig::resolve(image, id, &defaults).follower_catch_up_rate;
+        let followers = image.nodes().map(|node| (node.id, rate(node.id))).collect();
+        self.configs.store(Arc::new(Configs { own, followers }));
+    }
+
+    /// A follower's rate limit while it catches up, in bytes per second.
+    pub(crate) fn follower_catch_up_rate(&self, node: NodeId) -> u64 {
+        self.configs.load().followers.get(&node).copied().unwrap_or(u64::MAX)
+    }
+
+    /// The machine's monotonic clock, as the rules measure time.
+    pub(crate) fn now(&self) -> Moment {
+        Moment(self.clock.monotonic_ns() / 1_000_000)
+    }
+
+    /// A replica of a log as recovery found it.
+    pub(crate) fn replica(&self, fitness: Fitness) -> Replica {
+        Replica::new(self.me, fitness, self.timing)
+    }
+}
