@@ -7,6 +7,9 @@
 //!
 //! A connection stays on its thread for life and a request is handled where its bytes arrive, so produce and fetch cross no thread.
 //! Everything a client can make grow has a limit in [`ListenerOptions`]. Authentication and TLS are not here yet.
+//!
+//! [`start_local`] runs the same connections on any [`ByteStream`], as tasks of the caller. Timeouts use tokio's clock, so a simulation
+//! controls them.
 
 mod accept;
 mod connection;
@@ -19,26 +22,31 @@ mod memory;
 mod places;
 mod requests;
 mod unsent;
+mod wire;
 mod write_queue;
 
 use std::io;
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use futures_util::Stream;
 use socket2::{Domain, Protocol, Socket, Type};
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::Builder;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinSet, LocalSet};
 
 pub use counters::{Counters, CountersSnapshot};
+pub use wire::ByteStream;
 
 use crate::backend::Backend;
+use accept::Acceptor;
 use log_limit::LogLimit;
 use memory::RequestMemory;
 use places::Places;
 use unsent::Unsent;
+use wire::UnregisteredWire;
 
 /// Connections that wait in the kernel for being accepted.
 const ACCEPT_BACKLOG: i32 = 1024;
@@ -116,7 +124,7 @@ pub struct ListenerHandle {
     local_addr: SocketAddr,
     counters: Arc<Counters>,
     stop: watch::Sender<bool>,
-    /// Closed when the last thread has ended.
+    /// Closed when the last event loop has ended.
     ended: mpsc::Receiver<()>,
     threads: Vec<JoinHandle<()>>,
 }
@@ -154,7 +162,7 @@ struct Shared<B> {
 
 /// A connection on its way to its thread.
 struct Accepted {
-    socket: TcpStream,
+    wire: UnregisteredWire,
     peer: SocketAddr,
     number: u64,
     place: places::Place,
@@ -168,7 +176,27 @@ pub fn start<B: Backend>(
     Bound::new(options.address)?.start(options, backend)
 }
 
-/// An address that is taken but not served yet: for who must know the port before there is anything to serve with.
+/// Serves the connections of `incoming`, each with its peer's address, without threads or sockets of its own. `options.address` is only
+/// reported, and `options.runtimes` is ignored.
+///
+/// # Panics
+///
+/// When called outside a [`LocalSet`].
+pub fn start_local<B: Backend, S: ByteStream>(
+    options: ListenerOptions,
+    backend: Arc<B>,
+    incoming: impl Stream<Item = (S, SocketAddr)> + 'static,
+) -> ListenerHandle {
+    let (handle, acceptor, event_loops) =
+        assemble(options.address, ListenerOptions { runtimes: 1, ..options }, backend);
+    let mut accept = Some(acceptor.accept_streams(incoming));
+    for event_loop in event_loops {
+        tokio::task::spawn_local(event_loop.serve(accept.take()));
+    }
+    handle
+}
+
+/// An address that is taken but not served yet: for a caller that must know the port before there is anything to serve with.
 #[derive(Debug)]
 pub struct Bound {
     socket: Socket,
@@ -219,6 +247,26 @@ fn start_threads<B: Backend>(
     // One that listens already goes on as it is.
     bound.listen()?;
     let Bound { socket, local_addr } = bound;
+    let (mut handle, acceptor, event_loops) = assemble(local_addr, options, backend);
+    let mut accept = Some(acceptor.accept_sockets(socket.into()));
+    for (number, event_loop) in event_loops.into_iter().enumerate() {
+        let runtime = Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(StartError::Threads)?;
+        let accept = accept.take();
+        let spawned = std::thread::Builder::new()
+            .name(format!("kafka-{number}"))
+            .spawn(move || LocalSet::new().block_on(&runtime, event_loop.serve(accept)));
+        handle.threads.push(spawned.map_err(StartError::Threads)?);
+    }
+    Ok(handle)
+}
+
+/// Connects the parts of a listener. None of them runs yet.
+fn assemble<B>(
+    local_addr: SocketAddr,
+    options: ListenerOptions,
+    backend: Arc<B>,
+) -> (ListenerHandle, Acceptor, Vec<EventLoop<B>>) {
     let (stop, stopped) = watch::channel(false);
     let (ending, ended) = mpsc::channel(1);
     let counters = Arc::new(Counters::default());
@@ -236,29 +284,16 @@ fn start_threads<B: Backend>(
     let runtimes = shared.options.runtimes.max(1);
     let (queues, inboxes): (Vec<_>, Vec<_>) =
         (0..runtimes).map(|_| mpsc::channel(HANDOVER_MAX)).unzip();
-    let mut acceptor = Some(accept::Acceptor {
-        listener: socket.into(),
-        queues,
-        counters: Arc::clone(&counters),
-        places: Places::new(shared.options.connections_max, shared.options.connections_per_ip_max),
+    let places = Places::new(shared.options.connections_max, shared.options.connections_per_ip_max);
+    let acceptor = Acceptor::new(queues, Arc::clone(&counters), places);
+    let event_loops = inboxes.into_iter().map(|inbox| EventLoop {
+        inbox,
+        shared: Arc::clone(&shared),
+        stopped: stopped.clone(),
+        _ending: ending.clone(),
     });
-    let mut handle = ListenerHandle { local_addr, counters, stop, ended, threads: Vec::new() };
-    for (number, inbox) in inboxes.into_iter().enumerate() {
-        let runtime = Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(StartError::Threads)?;
-        let thread = EventLoop {
-            inbox,
-            acceptor: acceptor.take(),
-            shared: Arc::clone(&shared),
-            stopped: stopped.clone(),
-            _ending: ending.clone(),
-        };
-        let spawned = std::thread::Builder::new()
-            .name(format!("kafka-{number}"))
-            .spawn(move || thread.run(&runtime));
-        handle.threads.push(spawned.map_err(StartError::Threads)?);
-    }
-    Ok(handle)
+    let handle = ListenerHandle { local_addr, counters, stop, ended, threads: Vec::new() };
+    (handle, acceptor, event_loops.collect())
 }
 
 fn bind(address: SocketAddr) -> io::Result<Socket> {
@@ -270,27 +305,22 @@ fn bind(address: SocketAddr) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// One thread of the listener.
+/// Serves a share of the connections, on a thread of its own or as a task.
 struct EventLoop<B> {
     inbox: mpsc::Receiver<Accepted>,
-    acceptor: Option<accept::Acceptor>,
     shared: Arc<Shared<B>>,
     stopped: watch::Receiver<bool>,
-    /// Dropped with the thread: its end.
+    /// Dropped when the loop ends.
     _ending: mpsc::Sender<()>,
 }
 
 impl<B: Backend> EventLoop<B> {
-    fn run(self, runtime: &Runtime) {
-        let local = LocalSet::new();
-        runtime.block_on(local.run_until(self.serve()));
-    }
-
-    async fn serve(mut self) {
+    /// One loop of a listener also runs `accept`.
+    async fn serve(mut self, accept: Option<impl Future<Output = ()> + 'static>) {
         let mut connections = JoinSet::new();
         let mut accepting = JoinSet::new();
-        if let Some(acceptor) = self.acceptor.take() {
-            accepting.spawn_local(acceptor.run());
+        if let Some(accept) = accept {
+            accepting.spawn_local(accept);
         }
         let mut stopped = self.stopped.clone();
         loop {

@@ -1,17 +1,21 @@
-//! Accepts connections and deals them to the threads. Nothing that can go wrong with one connection, or with the number of open
+//! Accepts connections and deals them to the event loops. Nothing that can go wrong with one connection, or with the number of open
 //! files, ends the loop.
 
 use std::io;
+use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::{Stream, StreamExt as _};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
 use super::Accepted;
 use super::counters::Counters;
-use super::places::Places;
+use super::places::{Place, Places};
+use super::wire::{ByteStream, UnregisteredWire, Wire};
 
 /// What the kernel takes of a connection's answers beyond those that are on the wire.
 const KERNEL_UNSENT_BYTES_MAX: u32 = 512 * 1024;
@@ -21,16 +25,23 @@ const BACK_OFF_MIN: Duration = Duration::from_millis(5);
 const BACK_OFF_MAX: Duration = Duration::from_secs(1);
 
 pub(super) struct Acceptor {
-    pub(super) listener: std::net::TcpListener,
-    pub(super) queues: Vec<mpsc::Sender<Accepted>>,
-    pub(super) counters: Arc<Counters>,
-    pub(super) places: Places,
+    queues: Vec<mpsc::Sender<Accepted>>,
+    counters: Arc<Counters>,
+    places: Places,
+    accepted_count: u64,
 }
 
 impl Acceptor {
+    pub(super) fn new(
+        queues: Vec<mpsc::Sender<Accepted>>,
+        counters: Arc<Counters>,
+        places: Places,
+    ) -> Self {
+        Self { queues, counters, places, accepted_count: 0 }
+    }
+
     /// Runs until it is dropped.
-    pub(super) async fn run(self) {
-        let Self { listener, queues, counters, places } = self;
+    pub(super) async fn accept_sockets(mut self, listener: std::net::TcpListener) {
         let listener = match TcpListener::from_std(listener) {
             Ok(listener) => listener,
             Err(error) => {
@@ -39,13 +50,12 @@ impl Acceptor {
             }
         };
         let mut back_off = BACK_OFF_MIN;
-        let mut number = 0_u64;
         loop {
             let (socket, peer) = match listener.accept().await {
                 Ok(accepted) => accepted,
                 Err(error) if is_of_one_connection(&error) => continue,
                 Err(error) => {
-                    counters.accept_errors.fetch_add(1, Ordering::Relaxed);
+                    self.counters.accept_errors.fetch_add(1, Ordering::Relaxed);
                     tracing::warn!(%error, ?back_off, "cannot accept Kafka connections");
                     tokio::time::sleep(back_off).await;
                     back_off = (back_off * 2).min(BACK_OFF_MAX);
@@ -53,7 +63,7 @@ impl Acceptor {
                 }
             };
             back_off = BACK_OFF_MIN;
-            let Some(place) = places.take(peer.ip(), &counters) else {
+            let Some(place) = self.places.take(peer.ip(), &self.counters) else {
                 continue;
             };
             // Only a wish: without it, the kernel keeps megabytes for every slow reader, at this process's expense.
@@ -63,12 +73,30 @@ impl Acceptor {
             let Ok(socket) = prepared else {
                 continue;
             };
-            let turn = usize::try_from(number).unwrap_or_default() % queues.len().max(1);
-            number += 1;
-            if let Some(queue) = queues.get(turn) {
-                // A closed queue belongs to a thread that is stopping, and so are we.
-                let _ = queue.send(Accepted { socket, peer, number, place }).await;
+            self.hand_over(Wire::Plain(socket), peer, place).await;
+        }
+    }
+
+    /// Runs until it is dropped or `incoming` ends.
+    pub(super) async fn accept_streams<S: ByteStream>(
+        mut self,
+        incoming: impl Stream<Item = (S, SocketAddr)>,
+    ) {
+        let mut incoming = pin!(incoming);
+        while let Some((stream, peer)) = incoming.next().await {
+            if let Some(place) = self.places.take(peer.ip(), &self.counters) {
+                self.hand_over(Wire::Stream(Box::pin(stream)), peer, place).await;
             }
+        }
+    }
+
+    async fn hand_over(&mut self, wire: UnregisteredWire, peer: SocketAddr, place: Place) {
+        let turn =
+            usize::try_from(self.accepted_count).unwrap_or_default() % self.queues.len().max(1);
+        self.accepted_count += 1;
+        if let Some(queue) = self.queues.get(turn) {
+            // A closed queue means that the listener is stopping.
+            let _ = queue.send(Accepted { wire, peer, number: self.accepted_count, place }).await;
         }
     }
 }

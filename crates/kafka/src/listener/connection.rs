@@ -1,14 +1,14 @@
 //! One connection: reads requests, lets them be handled, sends the answers in the order of the requests.
 //!
 //! ```text
-//! socket ─► Frames ─► slots: [waiting][ready][waiting] ... ─► WriteQueue ─► socket
+//! Wire ─► Frames ─► slots: [waiting][ready][waiting] ... ─► WriteQueue ─► Wire
 //! ```
 //!
 //! All of it is one task that is polled as a whole. Requests take effect as if one after another, which Kafka's protocol promises: each is
 //! deferred in its slot until those before it are done, and answers leave from the front only. [`Slot::admits`] has the two exceptions.
 //! Limits: unanswered requests and their bytes, and answers that the client does not take; at a limit nothing more is read. Two more are
 //! shared by all connections: memory for requests ([`RequestMemory`](super::memory::RequestMemory)) and bytes of answers that clients do
-//! not take ([`Unsent`](super::unsent::Unsent)). Whoever holds some of these while others wait must get on: a client that sends or takes
+//! not take ([`Unsent`](super::unsent::Unsent)). A client that holds some of these while others wait and that sends or takes
 //! nothing for `stall_timeout` is closed.
 
 use std::collections::VecDeque;
@@ -18,13 +18,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
-use std::time::Instant;
 
 use bytes::BytesMut;
 use thalweg_types::Caller;
-use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::time::Sleep;
+use tokio::time::{Instant, Sleep};
 use tracing::Instrument as _;
 
 use super::frames::Frames;
@@ -32,6 +30,7 @@ use super::log_limit::escaped;
 use super::memory::{Granted, Share, UNCOUNTED_BYTES_MAX};
 use super::requests::{self, Client, Parsed, Question, Refused};
 use super::unsent::{UnsentShare, has_small_answer};
+use super::wire::Wire;
 use super::write_queue::WriteQueue;
 use super::{Accepted, Shared};
 use crate::backend::{Backend, Reply};
@@ -48,7 +47,7 @@ type Answer = Pin<Box<dyn Future<Output = Reply>>>;
 
 struct Connection<B> {
     shared: Arc<Shared<B>>,
-    socket: TcpStream,
+    wire: Wire,
     client: Client,
     frames: Frames,
     slots: VecDeque<Slot>,
@@ -126,15 +125,15 @@ pub(super) async fn serve<B: Backend>(
     shared: Arc<Shared<B>>,
     mut stopped: watch::Receiver<bool>,
 ) {
-    let Accepted { socket, peer, number, place: _place } = accepted;
-    let socket = match TcpStream::from_std(socket) {
-        Ok(socket) => socket,
+    let Accepted { wire, peer, number, place: _place } = accepted;
+    let wire = match wire.register() {
+        Ok(wire) => wire,
         Err(error) => {
             tracing::debug!(%error, %peer, "cannot register a Kafka connection for polling");
             return;
         }
     };
-    let listener = socket.local_addr().unwrap_or(shared.options.address);
+    let listener = wire.local_addr().unwrap_or(shared.options.address);
     let caller = Arc::new(Caller::anonymous(&shared.options.name, Some(peer)));
     let span = tracing::debug_span!(
         "kafka",
@@ -165,7 +164,7 @@ pub(super) async fn serve<B: Backend>(
         unfinished_bytes: 0,
         idle: Box::pin(tokio::time::sleep(shared.options.idle_timeout)),
         is_watched: false,
-        socket,
+        wire,
         shared,
     };
     let mut stop = Box::pin(async move {
@@ -193,7 +192,7 @@ impl<B: Backend> Connection<B> {
             let was_held = self.poll_read(context)?;
             self.poll_waiting(context);
             self.collect_answers();
-            if let Poll::Ready(written) = self.queue.poll_write(&self.socket, context)
+            if let Poll::Ready(written) = self.queue.poll_write(&mut self.wire, context)
                 && written.map(|bytes| self.count_written(bytes))? > 0
                 && !self.queue.is_empty()
             {
@@ -244,20 +243,20 @@ impl<B: Backend> Connection<B> {
                     return Ok(false);
                 }
             }
-            let Poll::Ready(readable) = self.socket.poll_read_ready(context) else {
+            let Poll::Ready(readable) = self.wire.poll_read_ready(context) else {
                 return Ok(false);
             };
             readable?;
             let Poll::Ready(room) = self.poll_room(context) else {
                 return Ok(false);
             };
-            match self.frames.fill(&self.socket, room) {
+            match self.frames.fill(&mut self.wire, room) {
                 Ok(0) => {
                     // The client may have closed one direction only: what it has asked is still answered.
                     self.is_reading = false;
                     let now = Instant::now();
                     self.client_ended = Some(now);
-                    self.idle.as_mut().reset((now + self.shared.options.drain_timeout).into());
+                    self.idle.as_mut().reset(now + self.shared.options.drain_timeout);
                     return Ok(false);
                 }
                 Ok(bytes) => self.count_read(bytes),
@@ -367,7 +366,7 @@ impl<B: Backend> Connection<B> {
             };
             return (answered, Box::pin(answer));
         }
-        let context = self.client.context(question, client_id, received_at);
+        let context = self.client.context(question, client_id, received_at.into_std());
         (question, Box::pin(async move { backend.handle(context, request).await }))
     }
 
@@ -443,7 +442,7 @@ impl<B: Backend> Connection<B> {
     /// Ends reading, with a line in the log unless there have been many.
     fn refuse(&mut self, error: &dyn std::fmt::Display, question: Option<Question>) {
         self.is_reading = false;
-        let Some(suppressed) = self.shared.log_limit.admit(Instant::now()) else {
+        let Some(suppressed) = self.shared.log_limit.admit(Instant::now().into_std()) else {
             return;
         };
         let peer = self.client.peer;
@@ -503,8 +502,8 @@ impl<B: Backend> Connection<B> {
         if !self.is_watched && self.holds_anything() {
             self.is_watched = true;
             let soon = Instant::now() + self.shared.options.stall_timeout;
-            if soon < self.idle.deadline().into_std() {
-                self.idle.as_mut().reset(soon.into());
+            if soon < self.idle.deadline() {
+                self.idle.as_mut().reset(soon);
             }
         }
         while self.idle.as_mut().poll(context).is_ready() {
@@ -526,7 +525,7 @@ impl<B: Backend> Connection<B> {
             } else {
                 deadline
             };
-            self.idle.as_mut().reset(next.into());
+            self.idle.as_mut().reset(next);
         }
         Poll::Pending
     }
@@ -535,7 +534,7 @@ impl<B: Backend> Connection<B> {
     fn deadline(&mut self, now: Instant) -> Instant {
         let options = &self.shared.options;
         let is_handled = !self.slots.is_empty() && self.queue.is_empty();
-        // Who waits for others is not to blame for standing still.
+        // A connection that waits for the server or for other connections is not idle.
         if is_handled || self.wait.is_some() || self.gate.is_some() && self.queue.is_empty() {
             self.last_progress = now;
         }

@@ -5,11 +5,15 @@
 //! buffer grows with the bytes that really arrive.
 
 use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker};
 
 use bytes::BytesMut;
 use socket2::{MaybeUninitSlice, SockRef};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
+
+use super::wire::{ByteStream, Wire};
 
 /// Bytes read beyond the current frame: the length of the next one and, mostly, all of a small request.
 const READ_AHEAD_BYTES: usize = 512;
@@ -123,24 +127,57 @@ impl Frames {
     }
 
     /// Reads once, what there is, but at most `room` bytes of the frame being read. 0 means that the client will send nothing more.
-    pub(super) fn fill(&mut self, socket: &TcpStream, room: usize) -> io::Result<usize> {
+    pub(super) fn fill(&mut self, wire: &mut Wire, room: usize) -> io::Result<usize> {
         let rest = self.body_bytes.map_or(0, |bytes| bytes - self.body.len());
         if rest > 0 && self.body.len() == self.body.capacity() {
             self.body.reserve(rest.min(self.body.len().max(GROWTH_BYTES_MIN)));
         }
-        let body = self.body.spare_capacity_mut();
-        let body_room = rest.min(body.len()).min(room);
+        let body_room = rest.min(self.body.capacity() - self.body.len()).min(room);
         // Reading ahead makes sense only when this read can complete the frame.
-        let ahead_room = if body_room == rest { self.ahead.spare_capacity_mut() } else { &mut [] };
+        let ahead_room =
+            if body_room == rest { self.ahead.capacity() - self.ahead.len() } else { 0 };
+        match wire {
+            Wire::Plain(socket) => self.read_socket(socket, body_room, ahead_room),
+            Wire::Stream(stream) => self.read_stream(stream.as_mut(), body_room, ahead_room),
+        }
+    }
+
+    fn read_stream(
+        &mut self,
+        mut stream: Pin<&mut dyn ByteStream>,
+        body_room: usize,
+        ahead_room: usize,
+    ) -> io::Result<usize> {
+        // As with a socket, the caller polls for readiness again after `WouldBlock`, so no waker is needed.
+        let context = &mut Context::from_waker(Waker::noop());
+        let Poll::Ready(bytes) = stream.as_mut().poll_fill_buf(context)? else {
+            return Err(io::ErrorKind::WouldBlock.into());
+        };
+        let (body, rest) = bytes.split_at(body_room.min(bytes.len()));
+        let ahead = rest.get(..ahead_room).unwrap_or(rest);
+        self.body.extend_from_slice(body);
+        self.ahead.extend_from_slice(ahead);
+        let read = body.len() + ahead.len();
+        stream.consume(read);
+        Ok(read)
+    }
+
+    fn read_socket(
+        &mut self,
+        socket: &TcpStream,
+        body_room: usize,
+        ahead_room: usize,
+    ) -> io::Result<usize> {
+        let (body, ahead) = (self.body.spare_capacity_mut(), self.ahead.spare_capacity_mut());
         let mut buffers = [
             MaybeUninitSlice::new(body.get_mut(..body_room).unwrap_or_default()),
-            MaybeUninitSlice::new(ahead_room),
+            MaybeUninitSlice::new(ahead.get_mut(..ahead_room).unwrap_or_default()),
         ];
         let room = buffers.iter().map(|buffer| buffer.len()).sum::<usize>();
         let mut read = 0;
         let tried = socket.try_io(Interest::READABLE, || {
             (read, _) = SockRef::from(socket).recv_vectored(&mut buffers)?;
-            // That was all there is: the next read would only be told so. More makes the socket readable anew.
+            // A short read emptied the socket. Clearing its readiness saves a system call; new bytes set it again.
             if 0 < read && read < room { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
         });
         match tried {
@@ -154,7 +191,7 @@ impl Frames {
 
     #[expect(unsafe_code, reason = "a system call has filled the spare room of two buffers")]
     fn advance(&mut self, into_body: usize, into_ahead: usize) {
-        // SAFETY: `fill` gave exactly this spare room, in this order, to one read, which reports how many bytes of it it has written; the
+        // SAFETY: `read_socket` gave exactly this spare room, in this order, to one read, which reports how many bytes of it it has written; the
         // kernel fills the first buffer before the second and never more than their lengths.
         unsafe {
             self.body.set_len(self.body.len() + into_body);
@@ -207,6 +244,7 @@ mod tests {
             client.write_all(&vec![9; FRAME_BYTES])
         });
         let (socket, _) = listener.accept().await.expect("accepts");
+        let mut wire = Wire::Plain(socket);
         let mut frames = Frames::new(100 << 20);
         let frame = loop {
             if let Some(frame) = frames.next().expect("a good length") {
@@ -214,8 +252,8 @@ mod tests {
             }
             let arrived = frames.body.len().max(GROWTH_BYTES_MIN);
             assert!(frames.body.capacity() <= 2 * arrived, "{}", frames.body.capacity());
-            socket.readable().await.expect("readable");
-            match frames.fill(&socket, usize::MAX) {
+            std::future::poll_fn(|context| wire.poll_read_ready(context)).await.expect("readable");
+            match frames.fill(&mut wire, usize::MAX) {
                 Ok(read) => assert!(read > 0, "the client closed early"),
                 Err(error) => assert_eq!(error.kind(), io::ErrorKind::WouldBlock),
             }

@@ -2,11 +2,13 @@
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
+use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
 use tokio::net::TcpStream;
 
+use super::wire::{ByteStream, Wire};
 use crate::codec::Segments;
 
 /// Pieces per system call. Linux takes 1024; beyond a few dozen nothing is gained.
@@ -16,6 +18,8 @@ const PIECES_MAX: usize = 64;
 pub(super) struct WriteQueue {
     pieces: VecDeque<Bytes>,
     bytes: usize,
+    /// Bytes at the front that a stream has taken but not flushed. They count as unsent until it has.
+    unflushed_bytes: usize,
 }
 
 impl WriteQueue {
@@ -32,8 +36,45 @@ impl WriteQueue {
         self.pieces.is_empty()
     }
 
-    /// Writes as much as the socket takes now; ready with the number of bytes when the queue has become empty or the socket full.
+    /// Ready with the number of bytes written. Poll again if that is not 0 and the queue is not empty.
     pub(super) fn poll_write(
+        &mut self,
+        wire: &mut Wire,
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<usize>> {
+        match wire {
+            Wire::Plain(socket) => self.poll_write_socket(socket, context),
+            Wire::Stream(stream) => self.poll_write_stream(stream.as_mut(), context),
+        }
+    }
+
+    /// Writes once and flushes.
+    fn poll_write_stream(
+        &mut self,
+        mut stream: Pin<&mut dyn ByteStream>,
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<usize>> {
+        if self.is_empty() {
+            return Poll::Ready(Ok(0));
+        }
+        if self.unflushed_bytes == 0 {
+            let mut slices = [IoSlice::new(&[]); PIECES_MAX];
+            let count = self.slices(&mut slices);
+            let slices = slices.get(..count).unwrap_or_default();
+            self.unflushed_bytes =
+                match ready!(stream.as_mut().poll_write_vectored(context, slices))? {
+                    0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                    bytes => bytes,
+                };
+        }
+        ready!(stream.poll_flush(context))?;
+        let written = std::mem::take(&mut self.unflushed_bytes);
+        self.advance(written);
+        Poll::Ready(Ok(written))
+    }
+
+    /// Writes as much as the socket takes now; ready with the number of bytes when the queue has become empty or the socket full.
+    fn poll_write_socket(
         &mut self,
         socket: &TcpStream,
         context: &mut Context<'_>,
@@ -41,7 +82,7 @@ impl WriteQueue {
         let mut written = 0;
         while !self.is_empty() {
             if written > 0 {
-                // Whoever waits for the socket must be told what has left already.
+                // Report the bytes written so far before waiting for the socket.
                 if socket.poll_write_ready(context).is_pending() {
                     return Poll::Ready(Ok(written));
                 }

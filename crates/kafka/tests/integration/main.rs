@@ -3,3 +3,4 @@
 mod consumer_protocol;
 mod oracle;
 mod sockets;
+mod streams;
