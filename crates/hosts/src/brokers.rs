@@ -1,4 +1,4 @@
-//! The hosts of the brokers: the whole service but for the Kafka listener, on a disk that outlives it.
+//! The hosts of the brokers: the whole service, on a disk that outlives it.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,11 +7,13 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use thalweg_broker::{
-    Broker, BrokerOptions, InternalService, InternalStreams, LogEvents, Metrics, Parts, StartError,
+    Broker, BrokerOptions, InternalService, InternalStreams, KafkaBackend, LogEvents, Metrics,
+    Parts, StartError,
 };
 use thalweg_controller_client::ControllerClient;
 use thalweg_env::fs::SimFs;
 use thalweg_env::{Random, SeededRandom, simulation};
+use thalweg_kafka::listener::ListenerHandle;
 use thalweg_metadata_core::Endpoint;
 use thalweg_metadata_feed::{Feed, FeedOptions, controllers};
 use thalweg_rpc::{Routes, Server, ServerHandle, ServerOptions};
@@ -23,6 +25,7 @@ use tokio::time::sleep;
 use crate::clock::HostClock;
 use crate::controllers::{Feeds, endpoints};
 use crate::disk::Disk;
+use crate::kafka::listener;
 use crate::network;
 use crate::trace::Trace;
 
@@ -34,17 +37,17 @@ const PORT: u16 = 7100;
 /// Shorter than the defaults, so that more happens in the same time; in the same proportions.
 pub(crate) const SESSION_TIMEOUT: Duration = Duration::from_millis(3_000);
 pub(crate) const RETURN_TIMEOUT: Duration = Duration::from_millis(600);
-const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(600);
+pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(600);
 const REPLICA_LAG_TIME_MAX: Duration = Duration::from_secs(4);
 
-/// Whoever watches over processes starts one that ended again after so long.
-const RESTART_WAIT: Duration = Duration::from_millis(500);
+/// How long after its end a process is started again.
+pub(crate) const RESTART_WAIT: Duration = Duration::from_millis(500);
 
-/// Between two looks whether a process shall end.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+/// How often a process checks whether it should stop.
+pub(crate) const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long a broker that stops waits for others to take over what it leads.
-const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(5);
+/// How long a stopping node waits for others to take over its partitions.
+pub(crate) const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// How long an ended life may hold its log dir: its tasks end one by one.
 const LET_GO_TIME_MAX: Duration = Duration::from_secs(10);
@@ -67,6 +70,7 @@ struct Life {
     events: Arc<LogEvents>,
     streams: InternalStreams,
     internal: ServerHandle,
+    kafka: ListenerHandle,
 }
 
 /// Why a process ended.
@@ -135,7 +139,10 @@ async fn start(name: &str, fs: SimFs, seen: &Seen) -> Result<Life, Ended> {
     let routes = Routes::new().with(broker.replication_service().into_server()).with(service);
     let incoming = network::listen(PORT).await.map_err(|error| other(&error))?;
     let internal = Server::new(ServerOptions::default()).serve_incoming(incoming, routes);
-    Ok(Life { broker, disk, events, streams, internal })
+    let random = Arc::new(SeededRandom::new(simulation::entropy()));
+    let backend = KafkaBackend::new(Arc::clone(&broker), random);
+    let kafka = listener::serve(backend).await.map_err(|error| other(&error))?;
+    Ok(Life { broker, disk, events, streams, internal, kafka })
 }
 
 fn options(name: &str) -> BrokerOptions {
@@ -149,20 +156,21 @@ fn options(name: &str) -> BrokerOptions {
         session_timeout: SESSION_TIMEOUT,
         return_timeout: RETURN_TIMEOUT,
         replica_lag_time_max: REPLICA_LAG_TIME_MAX,
-        ..BrokerOptions::new(incarnation, vec![endpoint])
+        ..BrokerOptions::new(incarnation, vec![listener::endpoint(name), endpoint])
     }
 }
 
-/// The process ends: in good order, or with nothing finished and nobody told.
+/// The process ends: cleanly, or abruptly.
 async fn end(life: Life, in_order: bool) -> Result<(), String> {
-    let Life { broker, disk, events, streams, internal } = life;
+    let Life { broker, disk, events, streams, internal, kafka } = life;
     let held = Arc::downgrade(&disk.dir);
     if in_order {
         streams.close();
         internal.shutdown().await;
+        kafka.shutdown().await;
         broker.shutdown().await;
     } else {
-        drop((streams, internal));
+        drop((streams, internal, kafka));
     }
     drop((broker, events));
     disk.stop().await;

@@ -1,6 +1,6 @@
-//! One run of a whole cluster: three controllers, three brokers, two clients, faults for half a minute, and then none.
+//! One run of a whole cluster: three controllers, three brokers, two coordinators, two clients, faults for a while, and then none.
 //!
-//! In the end every record is read again, and the checker judges what clients were told and shown; all replicas must have come in sync, with
+//! In the end every record and committed offset is read again, and the clients' histories are checked. All replicas must be in sync, with
 //! the same bytes.
 
 use std::sync::Arc;
@@ -12,19 +12,22 @@ use thalweg_env::simulation::Simulation;
 use thalweg_invariants::{Mutant, Plant};
 use thalweg_rpc::simulation::Network;
 use thalweg_testkit::checker::{self, Verdict};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use turmoil::Sim;
 
 use crate::brokers::{self, BROKERS, Seen};
 use crate::controllers::{self, CONTROLLERS, Timing};
+use crate::coordinators::{self, COORDINATORS};
+use crate::kafka::Bootstrap;
 use crate::nemesis::{Machine, Nemesis};
+use crate::pace::WORK_TIME;
 use crate::panics::{self, Panics};
 use crate::report::{Ended, Report};
 use crate::run::{NOTE_EVERY, TIME_MAX, images, simulation, unless_powerless};
-use crate::traffic::{self, LAST_TIME_MAX, Record, WORK_TIME};
-use crate::{checks, network, replicas, topics};
+use crate::traffic::{self, Record};
+use crate::{checks, groups, network, replicas, topics};
 
-/// Who writes and reads.
+/// Hosts with producers, readers and group members.
 const CLIENTS: u32 = 2;
 
 /// Reads everything in the end.
@@ -42,12 +45,13 @@ pub fn run_cluster(seed: u64, bug: Option<Mutant>) -> Report {
     let _panics = Panics::heard();
     let seen = Seen::default();
     let record = Record::new(seen.trace.clone());
+    let offsets = groups::History::default();
     let mut sim = simulation(seed);
     let machines = add_machines(&mut sim, seed, &seen);
     for number in 1..=CLIENTS {
-        sim.client(client(number), work(number, record.clone()));
+        sim.client(client(number), work(number, record.clone(), offsets.clone()));
     }
-    sim.client(LAST, read_all(record.clone()));
+    sim.client(LAST, read_all(record.clone(), offsets.clone()));
     let clients = (1..=CLIENTS).map(client).collect();
     let mut nemesis = Nemesis::new(seed, machines, clients, seen.trace.clone());
     let driven = drive(&mut sim, &mut nemesis, &seen);
@@ -63,17 +67,20 @@ pub fn run_cluster(seed: u64, bug: Option<Mutant>) -> Report {
     let is_read = failed.as_ref().is_none_or(|_| record.is_read());
     let broken = broken.filter(|_| is_read);
     let wrong = record.first_wrong();
-    let violation = panics::first().or(broken).or(wrong).or(failed);
+    let violation =
+        panics::first().or(broken).or(wrong).or(failed).or_else(|| offsets.check().err());
     let trace = seen.trace.lines();
     let faults = nemesis.faults;
-    Ended { seed, trace, faults, simulated, violation }.with(figures(&verdict, compared))
+    Ended { seed, trace, faults, simulated, violation }
+        .with(figures(&verdict, compared, &record, &offsets))
 }
 
-fn figures(verdict: &Verdict, compared: u64) -> String {
+fn figures(verdict: &Verdict, compared: u64, record: &Record, offsets: &groups::History) -> String {
+    let (by_kafka, commits) = (record.kafka_acknowledged_count(), offsets.acknowledged_count());
     let Verdict { acknowledged, failed, unknown, unknown_applied, drained, .. } = verdict;
     format!(
         "{acknowledged} acknowledged, {failed} refused, {unknown} unknown of which {unknown_applied} written, {drained} drained, \
-         {compared} compared"
+         {compared} compared, {by_kafka} Kafka records, {commits} commits"
     )
 }
 
@@ -81,7 +88,7 @@ fn add_machines(sim: &mut Sim<'_>, seed: u64, seen: &Seen) -> Vec<Machine> {
     let mut machines = Vec::new();
     let mut disk = |name: String, stop: Option<Arc<AtomicBool>>| {
         let disk = SimFs::new(seed.wrapping_mul(31).wrapping_add(machines.len() as u64));
-        machines.push(Machine { name, disk: disk.clone(), stop });
+        machines.push(Machine { name, disk: Some(disk.clone()), stop });
         disk
     };
     let timing = Timing {
@@ -105,27 +112,43 @@ fn add_machines(sim: &mut Sim<'_>, seed: u64, seen: &Seen) -> Vec<Machine> {
             unless_powerless(disk.clone(), life)
         });
     }
+    for id in 1..=COORDINATORS {
+        let (name, stop, seen) = (coordinators::name(id), Arc::default(), seen.clone());
+        machines.push(Machine { name: name.clone(), disk: None, stop: Some(Arc::clone(&stop)) });
+        sim.host(name, move || coordinators::live(id, Arc::clone(&stop), seen.clone()));
+    }
     machines
 }
 
-async fn work(number: u32, record: Record) -> turmoil::Result {
+fn bootstrap() -> Bootstrap {
+    let coordinators = (1..=COORDINATORS).map(coordinators::name);
+    Bootstrap((1..=BROKERS).map(brokers::name).chain(coordinators).collect())
+}
+
+async fn work(number: u32, record: Record, offsets: groups::History) -> turmoil::Result {
     if number == 1 {
         topics::create(&record.trace).await?;
     }
-    traffic::work(number, record).await
+    topics::await_created().await?;
+    let bootstrap = bootstrap();
+    tokio::try_join!(
+        traffic::work(number, &bootstrap, &record),
+        groups::work(number, &bootstrap, &offsets, &record.trace)
+    )?;
+    record.client_ended();
+    Ok(())
 }
 
 /// A fresh reader, when everybody else has ended.
-async fn read_all(record: Record) -> turmoil::Result {
+async fn read_all(record: Record, offsets: groups::History) -> turmoil::Result {
     while !record.is_quiet(CLIENTS) {
         sleep(Duration::from_millis(100)).await;
     }
-    let routed = traffic::routes()?;
-    let until = Instant::now() + LAST_TIME_MAX;
-    for place in topics::ALL.iter().flat_map(topics::Topic::places) {
-        traffic::drain(&routed, place, until, &record).await?;
-    }
-    record.say_read();
+    let bootstrap = bootstrap();
+    tokio::try_join!(
+        traffic::read_all(&bootstrap, &record),
+        groups::read_all(&bootstrap, &offsets, &record.trace)
+    )?;
     Ok(())
 }
 

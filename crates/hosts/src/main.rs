@@ -15,14 +15,14 @@ use clap::Parser;
 use thalweg_hosts::{run_cluster, run_quorum};
 use thalweg_invariants::Mutant;
 
-/// Whole services on simulated hosts, with faults, from one seed: three controllers, three brokers and their clients.
+/// Whole services on simulated hosts, with faults, from one seed: three controllers, three brokers, two coordinators and their clients.
 #[derive(Debug, Parser)]
 struct Arguments {
     seed: u64,
     /// Three controllers alone, with a node and a client.
     #[arg(long)]
     quorum: bool,
-    /// A bug to plant in the brokers, by its name.
+    /// A bug to plant in the services, by its name.
     #[arg(long, value_parser = bug, conflicts_with = "quorum")]
     bug: Option<Mutant>,
     /// Everything that happens.

@@ -20,7 +20,8 @@ const OPERATIONS_AHEAD: u64 = 40;
 #[derive(Debug, Clone)]
 pub(crate) struct Machine {
     pub(crate) name: String,
-    pub(crate) disk: SimFs,
+    /// Coordinators have none.
+    pub(crate) disk: Option<SimFs>,
     /// Tells its process to stop in good order, and to come back; of those that can.
     pub(crate) stop: Option<Arc<AtomicBool>>,
 }
@@ -85,7 +86,10 @@ impl Nemesis {
     /// Everything heals.
     pub(crate) fn heal(&mut self, sim: &mut Sim<'_>) {
         self.end_powerless(sim, sim.elapsed());
-        self.machines.iter().for_each(|machine| machine.disk.clear_faults());
+        self.machines
+            .iter()
+            .filter_map(|machine| machine.disk.as_ref())
+            .for_each(SimFs::clear_faults);
         self.end_faults(sim, Duration::MAX);
     }
 
@@ -109,7 +113,7 @@ impl Nemesis {
     /// What stood on a disk that lost its power lost it as well.
     fn end_powerless(&mut self, sim: &mut Sim<'_>, now: Duration) {
         for machine in 0..self.machines.len() {
-            if !self.machines[machine].disk.is_powered() {
+            if self.machines[machine].disk.as_ref().is_some_and(|disk| !disk.is_powered()) {
                 self.crash(sim, machine, now, true);
             }
         }
@@ -133,9 +137,10 @@ impl Nemesis {
         }
         let Machine { name, disk, .. } = &self.machines[machine];
         sim.crash(name.as_str());
-        match power_is_lost {
-            true => disk.restart_after_power_cut(),
-            false => disk.restart_after_kill(),
+        match disk {
+            Some(disk) if power_is_lost => disk.restart_after_power_cut(),
+            Some(disk) => disk.restart_after_kill(),
+            None => {}
         }
         self.trace.note_at(now, format_args!("{name} ends, power lost: {power_is_lost}"));
         self.down.push((machine, now + self.between(200, 5_000)));
@@ -156,7 +161,9 @@ impl Nemesis {
 
     /// In the middle of one of its next writes.
     fn lose_power_soon(&mut self, now: Duration) {
-        let Machine { name, disk, .. } = &self.machines[self.any()];
+        let disks: Vec<_> =
+            self.machines.iter().filter_map(|it| Some((&it.name, it.disk.as_ref()?))).collect();
+        let (name, disk) = disks[self.random.below(disks.len() as u64) as usize];
         let ahead = self.random.below(OPERATIONS_AHEAD);
         self.trace.note_at(now, format_args!("{name} will lose power after {ahead} writes"));
         disk.inject(disk.operations() + ahead, Fault::PowerCut);

@@ -103,7 +103,7 @@ fn batches(log: &Log) -> Result<Vec<(Offset, Vec<u8>)>, String> {
 type Found<'a> = (String, TopicIdPartition, &'a thalweg_metadata_core::Partition);
 
 fn partitions(image: &Image) -> Vec<Found<'_>> {
-    let topics = topics::ALL.iter().filter_map(|topic| image.topic(topic.name));
+    let topics = topics::with_offsets().filter_map(|topic| image.topic(topic.name));
     let partitions = topics.flat_map(|topic| {
         topic.partitions.iter().map(|(index, partition)| {
             let id = TopicIdPartition { topic_id: topic.id, partition: *index };

@@ -53,14 +53,12 @@ pub fn run_quorum(seed: u64) -> Report {
     let _simulation = Simulation::begin(seed);
     let _network = Network::begin(network::dial());
     let (trace, history, feeds) = (Trace::default(), Shared::default(), Feeds::default());
-    let machine = |id: u64| {
-        let disk = SimFs::new(seed.wrapping_add(id));
-        Machine { name: name(id), disk, stop: None }
-    };
-    let machines: Vec<_> = (1..=CONTROLLERS).map(machine).collect();
+    let mut machines = Vec::new();
     let mut sim = simulation(seed);
-    for (id, Machine { disk, .. }) in (1..=CONTROLLERS).zip(&machines) {
-        let (disk, feeds, trace) = (disk.clone(), Arc::clone(&feeds), trace.clone());
+    for id in 1..=CONTROLLERS {
+        let disk = SimFs::new(seed.wrapping_add(id));
+        machines.push(Machine { name: name(id), disk: Some(disk.clone()), stop: None });
+        let (feeds, trace) = (Arc::clone(&feeds), trace.clone());
         sim.host(name(id), move || {
             let (disk, feeds, trace) = (disk.clone(), Arc::clone(&feeds), trace.clone());
             let life = controllers::live(id, disk.clone(), Timing::default(), feeds, trace);

@@ -16,7 +16,7 @@ use crate::trace::Trace;
 #[derive(Debug)]
 pub(crate) struct Topic {
     pub(crate) name: &'static str,
-    partitions: i32,
+    pub(crate) partitions: i32,
     pub(crate) replicas: i32,
     /// How its records are sent.
     pub(crate) is_idempotent: bool,
@@ -28,6 +28,15 @@ pub(crate) const ALL: &[Topic] = &[
     Topic { name: "events", partitions: 2, replicas: 3, is_idempotent: false },
     Topic { name: "alone", partitions: 3, replicas: 1, is_idempotent: true },
 ];
+
+/// Created up front, because the default of 50 partitions would make a run slow. Only coordinators write to it.
+pub(crate) const OFFSETS: &Topic =
+    &Topic { name: "__consumer_offsets", partitions: 2, replicas: 3, is_idempotent: false };
+
+/// The clients' topics and the offsets topic.
+pub(crate) fn with_offsets() -> impl Iterator<Item = &'static Topic> {
+    ALL.iter().chain([OFFSETS])
+}
 
 impl Topic {
     pub(crate) fn places(&self) -> Vec<Place> {
@@ -48,7 +57,7 @@ impl Topic {
 /// Creates them, as soon as there are brokers enough.
 pub(crate) async fn create(trace: &Trace) -> turmoil::Result {
     let mut client = ControllerClient::new(controllers(endpoints())?);
-    for topic in ALL {
+    for topic in with_offsets() {
         loop {
             let request =
                 proto::CreateTopicsRequest { topics: vec![topic.wanted()], validate_only: false };
@@ -79,7 +88,7 @@ pub(crate) async fn create(trace: &Trace) -> turmoil::Result {
 pub(crate) async fn await_created() -> turmoil::Result {
     let feed = Feed::start(controllers(endpoints())?, FeedOptions::default());
     let is_there = |topic: &Topic| feed.image().topic(topic.name).is_some();
-    while !ALL.iter().all(is_there) {
+    while !with_offsets().all(is_there) {
         sleep(Duration::from_millis(100)).await;
     }
     Ok(())

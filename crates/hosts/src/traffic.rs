@@ -1,32 +1,30 @@
-//! What clients do to brokers, by the routes that gateways take: batches for all in-sync replicas, reads, questions where a log ends. All of it is
-//! written down for the checker.
+//! Producers and readers, over gRPC and over the Kafka protocol, on the same partitions. Everything they do is recorded for the checker.
 
+mod kafka;
 mod produce;
+mod protocol;
 mod read;
+mod routed;
 
 use std::sync::Arc;
-use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use parking_lot::Mutex;
-use thalweg_metadata_feed::{Feed, FeedOptions, controllers};
-use thalweg_routes::{RoutedBrokers, RoutedOptions};
-use thalweg_testkit::history::{History, Place};
-use thalweg_types::{PartitionIndex, TopicName};
+use thalweg_testkit::history::{History, Outcome, Place};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::brokers;
-use crate::controllers::endpoints;
+use crate::kafka::Bootstrap;
+use crate::pace::LAST_TIME_MAX;
 use crate::topics::{self, Topic};
 use crate::trace::Trace;
+use kafka::KafkaClient;
+use produce::Producer;
+use routed::Routed;
 
-pub(crate) use read::drain;
-
-/// How long faults go on, and clients with them.
-pub(crate) const WORK_TIME: Duration = Duration::from_secs(16);
-
-/// How long after that until every partition takes a record, and until everything is read.
-pub(crate) const LAST_TIME_MAX: Duration = Duration::from_secs(90);
+/// Producers and readers with this id or a higher one use the Kafka protocol.
+const KAFKA_ID_MIN: u32 = 100;
 
 /// What the clients of a run share.
 #[derive(Debug, Clone, Default)]
@@ -59,8 +57,15 @@ impl Record {
         *self.ended.lock() >= clients
     }
 
-    pub(crate) fn say_read(&self) {
-        *self.is_read.lock() = true;
+    pub(crate) fn client_ended(&self) {
+        *self.ended.lock() += 1;
+    }
+
+    /// Records that were acknowledged over the Kafka protocol.
+    pub(crate) fn kafka_acknowledged_count(&self) -> usize {
+        let history = self.history.lock();
+        let sends = history.sends.iter().filter(|send| send.value.producer >= KAFKA_ID_MIN);
+        sends.filter(|send| matches!(send.outcome, Outcome::Acknowledged(_))).count()
     }
 
     pub(crate) fn is_read(&self) -> bool {
@@ -71,60 +76,54 @@ impl Record {
         self.trace.note(&what);
         self.wrong.lock().push(what);
     }
-
-    /// The one clock of the history.
-    fn now() -> Duration {
-        turmoil::sim_elapsed().unwrap_or_default()
-    }
 }
 
-/// A gateway's way to the brokers, from the running host.
-pub(crate) fn routes() -> turmoil::Result<Arc<RoutedBrokers>> {
-    let feed = Feed::start(controllers(endpoints())?, FeedOptions::default());
-    Ok(Arc::new(RoutedBrokers::new(feed, RoutedOptions::default())))
-}
-
-fn name_of(place: &Place) -> (TopicName, PartitionIndex) {
-    let name = TopicName::new(&place.topic).expect("the topics of a run have valid names");
-    (name, PartitionIndex(place.partition))
-}
-
-/// The client `number`: a producer and a reader for each topic, and then, when all has healed, one record more for each partition.
-pub(crate) async fn work(number: u32, record: Record) -> turmoil::Result {
-    let routed = routes()?;
-    topics::await_created().await?;
+/// Runs client `number`, counted from 1: a producer and a reader for every topic over gRPC, and for one topic over the Kafka protocol. After
+/// the faults, each of these partitions must accept one more record.
+pub(crate) async fn work(number: u32, bootstrap: &Bootstrap, record: &Record) -> turmoil::Result {
+    let (routed, kafka) = (Routed::start()?, || KafkaClient::new(bootstrap));
     let mut tasks = JoinSet::new();
-    for (topic, kind) in (0_u32..).zip(topics::ALL) {
-        let id = number * 10 + topic;
-        let producer = produce::Producer::new(id, Arc::clone(&routed), record.clone());
-        tasks.spawn(producer.produce(kind.places(), kind.is_idempotent));
-        let places = kind.places();
-        let reader = format!("reader-{id}");
-        // One client reads from leaders, the other one from whoever is beside it.
-        let beside = 1 + u64::from(topic) % brokers::BROKERS;
+    for (index, topic) in (0_u32..).zip(topics::ALL) {
+        let id = number * 10 + index;
+        tasks.spawn_local(Producer::new(id, routed.clone(), record).produce(topic));
+        // One client reads from leaders, the other from the replica in its rack.
+        let beside = 1 + u64::from(index) % brokers::BROKERS;
         let rack = if number == 1 { String::new() } else { brokers::name(beside) };
-        let following = read::Follower { reader, rack, places };
-        tasks.spawn(following.follow(Arc::clone(&routed), record.clone()));
+        tasks.spawn_local(read::follow(id, routed.in_rack(rack), topic, record.clone()));
     }
+    let (kafka_id, kafka_topic) = (KAFKA_ID_MIN + number * 10, &topics::ALL[number as usize - 1]);
+    tasks.spawn_local(Producer::new(kafka_id, kafka(), record).produce(kafka_topic));
+    tasks.spawn_local(read::follow(kafka_id, kafka(), kafka_topic, record.clone()));
     while let Some(ended) = tasks.join_next().await {
         ended?;
     }
     record.trace.note(format_args!("client {number} has ended its work"));
-    let one_more = produce::Producer::new(number * 10 + 9, routed, record.clone());
-    let until = Instant::now() + LAST_TIME_MAX;
-    for place in topics::ALL.iter().flat_map(Topic::places) {
-        one_more.until_acknowledged(&place, until).await?;
-    }
-    *record.ended.lock() += 1;
+    tokio::try_join!(
+        Producer::new(number * 10 + 9, routed, record).produce_last(all_places().collect()),
+        Producer::new(kafka_id + 9, kafka(), record).produce_last(kafka_topic.places()),
+    )?;
     Ok(())
 }
 
-/// Until faults are over.
-async fn pause_between(low_ms: u64, high_ms: u64) {
-    let drawn = thalweg_env::simulation::entropy() % (high_ms - low_ms);
-    sleep(Duration::from_millis(low_ms + drawn)).await;
+/// Reads every partition to its end over both protocols, after all producers have ended.
+pub(crate) async fn read_all(bootstrap: &Bootstrap, record: &Record) -> turmoil::Result {
+    let (routed, kafka) = (Routed::start()?, KafkaClient::new(bootstrap));
+    let until = Instant::now() + LAST_TIME_MAX;
+    let read = async |place: Place| {
+        let by_kafka = read::drain("kafka-drain", &kafka, place.clone(), until, record).await?;
+        let drained = read::drain("drain", &routed, place.clone(), until, record).await?;
+        // The second may have more: a batch whose outcome is unknown can still arrive.
+        if !drained.seen.starts_with(&by_kafka.seen) {
+            record.wrong(format!("{place} has different records over Kafka and gRPC"));
+        }
+        record.history.lock().drains.push(drained);
+        Ok::<_, String>(())
+    };
+    try_join_all(all_places().map(read)).await?;
+    *record.is_read.lock() = true;
+    Ok(())
 }
 
-fn is_over() -> bool {
-    Record::now() >= WORK_TIME
+fn all_places() -> impl Iterator<Item = Place> {
+    topics::ALL.iter().flat_map(Topic::places)
 }

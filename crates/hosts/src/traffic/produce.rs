@@ -3,22 +3,23 @@
 //! An idempotent producer whose batch got no good answer takes a new identity, as it must where it does not know what became of its numbers;
 //! what was sent goes unrepeated, so that every record has one outcome.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesOrdered;
 use thalweg_record::BatchBuilder;
-use thalweg_routes::{BrokerPort, ProduceCall, Produced, RoutedBrokers};
 use thalweg_rpc::Error;
-use thalweg_testkit::history::{Outcome as Told, Place, Send, Value};
+use thalweg_testkit::history::{Outcome as Reported, Place, Send, Value};
 use thalweg_types::{
-    Acks, CompressionType, ErrorCode, Outcome, ProducerEpoch, ProducerId, Sequence, Timestamp,
+    CompressionType, ErrorCode, Outcome, ProducerEpoch, ProducerId, Sequence, Timestamp,
 };
 use tokio::time::{Instant, timeout};
 
-use super::{Record, is_over, name_of, pause_between};
+use super::Record;
+use super::protocol::Protocol;
+use crate::pace::{self, LAST_TIME_MAX, is_over, pause_between};
+use crate::topics::Topic;
 
 /// Batches of a producer without an answer, for one partition.
 const UNDER_WAY: u64 = 3;
@@ -26,21 +27,18 @@ const UNDER_WAY: u64 = 3;
 /// Records of a batch, at most.
 const RECORDS_MAX: u64 = 4;
 
-/// How long replicas may take.
-const REPLICAS_TIME_MAX: Duration = Duration::from_secs(5);
-
-/// After which nobody waits for an answer any more.
+/// How long a producer waits for an answer.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
 
-pub(super) struct Producer {
+pub(super) struct Producer<P> {
     id: u32,
-    brokers: Arc<RoutedBrokers>,
+    brokers: P,
     record: Record,
 }
 
 /// The way of one producer to one partition.
-struct Lane<'a> {
-    producer: &'a Producer,
+struct Lane<'a, P> {
+    producer: &'a Producer<P>,
     place: &'a Place,
     /// Of the next record.
     number: u64,
@@ -54,13 +52,14 @@ struct Identity {
     next: i32,
 }
 
-impl Producer {
-    pub(super) fn new(id: u32, brokers: Arc<RoutedBrokers>, record: Record) -> Self {
-        Self { id, brokers, record }
+impl<P: Protocol> Producer<P> {
+    pub(super) fn new(id: u32, brokers: P, record: &Record) -> Self {
+        Self { id, brokers, record: record.clone() }
     }
 
-    /// Sends to all of the places, until faults are over and everything is answered.
-    pub(super) async fn produce(self, places: Vec<Place>, is_idempotent: bool) {
+    /// Sends to all partitions of the topic, until faults are over and everything is answered.
+    pub(super) async fn produce(self, topic: &Topic) {
+        let (places, is_idempotent) = (topic.places(), topic.is_idempotent);
         let lanes = places.iter().map(|place| {
             let producer = &self;
             Lane { producer, place, number: 0, is_idempotent, identity: None }
@@ -68,12 +67,15 @@ impl Producer {
         futures_util::future::join_all(lanes.map(Lane::run)).await;
     }
 
+    /// Gets one record acknowledged in each partition, after the faults.
+    pub(super) async fn produce_last(self, places: Vec<Place>) -> Result<(), String> {
+        let until = Instant::now() + LAST_TIME_MAX;
+        let all = places.iter().map(|place| self.until_acknowledged(place, until));
+        futures_util::future::try_join_all(all).await.map(drop)
+    }
+
     /// Sends single records until one is acknowledged.
-    pub(super) async fn until_acknowledged(
-        &self,
-        place: &Place,
-        until: Instant,
-    ) -> Result<(), String> {
+    async fn until_acknowledged(&self, place: &Place, until: Instant) -> Result<(), String> {
         let mut lane =
             Lane { producer: self, place, number: 0, is_idempotent: false, identity: None };
         while Instant::now() < until {
@@ -86,24 +88,15 @@ impl Producer {
         Err(format!("V1: {place} takes no record though everything has healed"))
     }
 
-    async fn call(&self, place: &Place, batch: BytesMut) -> Result<Produced, Error> {
-        let (topic, partition) = name_of(place);
-        let call = ProduceCall {
-            topic,
-            partition,
-            batch,
-            acks: Acks::All,
-            timeout: REPLICAS_TIME_MAX,
-            expected_offset: None,
-        };
-        match timeout(ANSWER_TIME_MAX, self.brokers.produce(call)).await {
+    async fn call(&self, place: &Place, batch: BytesMut) -> Result<i64, Error> {
+        match timeout(ANSWER_TIME_MAX, self.brokers.produce(place, batch)).await {
             Ok(answer) => answer,
             Err(_) => Err(Error::timed_out(ANSWER_TIME_MAX).outcome_unknown()),
         }
     }
 }
 
-impl<'a> Lane<'a> {
+impl<'a, P: Protocol> Lane<'a, P> {
     async fn run(mut self) {
         while !is_over() {
             let mut under_way = FuturesOrdered::new();
@@ -129,7 +122,7 @@ impl<'a> Lane<'a> {
             return true;
         }
         let asked = timeout(ANSWER_TIME_MAX, self.producer.brokers.init_producer()).await;
-        let Ok(Ok((id, epoch))) = asked else { return false };
+        let Ok(Some((id, epoch))) = asked else { return false };
         self.identity = Some(Identity { id, epoch, next: 0 });
         true
     }
@@ -141,7 +134,7 @@ impl<'a> Lane<'a> {
             builder = builder.producer(identity.id, identity.epoch, Sequence(identity.next));
             identity.next += i32::try_from(records).unwrap_or(0);
         }
-        let now = i64::try_from(Record::now().as_millis()).unwrap_or(0);
+        let now = i64::try_from(pace::now().as_millis()).unwrap_or(0);
         for _ in 0..records {
             let value = self.value(self.number).to_bytes();
             self.number += 1;
@@ -157,20 +150,23 @@ impl<'a> Lane<'a> {
     }
 
     /// Sends the batch that was just made, at the first poll, and writes down what became of it. Says whether it is there.
-    fn send(&self, batch: BytesMut, records: u64) -> impl Future<Output = bool> + use<'a> {
+    fn send(&self, batch: BytesMut, records: u64) -> impl Future<Output = bool> + use<'a, P> {
         let (producer, place) = (self.producer, self.place);
         let first = self.number - records;
         let values: Vec<_> = (first..self.number).map(|number| self.value(number)).collect();
         async move {
-            let begun = Record::now();
+            let begun = pace::now();
             let answer = producer.call(place, batch).await;
-            let ended = Record::now();
-            let told = told(&answer);
+            let ended = pace::now();
+            let reported = reported(&answer);
             let what = format!("{place}: {}'s {first}", producer.id);
             match &answer {
-                Ok(at) => producer.record.trace.note(format_args!("{what} at {}", at.base_offset)),
+                Ok(at) => producer.record.trace.note(format_args!("{what} at {at}")),
                 Err(error) => {
-                    producer.record.trace.note(format_args!("{what}: {:?} {told:?}", error.code));
+                    producer
+                        .record
+                        .trace
+                        .note(format_args!("{what}: {:?} {reported:?}", error.code));
                 }
             }
             if matches!(answer, Err(Error { code: ErrorCode::CorruptMessage, .. })) {
@@ -178,8 +174,8 @@ impl<'a> Lane<'a> {
             }
             let mut history = producer.record.history.lock();
             for (position, value) in (0..).zip(values) {
-                let outcome = match told {
-                    Told::Acknowledged(base) => Told::Acknowledged(base + position),
+                let outcome = match reported {
+                    Reported::Acknowledged(base) => Reported::Acknowledged(base + position),
                     other => other,
                 };
                 history.sends.push(Send { value, begun, ended, outcome });
@@ -189,10 +185,10 @@ impl<'a> Lane<'a> {
     }
 }
 
-fn told(answer: &Result<Produced, Error>) -> Told {
+fn reported(answer: &Result<i64, Error>) -> Reported {
     match answer {
-        Ok(produced) => Told::Acknowledged(produced.base_offset.0),
-        Err(error) if error.outcome == Outcome::NotApplied => Told::Failed,
-        Err(_) => Told::Unknown,
+        Ok(base_offset) => Reported::Acknowledged(*base_offset),
+        Err(error) if error.outcome == Outcome::NotApplied => Reported::Failed,
+        Err(_) => Reported::Unknown,
     }
 }

@@ -37,7 +37,11 @@ fn what_all_in_sync_replicas_acknowledged_outlives_crashes_power_cuts_and_partit
         sum("drained"),
         sum("compared"),
     );
-    assert!(sum("acknowledged") > 500 * count, "hardly anything was acknowledged");
+    let (by_kafka, commits) = (sum("Kafka"), sum("commits"));
+    println!("over the Kafka protocol: {by_kafka} records and {commits} commits acknowledged");
+    assert!(sum("acknowledged") - by_kafka > 500 * count, "hardly anything was acknowledged");
+    assert!(by_kafka > 100 * count, "hardly anything was acknowledged over the Kafka protocol");
+    assert!(commits > 50 * count, "hardly any offset was committed");
     assert!(sum("compared") >= sum("acknowledged"), "not everything was compared");
     assert!(sum("faults") > 2 * count, "hardly anything went wrong");
 }
@@ -65,6 +69,11 @@ fn a_log_dir_that_does_not_ask_the_disk_is_found_by_what_power_cuts_take() {
 #[test]
 fn counting_as_durable_what_is_not_flushed_is_found_by_the_invariant() {
     expect_found("M8", &["a task panicked: invariant I13 broken"]);
+}
+
+#[test]
+fn a_coordinator_that_ignores_epochs_is_found_by_a_commit_that_moves_an_offset_back() {
+    expect_found("M21", &["G1:", "G2:"]);
 }
 
 #[test]
