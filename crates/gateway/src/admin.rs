@@ -182,7 +182,7 @@ impl<B: BrokerPort> proto::admin_server::Admin for AdminService<B> {
         request: Request<proto::UpdateFeaturesRequest>,
     ) -> Result<Response<proto::UpdateFeaturesResponse>, Status> {
         let context = context_of(&request);
-        Ok(Response::new(features::update(&self.0, request.into_inner(), context.deadline).await?))
+        Ok(Response::new(features::update(&self.0, request.into_inner(), &context).await?))
     }
 
     async fn unregister_broker(

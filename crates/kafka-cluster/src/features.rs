@@ -7,7 +7,7 @@ use thalweg_metadata_core::{FEATURES, FeatureUpdate, Image};
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, LogIndex};
 
-use crate::Member;
+use crate::{Call, Member};
 
 /// Values of `upgrade_type`.
 const UPGRADE: i8 = 1;
@@ -33,10 +33,10 @@ pub fn features(image: &Image) -> Features {
 }
 
 pub(crate) async fn update_features<M: Member>(
-    member: &M,
-    version: i16,
+    call: &Call<'_, M>,
     request: UpdateFeaturesRequest,
 ) -> UpdateFeaturesResponse {
+    let (member, version) = (call.member, call.context.api_version);
     let names: Vec<_> = request.feature_updates.iter().map(|one| one.feature.clone()).collect();
     let image = member.image();
     let updates = request.feature_updates.into_iter().map(|wanted| update(&image, version, wanted));

@@ -136,9 +136,7 @@ pub async fn answer<M: Member>(member: &M, context: &RequestContext, request: Re
             reassignments::list(&member.image(), &request).into()
         }
         Request::DescribeQuorum(request) => quorum::describe_quorum(call, request).await.into(),
-        Request::UpdateFeatures(request) => {
-            features::update_features(member, version, request).await.into()
-        }
+        Request::UpdateFeatures(request) => features::update_features(call, request).await.into(),
         Request::UnregisterBroker(request) => {
             quorum::unregister_broker(call, &request).await.into()
         }

@@ -7,7 +7,7 @@ use thalweg_metadata_feed::own_features;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
 use thalweg_routes::BrokerPort;
-use thalweg_rpc::{Deadline, Error};
+use thalweg_rpc::{CallContext, Error};
 
 use super::changes::CHANGE_TIME_MAX;
 use crate::shared::{Shared, on_behalf};
@@ -37,7 +37,7 @@ pub(super) fn describe(image: &Image) -> proto::DescribeFeaturesResponse {
 pub(super) async fn update<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::UpdateFeaturesRequest,
-    deadline: Deadline,
+    context: &CallContext,
 ) -> Result<proto::UpdateFeaturesResponse, Error> {
     words::some_but_at_most("updates", request.updates.len(), UPDATES_MAX)?;
     let update = |update: proto::FeatureUpdate| controller::FeatureUpdate {
@@ -49,8 +49,8 @@ pub(super) async fn update<B: BrokerPort>(
         updates: request.updates.into_iter().map(update).collect(),
         validate_only: request.validate_only,
     };
-    let call = on_behalf(message, deadline, CHANGE_TIME_MAX);
+    let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
     let answer = shared.controller.clone().update_features(call).await?.into_inner();
-    shared.see(answer.index, deadline).await;
+    shared.see(answer.index, context.deadline).await;
     Ok(proto::UpdateFeaturesResponse {})
 }
