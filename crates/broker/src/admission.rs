@@ -45,8 +45,12 @@ impl Admission {
     ///
     /// # Errors
     ///
-    /// [`AppendError::NoRoom`] when the wait outlasted the patience. Nothing was appended.
+    /// [`AppendError::NoRoom`] when the wait outlasted the patience, or the failure of the log directory. Nothing was appended.
     pub(crate) async fn enter(&self) -> Result<Permit<'_>, AppendError> {
+        // Checked before leadership: a node that has lost its disk may lose its lease too, and that error would hide the cause.
+        if let Some(failure) = self.log_dir.failure() {
+            return Err(thalweg_storage::AppendError::Offline(failure.clone()).into());
+        }
         if self.queued.load(Ordering::Acquire) == 0 && self.log_dir.room() {
             return Ok(Permit { _turn: None, _queued: None });
         }

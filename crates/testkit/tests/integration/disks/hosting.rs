@@ -121,6 +121,15 @@ fn a_server_whose_data_directory_is_taken_away_refuses_and_says_why() {
         readiness.contains("was removed") && readiness.contains("metadata cannot change")
     });
     assert_refused(&server, VICTIM, "was removed");
+
+    // A change stops the controller. The broker's lease then ends within three quarters of a session.
+    finish(&mut server.command(&["config", "set", "topic", VICTIM, "retention.ms=1d"]), b"")
+        .expect_failure();
+    eventually("heartbeats fail", || {
+        server.whole_log().contains("heartbeat to the controller failed")
+    });
+    std::thread::sleep(Duration::from_secs(7));
+    assert_refused(&server, VICTIM, "was removed");
 }
 
 #[test]
