@@ -11,6 +11,8 @@ mod finding;
 mod limits;
 mod local;
 
+use std::io::IsTerminal as _;
+
 use serde_json::json;
 
 use crate::cli::OutputFormat;
@@ -47,13 +49,32 @@ fn write(format: OutputFormat, of: &str, findings: &[Finding]) -> Result<(), Fai
         "warnings": count(Severity::Warning),
         "findings": findings,
     });
-    let rows = findings.iter().map(|finding| {
-        let Finding { severity, check, what, advice } = finding;
-        let text = match advice.is_empty() {
-            true => what.clone(),
-            false => format!("{what}\n  -> {advice}"),
-        };
-        vec![severity.to_string(), (*check).to_owned(), text]
-    });
+    let is_terminal = std::io::stdout().is_terminal();
+    let rows = findings.iter().flat_map(|finding| rows(finding, is_terminal));
     Ok(output::write(format, &facts, &["severity", "check", "finding"], rows.collect())?)
+}
+
+/// A terminal wraps a long cell. In a pipe each row is one line, so the advice gets a row of its own.
+fn rows(finding: &Finding, is_terminal: bool) -> Vec<Vec<String>> {
+    let Finding { severity, check, what, advice } = finding;
+    let row = |text| vec![severity.to_string(), (*check).to_owned(), text];
+    if advice.is_empty() {
+        vec![row(what.clone())]
+    } else if is_terminal {
+        vec![row(format!("{what} -> {advice}"))]
+    } else {
+        vec![row(what.clone()), vec![String::new(), String::new(), format!("  -> {advice}")]]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn advice_is_shown_without_a_line_break_that_tables_would_escape() {
+        let finding = Finding::error("disk", "full", "free space");
+        assert_eq!(rows(&finding, true), [["ERROR", "disk", "full -> free space"]]);
+        assert_eq!(rows(&finding, false), [["ERROR", "disk", "full"], ["", "", "  -> free space"]]);
+    }
 }

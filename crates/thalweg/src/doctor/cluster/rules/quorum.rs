@@ -36,13 +36,18 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
         return;
     };
     let voters: Vec<_> = quorum.members.iter().filter(|member| member.voter).collect();
-    let lagging: Vec<_> =
-        voters.iter().filter(|voter| is_behind(voter, leader)).map(|v| v.controller_id).collect();
+    // Only the active controller knows lags and when it last heard from the others.
+    let is_from_leader = voters.iter().any(|voter| voter.lag.is_some());
+    let lagging: Vec<_> = voters
+        .iter()
+        .filter(|voter| is_from_leader && is_behind(voter, leader))
+        .map(|v| v.controller_id)
+        .collect();
     let majority = voters.len() / 2 + 1;
     let may_fail = (voters.len() - lagging.len()).saturating_sub(majority);
     findings.push(if !lagging.is_empty() {
         let what = format!(
-            "controllers {} are unresponsive or lagging; the quorum tolerates {may_fail} more \
+            "unresponsive or lagging controllers: {}; the quorum tolerates {may_fail} more \
              failures",
             named(&lagging)
         );
@@ -82,5 +87,5 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
 fn is_behind(voter: &proto::QuorumMember, leader: u64) -> bool {
     voter.controller_id != leader
         && (voter.lag.is_some_and(|lag| lag > LAG_ENTRIES_MAX)
-            || voter.last_heard_ms.is_some_and(|ms| ms > SILENCE_MS_MAX))
+            || voter.last_heard_ms.is_none_or(|ms| ms > SILENCE_MS_MAX))
 }

@@ -127,6 +127,19 @@ fn voters_that_are_silent_are_worse_the_fewer_are_left() {
 }
 
 #[test]
+fn a_voter_that_died_before_the_election_counts_as_silent() {
+    let without_progress = |count| {
+        let mut facts = well();
+        for member in facts.quorum.as_mut().unwrap().members.iter_mut().rev().take(count) {
+            (member.lag, member.last_heard_ms) = (None, None);
+        }
+        troubles(&facts)
+    };
+    assert_eq!(without_progress(1), [(ERROR, "quorum")]);
+    assert_eq!(without_progress(3), [], "a follower responded, which knows nobody's progress");
+}
+
+#[test]
 fn brokers_that_are_gone_matter_by_what_they_hold() {
     let mut facts = well();
     facts.cluster.nodes[2].fenced = true;
