@@ -7,8 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use thalweg_controller_client::{Beat, BeatAnswer, ControllerClient, HeartbeatLog, Registered};
 use thalweg_env::Clock;
-use thalweg_metadata_core::Image;
+use thalweg_metadata_core::{Image, NodeRole};
 use thalweg_metadata_feed::{Change, Feed, Subscription};
 use thalweg_rpc::Error;
 use thalweg_storage::LogDir;
@@ -24,7 +25,6 @@ use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
 use crate::partition::Hub;
 use crate::replication;
-use thalweg_controller_client::{Beat, BeatAnswer, ControllerClient, Registered};
 
 /// After a heartbeat that was not heard.
 const BEAT_RETRY_WAIT: Duration = Duration::from_millis(100);
@@ -266,6 +266,7 @@ async fn beat(
 ) {
     let patience = (session_timeout / 4).max(BEAT_RETRY_WAIT);
     let mut wait = Duration::ZERO;
+    let mut log = HeartbeatLog::new(NodeRole::Broker);
     loop {
         tokio::select! {
             () = tokio::time::sleep(wait) => {}
@@ -280,7 +281,10 @@ async fn beat(
         let applied = *reconciled.borrow();
         wait = interval;
         match tokio::time::timeout(patience, session.heartbeat(applied)).await {
-            Ok(Ok(_)) => continue,
+            Ok(Ok(_)) => {
+                log.succeeded();
+                continue;
+            }
             Ok(Err(error)) if error.code == ErrorCode::StaleBrokerEpoch => {
                 tracing::error!(
                     "broker epoch is stale: another process has registered with this broker's log \
@@ -288,10 +292,8 @@ async fn beat(
                 );
                 continue;
             }
-            Ok(Err(error)) => tracing::warn!(%error, "broker heartbeat to the controller failed"),
-            Err(_elapsed) => {
-                tracing::warn!(?patience, "broker heartbeat to the controller timed out");
-            }
+            Ok(Err(error)) => log.failed(&error),
+            Err(_elapsed) => log.timed_out(patience),
         }
         wait = interval.min(BEAT_RETRY_WAIT);
     }

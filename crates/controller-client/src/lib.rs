@@ -4,6 +4,7 @@
 //! controller refuses comes back as a typed [`Error`], of the whole call or of one of its items.
 
 mod administration;
+mod heartbeat_log;
 mod hold;
 mod replicas;
 mod session;
@@ -21,6 +22,7 @@ use thalweg_types::{
     TopicId, TopicIdPartition, Uuid,
 };
 
+pub use heartbeat_log::HeartbeatLog;
 pub use session::{NodeSession, SessionOptions, Standing};
 
 /// Cheap to clone: clones share one connection.

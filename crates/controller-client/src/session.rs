@@ -28,7 +28,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use crate::{Beat, BeatAnswer, ControllerClient, Registered, Registering};
+use crate::{Beat, BeatAnswer, ControllerClient, HeartbeatLog, Registered, Registering};
 
 /// After a call that was not answered, or refused for now.
 const RETRY_WAIT: Duration = Duration::from_millis(100);
@@ -305,6 +305,7 @@ impl<C: Calls> Keeper<C> {
     ) -> End {
         let mut leaving = self.shared.leaving.subscribe();
         let patience = (self.options.session_timeout / 4).max(RETRY_WAIT);
+        let mut log = HeartbeatLog::new(self.options.role);
         loop {
             let is_leaving = *leaving.borrow_and_update();
             let sent_at = Moment(self.options.clock.monotonic_ns() / 1_000_000);
@@ -312,6 +313,7 @@ impl<C: Calls> Keeper<C> {
             let wait = match timeout(patience, self.calls.heartbeat(beat)).await {
                 Ok(Ok(answer)) if is_leaving && answer.may_shut_down => return End::Left,
                 Ok(Ok(answer)) => {
+                    log.succeeded();
                     self.heard(&answer, sent_at);
                     let is_waiting = is_leaving || answer.fenced;
                     if is_waiting { IMPATIENT_INTERVAL } else { self.interval() }
@@ -322,12 +324,12 @@ impl<C: Calls> Keeper<C> {
                     ErrorCode::BrokerIdNotRegistered => return End::Forgotten,
                     ErrorCode::StaleBrokerEpoch => return End::Replaced,
                     _ => {
-                        tracing::warn!(%error, "node heartbeat to the controller failed");
+                        log.failed(&error);
                         RETRY_WAIT.min(self.options.heartbeat_interval)
                     }
                 },
                 Err(_elapsed) => {
-                    tracing::warn!(?patience, "node heartbeat to the controller timed out");
+                    log.timed_out(patience);
                     RETRY_WAIT.min(self.options.heartbeat_interval)
                 }
             };

@@ -157,6 +157,7 @@ impl Controller for Server {
         request: Request<proto::RegisterNodeRequest>,
     ) -> Result<Response<proto::RegisterNodeResponse>, Status> {
         let request = translate::register_node(request.into_inner())?;
+        let role = request.role;
         let decided = self.calls.decide_in_session(move |image, sessions, now| {
             sessions.check_registration(image, &request, now)?;
             let decision = image.decide_register_node(&request)?;
@@ -171,7 +172,7 @@ impl Controller for Server {
         let (index, (registered, predecessor)) = decided.map_err(|error| self.status(error))?;
         let registered = translate::registered(index, registered);
         let (node_id, broker_epoch) = (registered.node_id, registered.broker_epoch);
-        tracing::info!(%node_id, %broker_epoch, "node registration accepted");
+        tracing::info!(%node_id, %role, %broker_epoch, "node registration accepted");
         if let Some(LostDisk { node_id: lost, address, replicas }) = predecessor {
             tracing::warn!(
                 %node_id, %lost, %address, replicas,
@@ -296,6 +297,11 @@ impl Controller for Server {
             })
             .await;
         let (index, results) = decided.map_err(|error| self.status(error))?;
+        for topic in results.iter().flatten().filter(|_| !validate_only) {
+            let (partitions, replication_factor) =
+                (topic.partition_count, topic.replication_factor);
+            tracing::info!(topic = %topic.name, partitions, replication_factor, "topic created");
+        }
         let topics = names.into_iter().zip(results).map(translate::created).collect();
         Ok(Response::new(proto::CreateTopicsResponse { topics, index: index.0 }))
     }
@@ -309,6 +315,9 @@ impl Controller for Server {
         let decided =
             self.calls.decide(move |image| Ok(image.decide_delete_topics(&topics, &policy))).await;
         let (index, results) = decided.map_err(|error| self.status(error))?;
+        for topic in results.iter().flatten() {
+            tracing::info!(topic = %topic.name, "topic deleted");
+        }
         let topics = asked.into_iter().zip(results).map(translate::deleted).collect();
         Ok(Response::new(proto::DeleteTopicsResponse { topics, index: index.0 }))
     }

@@ -59,7 +59,7 @@ async fn follow_leader(following: Arc<Following>, upstream: Arc<Upstream>) {
         let leader = upstream.leader;
         if wait == RETRY_WAIT_FIRST {
             tracing::warn!(
-                %leader, %error,
+                %leader, code = %error.code, error = %error.message,
                 "replication stream to the leader failed; reconnecting"
             );
         } else {

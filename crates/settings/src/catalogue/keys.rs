@@ -49,7 +49,7 @@ pub const KEYS: &[Key] = &[
     Key::new(
         "operations.log_filter",
         Kind::Filter,
-        Default::Text("info,openraft=warn,sled=warn"),
+        Default::Text("info,openraft=error,sled=warn"),
         "Log level, overall or per module (`info,thalweg_storage=debug`).",
     ),
     Key::integer(

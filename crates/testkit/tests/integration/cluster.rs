@@ -6,6 +6,7 @@ mod doctor;
 mod documents;
 mod every_node;
 mod load;
+mod logs;
 mod nearest;
 mod quorum;
 mod start;
