@@ -16,7 +16,7 @@ pub(super) fn check(root: &Path, name: &Path, text: &str) -> Vec<String> {
         // Outside of blocks, prose and code alternate at each backtick.
         for (index, part) in line.split('`').enumerate() {
             if is_fenced || index % 2 == 1 {
-                missing.extend(missing_commands(root, &makefile, part));
+                missing.extend(missing_in_code(root, &makefile, part));
             } else {
                 missing.extend(links(part).filter(|link| !resolves(&page, link)));
             }
@@ -27,12 +27,15 @@ pub(super) fn check(root: &Path, name: &Path, text: &str) -> Vec<String> {
     found
 }
 
-fn missing_commands<'a>(root: &Path, makefile: &str, code: &'a str) -> Vec<&'a str> {
+fn missing_in_code<'a>(root: &Path, makefile: &str, code: &'a str) -> Vec<&'a str> {
     let command = code.split('#').next().unwrap_or_default();
     let words = command.split_whitespace();
     let previous = std::iter::once("").chain(words.clone());
     let is_missing = |&(previous, word): &(&str, &str)| match previous {
         "make" => !makefile.contains(&format!("\n{word}:")),
+        _ if word.contains("/src/") => {
+            !root.join(word).exists() && !root.join("crates").join(word).exists()
+        }
         _ => word.starts_with("scripts/") && !root.join(word).exists(),
     };
     previous.zip(words).filter(is_missing).map(|(_, word)| word).collect()
@@ -72,7 +75,7 @@ mod tests {
     #[test]
     fn references_that_exist_pass() {
         let text = "[a](../README.md#thalweg), [`b`](#installing), [c](https://example.com) make sense.\n\
-                    `make test`\n```sh\nscripts/test # make sure\n```\n";
+                    `make test`, `types/src/lib.rs`\n```sh\nscripts/test # make sure\n```\n";
         assert_eq!(complaints(text), Vec::<String>::new());
     }
 
@@ -83,6 +86,7 @@ mod tests {
             "[a](../README.md#gone)",
             "[a](#gone)",
             "`make gone`",
+            "`types/src/gone.rs`",
             "```\nA=1 scripts/gone\n```",
         ] {
             assert_eq!(complaints(text).len(), 1, "{text}");
