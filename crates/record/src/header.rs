@@ -17,7 +17,7 @@ pub const LENGTH_PREFIX_BYTES: usize = 12;
 pub const MAGIC: i8 = 2;
 
 /// Smallest value of the batch length field: a batch without records, as compaction leaves it.
-const BATCH_LENGTH_MIN: i32 = (HEADER_BYTES - LENGTH_PREFIX_BYTES) as i32;
+pub(crate) const BATCH_LENGTH_MIN: i32 = (HEADER_BYTES - LENGTH_PREFIX_BYTES) as i32;
 
 /// Positions of the fields that are changed in place.
 pub(crate) mod at {
@@ -187,7 +187,7 @@ impl Attributes {
     pub(crate) const LOG_APPEND_TIME: i16 = 0x08;
     pub(crate) const TRANSACTIONAL: i16 = 0x10;
     const CONTROL: i16 = 0x20;
-    const DELETE_HORIZON: i16 = 0x40;
+    pub(crate) const DELETE_HORIZON: i16 = 0x40;
 
     pub(crate) fn with_compression(self, compression: CompressionType) -> Self {
         Self((self.0 & !Self::CODEC_MASK) | i16::from(compression.code()))

@@ -28,15 +28,7 @@ impl Records<'_> {
         header.max_timestamp = self.check_all()?.unwrap_or(header.max_timestamp);
         header.attributes = header.attributes.with_compression(codec);
 
-        let mut batch = BytesMut::with_capacity(HEADER_BYTES + self.size_bytes() / 2);
-        batch.put_bytes(0, HEADER_BYTES);
-        compression::compress(codec, Level(level), self.bytes(), &mut batch)?;
-        header.batch_length = i32::try_from(batch.len() - LENGTH_PREFIX_BYTES)
-            .map_err(|_| BatchError::Full("2^31 - 1 bytes"))?;
-        put(&mut batch, 0, &header.to_bytes());
-        let crc = checksum::compute(&batch);
-        put(&mut batch, at::CRC, &crc.to_be_bytes());
-        Ok(batch)
+        assemble(header, Level(level), self.bytes())
     }
 
     /// Reads every record; the newest timestamp, where records have timestamps of their own.
@@ -54,6 +46,25 @@ impl Records<'_> {
         }
         Ok(newest.filter(|_| attributes.timestamp_type() == TimestampType::CreateTime))
     }
+}
+
+/// A batch of encoded `records`, compressed as `header` says. Sets the header's length and CRC.
+pub(crate) fn assemble(
+    mut header: BatchHeader,
+    level: Level,
+    records: &[u8],
+) -> Result<BytesMut, BatchError> {
+    let codec = header.attributes.compression();
+    let codec = codec.ok_or_else(|| BatchError::Codec(header.attributes.codec()))?;
+    let mut batch = BytesMut::with_capacity(HEADER_BYTES + records.len() / 2);
+    batch.put_bytes(0, HEADER_BYTES);
+    compression::compress(codec, level, records, &mut batch)?;
+    header.batch_length = i32::try_from(batch.len() - LENGTH_PREFIX_BYTES)
+        .map_err(|_| BatchError::Full("2^31 - 1 bytes"))?;
+    put(&mut batch, 0, &header.to_bytes());
+    let crc = checksum::compute(&batch);
+    put(&mut batch, at::CRC, &crc.to_be_bytes());
+    Ok(batch)
 }
 
 fn put(batch: &mut [u8], position: usize, field: &[u8]) {

@@ -149,6 +149,14 @@ impl<'a> Iterator for RecordsIter<'a> {
 impl std::iter::FusedIterator for RecordsIter<'_> {}
 
 impl<'a> RecordsIter<'a> {
+    /// The next record with its encoding.
+    pub(crate) fn next_encoded(&mut self) -> Result<Option<(Record<'a>, &'a [u8])>, BatchError> {
+        let before = self.rest;
+        let record = self.next().transpose()?;
+        let encoded = before.get(..before.len() - self.rest.len()).unwrap_or_default();
+        Ok(record.map(|record| (record, encoded)))
+    }
+
     fn take_record(&mut self) -> Result<Record<'a>, &'static str> {
         let length = varint::take_i32(&mut self.rest).ok_or("its length is malformed")?;
         let length = usize::try_from(length).map_err(|_| "its length is negative")?;
