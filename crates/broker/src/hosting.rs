@@ -490,6 +490,7 @@ fn log_config(config: &TopicConfig, state: &thalweg_metadata_core::Partition) ->
             delete: config.cleanup_delete,
             compact: config.cleanup_compact,
         },
+        compaction: Default::default(),
         min_in_sync_replicas: state.min_isr,
         producer_id_expiration_ms: config.producer_id_expiration_ms,
     }

@@ -32,7 +32,7 @@ macro_rules! catalogue {
 
             /// Whether it is a bug of the log dir, which only simulations with real log dirs find.
             pub fn is_of_storage(self) -> bool {
-                matches!(self, Self::M36)
+                matches!(self, Self::M36 | Self::M44)
             }
 
             pub fn name(self) -> &'static str {
@@ -79,6 +79,13 @@ catalogue! {
     M32 "A broker is sure of its lease for a session, though what holds the session may have ended.",
     M33 "A registration that a process sends again, or that comes late, ends its session.",
     M36 "A flush is reported without the disk having been asked for it.",
+    M40 "A round that erases tombstones does not raise erased_to.",
+    M41 "A compacted log is truncated like any other.",
+    M42 "A round maps records above the last stable offset.",
+    M43 "A round removes the last batches of a producer without leaving their headers.",
+    M44 "A swap removes its sources before its decision is durable.",
+    M45 "An unfinished copy continues from a leader that has erased less.",
+    M46 "A leader goes on pushing to a follower after it has cleaned what the follower lacks.",
 }
 
 /// Whether the given bug is planted on this thread: a rule's condition, or'ed or and'ed with its absence. Constant `false` in the

@@ -39,6 +39,7 @@ pub struct LogConfig {
     pub durability: Durability,
     /// `cleanup.policy`.
     pub cleanup_policy: CleanupPolicy,
+    pub compaction: CompactionConfig,
     /// `producer.id.expiration.ms`: a producer not heard of for this long is forgotten; the bound of duplicate detection.
     pub producer_id_expiration_ms: i64,
     /// `min.insync.replicas`.
@@ -52,6 +53,43 @@ pub struct CleanupPolicy {
     pub delete: bool,
     /// Only the last record of each key is kept.
     pub compact: bool,
+}
+
+/// When a compacted log is cleaned, and how long it keeps tombstones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CompactionConfig {
+    /// `delete.retention.ms`.
+    pub delete_retention_ms: i64,
+    /// `min.compaction.lag.ms`.
+    pub lag_ms_min: i64,
+    /// `max.compaction.lag.ms`.
+    pub lag_ms_max: i64,
+    /// `min.cleanable.dirty.ratio`, in parts per million.
+    pub dirty_ppm_min: u32,
+    /// An active segment of this size is rolled as soon as that makes a round due. For logs that must stay quick to replay.
+    pub early_roll_bytes: Option<u64>,
+}
+
+impl LogConfig {
+    /// The age at which the active segment ends, before jitter. Only ended segments can be compacted.
+    pub(crate) fn segment_age_ms_max(&self) -> i64 {
+        match self.cleanup_policy.compact {
+            true => self.segment_ms.min(self.compaction.lag_ms_max),
+            false => self.segment_ms,
+        }
+    }
+}
+
+impl Default for CompactionConfig {
+    fn default() -> Self {
+        Self {
+            delete_retention_ms: DAY_MS,
+            lag_ms_min: 0,
+            lag_ms_max: i64::MAX,
+            dirty_ppm_min: 500_000,
+            early_roll_bytes: None,
+        }
+    }
 }
 
 impl Default for LogConfig {
@@ -72,6 +110,7 @@ impl Default for LogConfig {
             compression_type: None,
             durability: Durability::Fsync,
             cleanup_policy: CleanupPolicy::default(),
+            compaction: CompactionConfig::default(),
             producer_id_expiration_ms: DAY_MS,
             min_in_sync_replicas: 1,
         }

@@ -7,6 +7,8 @@
 //! Epochs and start offsets both strictly increase along the entries (I7). An epoch that wrote nothing leaves no entry behind: the next
 //! one begins at the same offset and takes its place.
 
+use std::ops::Range;
+
 use thalweg_invariants::{EPOCHS, Mutant, check, mutant};
 use thalweg_types::{LeaderEpoch, Offset};
 
@@ -111,6 +113,27 @@ impl EpochIndex {
     pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         let after = self.entries.partition_point(|entry| entry.start_offset <= offset);
         self.entries.get(after.checked_sub(1)?).map(|entry| entry.epoch)
+    }
+
+    /// `end_offset` with the epoch of the offset before it, or [`LeaderEpoch::NONE`] if that is not in the log.
+    pub fn ending_at(&self, end_offset: Offset) -> EpochEnd {
+        let epoch = self.epoch_at(Offset(end_offset.0 - 1)).unwrap_or(LeaderEpoch::NONE);
+        EpochEnd { epoch, end_offset }
+    }
+
+    /// Splits `offsets` where the epoch changes. Offsets below the first entry have [`LeaderEpoch::NONE`].
+    pub fn split(
+        &self,
+        offsets: Range<Offset>,
+    ) -> impl Iterator<Item = (Range<Offset>, LeaderEpoch)> {
+        let mut start = offsets.start;
+        std::iter::from_fn(move || {
+            let later = self.entries.partition_point(|entry| entry.start_offset <= start);
+            let end =
+                self.entries.get(later).map_or(offsets.end, |it| it.start_offset.min(offsets.end));
+            let epoch = self.epoch_at(start).unwrap_or(LeaderEpoch::NONE);
+            (start < end).then(|| (std::mem::replace(&mut start, end)..end, epoch))
+        })
     }
 
     /// The leader's check of a follower's position (R1): where the two histories part, or `None` when the follower's log up to

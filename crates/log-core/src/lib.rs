@@ -14,13 +14,15 @@
 //! producer id -> epoch, last five batches                      producers.rs what is a repetition (KIP-98)
 //! [segment][segment][active segment]                           segment.rs   where the files end
 //! leader epoch, end, chain                                     chain.rs     what an append continues
+//! clean end, marks                                             compaction.rs which records compaction removes
 //! ```
 //!
-//! What this crate does not know: the bytes of records (`record`), files and journals (`storage`), replicas (`replication-core`).
+//! What this crate does not know: the encoding of records (`record`), files and journals (`storage`), replicas (`replication-core`).
 //! Transactions are not tracked yet; transactional and control batches are refused with a typed error rather than half understood.
 
 mod append;
 mod chain;
+pub mod compaction;
 mod config;
 mod epochs;
 mod index;
@@ -35,7 +37,7 @@ mod truncation;
 
 pub use append::{AppendDecision, AppendError, Origin};
 pub use chain::{Chain, Continuation, ContinuationError};
-pub use config::{CleanupPolicy, LogConfig};
+pub use config::{CleanupPolicy, CompactionConfig, LogConfig};
 pub use epochs::{EpochEnd, EpochEntry, EpochIndex, InvalidEpochs};
 pub use index::{IndexEntry, TimeIndexEntry, entry_for, position_of, scan_start_for_timestamp};
 pub use offsets::LogOffsets;

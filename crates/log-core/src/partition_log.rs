@@ -9,6 +9,7 @@ use thalweg_record::BatchHeader;
 use thalweg_types::{ErrorCode, LeaderEpoch, Offset, Timestamp, TimestampType};
 
 use crate::append::{self, AppendDecision, AppendError, Origin};
+use crate::compaction;
 use crate::config::LogConfig;
 use crate::epochs::{EpochEnd, EpochIndex};
 use crate::offsets::LogOffsets;
@@ -31,6 +32,9 @@ pub struct PartitionLog {
     leader_epoch: LeaderEpoch,
     /// What sets this log's jitter apart from others'.
     jitter_seed: u64,
+    compaction: compaction::State,
+    /// The next append begins a new segment.
+    is_roll_requested: bool,
 }
 
 /// What recovery found on disk.
@@ -75,6 +79,8 @@ impl PartitionLog {
             segments: vec![SegmentFacts::empty_at(Offset::ZERO, now)],
             leader_epoch: LeaderEpoch::NONE,
             jitter_seed,
+            compaction: compaction::State::default(),
+            is_roll_requested: false,
         }
     }
 
@@ -108,6 +114,8 @@ impl PartitionLog {
             producers: found.producers,
             segments,
             jitter_seed,
+            compaction: compaction::State::default(),
+            is_roll_requested: false,
         }
     }
 
@@ -168,9 +176,7 @@ impl PartitionLog {
         now: Timestamp,
     ) -> Result<AppendDecision, AppendError> {
         let (base_offset, log_end) = (header.base_offset, self.offsets.log_end());
-        // Compaction leaves gaps between batches, and nothing else does.
-        let is_gap = base_offset > log_end && !self.config.cleanup_policy.compact;
-        if base_offset < log_end || is_gap {
+        if base_offset != log_end {
             return Err(AppendError::NotAtLogEnd { base_offset, log_end });
         }
         // Of the last record: an epoch in which this log led, and wrote nothing, is none of its history.
@@ -193,12 +199,14 @@ impl PartitionLog {
     ) -> AppendDecision {
         let active = active(&self.segments);
         let jitter_ms = segment::jitter_ms(&self.config, self.jitter_seed, active.base_offset);
+        let requested =
+            (self.is_roll_requested && !active.is_empty()).then_some(RollReason::Requested);
         AppendDecision::Append {
             base_offset: stamped.base_offset,
             last_offset: stamped.last_offset(),
             leader_epoch: stamped.leader_epoch,
             log_append_time,
-            roll: segment::roll_reason(active, stamped, &self.config, jitter_ms, now),
+            roll: segment::roll_reason(active, stamped, &self.config, jitter_ms, now).or(requested),
         }
     }
 
@@ -292,10 +300,10 @@ impl PartitionLog {
     }
 
     /// By local time alone, since no batch brings another. A restart makes the segment young again.
-    fn is_active_past_its_age(&self, now: Timestamp) -> bool {
+    pub(crate) fn is_active_past_its_age(&self, now: Timestamp) -> bool {
         let active = active(&self.segments);
         let jitter_ms = segment::jitter_ms(&self.config, self.jitter_seed, active.base_offset);
-        let age_max_ms = self.config.segment_ms.saturating_sub(jitter_ms);
+        let age_max_ms = self.config.segment_age_ms_max().saturating_sub(jitter_ms);
         !active.is_empty() && now.ms_since(active.created_at) > age_max_ms
     }
 
@@ -318,7 +326,13 @@ impl PartitionLog {
         roll
     }
 
+    /// Makes the next append begin a new segment, unless the active one is empty.
+    pub fn request_roll(&mut self) {
+        self.is_roll_requested = !active(&self.segments).is_empty();
+    }
+
     fn roll_at(&mut self, base_offset: Offset, now: Timestamp) {
+        self.is_roll_requested = false;
         if active(&self.segments).is_empty() {
             self.segments.pop();
         }
@@ -328,6 +342,28 @@ impl PartitionLog {
     /// Forgets producers not heard of for `producer.id.expiration.ms` and says how many they were.
     pub fn expire_producers(&mut self, now: Timestamp) -> usize {
         self.producers.expire(now, self.config.producer_id_expiration_ms)
+    }
+
+    // ---- Compaction ----
+
+    pub fn compaction(&self) -> compaction::State {
+        self.compaction
+    }
+
+    /// Takes over a state that is durable. Only committed records are cleaned, so this also corrects a high watermark that a crash has
+    /// set back: a reader must not see a hole without the record that caused it.
+    pub fn set_compaction(&mut self, state: compaction::State) {
+        self.compaction = state;
+        self.follow_high_watermark(state.marks.cleaned.end_offset);
+    }
+
+    /// Replaces ended segments by `new` ones, which cover the same offsets.
+    pub fn replace_segments(&mut self, new: &[SegmentFacts]) {
+        let (Some(first), Some(last)) = (new.first(), new.last()) else { return };
+        let index_of = |offset| self.segments.binary_search_by_key(&offset, |it| it.base_offset);
+        let start = index_of(first.base_offset).expect("a replacement begins with a segment");
+        let end = index_of(last.next_offset).expect("a replacement ends before a segment");
+        self.segments.splice(start..end, new.iter().copied());
     }
 
     // ---- Cutting back ----
@@ -340,7 +376,12 @@ impl PartitionLog {
         snapshots: &[Offset],
         unclean: bool,
     ) -> Result<Option<TruncationPlan>, TruncateError> {
-        truncation::plan(&self.segments, &self.offsets, to, snapshots, unclean)
+        let plan = truncation::plan(&self.segments, &self.offsets, to, snapshots, unclean)?;
+        let marks = self.compaction.marks;
+        if plan.is_some() && !marks.allow_truncation(to) {
+            return Err(TruncateError::Compacted { at: to, cleaned_to: marks.cleaned.end_offset });
+        }
+        Ok(plan)
     }
 
     /// The plan was executed: `cut` are the facts of the segment that was cut and `producers` the states at its end. The log now ends
@@ -365,6 +406,7 @@ impl PartitionLog {
     pub fn restart(&mut self, at: Offset, now: Timestamp) {
         self.offsets = LogOffsets::empty_at(at, self.config.durability);
         self.epochs = EpochIndex::default();
+        self.compaction = self.compaction.restarted();
         self.producers = ProducerStates::default();
         self.segments = vec![SegmentFacts::empty_at(at, now)];
     }

@@ -65,7 +65,10 @@ pub fn plan(
         if end > offsets.last_stable() || (is_active && segment.is_empty()) {
             break;
         }
-        let looks_old = is_expired(segment.newest_timestamp(), config, now);
+        // A segment without timestamps may consist of holes, which must not keep later segments alive.
+        let may_be_holes = segment.max_timestamp.is_none() && config.cleanup_policy.compact;
+        let newest = if may_be_holes { Timestamp::NONE } else { segment.newest_timestamp() };
+        let looks_old = is_expired(newest, config, now);
         let is_certain =
             segment.next_offset <= verified_end || is_expired(segment.appended_at, config, now);
         let reason = if end <= offsets.log_start() {

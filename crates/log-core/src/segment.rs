@@ -65,8 +65,8 @@ pub enum RollReason {
     IndexFull,
     /// The batch's last offset is too far from the base offset for the indexes.
     OffsetOverflow,
-    /// Retention wants to delete it.
-    Retention,
+    /// Compaction or a repair needs to rewrite it.
+    Requested,
 }
 
 // ---- SegmentFacts ----
@@ -182,7 +182,9 @@ pub fn roll_reason(
     if active.size_bytes.saturating_add(batch.size_bytes() as u64) > bytes_max {
         return Some(RollReason::Bytes);
     }
-    if age_ms(active, batch.max_timestamp, now) > config.segment_ms.saturating_sub(jitter_ms) {
+    if age_ms(active, batch.max_timestamp, now)
+        > config.segment_age_ms_max().saturating_sub(jitter_ms)
+    {
         return Some(RollReason::Age);
     }
     active.is_index_full(config).then_some(RollReason::IndexFull)
@@ -200,7 +202,7 @@ fn age_ms(active: &SegmentFacts, batch_timestamp: Timestamp, now: Timestamp) -> 
 /// How much earlier than `segment.ms` this segment ends: below `segment.jitter.ms`, and the same each time it is asked. The seed
 /// differs from log to log, so that logs created together do not roll together.
 pub fn jitter_ms(config: &LogConfig, seed: u64, base_offset: Offset) -> i64 {
-    let bound = config.segment_jitter_ms.min(config.segment_ms);
+    let bound = config.segment_jitter_ms.min(config.segment_age_ms_max());
     match u64::try_from(bound) {
         Ok(0) | Err(_) => 0,
         Ok(bound) => i64::try_from(mixed(seed ^ base_offset.0.cast_unsigned()) % bound)

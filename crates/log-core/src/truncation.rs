@@ -42,6 +42,8 @@ pub enum TruncateError {
     Committed { at: Offset, high_watermark: Offset },
     #[error("cannot truncate to offset {at}: the log start offset is {log_start}")]
     BelowLogStart { at: Offset, log_start: Offset },
+    #[error("cannot truncate to offset {at}: the log is compacted up to offset {cleaned_to}")]
+    Compacted { at: Offset, cleaned_to: Offset },
 }
 
 /// Plans the cut of a log at `at`; `None` when it ends there already. `snapshots` are the offsets of the producer snapshots at hand, in

@@ -1,0 +1,194 @@
+//! When a log is cleaned, up to which offset, and which segments are rewritten together.
+
+use std::ops::Range;
+
+use thalweg_invariants::{Mutant, mutant};
+use thalweg_types::{Offset, Timestamp};
+
+use crate::config::LogConfig;
+use crate::partition_log::PartitionLog;
+use crate::segment::SegmentFacts;
+
+/// Segments in one group. Their files are all open during the swap.
+const GROUP_SEGMENTS_MAX: usize = 64;
+
+/// What a decision needs besides the log.
+#[derive(Debug, Clone, Copy)]
+pub struct Occasion {
+    pub now: Timestamp,
+    /// An operator wants the log to be clean up to here, whatever its dirty ratio.
+    pub requested_to: Offset,
+    /// Other replicas still need the tombstones from here on (K4). `None`: tombstones are left as they are.
+    pub erase_below: Option<Offset>,
+}
+
+/// A round that is due.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Plan {
+    /// The offsets to map. Empty if the round only erases tombstones.
+    pub dirty: Range<Offset>,
+    pub urgency: Urgency,
+}
+
+/// The log with the greatest urgency is cleaned first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Urgency {
+    Tombstones,
+    Dirty {
+        ppm: u32,
+    },
+    /// A dirty record is older than `max.compaction.lag.ms`.
+    Overdue,
+    Requested,
+}
+
+/// Why no round is due.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Wait {
+    /// Nothing is dirty.
+    Clean,
+    /// All dirty records are in the active segment.
+    ActiveSegment,
+    /// The first dirty segment reaches above the last stable offset.
+    Uncommitted,
+    /// The first dirty segment has a record younger than `min.compaction.lag.ms`.
+    MinLag,
+    /// The cleanable share does not exceed `min.cleanable.dirty.ratio`.
+    DirtyRatio,
+    /// A tombstone has expired, but a replica has not received it.
+    Replica,
+}
+
+/// How much of a log is dirty, the active segment included.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Backlog {
+    /// The clean end, or the log start if that is higher.
+    pub dirty_start: Offset,
+    pub clean_bytes: u64,
+    pub dirty_bytes: u64,
+    /// By the first batch of the first dirty segment.
+    pub oldest_dirty: Option<Timestamp>,
+}
+
+impl Backlog {
+    pub fn of(log: &PartitionLog) -> Self {
+        let dirty_start = log.compaction().clean_end.max(log.offsets().log_start());
+        let first = log.segment_holding(dirty_start);
+        Self {
+            dirty_start,
+            clean_bytes: bytes_in(log, log.offsets().log_start()..dirty_start),
+            dirty_bytes: bytes_in(log, dirty_start..log.offsets().log_end()),
+            oldest_dirty: first
+                .map(|it| it.first_timestamp.unwrap_or_else(|| it.newest_timestamp())),
+        }
+    }
+}
+
+/// The next round of a compacted log. The caller makes its offsets durable in ended segments before it begins (K3).
+pub fn plan(log: &PartitionLog, occasion: &Occasion) -> Result<Plan, Wait> {
+    let (config, backlog, now) = (log.config().compaction, Backlog::of(log), occasion.now);
+    let (end, obstacle) = cleanable_end(log, backlog.dirty_start, now);
+    let dirty = backlog.dirty_start..end;
+    let ppm = ppm(bytes_in(log, dirty.clone()), backlog.clean_bytes);
+    let urgency = if dirty.is_empty() {
+        Err(obstacle)
+    } else if dirty.start < occasion.requested_to {
+        Ok(Urgency::Requested)
+    } else if backlog.oldest_dirty.is_some_and(|oldest| now.ms_since(oldest) > config.lag_ms_max) {
+        Ok(Urgency::Overdue)
+    } else if ppm > config.dirty_ppm_min {
+        Ok(Urgency::Dirty { ppm })
+    } else {
+        Err(Wait::DirtyRatio)
+    };
+    let urgency = urgency.or_else(|wait| tombstone_urgency(log, occasion).unwrap_or(Err(wait)))?;
+    Ok(Plan { dirty, urgency })
+}
+
+/// Whether the active segment of a compacted log should end now, so that it can be cleaned.
+pub fn needs_roll(log: &PartitionLog, occasion: &Occasion) -> bool {
+    let (config, active, now) = (log.config().compaction, log.active_segment(), occasion.now);
+    let is_overdue =
+        active.first_timestamp.is_some_and(|first| now.ms_since(first) > config.lag_ms_max);
+    let is_worth_a_round = config.early_roll_bytes.is_some_and(|bytes| {
+        // If ended segments are still dirty, more of them would not help.
+        let backlog = Backlog::of(log);
+        active.size_bytes >= bytes.max(backlog.dirty_bytes / 2)
+            && ppm(backlog.dirty_bytes, backlog.clean_bytes) > config.dirty_ppm_min
+    });
+    let is_requested = active.base_offset < occasion.requested_to;
+    !active.is_empty()
+        && (is_requested || is_overdue || is_worth_a_round || log.is_active_past_its_age(now))
+}
+
+/// How many of `segments`, from the first on, are rewritten into one. At least one, even if it exceeds `bytes_max`.
+pub fn next_group(segments: &[SegmentFacts], config: &LogConfig, bytes_max: u64) -> usize {
+    let Some(first) = segments.first() else { return 0 };
+    let (mut bytes, mut oldest) = (0, None::<Timestamp>);
+    let fits = |segment: &&SegmentFacts| {
+        bytes += segment.size_bytes;
+        let newest = segment.max_timestamp.map(|(newest, _)| newest);
+        oldest = oldest.or(segment.first_timestamp).or(newest);
+        // Retention deletes whole segments, so a long span would keep old records alive.
+        let span_ms = newest.zip(oldest).map_or(0, |(newest, oldest)| newest.ms_since(oldest));
+        bytes <= config.segment_bytes.min(bytes_max)
+            && first.relative_offset(segment.next_offset).is_some()
+            && (!config.cleanup_policy.delete || span_ms <= config.segment_ms)
+    };
+    segments.iter().take(GROUP_SEGMENTS_MAX).take_while(fits).count().max(1)
+}
+
+/// Tombstones from here on stay even when they have expired. Consumers get no holes, so they reach the end only if a record is there.
+pub(super) fn last_record(log: &PartitionLog) -> Offset {
+    Offset(log.offsets().last_stable().0 - 1)
+}
+
+/// `None` if no tombstone needs a round.
+fn tombstone_urgency(log: &PartitionLog, occasion: &Occasion) -> Option<Result<Urgency, Wait>> {
+    let (tombstone, erase_below) = log.compaction().tombstone.zip(occasion.erase_below)?;
+    let retention_ms = log.config().compaction.delete_retention_ms;
+    // A horizon is too late if the retention was lowered after it was set.
+    let is_too_late = tombstone.horizon > occasion.now.saturating_add_ms(retention_ms);
+    if tombstone.horizon == Timestamp::NONE || is_too_late {
+        return Some(Ok(Urgency::Tombstones));
+    }
+    let has_expired = tombstone.horizon <= occasion.now && tombstone.offset < last_record(log);
+    let is_replicated = tombstone.offset < erase_below;
+    has_expired.then_some(if is_replicated { Ok(Urgency::Tombstones) } else { Err(Wait::Replica) })
+}
+
+/// Where a round can end at most, and what stops it there.
+fn cleanable_end(log: &PartitionLog, dirty_start: Offset, now: Timestamp) -> (Offset, Wait) {
+    let lag_ms_min = log.config().compaction.lag_ms_min;
+    let mut end = dirty_start;
+    for segment in log.segments().iter().filter(|segment| segment.next_offset > dirty_start) {
+        if segment.base_offset == log.active_segment().base_offset {
+            return (end, Wait::ActiveSegment);
+        }
+        if segment.next_offset > log.offsets().last_stable() && !mutant!(Mutant::M42) {
+            return (end, Wait::Uncommitted);
+        }
+        if lag_ms_min > 0 && now.ms_since(segment.newest_timestamp()) < lag_ms_min {
+            return (end, Wait::MinLag);
+        }
+        end = segment.next_offset;
+    }
+    (end, Wait::Clean)
+}
+
+/// Exact for whole segments. A part of a segment counts by its share of the offsets.
+fn bytes_in(log: &PartitionLog, offsets: Range<Offset>) -> u64 {
+    let count = |start: Offset, end: Offset| u64::try_from(end.records_since(start)).unwrap_or(0);
+    let share = |segment: &SegmentFacts| {
+        let (start, end) = (segment.base_offset, segment.next_offset);
+        let within = count(start.max(offsets.start), end.min(offsets.end));
+        segment.size_bytes.saturating_mul(within).div_ceil(count(start, end).max(1))
+    };
+    log.segments().iter().map(share).sum()
+}
+
+/// Rounds up, so that any dirty byte exceeds a ratio of 0.
+fn ppm(dirty_bytes: u64, clean_bytes: u64) -> u32 {
+    let total = u128::from(dirty_bytes + clean_bytes).max(1);
+    (u128::from(dirty_bytes) * 1_000_000).div_ceil(total) as u32
+}
