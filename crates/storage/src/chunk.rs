@@ -5,12 +5,12 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use thalweg_env::fs::BLOCK_BYTES;
 use thalweg_log_core::EpochIndex;
-use thalweg_record::{BatchError, BatchHeader, Batches, verify_crc};
+use thalweg_record::{BatchError, BatchHeader, Batches};
 use thalweg_types::Offset;
 
 use crate::error::ReadError;
 use crate::read_buffers::ReadBuffers;
-use crate::segment::{Miss, Patience, Segment};
+use crate::segment::{Miss, Patience, Segment, check_batch};
 
 /// Reads of this size and more go past the page cache: who asks for so much reads on and on, and old records are rarely read twice.
 /// Smaller ones are better served by the kernel, which reads ahead for them.
@@ -60,6 +60,17 @@ pub struct FileSlice {
     pub next_offset: Offset,
 }
 
+impl ReadSlice {
+    /// All its batches, waiting for the disk as needed.
+    pub fn load(self) -> Result<Vec<Bytes>, ReadError> {
+        let load = |chunk| match chunk {
+            Chunk::Tail(bytes) => Ok(bytes),
+            Chunk::File(range) => range.read().map(|slice| slice.bytes),
+        };
+        self.chunks.into_iter().map(load).collect()
+    }
+}
+
 impl FileRange {
     /// Reads without waiting for the disk; `None` when something is not in memory. For event loops.
     pub fn read_cached(&self) -> Result<Option<FileSlice>, ReadError> {
@@ -86,7 +97,7 @@ impl FileRange {
         }
     }
 
-    /// Size of the first batch, which a read may give although it is above the limit; 0 where the read will fail or find nothing. May wait
+    /// Size of the first batch with records, which a read may give although it is above the limit; 0 where the read will fail or find nothing. May wait
     /// for the disk.
     pub fn first_batch_bytes(&self) -> usize {
         self.measure_first(Patience::Wait).unwrap_or(0)
@@ -98,7 +109,10 @@ impl FileRange {
     }
 
     fn measure_first(&self, patience: Patience) -> Option<usize> {
-        let first = self.segment.locate(self.from, patience).ok()?;
+        let mut first = self.segment.locate(self.from, patience).ok()?;
+        if let Some(empty) = first.take_if(|first| first.header.is_empty()) {
+            first = self.segment.walk(empty.position, patience, |it| !it.header.is_empty()).ok()?;
+        }
         Some(first.map_or(0, |first| first.header.size_bytes()))
     }
 
@@ -222,15 +236,9 @@ impl FileRange {
                 0 => header.base_offset <= next_offset && next_offset < header.next_offset(),
                 _ => header.base_offset == next_offset,
             };
-            let epoch = self.epochs.epoch_at(next_offset);
-            let reason = match verify_crc(batch, &header) {
-                Err(error) => Some(error.to_string()),
-                Ok(()) if !follows => Some("batch offsets are out of sequence".to_owned()),
-                Ok(()) if epoch.is_some_and(|epoch| epoch != header.leader_epoch) => Some(format!(
-                    "the batch's leader epoch {} does not match the log's epoch history",
-                    header.leader_epoch
-                )),
-                Ok(()) => None,
+            let reason = match follows {
+                true => check_batch(batch, &header, &self.epochs).err(),
+                false => Some("batch offsets are out of sequence".to_owned()),
             };
             match reason {
                 None => {}

@@ -56,17 +56,18 @@ pub(crate) fn read(fs: &dyn Fs, folder: &Path) -> io::Result<Found> {
 
 /// Decides, durably on return, that the log is what `to` says. A full disk is reported as such only if nothing is decided.
 pub(crate) fn decide(place: Place<'_>, to: &LogCheckpoint) -> io::Result<()> {
-    write(place, &checkpoint::encode_cut(to, false))
+    write(place, layout::TRUNCATION, &checkpoint::encode_cut(to, false))
 }
 
 /// Says, durably on return, that nothing is to be cut any more.
 pub(crate) fn settle(place: Place<'_>, to: &LogCheckpoint) -> io::Result<()> {
-    write(place, &checkpoint::encode_cut(to, true))
+    write(place, layout::TRUNCATION, &checkpoint::encode_cut(to, true))
 }
 
-fn write(place: Place<'_>, contents: &[u8]) -> io::Result<()> {
-    let path = place.folder.join(layout::TRUNCATION);
-    let temporary = place.folder.join("truncation.tmp");
+/// Replaces a small file of the folder, durably on return. A full disk is reported as such only if the file is unchanged.
+pub(crate) fn write(place: Place<'_>, name: &str, contents: &[u8]) -> io::Result<()> {
+    let path = place.folder.join(name);
+    let temporary = place.folder.join(format!("{name}.tmp"));
     let file = place.fs.open(&temporary, OpenMode::CreateOrTruncate)?;
     file.write_all_at(contents, 0)?;
     file.sync_all().map_err(failed_sync)?;
@@ -123,7 +124,7 @@ fn is_anew(to: &LogCheckpoint) -> bool {
 }
 
 fn remove_segment(place: Place<'_>, base_offset: Offset) -> io::Result<()> {
-    ["log", "index", "timeindex"].iter().try_for_each(|extension| {
+    layout::SEGMENT_EXTENSIONS.iter().try_for_each(|extension| {
         let path = place.folder.join(layout::file_name(base_offset, extension));
         remove_file_if_there(&**place.fs, &path)
     })

@@ -1,4 +1,4 @@
-//! Damage that readers met: which places of which segments cannot be served.
+//! Damage that readers or the scrubber met: which places of which segments cannot be served.
 //!
 //! A batch whose bytes on disk are not what was written there is never given out (D2), and its log is *suspect* from then on: one line in
 //! the server's log per place, not per reader, and a figure for operators. What is whole before and behind the place goes on being
@@ -6,13 +6,14 @@
 //! batches. Refusing it would add the loss of service to that of a batch. With other replicas this is for the broker to act on: it can
 //! have the range repaired, or resign.
 //!
-//! Nothing of it is written down. The damage itself is on the disk, where the next reader meets it again and `thalweg log verify` finds it
-//! without one.
+//! A reader knows only where damage begins. The scrubber then reads the segment to find the [`DamagedRange`]s.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
+use thalweg_types::Offset;
 
 use crate::error::ReadError;
 
@@ -27,27 +28,57 @@ pub struct Damage {
     pub reason: String,
 }
 
+/// Records of one segment that cannot be read. The batches before and after them are whole.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DamagedRange {
+    pub segment_base_offset: Offset,
+    pub offsets: Range<Offset>,
+    /// In the segment's file.
+    pub positions: Range<u64>,
+    pub reason: String,
+}
+
 /// What was met so far in one log dir.
 #[derive(Debug, Default)]
 pub(crate) struct Damages {
     places: Mutex<BTreeMap<(PathBuf, u64), String>>,
+    /// Files with a new place, which the scrubber has not read since.
+    pub(crate) unchecked: Mutex<BTreeSet<PathBuf>>,
 }
 
 impl Damages {
     /// Remembers what a reader met, and says so the first time.
     pub(crate) fn met(&self, error: &ReadError) {
         let ReadError::Corrupt { path, position, reason } = error else { return };
+        if self.add(path, *position, reason) {
+            self.unchecked.lock().insert(path.clone());
+        }
+    }
+
+    /// The scrubber has read the file and found these ranges.
+    pub(crate) fn checked(&self, path: &Path, ranges: &[DamagedRange]) {
+        if ranges.is_empty() {
+            self.forget(path);
+        }
+        for range in ranges {
+            self.add(path, range.positions.start, &range.reason);
+        }
+    }
+
+    /// Returns whether the place is new.
+    fn add(&self, path: &Path, position: u64, reason: &str) -> bool {
         let mut places = self.places.lock();
-        let place = (path.clone(), *position);
+        let place = (path.to_owned(), position);
         if places.len() >= PLACES_MAX || places.contains_key(&place) {
-            return;
+            return false;
         }
         tracing::error!(
             path = %path.display(), position, %reason,
             "batch is damaged on disk and is not served; the batches before and after it are still \
              served; run `thalweg log verify` for details"
         );
-        places.insert(place, reason.clone());
+        places.insert(place, reason.to_owned());
+        true
     }
 
     /// The file is gone, and its damage with it.

@@ -1,4 +1,4 @@
-//! A log dir: one directory on one disk, its journal, its logs and its two threads.
+//! A log dir: one directory on one disk, its journal, its logs and its threads.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,6 +17,7 @@ use crate::error::{DirFailed, OpenError, StorageError, WriteError};
 use crate::layout::{self, StorageMeta};
 use crate::log::Log;
 
+mod background;
 mod create;
 mod pace;
 mod presence;
@@ -26,6 +27,7 @@ mod shared;
 mod space;
 mod work;
 
+pub(crate) use background::Throttle;
 pub use create::NewLog;
 pub(crate) use shared::Shared;
 pub use space::{DiskSpace, Reserve};
@@ -52,7 +54,7 @@ pub struct LogDirOptions {
     pub reserve: Reserve,
     /// Size of the [`Ballast`](fs::Ballast) that lets the dir open and delete on a full disk. Default: none.
     pub ballast_bytes: u64,
-    /// Whether the dir flushes and writes behind by itself, on two threads. If not, somebody calls the steps, and is told by the observer when
+    /// Whether the dir flushes, writes behind, compacts and scrubs on its own threads. If not, somebody calls the steps, and is told by the observer when
     /// there is need: tests, and simulations of whole services, where nothing may happen beside one thread.
     pub threads: bool,
 }
@@ -71,6 +73,11 @@ pub trait LogObserver: std::fmt::Debug + Send + Sync + 'static {
 
     /// There is room again after [`LogDir::room`] said no or an append was throttled.
     fn room_available(&self) {}
+
+    /// The offset from which other replicas still need this log's tombstones (K4).
+    fn erase_limit(&self, _log: &Log) -> Offset {
+        Offset(i64::MAX)
+    }
 
     /// Somebody waits for [`LogDir::step_flush`], of a dir without threads. Locks of logs may be held here: only wake whoever calls it.
     fn flush_wanted(&self) {}
@@ -102,15 +109,15 @@ pub struct Suspect {
 /// [`LogDir::shutdown`] for a clean end.
 #[derive(Debug)]
 pub struct LogDir {
-    inner: Arc<Inner>,
+    pub(crate) inner: Arc<Inner>,
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
 #[derive(Debug)]
-struct Inner {
-    shared: Arc<Shared>,
+pub(crate) struct Inner {
+    pub(crate) shared: Arc<Shared>,
     /// Ordered, so that one seed is one run.
-    logs: RwLock<BTreeMap<TopicIdPartition, Arc<Log>>>,
+    pub(crate) logs: RwLock<BTreeMap<TopicIdPartition, Arc<Log>>>,
     /// Serialises creation and deletion of folders.
     folders: Mutex<()>,
     suspects: Vec<Suspect>,
@@ -128,6 +135,8 @@ struct Inner {
     writing: Mutex<work::Writing>,
     /// Folders of deleted partitions, to be removed.
     trash: Mutex<Vec<PathBuf>>,
+    /// Held by the cleaner thread that writes `cleaner-offset-checkpoint`.
+    pub(crate) clean_ends_file: Mutex<()>,
     lock: Box<dyn DirLock>,
 }
 
@@ -163,29 +172,36 @@ impl LogDir {
     /// Opens a log dir and all its logs: reads the checkpoint, replays what the journal has beyond it. Everything found is durable on
     /// return. The time it takes is bounded by the size of the journal in use, not by the logs.
     pub fn open(options: LogDirOptions) -> Result<Self, OpenError> {
-        let with_threads = options.threads;
         let inner = Arc::new(recovery::open(options)?);
         let dir = Self { inner, threads: Mutex::new(Vec::new()) };
-        if with_threads {
-            dir.start_threads()?;
-        }
+        dir.start_threads()?;
         Ok(dir)
     }
 
     fn start_threads(&self) -> Result<(), OpenError> {
-        type Loop = fn(&Inner);
-        let loops: [(&str, Loop); 2] =
-            [("log-flush", Inner::flush_forever), ("log-write", Inner::write_behind_forever)];
-        for (name, run) in loops {
-            let inner = Arc::clone(&self.inner);
-            let thread = std::thread::Builder::new().name(name.to_owned());
-            let started = thread.spawn(move || run(&inner));
-            let started = started.map_err(|source| OpenError::Io {
-                path: self.inner.shared.path.clone(),
-                operation: "start a thread",
-                source,
-            })?;
-            self.threads.lock().push(started);
+        let started = self
+            .start_thread("log-flush", Inner::flush_forever)
+            .and_then(|()| self.start_thread("log-write", Inner::write_behind_forever))
+            .and_then(|()| self.start_thread("log-scrub", Inner::scrub_forever));
+        started.map_err(|source| OpenError::Io {
+            path: self.inner.shared.path.clone(),
+            operation: "start a thread",
+            source,
+        })
+    }
+
+    /// Does nothing if the dir has a thread of this name, runs without threads, or is closing.
+    pub(crate) fn start_thread(
+        &self,
+        name: &str,
+        run: impl FnOnce(&Inner) + Send + 'static,
+    ) -> std::io::Result<()> {
+        let (mut threads, inner) = (self.threads.lock(), Arc::clone(&self.inner));
+        let exists = threads.iter().any(|thread| thread.thread().name() == Some(name));
+        if !exists && inner.shared.has_threads && !inner.shared.is_stopping() {
+            threads.push(
+                std::thread::Builder::new().name(name.to_owned()).spawn(move || run(&inner))?,
+            );
         }
         Ok(())
     }
@@ -287,7 +303,7 @@ impl LogDir {
         self.inner.shared.room.space()
     }
 
-    /// Places in segments that readers found damaged in this process life, and that are still there.
+    /// Places in segments that readers or the scrubber found damaged, and that are still there.
     pub fn damages(&self) -> Vec<Damage> {
         self.inner.shared.open_files.damages.all()
     }

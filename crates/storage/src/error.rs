@@ -112,6 +112,44 @@ pub enum StorageError {
     Failed(#[from] DirFailed),
 }
 
+/// Why compaction, a repair or the scrubber stopped. The log is as it was after the last swap.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum RewriteError {
+    /// The log changed or is being rewritten by somebody else, or the directory is closing. Try again.
+    #[error("the log changed during the work")]
+    Interrupted,
+    #[error("the disk has no room for the rewritten segment")]
+    NoSpace,
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The batch has a valid checksum, but its records are malformed or it would grow beyond the largest batch.
+    #[error("cannot compact the batch at offset {offset}: {source}")]
+    Batch { offset: Offset, source: BatchError },
+    #[error("cannot use the other replica's batches at offset {offset}: {reason}")]
+    Unusable { offset: Offset, reason: String },
+    #[error("cannot open {path}: {source}")]
+    Open { path: PathBuf, source: Arc<io::Error> },
+    #[error(transparent)]
+    Failed(#[from] DirFailed),
+}
+
+impl From<StorageError> for RewriteError {
+    fn from(error: StorageError) -> Self {
+        match error {
+            StorageError::NoSpace => Self::NoSpace,
+            StorageError::Read(error) => Self::Read(error),
+            StorageError::Failed(failed) => Self::Failed(failed),
+            _ => Self::Interrupted,
+        }
+    }
+}
+
+impl From<WriteError> for RewriteError {
+    fn from(error: WriteError) -> Self {
+        StorageError::from(error).into()
+    }
+}
+
 impl From<WriteError> for StorageError {
     fn from(error: WriteError) -> Self {
         match error {

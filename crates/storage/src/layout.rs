@@ -5,12 +5,15 @@
 //!   storage.meta                     which cluster, node and dir this is (ours)
 //!   checkpoint                       recovery points (ours, see checkpoint.rs)
 //!   clean-shutdown                   present only between a clean stop and the next start (ours)
+//!   cleaner-offset-checkpoint        clean ends in Kafka's format, for operators; never read
+//!   scrub                            progress of the scrubber (ours, see scrub/progress.rs)
 //!   journal/00000001.journal ...     (ours, see journal.rs)
 //!   ballast/                         space for a start on a full disk; holds nothing
 //!   <topic>-<partition>/
 //!     partition.metadata             topic id, in Kafka's format
 //!     leader-epoch-checkpoint        epochs, in Kafka's format
 //!     truncation                     present once the log's end was taken back (ours, see cut.rs)
+//!     compaction                     present once the log was compacted or repaired (ours, see swap.rs)
 //!     suspect                        present once the partition was found damaged, and from-journal/ (ours, see dir/recovery/suspects.rs)
 //!     00000000000000000000.log       segment, named by its base offset; .index .timeindex .snapshot beside it
 //!   <topic>-<partition>.<topic id>-new/        a partition in the making; gets its name when it is whole
@@ -34,6 +37,10 @@ pub(crate) const BALLAST_DIR: &str = "ballast";
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 pub(crate) const EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 pub(crate) const TRUNCATION: &str = "truncation";
+pub(crate) const COMPACTION: &str = "compaction";
+pub(crate) const SWAP: &str = "compaction.swap";
+pub(crate) const CLEANER_CHECKPOINT: &str = "cleaner-offset-checkpoint";
+pub(crate) const SCRUB: &str = "scrub";
 pub(crate) const SUSPECT: &str = "suspect";
 pub(crate) const FROM_JOURNAL_DIR: &str = "from-journal";
 pub(crate) const NEW_FOLDER_SUFFIX: &str = "-new";
@@ -41,6 +48,12 @@ pub(crate) const DELETED_FOLDER_SUFFIX: &str = "-delete";
 pub(crate) const STRAY_FOLDER_SUFFIX: &str = "-stray";
 /// Appended to the names of files on their way out.
 pub(crate) const DELETED_FILE_SUFFIX: &str = "deleted";
+
+/// Appended to the names of a segment's files until they are swapped in.
+pub(crate) const CLEANED_FILE_SUFFIX: &str = ".cleaned";
+
+/// The files of one segment.
+pub(crate) const SEGMENT_EXTENSIONS: [&str; 3] = ["log", "index", "timeindex"];
 
 /// Text files larger than this are not ours.
 pub(crate) const TEXT_BYTES_MAX: u64 = 1 << 20;

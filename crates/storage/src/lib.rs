@@ -14,7 +14,8 @@
 //!
 //! This crate executes; what may be appended, where a segment ends and what retention may take is decided in `log-core`. Two threads
 //! belong to an open dir, one that flushes and one that writes behind; both only loop over [`LogDir::step_flush`] and
-//! [`LogDir::step_write_behind`], which tests call themselves.
+//! [`LogDir::step_write_behind`], which tests call themselves. Further threads compact logs ([`LogDir::step_clean`]) and look for
+//! damage ([`LogDir::step_scrub`]). Nobody waits for those.
 //!
 //! Faults: a failed write or flush fails the whole dir for good ([`DirFailed`], D1). A writer that does not keep up ends in
 //! [`AppendError::Throttled`], and in time [`LogObserver::room_available`]; a disk with less left than the [`Reserve`] in
@@ -23,6 +24,7 @@
 
 mod checkpoint;
 mod chunk;
+mod clean;
 mod cut;
 mod damage;
 mod dir;
@@ -37,14 +39,20 @@ mod log;
 mod open_files;
 mod parallel;
 mod read_buffers;
+mod scrub;
 mod segment;
+mod swap;
 mod tail;
 
 pub use chunk::{Chunk, FileRange, FileSlice, ReadSlice};
-pub use damage::Damage;
+pub use clean::{Activity, CleanerConfig, CleanerScope, CompactionStatus, RoundReport};
+pub use damage::{Damage, DamagedRange};
 pub use dir::{
     DiskSpace, LogDir, LogDirOptions, LogObserver, NewLog, NoObserver, Reserve, Suspect,
 };
-pub use error::{AppendError, DirFailed, OpenError, ReadError, StorageError, WriteError};
+pub use error::{
+    AppendError, DirFailed, OpenError, ReadError, RewriteError, StorageError, WriteError,
+};
 pub use layout::StorageMeta;
-pub use log::{Appended, Log, Retained, TimedOffset};
+pub use log::{Appended, Log, Repair, Retained, TimedOffset};
+pub use scrub::{ScrubConfig, ScrubStatus};

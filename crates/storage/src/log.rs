@@ -25,15 +25,20 @@ use thalweg_record::{
 use thalweg_types::{Durability, LeaderEpoch, Offset, Timestamp, TopicIdPartition, TopicPartition};
 
 use crate::checkpoint::LogCheckpoint;
-use crate::chunk::{Chunk, FileRange, ReadSlice};
+use crate::clean::Cleaning;
 use crate::dir::Shared;
-use crate::error::{AppendError, ReadError};
+use crate::error::{AppendError, WriteError};
 use crate::journal::{Entry, EntryKind, JournalError, Written};
 use crate::segment::Segment;
 use crate::tail::{self, Tail, TailBatch};
 
 mod age;
 mod maintain;
+mod marks;
+mod read;
+mod repair;
+mod rewrite;
+mod sources;
 mod time;
 mod truncate;
 mod write_behind;
@@ -41,6 +46,8 @@ mod write_behind;
 use truncate::Cuts;
 
 pub use maintain::Retained;
+pub use repair::Repair;
+pub(crate) use rewrite::{Claim, Rewrite};
 pub use time::TimedOffset;
 pub(crate) use time::Unpacking;
 pub(crate) use truncate::BeingCut;
@@ -52,7 +59,7 @@ pub struct Log {
     id: TopicIdPartition,
     name: TopicPartition,
     folder: PathBuf,
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
     state: Mutex<State>,
     files: Mutex<Files>,
     /// Stream position of the oldest journal frame that the folder and the checkpoint do not cover; `u64::MAX` when they cover all.
@@ -60,6 +67,10 @@ pub struct Log {
     /// Taken before `state` by who must not wait for a truncation, and by a truncation only while it has no other lock.
     cuts: Mutex<Cuts>,
     deleted: AtomicBool,
+    /// A [`Claim`] exists.
+    is_claimed: AtomicBool,
+    /// No other lock is taken while this one is held.
+    pub(crate) cleaning: Mutex<Cleaning>,
 }
 
 #[derive(Debug)]
@@ -92,6 +103,8 @@ struct Files {
     sound_snapshot: Option<Offset>,
     /// Base offset of the active segment by the last checkpoint that is durable: that one and later ones are looked for at a start.
     durable_active_base: Offset,
+    /// A log start that no crash can take back.
+    durable_log_start: Offset,
     /// What was written of the log since the newest snapshot file.
     bytes_since_snapshot: u64,
     /// Segments that retention gave up and whose files may still be there.
@@ -160,6 +173,7 @@ impl Log {
                     true => parts.checkpoint.active.base_offset,
                     false => Offset::ZERO,
                 },
+                durable_log_start: parts.checkpoint.log_start,
                 checkpoint: parts.checkpoint,
                 is_checkpointed: parts.is_checkpointed,
                 snapshots: parts.snapshots,
@@ -172,6 +186,8 @@ impl Log {
             oldest_uncovered: AtomicU64::new(if parts.is_checkpointed { u64::MAX } else { 0 }),
             cuts: Mutex::default(),
             deleted: AtomicBool::new(false),
+            is_claimed: AtomicBool::new(false),
+            cleaning: Mutex::default(),
         }
     }
 }
@@ -378,6 +394,9 @@ impl Log {
             let mut state = self.state.lock();
             let log_end = state.core.offsets().log_end();
             state.core.flushed(log_end);
+            // The journal may have added batches that a leader had cleaned.
+            let compaction = state.core.compaction();
+            state.core.set_compaction(compaction);
             log_end
         };
         self.remove_snapshots_after(log_end, &mut files)
@@ -391,6 +410,10 @@ impl Log {
     /// This replica begins to lead: its epoch starts at the log end. Journaled. Refuses an epoch older than the log's.
     pub fn begin_leader_epoch(&self, epoch: LeaderEpoch) -> Result<(), AppendError> {
         self.check_usable()?;
+        self.rebase_marks(epoch).map_err(|error| match error {
+            WriteError::NoSpace => self.shared.no_space(),
+            WriteError::Failed(failed) => failed.into(),
+        })?;
         let mut state = self.state.lock();
         if epoch > state.core.leader_epoch() {
             let start_offset = state.core.offsets().log_end();
@@ -407,69 +430,6 @@ impl Log {
         }
         self.shared.check_health()?;
         Ok(())
-    }
-}
-
-// ---- Reading ----
-
-impl Log {
-    /// Records from `from` up to, not including, `end`, which must be a batch boundary such as the high watermark or the log end.
-    ///
-    /// Gives whole batches of at most `bytes_max` bytes together; with `at_least_one`, the first batch even if it alone is larger. What
-    /// is in memory comes as it is; what is on disk comes as a place to read. Does not wait for a disk. Empty when `from >= end`. Fails
-    /// with `OutOfRange` for an offset below the log start or above the log end.
-    pub fn read(
-        &self,
-        from: Offset,
-        end: Offset,
-        bytes_max: usize,
-        at_least_one: bool,
-    ) -> Result<ReadSlice, ReadError> {
-        let state = self.state.lock();
-        let offsets = state.core.offsets();
-        if from < offsets.log_start() || from > offsets.log_end() {
-            return Err(ReadError::OutOfRange {
-                offset: from,
-                log_start: offsets.log_start(),
-                log_end: offsets.log_end(),
-            });
-        }
-        let end = end.min(offsets.log_end());
-        if from >= end {
-            return Ok(ReadSlice::default());
-        }
-        if let Some(batches) = state.tail.from(from) {
-            let mut slice = ReadSlice::default();
-            for batch in batches {
-                let fits = slice.bytes + batch.bytes.len() <= bytes_max
-                    || (slice.chunks.is_empty() && at_least_one);
-                if batch.next_offset > end || !fits {
-                    break;
-                }
-                slice.bytes += batch.bytes.len();
-                slice.chunks.push(Chunk::Tail(batch.bytes.clone()));
-            }
-            return Ok(slice);
-        }
-        let below = state.segments.range(..=from).next_back();
-        let Some((_, segment)) = below else { return Ok(ReadSlice::default()) };
-        let segment = Arc::clone(segment);
-        let epochs = state.core.epochs().clone();
-        drop(state);
-        let written_bytes = segment.written_bytes();
-        let left = usize::try_from(written_bytes).unwrap_or(usize::MAX);
-        let buffers = Arc::clone(&self.shared.read_buffers);
-        let range = FileRange {
-            segment,
-            written_bytes,
-            epochs,
-            from,
-            end,
-            bytes_max,
-            at_least_one,
-            buffers,
-        };
-        Ok(ReadSlice { chunks: vec![Chunk::File(range)], bytes: bytes_max.min(left) })
     }
 }
 

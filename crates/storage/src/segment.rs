@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::{Bytes, BytesMut};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use thalweg_env::fs::{File, Fs, OpenMode, is_out_of_space};
 use thalweg_log_core::{
     IndexEntry, SegmentFacts, TimeIndexEntry, entry_for, scan_start_for_timestamp,
@@ -18,11 +18,16 @@ use thalweg_log_core::{
 use thalweg_record::{BatchHeader, HEADER_BYTES, verify_crc};
 use thalweg_types::{Offset, Timestamp};
 
+use crate::damage::DamagedRange;
 use crate::error::ReadError;
 use crate::layout;
 use crate::open_files::{OpenFiles, Place};
 
-mod repair;
+mod damaged;
+mod reader;
+mod reindex;
+
+pub(crate) use reader::{Reader, Source, check_batch};
 
 /// How much is read at a time when batches are walked one after the other.
 const WALK_BYTES: usize = 16 << 10;
@@ -69,6 +74,10 @@ pub(crate) struct Segment {
     abandoned: AtomicBool,
     /// The log's end was taken back over it.
     is_cut: AtomicBool,
+    /// Its file names belong to another segment now. Held while the index files are replaced.
+    is_replaced: Mutex<bool>,
+    /// In the order of the file.
+    damaged: RwLock<Vec<DamagedRange>>,
     log: Arc<Place>,
     index: RwLock<Option<Vec<IndexEntry>>>,
     time_index: RwLock<Option<Vec<TimeIndexEntry>>>,
@@ -97,6 +106,8 @@ impl Segment {
             written_bytes: AtomicU64::new(written_bytes),
             abandoned: AtomicBool::new(false),
             is_cut: AtomicBool::new(false),
+            is_replaced: Mutex::new(false),
+            damaged: RwLock::default(),
             log: Arc::default(),
             index: RwLock::new(None),
             time_index: RwLock::new(None),
@@ -122,7 +133,7 @@ impl Segment {
             self.open_files.used(&self.log);
             return Ok(Arc::clone(file));
         }
-        if self.abandoned.load(Ordering::Acquire) {
+        if self.is_abandoned() {
             return Err(io::ErrorKind::NotFound.into());
         }
         let file = self.fs.open(&self.path("log"), OpenMode::ReadWrite)?;
@@ -140,12 +151,26 @@ impl Segment {
         self.abandoned.store(true, Ordering::Release);
     }
 
+    fn is_abandoned(&self) -> bool {
+        self.abandoned.load(Ordering::Acquire)
+    }
+
     /// The log's end is taken back over this segment: another one takes its place, or none. Readers find nothing here any more.
     pub(crate) fn cut_off(&self) {
         self.is_cut.store(true, Ordering::Release);
         self.set_written_bytes(0);
         self.abandon();
         *self.log.file.lock() = None;
+    }
+
+    /// A swap is about to give this segment's names to another. Its readers go on with `file` and with the indexes in memory.
+    pub(crate) fn detach(&self, file: Arc<dyn File>) {
+        self.log.keep();
+        *self.log.file.lock() = Some(file);
+        *self.is_replaced.lock() = true;
+        self.load_index_as_it_is();
+        let loaded = self.load_time_index();
+        self.time_index.write().get_or_insert(loaded);
     }
 
     /// Whether what a reader finds here, or fails to find, means nothing.
@@ -222,6 +247,9 @@ impl Segment {
         if patience == Patience::CachedOnly && (!self.is_open() || self.index.read().is_none()) {
             return Err(Miss::WouldWait);
         }
+        if let Some(start) = self.start_around_damage(offset, patience)? {
+            return self.walk(start, patience, |located| located.header.next_offset() > offset);
+        }
         let mut entry = self.index_entry(offset)?;
         if let Some(given) = entry
             && !self.is_right(given, patience)?
@@ -269,7 +297,7 @@ impl Segment {
         self.walk(position, Patience::Wait, wanted).map_err(Miss::into_error)
     }
 
-    fn walk(
+    pub(crate) fn walk(
         &self,
         mut position: u64,
         patience: Patience,
@@ -286,7 +314,7 @@ impl Segment {
                 .ok_or(Miss::WouldWait)?;
             let header =
                 BatchHeader::parse(bytes).map_err(|error| self.corrupt(position, error))?;
-            // No checksum covers a batch's offset, but nothing has been taken out of a segment yet.
+            // No checksum covers a batch's offset, but offsets have no gaps (K1).
             let follows = match expected {
                 Some(expected) => header.base_offset == expected,
                 None => header.base_offset >= self.base_offset,
@@ -345,11 +373,17 @@ impl Segment {
         Ok(bytes.freeze())
     }
 
+    /// As in [`SegmentFacts::first_timestamp`].
+    pub(crate) fn first_timestamp(&self) -> Result<Option<Timestamp>, ReadError> {
+        let first = self.walk_from(0, |_| true)?.map(|first| first.header.max_timestamp);
+        Ok(first.filter(|timestamp| timestamp.0 >= 0))
+    }
+
     /// Where to begin looking for the first record of `timestamp` or later: an offset at or before it.
     pub(crate) fn scan_start_for(&self, timestamp: Timestamp) -> Result<Offset, ReadError> {
         if self.time_index.read().is_none() {
             let loaded = self.load_time_index();
-            *self.time_index.write() = Some(loaded);
+            self.time_index.write().get_or_insert(loaded);
         }
         let index = self.time_index.read();
         let relative = index.as_ref().map_or(0, |i| scan_start_for_timestamp(i, timestamp));
@@ -369,7 +403,15 @@ impl Segment {
             None => self.rebuild_indexes()?,
         };
         let mut index = self.index.write();
-        Ok(use_index(index.insert(loaded)))
+        Ok(use_index(index.get_or_insert(loaded)))
+    }
+
+    /// Loads the index, or does without one, so that no look-up reads or rebuilds its file.
+    fn load_index_as_it_is(&self) {
+        if self.index.read().is_none() {
+            let loaded = self.load_index().unwrap_or_default();
+            self.index.write().get_or_insert(loaded);
+        }
     }
 
     /// The index as its file has it; `None` when the file is missing or cannot be right.
@@ -494,6 +536,12 @@ impl Segment {
         entries: &[IndexEntry],
         time_entries: &[TimeIndexEntry],
     ) -> io::Result<()> {
+        let is_replaced = self.is_replaced.lock();
+        if *is_replaced {
+            *self.index.write() = Some(entries.to_vec());
+            *self.time_index.write() = Some(time_entries.to_vec());
+            return Ok(());
+        }
         self.fs.open(&self.path("index"), OpenMode::CreateOrTruncate)?;
         self.fs.open(&self.path("timeindex"), OpenMode::CreateOrTruncate)?;
         *self.index.write() = Some(Vec::new());
@@ -570,8 +618,7 @@ impl Segment {
             ..empty
         };
         if facts.first_timestamp.is_none() {
-            let first = self.walk_from(0, |_| true)?.map(|first| first.header.max_timestamp);
-            facts.first_timestamp = first.filter(|timestamp| timestamp.0 >= 0);
+            facts.first_timestamp = self.first_timestamp()?;
         }
         self.walk_from(if is_told { indexed_bytes } else { 0 }, |located| {
             let (header, is_past) = (&located.header, located.position >= position);

@@ -18,6 +18,7 @@ use thalweg_types::{
     BrokerEpoch, DirId, Offset, Timestamp, TopicIdPartition, TopicPartition, Uuid,
 };
 
+use super::background::Background;
 use super::pace::Waiting;
 use super::space::Room;
 use super::{Inner, LogDirOptions, Shared, Suspect};
@@ -28,6 +29,7 @@ use crate::layout::{self, StorageMeta};
 use crate::log::{Log, Unpacking};
 use crate::open_files::OpenFiles;
 use crate::parallel::{self, in_parallel};
+use crate::scrub::Scrubber;
 use crate::tail::TailBudget;
 
 mod folder;
@@ -117,6 +119,7 @@ pub(super) fn open(options: LogDirOptions) -> Result<Inner, OpenError> {
         flushing: Mutex::default(),
         writing: Mutex::default(),
         trash: Mutex::new(trash),
+        clean_ends_file: Mutex::default(),
         lock,
     })
 }
@@ -136,6 +139,10 @@ fn shared(options: &LogDirOptions, volume: Option<Box<dyn fs::Volume>>) -> Share
         read_buffers: Arc::default(),
         unpacking: Unpacking::default(),
         clock: Arc::clone(&options.clock),
+        random: Arc::clone(&options.random),
+        background: Background::default(),
+        cleaner: Mutex::default(),
+        scrubber: Scrubber::default(),
         observer: Arc::clone(&options.observer),
         journal: OnceLock::new(),
         tail_budget: TailBudget::default(),

@@ -6,38 +6,45 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Condvar, Mutex};
-use thalweg_env::Clock;
 use thalweg_env::fs::{Ballast, Fs, Volume, is_out_of_space};
+use thalweg_env::{Clock, Random};
 use thalweg_types::TopicIdPartition;
 
 use super::LogObserver;
+use super::background::Background;
 use super::pace::{Hurry, Pace, Pacer, Waiting};
 use super::space::{DiskSpace, Room};
+use crate::clean::CleanerConfig;
 use crate::error::{AppendError, DirFailed, WriteError};
 use crate::journal::{Journal, Written};
 use crate::log::Unpacking;
 use crate::open_files::OpenFiles;
 use crate::read_buffers::ReadBuffers;
+use crate::scrub::Scrubber;
 use crate::segment::Segment;
 use crate::tail::TailBudget;
 
 /// What the logs of a dir share.
 #[derive(Debug)]
 pub(crate) struct Shared {
-    pub(super) path: PathBuf,
+    pub(crate) path: PathBuf,
     pub(crate) fs: Arc<dyn Fs>,
     /// To sync very many files at once; `None` where that cannot be relied on.
     pub(super) volume: Option<Box<dyn Volume>>,
     pub(crate) room: Room,
-    pub(super) ballast: Arc<Ballast>,
+    pub(crate) ballast: Arc<Ballast>,
     pub(crate) open_files: Arc<OpenFiles>,
     pub(crate) read_buffers: Arc<ReadBuffers>,
     pub(crate) unpacking: Unpacking,
     pub(crate) clock: Arc<dyn Clock>,
-    pub(super) observer: Arc<dyn LogObserver>,
+    pub(crate) random: Arc<dyn Random>,
+    pub(crate) background: Background,
+    pub(crate) cleaner: Mutex<CleanerConfig>,
+    pub(crate) scrubber: Scrubber,
+    pub(crate) observer: Arc<dyn LogObserver>,
     pub(super) journal: OnceLock<Journal>,
     pub(crate) tail_budget: TailBudget,
-    pub(super) tail_bytes_max: u64,
+    pub(crate) tail_bytes_max: u64,
     pub(super) evict_below: AtomicU64,
     pub(super) failed: OnceLock<DirFailed>,
     pub(super) failure_reported: AtomicBool,
@@ -137,12 +144,13 @@ impl Shared {
         self.flusher.notify_one();
     }
 
-    pub(super) fn is_stopping(&self) -> bool {
+    pub(crate) fn is_stopping(&self) -> bool {
         self.stop.load(Ordering::Acquire)
     }
 
     pub(super) fn stop(&self) {
         self.stop.store(true, Ordering::Release);
+        self.background.wake();
         let _guard = self.signal.lock();
         self.flusher.notify_all();
         self.writer.notify_all();
@@ -210,7 +218,7 @@ impl Shared {
     }
 
     /// Looks how much of the disk is left, and tells when that makes a difference.
-    pub(super) fn measure_space(&self) {
+    pub(crate) fn measure_space(&self) {
         self.room.measure(&*self.fs, &self.path);
         let Some(is_low) = self.room.take_change() else { return };
         let DiskSpace { available_bytes, reserve_bytes, .. } = self.room.space();

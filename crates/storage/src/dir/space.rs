@@ -125,7 +125,19 @@ impl Room {
         !below.load(Ordering::Acquire) && !self.is_exhausted()
     }
 
-    /// Whether that changed since the last call, and to what.
+    /// How much a rewrite may write before its swap frees the old segments. It must not make the dir reject records (K8). If the dir
+    /// does so already, a rewrite may be what frees space, so it can use a part of the reserve.
+    pub(crate) fn rewrite_bytes_max(&self) -> u64 {
+        let DiskSpace { available_bytes, reserve_bytes, .. } = self.space();
+        let floor = match (self.admits(false), self.admits(true)) {
+            (true, _) => reserve_bytes,
+            (false, true) => reserve_bytes / 2,
+            (false, false) => reserve_bytes / 4,
+        };
+        available_bytes.saturating_sub(floor) / 4 * 3
+    }
+
+    /// Whether [`Self::is_low`] changed since the last call, and to what.
     pub(super) fn take_change(&self) -> Option<bool> {
         let low = self.is_low();
         (self.reported_low.swap(low, Ordering::AcqRel) != low).then_some(low)

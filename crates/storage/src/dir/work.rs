@@ -1,4 +1,4 @@
-//! What a dir's two threads do: flush, and write behind.
+//! The two threads that appends depend on: flush, and write behind.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
@@ -178,7 +178,7 @@ impl Inner {
         target: u64,
         writing: &mut Writing,
     ) -> Result<bool, StorageError> {
-        let written = self.write_behind_below(target, writing);
+        let written = self.write_behind_below(target, &[], writing);
         match &written {
             Ok(_) => self.shared.room.wrote(true),
             Err(StorageError::NoSpace) => self.shared.room.wrote(false),
@@ -196,18 +196,29 @@ impl Inner {
         Ok(())
     }
 
-    /// One pass: segments of every log with frames below `target`, the checkpoint, then journal space and files that are not needed
+    /// Brings the segments and the checkpoint of these logs up to date, at the usual pace.
+    pub(crate) fn checkpoint_logs(&self, ids: &[TopicIdPartition]) -> Result<(), StorageError> {
+        let mut writing = self.writing.lock();
+        self.shared.check_health()?;
+        self.write_behind_below(0, ids, &mut writing).map(drop)
+    }
+
+    /// One pass: segments of the `wanted` logs and of every log with frames below `target`, the checkpoint, then journal space and files that are not needed
     /// any more.
-    fn write_behind_below(&self, target: u64, writing: &mut Writing) -> Result<bool, StorageError> {
+    fn write_behind_below(
+        &self,
+        target: u64,
+        wanted: &[TopicIdPartition],
+        writing: &mut Writing,
+    ) -> Result<bool, StorageError> {
         let journal = self.shared.journal();
         // Frames that others write meanwhile are above this.
         let free_limit = journal.write_behind_target();
         let doomed = std::mem::take(&mut *self.shared.doomed.lock());
         let logs: Vec<Arc<Log>> = self.logs.read().values().cloned().collect();
         let has_doomed = !doomed.is_empty();
-        let doomed_logs: HashSet<_> = doomed.iter().map(|(id, _)| *id).collect();
-        let is_due =
-            |log: &&Arc<Log>| log.oldest_uncovered() < target || doomed_logs.contains(&log.id());
+        let named: HashSet<_> = doomed.iter().map(|(id, _)| id).chain(wanted).copied().collect();
+        let is_due = |log: &&Arc<Log>| log.oldest_uncovered() < target || named.contains(&log.id());
         let due: Vec<Arc<Log>> = logs.iter().filter(is_due).cloned().collect();
         let outcomes = self
             .write_segments(&due, writing)

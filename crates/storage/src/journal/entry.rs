@@ -27,7 +27,7 @@ const LOG_START: u8 = 18;
 const TRUNCATION: u8 = 19;
 
 /// Longest payload: a batch's.
-const PAYLOAD_BYTES_MAX: usize = 33;
+pub(super) const PAYLOAD_BYTES_MAX: usize = 33;
 
 /// One thing that happened to one partition.
 #[derive(Debug, Clone, Copy)]

@@ -20,6 +20,13 @@ impl Journal {
         if inner.live.is_empty() { 0 } else { inner.active.base_position }
     }
 
+    /// A batch of this size fits into one file.
+    pub(crate) fn batch_bytes_max(&self) -> usize {
+        let frame_bytes = crate::frame::frame_bytes(super::entry::PAYLOAD_BYTES_MAX, 0);
+        let overhead = frame_bytes + self.limits.kept_bytes() + super::FILE_HEADER_BYTES;
+        self.limits.file_bytes.saturating_sub(overhead) as usize
+    }
+
     pub(crate) fn position(&self) -> u64 {
         self.inner.lock().position
     }

@@ -4,11 +4,10 @@
 
 use thalweg_log_core::SegmentFacts;
 use thalweg_log_core::retention::is_expired;
-use thalweg_record::{Batches, summarize};
+use thalweg_record::{BatchHeader, Batches, DecompressLimits, records, summarize};
 use thalweg_types::{Offset, Timestamp};
 
 use super::Log;
-use crate::chunk::Chunk;
 
 /// How much is read at a time: enough to go past the page cache.
 const READ_BYTES: usize = 1 << 20;
@@ -40,20 +39,19 @@ impl Log {
         }
     }
 
-    /// The largest timestamp of a segment's records; `None` if some cannot be read.
+    /// The largest timestamp of a segment's records; `None` if some cannot be read, or if it has records but no timestamps.
     fn newest_record(&self, segment: &SegmentFacts) -> Option<Timestamp> {
         let mut from = segment.base_offset.max(self.offsets().log_start());
         let mut newest = Timestamp::NONE;
         while from < segment.next_offset {
             let before = from;
-            for chunk in self.read(from, segment.next_offset, READ_BYTES, true).ok()?.chunks {
-                let bytes = match chunk {
-                    Chunk::Tail(bytes) => bytes,
-                    Chunk::File(range) => range.read().ok()?.bytes,
-                };
+            for bytes in self.read(from, segment.next_offset, READ_BYTES, true).ok()?.load().ok()? {
                 for batch in Batches::new(&bytes) {
                     let (header, batch) = batch.ok()?;
-                    newest = newest.max(summarize(batch, &header).ok()?.max_timestamp);
+                    if segment.max_timestamp.is_none() && !header.is_empty() {
+                        return None;
+                    }
+                    newest = newest.max(newest_in(batch, &header)?);
                     from = header.next_offset();
                 }
             }
@@ -64,4 +62,15 @@ impl Log {
         }
         Some(newest)
     }
+}
+
+fn newest_in(batch: &[u8], header: &BatchHeader) -> Option<Timestamp> {
+    if header.record_count > header.last_offset_delta {
+        return Some(summarize(batch, header).ok()?.max_timestamp);
+    }
+    // The batch is compacted. `summarize` would need less memory, but rejects gaps between records.
+    let records = records(batch, &DecompressLimits::default()).ok()?;
+    records
+        .iter()
+        .try_fold(Timestamp::NONE, |newest, record| Some(newest.max(record.ok()?.timestamp)))
 }

@@ -10,6 +10,7 @@ use thalweg_types::{Offset, Timestamp};
 use super::{Log, State};
 use crate::error::{AppendError, StorageError, WriteError};
 use crate::journal::EntryKind;
+use crate::layout;
 use crate::segment::Segment;
 
 /// What retention did.
@@ -92,6 +93,31 @@ impl Log {
         Ok(done)
     }
 
+    /// Ends the active segment, unless it is empty. Waits for the disk.
+    pub(crate) fn roll(&self) -> Result<(), StorageError> {
+        let mut files = self.files.lock();
+        self.usable()?;
+        let ending = {
+            let mut state = self.state.lock();
+            state.core.request_roll();
+            *state.core.active_segment()
+        };
+        self.write_behind_holding(&mut files)?;
+        // On a busy log, an append has rolled it by now, and no producer waits for the files below.
+        let is_active = |state: &State| *state.core.active_segment() == ending;
+        if ending.is_empty() || !is_active(&self.state.lock()) {
+            return Ok(());
+        }
+        self.end_segment(ending.base_offset, &[ending], &[])
+            .map_err(|error| self.classify(error))?;
+        let mut state = self.state.lock();
+        if is_active(&state) {
+            self.begin_empty_segment(&mut state)?;
+            state.core.roll_active(self.shared.clock.now());
+        }
+        Ok(())
+    }
+
     /// Moves the log start (Kafka's DeleteRecords); [`Offset::NONE`] asks for everything that is committed. Journaled; the segments below
     /// go with the next retention. Returns the new log start.
     pub fn delete_records(&self, to: Offset) -> Result<Offset, StorageError> {
@@ -139,7 +165,7 @@ impl Log {
             }
             // A file that stays would be taken for the next segment at a start, while records go on into the present one.
             let fs = &*self.shared.fs;
-            let removed = ["log", "index", "timeindex"]
+            let removed = layout::SEGMENT_EXTENSIONS
                 .iter()
                 .try_for_each(|extension| remove_file_if_there(fs, &segment.path(extension)))
                 .and_then(|()| fs.sync_dir(&self.folder));

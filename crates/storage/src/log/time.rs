@@ -132,6 +132,7 @@ fn may_reach(header: &BatchHeader, target: Timestamp) -> bool {
 /// Whether the header's largest timestamp lies before that of the first record.
 fn is_max_unset(header: &BatchHeader) -> bool {
     header.attributes.timestamp_type() == TimestampType::CreateTime
+        && !header.attributes.has_delete_horizon()
         && header.max_timestamp < header.base_timestamp
 }
 

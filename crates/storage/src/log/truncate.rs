@@ -5,7 +5,8 @@
 //! half a cut. Slices that readers hold stay what they are; places on disk that they hold turn empty where they were cut. Flushes, which other
 //! logs wait for, pass this one by meanwhile.
 
-use std::sync::Weak;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
 
 use thalweg_env::fs::{is_out_of_space, remove_file_if_there};
 use thalweg_invariants::{TRUNCATION, check};
@@ -74,6 +75,8 @@ impl Log {
         let _cutting = self.begin_cut();
         let _hurry = self.shared.hurry();
         let mut files = self.files.lock();
+        // First, so that no crash leaves the old clean end with the new log.
+        self.store_compaction(&mut files, |state| state.restarted())?;
         let mut state = self.state.lock();
         let mut core = state.core.clone();
         core.restart(at, self.shared.clock.now());
@@ -220,20 +223,30 @@ impl Log {
         if now.iter().all(|(_, states)| last_offset(states) < Some(place.offset)) {
             return Ok((now.clone(), None));
         }
+        self.rebuild_producers(&files.snapshots, &state.segments, place.offset)
+    }
+
+    /// Producer states at the offset `at`, from the newest usable snapshot and the batches after it.
+    pub(super) fn rebuild_producers(
+        &self,
+        snapshots: &[Offset],
+        segments: &BTreeMap<Offset, Arc<Segment>>,
+        at: Offset,
+    ) -> Result<(ProducerStates, Option<Offset>), ReadError> {
         let mut usable: Vec<_> =
-            files.snapshots.iter().copied().filter(|snapshot| *snapshot <= place.offset).collect();
+            snapshots.iter().copied().filter(|snapshot| *snapshot <= at).collect();
         usable.sort_unstable();
         let read = usable.into_iter().rev().find_map(|offset| {
             Some((read_snapshot(&*self.shared.fs, &self.folder, offset)?, offset))
         });
         let snapshot = read.as_ref().map(|(_, offset)| *offset);
         let (mut states, from) = read.unwrap_or_default();
-        let first = state.segments.range(..=from).next_back().map_or(from, |(base, _)| *base);
-        for segment in state.segments.range(first..).map(|(_, segment)| segment) {
-            if segment.base_offset >= place.offset {
+        let first = segments.range(..=from).next_back().map_or(from, |(base, _)| *base);
+        for segment in segments.range(first..).map(|(_, segment)| segment) {
+            if segment.base_offset >= at {
                 break;
             }
-            self.replay_producers(&mut states, segment, from, place.offset)?;
+            self.replay_producers(&mut states, segment, from, at)?;
         }
         Ok((states, snapshot))
     }
@@ -257,7 +270,7 @@ impl Log {
             if header.base_offset >= from {
                 states.apply(header, now);
             }
-            false
+            header.next_offset() == to
         })?;
         Ok(())
     }
@@ -284,11 +297,7 @@ impl Log {
         };
         let snapshot = (producers != ProducersAt::Empty).then_some(log_end);
         let checkpoint = checkpoint_of(self.id, &core, written.end_position, producers);
-        let place = cut::Place {
-            fs: &self.shared.fs,
-            open_files: &self.shared.open_files,
-            folder: &self.folder,
-        };
+        let place = self.place();
         if let Err(error) = cut::decide(place, &checkpoint) {
             return Err(self.not_decided(state, before, error));
         }
@@ -322,11 +331,20 @@ impl Log {
             files.sound_snapshot = Some(at);
         }
         files.durable_active_base = active_base;
+        files.durable_log_start = checkpoint.log_start;
         files.checkpoint = checkpoint;
         files.is_checkpointed = true;
         files.passes += 1;
         self.oldest_uncovered.store(u64::MAX, std::sync::atomic::Ordering::Release);
         Ok(())
+    }
+
+    pub(super) fn place(&self) -> cut::Place<'_> {
+        cut::Place {
+            fs: &self.shared.fs,
+            open_files: &self.shared.open_files,
+            folder: &self.folder,
+        }
     }
 
     /// The cut was not decided, if for want of space; else nobody knows. The log stays what it is, and the group that is gathering covers

@@ -169,6 +169,7 @@ impl Log {
             }
         }
         files.durable_active_base = checkpoint.active.base_offset;
+        files.durable_log_start = checkpoint.log_start;
         let position = checkpoint.covered_position;
         let state = self.state.lock();
         let oldest = if state.journal_end <= position { u64::MAX } else { position };

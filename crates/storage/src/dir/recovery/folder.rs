@@ -12,7 +12,7 @@ use std::sync::Arc;
 use thalweg_env::fs::{self, EntryKind as FsEntry};
 use thalweg_log_core::{
     EpochIndex, IndexEntry, LogConfig, PartitionLog, ProducerStates, RecoveredLog, SegmentFacts,
-    TimeIndexEntry,
+    TimeIndexEntry, compaction,
 };
 use thalweg_record::{BatchHeader, HEADER_BYTES, verify_crc};
 use thalweg_types::{LeaderEpoch, Offset, Timestamp, TopicIdPartition, TopicPartition};
@@ -26,6 +26,7 @@ use crate::error::ReadError;
 use crate::layout;
 use crate::log::{Log, LogParts, checkpoint_of, read_snapshot};
 use crate::segment::{Patience, Segment, Window};
+use crate::swap;
 
 #[derive(Debug)]
 pub(super) enum FolderError {
@@ -98,6 +99,13 @@ pub(super) fn open(
         false => None,
     };
     let place = cut::Place { fs: &shared.fs, open_files: &shared.open_files, folder: path };
+    let mut compaction = compaction::State::default();
+    if names.iter().any(|name| swap::owns(name)) {
+        let recovered = shared.ballast.spend_on(|| swap::recover(place, &names))?;
+        compaction =
+            recovered.ok_or_else(|| FolderError::damaged(id, "the compaction file is damaged"))?;
+        names = list_files(shared, path)?;
+    }
     let checkpoint = match &cut {
         Some((to, false)) if checkpoints.is_some() => {
             // A process that was killed may have left the decision in memory only.
@@ -136,6 +144,11 @@ pub(super) fn open(
     let snapshots = (snapshots, sound_snapshot);
     let begins = Begins::new(created_position, cut);
     let log = opening.finish(name.clone(), checkpoint, begins, snapshots);
+    if log.offsets().log_end() < compaction.clean_end {
+        let reason = format!("the log ends before its clean end {}", compaction.clean_end);
+        return Err(FolderError::damaged(id, reason));
+    }
+    log.restore_compaction(compaction);
     Ok(Opened { log, missing })
 }
 
@@ -357,6 +370,7 @@ impl Opening<'_> {
         Ok(SegmentFacts {
             next_offset,
             size_bytes: segment.written_bytes(),
+            first_timestamp: segment.first_timestamp().unwrap_or(None),
             max_timestamp: newest,
             appended_at: segment.log_file()?.modified().unwrap_or(now),
             ..SegmentFacts::empty_at(base_offset, now)

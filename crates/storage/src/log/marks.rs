@@ -1,0 +1,71 @@
+//! The log's compaction state, where it changes without a swap: a follower adopts its leader's marks, or a new leader rebases its own.
+
+use thalweg_log_core::PartitionLog;
+use thalweg_log_core::compaction::{Adoption, State};
+use thalweg_types::LeaderEpoch;
+
+use super::{Files, Log};
+use crate::error::{StorageError, WriteError};
+use crate::swap;
+
+impl Log {
+    pub fn compaction(&self) -> State {
+        self.inspect(PartitionLog::compaction)
+    }
+
+    /// Does what a compacted leader requires of this follower, durably on return. Errors and waiting as for [`Log::restart`].
+    pub fn adopt(&self, adoption: Adoption) -> Result<(), StorageError> {
+        self.usable()?;
+        if let Adoption::Restart { at, .. } = adoption {
+            self.restart(at)?;
+        }
+        let _hurry = self.shared.hurry();
+        let adopt = |mut state: State| {
+            match adoption {
+                Adoption::Extend(cleaned) => state.marks.extend(cleaned),
+                Adoption::Restart { marks, .. } => state.marks = marks,
+            }
+            state
+        };
+        Ok(self.store_compaction(&mut self.files.lock(), adopt)?)
+    }
+
+    /// Takes over the state that recovery found.
+    pub(crate) fn restore_compaction(&self, state: State) {
+        self.state.lock().core.set_compaction(state);
+    }
+
+    /// Before this log leads in `epoch`. Waits for the disk only if an unclean election has chosen an unfinished copy.
+    pub(super) fn rebase_marks(&self, epoch: LeaderEpoch) -> Result<(), WriteError> {
+        let rebased = |core: &PartitionLog| {
+            core.compaction().marks.rebased(epoch, core.epochs(), core.offsets().log_end())
+        };
+        if self.inspect(rebased).is_none() {
+            return Ok(());
+        }
+        let _hurry = self.shared.hurry();
+        let mut files = self.files.lock();
+        let marks = self.inspect(rebased);
+        self.store_compaction(&mut files, |state| State {
+            marks: marks.unwrap_or(state.marks),
+            ..state
+        })
+    }
+
+    /// Changes the state, durably on return. Only the holder of the `files` lock may.
+    pub(super) fn store_compaction(
+        &self,
+        _files: &mut Files,
+        change: impl FnOnce(State) -> State,
+    ) -> Result<(), WriteError> {
+        let before = self.compaction();
+        let state = change(before);
+        // The folder name of a deleted log may belong to another one.
+        if state != before && !self.is_deleted() {
+            swap::store(self.place(), state)
+                .map_err(|error| self.shared.classify("store the compaction state", error))?;
+            self.state.lock().core.set_compaction(state);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,150 @@
+//! Reading batches from the tail or from a segment.
+//!
+//! Replicas get every batch. Consumers get no empty ones, because several Kafka clients stall on them or misread them.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use thalweg_record::{BatchHeader, HEADER_BYTES, without_empty_batches};
+use thalweg_types::Offset;
+
+use super::{Log, State};
+use crate::chunk::{Chunk, FileRange, ReadSlice};
+use crate::error::ReadError;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Audience {
+    Replica,
+    Consumer,
+}
+
+impl Log {
+    /// Records from `from` up to, not including, `end`, which must be a batch boundary such as the high watermark or the log end.
+    ///
+    /// Gives whole batches of at most `bytes_max` bytes together; with `at_least_one`, the first batch even if it alone is larger. What
+    /// is in memory comes as it is; what is on disk comes as a place to read. Does not wait for a disk. Empty when `from >= end`. Fails
+    /// with `OutOfRange` for an offset below the log start or above the log end.
+    pub fn read(
+        &self,
+        from: Offset,
+        end: Offset,
+        bytes_max: usize,
+        at_least_one: bool,
+    ) -> Result<ReadSlice, ReadError> {
+        self.read_for(Audience::Replica, from..end, bytes_max, at_least_one)
+    }
+
+    /// Like [`Log::read`], for a consumer. Pass a file range to [`Log::load_records`].
+    pub fn read_records(
+        &self,
+        from: Offset,
+        end: Offset,
+        bytes_max: usize,
+        at_least_one: bool,
+    ) -> Result<ReadSlice, ReadError> {
+        self.read_for(Audience::Consumer, from..end, bytes_max, at_least_one)
+    }
+
+    /// Reads a file range without its empty batches. If it has no others, reads on until it finds some. Waits for the disk.
+    pub fn load_records(&self, mut range: FileRange) -> Result<Vec<Bytes>, ReadError> {
+        let FileRange { from, end, bytes_max, at_least_one, .. } = range;
+        loop {
+            let slice = range.read()?;
+            let batches = without_empty_batches(slice.bytes);
+            if !batches.is_empty() || slice.next_offset == range.from {
+                return Ok(vec![batches]);
+            }
+            if slice.next_offset == end {
+                return Ok(Vec::from_iter(closing_hole(&self.state.lock(), from, end)));
+            }
+            let next = self.read_records(slice.next_offset, end, bytes_max, at_least_one)?;
+            match next.chunks.first() {
+                Some(Chunk::File(next)) => range = next.clone(),
+                _ => return next.load(),
+            }
+        }
+    }
+
+    fn read_for(
+        &self,
+        audience: Audience,
+        Range { start: from, end }: Range<Offset>,
+        bytes_max: usize,
+        at_least_one: bool,
+    ) -> Result<ReadSlice, ReadError> {
+        let state = self.state.lock();
+        let offsets = state.core.offsets();
+        if from < offsets.log_start() || from > offsets.log_end() {
+            return Err(ReadError::OutOfRange {
+                offset: from,
+                log_start: offsets.log_start(),
+                log_end: offsets.log_end(),
+            });
+        }
+        let end = end.min(offsets.log_end());
+        if from >= end {
+            return Ok(ReadSlice::default());
+        }
+        if let Some(batches) = state.tail.from(from) {
+            let mut slice = ReadSlice::default();
+            for batch in batches {
+                if audience == Audience::Consumer && batch.bytes.len() == HEADER_BYTES {
+                    if batch.next_offset == end
+                        && slice.chunks.is_empty()
+                        && let Some(hole) = closing_hole(&state, from, end)
+                    {
+                        return Ok(ReadSlice {
+                            bytes: hole.len(),
+                            chunks: vec![Chunk::Tail(hole)],
+                        });
+                    }
+                    continue;
+                }
+                let fits = slice.bytes + batch.bytes.len() <= bytes_max
+                    || (slice.chunks.is_empty() && at_least_one);
+                if batch.next_offset > end || !fits {
+                    break;
+                }
+                slice.bytes += batch.bytes.len();
+                slice.chunks.push(Chunk::Tail(batch.bytes.clone()));
+            }
+            return Ok(slice);
+        }
+        let below = state.segments.range(..=from).next_back();
+        let Some((_, segment)) = below else { return Ok(ReadSlice::default()) };
+        let segment = Arc::clone(segment);
+        let epochs = state.core.epochs().clone();
+        // A read that finds only holes continues in the next segments.
+        let is_cleaned = from < state.core.compaction().marks.cleaned.end_offset;
+        let reachable_bytes = is_cleaned.then(|| state.core.size_bytes());
+        drop(state);
+        let written_bytes = segment.written_bytes();
+        let left = usize::try_from(reachable_bytes.unwrap_or(written_bytes)).unwrap_or(usize::MAX);
+        let buffers = Arc::clone(&self.shared.read_buffers);
+        let range = FileRange {
+            segment,
+            written_bytes,
+            epochs,
+            from,
+            end,
+            bytes_max,
+            at_least_one,
+            buffers,
+        };
+        Ok(ReadSlice { chunks: vec![Chunk::File(range)], bytes: bytes_max.min(left) })
+    }
+}
+
+/// What a consumer gets if only empty batches lie between `from` and `end`: normally nothing, because a record follows later.
+///
+/// A log ends without a record only after data loss: an unclean election, or damage that was given up. A consumer could then never
+/// reach the end, so it gets one hole.
+fn closing_hole(state: &State, from: Offset, end: Offset) -> Option<Bytes> {
+    let core = &state.core;
+    let is_final =
+        end == core.offsets().log_end() && end >= core.compaction().marks.cleaned.end_offset;
+    let start = from.max(Offset(end.0 - i64::from(i32::MAX)));
+    let hole = BatchHeader::hole(start..end, core.epochs().ending_at(end).epoch)?;
+    is_final.then(|| Bytes::copy_from_slice(&hole.to_bytes()))
+}
