@@ -8,12 +8,14 @@
 //! What a reader may see ends at the high watermark, or at the last stable offset for `read_committed`. Batches still in memory are
 //! handed out as they came in. Older ones are read from their segment: at once when little is asked and cached, otherwise on blocking
 //! threads, several partitions at a time, so that a slow disk holds up nobody else; their checksums are verified on the way (D2).
+//! The empty batches that compaction leaves are skipped.
 
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
+use thalweg_record::without_empty_batches;
 use thalweg_routes::{Bounds, Fetched, ListedOffset, OffsetQuery, Wanted};
-use thalweg_storage::{Chunk, FileRange, ReadSlice};
+use thalweg_storage::{Chunk, FileRange, Log, ReadSlice};
 use thalweg_types::{IsolationLevel, LeaderEpoch, NodeId, Offset, Timestamp};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
@@ -92,7 +94,7 @@ pub async fn fetch(
     let mut on_disk = Vec::new();
     let load = |(at, found): (usize, Result<Found, FetchError>)| load(at, found?, &mut on_disk);
     let mut answer: Vec<_> = look.found.into_iter().enumerate().map(load).collect();
-    read(on_disk, &mut answer).await;
+    read(call, on_disk, &mut answer).await;
     let mut last = None;
     for batches in answer.iter_mut().flatten().flat_map(|one| &mut one.batches) {
         *batches = lease.tie(std::mem::take(batches));
@@ -242,7 +244,7 @@ fn look_at(
     if wanted.offset >= readable_end || (room == 0 && !first) {
         return Ok(Found::Nothing { view });
     }
-    let slice = partition.log().read(wanted.offset, readable_end, room, first)?;
+    let slice = partition.log().read_records(wanted.offset, readable_end, room, first)?;
     Ok(Found::Slice { view, slice })
 }
 
@@ -262,8 +264,11 @@ fn load(
         match chunk {
             Chunk::Tail(bytes) => batches.push(bytes),
             Chunk::File(range) => match range.read_cached()? {
-                Some(slice) => batches.push(slice.bytes),
-                None => on_disk.push((at, range)),
+                Some(slice) if slice.bytes.is_empty() => {}
+                cached => match cached.map(|slice| without_empty_batches(slice.bytes)) {
+                    Some(records) if !records.is_empty() => batches.push(records),
+                    _ => on_disk.push((at, range)),
+                },
             },
         }
     }
@@ -277,14 +282,19 @@ fn load(
 }
 
 /// Waits for the disk, and puts what it gives where it belongs. A slice has one range at most, and then nothing else.
-async fn read(on_disk: Vec<(usize, FileRange)>, answer: &mut [Result<Fetched, FetchError>]) {
-    let reads = on_disk
-        .into_iter()
-        .map(|(at, range)| async move { (at, blocking(move || range.read()).await) });
+async fn read(
+    call: &FetchCall,
+    on_disk: Vec<(usize, FileRange)>,
+    answer: &mut [Result<Fetched, FetchError>],
+) {
+    let reads = on_disk.into_iter().filter_map(|(at, range)| {
+        let log = call.log_at(at)?;
+        Some(async move { (at, blocking(move || log.load_records(range)).await) })
+    });
     let mut reads = stream::iter(reads).buffer_unordered(READS_MAX);
     while let Some((at, read)) = reads.next().await {
         match (answer.get_mut(at), read) {
-            (Some(Ok(fetched)), Ok(slice)) => fetched.batches.push(slice.bytes),
+            (Some(Ok(fetched)), Ok(batches)) => fetched.batches.extend(batches),
             (Some(fetched), Err(error)) => *fetched = Err(error.into()),
             _ => {}
         }
@@ -303,6 +313,11 @@ impl FetchCall {
     fn in_order(&self) -> impl Iterator<Item = &FetchPartition> {
         let (late, early) = self.partitions.split_at(self.first());
         early.iter().chain(late)
+    }
+
+    /// Of the partition at this place in the order of looking.
+    fn log_at(&self, at: usize) -> Option<Arc<Log>> {
+        Some(Arc::clone(self.in_order().nth(at)?.target.as_ref().ok()?.log()))
     }
 
     fn first(&self) -> usize {

@@ -11,18 +11,20 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use thalweg_log_core::{CleanupPolicy, LogConfig};
+use thalweg_metadata_core::config::MaintenanceConfig;
 use thalweg_metadata_core::{ConfigResource, Image, Record, StaticConfigs, Topic, TopicConfig};
 use thalweg_replication_core::Metadata;
 use thalweg_storage::{AppendError, LogDir, NewLog, StorageError};
 use thalweg_types::{NodeId, PartitionIndex, TopicId, TopicIdPartition, TopicPartition};
 
 use crate::error::AckError;
-use crate::partition::{AppendRules, Compression, Hub, Partition};
+use crate::partition::{Hub, Partition};
+use configs::{append_rules, cleaner_config, log_config, scrub_config};
 pub(crate) use registration::of_image;
 use registration::peers;
 
 mod backlog;
+mod configs;
 mod registration;
 
 pub(crate) use backlog::{Backlog, Place};
@@ -126,10 +128,17 @@ impl Reconciler {
     /// goes on.
     pub(crate) fn follow(&self, image: &Image) {
         self.hosted.backlog.retain(|id| image.partition_by_id(*id).is_some());
-        self.hub.configure(image, &self.settings);
+        self.configure(image);
         for topic in image.topics() {
             self.follow_topic(image, topic);
         }
+    }
+
+    fn configure(&self, image: &Image) {
+        self.hub.configure(image, &self.settings);
+        let maintenance = MaintenanceConfig::resolve(image, self.node_id, &self.settings);
+        self.log_dir.configure_cleaner(cleaner_config(image, &maintenance));
+        self.log_dir.configure_scrubber(scrub_config(&maintenance));
     }
 
     /// Whether some partition that belongs here is not served.
@@ -157,10 +166,15 @@ impl Reconciler {
             matches!(
                 record.config_resource(),
                 Some(ConfigResource::Cluster | ConfigResource::Broker(_))
-            ) || matches!(record, Record::NodeRegistered(_))
+            ) || matches!(
+                record,
+                Record::NodeRegistered(_)
+                    | Record::NodeUnregistered { .. }
+                    | Record::FeatureSet { .. }
+            )
         };
         if records.iter().any(is_of_brokers) {
-            self.hub.configure(image, &self.settings);
+            self.configure(image);
         }
         let Some(mut topics) = self.topics_named_by(records) else { return self.follow(image) };
         topics.extend(self.hosted.backlog.failed_topics());
@@ -259,7 +273,11 @@ impl Reconciler {
             };
             let config = configs.entry(topic.id).or_insert_with(|| self.topic_config(image, topic));
             let name = TopicPartition { topic: topic.name.clone(), partition: id.partition };
-            logs.push(NewLog { name, topic_id: topic.id, config: log_config(config, state) });
+            logs.push(NewLog {
+                name,
+                topic_id: topic.id,
+                config: log_config(topic, config, state),
+            });
             wanted.push((topic, id.partition, state));
         }
         if logs.is_empty() {
@@ -358,7 +376,7 @@ impl Reconciler {
             partition.handle_metadata(
                 &metadata,
                 self.is_dispensable(state),
-                log_config(config, state),
+                log_config(topic, config, state),
                 rules,
             )
         };
@@ -457,42 +475,6 @@ fn node_named_by(record: &Record) -> Option<NodeId> {
         | Record::NodeShuttingDown { node_id }
         | Record::NodeUnregistered { node_id } => Some(*node_id),
         _ => None,
-    }
-}
-
-fn append_rules(config: &TopicConfig) -> AppendRules {
-    AppendRules {
-        batch_bytes_max: usize::try_from(config.max_message_bytes).unwrap_or(usize::MAX),
-        keys_required: config.cleanup_compact,
-        compression: config
-            .compression_type
-            .map(|codec| Compression { codec, level: config.compression_level }),
-    }
-}
-
-/// The configs that the rules of a log read. Durability binds as the partition's registration says, not as configured.
-fn log_config(config: &TopicConfig, state: &thalweg_metadata_core::Partition) -> LogConfig {
-    LogConfig {
-        segment_bytes: config.segment_bytes,
-        segment_ms: config.segment_ms,
-        segment_jitter_ms: config.segment_jitter_ms,
-        index_interval_bytes: config.index_interval_bytes,
-        segment_index_bytes: config.segment_index_bytes,
-        retention_ms: config.retention_ms,
-        retention_bytes: config.retention_bytes,
-        max_message_bytes: config.max_message_bytes,
-        timestamp_type: config.timestamp_type,
-        timestamp_before_max_ms: config.timestamp_before_max_ms,
-        timestamp_after_max_ms: config.timestamp_after_max_ms,
-        compression_type: config.compression_type,
-        durability: state.durability,
-        cleanup_policy: CleanupPolicy {
-            delete: config.cleanup_delete,
-            compact: config.cleanup_compact,
-        },
-        compaction: Default::default(),
-        min_in_sync_replicas: state.min_isr,
-        producer_id_expiration_ms: config.producer_id_expiration_ms,
     }
 }
 

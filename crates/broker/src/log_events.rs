@@ -44,6 +44,10 @@ impl LogObserver for LogEvents {
         }
     }
 
+    fn erase_limit(&self, log: &Log) -> Offset {
+        self.hosted.get(log.id()).map_or(Offset::ZERO, |partition| partition.erase_limit())
+    }
+
     fn disk_space_changed(&self, is_low: bool) {
         self.disk_low.send_replace(is_low);
         // Whoever waits for room hears the refusal now.

@@ -25,6 +25,7 @@ pub struct Metrics {
     pub(crate) log_dir_failed: Gauge,
     pub(crate) disk_full: Gauge,
     pub(crate) damaged_places: Gauge,
+    pub(crate) repaired_ranges: Counter,
     pub(crate) disk_available_bytes: Gauge,
     pub(crate) disk_reserve_bytes: Gauge,
     refused: Family<CodeLabel, Counter>,
@@ -59,6 +60,7 @@ impl Metrics {
             log_dir_failed: Gauge::default(),
             disk_full: Gauge::default(),
             damaged_places: Gauge::default(),
+            repaired_ranges: Counter::default(),
             disk_available_bytes: Gauge::default(),
             disk_reserve_bytes: Gauge::default(),
             refused: Family::default(),
@@ -108,8 +110,13 @@ impl Metrics {
         );
         registry.register(
             "damaged_places",
-            "Damaged positions in segments, found by reads and not served",
+            "Damaged positions in segments, found by reads or the scrubber and not served",
             metrics.damaged_places.clone(),
+        );
+        registry.register(
+            "repaired_ranges",
+            "Damaged ranges of segments that were repaired",
+            metrics.repaired_ranges.clone(),
         );
         registry.register(
             "disk_full",

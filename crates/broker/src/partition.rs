@@ -48,7 +48,6 @@ pub(crate) use hub::{Hub, Lease, Upstream};
 use leading::Link;
 pub(crate) use leading::{Lacking, NextPush, OwnedPush};
 pub(crate) use reading::View;
-use settle::view_of;
 use waiters::{AckPosition, AckVerdict, AckWaiters, Reached};
 
 /// A partition replica on this broker.
@@ -190,7 +189,7 @@ impl Partition {
                 self.rebuild_if_damaged(&mut entered.inner);
             }
             let (inner, now) = (&mut *entered.inner, entered.now);
-            self.log.inspect(|core| inner.replica.handle_metadata(metadata, view_of(core), now));
+            self.log.inspect(|core| inner.replica.handle_metadata(metadata, core.into(), now));
             // What is older than what the replica goes by must not loosen what it counts as durable.
             let durability = inner.durability().unwrap_or(config.durability);
             self.log.configure(LogConfig { durability, ..config });
@@ -199,7 +198,15 @@ impl Partition {
         })
     }
 
-    /// Whether damage was found while it was served.
+    /// The log has damage that no repair can fix, and another in-sync replica is whole: this one becomes suspect (D3).
+    pub(crate) fn handle_damage(&self) {
+        self.enter(|entered| {
+            entered.inner.replica.handle_fitness(Fitness::Suspect);
+            entered.list_for_leader();
+        });
+    }
+
+    /// Whether it became suspect while it was served.
     pub(crate) fn is_damaged(&self) -> bool {
         self.inner.lock().replica.fitness() == Fitness::Suspect
     }
@@ -325,7 +332,7 @@ impl Partition {
         let metadata = replication::Metadata { applied, partition: &nobody, peers: &[] };
         self.enter(|entered| {
             let (inner, now) = (&mut *entered.inner, entered.now);
-            self.log.inspect(|core| inner.replica.handle_metadata(&metadata, view_of(core), now));
+            self.log.inspect(|core| inner.replica.handle_metadata(&metadata, core.into(), now));
             entered.due.readers(&entered.inner.readers);
         });
     }

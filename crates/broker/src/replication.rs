@@ -12,6 +12,7 @@
 //! | `proposals` | sending in-sync replica changes and unfit replicas to the controller |
 //! | `cuts` | truncating a follower's log to match its leader's |
 //! | `log_starts` | flushing a follower's log start offset before it is reported |
+//! | `repairs` | replacing damaged batches by those of another replica |
 //! | `timer` | waking partitions at their deadlines |
 //! | `laggards` | logging and counting replicas that stay out of sync |
 
@@ -19,6 +20,7 @@ mod cuts;
 mod laggards;
 pub(crate) mod log_starts;
 mod proposals;
+mod repairs;
 mod serving;
 mod timer;
 mod upstream;
@@ -27,6 +29,7 @@ mod wire;
 pub(crate) use cuts::make_cuts;
 pub(crate) use laggards::watch_laggards;
 pub(crate) use proposals::{propose, report_unfit};
+pub(crate) use repairs::Repairs;
 pub use serving::ReplicationService;
 pub(crate) use timer::watch_deadlines;
 pub(crate) use upstream::{Following, follow_leaders};

@@ -1,4 +1,4 @@
-//! What goes on in a broker without anybody asking: following the metadata, heartbeats, retention.
+//! What goes on in a broker without anybody asking: following the metadata, heartbeats, retention, repairs.
 
 mod hold;
 
@@ -24,7 +24,7 @@ use crate::log_events::LogEvents;
 use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
 use crate::partition::Hub;
-use crate::replication;
+use crate::replication::{self, Repairs};
 
 /// After a heartbeat that was not heard.
 const BEAT_RETRY_WAIT: Duration = Duration::from_millis(100);
@@ -43,6 +43,7 @@ const FULL_DISK_RETENTION_INTERVAL: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(crate) struct Tasks {
     reconciled: watch::Receiver<LogIndex>,
+    pub(crate) repairs: Arc<Repairs>,
     running: Mutex<Vec<JoinHandle<()>>>,
 }
 
@@ -136,6 +137,13 @@ impl Tasks {
         let times = (interval, options.session_timeout);
         let flushing =
             replication::log_starts::flush_moved(Arc::clone(&session.hub), Arc::clone(&log_dir));
+        let repairs = Arc::new(Repairs::new(
+            session.node_id,
+            Arc::clone(&hosted),
+            session.feed.clone(),
+            Arc::clone(&log_dir),
+            metrics.clone(),
+        ));
         let gauges = (log_dir, metrics.clone());
         let beating = beat(session.clone(), reconciled.clone(), gauges, disk_low(), times);
         let mut running = replicate(session, &hosted, (admission, metrics));
@@ -143,7 +151,8 @@ impl Tasks {
         let holding = hold::hold_session(session.clone(), registered);
         running.extend([tokio::spawn(following), tokio::spawn(beating), tokio::spawn(retaining)]);
         running.extend([tokio::spawn(holding), tokio::spawn(flushing)]);
-        Self { reconciled, running: Mutex::new(running) }
+        running.push(tokio::spawn(Arc::clone(&repairs).run()));
+        Self { reconciled, repairs, running: Mutex::new(running) }
     }
 
     /// The metadata log index up to which the hosted partitions follow the image.

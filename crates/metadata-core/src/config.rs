@@ -17,7 +17,7 @@ mod unknown;
 
 use std::collections::BTreeMap;
 
-pub use broker::BrokerConfig;
+pub use broker::{BrokerConfig, MaintenanceConfig};
 pub use definition::{Definition, InvalidConfig, Kind, Scope, Synonym};
 pub(crate) use definition::{list_with, list_without};
 pub use describe::{

@@ -31,8 +31,12 @@ pub const GROUP_VERSION: &str = "group.version";
 /// | level | allows |
 /// |---|---|
 /// | 0 | everything that release 0.1.0 understands |
-/// | 1 | an empty cleanup policy, which 0.1.0 reads as `delete` |
+/// | 1 | an empty cleanup policy, which 0.1.0 reads as `delete`; see also [`COMPACTION_LEVEL`] |
 pub const THALWEG_VERSION: &str = "thalweg.version";
+
+/// The level of [`THALWEG_VERSION`] for holes in users' topics and for erasing tombstones. Release 0.1.0 would serve the holes to consumers,
+/// and its followers could miss a deletion.
+pub const COMPACTION_LEVEL: i16 = 1;
 
 /// In order of name.
 pub const FEATURES: &[Feature] = &[

@@ -50,7 +50,8 @@ pub use decide::{
 };
 pub use error::{Error, FeatureRefusal, Holdout};
 pub use features::{
-    FEATURES, Feature, GROUP_VERSION, RequiredLevel, SupportedFeatures, THALWEG_VERSION,
+    COMPACTION_LEVEL, FEATURES, Feature, GROUP_VERSION, RequiredLevel, SupportedFeatures,
+    THALWEG_VERSION,
 };
 pub use image::{Coordinator, Image, Node, Partition, Position, Topic};
 pub use key::Key;

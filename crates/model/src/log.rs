@@ -36,7 +36,7 @@ impl Log {
             flushed_end: offset(self.flushed),
             log_end: offset(self.end()),
         };
-        LogView { ends, epochs: &self.epochs }
+        LogView::new(ends, &self.epochs)
     }
 
     pub(crate) fn append(&mut self, entry: Entry) {

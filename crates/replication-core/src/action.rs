@@ -1,6 +1,7 @@
 //! What follows from an input, as values.
 
 use thalweg_log_core::EpochEnd;
+use thalweg_log_core::compaction::Adoption;
 use thalweg_types::{ErrorCode, LeaderEpoch, NodeId, Offset, Outcome};
 
 use crate::message::{Fitness, Handshake, Proposal};
@@ -9,7 +10,8 @@ use crate::message::{Fitness, Handshake, Proposal};
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Action {
     // As the leader.
-    /// Make the epoch's start part of the log, before anything is appended in it.
+    /// Make the epoch's start part of the log, before anything is appended in it. Store the log's
+    /// [rebased](thalweg_log_core::compaction::Marks::rebased) marks first, if it has any.
     BeginEpoch(LeaderEpoch),
     /// Everything below is committed: tell the log, answer who waits up to here, let readers look.
     Commit(Offset),
@@ -25,6 +27,8 @@ pub enum Action {
     Truncate { to: Offset, unclean: bool },
     /// Drop every record and begin an empty log there, then report it.
     Restart { at: Offset },
+    /// Store the leader's marks durably, after a restart if it says so. Then report it like a cut.
+    Adopt(Adoption),
     /// Everything below is committed, and in the local log.
     FollowHighWatermark(Offset),
     /// The leader's log starts here; not above the local high watermark. Asked again until [`handle_log_start`] says that it is done.

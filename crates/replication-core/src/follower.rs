@@ -12,6 +12,7 @@ mod truncation;
 use std::collections::VecDeque;
 
 use thalweg_invariants::{Mutant, mutant};
+use thalweg_log_core::compaction::Marks;
 use thalweg_types::{LeaderEpoch, Moment, NodeId, Offset};
 
 pub use push::PushRefusal;
@@ -38,6 +39,8 @@ pub struct Follower {
     move_again_at: Option<Moment>,
     /// Of the last batch.
     last_epoch: LeaderEpoch,
+    /// As of the last look. The own cleaner may have raised them since, but not beyond the log end, which is all that a leader checks.
+    marks: Marks,
     state: State,
     /// Numbers handshakes.
     attempts: u32,
@@ -103,6 +106,7 @@ impl Follower {
             flushed_start: log.ends.log_start,
             move_again_at: None,
             last_epoch: last_epoch(log),
+            marks: log.marks,
             state: State::Connecting { not_before: now },
             attempts,
         }
@@ -150,6 +154,7 @@ impl Follower {
             last_epoch: self.last_epoch,
             flushed_end: told.flushed_end,
             fitness: told.fitness,
+            marks: Some(self.marks),
             attempt: self.attempts,
         };
         actions.push_back(Action::Handshake { leader: self.leader, handshake });
@@ -189,6 +194,11 @@ impl Follower {
             }
             Verdict::Diverging { end, log_start } => self.diverges(end, log_start, log, actions),
             Verdict::OutOfRange { log_start } => self.begin_anew(log_start, None, actions),
+            // Guard G-HW does not apply: the leader has shown that its history contains all of ours.
+            Verdict::Compacted(adoption) => {
+                self.state = State::Cutting;
+                actions.push_back(Action::Adopt(adoption));
+            }
             Verdict::Refused(_) => self.retry(now),
         }
     }
@@ -232,6 +242,7 @@ impl Follower {
         actions: &mut VecDeque<Action>,
     ) {
         self.ends = log.ends;
+        self.marks = log.marks;
         (self.flushed_start, self.move_again_at) = (log.ends.log_start, None);
         self.last_epoch = last_epoch(log);
         if self.state == State::Cutting {

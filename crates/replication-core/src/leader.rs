@@ -203,6 +203,7 @@ impl Leader {
             log_end,
             high_watermark,
             log_start,
+            marks: stream.marks,
         })
     }
 
@@ -246,6 +247,17 @@ impl Leader {
             |follower: &Follower| follower.heard().map_or(Offset::NONE, |heard| heard.log_start);
         let followers = self.followers.iter().filter(counts).map(log_start);
         followers.fold(self.ends.log_start, Offset::min)
+    }
+
+    /// K4: tombstones from here on should stay, or a follower would have to copy the log again. A follower counts while its broker is
+    /// live and has asked for the partition, and otherwise for `patience_ms` after it fell behind. Safety does not depend on this.
+    pub fn erase_limit(&self, now: Moment, patience_ms: u64) -> Offset {
+        let counts = |follower: &&Follower| {
+            (follower.peer.is_some_and(|peer| peer.live) && follower.heard().is_some())
+                || now.ms_since(follower.behind_since()) < patience_ms
+        };
+        let log_end = |follower: &Follower| follower.heard().map_or(Offset::ZERO, |it| it.log_end);
+        self.followers.iter().filter(counts).map(log_end).fold(self.ends.log_end, Offset::min)
     }
 
     /// The registration it goes by.

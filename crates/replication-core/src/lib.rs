@@ -29,6 +29,7 @@
 //! | R13 | nothing before the own registration is applied; damaged replicas do not lead | `replica.rs` |
 //! | R14 | a leader after an unclean election is alone until it has recovered | `leader/membership.rs` |
 //! | R19 | what counts as durable when the topic's durability changes | `leader/durable.rs` |
+//! | K4, K7 | a follower misses no deletion, and a compacted log is not truncated | `leader/handshake.rs`, `follower/truncation.rs` |
 //! | B52 | what a follower refuses from its leader | `follower/push.rs` |
 //!
 //! R7, R9, R10, R12, R14 and R15 are decided by the controller: `metadata-core`. R1's and R2's arithmetic on epoch ends is

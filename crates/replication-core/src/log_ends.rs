@@ -1,6 +1,7 @@
 //! The positions of the local log, as its owner reports them.
 
-use thalweg_log_core::{EpochIndex, LogOffsets};
+use thalweg_log_core::compaction::Marks;
+use thalweg_log_core::{EpochIndex, LogOffsets, PartitionLog};
 use thalweg_types::Offset;
 
 /// Where the local log stands. All are exclusive ends; `log_start <= high_watermark <= log_end` and `flushed_end <= log_end`.
@@ -20,6 +21,21 @@ pub struct LogView<'a> {
     pub ends: LogEnds,
     /// Which leader wrote what.
     pub epochs: &'a EpochIndex,
+    /// What compaction may have removed.
+    pub marks: Marks,
+}
+
+impl<'a> LogView<'a> {
+    /// Of a log that was never compacted.
+    pub fn new(ends: LogEnds, epochs: &'a EpochIndex) -> Self {
+        Self { ends, epochs, marks: Marks::NONE }
+    }
+}
+
+impl<'a> From<&'a PartitionLog> for LogView<'a> {
+    fn from(log: &'a PartitionLog) -> Self {
+        Self { ends: log.offsets().into(), epochs: log.epochs(), marks: log.compaction().marks }
+    }
 }
 
 impl From<LogOffsets> for LogEnds {

@@ -1,6 +1,8 @@
 //! What replicas say to each other and to the controller.
 
+use thalweg_invariants::{Mutant, mutant};
 use thalweg_log_core::EpochEnd;
+use thalweg_log_core::compaction::{Adoption, Marks};
 use thalweg_types::{BrokerEpoch, DirId, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionEpoch};
 
 use crate::leader::HandshakeRefusal;
@@ -21,6 +23,8 @@ pub struct Handshake {
     pub last_epoch: LeaderEpoch,
     pub flushed_end: Offset,
     pub fitness: Fitness,
+    /// `None` from release 0.1.0, which cannot adopt marks. No tombstone is erased while such a broker can join the cluster.
+    pub marks: Option<Marks>,
     /// Of the follower's own counting; the answer repeats it.
     pub attempt: u32,
 }
@@ -77,6 +81,8 @@ pub enum Verdict {
     OutOfRange {
         log_start: Offset,
     },
+    /// The histories agree, but compaction requires this of the follower before it asks again (K4, K7).
+    Compacted(Adoption),
     Refused(HandshakeRefusal),
 }
 
@@ -115,6 +121,16 @@ pub struct PushCursor {
     pub log_end: Offset,
     pub high_watermark: Offset,
     pub log_start: Offset,
+    /// The leader's when it accepted the follower.
+    pub marks: Marks,
+}
+
+impl PushCursor {
+    /// Whether the batches may have been cleaned since the handshake. If so, close the session instead of pushing them. Take `marks`
+    /// from the log after the batches.
+    pub fn is_outdated(&self, marks: &Marks) -> bool {
+        self.from < marks.cleaned.end_offset && self.marks != *marks && !mutant!(Mutant::M46)
+    }
 }
 
 // ---- Leader and controller ----

@@ -161,7 +161,7 @@ impl Replica {
         }
     }
 
-    /// [`Action::Truncate`] or [`Action::Restart`] was executed and is durable. A new role begins with the log as it is, so no metadata may be
+    /// [`Action::Truncate`], [`Action::Restart`] or [`Action::Adopt`] was executed and is durable. A new role begins with the log as it is, so no metadata may be
     /// given while it is being cut; all other inputs may. Whoever has another role by the time has not to execute it, nor to report it.
     pub fn handle_cut(&mut self, log: LogView<'_>, now: Moment) {
         if let Role::Follower(follower) = &mut self.role {

@@ -9,7 +9,7 @@ use thalweg_log_core::{
     AppendDecision, AppendError, EpochIndex, LogConfig, Origin, PartitionLog, ProducerStates,
     RecoveredLog, SegmentFacts, TruncateError,
 };
-use thalweg_replication_core::{Fitness, LogEnds, LogView};
+use thalweg_replication_core::{Fitness, LogView};
 use thalweg_types::{LeaderEpoch, Offset, Timestamp};
 
 use crate::disk::{Batch, DiskLog};
@@ -68,7 +68,7 @@ impl Log {
     }
 
     pub(crate) fn view(&self) -> LogView<'_> {
-        LogView { ends: LogEnds::from(self.core.offsets()), epochs: self.core.epochs() }
+        LogView::from(&self.core)
     }
 
     pub(crate) fn end(&self) -> Offset {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use thalweg_log_core::LogConfig;
 use thalweg_metadata_core::{ConfigResource, Position, Record};
 use thalweg_types::{Acks, ErrorCode, TopicName};
 

@@ -4,14 +4,16 @@
 //! handshake and the newest progress from here when it can send them.
 
 use bytes::Bytes;
+use thalweg_log_core::TruncateError;
+use thalweg_log_core::compaction::Adoption;
 use thalweg_record::{BatchError, Batches};
 use thalweg_replication_core::{
     Answer, BatchSpan, Handshake, Push, PushRefusal, Replica, Report, Role,
 };
-use thalweg_storage::AppendError;
+use thalweg_storage::{AppendError, StorageError};
 use thalweg_types::{BATCH_BYTES_MAX, Durability, LeaderEpoch, NodeId, Offset};
 
-use super::settle::{Entered, view_of};
+use super::settle::Entered;
 use super::{Inner, Partition};
 
 /// What there is to say to the leader.
@@ -30,6 +32,7 @@ pub(super) struct ToLeader {
 pub(super) enum Cut {
     Truncate { to: Offset, unclean: bool },
     Restart { at: Offset },
+    Adopt(Adoption),
 }
 
 /// A push as it came, and where its batches belong.
@@ -90,7 +93,7 @@ impl Partition {
     pub(crate) fn handle_answer(&self, answer: &Answer) {
         self.enter(|entered| {
             let (replica, now) = (&mut entered.inner.replica, entered.now);
-            self.log.inspect(|core| replica.handle_answer(answer, view_of(core), now));
+            self.log.inspect(|core| replica.handle_answer(answer, core.into(), now));
             // What was flushed since the handshake.
             entered.list_for_leader();
         });
@@ -180,15 +183,27 @@ impl Partition {
     /// # Errors
     ///
     /// It could not be made now. Call again.
-    pub(crate) fn make_cut(&self) -> Result<(), thalweg_storage::StorageError> {
+    pub(crate) fn make_cut(&self) -> Result<(), StorageError> {
         let _cutting = self.cutting.lock();
         let Some((epoch, cut)) = self.inner.lock().due_cut() else { return Ok(()) };
-        tracing::info!(
-            partition = %self.name, %epoch, ?cut,
-            "truncating the log to match the leader"
-        );
         match cut {
-            Cut::Truncate { to, unclean } => self.log.truncate(to, unclean).map(|_| ())?,
+            Cut::Adopt(Adoption::Extend(_)) => {}
+            Cut::Adopt(Adoption::Restart { at, .. }) => tracing::info!(
+                partition = %self.name, %epoch, %at,
+                "the leader has compacted records that this replica needs; copying the log from its start"
+            ),
+            Cut::Truncate { .. } | Cut::Restart { .. } => tracing::info!(
+                partition = %self.name, %epoch, ?cut,
+                "truncating the log to match the leader"
+            ),
+        }
+        match cut {
+            Cut::Truncate { to, unclean } => match self.log.truncate(to, unclean) {
+                // If the cleaner passed the offset after the replica decided, the next handshake leads to a restart (K7).
+                Ok(_) | Err(StorageError::Truncate(TruncateError::Compacted { .. })) => {}
+                Err(error) => return Err(error),
+            },
+            Cut::Adopt(adoption) => self.log.adopt(adoption)?,
             Cut::Restart { at } => self.log.restart(at)?,
         }
         self.enter(|entered| {
@@ -263,7 +278,7 @@ impl Entered<'_> {
     /// The log was cut, or begun anew.
     fn handle_cut(&mut self) {
         let (replica, now) = (&mut self.inner.replica, self.now);
-        self.partition.log.inspect(|core| replica.handle_cut(view_of(core), now));
+        self.partition.log.inspect(|core| replica.handle_cut(core.into(), now));
     }
 
     /// As a follower: has the log start flushed, and then told to the leader.

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use thalweg_record::Batches;
+use thalweg_record::{Batches, start_hole_at};
 use thalweg_replication_core::{
     AlterOutcome, Fitness, Handshake, OutOfSync, PushCursor, Report, ReportRefusal, Role, Verdict,
 };
@@ -14,7 +14,7 @@ use thalweg_rpc::Error;
 use thalweg_storage::{Chunk, ReadError, ReadSlice};
 use thalweg_types::{LeaderEpoch, Moment, NodeId, Offset, TopicIdPartition, TopicPartition};
 
-use super::settle::{Entered, view_of};
+use super::settle::Entered;
 use super::{Downstream, Inner, Partition};
 
 /// A follower that is pushed to.
@@ -43,7 +43,7 @@ pub(crate) enum NextPush {
         cursor: PushCursor,
         slice: ReadSlice,
     },
-    /// The follower's place in the log is gone: it must send a new handshake.
+    /// The follower's place in the log is gone, or was compacted: it must send a new handshake.
     Closed {
         session: u32,
     },
@@ -89,7 +89,7 @@ impl Partition {
             let replica = &mut entered.inner.replica;
             let answer = self
                 .log
-                .inspect(|core| replica.handle_handshake(node, handshake, view_of(core), now));
+                .inspect(|core| replica.handle_handshake(node, handshake, core.into(), now));
             if let Verdict::Accepted { session, .. } = answer.verdict {
                 let (epoch, stream) = (handshake.leader_epoch, Arc::clone(stream));
                 entered.inner.links.push(Link { node, epoch, session, stream, is_listed: false });
@@ -171,20 +171,13 @@ impl Partition {
         let Some(cursor) = replica.next_push(link.node).filter(|cursor| link.is_of(cursor)) else {
             return NextPush::Nothing;
         };
-        let slice = match self.log.read(cursor.from, cursor.log_end, bytes_max, true) {
-            Ok(slice) => slice,
-            Err(error) => {
-                // Out of range is what retention makes of a slow follower. Nothing else is expected: looking where to read does not read.
-                if !matches!(error, ReadError::OutOfRange { .. }) {
-                    tracing::error!(
-                        partition = %self.name, %error,
-                        "cannot locate batches to send to a follower"
-                    );
-                }
-                let Link { node, session, .. } = links.swap_remove(at);
-                replica.handle_follower_gone(node, session);
-                return NextPush::Closed { session };
-            }
+        // This does not touch the disk, so it fails only if retention has overtaken a slow follower.
+        let slice = self.log.read(cursor.from, cursor.log_end, bytes_max, true).ok();
+        let Some(slice) = slice.filter(|_| !cursor.is_outdated(&self.log.compaction().marks))
+        else {
+            let Link { node, session, .. } = links.swap_remove(at);
+            replica.handle_follower_gone(node, session);
+            return NextPush::Closed { session };
         };
         let mut batches = Vec::with_capacity(slice.chunks.len());
         for chunk in &slice.chunks {
@@ -235,16 +228,24 @@ impl Partition {
         Some((push, link.is_listed))
     }
 
-    /// What a follower needs cannot be read: if it is damaged, another replica should lead, which has it whole.
+    /// What a follower needs cannot be read. It asks again, and gets past damage once that is repaired.
     pub(crate) fn handle_read_failure(&self, stream: &Arc<impl Downstream>, error: &ReadError) {
-        tracing::error!(
-            partition = %self.name, %error,
-            "cannot read batches to send to a follower"
-        );
-        self.handle_stream_gone(stream);
-        if let ReadError::Corrupt { .. } = error {
-            self.enter(|entered| entered.inner.replica.handle_fitness(Fitness::Suspect));
+        // The log dir reports each damaged place once.
+        if !matches!(error, ReadError::Corrupt { .. }) {
+            tracing::error!(
+                partition = %self.name, %error,
+                "cannot read batches to send to a follower"
+            );
         }
+        self.handle_stream_gone(stream);
+    }
+
+    /// The offset from which followers still need the log's tombstones (K4). Only a leader knows of any.
+    pub(crate) fn erase_limit(&self) -> Offset {
+        let patience_ms = self.log.config().compaction.delete_retention_ms.unsigned_abs();
+        let inner = self.inner.lock();
+        let leader = inner.replica.as_leader();
+        leader.map_or(Offset(i64::MAX), |leader| leader.erase_limit(self.hub.now(), patience_ms))
     }
 
     /// A committed proposal may bring another durability than the log has been told of.
@@ -307,7 +308,11 @@ impl Link {
 }
 
 impl OwnedPush {
-    fn new(cursor: PushCursor, batches: Vec<Bytes>) -> Self {
+    fn new(cursor: PushCursor, mut batches: Vec<Bytes>) -> Self {
+        // The follower's log can end inside a hole, but never inside another batch.
+        if let Some(first) = batches.first_mut() {
+            start_hole_at(first, cursor.from);
+        }
         let bytes = batches.iter().map(Bytes::len).sum();
         Self { cursor, batches, bytes }
     }

@@ -5,8 +5,7 @@
 
 use parking_lot::MutexGuard;
 use thalweg_invariants::{ACK_DURABILITY, check};
-use thalweg_log_core::PartitionLog;
-use thalweg_replication_core::{AckFailure, Action, Halt, LogEnds, LogView};
+use thalweg_replication_core::{AckFailure, Action, Halt};
 use thalweg_types::{Moment, Offset};
 
 use super::following::Cut;
@@ -23,11 +22,6 @@ pub(super) struct Entered<'a> {
     pub(super) inner: MutexGuard<'a, Inner>,
     pub(super) now: Moment,
     pub(super) due: Due,
-}
-
-/// What the rules of replication look at.
-pub(super) fn view_of(core: &PartitionLog) -> LogView<'_> {
-    LogView { ends: LogEnds::from(core.offsets()), epochs: core.epochs() }
 }
 
 impl Partition {
@@ -56,7 +50,7 @@ impl Entered<'_> {
     /// The log was appended to or flushed, or its start has moved.
     pub(super) fn handle_local(&mut self) {
         let (replica, now) = (&mut self.inner.replica, self.now);
-        self.partition.log.inspect(|core| replica.handle_local(view_of(core), now));
+        self.partition.log.inspect(|core| replica.handle_local(core.into(), now));
     }
 
     /// Does what the replica wants, then answers who may be answered and arranges to be woken.
@@ -118,6 +112,7 @@ impl Entered<'_> {
                 self.list_for_leader();
             }
             Action::Truncate { to, unclean } => self.order_cut(Cut::Truncate { to, unclean }),
+            Action::Adopt(adoption) => self.order_cut(Cut::Adopt(adoption)),
             Action::Restart { at } => self.order_cut(Cut::Restart { at }),
         }
     }

@@ -30,6 +30,7 @@ use thalweg_rpc::Error;
 use thalweg_types::{BrokerEpoch, ErrorCode, NodeId, TopicIdPartition};
 use tonic::{Request, Response, Status, Streaming};
 
+use super::repairs;
 use super::wire::{self, Malformed};
 use crate::hosting::Hosted;
 use crate::partition::{Downstream, Hub};
@@ -105,6 +106,13 @@ impl Replication for ReplicationService {
         // Ends with the requests, or with the responses: their stream is dropped when the follower is gone.
         tokio::spawn(async move { serving.read(&reader, first, requests).await });
         Ok(Response::new(Box::pin(stream::responses(stream))))
+    }
+
+    async fn read_replica(
+        &self,
+        request: Request<proto::ReadReplicaRequest>,
+    ) -> Result<Response<proto::ReadReplicaResponse>, Status> {
+        Ok(Response::new(repairs::peers::serve(&self.0.hosted, request.into_inner()).await?))
     }
 }
 

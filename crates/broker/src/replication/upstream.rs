@@ -13,11 +13,13 @@ mod exchange;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_metadata_core::Endpoint;
+use thalweg_metadata_core::{Endpoint, Image};
 use thalweg_metadata_feed::Feed;
-use thalweg_rpc::Error;
+use thalweg_proto::internal::replication::v1::replication_client::ReplicationClient;
+use thalweg_rpc::{Error, MESSAGE_BYTES_MAX};
 use thalweg_types::{ErrorCode, NodeId};
 use tokio::task::JoinSet;
+use tonic::transport::Channel;
 
 use crate::admission::Admission;
 use crate::hosting::Hosted;
@@ -76,16 +78,14 @@ async fn follow_leader(following: Arc<Following>, upstream: Arc<Upstream>) {
     }
 }
 
-impl Following {
-    /// `host:port` of the listener where brokers call the leader.
-    fn address(&self, leader: NodeId) -> Result<String, Error> {
-        let unknown = |what: &str| {
-            let message = format!("node {leader} {what}");
-            Error::new(ErrorCode::BrokerNotAvailable, message)
-        };
-        let image = self.feed.image();
-        let node = image.node(leader).ok_or_else(|| unknown("is not registered"))?;
-        let endpoint = node.endpoint(Endpoint::INTERNAL);
-        Ok(endpoint.ok_or_else(|| unknown("has no internal listener"))?.address())
-    }
+/// A client for the internal listener of another broker.
+pub(super) fn client(image: &Image, node: NodeId) -> Result<ReplicationClient<Channel>, Error> {
+    let unavailable =
+        |what: &str| Error::new(ErrorCode::BrokerNotAvailable, format!("node {node} {what}"));
+    let registered = image.node(node).ok_or_else(|| unavailable("is not registered"))?;
+    let endpoint = registered.endpoint(Endpoint::INTERNAL);
+    let address = endpoint.ok_or_else(|| unavailable("has no internal listener"))?.address();
+    let channel = thalweg_rpc::channel(&address)
+        .map_err(|error| Error::new(ErrorCode::BrokerNotAvailable, error.to_string()))?;
+    Ok(ReplicationClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX))
 }

@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 use thalweg_log_core::EpochEnd;
+use thalweg_log_core::compaction::{Adoption, Marks};
 use thalweg_metadata_feed::codec;
 use thalweg_proto::internal::replication::v1 as proto;
 use thalweg_replication_core::{
@@ -56,6 +57,33 @@ fn fitness_from_proto(fitness: i32) -> Result<Fitness, Malformed> {
     }
 }
 
+pub(crate) fn marks_to_proto(marks: Marks) -> proto::Marks {
+    proto::Marks {
+        cleaned: Some(end_to_proto(marks.cleaned)),
+        erased_to: marks.erased_to.0,
+        rebased_in: marks.rebased_in.0,
+    }
+}
+
+pub(crate) fn marks_from_proto(marks: proto::Marks) -> Result<Marks, Malformed> {
+    Ok(Marks {
+        cleaned: end_from_proto(marks.cleaned.ok_or(Malformed("cleaned"))?)?,
+        erased_to: position(marks.erased_to, "erased_to")?,
+        rebased_in: LeaderEpoch(marks.rebased_in),
+    })
+}
+
+fn end_to_proto(end: EpochEnd) -> proto::EpochEnd {
+    proto::EpochEnd { epoch: end.epoch.0, end_offset: end.end_offset.0 }
+}
+
+fn end_from_proto(end: proto::EpochEnd) -> Result<EpochEnd, Malformed> {
+    Ok(EpochEnd {
+        epoch: LeaderEpoch(end.epoch),
+        end_offset: position(end.end_offset, "end_offset")?,
+    })
+}
+
 // ---- Follower to leader ----
 
 pub(crate) fn handshake_to_proto(id: TopicIdPartition, handshake: &Handshake) -> proto::Handshake {
@@ -68,6 +96,7 @@ pub(crate) fn handshake_to_proto(id: TopicIdPartition, handshake: &Handshake) ->
         last_epoch: handshake.last_epoch.0,
         flushed_end: handshake.flushed_end.0,
         fitness: fitness_to_proto(handshake.fitness),
+        marks: handshake.marks.map(marks_to_proto),
         attempt: handshake.attempt,
     }
 }
@@ -88,6 +117,7 @@ pub(crate) fn handshake_from_proto(
         last_epoch: LeaderEpoch(handshake.last_epoch),
         flushed_end: Offset(handshake.flushed_end),
         fitness: fitness_from_proto(handshake.fitness)?,
+        marks: handshake.marks.map(marks_from_proto).transpose()?,
         attempt: handshake.attempt,
     };
     Ok((id, handshake))
@@ -140,6 +170,10 @@ pub(crate) fn answer_to_proto(id: TopicIdPartition, answer: &Answer) -> proto::A
         Verdict::OutOfRange { log_start } => {
             Told::OutOfRange(proto::OutOfRange { log_start: log_start.0 })
         }
+        Verdict::Compacted(Adoption::Extend(cleaned)) => Told::Cleaned(end_to_proto(cleaned)),
+        Verdict::Compacted(Adoption::Restart { at, marks }) => {
+            Told::Recopy(proto::Recopy { log_start: at.0, marks: Some(marks_to_proto(marks)) })
+        }
         Verdict::Refused(refusal) => Told::Refused(i32::from(refusal.code().code())),
     };
     proto::Answer {
@@ -172,6 +206,11 @@ pub(crate) fn answer_from_proto(
         Told::OutOfRange(range) => {
             Verdict::OutOfRange { log_start: position(range.log_start, "log_start")? }
         }
+        Told::Cleaned(cleaned) => Verdict::Compacted(Adoption::Extend(end_from_proto(cleaned)?)),
+        Told::Recopy(recopy) => Verdict::Compacted(Adoption::Restart {
+            at: position(recopy.log_start, "log_start")?,
+            marks: marks_from_proto(recopy.marks.ok_or(Malformed("marks"))?)?,
+        }),
         Told::Refused(code) => {
             let code = i16::try_from(code).ok().and_then(ErrorCode::from_code);
             refused = Some(code.unwrap_or(ErrorCode::UnknownServerError));
@@ -213,6 +252,11 @@ mod tests {
 
     fn handshake() -> Handshake {
         Handshake {
+            marks: Some(Marks {
+                cleaned: EpochEnd { epoch: LeaderEpoch(2), end_offset: Offset(8) },
+                erased_to: Offset(6),
+                rebased_in: LeaderEpoch(1),
+            }),
             node: NodeId(2),
             broker_epoch: BrokerEpoch(9),
             dir_id: DirId(Uuid::from_bytes([8; 16])),

@@ -56,6 +56,7 @@ fn partition_of(rig: &Rig, topic: &str) -> proto::TopicIdPartition {
 
 fn handshake(rig: &Rig) -> proto::Handshake {
     proto::Handshake {
+        marks: None,
         partition: Some(partition_of(rig, "orders")),
         dir_id: Bytes::from_static(&[7; 16]),
         leader_epoch: rig.state("orders").leader_epoch.0,

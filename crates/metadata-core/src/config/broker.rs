@@ -23,6 +23,48 @@ pub struct BrokerConfig {
     pub follower_catch_up_rate: u64,
 }
 
+/// The configs of a broker's cleaner and scrubber.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct MaintenanceConfig {
+    /// `log.cleaner.threads`, or 0 without `log.cleaner.enable`.
+    pub cleaner_threads: usize,
+    /// `log.cleaner.backoff.ms`.
+    pub cleaner_backoff_ms: u64,
+    /// `log.cleaner.dedupe.buffer.size`.
+    pub cleaner_map_bytes: usize,
+    /// `log.cleaner.io.buffer.load.factor`.
+    pub cleaner_load_factor: f64,
+    /// `log.cleaner.io.buffer.size`.
+    pub cleaner_io_bytes: usize,
+    /// `log.cleaner.io.max.bytes.per.second`.
+    pub cleaner_bytes_per_second: u64,
+    /// `thalweg.scrub.interval.ms`.
+    pub scrub_interval_ms: i64,
+    /// `thalweg.scrub.bytes.per.second`.
+    pub scrub_bytes_per_second: u64,
+}
+
+impl MaintenanceConfig {
+    pub fn resolve(image: &Image, broker: NodeId, settings: &StaticConfigs) -> Self {
+        let values = Values(Resolver { image, topic: None, broker: Some(broker), settings });
+        let count = |name| values.number(name).unsigned_abs();
+        let size = |name| usize::try_from(count(name)).unwrap_or(usize::MAX);
+        let fraction = |name| values.text(name).parse::<f64>().unwrap_or(0.0);
+        let is_enabled = values.text("log.cleaner.enable") == "true";
+        let rate = fraction("log.cleaner.io.max.bytes.per.second");
+        Self {
+            cleaner_threads: if is_enabled { size("log.cleaner.threads") } else { 0 },
+            cleaner_backoff_ms: count("log.cleaner.backoff.ms"),
+            cleaner_map_bytes: size("log.cleaner.dedupe.buffer.size"),
+            cleaner_load_factor: fraction("log.cleaner.io.buffer.load.factor"),
+            cleaner_io_bytes: size("log.cleaner.io.buffer.size"),
+            cleaner_bytes_per_second: if rate > 0.0 { rate as u64 } else { u64::MAX },
+            scrub_interval_ms: values.number("thalweg.scrub.interval.ms"),
+            scrub_bytes_per_second: count("thalweg.scrub.bytes.per.second"),
+        }
+    }
+}
+
 impl BrokerConfig {
     pub fn resolve(image: &Image, broker: NodeId, settings: &StaticConfigs) -> Self {
         let resolver = Resolver { image, topic: None, broker: Some(broker), settings };

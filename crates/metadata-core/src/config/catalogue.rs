@@ -27,7 +27,6 @@ const UNCLEAN_BY_COMMAND: &str =
 // Documentation of configs that are accepted because tools set them and ignoring them does no harm.
 const ASSIGNED_AT_ONCE: &str = "No effect: assignments are computed immediately.";
 const KAFKA_TUNING: &str = "No effect: it tunes a thread pool or buffer of Apache Kafka.";
-const WITHOUT_CLEANER: &str = "No effect: logs are not compacted.";
 const WITHOUT_LOGIN: &str = "No effect: brokers do not authenticate.";
 const WITHOUT_TIERS: &str = "No effect: tiered storage is not supported.";
 
@@ -211,22 +210,31 @@ pub(super) const BROKER: &[Definition] = configs! {
         "Security protocol of each listener.";
     "listeners" List None, Allowed::Any, [], ReadOnly,
         "The address that this node's Kafka listener binds.";
-    "log.cleaner.backoff.ms" Long Some("15000"), Allowed::Range(0, LONG_MAX), [], Dynamic, WITHOUT_CLEANER;
-    "log.cleaner.dedupe.buffer.size" Long Some("134217728"), Allowed::Range(0, LONG_MAX), [], Dynamic, WITHOUT_CLEANER;
+    "log.cleaner.backoff.ms" Long Some("15000"), Allowed::Range(0, LONG_MAX), [], Dynamic,
+        "How long the cleaner pauses when no log is due, in milliseconds.";
+    "log.cleaner.dedupe.buffer.size" Long Some("134217728"), Allowed::Range(0, LONG_MAX), [], Dynamic,
+        "Most memory for the offset maps of all cleaner threads, in bytes; a key takes 24. Capped \
+         at the setting broker.tail_bytes_max.";
     "log.cleaner.delete.retention.ms" Long Some("86400000"), Allowed::Range(0, LONG_MAX), [], Dynamic,
         "Default of the topic config delete.retention.ms.";
-    "log.cleaner.enable" Boolean Some("false"), Allowed::Any, [], ReadOnly,
+    "log.cleaner.enable" Boolean Some("true"), Allowed::Any, [], ReadOnly,
         "Whether topics with cleanup.policy=compact are compacted.";
-    "log.cleaner.io.buffer.load.factor" Double Some("0.9"), Allowed::Fraction(0.0, 1.0), [], Dynamic, WITHOUT_CLEANER;
-    "log.cleaner.io.buffer.size" Int Some("524288"), Allowed::Range(0, INT_MAX), [], Dynamic, WITHOUT_CLEANER;
-    "log.cleaner.io.max.bytes.per.second" Double Some("1.7976931348623157E308"), Allowed::Any, [], Dynamic, WITHOUT_CLEANER;
+    "log.cleaner.io.buffer.load.factor" Double Some("0.9"), Allowed::Fraction(0.0, 1.0), [], Dynamic,
+        "How full an offset map may get; counts as at least 0.1 and at most 0.95.";
+    "log.cleaner.io.buffer.size" Int Some("524288"), Allowed::Range(0, INT_MAX), [], Dynamic,
+        "Size of the cleaner's reads and writes, in bytes; counts as 4 KiB to 16 MiB.";
+    "log.cleaner.io.max.bytes.per.second" Double Some("1.7976931348623157E308"), Allowed::Any, [], Dynamic,
+        "Limit of the cleaner's reads and writes together, in bytes per second; 0 or less sets \
+         no limit.";
     "log.cleaner.max.compaction.lag.ms" Long Some(LONG_MAX_TEXT), Allowed::Range(1, LONG_MAX), [], Dynamic,
         "Default of the topic config max.compaction.lag.ms.";
     "log.cleaner.min.cleanable.ratio" Double Some("0.5"), Allowed::Fraction(0.0, 1.0), [], Dynamic,
         "Default of the topic config min.cleanable.dirty.ratio.";
     "log.cleaner.min.compaction.lag.ms" Long Some("0"), Allowed::Range(0, LONG_MAX), [], Dynamic,
         "Default of the topic config min.compaction.lag.ms.";
-    "log.cleaner.threads" Int Some("1"), Allowed::Range(0, INT_MAX), [], Dynamic, WITHOUT_CLEANER;
+    "log.cleaner.threads" Int Some("1"), Allowed::Range(0, INT_MAX), [], Dynamic,
+        "Threads that compact topics, at most 16. Internal topics have one more. 0 stops all \
+         compaction.";
     "log.cleanup.policy" List Some("delete"), Allowed::Among(POLICIES), [], Dynamic,
         "Default of the topic config cleanup.policy.";
     "log.dirs" String None, Allowed::Any, [], ReadOnly,
@@ -329,6 +337,10 @@ pub(super) const BROKER: &[Definition] = configs! {
         "Maximum size of a request, in bytes.";
     "thalweg.durability" String Some("fsync"), Allowed::OneOf(DURABILITIES), [], AllBrokers,
         "Default of the topic config of the same name.";
+    "thalweg.scrub.bytes.per.second" Long Some("8388608"), Allowed::Range(0, LONG_MAX), [], Dynamic,
+        "Rate at which the scrubber reads all segments, in bytes per second; 0 switches that off.";
+    "thalweg.scrub.interval.ms" Long Some("604800000"), Allowed::Range(1, LONG_MAX), [], Dynamic,
+        "Time between the starts of two passes of the scrubber, in milliseconds.";
     "transaction.max.timeout.ms" Int Some("900000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "Maximum transaction timeout that a producer may request, in milliseconds.";
     "unclean.leader.election.enable" Boolean Some("false"), Allowed::Only("false", UNCLEAN_BY_COMMAND), [], Dynamic,

@@ -95,6 +95,8 @@ impl State {
                 self.cut(at, index(to), now);
                 return if keeps_committed { Ok(()) } else { Err("I12") };
             }
+            // No log of the model is compacted.
+            Action::Adopt(_) => return Err("K4"),
             Action::Restart { at: start } => {
                 let may_cut = self.oracle.unclean.is_some();
                 let keeps_committed = may_cut || self.brokers[at].log.high_watermark == 0;

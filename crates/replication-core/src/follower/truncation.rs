@@ -52,6 +52,12 @@ impl Follower {
             self.halt(Some(end), to, actions);
             return;
         }
+        if !log.marks.allow_truncation(to) {
+            // K7: records below the cut may have been removed in favour of records that it would take.
+            self.state = State::Cutting;
+            actions.push_back(Action::Restart { at: leader_log_start });
+            return;
+        }
         let unclean = to < self.ends.high_watermark;
         check!(TRUNCATION, to >= log_start, "cut at {to}, the log starts at {log_start}");
         self.state = State::Cutting;

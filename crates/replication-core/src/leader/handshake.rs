@@ -5,6 +5,7 @@
 use std::collections::VecDeque;
 
 use thalweg_invariants::{Mutant, mutant};
+use thalweg_log_core::compaction::Marks;
 use thalweg_types::{BrokerEpoch, ErrorCode, LeaderEpoch, Moment, NodeId, Offset};
 
 use super::Leader;
@@ -80,10 +81,10 @@ impl Leader {
         if let Err(refusal) = self.check_caller(from, handshake) {
             return Verdict::Refused(refusal);
         }
-        if let Some(verdict) = divergence(handshake, log) {
+        if let Some(verdict) = divergence(handshake, log).or_else(|| compaction(handshake, log)) {
             return verdict;
         }
-        let verdict = self.accept(handshake, now);
+        let verdict = self.accept(handshake, log.marks, now);
         self.advance(now, actions);
         self.propose_changes(now, actions);
         verdict
@@ -110,12 +111,13 @@ impl Leader {
     }
 
     /// R1.4: the follower's log is a prefix of ours.
-    fn accept(&mut self, handshake: &Handshake, now: Moment) -> Verdict {
+    fn accept(&mut self, handshake: &Handshake, marks: Marks, now: Moment) -> Verdict {
         self.sessions += 1;
         let (session, leader_end) = (self.sessions, self.ends.log_end);
         let durable_end = self.durable.end(handshake.flushed_end, handshake.log_end);
         let stream = Stream {
             session,
+            marks,
             pushed_to: handshake.log_end,
             told_high_watermark: self.ends.high_watermark,
             told_log_start: self.ends.log_start,
@@ -219,4 +221,11 @@ fn divergence(handshake: &Handshake, log: LogView<'_>) -> Option<Verdict> {
     }
     let end = log.epochs.divergence(last_epoch, position, log_end)?;
     Some(Verdict::Diverging { end, log_start })
+}
+
+/// K4 and K7: why a follower with the same history cannot continue its log yet, if it cannot.
+fn compaction(handshake: &Handshake, log: LogView<'_>) -> Option<Verdict> {
+    let offsets = log.ends.log_start..log.ends.log_end;
+    let adoption = log.marks.adoption(log.epochs, offsets, &handshake.marks?, handshake.log_end);
+    adoption.map(Verdict::Compacted)
 }

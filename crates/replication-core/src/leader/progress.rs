@@ -1,5 +1,6 @@
 //! What the leader knows of one follower.
 
+use thalweg_log_core::compaction::Marks;
 use thalweg_types::{BrokerEpoch, DirId, Moment, NodeId, Offset};
 
 use crate::message::Fitness;
@@ -41,6 +42,8 @@ pub(super) struct Heard {
 #[derive(Debug, Clone, Copy, Hash)]
 pub(super) struct Stream {
     pub(super) session: u32,
+    /// The leader's at the handshake.
+    pub(super) marks: Marks,
     pub(super) pushed_to: Offset,
     pub(super) told_high_watermark: Offset,
     pub(super) told_log_start: Offset,

@@ -102,6 +102,7 @@ impl Broker {
             Action::Truncate { to, unclean } => {
                 self.order_cut(env, id, part, Cut::Truncate { to, unclean });
             }
+            Action::Adopt(adoption) => unreachable!("{adoption:?}, but no log is compacted"),
             Action::Restart { at } => self.order_cut(env, id, part, Cut::Restart { at }),
             Action::FollowHighWatermark(to) => {
                 part.log.core.follow_high_watermark(to);

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use thalweg_proto::internal::replication::v1 as proto;
 use thalweg_replication_core::{Answer, PushCursor};
 use thalweg_rpc::Error;
-use thalweg_storage::{Chunk, ReadError, ReadSlice};
+use thalweg_storage::{ReadError, ReadSlice};
 use thalweg_types::{BrokerEpoch, NodeId, TopicIdPartition};
 use tokio::sync::Notify;
 use tonic::Status;
@@ -335,7 +335,7 @@ impl FollowerStream {
             let stream = Arc::clone(self);
             spawn_blocking(move || {
                 let Read { partition, cursor, slice } = read;
-                let batches = load(slice);
+                let batches = slice.load();
                 let mut state = stream.state.lock();
                 state.reads -= 1;
                 state.loaded.push_back(Loaded { partition, cursor, batches });
@@ -373,14 +373,6 @@ impl Downstream for FollowerStream {
     fn is_closed(&self) -> bool {
         self.state.lock().end.is_some()
     }
-}
-
-fn load(slice: ReadSlice) -> Result<Vec<Bytes>, ReadError> {
-    let read = |chunk| match chunk {
-        Chunk::Tail(bytes) => Ok(bytes),
-        Chunk::File(range) => range.read().map(|slice| slice.bytes),
-    };
-    slice.chunks.into_iter().map(read).collect()
 }
 
 impl Response {

@@ -8,8 +8,7 @@ use bytes::Bytes;
 use futures_util::Stream;
 use thalweg_metadata_feed::codec;
 use thalweg_proto::internal::replication::v1 as proto;
-use thalweg_proto::internal::replication::v1::replication_client::ReplicationClient;
-use thalweg_rpc::{Error, MESSAGE_BYTES_MAX};
+use thalweg_rpc::Error;
 use thalweg_storage::AppendError;
 use thalweg_types::{ClusterId, ErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 use tokio::sync::Notify;
@@ -74,11 +73,7 @@ impl Following {
     }
 
     async fn try_exchange(&self, upstream: &Arc<Upstream>) -> Result<(), Error> {
-        let address = self.address(upstream.leader)?;
-        let channel = thalweg_rpc::channel(&address)
-            .map_err(|error| Error::new(ErrorCode::BrokerNotAvailable, error.to_string()))?;
-        let mut client =
-            ReplicationClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let mut client = super::client(&self.feed.image(), upstream.leader)?;
         let progress = Arc::new(Progress::default());
         let receiving = Receiving(Arc::clone(&progress));
         let sending = Sending {

@@ -39,7 +39,7 @@ impl Log {
             flushed_end: offset(self.flushed),
             log_end: offset(self.end()),
         };
-        LogView { ends, epochs: &self.epochs }
+        LogView::new(ends, &self.epochs)
     }
 
     pub(crate) fn get(&self, at: usize) -> Option<&Entry> {

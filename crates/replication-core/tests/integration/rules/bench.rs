@@ -95,7 +95,7 @@ impl Bench {
     pub(crate) fn metadata(&mut self) -> Vec<Action> {
         let metadata =
             Metadata { applied: LogIndex(100), partition: &self.partition, peers: &self.peers };
-        let log = LogView { ends: self.ends, epochs: &self.epochs };
+        let log = LogView::new(self.ends, &self.epochs);
         self.replica.handle_metadata(&metadata, log, self.now);
         self.actions()
     }
@@ -127,7 +127,7 @@ impl Bench {
     }
 
     fn log(&self) -> LogView<'_> {
-        LogView { ends: self.ends, epochs: &self.epochs }
+        LogView::new(self.ends, &self.epochs)
     }
 
     // ---- As the leader ----
@@ -148,7 +148,7 @@ impl Bench {
     }
 
     pub(crate) fn local(&mut self) -> Vec<Action> {
-        let log = LogView { ends: self.ends, epochs: &self.epochs };
+        let log = LogView::new(self.ends, &self.epochs);
         self.replica.handle_local(log, self.now);
         self.actions()
     }
@@ -157,6 +157,7 @@ impl Bench {
     pub(crate) fn handshake(&self, node: i32, end: i64) -> Handshake {
         let last = Offset(end - 1);
         Handshake {
+            marks: Some(Default::default()),
             node: NodeId(node),
             broker_epoch: session(node),
             dir_id: dir(node),
@@ -171,7 +172,7 @@ impl Bench {
     }
 
     pub(crate) fn ask(&mut self, handshake: &Handshake) -> Verdict {
-        let log = LogView { ends: self.ends, epochs: &self.epochs };
+        let log = LogView::new(self.ends, &self.epochs);
         let Answer { verdict, .. } =
             self.replica.handle_handshake(handshake.node, handshake, log, self.now);
         verdict
@@ -220,7 +221,7 @@ impl Bench {
     pub(crate) fn answer(&mut self, handshake: &Handshake, verdict: Verdict) -> Vec<Action> {
         let Handshake { leader_epoch, attempt, .. } = *handshake;
         let answer = Answer { leader_epoch, attempt, verdict };
-        let log = LogView { ends: self.ends, epochs: &self.epochs };
+        let log = LogView::new(self.ends, &self.epochs);
         self.replica.handle_answer(&answer, log, self.now);
         self.actions()
     }
@@ -232,7 +233,7 @@ impl Bench {
         self.ends.log_end = to;
         self.ends.flushed_end = to;
         self.ends.high_watermark = self.ends.high_watermark.min(to);
-        let log = LogView { ends: self.ends, epochs: &self.epochs };
+        let log = LogView::new(self.ends, &self.epochs);
         self.replica.handle_cut(log, self.now);
         self.actions()
     }

@@ -23,7 +23,7 @@ fn a_handshake_is_refused_for_its_first_flaw() {
     assert!(matches!(refusal(bench.ask(&behind)), HandshakeRefusal::InvalidPosition { .. }));
     let stale = Handshake { broker_epoch: BrokerEpoch(3), ..behind };
     assert_eq!(refusal(bench.ask(&stale)).code(), ErrorCode::StaleBrokerEpoch);
-    let log = thalweg_replication_core::LogView { ends: bench.ends, epochs: &bench.epochs };
+    let log = thalweg_replication_core::LogView::new(bench.ends, &bench.epochs);
     let foreign = bench.replica.handle_handshake(NodeId(3), &stale, log, bench.now).verdict;
     assert!(matches!(refusal(foreign), HandshakeRefusal::ForeignIdentity { .. }));
     let stranger = Handshake { node: NodeId(9), ..stale };

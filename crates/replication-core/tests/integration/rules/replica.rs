@@ -15,7 +15,7 @@ fn nothing_is_done_on_metadata_without_the_own_registration() {
     let before = u64::try_from(session(1).0 - 1).unwrap();
     let metadata =
         Metadata { applied: LogIndex(before), partition: &bench.partition, peers: &bench.peers };
-    let log = LogView { ends: bench.ends, epochs: &bench.epochs };
+    let log = LogView::new(bench.ends, &bench.epochs);
     bench.replica.handle_metadata(&metadata, log, bench.now);
     assert!(bench.replica.poll_action().is_none());
     let told = bench.metadata();

@@ -48,6 +48,7 @@ fn stream(bench: &Bench) -> Arc<FollowerStream> {
 
 fn handshake(attempt: u32) -> Handshake {
     Handshake {
+        marks: None,
         node: FOLLOWER,
         broker_epoch: BrokerEpoch(1),
         dir_id: DirId(Uuid::from_bytes([2; 16])),

@@ -66,6 +66,7 @@ impl World {
                 broker.log.cut(to);
                 self.cut_is_done(at);
             }
+            Action::Adopt(adoption) => panic!("{adoption:?}, but no log is compacted"),
             Action::Restart { at: start } => {
                 broker.log.begin_anew(index(start));
                 self.cut_is_done(at);

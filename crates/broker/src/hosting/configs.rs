@@ -1,0 +1,103 @@
+//! Configs of the metadata, as partitions, logs and the log dir take them.
+
+use std::time::Duration;
+
+use thalweg_log_core::compaction::MapLimits;
+use thalweg_log_core::{CleanupPolicy, CompactionConfig, LogConfig};
+use thalweg_metadata_core::config::MaintenanceConfig;
+use thalweg_metadata_core::{
+    COMPACTION_LEVEL, Image, NodeRole, THALWEG_VERSION, Topic, TopicConfig,
+};
+use thalweg_storage::{CleanerConfig, CleanerScope, ScrubConfig};
+
+use crate::partition::{AppendRules, Compression};
+
+/// A coordinator that is loading must meet every tombstone, whatever is configured (K4).
+const INTERNAL_DELETE_RETENTION_MS_MIN: i64 = 3_600_000;
+
+/// A coordinator replays this much in some 20 ms. Smaller segments would cost more in syncs than they save.
+const INTERNAL_ROLL_BYTES: u64 = 1 << 20;
+
+pub(super) fn append_rules(config: &TopicConfig) -> AppendRules {
+    AppendRules {
+        batch_bytes_max: usize::try_from(config.max_message_bytes).unwrap_or(usize::MAX),
+        keys_required: config.cleanup_compact,
+        compression: config
+            .compression_type
+            .map(|codec| Compression { codec, level: config.compression_level }),
+    }
+}
+
+/// The configs that the rules of a log read. Durability binds as the partition's registration says, not as configured.
+pub(super) fn log_config(
+    topic: &Topic,
+    config: &TopicConfig,
+    state: &thalweg_metadata_core::Partition,
+) -> LogConfig {
+    LogConfig {
+        segment_bytes: config.segment_bytes,
+        segment_ms: config.segment_ms,
+        segment_jitter_ms: config.segment_jitter_ms,
+        index_interval_bytes: config.index_interval_bytes,
+        segment_index_bytes: config.segment_index_bytes,
+        retention_ms: config.retention_ms,
+        retention_bytes: config.retention_bytes,
+        max_message_bytes: config.max_message_bytes,
+        timestamp_type: config.timestamp_type,
+        timestamp_before_max_ms: config.timestamp_before_max_ms,
+        timestamp_after_max_ms: config.timestamp_after_max_ms,
+        compression_type: config.compression_type,
+        durability: state.durability,
+        cleanup_policy: CleanupPolicy {
+            delete: config.cleanup_delete,
+            compact: config.cleanup_compact,
+        },
+        compaction: compaction_config(config, topic.name.is_internal()),
+        min_in_sync_replicas: state.min_isr,
+        producer_id_expiration_ms: config.producer_id_expiration_ms,
+    }
+}
+
+fn compaction_config(config: &TopicConfig, is_internal: bool) -> CompactionConfig {
+    let retention_ms_min = if is_internal { INTERNAL_DELETE_RETENTION_MS_MIN } else { 0 };
+    CompactionConfig {
+        delete_retention_ms: config.delete_retention_ms.max(retention_ms_min),
+        lag_ms_min: config.min_compaction_lag_ms,
+        lag_ms_max: config.max_compaction_lag_ms,
+        dirty_ppm_min: (config.min_cleanable_dirty_ratio * 1e6).round() as u32,
+        early_roll_bytes: is_internal.then_some(INTERNAL_ROLL_BYTES),
+    }
+}
+
+pub(super) fn cleaner_config(image: &Image, config: &MaintenanceConfig) -> CleanerConfig {
+    let load_percent = (config.cleaner_load_factor * 100.0).round() as usize;
+    CleanerConfig {
+        scope: cleaner_scope(image),
+        threads: config.cleaner_threads,
+        backoff: Duration::from_millis(config.cleaner_backoff_ms),
+        map: MapLimits { bytes_max: config.cleaner_map_bytes, load_percent },
+        piece_bytes: config.cleaner_io_bytes,
+        bytes_per_second: config.cleaner_bytes_per_second,
+    }
+}
+
+/// Internal topics do not wait for the feature level: they may have grown for years, and release 0.1.0 can still load them afterwards.
+fn cleaner_scope(image: &Image) -> CleanerScope {
+    let mut brokers = image.nodes().filter(|node| node.role == NodeRole::Broker);
+    if image.feature_level(THALWEG_VERSION) >= COMPACTION_LEVEL {
+        CleanerScope::Everything
+    } else if brokers
+        .all(|broker| broker.features.levels(THALWEG_VERSION).contains(&COMPACTION_LEVEL))
+    {
+        CleanerScope::InternalTopics
+    } else {
+        CleanerScope::Nothing
+    }
+}
+
+pub(super) fn scrub_config(config: &MaintenanceConfig) -> ScrubConfig {
+    ScrubConfig {
+        interval_ms: config.scrub_interval_ms,
+        bytes_per_second: config.scrub_bytes_per_second,
+    }
+}

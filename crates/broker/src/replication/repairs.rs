@@ -1,0 +1,271 @@
+//! D3: what becomes of a replica in which the scrubber has found damage.
+//!
+//! 1. Each damaged range is fetched from another replica, in-sync ones first, and the segment is rewritten.
+//! 2. If an undamaged in-sync replica has the range but cannot supply it, this replica becomes suspect and is copied again as a whole.
+//!    That happens if the two have erased different tombstones, or if the other runs release 0.1.0.
+//! 3. Otherwise this replica is the best there is. It serves what is whole and keeps trying, until an operator accepts the loss.
+
+pub(super) mod peers;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use thalweg_metadata_core::{COMPACTION_LEVEL, Image, THALWEG_VERSION};
+use thalweg_metadata_feed::Feed;
+use thalweg_rpc::Error;
+use thalweg_storage::{DamagedRange, LogDir, Repair, RewriteError};
+use thalweg_types::{ErrorCode, NodeId, Offset, TopicIdPartition};
+use tokio::time::Instant;
+
+use crate::blocking::blocking;
+use crate::hosting::Hosted;
+use crate::metrics::Metrics;
+use crate::partition::Partition;
+
+const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The wait doubles after each failed attempt, which may have copied most of a segment.
+const RETRY_WAIT_MAX: Duration = Duration::from_secs(300);
+
+/// Repairs the replicas of one broker, one segment at a time.
+#[derive(Debug)]
+pub(crate) struct Repairs {
+    node_id: NodeId,
+    hosted: Arc<Hosted>,
+    feed: Feed,
+    log_dir: Arc<LogDir>,
+    metrics: Metrics,
+    cases: Mutex<BTreeMap<TopicIdPartition, Case>>,
+}
+
+/// One damaged replica.
+#[derive(Debug, Clone, Default)]
+struct Case {
+    /// Why the last attempt failed, and when the next one is due.
+    failure: Option<(String, Instant)>,
+    wait: Duration,
+    /// An operator has accepted the loss of these offsets.
+    expendable: Vec<Range<Offset>>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum RepairError {
+    #[error(transparent)]
+    Storage(#[from] RewriteError),
+    #[error("no other replica can supply offset {offset}{reasons}")]
+    Unavailable { offset: Offset, reasons: String },
+    #[error("broker {node} has a whole replica, but cannot supply a part of it: {reason}")]
+    NeedsCopy { node: NodeId, reason: String },
+}
+
+/// A [`Repair`], whose steps run on threads that may wait for the disk.
+struct Steps(Arc<Mutex<Option<Repair>>>);
+
+impl Repairs {
+    pub(crate) fn new(
+        node_id: NodeId,
+        hosted: Arc<Hosted>,
+        feed: Feed,
+        log_dir: Arc<LogDir>,
+        metrics: Metrics,
+    ) -> Self {
+        Self { node_id, hosted, feed, log_dir, metrics, cases: Mutex::default() }
+    }
+
+    /// Why the last attempt to repair this replica failed. `None` before the first attempt, and after [`Self::retry`].
+    pub(crate) fn failure(&self, id: TopicIdPartition) -> Option<String> {
+        Some(self.cases.lock().get(&id)?.failure.clone()?.0)
+    }
+
+    /// Makes the next attempt now.
+    pub(crate) fn retry(&self, id: TopicIdPartition) {
+        if let Some(case) = self.cases.lock().get_mut(&id) {
+            (case.failure, case.wait) = (None, Duration::ZERO);
+        }
+    }
+
+    /// Lets the next attempt drop the records that are known to be damaged now, if no replica supplies them.
+    pub(crate) fn accept_loss(&self, partition: &Partition) -> Result<(), Error> {
+        if self.feed.image().feature_level(THALWEG_VERSION) < COMPACTION_LEVEL {
+            let message = format!(
+                "dropping damaged records needs {THALWEG_VERSION}={COMPACTION_LEVEL}; run `thalweg \
+                 cluster features --latest`"
+            );
+            return Err(Error::new(ErrorCode::UnsupportedVersion, message).not_applied());
+        }
+        let expendable =
+            partition.log().damaged_ranges().into_iter().map(|it| it.offsets).collect();
+        self.cases.lock().insert(partition.id(), Case { expendable, ..Case::default() });
+        Ok(())
+    }
+
+    pub(crate) async fn run(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(LOOK_INTERVAL).await;
+            let mut damaged =
+                if self.log_dir.damages().is_empty() { Vec::new() } else { self.hosted.all() };
+            damaged.retain(|it| !it.log().damaged_ranges().is_empty() && !it.is_damaged());
+            damaged.sort_by_key(|partition| partition.id());
+            self.cases.lock().retain(|id, _| damaged.iter().any(|partition| partition.id() == *id));
+            for partition in damaged {
+                let case = self.cases.lock().entry(partition.id()).or_default().clone();
+                if case.failure.as_ref().is_none_or(|(_, retry_at)| *retry_at <= Instant::now()) {
+                    self.attempt(&partition, &case).await;
+                }
+            }
+        }
+    }
+
+    async fn attempt(&self, partition: &Partition, case: &Case) {
+        let (name, ranges) = (partition.name(), partition.log().damaged_ranges());
+        let mut failure = None;
+        for ranges in
+            ranges.chunk_by(|one, other| one.segment_base_offset == other.segment_base_offset)
+        {
+            match self.repair_segment(partition, ranges, case).await {
+                Ok(()) | Err(RepairError::Storage(RewriteError::Interrupted)) => {}
+                Err(error @ RepairError::NeedsCopy { .. }) => {
+                    tracing::warn!(partition = %name, %error, "damaged replica will be copied again as a whole");
+                    return partition.handle_damage();
+                }
+                Err(error) => failure = Some(error.to_string()),
+            }
+        }
+        let Some(error) = failure else { return };
+        if case.failure.as_ref().is_none_or(|(before, _)| *before != error) {
+            tracing::error!(partition = %name, %error, "cannot repair damaged records; will retry");
+        }
+        let mut cases = self.cases.lock();
+        // An operator may have accepted the loss meanwhile.
+        if let Some(case) =
+            cases.get_mut(&partition.id()).filter(|now| now.expendable == case.expendable)
+        {
+            case.wait = (case.wait * 2).clamp(LOOK_INTERVAL, RETRY_WAIT_MAX);
+            case.failure = Some((error, Instant::now() + case.wait));
+        }
+    }
+
+    async fn repair_segment(
+        &self,
+        partition: &Partition,
+        ranges: &[DamagedRange],
+        case: &Case,
+    ) -> Result<(), RepairError> {
+        let (id, name, log) = (partition.id(), partition.name(), Arc::clone(partition.log()));
+        // Do not copy the segment only to find that nobody has the records.
+        for DamagedRange { offsets, .. } in ranges {
+            let start = offsets.start.max(log.offsets().log_start());
+            if start < offsets.end && !case.may_drop(offsets) {
+                self.obtain(id, start, None).await?;
+            }
+        }
+        let (log_dir, segment) = (Arc::clone(&self.log_dir), ranges[0].segment_base_offset);
+        let repair = blocking(move || log_dir.begin_repair(&log, segment)).await?;
+        let steps = Steps(Arc::new(Mutex::new(Some(repair))));
+        let filled = self.fill(id, &steps, case).await;
+        steps.end(filled.is_ok()).await?;
+        let dropped = filled?;
+        for DamagedRange { offsets, .. } in ranges {
+            if !dropped.iter().any(|it| offsets.contains(&it.start)) {
+                self.metrics.repaired_ranges.inc();
+                tracing::warn!(partition = %name, start = %offsets.start, end = %offsets.end, "damaged records repaired");
+            }
+        }
+        for Range { start, end } in dropped {
+            tracing::error!(partition = %name, %start, %end, "damaged records dropped at an operator's request");
+        }
+        Ok(())
+    }
+
+    /// Fills every damaged range of the segment. Returns the offsets that were dropped instead.
+    async fn fill(
+        &self,
+        id: TopicIdPartition,
+        steps: &Steps,
+        case: &Case,
+    ) -> Result<Vec<Range<Offset>>, RepairError> {
+        let mut dropped = Vec::new();
+        while let Some(missing) = steps.run(Repair::next_missing).await? {
+            match self.obtain(id, missing.start, Some(steps)).await {
+                Err(RepairError::Unavailable { .. }) if case.may_drop(&missing) => {
+                    steps.run(Repair::give_up).await?;
+                    dropped.push(missing);
+                }
+                obtained => obtained?,
+            }
+        }
+        Ok(dropped)
+    }
+
+    /// Asks the other replicas for the batches at `offset` until `steps` takes them, or without `steps` until one has them.
+    async fn obtain(
+        &self,
+        id: TopicIdPartition,
+        offset: Offset,
+        steps: Option<&Steps>,
+    ) -> Result<(), RepairError> {
+        let image = self.feed.image();
+        let (mut reasons, mut needs_copy) = (String::new(), None);
+        for node in self.other_replicas(&image, id) {
+            let (reason, is_whole) = match (peers::fetch(&image, node, id, offset).await, steps) {
+                (Ok(_), None) => return Ok(()),
+                (Ok(peers::Offer { batches, state, is_damaged }), Some(steps)) => {
+                    match steps.run(move |repair| repair.supply(&batches, &state)).await {
+                        Err(RewriteError::Unusable { reason, .. }) => (reason, !is_damaged),
+                        supplied => return Ok(supplied?),
+                    }
+                }
+                (Err(error), _) => {
+                    (error.message.to_string(), error.code == ErrorCode::UnsupportedVersion)
+                }
+            };
+            reasons.push_str(&format!("; broker {node}: {reason}"));
+            // A replica that is catching up may be able to use the batches later.
+            if is_whole
+                && [node, self.node_id].iter().all(|it| is_in_sync(&self.feed.image(), id, *it))
+            {
+                needs_copy = Some(RepairError::NeedsCopy { node, reason });
+            }
+        }
+        Err(needs_copy.unwrap_or(RepairError::Unavailable { offset, reasons }))
+    }
+
+    /// In-sync ones first. The others will do too, because batches are checked against this log's leader epochs.
+    fn other_replicas(&self, image: &Image, id: TopicIdPartition) -> Vec<NodeId> {
+        let mut nodes = image.partition_by_id(id).map_or_else(Vec::new, |it| it.replicas.clone());
+        nodes.retain(|node| *node != self.node_id);
+        nodes.sort_by_key(|node| !is_in_sync(image, id, *node));
+        nodes
+    }
+}
+
+impl Case {
+    fn may_drop(&self, offsets: &Range<Offset>) -> bool {
+        self.expendable.iter().any(|it| it.start <= offsets.start && offsets.end <= it.end)
+    }
+}
+
+impl Steps {
+    async fn run<T: Send + 'static>(
+        &self,
+        step: impl FnOnce(&mut Repair) -> T + Send + 'static,
+    ) -> T {
+        let repair = Arc::clone(&self.0);
+        blocking(move || step(repair.lock().as_mut().expect("only `end` takes it"))).await
+    }
+
+    /// Swaps the segment in if it is complete, and discards it otherwise.
+    async fn end(self, is_complete: bool) -> Result<(), RewriteError> {
+        blocking(move || {
+            self.0.lock().take().filter(|_| is_complete).map_or(Ok(()), Repair::finish)
+        })
+        .await
+    }
+}
+
+fn is_in_sync(image: &Image, id: TopicIdPartition, node: NodeId) -> bool {
+    image.partition_by_id(id).is_some_and(|partition| partition.isr.contains(&node))
+}
