@@ -122,6 +122,7 @@ impl FileRange {
 
     fn read_waiting(&self) -> Result<FileSlice, ReadError> {
         if self.bytes_max >= DIRECT_BYTES_MIN
+            && !self.segment.has_damage()
             && let Some(slice) = self.read_direct()?
         {
             return Ok(slice);
@@ -205,7 +206,7 @@ impl FileRange {
         if first_bytes > self.bytes_max && !self.at_least_one {
             return Ok(nothing);
         }
-        let left = self.segment.written_bytes().saturating_sub(first.position);
+        let left = self.segment.whole_end(first.position).saturating_sub(first.position);
         let wanted = self.bytes_max.max(first_bytes);
         let mut bytes = BytesMut::zeroed(usize::try_from(left).map_or(wanted, |l| wanted.min(l)));
         self.segment.fill(&mut bytes, first.position, patience)?;

@@ -49,10 +49,14 @@ pub(crate) struct Damages {
 impl Damages {
     /// Remembers what a reader met, and says so the first time.
     pub(crate) fn met(&self, error: &ReadError) {
-        let ReadError::Corrupt { path, position, reason } = error else { return };
-        if self.add(path, *position, reason) {
-            self.unchecked.lock().insert(path.clone());
-        }
+        let path = match error {
+            ReadError::Corrupt { path, position, reason } if self.add(path, *position, reason) => {
+                path
+            }
+            ReadError::Io { path, .. } if error.is_unreadable() => path,
+            _ => return,
+        };
+        self.unchecked.lock().insert(path.clone());
     }
 
     /// The scrubber has read the file and found these ranges.

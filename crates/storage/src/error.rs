@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use rustix::io::Errno;
 use thalweg_log_core as core;
 use thalweg_record::BatchError;
 use thalweg_types::{ErrorCode, Offset, Outcome, TopicIdPartition, TopicPartition};
@@ -188,6 +189,16 @@ impl AppendError {
 }
 
 impl ReadError {
+    /// Whether the disk has lost the bytes, as opposed to a failure that passes, such as too many open files.
+    pub(crate) fn is_unreadable(&self) -> bool {
+        let Self::Io { source, .. } = self else { return false };
+        matches!(source.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof)
+            || matches!(
+                Errno::from_io_error(source),
+                Some(Errno::IO | Errno::NODATA | Errno::BADMSG)
+            )
+    }
+
     pub fn code(&self) -> ErrorCode {
         match self {
             Self::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,

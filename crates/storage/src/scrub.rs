@@ -231,7 +231,7 @@ fn scrub_first(
 ) -> Result<Option<Range<Offset>>, RewriteError> {
     let Some(source) = log.sources(offsets).into_iter().next() else { return Ok(None) };
     match scrub(log, &source, &mut throttle) {
-        // A file that cannot be opened must not keep the scrubber from all others.
+        // One file that cannot be opened must not keep the scrubber from all others.
         Err(RewriteError::Read(error)) => tracing::error!(%error, "cannot scrub a segment"),
         outcome => outcome?,
     }

@@ -163,10 +163,11 @@ impl Segment {
         *self.log.file.lock() = None;
     }
 
-    /// A swap is about to give this segment's names to another. Its readers go on with `file` and with the indexes in memory.
-    pub(crate) fn detach(&self, file: Arc<dyn File>) {
+    /// A swap is about to give this segment's names to another. Its readers go on with `file`, unless that was lost, and with the indexes in memory.
+    pub(crate) fn detach(&self, file: Option<Arc<dyn File>>) {
         self.log.keep();
-        *self.log.file.lock() = Some(file);
+        *self.log.file.lock() = file;
+        self.abandon();
         *self.is_replaced.lock() = true;
         self.load_index_as_it_is();
         let loaded = self.load_time_index();
@@ -304,12 +305,12 @@ impl Segment {
         mut wanted: impl FnMut(&Located) -> bool,
     ) -> Result<Option<Located>, Miss> {
         let file = self.log_file().map_err(|error| self.io_error(error))?;
-        let end = self.written_bytes();
+        let (end, whole_end) = (self.written_bytes(), self.whole_end(position));
         let mut window = Window::new(patience);
         let mut expected = (position == 0).then_some(self.base_offset);
         while position < end {
             let bytes = window
-                .at(&*file, position, HEADER_BYTES, end)
+                .at(&*file, position, HEADER_BYTES, whole_end)
                 .map_err(|error| self.io_error(error))?
                 .ok_or(Miss::WouldWait)?;
             let header =

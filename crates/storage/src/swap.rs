@@ -132,7 +132,7 @@ impl Decision {
         ))
     }
 
-    fn from_text(text: &str) -> Option<Self> {
+    pub(crate) fn from_text(text: &str) -> Option<Self> {
         let mut lines = layout::without_checksum(text)?.lines();
         let mut numbers = |prefix: &str| -> Option<Vec<i64>> {
             let words = lines.next()?.strip_prefix(prefix)?.split_whitespace();

@@ -19,13 +19,16 @@ use crate::AppendError;
 use crate::checkpoint::ProducersAt;
 use crate::chunk::Chunk;
 
+mod compaction;
 mod crashes;
 mod damage;
 mod faults;
 mod full_disk;
+mod keyed;
 mod maintenance;
 mod many;
 mod reads;
+mod scrubbing;
 mod starts;
 mod timestamps;
 mod truncation;

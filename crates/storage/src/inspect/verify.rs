@@ -15,7 +15,7 @@ use thalweg_types::{LeaderEpoch, Offset, Timestamp, TopicId, TopicIdPartition};
 use super::indexes::{Indexes, Misfit};
 use super::scan::{BadBytes, BadReason, Piece, SegmentScan, StoredBatch};
 use super::{DurableMarks, partition_of, segments};
-use crate::layout;
+use crate::{layout, swap};
 
 /// Something that is not as it should be, and where.
 #[derive(Debug, Clone)]
@@ -92,6 +92,11 @@ pub enum Problem {
          {newest}"
     )]
     TimeIndexEnd { newest: Timestamp },
+    #[error(
+        "segments are being replaced by compaction or a repair, so not all were verified; verify \
+         again, or start the server if it is stopped"
+    )]
+    Swapping,
 }
 
 /// What was looked at.
@@ -122,16 +127,26 @@ pub fn verify_folder(
         next_offset: None,
         epoch: LeaderEpoch::NONE,
         epoch_told: None,
+        last_swap: last_swap(fs, folder),
+        is_outdated: false,
         verified: Verified::default(),
         report,
     };
     let bases = segments(fs, folder)?;
     check.read_small_files(marks, &bases)?;
     for (at, base_offset) in bases.iter().enumerate() {
-        check.segment(*base_offset, bases.get(at + 1).is_none())?;
+        let checked = check.segment(*base_offset, bases.get(at + 1).is_none());
+        if (checked.is_err() && check.notice_swap()) || check.is_outdated {
+            return Ok(check.verified);
+        }
+        checked?;
     }
     check.durable_end();
     Ok(check.verified)
+}
+
+fn last_swap(fs: &dyn Fs, folder: &Path) -> Option<swap::Decision> {
+    swap::read(fs, &folder.join(layout::COMPACTION)).ok().flatten()
 }
 
 /// A folder being looked at.
@@ -147,12 +162,19 @@ struct Check<'a> {
     epoch: LeaderEpoch,
     /// The last mismatch of epochs that was reported: noted, found.
     epoch_told: Option<(LeaderEpoch, LeaderEpoch)>,
+    /// As it was before the segments were listed.
+    last_swap: Option<swap::Decision>,
+    /// A swap has changed the segments since.
+    is_outdated: bool,
     verified: Verified,
     report: &'a mut dyn FnMut(&Finding),
 }
 
 impl Check<'_> {
     fn find(&mut self, severity: Severity, path: PathBuf, position: Option<u64>, what: Problem) {
+        if severity == Severity::Damage && self.notice_swap() {
+            return;
+        }
         match severity {
             Severity::Damage => self.verified.damage += 1,
             Severity::Unfinished => self.verified.unfinished += 1,
@@ -164,6 +186,18 @@ impl Check<'_> {
         self.find(Severity::Damage, path, position, what);
     }
 
+    /// Whether a swap may explain what looks like damage. Reports that once.
+    fn notice_swap(&mut self) -> bool {
+        let is_decided =
+            || matches!(swap::read(self.fs, &self.folder.join(layout::SWAP)), Ok(Some(_)));
+        if !self.is_outdated && (is_decided() || last_swap(self.fs, self.folder) != self.last_swap)
+        {
+            self.is_outdated = true;
+            self.find(Severity::Unfinished, self.folder.to_owned(), None, Problem::Swapping);
+        }
+        self.is_outdated
+    }
+
     // Read before the segments, so that a running server is never behind what they say.
     fn read_small_files(&mut self, marks: &DurableMarks, bases: &[Offset]) -> io::Result<()> {
         let path = self.folder.join(layout::PARTITION_METADATA);
@@ -173,6 +207,12 @@ impl Check<'_> {
                 None => self.damage(path, None, Problem::Unreadable),
                 Some((topic_id, _)) => self.durable = self.mark_of(marks, topic_id),
             },
+        }
+        for path in [layout::COMPACTION, layout::SWAP].map(|name| self.folder.join(name)) {
+            if self.read_text(&path)?.is_some_and(|text| swap::Decision::from_text(&text).is_none())
+            {
+                self.damage(path, None, Problem::Unreadable);
+            }
         }
         let path = self.folder.join(layout::EPOCH_CHECKPOINT);
         match self.read_text(&path)? {

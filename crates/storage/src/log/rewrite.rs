@@ -171,8 +171,9 @@ impl Rewrite {
         }
         let is_complete = self.sources.last().is_some_and(|last| last.facts.next_offset == end);
         check!(RETENTION, is_complete && end <= files.durable_active_base, "a swap up to {end}");
-        let open = |it: &Source| {
-            it.segment.log_file().map_err(|error| open_error(it.segment.path("log"), error))
+        let open = |it: &Source| match it.segment.log_file() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            file => file.map(Some).map_err(|error| open_error(it.segment.path("log"), error)),
         };
         let old_files = self.sources.iter().map(open).collect::<Result<Vec<_>, _>>()?;
 

@@ -46,6 +46,17 @@ impl Segment {
         }))
     }
 
+    pub(crate) fn has_damage(&self) -> bool {
+        !self.damaged.read().is_empty()
+    }
+
+    /// How far a read from `position` may go. A read that touches an unreadable block fails as a whole.
+    pub(crate) fn whole_end(&self, position: u64) -> u64 {
+        let next =
+            self.damaged.read().iter().map(|it| it.positions.start).find(|it| *it >= position);
+        next.unwrap_or(u64::MAX).min(self.written_bytes())
+    }
+
     /// Whether the index has an entry for exactly this batch.
     pub(super) fn is_indexed(&self, located: &Located) -> bool {
         let last_offset = located.header.last_offset();

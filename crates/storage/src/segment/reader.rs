@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use rustix::io::Errno;
 use thalweg_env::fs::{BLOCK_BYTES, BlockBuffer};
 use thalweg_log_core::{EpochIndex, SegmentFacts};
 use thalweg_record::{BatchHeader, HEADER_BYTES, verify_crc};
@@ -206,12 +205,7 @@ fn read_or_zero(segment: &Segment, blocks: &mut [u8], position: u64) -> Result<(
             blocks[count..].fill(0);
             Ok(true)
         }
-        Err(ReadError::Io { source, .. })
-            if matches!(
-                Errno::from_io_error(&source),
-                Some(Errno::IO | Errno::NODATA | Errno::BADMSG)
-            ) =>
-        {
+        Err(error) if error.is_unreadable() => {
             blocks.fill(0);
             Ok(false)
         }
