@@ -411,7 +411,7 @@ impl Reconciler {
         partition: &Partition,
         state: &thalweg_metadata_core::Partition,
     ) -> bool {
-        if !partition.is_damaged() || !self.is_dispensable(state) {
+        if !partition.may_discard_log(state.leader_epoch) || !self.is_dispensable(state) {
             return false;
         }
         let id = partition.id();

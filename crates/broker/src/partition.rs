@@ -185,8 +185,10 @@ impl Partition {
         self.rules.store(Arc::new(rules));
         let _role_may_change = self.cutting.lock();
         self.enter(|entered| {
-            if is_dispensable {
-                self.rebuild_if_damaged(&mut entered.inner);
+            if is_dispensable
+                && entered.inner.replica.may_discard_log(metadata.partition.leader_epoch)
+            {
+                self.rebuild(&mut entered.inner);
             }
             let (inner, now) = (&mut *entered.inner, entered.now);
             self.log.inspect(|core| inner.replica.handle_metadata(metadata, core.into(), now));
@@ -211,10 +213,14 @@ impl Partition {
         self.inner.lock().replica.fitness() == Fitness::Suspect
     }
 
+    /// See [`Replica::may_discard_log`].
+    pub(crate) fn may_discard_log(&self, epoch: LeaderEpoch) -> bool {
+        self.inner.lock().replica.may_discard_log(epoch)
+    }
+
     /// What was found damaged while it was served, and cannot be set aside, is dropped whole; the leader has it all.
-    fn rebuild_if_damaged(&self, inner: &mut Inner) {
-        let is_leader = inner.replica.as_leader().is_some();
-        if inner.replica.fitness() != Fitness::Suspect || is_leader {
+    fn rebuild(&self, inner: &mut Inner) {
+        if inner.replica.as_leader().is_some() {
             return;
         }
         match self.log.restart(Offset::ZERO) {

@@ -197,7 +197,11 @@ fn replicate(
         tokio::spawn(replication::follow_leaders(following)),
         tokio::spawn(proposing),
         tokio::spawn(watching),
-        tokio::spawn(replication::report_unfit(Arc::clone(hub), controller.clone())),
+        tokio::spawn(replication::report_unfit(
+            Arc::clone(hub),
+            Arc::clone(&session.events),
+            controller.clone(),
+        )),
         tokio::spawn(replication::make_cuts(Arc::clone(hub))),
         tokio::spawn(replication::watch_deadlines(Arc::clone(hub), Arc::clone(hosted))),
     ]

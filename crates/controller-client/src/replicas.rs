@@ -33,14 +33,16 @@ impl ControllerClient {
     }
 
     /// Tells the controller of replicas on this broker whose data may be incomplete (R13); returns the metadata log index at which they
-    /// are neither in sync nor eligible any more.
+    /// are neither in sync nor eligible any more. A broker needs a new leader epoch before it discards a replica.
     pub async fn report_unfit_replicas(
         &self,
         node_id: NodeId,
         broker_epoch: BrokerEpoch,
         replicas: &BTreeSet<TopicIdPartition>,
+        wants_new_epoch: bool,
     ) -> Result<LogIndex, Error> {
         let request = proto::ReportUnfitReplicasRequest {
+            wants_new_epoch,
             node_id: node_id.0,
             broker_epoch: broker_epoch.0,
             replicas: replicas.iter().map(topic_id_partition).collect(),

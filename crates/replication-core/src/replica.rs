@@ -19,6 +19,8 @@ pub struct Replica {
     me: Identity,
     timing: Timing,
     fitness: Fitness,
+    /// The epoch in which it last became suspect. That leader may still believe its earlier reports.
+    suspect_since: LeaderEpoch,
     role: Role,
     lease: Lease,
     is_stopping: bool,
@@ -49,6 +51,7 @@ impl Replica {
             me,
             timing,
             fitness,
+            suspect_since: LeaderEpoch::NONE,
             role: Role::Idle { epoch, partition_epoch },
             lease: Lease::Sure,
             is_stopping: false,
@@ -172,6 +175,9 @@ impl Replica {
 
     /// Damage was found in the log, or has been repaired. A damaged leader resigns and asks to be replaced, until it is.
     pub fn handle_fitness(&mut self, fitness: Fitness) {
+        if fitness == Fitness::Suspect && self.fitness != fitness {
+            self.suspect_since = self.epoch();
+        }
         self.fitness = fitness;
         let is_unfit = fitness != Fitness::Fit && !mutant!(Mutant::M30);
         if is_unfit {
@@ -431,6 +437,12 @@ impl Replica {
 
     pub fn fitness(&self) -> Fitness {
         self.fitness
+    }
+
+    /// Whether it is suspect and may drop its log, given a registration of `epoch` in which it is neither in sync nor eligible. A leader
+    /// that has heard from it as fit could add it back at any moment, so that leader's epoch must be over (R5).
+    pub fn may_discard_log(&self, epoch: LeaderEpoch) -> bool {
+        self.fitness == Fitness::Suspect && epoch > self.suspect_since
     }
 
     /// The newest leader epoch it was told of.

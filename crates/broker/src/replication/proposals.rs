@@ -8,11 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_metadata_core::{AlterPartition, Partition};
-use thalweg_replication_core::{AlterOutcome, Proposal};
+use thalweg_replication_core::{AlterOutcome, Fitness, Proposal};
 use thalweg_rpc::Error;
 use thalweg_types::TopicIdPartition;
 
 use crate::hosting::{Hosted, of_image};
+use crate::log_events::LogEvents;
 use crate::partition::Hub;
 use thalweg_controller_client::ControllerClient;
 
@@ -96,19 +97,25 @@ fn tell(hosted: &Hosted, id: TopicIdPartition, proposal: &Proposal, outcome: &Al
 }
 
 /// Tells the controller which replicas here are unfit, until it has heard it.
-pub(crate) async fn report_unfit(hub: Arc<Hub>, controller: ControllerClient) {
+pub(crate) async fn report_unfit(
+    hub: Arc<Hub>,
+    events: Arc<LogEvents>,
+    controller: ControllerClient,
+) {
     let me = hub.me();
     loop {
-        let mut unfit = BTreeSet::new();
+        let (mut unfit, mut will_discard) = (BTreeSet::new(), false);
         for (id, fitness) in hub.unfit.take().await {
             tracing::error!(
                 partition = %id, ?fitness,
                 "local replica may be incomplete; reporting it to the controller"
             );
             unfit.insert(id);
+            will_discard |= fitness == Fitness::Suspect && !events.log_dir_failed();
         }
         loop {
-            let calling = controller.report_unfit_replicas(me.node, me.broker_epoch, &unfit);
+            let calling =
+                controller.report_unfit_replicas(me.node, me.broker_epoch, &unfit, will_discard);
             match tokio::time::timeout(CALL_TIME_MAX, calling).await {
                 Ok(Ok(_index)) => break,
                 Ok(Err(error)) if !error.retriable => {

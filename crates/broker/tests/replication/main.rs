@@ -7,6 +7,7 @@
 
 mod deletions;
 mod peers;
+mod repairs;
 mod rig;
 
 use std::collections::BTreeMap;
@@ -337,32 +338,5 @@ async fn a_replica_catches_up_no_faster_than_it_may_and_those_in_sync_do_not_wai
     println!("3 MiB caught up in {took:?}");
     assert!(took > Duration::from_millis(1_500), "it was not held back: {took:?}");
     rig.in_sync("large", 3).await;
-    rig.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_finds_its_files_damaged_gives_way_and_keeps_them_aside() {
-    let mut rig = Rig::new(3).await;
-    rig.create("orders", &[1, 2, 3], 2).await;
-    rig.kill(3).await;
-    rig.in_sync("orders", 2).await;
-    // More than the tail holds: what comes first is read from the disk.
-    let value = vec![7; 512 << 10];
-    for _ in 0..50 {
-        rig.produce("orders", &value).await;
-    }
-    let segment = rig.place(1).join("orders-0").join("00000000000000000000.log");
-    let is_written = || std::fs::metadata(&segment).is_ok_and(|file| file.len() > 4 << 20);
-    rig.until("the segment is written", is_written).await;
-    let file = std::fs::OpenOptions::new().write(true).open(&segment).unwrap();
-    std::os::unix::fs::FileExt::write_all_at(&file, b"damage", 1 << 20).unwrap();
-    file.sync_all().unwrap();
-
-    rig.start(3).await;
-    rig.in_sync("orders", 3).await;
-    assert_eq!(rig.converged("orders", &[1, 2, 3]).await.len(), 50);
-    let names = std::fs::read_dir(rig.place(1)).unwrap().map(|entry| entry.unwrap().file_name());
-    let is_aside = |name: std::ffi::OsString| name.to_string_lossy().ends_with("-stray");
-    assert!(names.into_iter().any(is_aside), "the damaged files are kept");
     rig.stop().await;
 }

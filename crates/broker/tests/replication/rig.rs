@@ -24,7 +24,7 @@ use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_record::{BatchBuilder, Batches, DecompressLimits, records};
 use thalweg_routes::{Bounds, Fetched, Wanted};
 use thalweg_rpc::{Routes, Server, ServerHandle, ServerOptions, channel_in_memory};
-use thalweg_storage::{Chunk, Log, LogDir, LogDirOptions, OpenError, Reserve};
+use thalweg_storage::{Log, LogDir, LogDirOptions, OpenError, Reserve};
 use thalweg_telemetry::Registry;
 use thalweg_types::{
     Acks, CompressionType, IncarnationId, IsolationLevel, LeaderEpoch, NodeId, Offset,
@@ -398,9 +398,14 @@ async fn open(place: &Path, events: &Arc<LogEvents>) -> LogDir {
     }
 }
 
+/// A value that begins with `-` deletes the key of that value. Other values are their own key, up to 16 bytes.
 fn batch(value: &[u8]) -> BytesMut {
+    let (key, value) = match value.strip_prefix(b"-") {
+        Some(key) => (key, None),
+        None => (value.get(..16).unwrap_or(value), Some(value)),
+    };
     let mut builder = BatchBuilder::new(CompressionType::None);
-    builder.push(Timestamp(1_000), None, Some(value), &[]).unwrap();
+    builder.push(Timestamp(1_000), Some(key), value, &[]).unwrap();
     builder.finish().unwrap()
 }
 
@@ -411,11 +416,7 @@ pub(crate) fn batches_of(log: &Log) -> Vec<Bytes> {
     let mut from = offsets.log_start();
     while from < offsets.log_end() {
         let slice = log.read(from, offsets.log_end(), 1 << 20, true).unwrap();
-        for chunk in slice.chunks {
-            let bytes = match chunk {
-                Chunk::Tail(bytes) => bytes,
-                Chunk::File(range) => range.read().unwrap().bytes,
-            };
+        for bytes in slice.load().unwrap() {
             for batch in Batches::new(&bytes) {
                 let (header, batch) = batch.unwrap();
                 from = header.next_offset();

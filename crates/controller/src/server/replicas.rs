@@ -80,12 +80,14 @@ pub(super) async fn report_unfit(
 ) -> Result<proto::ReportUnfitReplicasResponse, Status> {
     let node_id = NodeId(request.node_id);
     let broker_epoch = BrokerEpoch(request.broker_epoch);
+    let decide = match request.wants_new_epoch {
+        true => Image::decide_replicas_discarded,
+        false => Image::decide_replicas_unfit,
+    };
     let replicas = read_unfit(request)?;
     let count = replicas.len();
-    let decided = server
-        .calls
-        .decide(move |image| image.decide_replicas_unfit(node_id, broker_epoch, &replicas))
-        .await;
+    let decided =
+        server.calls.decide(move |image| decide(image, node_id, broker_epoch, &replicas)).await;
     let (index, ()) = decided.map_err(|error| server.status(error))?;
     tracing::warn!(%node_id, count, "broker reported incomplete replicas");
     Ok(proto::ReportUnfitReplicasResponse { index: index.0 })

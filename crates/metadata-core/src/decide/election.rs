@@ -41,6 +41,7 @@ impl Image {
         &self,
         node: NodeId,
         replicas: &BTreeSet<TopicIdPartition>,
+        begins_epoch: bool,
     ) -> Vec<Record> {
         self.changes(|topic_id, partition, state| {
             let is_named = replicas.contains(&TopicIdPartition { topic_id, partition });
@@ -50,6 +51,9 @@ impl Image {
             let mut next = state.clone();
             next.remove_from_isr(node, false);
             next.elect(|id| self.is_live(id));
+            if begins_epoch {
+                next.begin_epoch();
+            }
             Some(next)
         })
     }

@@ -223,8 +223,23 @@ impl Image {
         replicas: &BTreeSet<TopicIdPartition>,
     ) -> Result<Decision<()>, Error> {
         self.registered(node_id, broker_epoch)?;
-        let records = self.partitions_abandoned_by(node_id, replicas);
+        let records = self.partitions_abandoned_by(node_id, replicas, false);
         Ok(Decision { records, response: () })
+    }
+
+    /// The same for replicas that their broker will discard and copy again. A new leader epoch makes the leader forget their progress.
+    /// Otherwise it could add an emptied replica to the in-sync ones on the strength of an old report.
+    pub fn decide_replicas_discarded(
+        &self,
+        node_id: NodeId,
+        broker_epoch: BrokerEpoch,
+        replicas: &BTreeSet<TopicIdPartition>,
+    ) -> Result<Decision<()>, Error> {
+        self.registered(node_id, broker_epoch)?;
+        Ok(Decision {
+            records: self.partitions_abandoned_by(node_id, replicas, true),
+            response: (),
+        })
     }
 
     /// Forgets a node that is gone. Its replicas stay assigned to it.

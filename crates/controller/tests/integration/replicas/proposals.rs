@@ -105,6 +105,7 @@ async fn a_replica_that_may_be_incomplete_neither_leads_nor_counts() {
     let mut cluster = Cluster::start(dir.path(), 2).await;
     cluster.create(&[&[1, 2], &[1, 2]], &[("min.insync.replicas", "2")]).await;
     let report = proto::ReportUnfitReplicasRequest {
+        wants_new_epoch: false,
         node_id: 1,
         broker_epoch: cluster.epoch(1),
         replicas: vec![cluster.id(0)],

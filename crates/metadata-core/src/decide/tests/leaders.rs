@@ -149,6 +149,20 @@ fn a_replica_that_reports_damage_is_neither_in_sync_nor_eligible() {
     assert!(missed.records.is_empty());
 }
 
+#[test]
+fn a_follower_that_will_be_discarded_gets_a_new_epoch_even_if_it_has_left_already() {
+    let mut cluster = Cluster::of_brokers(2);
+    cluster.create_on("t", &[1, 2], &[]);
+    let (damaged, session) = (BTreeSet::from([cluster.id("t")]), cluster.epoch(NodeId(2)));
+    for epoch in 1..=2 {
+        let decision =
+            cluster.image.decide_replicas_discarded(NodeId(2), session, &damaged).unwrap();
+        cluster.commit(&decision.records);
+        let partition = cluster.partition("t");
+        assert_eq!((partition.leader_epoch.0, &*partition.isr), (epoch, &nodes(&[1])[..]));
+    }
+}
+
 /// R13.4, the planted bug of it.
 #[test]
 fn an_unclean_restart_ends_eligibility_where_flushes_were_not_waited_for() {

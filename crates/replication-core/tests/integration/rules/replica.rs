@@ -87,7 +87,9 @@ fn a_leader_that_finds_damage_resigns_and_asks_to_be_replaced() {
     assert_eq!(bench.actions(), told);
     assert!(bench.change(|partition| partition.min_isr = 1).is_empty(), "not in this epoch");
     assert!(bench.replica.as_leader().is_none());
+    assert!(!bench.replica.may_discard_log(bench.partition.leader_epoch));
     bench.partition.leader_epoch.0 += 1;
+    assert!(bench.replica.may_discard_log(bench.partition.leader_epoch));
     let told = bench.change(|partition| partition.leader = Some(NodeId(2)));
     assert_eq!(handshake_in(&told).fitness, Fitness::Suspect);
 }
