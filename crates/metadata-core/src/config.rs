@@ -12,6 +12,7 @@ mod catalogue;
 mod definition;
 mod describe;
 mod group;
+mod lags;
 mod topic;
 mod unknown;
 
@@ -27,6 +28,7 @@ pub use describe::{
 pub(crate) use describe::{default_min_in_sync, value_on};
 pub(crate) use group::check_group;
 pub use group::{GroupConfig, describe_group};
+pub(crate) use lags::check_compaction_lags;
 pub use topic::TopicConfig;
 pub use unknown::Hint;
 

@@ -26,7 +26,15 @@ const UNCLEAN_BY_COMMAND: &str =
 
 // Documentation of configs that are accepted because tools set them and ignoring them does no harm.
 const ASSIGNED_AT_ONCE: &str = "No effect: assignments are computed immediately.";
+const DELETED_AT_ONCE: &str =
+    "No effect: the files of a deleted segment are removed without a delay.";
+const FIXED_LZ4_LEVEL: &str = "No effect: the broker uses a fixed lz4 compression level.";
+const FLUSHED_BY_DURABILITY: &str =
+    "No effect: thalweg.durability decides when records are flushed.";
 const KAFKA_TUNING: &str = "No effect: it tunes a thread pool or buffer of Apache Kafka.";
+const NOT_PREALLOCATED: &str = "No effect: segment files grow as they are written.";
+const THROTTLED_UNLISTED: &str =
+    "No effect: the throttled rates apply to every replica that is catching up.";
 const WITHOUT_LOGIN: &str = "No effect: brokers do not authenticate.";
 const WITHOUT_TIERS: &str = "No effect: tiered storage is not supported.";
 
@@ -50,8 +58,7 @@ pub(super) const TOPIC: &[Definition] = configs! {
          keeps the last record of each key. Both may be set; empty keeps everything.";
     "compression.gzip.level" Int Some("-1"), Allowed::RangeOr(1, 9, -1), ["compression.gzip.level"], Dynamic,
         "Level used when the broker compresses with gzip; -1 is the codec's default.";
-    "compression.lz4.level" Int Some("9"), Allowed::Range(1, 17), ["compression.lz4.level"], Dynamic,
-        "Accepted for compatibility: the broker uses a fixed lz4 compression level.";
+    "compression.lz4.level" Int Some("9"), Allowed::Range(1, 17), ["compression.lz4.level"], Dynamic, FIXED_LZ4_LEVEL;
     "compression.type" String Some("producer"), Allowed::OneOf(CODECS), ["compression.type"], Dynamic,
         "Codec of stored batches; producer keeps what the producer chose.";
     "compression.zstd.level" Int Some("3"), Allowed::Range(-131_072, 22), ["compression.zstd.level"], Dynamic,
@@ -60,18 +67,13 @@ pub(super) const TOPIC: &[Definition] = configs! {
         "How long a compacted topic keeps tombstones, in milliseconds.";
     "errors.deadletterqueue.group.enable" Boolean Some("false"), Allowed::Any, [], Dynamic,
         "No effect: share groups are not supported.";
-    "file.delete.delay.ms" Long Some("60000"), Allowed::Range(0, LONG_MAX), ["log.segment.delete.delay.ms"], Dynamic,
-        "How long a deleted segment's file stays on disk, in milliseconds.";
-    "flush.messages" Long Some(LONG_MAX_TEXT), Allowed::Range(1, LONG_MAX), ["log.flush.interval.messages"], Dynamic,
-        "Accepted for compatibility: thalweg.durability decides when records are flushed.";
-    "flush.ms" Long Some(LONG_MAX_TEXT), Allowed::Range(0, LONG_MAX), ["log.flush.interval.ms", "log.flush.scheduler.interval.ms"], Dynamic,
-        "Accepted for compatibility: thalweg.durability decides when records are flushed.";
-    "follower.replication.throttled.replicas" List Some(""), Allowed::Any, [], Dynamic,
-        "Replicas, as partition:node pairs or *, whose replication is throttled on the follower.";
+    "file.delete.delay.ms" Long Some("60000"), Allowed::Range(0, LONG_MAX), ["log.segment.delete.delay.ms"], Dynamic, DELETED_AT_ONCE;
+    "flush.messages" Long Some(LONG_MAX_TEXT), Allowed::Range(1, LONG_MAX), ["log.flush.interval.messages"], Dynamic, FLUSHED_BY_DURABILITY;
+    "flush.ms" Long Some(LONG_MAX_TEXT), Allowed::Range(0, LONG_MAX), ["log.flush.interval.ms", "log.flush.scheduler.interval.ms"], Dynamic, FLUSHED_BY_DURABILITY;
+    "follower.replication.throttled.replicas" List Some(""), Allowed::Any, [], Dynamic, THROTTLED_UNLISTED;
     "index.interval.bytes" Int Some("4096"), Allowed::Range(0, INT_MAX), ["log.index.interval.bytes"], Dynamic,
         "Log bytes between two entries of the offset index.";
-    "leader.replication.throttled.replicas" List Some(""), Allowed::Any, [], Dynamic,
-        "Replicas, as partition:node pairs or *, whose replication is throttled on the leader.";
+    "leader.replication.throttled.replicas" List Some(""), Allowed::Any, [], Dynamic, THROTTLED_UNLISTED;
     "local.retention.bytes" Long Some("-2"), Allowed::Range(-2, LONG_MAX), ["log.local.retention.bytes"], Dynamic, WITHOUT_TIERS;
     "local.retention.ms" Long Some("-2"), Allowed::Range(-2, LONG_MAX), ["log.local.retention.ms"], Dynamic, WITHOUT_TIERS;
     "max.compaction.lag.ms" Long Some(LONG_MAX_TEXT), Allowed::Range(1, LONG_MAX), ["log.cleaner.max.compaction.lag.ms"], Dynamic,
@@ -94,8 +96,7 @@ pub(super) const TOPIC: &[Definition] = configs! {
     "min.insync.replicas" Int Some("1"), Allowed::Range(1, INT_MAX), ["min.insync.replicas"], Dynamic,
         "Minimum number of in-sync replicas for acks=all, capped at the replication factor. \
          Defaults to 2 for topics with three or more replicas.";
-    "preallocate" Boolean Some("false"), Allowed::Any, ["log.preallocate"], Dynamic,
-        "Whether a segment file is allocated in full when it is created.";
+    "preallocate" Boolean Some("false"), Allowed::Any, ["log.preallocate"], Dynamic, NOT_PREALLOCATED;
     "remote.copy.lag.bytes" Long Some("-1"), Allowed::Range(-1, LONG_MAX), ["log.remote.copy.lag.bytes"], Dynamic, WITHOUT_TIERS;
     "remote.copy.lag.ms" Long Some("0"), Allowed::Range(-1, LONG_MAX), ["log.remote.copy.lag.ms"], Dynamic, WITHOUT_TIERS;
     "remote.log.copy.disable" Boolean Some("false"), Allowed::Any, [], Dynamic, WITHOUT_TIERS;
@@ -152,8 +153,7 @@ pub(super) const BROKER: &[Definition] = configs! {
         "Time without a heartbeat after which a broker is fenced, in milliseconds.";
     "compression.gzip.level" Int Some("-1"), Allowed::RangeOr(1, 9, -1), [], Dynamic,
         "Default of the topic config of the same name.";
-    "compression.lz4.level" Int Some("9"), Allowed::Range(1, 17), [], Dynamic,
-        "Default of the topic config of the same name.";
+    "compression.lz4.level" Int Some("9"), Allowed::Range(1, 17), [], Dynamic, FIXED_LZ4_LEVEL;
     "compression.type" String Some("producer"), Allowed::OneOf(CODECS), [], Dynamic,
         "Default of the topic config of the same name.";
     "compression.zstd.level" Int Some("3"), Allowed::Range(-131_072, 22), [], Dynamic,
@@ -239,12 +239,9 @@ pub(super) const BROKER: &[Definition] = configs! {
         "Default of the topic config cleanup.policy.";
     "log.dirs" String None, Allowed::Any, [], ReadOnly,
         "Where the broker keeps its logs.";
-    "log.flush.interval.messages" Long Some(LONG_MAX_TEXT), Allowed::Range(1, LONG_MAX), [], Dynamic,
-        "Default of the topic config flush.messages.";
-    "log.flush.interval.ms" Long None, Allowed::Range(0, LONG_MAX), ["log.flush.interval.ms", "log.flush.scheduler.interval.ms"], Dynamic,
-        "Default of the topic config flush.ms.";
-    "log.flush.scheduler.interval.ms" Long Some(LONG_MAX_TEXT), Allowed::Range(0, LONG_MAX), [], ReadOnly,
-        "Default of the topic config flush.ms when log.flush.interval.ms is not set.";
+    "log.flush.interval.messages" Long Some(LONG_MAX_TEXT), Allowed::Range(1, LONG_MAX), [], Dynamic, FLUSHED_BY_DURABILITY;
+    "log.flush.interval.ms" Long None, Allowed::Range(0, LONG_MAX), ["log.flush.interval.ms", "log.flush.scheduler.interval.ms"], Dynamic, FLUSHED_BY_DURABILITY;
+    "log.flush.scheduler.interval.ms" Long Some(LONG_MAX_TEXT), Allowed::Range(0, LONG_MAX), [], ReadOnly, FLUSHED_BY_DURABILITY;
     "log.index.interval.bytes" Int Some("4096"), Allowed::Range(0, INT_MAX), [], Dynamic,
         "Default of the topic config index.interval.bytes.";
     "log.index.size.max.bytes" Int Some("10485760"), Allowed::Range(4, INT_MAX), [], Dynamic,
@@ -257,8 +254,7 @@ pub(super) const BROKER: &[Definition] = configs! {
         "Default of the topic config message.timestamp.before.max.ms.";
     "log.message.timestamp.type" String Some("CreateTime"), Allowed::OneOf(TIMESTAMP_TYPES), [], Dynamic,
         "Default of the topic config message.timestamp.type.";
-    "log.preallocate" Boolean Some("false"), Allowed::Any, [], Dynamic,
-        "Default of the topic config preallocate.";
+    "log.preallocate" Boolean Some("false"), Allowed::Any, [], Dynamic, NOT_PREALLOCATED;
     "log.remote.copy.lag.bytes" Long Some("-1"), Allowed::Range(-1, LONG_MAX), [], Dynamic, WITHOUT_TIERS;
     "log.remote.copy.lag.ms" Long Some("0"), Allowed::Range(-1, LONG_MAX), [], Dynamic, WITHOUT_TIERS;
     "log.retention.bytes" Long Some("-1"), Allowed::Range(-1, LONG_MAX), [], Dynamic,
@@ -282,8 +278,7 @@ pub(super) const BROKER: &[Definition] = configs! {
         "Default of the topic config segment.ms.";
     "log.segment.bytes" Int Some("1073741824"), Allowed::Range(1 << 20, INT_MAX), [], Dynamic,
         "Default of the topic config segment.bytes.";
-    "log.segment.delete.delay.ms" Long Some("60000"), Allowed::Range(0, LONG_MAX), [], Dynamic,
-        "Default of the topic config file.delete.delay.ms.";
+    "log.segment.delete.delay.ms" Long Some("60000"), Allowed::Range(0, LONG_MAX), [], Dynamic, DELETED_AT_ONCE;
     "max.connections" Int Some("2147483647"), Allowed::Range(0, INT_MAX), [], ReadOnly,
         "Maximum number of open connections.";
     "max.connections.per.ip" Int Some("2147483647"), Allowed::Range(0, INT_MAX), [], ReadOnly,

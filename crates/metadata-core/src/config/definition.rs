@@ -229,7 +229,7 @@ impl fmt::Display for Allowed {
     }
 }
 
-pub(super) fn boolean(value: &str) -> Option<bool> {
+fn boolean(value: &str) -> Option<bool> {
     let value = value.trim();
     match value {
         _ if value.eq_ignore_ascii_case("true") => Some(true),

@@ -285,3 +285,22 @@ fn a_group_has_what_is_set_for_it_or_what_the_settings_say() {
     assert_eq!(described("g"), [heartbeat.clone(), session]);
     assert_eq!(described("h"), [heartbeat, ("45000".to_owned(), Source::Default, 1)]);
 }
+
+#[test]
+fn the_log_configs_of_kafka_that_the_catalogue_lacks_are_refused_with_a_reason() {
+    let of_brokers = [
+        "log.dir.failure.timeout.ms",
+        "log.flush.offset.checkpoint.interval.ms",
+        "log.flush.start.offset.checkpoint.interval.ms",
+        "log.initial.task.delay.ms",
+        "offsets.commit.timeout.ms",
+        "offsets.load.buffer.size",
+        "offsets.retention.check.interval.ms",
+        "offsets.topic.compression.codec",
+        "offsets.topic.segment.bytes",
+    ];
+    let refusals = of_brokers.into_iter().map(InvalidConfig::unknown_of_brokers);
+    for refusal in refusals.chain([InvalidConfig::unknown_of_topics("internal.segment.bytes")]) {
+        assert!(matches!(refusal, InvalidConfig::Unsupported { .. }), "{refusal}");
+    }
+}

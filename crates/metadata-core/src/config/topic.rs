@@ -2,7 +2,7 @@
 
 use thalweg_types::{CompressionType, Durability, NodeId, TimestampType, TopicId};
 
-use super::definition::{Definition, boolean, list};
+use super::definition::{Definition, list};
 use super::describe::Resolver;
 use super::{StaticConfigs, broker_config, topic_config};
 use crate::image::Image;
@@ -20,7 +20,6 @@ pub struct TopicConfig {
     pub compression_level: Option<i32>,
     pub delete_retention_ms: i64,
     pub durability: Durability,
-    pub file_delete_delay_ms: i64,
     pub index_interval_bytes: u64,
     pub max_compaction_lag_ms: i64,
     pub max_message_bytes: u64,
@@ -29,7 +28,6 @@ pub struct TopicConfig {
     /// As configured; `None`: nowhere, so that each partition has the default for its number of replicas. What binds is
     /// [`crate::Partition::min_isr`].
     pub min_in_sync_replicas: Option<u32>,
-    pub preallocate: bool,
     /// `producer.id.expiration.ms` of the broker: no topic config, but its logs go by it.
     pub producer_id_expiration_ms: i64,
     pub retention_bytes: Option<u64>,
@@ -67,7 +65,6 @@ impl TopicConfig {
                 true => Durability::Fsync,
                 false => values.text("thalweg.durability").parse().unwrap_or_default(),
             },
-            file_delete_delay_ms: values.number("file.delete.delay.ms"),
             index_interval_bytes: values.size("index.interval.bytes").unwrap_or(0),
             max_compaction_lag_ms: values.number("max.compaction.lag.ms"),
             max_message_bytes: values.size("max.message.bytes").unwrap_or(0),
@@ -79,7 +76,6 @@ impl TopicConfig {
             min_in_sync_replicas: values
                 .configured_number("min.insync.replicas")
                 .map(|minimum| minimum.try_into().unwrap_or(1)),
-            preallocate: boolean(&values.text("preallocate")).unwrap_or(false),
             producer_id_expiration_ms: of_broker.number("producer.id.expiration.ms"),
             retention_bytes: values.size("retention.bytes"),
             retention_ms: Some(values.number("retention.ms")).filter(|ms| *ms >= 0),

@@ -43,6 +43,19 @@ const UNSUPPORTED: &[(&[&str], &str)] = &[
         &["message.timestamp.difference.", "log.message.timestamp.difference."],
         "use message.timestamp.before.max.ms and message.timestamp.after.max.ms instead",
     ),
+    (&["internal.segment.bytes"], "it exists for Kafka's own tests; use segment.bytes instead"),
+    (&["log.initial.task.delay.ms"], "it exists for Kafka's own tests"),
+    (&["log.dir.failure."], "a broker reports a failed log directory with its next heartbeat"),
+    (
+        &["log.flush.offset.", "log.flush.start.offset."],
+        "checkpoints follow the journal, not a timer",
+    ),
+    (&["offsets.topic.segment.bytes"], "set segment.bytes on the topic __consumer_offsets instead"),
+    (&["offsets.topic.compression."], "coordinators do not compress their records"),
+    (
+        &["offsets.commit.", "offsets.load.", "offsets.retention.check."],
+        "coordinators use a fixed value",
+    ),
 ];
 
 /// Most typing errors in a name that is still recognised.

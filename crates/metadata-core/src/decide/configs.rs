@@ -136,8 +136,10 @@ impl Image {
                 Record::ConfigRemoved { resource, name }
             }));
         }
-        if let ConfigResource::Group(group) = &resource {
-            config::check_group(&self.with(&records), group, &policy.settings)?;
+        let altered = self.with(&records);
+        match &resource {
+            ConfigResource::Group(group) => config::check_group(&altered, group, &policy.settings)?,
+            _ => config::check_compaction_lags(&altered, &resource, &records, &policy.settings)?,
         }
         self.check_levels(&records)?;
         Ok((resource, records))

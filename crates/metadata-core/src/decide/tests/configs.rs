@@ -306,3 +306,30 @@ fn a_session_outlasts_a_heartbeat() {
     assert!(cluster.alter(&both("9000", "9000"))[0].is_err());
     assert!(cluster.alter(&both("9000", "9001"))[0].is_ok());
 }
+
+#[test]
+fn the_minimum_compaction_lag_cannot_be_set_above_the_maximum() {
+    let (min, max) = ("min.compaction.lag.ms", "max.compaction.lag.ms");
+    let mut cluster =
+        Cluster::of_brokers(1).with_settings(&[("log.cleaner.max.compaction.lag.ms", "100")]);
+    let mut new = cluster.topic("t");
+    new.configs.push((min.to_owned(), Some("101".to_owned())));
+    let refusal = cluster.create_one(new).unwrap_err().to_string();
+    assert!(refusal.contains("at most max.compaction.lag.ms (100), but is 101"), "{refusal}");
+
+    cluster.create_on("t", &[1], &[(min, "100")]);
+    let mut accepts = |target, changes: &[_]| cluster.alter(&alter(target, changes))[0].is_ok();
+    assert!(!accepts(topic("t"), &[(max, Some("99"))]));
+    assert!(accepts(topic("t"), &[(min, Some("500")), (max, Some("500"))]));
+    assert!(accepts(topic("t"), &[(min, None), (max, Some("1"))]));
+    assert!(!accepts(ConfigTarget::Cluster, &[("log.cleaner.min.compaction.lag.ms", Some("101"))]));
+}
+
+#[test]
+fn stored_lags_that_conflict_do_not_block_other_changes() {
+    let mut cluster = Cluster::of_brokers(1);
+    let id = cluster.create_on("t", &[1], &[("min.compaction.lag.ms", "100")]);
+    let (name, value) = ("max.compaction.lag.ms".to_owned(), "1".to_owned());
+    cluster.commit(&[Record::ConfigSet { resource: ConfigResource::Topic(id), name, value }]);
+    assert!(cluster.alter(&alter(topic("t"), &[("retention.ms", Some("5"))]))[0].is_ok());
+}

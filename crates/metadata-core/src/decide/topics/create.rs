@@ -8,7 +8,9 @@ use super::{
     CreateTopic, CreatedTopic, PARTITIONS_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX, assignment,
     internal, static_value,
 };
-use crate::config::{InvalidConfig, TopicConfig, describe_topic, topic_config};
+use crate::config::{
+    InvalidConfig, TopicConfig, check_compaction_lags, describe_topic, topic_config,
+};
 use crate::decide::{ItemResult, Policy};
 use crate::error::Error;
 use crate::image::{Image, Partition};
@@ -45,7 +47,7 @@ impl<'a> Creation<'a> {
         let request = &*internal::completed(&self.image, request, self.policy);
         let mut records =
             vec![Record::TopicCreated { topic_id: request.new_topic_id, name: name.clone() }];
-        records.extend(config_records(&self.image, request)?);
+        records.extend(config_records(&self.image, request, self.policy)?);
         let assigned = self.replicas(request)?;
         self.reserve(assigned.len())?;
 
@@ -186,7 +188,11 @@ fn first_partition(topic_id: TopicId, assigned: &[Vec<NodeId>]) -> Vec<Record> {
     assigned.first().map(registered).into_iter().collect()
 }
 
-fn config_records(image: &Image, request: &CreateTopic) -> ItemResult<Vec<Record>> {
+fn config_records(
+    image: &Image,
+    request: &CreateTopic,
+    policy: &Policy,
+) -> ItemResult<Vec<Record>> {
     let resource = ConfigResource::Topic(request.new_topic_id);
     let mut names = BTreeSet::new();
     let mut records = Vec::with_capacity(request.configs.len());
@@ -201,6 +207,7 @@ fn config_records(image: &Image, request: &CreateTopic) -> ItemResult<Vec<Record
         let (resource, name) = (resource.clone(), name.clone());
         records.push(Record::ConfigSet { resource, name, value });
     }
+    check_compaction_lags(image, &resource, &records, &policy.settings)?;
     image.check_levels(&records)?;
     Ok(records)
 }
