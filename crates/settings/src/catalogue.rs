@@ -44,6 +44,8 @@ pub enum Kind {
         min: i64,
         max: i64,
     },
+    /// A number from 0 to 1. It is kept as text, because it is only passed on as a broker config.
+    Fraction,
     Boolean,
     /// Exactly one of these words.
     Choice(&'static [&'static str]),
@@ -188,6 +190,7 @@ pub const RELATIONS: &[Relation] = &[
     Relation::new("broker.log.max_message_bytes", 2, "broker.journal.file_bytes"),
     Relation::new("broker.log.max_message_bytes", 1, "broker.log.segment_bytes"),
     Relation::new("broker.log.max_message_bytes", 1, "broker.kafka.frame_bytes_max"),
+    Relation::new("broker.cleaner.lag_min_ms", 1, "broker.cleaner.lag_max_ms"),
     Relation::new("broker.kafka.frame_bytes_max", 1, "broker.kafka.request_bytes_max"),
     Relation::new("coordinator.heartbeat_interval_ms", 2, "coordinator.session_timeout_ms"),
     Relation::new(

@@ -26,6 +26,10 @@ pub(crate) fn value(key: &Key, raw: &Value) -> Result<Checked, String> {
         (Kind::Integer { min, max }, kind) => {
             integer(kind).filter(|n| (min..=max).contains(n)).map(Checked::Integer)
         }
+        (Kind::Fraction, _) => {
+            let number = raw.to_string().trim().parse::<f64>().ok();
+            number.filter(|n| (0.0..=1.0).contains(n)).map(|n| Checked::Text(n.to_string()))
+        }
         (Kind::Boolean, ValueKind::Boolean(yes)) => Some(Checked::Boolean(*yes)),
         (Kind::Boolean, ValueKind::String(text)) => {
             text.trim().to_lowercase().parse().ok().map(Checked::Boolean)
@@ -57,6 +61,7 @@ pub(crate) fn shown(raw: &Value) -> String {
 pub(crate) fn allowed(kind: Kind) -> String {
     match kind {
         Kind::Integer { min, max } => format!("a whole number from {min} to {max}"),
+        Kind::Fraction => "a number from 0 to 1".to_owned(),
         Kind::Boolean => "true or false".to_owned(),
         Kind::Choice(words) => format!("one of: {}", words.join(", ")),
         Kind::Address => "an IP address and a port, such as 127.0.0.1:9092".to_owned(),
@@ -139,6 +144,6 @@ fn text_fits(kind: Kind, text: &str) -> bool {
         }
         Kind::Path => !text.is_empty() && !text.contains('\0'),
         Kind::Filter => !text.is_empty(),
-        Kind::Integer { .. } | Kind::Boolean => false,
+        Kind::Integer { .. } | Kind::Fraction | Kind::Boolean => false,
     }
 }

@@ -30,7 +30,7 @@ pub use error::{Problem, SettingsError};
 pub use layers::{Layers, Loaded, Source};
 pub use memory::memory_limit;
 pub use sections::{
-    AdvertisedInternal, AdvertisedKafka, Balance, Broker, Cluster, Controller, Coordinator, Edge,
-    EdgeListener, Gateway, GroupAssignor, GroupMigration, Groups, Grpc, Internal, Journal, Kafka,
-    Log, LogFormat, Operations, Settings, Standalone,
+    AdvertisedInternal, AdvertisedKafka, Balance, Broker, Cleaner, Cluster, Controller,
+    Coordinator, Edge, EdgeListener, Gateway, GroupAssignor, GroupMigration, Groups, Grpc,
+    Internal, Journal, Kafka, Log, LogFormat, Operations, Scrub, Settings, Standalone,
 };

@@ -120,6 +120,8 @@ pub struct Broker {
     pub internal: AdvertisedInternal,
     pub kafka: Kafka,
     pub log: Log,
+    pub cleaner: Cleaner,
+    pub scrub: Scrub,
     pub journal: Journal,
 }
 
@@ -156,6 +158,31 @@ pub struct Log {
     #[serde(deserialize_with = "from_text")]
     pub timestamp_type: TimestampType,
     pub retention_check_interval_ms: u64,
+}
+
+/// Log compaction. Brokers read these as broker configs, which can be overridden at run time.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Cleaner {
+    pub enable: bool,
+    pub threads: u32,
+    pub backoff_ms: u64,
+    pub map_bytes_max: u64,
+    pub map_load_factor: String,
+    pub io_buffer_bytes: u32,
+    pub bytes_per_second: u64,
+    pub dirty_ratio_min: String,
+    pub delete_retention_ms: i64,
+    pub lag_min_ms: i64,
+    pub lag_max_ms: i64,
+}
+
+/// The search for damage on disk. Brokers read these as broker configs, which can be overridden at run time.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Scrub {
+    pub interval_ms: i64,
+    pub bytes_per_second: u64,
 }
 
 /// The journal of a log directory.

@@ -419,3 +419,15 @@ fn a_variable_with_single_underscores_is_named_with_its_right_spelling() {
         ]
     );
 }
+
+#[test]
+fn a_fraction_is_a_number_from_0_to_1() {
+    let load = |value| load_file(&format!("broker.cleaner.dirty_ratio_min = {value}"));
+    for (given, passed_on) in [("0.25", "0.25"), ("1", "1"), ("' 0.10 '", "0.1")] {
+        let expected = ("log.cleaner.min.cleanable.ratio", passed_on.to_owned());
+        assert_eq!(load(given).unwrap().broker_configs()[0], expected);
+    }
+    for wrong in ["1.5", "-0.1", "nan", "true", "'half'"] {
+        assert!(load(wrong).unwrap_err().to_string().contains("from 0 to 1"), "{wrong}");
+    }
+}

@@ -440,6 +440,107 @@ pub const KEYS: &[Key] = &[
         "How often logs are checked for segments to delete.",
     )
     .sets("log.retention.check.interval.ms"),
+    Key::new(
+        "broker.cleaner.enable",
+        Kind::Boolean,
+        Default::Boolean(true),
+        "Whether this broker compacts logs. Without it, `__consumer_offsets` grows without limit.",
+    )
+    .sets("log.cleaner.enable"),
+    Key::integer(
+        "broker.cleaner.threads",
+        1,
+        0,
+        16,
+        "Threads that compact topics. Internal topics have one more. 0 stops all compaction.",
+    )
+    .sets("log.cleaner.threads"),
+    Key::integer(
+        "broker.cleaner.backoff_ms",
+        15 * SECOND_MS,
+        0,
+        DAY_MS,
+        "How long the cleaner pauses when no log is due.",
+    )
+    .sets("log.cleaner.backoff.ms"),
+    Key::integer(
+        "broker.cleaner.map_bytes_max",
+        128 * MIB,
+        KIB,
+        UNBOUNDED,
+        "Memory for the offset maps of all cleaner threads. Capped at `broker.tail_bytes_max`.",
+    )
+    .sets("log.cleaner.dedupe.buffer.size"),
+    Key::new(
+        "broker.cleaner.map_load_factor",
+        Kind::Fraction,
+        Default::Text("0.9"),
+        "How full an offset map may get. Counts as at least 0.1 and at most 0.95.",
+    )
+    .sets("log.cleaner.io.buffer.load.factor"),
+    Key::integer(
+        "broker.cleaner.io_buffer_bytes",
+        512 * KIB,
+        4 * KIB,
+        16 * MIB,
+        "Size of the cleaner's reads and writes.",
+    )
+    .sets("log.cleaner.io.buffer.size"),
+    Key::integer(
+        "broker.cleaner.bytes_per_second",
+        0,
+        0,
+        UNBOUNDED,
+        "Limit of the cleaner's reads and writes together. 0 means no limit.",
+    )
+    .sets("log.cleaner.io.max.bytes.per.second"),
+    Key::new(
+        "broker.cleaner.dirty_ratio_min",
+        Kind::Fraction,
+        Default::Text("0.5"),
+        "Share of a log that must be uncompacted before it is compacted again.",
+    )
+    .sets("log.cleaner.min.cleanable.ratio"),
+    Key::integer(
+        "broker.cleaner.delete_retention_ms",
+        DAY_MS,
+        0,
+        UNBOUNDED,
+        "How long a compacted topic keeps tombstones.",
+    )
+    .sets("log.cleaner.delete.retention.ms"),
+    Key::integer(
+        "broker.cleaner.lag_min_ms",
+        0,
+        0,
+        UNBOUNDED,
+        "Minimum time that a record stays uncompacted.",
+    )
+    .sets("log.cleaner.min.compaction.lag.ms"),
+    Key::integer(
+        "broker.cleaner.lag_max_ms",
+        i64::MAX,
+        1,
+        i64::MAX,
+        "Maximum time that a record stays uncompacted.",
+    )
+    .sets("log.cleaner.max.compaction.lag.ms"),
+    Key::integer(
+        "broker.scrub.interval_ms",
+        7 * DAY_MS,
+        1,
+        UNBOUNDED,
+        "Time between the starts of two passes of the scrubber over all segments.",
+    )
+    .sets("thalweg.scrub.interval.ms"),
+    Key::integer(
+        "broker.scrub.bytes_per_second",
+        8 * MIB,
+        0,
+        UNBOUNDED,
+        "Read rate of those passes. 0 switches them off; `thalweg topic scrub` still works.",
+    )
+    .sets("thalweg.scrub.bytes.per.second"),
     Key::integer(
         "broker.journal.file_bytes",
         32 * MIB,
