@@ -203,6 +203,15 @@ impl proto::broker_server::Broker for Calls {
         Ok(Response::new(wire::encode_storage(report)))
     }
 
+    async fn maintain_replicas(
+        &self,
+        request: Request<proto::MaintainReplicasRequest>,
+    ) -> Result<Response<proto::MaintainReplicasResponse>, Status> {
+        let call = wire::maintenance::decode_request(request.into_inner())?;
+        let replicas = self.broker.maintain_replicas(call).await;
+        Ok(Response::new(proto::MaintainReplicasResponse { replicas }))
+    }
+
     async fn await_metadata(
         &self,
         request: Request<proto::AwaitMetadataRequest>,

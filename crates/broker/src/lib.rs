@@ -8,6 +8,7 @@
 //! | `partition` | the critical section: append, positions, who waits |
 //! | [`fetch`] | long poll and offset look-up |
 //! | `deletion` | deleting records on every replica |
+//! | `maintenance` | operators' requests to compact and scrub |
 //! | `hosting` | following the metadata image |
 //! | `replication` | the streams and tasks between replicas |
 //! | `kafka` | the Kafka calls, translated |
@@ -24,6 +25,7 @@ mod append;
 mod bench;
 mod blocking;
 pub mod broker;
+mod compaction_report;
 mod configs;
 mod deletion;
 pub mod error;
@@ -32,6 +34,7 @@ mod hosting;
 mod internal;
 mod kafka;
 mod log_events;
+mod maintenance;
 mod metrics;
 mod options;
 mod partition;

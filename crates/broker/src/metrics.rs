@@ -1,5 +1,7 @@
 //! The broker's figures. Every handle is resolved once, here; the hot path only adds to atomics.
 
+mod maintenance;
+
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -8,6 +10,8 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 use thalweg_storage::DiskSpace;
 use thalweg_types::ErrorCode;
+
+use maintenance::MaintenanceMetrics;
 
 /// Cheap to clone: all clones count into the same cells.
 #[derive(Debug, Clone)]
@@ -28,6 +32,7 @@ pub struct Metrics {
     pub(crate) repaired_ranges: Counter,
     pub(crate) disk_available_bytes: Gauge,
     pub(crate) disk_reserve_bytes: Gauge,
+    pub(crate) maintenance: MaintenanceMetrics,
     refused: Family<CodeLabel, Counter>,
     unacknowledged: Counter,
     recompressed_batches: Counter,
@@ -63,6 +68,7 @@ impl Metrics {
             repaired_ranges: Counter::default(),
             disk_available_bytes: Gauge::default(),
             disk_reserve_bytes: Gauge::default(),
+            maintenance: MaintenanceMetrics::default(),
             refused: Family::default(),
             unacknowledged: Counter::default(),
             recompressed_batches: Counter::default(),
@@ -156,6 +162,7 @@ impl Metrics {
             Unit::Bytes,
             metrics.recompressed_bytes.clone(),
         );
+        registry.register_collector(Box::new(metrics.maintenance.clone()));
         metrics
     }
 

@@ -16,7 +16,7 @@ impl Broker {
     /// Looks at the log directory; with `sizes` also at what each replica takes.
     pub async fn storage_report(&self, sizes: bool) -> BrokerStorage {
         let (log_dir, hosted) = (Arc::clone(&self.log_dir), Arc::clone(&self.hosted));
-        let now = self.clock.now();
+        let (now, maintained) = (self.clock.now(), self.replicas());
         // The file system may take its time.
         let look = move || {
             let failed = log_dir.failure().is_some();
@@ -40,10 +40,13 @@ impl Broker {
                 Some(failure) => vec![failure.to_string()],
                 None => unhosted.map(|reason| reason.to_string()).collect(),
             };
+            let (troubled_replicas, troubled_replicas_left_out) = maintained.troubled();
             BrokerStorage {
                 log_dir: log_dirs::absolute(log_dir.path()),
                 failed,
                 problems,
+                troubled_replicas,
+                troubled_replicas_left_out,
                 total_bytes,
                 usable_bytes,
                 replicas,

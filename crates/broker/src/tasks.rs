@@ -144,6 +144,7 @@ impl Tasks {
             Arc::clone(&log_dir),
             metrics.clone(),
         ));
+        metrics.maintenance.observe(&log_dir, Arc::clone(&clock));
         let gauges = (log_dir, metrics.clone());
         let beating = beat(session.clone(), reconciled.clone(), gauges, disk_low(), times);
         let mut running = replicate(session, &hosted, (admission, metrics));

@@ -6,6 +6,7 @@ mod configs;
 mod describe;
 mod features;
 mod groups;
+mod maintenance;
 mod storage;
 mod unclean;
 
@@ -13,6 +14,7 @@ use std::sync::Arc;
 
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::BrokerPort;
+use thalweg_routes::maintenance::Maintenance;
 use thalweg_rpc::context_of;
 use tonic::{Request, Response, Status};
 
@@ -69,6 +71,42 @@ impl<B: BrokerPort> proto::admin_server::Admin for AdminService<B> {
     ) -> Result<Response<proto::DescribeTopicsResponse>, Status> {
         let image = self.0.feed.image();
         Ok(Response::new(describe::describe_topics(&image, &request.into_inner())?))
+    }
+
+    async fn describe_replicas(
+        &self,
+        request: Request<proto::DescribeReplicasRequest>,
+    ) -> Result<Response<proto::DescribeReplicasResponse>, Status> {
+        let proto::DescribeReplicasRequest { topic, partition } = request.into_inner();
+        let replicas = maintenance::run(&self.0, &topic, partition, Maintenance::Describe).await?;
+        Ok(Response::new(proto::DescribeReplicasResponse { replicas }))
+    }
+
+    async fn compact_topic(
+        &self,
+        request: Request<proto::CompactTopicRequest>,
+    ) -> Result<Response<proto::CompactTopicResponse>, Status> {
+        let proto::CompactTopicRequest { topic, partition } = request.into_inner();
+        let replicas = maintenance::run(&self.0, &topic, partition, Maintenance::Compact).await?;
+        Ok(Response::new(proto::CompactTopicResponse { replicas }))
+    }
+
+    async fn scrub_topic(
+        &self,
+        request: Request<proto::ScrubTopicRequest>,
+    ) -> Result<Response<proto::ScrubTopicResponse>, Status> {
+        let proto::ScrubTopicRequest { topic, partition } = request.into_inner();
+        let replicas = maintenance::run(&self.0, &topic, partition, Maintenance::Scrub).await?;
+        Ok(Response::new(proto::ScrubTopicResponse { replicas }))
+    }
+
+    async fn drop_damaged_records(
+        &self,
+        request: Request<proto::DropDamagedRecordsRequest>,
+    ) -> Result<Response<proto::DropDamagedRecordsResponse>, Status> {
+        let proto::DropDamagedRecordsRequest { topic, partition } = request.into_inner();
+        let replicas = maintenance::drop_damaged(&self.0, &topic, partition).await?;
+        Ok(Response::new(proto::DropDamagedRecordsResponse { replicas }))
     }
 
     async fn describe_configs(

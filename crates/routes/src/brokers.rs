@@ -25,6 +25,7 @@ use thalweg_kafka::fetch::FetchMemory;
 use thalweg_metadata_core::ConfigTarget;
 use thalweg_metadata_core::config::{Entry, describe_all_brokers};
 use thalweg_metadata_feed::Feed;
+use thalweg_proto::admin::v1::ReplicaStatus;
 use thalweg_rpc::Error;
 use thalweg_types::{
     IsolationLevel, LeaderEpoch, LogIndex, NodeId, Offset, PartitionIndex, ProducerEpoch,
@@ -37,6 +38,7 @@ use crate::calls::{
     Produced,
 };
 use crate::errors;
+use crate::maintenance::MaintenanceCall;
 use crate::port::BrokerPort;
 use appends::Appends;
 pub use log::LeaderLog;
@@ -193,6 +195,14 @@ impl BrokerPort for RoutedBrokers {
 
     async fn describe_storage(&self, broker: NodeId, sizes: bool) -> Result<BrokerStorage, Error> {
         self.reads.describe_storage(broker, sizes).await
+    }
+
+    async fn maintain_replicas(
+        &self,
+        broker: NodeId,
+        call: MaintenanceCall,
+    ) -> Result<Vec<ReplicaStatus>, Error> {
+        self.reads.maintain_replicas(broker, call).await
     }
 
     async fn init_producer(&self) -> Result<(ProducerId, ProducerEpoch), Error> {

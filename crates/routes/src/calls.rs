@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use thalweg_kafka::fetch::{Bounds, Wanted};
+use thalweg_proto::admin::v1::ReplicaStatus;
 use thalweg_rpc::Error;
 use thalweg_types::{
     Acks, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, TopicName, TopicPartition,
@@ -68,7 +69,7 @@ pub struct Fetched {
 }
 
 /// A broker's log directory at one moment.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct BrokerStorage {
     /// The broker's own path.
     pub log_dir: String,
@@ -76,6 +77,9 @@ pub struct BrokerStorage {
     pub failed: bool,
     /// Why it failed, or why some topics are not hosted.
     pub problems: Vec<String>,
+    /// Replicas that have or had damage, or that cannot be compacted; the worst first.
+    pub troubled_replicas: Vec<ReplicaStatus>,
+    pub troubled_replicas_left_out: u32,
     /// Of the file system; `None`: not known.
     pub total_bytes: Option<u64>,
     /// Of those, what the broker may still write.

@@ -14,6 +14,7 @@ mod calls;
 mod coordinators;
 mod errors;
 pub mod kafka;
+pub mod maintenance;
 mod port;
 mod target;
 pub mod wire;

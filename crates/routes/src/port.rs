@@ -10,6 +10,7 @@ use futures_util::future::BoxFuture;
 use thalweg_kafka::{KafkaString, Request, Response};
 use thalweg_metadata_core::ConfigTarget;
 use thalweg_metadata_core::config::Entry;
+use thalweg_proto::admin::v1::ReplicaStatus;
 use thalweg_rpc::Error;
 use thalweg_types::{
     Caller, ErrorCode, IsolationLevel, LogIndex, NodeId, PartitionIndex, ProducerEpoch, ProducerId,
@@ -19,6 +20,7 @@ use thalweg_types::{
 use crate::calls::{
     BrokerStorage, FetchCall, FetchedPartition, ListedOffset, OffsetQuery, ProduceCall, Produced,
 };
+use crate::maintenance::MaintenanceCall;
 
 /// The brokers of a cluster.
 pub trait BrokerPort: Send + Sync + 'static {
@@ -66,6 +68,13 @@ pub trait BrokerPort: Send + Sync + 'static {
         broker: NodeId,
         sizes: bool,
     ) -> impl Future<Output = Result<BrokerStorage, Error>> + Send;
+
+    /// Starts work on a broker's replicas without waiting for it. Returns their state just before, in the order of the call.
+    fn maintain_replicas(
+        &self,
+        broker: NodeId,
+        call: MaintenanceCall,
+    ) -> impl Future<Output = Result<Vec<ReplicaStatus>, Error>> + Send;
 
     /// A new identity for an idempotent producer.
     fn init_producer(

@@ -4,6 +4,7 @@
 
 pub mod client;
 pub mod fetch;
+pub mod maintenance;
 pub mod offsets;
 
 use thalweg_metadata_feed::codec::uuid_from_proto;
@@ -112,6 +113,8 @@ pub fn encode_storage(storage: BrokerStorage) -> proto::DescribeStorageResponse 
         log_dir: storage.log_dir,
         failed: storage.failed,
         problems: storage.problems,
+        troubled_replicas: storage.troubled_replicas,
+        troubled_replicas_left_out: storage.troubled_replicas_left_out,
         total_bytes: storage.total_bytes,
         usable_bytes: storage.usable_bytes,
         replicas: storage.replicas.into_iter().map(size).collect(),
@@ -133,6 +136,8 @@ pub(crate) fn decode_storage(
         log_dir: answer.log_dir,
         failed: answer.failed,
         problems: answer.problems,
+        troubled_replicas: answer.troubled_replicas,
+        troubled_replicas_left_out: answer.troubled_replicas_left_out,
         total_bytes: answer.total_bytes,
         usable_bytes: answer.usable_bytes,
         replicas: answer.replicas.into_iter().map(size).collect::<Result<_, _>>()?,

@@ -6,6 +6,7 @@
 //! 3. Otherwise this replica is the best there is. It serves what is whole and keeps trying, until an operator accepts the loss.
 
 pub(super) mod peers;
+mod report;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -24,6 +25,7 @@ use crate::blocking::blocking;
 use crate::hosting::Hosted;
 use crate::metrics::Metrics;
 use crate::partition::Partition;
+use report::{History, Obstacle};
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -39,6 +41,7 @@ pub(crate) struct Repairs {
     log_dir: Arc<LogDir>,
     metrics: Metrics,
     cases: Mutex<BTreeMap<TopicIdPartition, Case>>,
+    history: Mutex<History>,
 }
 
 /// One damaged replica.
@@ -47,6 +50,8 @@ struct Case {
     /// Why the last attempt failed, and when the next one is due.
     failure: Option<(String, Instant)>,
     wait: Duration,
+    /// What kept each range from being repaired in that attempt.
+    obstacles: Vec<Obstacle>,
     /// An operator has accepted the loss of these offsets.
     expendable: Vec<Range<Offset>>,
 }
@@ -72,18 +77,22 @@ impl Repairs {
         log_dir: Arc<LogDir>,
         metrics: Metrics,
     ) -> Self {
-        Self { node_id, hosted, feed, log_dir, metrics, cases: Mutex::default() }
-    }
-
-    /// Why the last attempt to repair this replica failed. `None` before the first attempt, and after [`Self::retry`].
-    pub(crate) fn failure(&self, id: TopicIdPartition) -> Option<String> {
-        Some(self.cases.lock().get(&id)?.failure.clone()?.0)
+        Self {
+            node_id,
+            hosted,
+            feed,
+            log_dir,
+            metrics,
+            cases: Mutex::default(),
+            history: Mutex::default(),
+        }
     }
 
     /// Makes the next attempt now.
     pub(crate) fn retry(&self, id: TopicIdPartition) {
         if let Some(case) = self.cases.lock().get_mut(&id) {
             (case.failure, case.wait) = (None, Duration::ZERO);
+            case.obstacles.clear();
         }
     }
 
@@ -112,8 +121,9 @@ impl Repairs {
             self.cases.lock().retain(|id, _| damaged.iter().any(|partition| partition.id() == *id));
             for partition in damaged {
                 let case = self.cases.lock().entry(partition.id()).or_default().clone();
-                if case.failure.as_ref().is_none_or(|(_, retry_at)| *retry_at <= Instant::now()) {
+                if case.is_due(&partition.log().damaged_ranges()) {
                     self.attempt(&partition, &case).await;
+                    self.note_idle();
                 }
             }
         }
@@ -121,17 +131,22 @@ impl Repairs {
 
     async fn attempt(&self, partition: &Partition, case: &Case) {
         let (name, ranges) = (partition.name(), partition.log().damaged_ranges());
-        let mut failure = None;
+        let (mut failure, mut obstacles) = (None, Vec::new());
         for ranges in
             ranges.chunk_by(|one, other| one.segment_base_offset == other.segment_base_offset)
         {
+            self.note_repairing(partition, ranges);
             match self.repair_segment(partition, ranges, case).await {
                 Ok(()) | Err(RepairError::Storage(RewriteError::Interrupted)) => {}
                 Err(error @ RepairError::NeedsCopy { .. }) => {
                     tracing::warn!(partition = %name, %error, "damaged replica will be copied again as a whole");
+                    self.note_replaced(partition);
                     return partition.handle_damage();
                 }
-                Err(error) => failure = Some(error.to_string()),
+                Err(error) => {
+                    obstacles.extend(self.obstacles(partition, ranges, &error).await);
+                    failure = Some(error.to_string());
+                }
             }
         }
         let Some(error) = failure else { return };
@@ -145,6 +160,7 @@ impl Repairs {
         {
             case.wait = (case.wait * 2).clamp(LOOK_INTERVAL, RETRY_WAIT_MAX);
             case.failure = Some((error, Instant::now() + case.wait));
+            case.obstacles = obstacles;
         }
     }
 
@@ -168,6 +184,7 @@ impl Repairs {
         let filled = self.fill(id, &steps, case).await;
         steps.end(filled.is_ok()).await?;
         let dropped = filled?;
+        self.note_rewritten(partition, ranges, &dropped);
         for DamagedRange { offsets, .. } in ranges {
             if !dropped.iter().any(|it| offsets.contains(&it.start)) {
                 self.metrics.repaired_ranges.inc();
@@ -194,7 +211,9 @@ impl Repairs {
                     steps.run(Repair::give_up).await?;
                     dropped.push(missing);
                 }
-                obtained => obtained?,
+                obtained => {
+                    dropped.extend(obtained?.dropped_within(&missing, case.may_drop(&missing)))
+                }
             }
         }
         Ok(dropped)
@@ -206,16 +225,17 @@ impl Repairs {
         id: TopicIdPartition,
         offset: Offset,
         steps: Option<&Steps>,
-    ) -> Result<(), RepairError> {
+    ) -> Result<peers::Offer, RepairError> {
         let image = self.feed.image();
         let (mut reasons, mut needs_copy) = (String::new(), None);
         for node in self.other_replicas(&image, id) {
             let (reason, is_whole) = match (peers::fetch(&image, node, id, offset).await, steps) {
-                (Ok(_), None) => return Ok(()),
-                (Ok(peers::Offer { batches, state, is_damaged }), Some(steps)) => {
+                (Ok(offer), None) => return Ok(offer),
+                (Ok(offer), Some(steps)) => {
+                    let peers::Offer { batches, state, is_damaged } = offer.clone();
                     match steps.run(move |repair| repair.supply(&batches, &state)).await {
                         Err(RewriteError::Unusable { reason, .. }) => (reason, !is_damaged),
-                        supplied => return Ok(supplied?),
+                        supplied => return Ok(supplied.map(|()| offer)?),
                     }
                 }
                 (Err(error), _) => {
@@ -243,6 +263,16 @@ impl Repairs {
 }
 
 impl Case {
+    /// New damage does not wait for the next attempt on older damage.
+    fn is_due(&self, ranges: &[DamagedRange]) -> bool {
+        self.failure.as_ref().is_none_or(|(_, retry_at)| *retry_at <= Instant::now())
+            || ranges.iter().any(|range| self.obstacle(range).is_none())
+    }
+
+    fn obstacle(&self, range: &DamagedRange) -> Option<&Obstacle> {
+        self.obstacles.iter().find(|obstacle| obstacle.offsets == range.offsets)
+    }
+
     fn may_drop(&self, offsets: &Range<Offset>) -> bool {
         self.expendable.iter().any(|it| it.start <= offsets.start && offsets.end <= it.end)
     }

@@ -14,7 +14,7 @@ use crate::words;
 const BROKERS_MAX: usize = 1_000;
 
 /// Brokers asked at a time.
-const ASKED_AT_ONCE: usize = 32;
+pub(super) const ASKED_AT_ONCE: usize = 32;
 
 pub(super) async fn describe<B: BrokerPort>(
     shared: &Shared<B>,
@@ -80,6 +80,8 @@ fn described(
         log_dir: storage.log_dir,
         failed: storage.failed,
         problems: storage.problems,
+        troubled_replicas: storage.troubled_replicas,
+        troubled_replicas_left_out: storage.troubled_replicas_left_out,
         total_bytes: storage.total_bytes,
         usable_bytes: storage.usable_bytes,
         replicas: storage.replicas.into_iter().map(size).collect(),

@@ -129,6 +129,8 @@ mod tests {
             log_dir: "/data/logs".to_owned(),
             failed: false,
             problems: Vec::new(),
+            troubled_replicas: Vec::new(),
+            troubled_replicas_left_out: 0,
             total_bytes: Some(100),
             usable_bytes: None,
             replicas: vec![(name("a", 0), 7), (name("a", 2), 8), (name("b", 1), 9)],

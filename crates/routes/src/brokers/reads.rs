@@ -9,6 +9,7 @@ use futures_util::future::BoxFuture;
 use thalweg_metadata_core::config::Entry;
 use thalweg_metadata_core::{ConfigTarget, Image};
 use thalweg_metadata_feed::Feed;
+use thalweg_proto::admin::v1::ReplicaStatus;
 use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_rpc::Error;
 use thalweg_types::{
@@ -20,6 +21,7 @@ use tonic::{Response, Status};
 
 use super::nodes::{Client, Nodes};
 use crate::calls::{BrokerStorage, EpochEnd, ListedOffset, OffsetQuery};
+use crate::maintenance::MaintenanceCall;
 use crate::{errors, wire};
 
 /// Wait before a call is made again when the metadata says nothing new; doubled every time.
@@ -210,6 +212,18 @@ impl Reads {
             })
             .await?;
         wire::decode_storage(answer)
+    }
+
+    /// See [`crate::BrokerPort::maintain_replicas`]. Without an answer the outcome is unknown.
+    pub(super) async fn maintain_replicas(
+        &self,
+        broker: NodeId,
+        call: MaintenanceCall,
+    ) -> Result<Vec<ReplicaStatus>, Error> {
+        let mut client = self.nodes.reads(&self.feed.image(), broker)?;
+        let request = wire::maintenance::encode_request(&call);
+        let answer = timeout(ANSWER_TIME_MAX, client.maintain_replicas(request)).await;
+        Ok(answer.map_err(|_| Error::timed_out(ANSWER_TIME_MAX))??.into_inner().replicas)
     }
 
     /// From any broker that lives.

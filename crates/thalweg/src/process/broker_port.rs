@@ -7,6 +7,8 @@ use thalweg_broker::fetch::{self, list_offset};
 use thalweg_broker::{Broker, Condition, Partition, TopicRef};
 use thalweg_metadata_core::config::Entry;
 use thalweg_metadata_core::{ConfigTarget, Endpoint};
+use thalweg_proto::admin::v1::ReplicaStatus;
+use thalweg_routes::maintenance::MaintenanceCall;
 use thalweg_routes::{
     BrokerPort, BrokerStorage, FetchCall, FetchPartition, FetchedPartition, ListedOffset,
     OffsetQuery, ProduceCall, Produced,
@@ -35,6 +37,13 @@ impl LocalBroker {
         partition: PartitionIndex,
     ) -> Result<Arc<Partition>, Unknown> {
         Ok(self.broker.await_partition(&TopicRef::Name(topic.as_str()), partition).await?.partition)
+    }
+
+    fn check_id(&self, broker: NodeId) -> Result<(), Error> {
+        if broker != self.broker.node_id() {
+            return Err(Error::invalid_request(format!("there is no broker {broker}")));
+        }
+        Ok(())
     }
 
     fn not_produced(&self, error: &ProduceError, at: &TopicPartition) -> Error {
@@ -131,10 +140,17 @@ impl BrokerPort for LocalBroker {
     }
 
     async fn describe_storage(&self, broker: NodeId, sizes: bool) -> Result<BrokerStorage, Error> {
-        if broker != self.broker.node_id() {
-            return Err(Error::invalid_request(format!("there is no broker {broker}")));
-        }
+        self.check_id(broker)?;
         Ok(self.broker.storage_report(sizes).await)
+    }
+
+    async fn maintain_replicas(
+        &self,
+        broker: NodeId,
+        call: MaintenanceCall,
+    ) -> Result<Vec<ReplicaStatus>, Error> {
+        self.check_id(broker)?;
+        Ok(self.broker.maintain_replicas(call).await)
     }
 
     async fn init_producer(&self) -> Result<(ProducerId, ProducerEpoch), Error> {

@@ -1,11 +1,13 @@
 //! Both ends of `ReadReplica`, the call that fetches batches for a repair.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_log_core::compaction::State;
 use thalweg_metadata_core::Image;
 use thalweg_proto::internal::replication::v1 as proto;
+use thalweg_record::Batches;
 use thalweg_rpc::Error;
 use thalweg_storage::{Log, ReadError};
 use thalweg_types::{ErrorCode, NodeId, Offset, TopicIdPartition};
@@ -21,11 +23,30 @@ const RESPONSE_BYTES: usize = 1 << 20;
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Batches of another replica.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Offer {
     pub(super) batches: Bytes,
     pub(super) state: State,
     pub(super) is_damaged: bool,
+}
+
+impl Offer {
+    /// The `missing` offsets that the other replica has dropped itself. Where it has compacted, a hole counts only if the records
+    /// `were_lost`.
+    pub(super) fn dropped_within(
+        &self,
+        missing: &Range<Offset>,
+        were_lost: bool,
+    ) -> Vec<Range<Offset>> {
+        let cleaned_to = self.state.marks.cleaned.end_offset;
+        let start = if were_lost { missing.start } else { missing.start.max(cleaned_to) };
+        Batches::new(&self.batches)
+            .map_while(Result::ok)
+            .filter(|(header, _)| header.is_hole())
+            .map(|(hole, _)| hole.base_offset.max(start)..hole.next_offset().min(missing.end))
+            .filter(|offsets| !offsets.is_empty())
+            .collect()
+    }
 }
 
 pub(super) async fn fetch(

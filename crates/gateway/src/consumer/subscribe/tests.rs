@@ -13,6 +13,8 @@ use thalweg_kafka::messages::{
 use thalweg_metadata_core::config::Entry;
 use thalweg_metadata_core::{ConfigTarget, Image, Position, Record};
 use thalweg_metadata_feed::{Feed, Publisher};
+use thalweg_proto::admin::v1::ReplicaStatus;
+use thalweg_routes::maintenance::MaintenanceCall;
 use thalweg_routes::{
     BrokerStorage, ClientRef, CoordinatorPort, FetchCall, FetchedPartition, ListedOffset,
     OffsetQuery, ProduceCall, Produced,
@@ -78,6 +80,14 @@ impl BrokerPort for Logs {
     }
 
     async fn served(&self, _: LogIndex) {}
+
+    async fn maintain_replicas(
+        &self,
+        _: NodeId,
+        _: MaintenanceCall,
+    ) -> Result<Vec<ReplicaStatus>, Error> {
+        unreachable!("not asked for here")
+    }
 
     async fn describe_storage(&self, _: NodeId, _: bool) -> Result<BrokerStorage, Error> {
         unreachable!("not asked for here")

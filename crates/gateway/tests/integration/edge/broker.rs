@@ -11,7 +11,9 @@ use thalweg_metadata_core::config::{
     Entry, StaticConfigs, describe_all_brokers, describe_broker, describe_group, describe_topic,
 };
 use thalweg_metadata_feed::Feed;
+use thalweg_proto::admin::v1::ReplicaStatus;
 use thalweg_record::{BatchHeader, ProduceLimits, check_produced, stamp};
+use thalweg_routes::maintenance::MaintenanceCall;
 use thalweg_routes::{
     BrokerPort, BrokerStorage, FetchCall, FetchPartition, Fetched, FetchedPartition, ListedOffset,
     OffsetQuery, ProduceCall, Produced,
@@ -249,6 +251,14 @@ impl BrokerPort for MemoryBroker {
         assert!(self.feed.image().position().index >= index, "nothing is hosted here");
     }
 
+    async fn maintain_replicas(
+        &self,
+        _: NodeId,
+        _: MaintenanceCall,
+    ) -> Result<Vec<ReplicaStatus>, Error> {
+        unreachable!("not asked for here")
+    }
+
     async fn describe_storage(&self, broker: NodeId, sizes: bool) -> Result<BrokerStorage, Error> {
         if broker != BROKER {
             return Err(Error::invalid_request(format!("there is no broker {broker}")));
@@ -262,6 +272,8 @@ impl BrokerPort for MemoryBroker {
             log_dir: "/memory".to_owned(),
             failed: false,
             problems: Vec::new(),
+            troubled_replicas: Vec::new(),
+            troubled_replicas_left_out: 0,
             total_bytes: Some(1_000),
             usable_bytes: Some(400),
             replicas: if sizes { replicas.collect() } else { Vec::new() },

@@ -303,6 +303,13 @@ impl proto::broker_server::Broker for ScriptedBroker {
         Err(Status::unimplemented("no gateway asks for this"))
     }
 
+    async fn maintain_replicas(
+        &self,
+        _: Request<proto::MaintainReplicasRequest>,
+    ) -> Result<Response<proto::MaintainReplicasResponse>, Status> {
+        Err(Status::unimplemented("not needed"))
+    }
+
     async fn describe_storage(
         &self,
         request: Request<proto::DescribeStorageRequest>,

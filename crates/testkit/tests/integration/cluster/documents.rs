@@ -175,6 +175,7 @@ fn use_it(cluster: &Cluster, grpcurl: &Grpcurl, client: &Client) {
     grpcurl.try_call("thalweg.producer.v1.Producer/Produce", &elsewhere).expect_failure();
     let offset = json!({ "topic": "seen", "partition": 0, "offset": 0 });
     call("thalweg.consumer.v1.Consumer/Commit", json!({ "groupId": "g", "offsets": [offset] }));
+    call("thalweg.admin.v1.Admin/CompactTopic", json!({ "topic": "__consumer_offsets" }));
     client.produce(cluster.gateway_kafka(1), "seen", 0, "none", &sample(5));
 }
 
@@ -195,6 +196,7 @@ fn every_metric_is_described_and_what_is_described_exists() {
         let mut told: String = parties.iter().map(|party| cluster.metrics(*party)).collect();
         told.push_str(&thalweg_testkit::cluster::get(edge.http, "/metrics").expect("it answers"));
         if told.contains("\nthalweg_gateway_group_lag_seconds{")
+            && told.contains("\nthalweg_broker_compaction_last_round_seconds{")
             && told.contains("\nthalweg_edge_connections_unreachable_total{")
         {
             break told;

@@ -498,6 +498,34 @@ impl Admin for LogServer {
         Err(Status::unimplemented("not needed"))
     }
 
+    async fn describe_replicas(
+        &self,
+        _: Request<admin::DescribeReplicasRequest>,
+    ) -> Result<Response<admin::DescribeReplicasResponse>, Status> {
+        Err(Status::unimplemented("not needed"))
+    }
+
+    async fn compact_topic(
+        &self,
+        _: Request<admin::CompactTopicRequest>,
+    ) -> Result<Response<admin::CompactTopicResponse>, Status> {
+        Err(Status::unimplemented("not needed"))
+    }
+
+    async fn scrub_topic(
+        &self,
+        _: Request<admin::ScrubTopicRequest>,
+    ) -> Result<Response<admin::ScrubTopicResponse>, Status> {
+        Err(Status::unimplemented("not needed"))
+    }
+
+    async fn drop_damaged_records(
+        &self,
+        _: Request<admin::DropDamagedRecordsRequest>,
+    ) -> Result<Response<admin::DropDamagedRecordsResponse>, Status> {
+        Err(Status::unimplemented("not needed"))
+    }
+
     async fn describe_storage(
         &self,
         _: Request<admin::DescribeStorageRequest>,

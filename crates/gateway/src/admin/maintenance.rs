@@ -1,0 +1,109 @@
+//! Compacting, scrubbing and describing the replicas of a topic: one call to each of its brokers.
+
+use std::collections::BTreeMap;
+
+use futures_util::stream::{self, StreamExt as _};
+use thalweg_proto::admin::v1::ReplicaStatus;
+use thalweg_routes::BrokerPort;
+use thalweg_routes::maintenance::{Maintenance, MaintenanceCall};
+use thalweg_rpc::Error;
+use thalweg_types::{ErrorCode, NodeId, PartitionIndex};
+
+use super::storage::ASKED_AT_ONCE;
+use crate::shared::{Shared, unknown_topic};
+use crate::words;
+
+/// Returns every replica, by partition and broker. The replicas of a broker that fails carry its error.
+pub(super) async fn run<B: BrokerPort>(
+    shared: &Shared<B>,
+    topic: &str,
+    partition: Option<i32>,
+    maintenance: Maintenance,
+) -> Result<Vec<ReplicaStatus>, Error> {
+    let calls = calls(shared, topic, partition, maintenance)?;
+    if maintenance != Maintenance::Describe {
+        // The topic may have been created, or the feature level raised, a moment ago.
+        shared.broker.served(shared.feed.image().position().index).await;
+    }
+    let asked = calls.into_iter().map(|(broker, call)| async move {
+        let partitions = call.partitions.clone();
+        ask(shared, broker, call).await.unwrap_or_else(|error| {
+            let failed = |partition: PartitionIndex| ReplicaStatus {
+                partition: partition.0,
+                node_id: broker.0,
+                error: Some(error.to_detail()),
+                ..Default::default()
+            };
+            partitions.into_iter().map(failed).collect()
+        })
+    });
+    let mut replicas = stream::iter(asked).buffer_unordered(ASKED_AT_ONCE).concat().await;
+    replicas.iter_mut().for_each(|replica| topic.clone_into(&mut replica.topic));
+    replicas.sort_by_key(|replica| (replica.partition, replica.node_id));
+    Ok(replicas)
+}
+
+/// Drops nothing while a broker of the partition does not respond, because it may have the records.
+pub(super) async fn drop_damaged<B: BrokerPort>(
+    shared: &Shared<B>,
+    topic: &str,
+    partition: Option<i32>,
+) -> Result<Vec<ReplicaStatus>, Error> {
+    let index = partition.ok_or_else(|| Error::invalid_request("partition must be set"))?;
+    for (broker, call) in calls(shared, topic, partition, Maintenance::Describe)? {
+        if let Err(Error { message, .. }) = ask(shared, broker, call).await {
+            let message = format!(
+                "nothing was dropped from {topic}-{index}, because another replica may have the \
+                 records: {message}; if that broker is gone for good, remove it from the partition \
+                 with `thalweg cluster reassign`"
+            );
+            return Err(Error::new(ErrorCode::BrokerNotAvailable, message).not_applied());
+        }
+    }
+    run(shared, topic, partition, Maintenance::DropDamaged).await
+}
+
+fn calls<B>(
+    shared: &Shared<B>,
+    topic: &str,
+    partition: Option<i32>,
+    maintenance: Maintenance,
+) -> Result<BTreeMap<NodeId, MaintenanceCall>, Error> {
+    let (name, only) = (words::topic_name(topic)?, partition.map(words::partition).transpose()?);
+    let image = shared.feed.image();
+    let topic = image.topic(topic).ok_or_else(|| unknown_topic(&name))?;
+    if let Some(index) = only.filter(|index| !topic.partitions.contains_key(index)) {
+        let last = topic.partitions.len().saturating_sub(1);
+        let message = format!("topic {name} has no partition {index}; its last one is {last}");
+        return Err(Error::new(ErrorCode::UnknownTopicOrPartition, message).not_applied());
+    }
+    let empty = || MaintenanceCall { topic_id: topic.id, partitions: Vec::new(), maintenance };
+    let wanted = topic.partitions.iter().filter(|(index, _)| only.is_none_or(|it| it == **index));
+    let mut calls = BTreeMap::new();
+    for (index, partition) in wanted {
+        for broker in &partition.replicas {
+            calls.entry(*broker).or_insert_with(empty).partitions.push(*index);
+        }
+    }
+    Ok(calls)
+}
+
+async fn ask<B: BrokerPort>(
+    shared: &Shared<B>,
+    broker: NodeId,
+    call: MaintenanceCall,
+) -> Result<Vec<ReplicaStatus>, Error> {
+    if !shared.feed.image().is_live(broker) {
+        let message = format!("broker {broker} is offline");
+        return Err(Error::new(ErrorCode::BrokerNotAvailable, message).not_applied());
+    }
+    shared.broker.maintain_replicas(broker, call).await.map_err(|error| {
+        let message = match error.code {
+            ErrorCode::UnsupportedVersion => format!(
+                "broker {broker} runs release 0.1.0, which cannot compact or scrub; upgrade it"
+            ),
+            _ => format!("broker {broker} does not respond: {}", error.message),
+        };
+        Error { message, ..error }
+    })
+}
