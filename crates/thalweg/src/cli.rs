@@ -11,6 +11,7 @@ pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod doctor;
 pub(crate) mod group;
+pub(crate) mod maintenance;
 pub(crate) mod services;
 pub(crate) mod values;
 
@@ -54,7 +55,7 @@ pub(crate) enum Command {
     Gateway(Box<services::Gateway>),
     /// Run a TCP proxy that puts several gateways behind one address.
     Edge(Box<services::Edge>),
-    /// Create, delete, list and describe topics.
+    /// Create, delete, list, describe, compact and scrub topics.
     #[command(subcommand)]
     Topic(Topic),
     /// Write records to a topic, one for each line of standard input or a file.
@@ -165,6 +166,10 @@ pub(crate) enum Topic {
         #[command(flatten)]
         output: Output,
     },
+    /// Compact a topic now, or show how far it is compacted.
+    Compact(maintenance::Compact),
+    /// Check a topic's records on disk, and repair damage from other replicas.
+    Scrub(maintenance::Scrub),
 }
 
 #[derive(Debug, Clone, Copy, Args)]

@@ -50,6 +50,30 @@ pub(crate) fn count(count: u64) -> String {
     scaled(count, &["", "k", "M", "G", "T", "P"])
 }
 
+/// A length of time in its two largest units.
+pub(crate) fn age(age_ms: Option<i64>) -> String {
+    let Some(ms) = age_ms else { return "-".to_owned() };
+    let seconds = ms / 1_000;
+    match seconds {
+        ..1 => format!("{ms}ms"),
+        1..60 => format!("{}.{}s", seconds, ms % 1_000 / 100),
+        60..3_600 => format!("{}m {}s", seconds / 60, seconds % 60),
+        3_600..86_400 => format!("{}h {}m", seconds / 3_600, seconds % 3_600 / 60),
+        _ => format!("{}d {}h", seconds / 86_400, seconds % 86_400 / 3_600),
+    }
+}
+
+/// `1 replica`, `3 replicas`.
+pub(crate) fn counted(count: impl ToString, noun: &str) -> String {
+    let count = count.to_string();
+    format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
+}
+
+/// A share from 0 to 1: `42%`.
+pub(crate) fn percent(share: f64) -> String {
+    format!("{:.0}%", share * 100.0)
+}
+
 /// Amount for each second of `elapsed`.
 #[expect(
     clippy::cast_precision_loss,
@@ -78,6 +102,22 @@ fn scaled(amount: u64, units: &[&str]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn ages_are_told_in_their_two_largest_units() {
+        let cases = [
+            (0, "0ms"),
+            (999, "999ms"),
+            (1_250, "1.2s"),
+            (61_000, "1m 1s"),
+            (3_660_000, "1h 1m"),
+            (90_000_000, "1d 1h"),
+        ];
+        for (ms, expected) in cases {
+            assert_eq!(age(Some(ms)), expected);
+        }
+        assert_eq!(age(None), "-");
+    }
 
     #[test]
     fn amounts_are_shown_with_decimal_units() {

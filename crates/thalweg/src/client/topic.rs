@@ -1,6 +1,10 @@
-//! `thalweg topic`: create, delete, list, describe, add partitions.
+//! `thalweg topic`: create, delete, list, describe, add partitions, compact, scrub.
 
+pub(crate) mod advice;
+mod compact;
 mod describe;
+mod job;
+mod scrub;
 
 use serde::Serialize;
 use serde_json::json;
@@ -25,6 +29,8 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Topic) -> Result<(), Fai
         Topic::Delete { names, output } => delete(&server, &names, output.format).await,
         Topic::List { internal, output } => list(&server, internal, output.format).await,
         Topic::Describe { names, output } => describe::run(&server, &names, output.format).await,
+        Topic::Compact(arguments) => compact::run(&server, &arguments).await,
+        Topic::Scrub(arguments) => scrub::run(&server, &arguments).await,
         Topic::AddPartitions { name, partitions, output } => {
             add_partitions(&server, &name, partitions, output.format).await
         }

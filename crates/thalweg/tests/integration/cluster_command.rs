@@ -1,50 +1,12 @@
 //! `thalweg cluster` against the whole system of one node: what it shows, what it begins, what it refuses.
 
-use std::process::{Command, Output};
+use serde_json::json;
 
-use serde_json::{Value, json};
-use thalweg_testkit::Server;
-
-struct Shell(Server);
-
-impl Shell {
-    fn start() -> Option<Self> {
-        Server::start("thalweg cluster").map(Self)
-    }
-
-    fn run(&self, arguments: &str) -> Output {
-        Command::new(env!("CARGO_BIN_EXE_thalweg"))
-            .args(arguments.split_whitespace())
-            .args(["--bootstrap", &self.0.grpc().to_string()])
-            .output()
-            .expect("the binary")
-    }
-
-    fn ok(&self, arguments: &str) -> String {
-        let output = self.run(arguments);
-        assert!(output.status.success(), "{arguments}: {}", errors(&output));
-        String::from_utf8(output.stdout).expect("text")
-    }
-
-    fn json(&self, arguments: &str) -> Value {
-        serde_json::from_str(&self.ok(&format!("{arguments} --output json"))).expect("JSON")
-    }
-
-    /// What it says on both outputs.
-    fn fails(&self, arguments: &str, code: i32) -> String {
-        let output = self.run(arguments);
-        assert_eq!(output.status.code(), Some(code), "{arguments}: {}", errors(&output));
-        format!("{}{}", String::from_utf8_lossy(&output.stdout), errors(&output))
-    }
-}
-
-fn errors(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stderr).into_owned()
-}
+use crate::shell::Shell;
 
 #[test]
 fn nodes_quorum_and_partitions_are_shown() {
-    let Some(shell) = Shell::start() else { return };
+    let Some((_server, shell)) = Shell::standalone(&[]) else { return };
     shell.ok("topic create orders --partitions 3");
     let status = shell.json("cluster status");
     // The broker, and the coordinator beside it, which may be let in a moment later.
@@ -70,7 +32,7 @@ fn nodes_quorum_and_partitions_are_shown() {
 
 #[test]
 fn moves_and_elections_end_or_are_refused_with_a_reason_and_an_exit_code() {
-    let Some(shell) = Shell::start() else { return };
+    let Some((_server, shell)) = Shell::standalone(&[]) else { return };
     shell.ok("topic create orders --partitions 2");
     let moved = shell.json("cluster reassign orders:0=1 orders:1=1 --wait --timeout 1m");
     assert_eq!(
@@ -104,7 +66,7 @@ fn moves_and_elections_end_or_are_refused_with_a_reason_and_an_exit_code() {
 
 #[test]
 fn plans_are_shown_in_the_form_that_is_read_again() {
-    let Some(shell) = Shell::start() else { return };
+    let Some((_server, shell)) = Shell::standalone(&[]) else { return };
     shell.ok("topic create orders --partitions 2");
     let empty = json!({ "version": 1, "partitions": [] });
     let plan = shell.json("cluster reassign --empty-broker 1 --dry-run");

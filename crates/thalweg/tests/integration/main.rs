@@ -2,7 +2,10 @@
 
 mod client_commands;
 mod cluster_command;
+mod compact_command;
 mod config_command;
 mod log_commands;
 mod records_commands;
+mod scrub_command;
+mod shell;
 mod standalone;

@@ -127,7 +127,7 @@ fn partition_rows(lag: &proto::GroupLag) -> Vec<Vec<String>> {
             words::number(row.committed_offset),
             words::number(row.log_end_offset),
             words::number(row.lag_records),
-            words::age(row.lag_ms),
+            output::age(row.lag_ms),
             words::or_dash(&row.member_id),
         ]
     };
@@ -143,7 +143,7 @@ fn member_rows(lag: &proto::GroupLag) -> Vec<Vec<String>> {
             words::or_dash(&member.client_host),
             member.partition_count.to_string(),
             member.lag_records.to_string(),
-            words::age(member.lag_ms),
+            output::age(member.lag_ms),
         ]
     };
     lag.members.iter().map(row).collect()

@@ -86,19 +86,6 @@ pub(super) fn number(value: Option<i64>) -> String {
     crate::client::output::known(value)
 }
 
-/// A length of time in its two largest units.
-pub(super) fn age(age_ms: Option<i64>) -> String {
-    let Some(ms) = age_ms else { return "-".to_owned() };
-    let seconds = ms / 1_000;
-    match seconds {
-        ..1 => format!("{ms}ms"),
-        1..60 => format!("{}.{}s", seconds, ms % 1_000 / 100),
-        60..3_600 => format!("{}m {}s", seconds / 60, seconds % 60),
-        3_600..86_400 => format!("{}h {}m", seconds / 3_600, seconds % 3_600 / 60),
-        _ => format!("{}d {}h", seconds / 86_400, seconds % 86_400 / 3_600),
-    }
-}
-
 pub(super) fn absent_if_empty(text: &str) -> Option<&str> {
     (!text.is_empty()).then_some(text)
 }
@@ -106,22 +93,6 @@ pub(super) fn absent_if_empty(text: &str) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn ages_are_told_in_their_two_largest_units() {
-        let cases = [
-            (0, "0ms"),
-            (999, "999ms"),
-            (1_250, "1.2s"),
-            (61_000, "1m 1s"),
-            (3_660_000, "1h 1m"),
-            (90_000_000, "1d 1h"),
-        ];
-        for (ms, expected) in cases {
-            assert_eq!(age(Some(ms)), expected);
-        }
-        assert_eq!(age(None), "-");
-    }
 
     #[test]
     fn partitions_are_told_by_topic() {

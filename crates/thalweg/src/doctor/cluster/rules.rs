@@ -1,6 +1,7 @@
 //! What is wrong in a cluster, from what it says of itself. No rule asks anything.
 
 mod balance;
+mod logs;
 mod nodes;
 mod partitions;
 mod quorum;
@@ -19,6 +20,7 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
     quorum::judge(facts, &mut findings);
     nodes::judge(facts, &mut findings);
     partitions::judge(facts, &mut findings);
+    logs::judge(facts, &mut findings);
     balance::judge(facts, &mut findings);
     findings
 }

@@ -239,3 +239,38 @@ fn what_is_uneven_is_told_with_the_command_that_mends_it() {
     facts.cluster.nodes[2].cordoned = true;
     assert_eq!(troubles(&facts), [], "it is meant to be empty");
 }
+
+#[test]
+fn damage_is_an_error_only_while_it_cannot_be_repaired() {
+    let with = |state: proto::DamageState, resolution| {
+        let mut facts = well();
+        let range = proto::DamagedRange { state: state.into(), resolution, ..Default::default() };
+        let replica = proto::ReplicaStatus { damage: vec![range], ..Default::default() };
+        facts.storage.brokers[0].troubled_replicas.push(replica);
+        troubles(&facts)
+    };
+    assert_eq!(with(proto::DamageState::Lost, 0), [(ERROR, "damage")]);
+    assert_eq!(with(proto::DamageState::Blocked, 0), [(ERROR, "damage")]);
+    assert_eq!(with(proto::DamageState::Repairing, 0), [(WARNING, "damage")]);
+    assert_eq!(with(proto::DamageState::Repaired, 1), []);
+}
+
+#[test]
+fn failed_compaction_is_reported_for_each_replica_and_a_missing_level_once() {
+    let everywhere = |state: proto::CompactionState| {
+        let mut facts = well();
+        for broker in &mut facts.storage.brokers {
+            broker.troubled_replicas.push(proto::ReplicaStatus {
+                node_id: broker.node_id,
+                compaction: Some(proto::CompactionStatus {
+                    state: state.into(),
+                    ..Default::default()
+                }),
+                ..Default::default()
+            });
+        }
+        troubles(&facts)
+    };
+    assert_eq!(everywhere(proto::CompactionState::DiskFull), [(ERROR, "compaction"); 3]);
+    assert_eq!(everywhere(proto::CompactionState::NeedsFeatureLevel), [(WARNING, "compaction")]);
+}

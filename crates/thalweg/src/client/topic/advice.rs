@@ -1,0 +1,68 @@
+//! Damage, stopped compaction and their remedies, in the words that the topic commands share with `thalweg doctor`.
+
+use thalweg_proto::admin::v1::{CompactionState, DamageState, DamagedRange, ReplicaStatus};
+
+/// How to get compaction going again. `None` if it needs no operator.
+pub(crate) fn for_compaction(state: CompactionState, topic: &str) -> Option<String> {
+    Some(match state {
+        CompactionState::MinLag => format!(
+            "wait until the records are old enough, or run `thalweg config set topic {topic} \
+             min.compaction.lag.ms=0`"
+        ),
+        CompactionState::Uncommitted => {
+            format!("look for replicas that are out of sync with `thalweg topic describe {topic}`")
+        }
+        CompactionState::Disabled => "set the broker config log.cleaner.threads to 1 or more, and \
+                                      leave the setting broker.cleaner.enable on"
+            .to_owned(),
+        CompactionState::NeedsFeatureLevel => {
+            "once every node is upgraded, run `thalweg cluster features --latest`".to_owned()
+        }
+        CompactionState::Damaged => format!("run `thalweg topic scrub {topic}`"),
+        CompactionState::DiskFull => {
+            "free disk space on the broker: compaction needs room for one more segment".to_owned()
+        }
+        CompactionState::Failed => {
+            format!("check the broker's log, then retry with `thalweg topic compact {topic}`")
+        }
+        _ => return None,
+    })
+}
+
+/// The next step for a replica with a range in this state.
+pub(crate) fn for_damage(state: DamageState, replica: &ReplicaStatus) -> String {
+    let scrub = format!("thalweg topic scrub {} --partition {}", replica.topic, replica.partition);
+    match state {
+        DamageState::Lost => format!(
+            "consumers stop at the lost records; restore a backup, or drop them with `{scrub} \
+             --accept-data-loss`"
+        ),
+        DamageState::Blocked => format!("fix what blocks the repair, then run `{scrub}`"),
+        DamageState::Repairing => format!("`{scrub}` waits for the repair"),
+        _ => format!("check the disk of broker {}", replica.node_id),
+    }
+}
+
+/// `offsets 10 to 19 (10 records)`. Compaction may have removed some of the records before.
+pub(crate) fn offsets(range: &DamagedRange, replica: &ReplicaStatus) -> String {
+    let (first, last) = (range.start_offset, range.end_offset - 1);
+    let bound = if replica.compaction.is_some() { "up to " } else { "" };
+    match range.end_offset - first {
+        0 => format!("bytes before offset {first} (no records)"),
+        1 => format!("offset {first} ({bound}1 record)"),
+        count => format!("offsets {first} to {last} ({bound}{count} records)"),
+    }
+}
+
+/// What became of a range, and why.
+pub(crate) fn fate(range: &DamagedRange) -> String {
+    match range.state() {
+        DamageState::Repairing => "being repaired".to_owned(),
+        DamageState::Blocked => format!("not repaired: {}", range.repair_error),
+        DamageState::Lost => format!("lost: {}", range.repair_error),
+        DamageState::Repaired => "repaired".to_owned(),
+        DamageState::ReplicaReplaced => "the replica is copied again from the leader".to_owned(),
+        DamageState::Dropped => "dropped".to_owned(),
+        DamageState::Unspecified => "damaged".to_owned(),
+    }
+}
