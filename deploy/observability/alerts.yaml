@@ -84,6 +84,43 @@ groups:
         labels: { severity: critical }
         annotations: { summary: "broker {{ $labels.instance }} found corrupt data on its disk" }
 
+      # A repair can end between two scrapes, so ThalwegDamagedPlaces may never fire for it.
+      - alert: ThalwegDamageRepaired
+        expr: increase(thalweg_broker_repaired_ranges_total[1h]) > 0
+        labels: { severity: warning }
+        annotations: { summary: "broker {{ $labels.instance }} repaired corrupt data; check its disk" }
+
+      # Before the first pass, the time counts from the start of the process.
+      - alert: ThalwegScrubOverdue
+        expr: >-
+          time() - (thalweg_broker_scrub_completed_timestamp_seconds > 0 or process_start_time_seconds) > 30 * 86400
+          and thalweg_broker_partitions > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations: { summary: "broker {{ $labels.instance }} has not completed a scrub for {{ $value | humanizeDuration }}" }
+
+      # A replica leaves these states during each retry.
+      - alert: ThalwegCompactionFails
+        expr: max_over_time(thalweg_broker_compaction_partitions{state=~"damaged|disk_full|failed"}[10m]) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations: { summary: "broker {{ $labels.instance }} cannot compact {{ $value }} replicas: {{ $labels.state }}" }
+
+      - alert: ThalwegCompactionOff
+        expr: thalweg_broker_compaction_partitions{state=~"disabled|needs_feature_level"} > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations: { summary: "broker {{ $labels.instance }} does not compact {{ $value }} replicas: {{ $labels.state }}" }
+
+      # Neither age nor dirty ratio is enough: an idle topic keeps old dirty records in its active segment.
+      - alert: ThalwegCompactionBehind
+        expr: >-
+          thalweg_broker_compaction_oldest_dirty_seconds > 3600
+          and ignoring (state) thalweg_broker_compaction_state{state=~"queued|running|uncommitted"}
+        for: 1h
+        labels: { severity: warning }
+        annotations: { summary: "compaction of {{ $labels.topic }}-{{ $labels.partition }} on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind" }
+
       - alert: ThalwegProduceSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(thalweg_broker_produce_seconds_bucket[5m]))) > 1
         for: 5m
