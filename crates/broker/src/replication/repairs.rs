@@ -219,7 +219,8 @@ impl Repairs {
         Ok(dropped)
     }
 
-    /// Asks the other replicas for the batches at `offset` until `steps` takes them, or without `steps` until one has them.
+    /// Asks the other replicas, and last this one's memory, for the batches at `offset` until `steps` takes them, or without `steps`
+    /// until one has them.
     async fn obtain(
         &self,
         id: TopicIdPartition,
@@ -228,8 +229,12 @@ impl Repairs {
     ) -> Result<peers::Offer, RepairError> {
         let image = self.feed.image();
         let (mut reasons, mut needs_copy) = (String::new(), None);
-        for node in self.other_replicas(&image, id) {
-            let (reason, is_whole) = match (peers::fetch(&image, node, id, offset).await, steps) {
+        for node in self.other_replicas(&image, id).into_iter().chain([self.node_id]) {
+            let offer = match node == self.node_id {
+                true => peers::recall(&self.hosted, id, offset).await,
+                false => peers::fetch(&image, node, id, offset).await,
+            };
+            let (reason, is_whole) = match (offer, steps) {
                 (Ok(offer), None) => return Ok(offer),
                 (Ok(offer), Some(steps)) => {
                     let peers::Offer { batches, state, is_damaged } = offer.clone();
@@ -242,6 +247,9 @@ impl Repairs {
                     (error.message.to_string(), error.code == ErrorCode::UnsupportedVersion)
                 }
             };
+            if node == self.node_id {
+                break;
+            }
             reasons.push_str(&format!("; broker {node}: {reason}"));
             // A replica that is catching up may be able to use the batches later.
             if is_whole

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 use thalweg_testkit::network::Party;
-use thalweg_testkit::{Cluster, Shape};
+use thalweg_testkit::{Cluster, Server, Shape};
 
 use crate::log_commands::flip;
 use crate::shell::{Shell, assert_says};
@@ -16,6 +16,12 @@ fn create_orders(shell: &Shell, options: &str) {
     shell.ok(&format!("topic create orders {options}"));
     shell.fill("orders");
     assert_says(&shell.ok("topic scrub orders"), "intact");
+}
+
+/// Afterwards the records are only on disk.
+fn restart(server: &mut Server) {
+    server.terminate();
+    server.restart();
 }
 
 fn segment(data_dir: &Path) -> PathBuf {
@@ -43,9 +49,20 @@ fn values_without(lost: &[RangeInclusive<i64>]) -> Vec<i64> {
 }
 
 #[test]
+fn a_single_node_repairs_records_that_it_still_has_in_memory() {
+    let Some((mut server, shell)) = Shell::standalone(&[]) else { return };
+    create_orders(&shell, "");
+    damage_record(&server.data_directory(), 500);
+    assert_says(&shell.ok("topic scrub orders --accept-data-loss"), "repaired");
+    restart(&mut server);
+    assert_eq!(shell.values("orders"), values_without(&[]));
+}
+
+#[test]
 fn a_single_node_names_lost_records_and_serves_the_rest_until_the_loss_is_accepted() {
     let Some((mut server, shell)) = Shell::standalone(&[]) else { return };
     create_orders(&shell, "");
+    restart(&mut server);
     damage_record(&server.data_directory(), 500);
     damage_record(&server.data_directory(), 1_500);
 
@@ -60,8 +77,7 @@ fn a_single_node_names_lost_records_and_serves_the_rest_until_the_loss_is_accept
     );
     assert_says(&shell.fails("doctor", 1), &finding);
 
-    server.terminate();
-    server.restart();
+    restart(&mut server);
     assert_says(&shell.until("doctor", &finding), "orders --partition 0 --accept-data-loss");
     assert_says(&shell.fails("consume orders", 1), "CORRUPT_MESSAGE");
     assert_eq!(shell.values(&format!("orders --count {first}")), Vec::from_iter(0..first));
@@ -76,8 +92,9 @@ fn a_single_node_names_lost_records_and_serves_the_rest_until_the_loss_is_accept
 
 #[test]
 fn compaction_stops_at_damage_until_the_loss_is_accepted() {
-    let Some((server, shell)) = Shell::standalone(&[]) else { return };
+    let Some((mut server, shell)) = Shell::standalone(&[]) else { return };
     create_orders(&shell, "--config cleanup.policy=compact");
+    restart(&mut server);
     damage_record(&server.data_directory(), 500);
     assert_says(&shell.fails("topic compact orders", 1), "run `thalweg topic scrub orders`");
     assert_says(&shell.fails("doctor", 1), "cannot compact orders-0 on broker 1");

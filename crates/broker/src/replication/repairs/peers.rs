@@ -55,11 +55,25 @@ pub(super) async fn fetch(
     id: TopicIdPartition,
     offset: Offset,
 ) -> Result<Offer, Error> {
-    let request =
-        proto::ReadReplicaRequest { partition: Some(wire::id_to_proto(id)), offset: offset.0 };
     let mut client = client(image, node)?;
-    let response = tokio::time::timeout(PATIENCE, client.read_replica(request)).await;
-    let response = response.map_err(|_| Error::timed_out(PATIENCE))??.into_inner();
+    let response = tokio::time::timeout(PATIENCE, client.read_replica(request(id, offset))).await;
+    offer(response.map_err(|_| Error::timed_out(PATIENCE))??.into_inner())
+}
+
+/// From the damaged replica itself, which succeeds while the batches are still in its tail.
+pub(super) async fn recall(
+    hosted: &Hosted,
+    id: TopicIdPartition,
+    offset: Offset,
+) -> Result<Offer, Error> {
+    offer(serve(hosted, request(id, offset)).await?)
+}
+
+fn request(id: TopicIdPartition, offset: Offset) -> proto::ReadReplicaRequest {
+    proto::ReadReplicaRequest { partition: Some(wire::id_to_proto(id)), offset: offset.0 }
+}
+
+fn offer(response: proto::ReadReplicaResponse) -> Result<Offer, Error> {
     let marks = wire::marks_from_proto(response.marks.ok_or(Malformed("marks"))?)?;
     let state = State { marks, clean_end: Offset(response.clean_end), tombstone: None };
     Ok(Offer { batches: response.batches, state, is_damaged: response.is_damaged })
