@@ -61,7 +61,12 @@ enum RepairError {
     #[error(transparent)]
     Storage(#[from] RewriteError),
     #[error("no other replica can supply offset {offset}{reasons}")]
-    Unavailable { offset: Offset, reasons: String },
+    Unavailable {
+        offset: Offset,
+        reasons: String,
+        /// Every other replica has confirmed that it cannot supply the offsets up to this one.
+        lost_to: Offset,
+    },
     #[error("broker {node} has a whole replica, but cannot supply a part of it: {reason}")]
     NeedsCopy { node: NodeId, reason: String },
 }
@@ -207,9 +212,12 @@ impl Repairs {
         let mut dropped = Vec::new();
         while let Some(missing) = steps.run(Repair::next_missing).await? {
             match self.obtain(id, missing.start, Some(steps)).await {
-                Err(RepairError::Unavailable { .. }) if case.may_drop(&missing) => {
-                    steps.run(Repair::give_up).await?;
-                    dropped.push(missing);
+                Err(RepairError::Unavailable { lost_to, .. })
+                    if lost_to > missing.start && case.may_drop(&missing) =>
+                {
+                    let end = lost_to.min(missing.end);
+                    steps.run(move |repair| repair.give_up(end)).await?;
+                    dropped.push(missing.start..end);
                 }
                 obtained => {
                     dropped.extend(obtained?.dropped_within(&missing, case.may_drop(&missing)))
@@ -228,7 +236,7 @@ impl Repairs {
         steps: Option<&Steps>,
     ) -> Result<peers::Offer, RepairError> {
         let image = self.feed.image();
-        let (mut reasons, mut needs_copy) = (String::new(), None);
+        let (mut reasons, mut needs_copy, mut lost_to) = (String::new(), None, Offset(i64::MAX));
         for node in self.other_replicas(&image, id).into_iter().chain([self.node_id]) {
             let offer = match node == self.node_id {
                 true => peers::recall(&self.hosted, id, offset).await,
@@ -243,7 +251,13 @@ impl Repairs {
                         supplied => return Ok(supplied.map(|()| offer)?),
                     }
                 }
-                (Err(error), _) => {
+                (Err(_), _) if node == self.node_id => break,
+                (Err(missing @ peers::NoOffer::Missing { to }), _) => {
+                    lost_to = lost_to.min(to);
+                    (missing.to_string(), false)
+                }
+                (Err(peers::NoOffer::Failed(error)), _) => {
+                    lost_to = offset;
                     (error.message.to_string(), error.code == ErrorCode::UnsupportedVersion)
                 }
             };
@@ -258,7 +272,7 @@ impl Repairs {
                 needs_copy = Some(RepairError::NeedsCopy { node, reason });
             }
         }
-        Err(needs_copy.unwrap_or(RepairError::Unavailable { offset, reasons }))
+        Err(needs_copy.unwrap_or(RepairError::Unavailable { offset, reasons, lost_to }))
     }
 
     /// In-sync ones first. The others will do too, because batches are checked against this log's leader epochs.

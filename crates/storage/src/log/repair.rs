@@ -108,9 +108,10 @@ impl Repair {
         Ok(())
     }
 
-    /// Gives up the missing records: holes take their place.
-    pub fn give_up(&mut self) -> Result<(), RewriteError> {
-        let Range { start, end } = self.wanted();
+    /// Gives up the missing records below `end`, where a batch begins: holes take their place.
+    pub fn give_up(&mut self, end: Offset) -> Result<(), RewriteError> {
+        let start = self.wanted().start;
+        let end = end.clamp(start, self.missing.end);
         self.skip_deleted(start)?;
         // The high watermark must stay between two batches.
         let middle = self.log.offsets().high_watermark().clamp(start, end);

@@ -134,6 +134,8 @@ fn replicas_repair_each_other_and_nothing_is_dropped_while_one_may_have_it() {
     dirs.iter().for_each(|dir| damage_record(dir, 900));
     let lost = ranges(&shell.json_with_code("topic scrub orders", 1), "lost");
     assert_eq!(lost.len(), 3);
+    // One replica also loses the next batch, which the other must supply.
+    damage_record(&dirs[0], lost[0].end() + 1);
     cluster.terminate(Party::Broker(3));
     let report = shell.json_with_code("topic scrub orders", 1);
     let live = report.as_array().unwrap().iter().filter(|replica| replica["error"].is_null());

@@ -30,6 +30,15 @@ pub(super) struct Offer {
     pub(super) is_damaged: bool,
 }
 
+#[derive(Debug, thiserror::Error)]
+pub(super) enum NoOffer {
+    #[error("its replica is damaged there too, or ends earlier")]
+    Missing { to: Offset },
+    /// The replica may have the batches.
+    #[error("{}", .0.message)]
+    Failed(#[from] Error),
+}
+
 impl Offer {
     /// The `missing` offsets that the other replica has dropped itself. Where it has compacted, a hole counts only if the records
     /// `were_lost`.
@@ -54,10 +63,10 @@ pub(super) async fn fetch(
     node: NodeId,
     id: TopicIdPartition,
     offset: Offset,
-) -> Result<Offer, Error> {
+) -> Result<Offer, NoOffer> {
     let mut client = client(image, node)?;
     let response = tokio::time::timeout(PATIENCE, client.read_replica(request(id, offset))).await;
-    offer(response.map_err(|_| Error::timed_out(PATIENCE))??.into_inner())
+    offer(response.map_err(|_| Error::timed_out(PATIENCE))?.map_err(Error::from)?.into_inner())
 }
 
 /// From the damaged replica itself, which succeeds while the batches are still in its tail.
@@ -65,7 +74,7 @@ pub(super) async fn recall(
     hosted: &Hosted,
     id: TopicIdPartition,
     offset: Offset,
-) -> Result<Offer, Error> {
+) -> Result<Offer, NoOffer> {
     offer(serve(hosted, request(id, offset)).await?)
 }
 
@@ -73,8 +82,12 @@ fn request(id: TopicIdPartition, offset: Offset) -> proto::ReadReplicaRequest {
     proto::ReadReplicaRequest { partition: Some(wire::id_to_proto(id)), offset: offset.0 }
 }
 
-fn offer(response: proto::ReadReplicaResponse) -> Result<Offer, Error> {
-    let marks = wire::marks_from_proto(response.marks.ok_or(Malformed("marks"))?)?;
+fn offer(response: proto::ReadReplicaResponse) -> Result<Offer, NoOffer> {
+    if let Some(to) = response.missing_to {
+        return Err(NoOffer::Missing { to: Offset(to) });
+    }
+    let marks = response.marks.ok_or(Malformed("marks")).and_then(wire::marks_from_proto);
+    let marks = marks.map_err(Error::from)?;
     let state = State { marks, clean_end: Offset(response.clean_end), tombstone: None };
     Ok(Offer { batches: response.batches, state, is_damaged: response.is_damaged })
 }
@@ -94,20 +107,31 @@ pub(in crate::replication) async fn serve(
 
 fn read(log: &Log, offset: Offset) -> Result<proto::ReadReplicaResponse, Error> {
     let failed = |error: ReadError| Error::new(error.code(), error.to_string());
-    let state = log.compaction();
-    let slice = log.read(offset, log.offsets().log_end(), RESPONSE_BYTES, true).map_err(failed)?;
-    if log.compaction() != state {
-        return Err(Error::new(ErrorCode::ReplicaNotAvailable, "the replica is being compacted"));
+    let missing = |to| proto::ReadReplicaResponse { missing_to: Some(to), ..Default::default() };
+    let (log_end, damaged) = (log.offsets().log_end(), log.damaged_ranges());
+    if offset >= log_end {
+        return Ok(missing(i64::MAX));
     }
-    let batches = slice.load().map_err(failed)?.concat();
+    // The state must be that of the batches, so a swap in between repeats the look.
+    let (state, slice) = loop {
+        let state = log.compaction();
+        let slice = log.read(offset, log_end, RESPONSE_BYTES, true).map_err(failed)?;
+        if log.compaction() == state {
+            break (state, slice);
+        }
+    };
+    let batches = match (slice.load(), damaged.iter().find(|it| it.offsets.contains(&offset))) {
+        (Err(_), Some(range)) => return Ok(missing(range.offsets.end.0)),
+        (loaded, _) => loaded.map_err(failed)?.concat(),
+    };
     if batches.is_empty() {
-        let message = format!("the replica does not have offset {offset} yet");
-        return Err(Error::new(ErrorCode::OffsetOutOfRange, message));
+        return Err(Error::new(ErrorCode::ReplicaNotAvailable, "the replica is being truncated"));
     }
     Ok(proto::ReadReplicaResponse {
         batches: batches.into(),
         marks: Some(wire::marks_to_proto(state.marks)),
         clean_end: state.clean_end.0,
-        is_damaged: !log.damaged_ranges().is_empty(),
+        is_damaged: !damaged.is_empty(),
+        missing_to: None,
     })
 }

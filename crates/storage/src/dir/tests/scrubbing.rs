@@ -41,7 +41,7 @@ fn repair(keyed: &Keyed, segment: i64, source: Option<&Keyed>) -> Result<(), Rew
                     log.read(missing.start, log.offsets().log_end(), 250, true)?.load()?;
                 repair.supply(&batches.concat(), &log.compaction())?;
             }
-            None => repair.give_up()?,
+            None => repair.give_up(missing.end)?,
         }
     }
     repair.finish()
