@@ -13,7 +13,7 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
-use thalweg_record::without_empty_batches;
+use thalweg_record::{surely_has_record_from, without_empty_batches};
 use thalweg_routes::{Bounds, Fetched, ListedOffset, OffsetQuery, Wanted};
 use thalweg_storage::{Chunk, FileRange, Log, ReadSlice};
 use thalweg_types::{IsolationLevel, LeaderEpoch, NodeId, Offset, Timestamp};
@@ -266,7 +266,9 @@ fn load(
             Chunk::File(range) => match range.read_cached()? {
                 Some(slice) if slice.bytes.is_empty() => {}
                 cached => match cached.map(|slice| without_empty_batches(slice.bytes)) {
-                    Some(records) if !records.is_empty() => batches.push(records),
+                    Some(records) if surely_has_record_from(&records, range.start_offset()) => {
+                        batches.push(records)
+                    }
                     _ => on_disk.push((at, range)),
                 },
             },

@@ -162,6 +162,15 @@ pub fn without_empty_batches(batches: Bytes) -> Bytes {
     kept.collect::<Vec<_>>().concat().into()
 }
 
+/// Whether the headers of `batches` prove that they hold a record at or after `from`. A batch may contain that offset and have lost all
+/// its records from there on.
+pub fn surely_has_record_from(batches: &[u8], from: Offset) -> bool {
+    Batches::new(batches).flatten().any(|(header, _)| {
+        !header.is_empty()
+            && from.0.saturating_sub(header.base_offset.0) < i64::from(header.record_count)
+    })
+}
+
 /// If `batches` begin with a hole that starts below `offset` and contains it, shortens that hole to start there.
 pub fn start_hole_at(batches: &mut Bytes, offset: Offset) {
     if let Ok(first) = BatchHeader::parse(batches)

@@ -47,7 +47,7 @@ pub use builder::BatchBuilder;
 pub use checksum::verify_crc;
 pub use compression::DecompressLimits;
 pub use error::BatchError;
-pub use filter::{start_hole_at, without_empty_batches};
+pub use filter::{start_hole_at, surely_has_record_from, without_empty_batches};
 pub use header::{Attributes, BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES, MAGIC};
 pub use produce::{ProduceLimits, Produced, check_produced};
 pub use records::{Headers, Record, RecordHeader, Records, RecordsIter, records};

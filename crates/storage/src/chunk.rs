@@ -72,6 +72,11 @@ impl ReadSlice {
 }
 
 impl FileRange {
+    /// The offset that was asked for.
+    pub fn start_offset(&self) -> Offset {
+        self.from
+    }
+
     /// Reads without waiting for the disk; `None` when something is not in memory. For event loops.
     pub fn read_cached(&self) -> Result<Option<FileSlice>, ReadError> {
         if self.bytes_max >= DIRECT_BYTES_MIN {

@@ -19,6 +19,7 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use thalweg_kafka::fetch::{Bounds, FetchMemory, Wanted};
 use thalweg_metadata_core::Image;
 use thalweg_proto::internal::broker::v1 as proto;
+use thalweg_record::surely_has_record_from;
 use thalweg_rpc::{Error, MESSAGE_BYTES_MAX, slices};
 use thalweg_types::{ErrorCode, IsolationLevel, NodeId, TopicId, TopicPartition};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -491,7 +492,7 @@ fn merge(call: FetchCall, answers: Vec<Option<Answer>>) -> Vec<FetchedPartition>
     let mut left_bytes = call.bounds.max_bytes;
     let mut is_first = true;
     let merged = call.partitions.into_iter().zip(answers).map(|(wanted, answer)| {
-        let FetchPartition { topic, partition, .. } = wanted;
+        let FetchPartition { topic, partition, wanted: asked } = wanted;
         let mut result = answer.unwrap_or_else(|| {
             let name = TopicPartition { topic: topic.clone(), partition };
             Err(unanswered(&name))
@@ -500,7 +501,8 @@ fn merge(call: FetchCall, answers: Vec<Option<Answer>>) -> Vec<FetchedPartition>
             let fits = fetched.batches.iter().take_while(|batch| {
                 let fits = is_first || batch.len() <= left_bytes;
                 if fits {
-                    is_first = false;
+                    // A compacted batch may have nothing for this reader, so the next one counts as first too.
+                    is_first = is_first && !surely_has_record_from(batch, asked.offset);
                     left_bytes = left_bytes.saturating_sub(batch.len());
                 }
                 fits

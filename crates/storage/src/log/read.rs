@@ -1,12 +1,13 @@
 //! Reading batches from the tail or from a segment.
 //!
 //! Replicas get every batch. Consumers get no empty ones, because several Kafka clients stall on them or misread them.
+//! For the same reason, a first batch that may have lost all records from the consumer's offset on is followed by another one.
 
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use thalweg_record::{BatchHeader, HEADER_BYTES, without_empty_batches};
+use thalweg_record::{BatchHeader, HEADER_BYTES, surely_has_record_from, without_empty_batches};
 use thalweg_types::Offset;
 
 use super::{Log, State};
@@ -53,7 +54,14 @@ impl Log {
             let slice = range.read()?;
             let batches = without_empty_batches(slice.bytes);
             if !batches.is_empty() || slice.next_offset == range.from {
-                return Ok(vec![batches]);
+                let needs_next =
+                    at_least_one && !batches.is_empty() && !surely_has_record_from(&batches, from);
+                let mut found = vec![batches];
+                if needs_next {
+                    // The next fetch reports a failure. It must not hide this batch.
+                    found.extend(self.load_one(slice.next_offset, end).unwrap_or_default());
+                }
+                return Ok(found);
             }
             if slice.next_offset == end {
                 return Ok(Vec::from_iter(closing_hole(&self.state.lock(), from, end)));
@@ -63,6 +71,15 @@ impl Log {
                 Some(Chunk::File(next)) => range = next.clone(),
                 _ => return next.load(),
             }
+        }
+    }
+
+    /// The first batch with records from the batch boundary `from` on.
+    fn load_one(&self, from: Offset, end: Offset) -> Result<Vec<Bytes>, ReadError> {
+        let slice = self.read_records(from, end, 1, true)?;
+        match slice.chunks.first() {
+            Some(Chunk::File(range)) => self.load_records(range.clone()),
+            _ => slice.load(),
         }
     }
 
@@ -88,6 +105,7 @@ impl Log {
         }
         if let Some(batches) = state.tail.from(from) {
             let mut slice = ReadSlice::default();
+            let mut needs_one = at_least_one;
             for batch in batches {
                 if audience == Audience::Consumer && batch.bytes.len() == HEADER_BYTES {
                     if batch.next_offset == end
@@ -101,11 +119,13 @@ impl Log {
                     }
                     continue;
                 }
-                let fits = slice.bytes + batch.bytes.len() <= bytes_max
-                    || (slice.chunks.is_empty() && at_least_one);
+                let fits = slice.bytes + batch.bytes.len() <= bytes_max || needs_one;
                 if batch.next_offset > end || !fits {
                     break;
                 }
+                needs_one = needs_one
+                    && audience == Audience::Consumer
+                    && !surely_has_record_from(&batch.bytes, from);
                 slice.bytes += batch.bytes.len();
                 slice.chunks.push(Chunk::Tail(batch.bytes.clone()));
             }
