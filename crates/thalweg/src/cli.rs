@@ -294,7 +294,7 @@ pub(crate) struct Consume {
     #[arg(long, value_name = "NAME", requires = "group")]
     pub(crate) assignor: Option<String>,
     /// Start position: earliest or beginning, latest or end, an offset, -10 for the last ten
-    /// records of each partition, an age (1h), a date or time (UTC by default), or @ followed by
+    /// offsets of each partition, an age (1h), a date or time (UTC by default), or @ followed by
     /// milliseconds since 1970.
     #[arg(long, default_value = "earliest", value_name = "POSITION", allow_hyphen_values = true)]
     pub(crate) from: StartAt,
