@@ -23,7 +23,7 @@ pub(crate) fn run(runtime: &Runtime, cluster: &mut Cluster, offsets: usize) {
 
     let owner = (1..=2).find(|at| {
         let party = Party::Coordinator(*at);
-        cluster.whole_log(party).contains("coordinates partition")
+        cluster.whole_log(party).contains("loaded the partition")
     });
     let owner = owner.expect("one of them coordinates");
     let killed = Instant::now();
@@ -31,7 +31,7 @@ pub(crate) fn run(runtime: &Runtime, cluster: &mut Cluster, offsets: usize) {
     runtime.block_on(until_served(cluster, "group-0"));
     println!("killed: served by the other one after {:.2} s", killed.elapsed().as_secs_f64());
     let log = cluster.whole_log(Party::Coordinator(3 - owner));
-    for line in log.lines().filter(|line| line.contains("coordinates partition")) {
+    for line in log.lines().filter(|line| line.contains("loaded the partition")) {
         println!("it says: {line}");
     }
 }
