@@ -19,6 +19,25 @@ pub(crate) struct Batch {
     pub(crate) records: u64,
 }
 
+/// Numbers that look random, and are the same in every run.
+pub(crate) struct Noise(u64);
+
+impl Noise {
+    pub(crate) fn new() -> Self {
+        Self(0x9e37_79b9_7f4a_7c15)
+    }
+
+    /// Use the high bits: the low ones have short periods.
+    pub(crate) fn draw(&mut self) -> u64 {
+        self.0 = self.0.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(0x1405_7b7e_f767_814f);
+        self.0
+    }
+
+    pub(crate) fn fill(&mut self, bytes: &mut [u8]) {
+        bytes.fill_with(|| self.draw().to_be_bytes()[0]);
+    }
+}
+
 /// One batch as full as its limit allows, of at least one record. The values do not compress well, as payloads that are worth
 /// measuring do not.
 pub(crate) fn generated(
@@ -27,13 +46,10 @@ pub(crate) fn generated(
     record_bytes: u32,
 ) -> Result<Batch, Error> {
     let mut builder = BatchBuilder::new(compression);
-    let mut state = 0x9e37_79b9_7f4a_7c15_u64;
+    let mut noise = Noise::new();
     let mut value = vec![0; record_bytes as usize];
     loop {
-        for byte in &mut value {
-            state = state.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(0x1405_7b7e_f767_814f);
-            *byte = state.to_be_bytes()[0];
-        }
+        noise.fill(&mut value);
         builder.push(now(), None, Some(&value), &[])?;
         let grown = builder.size_estimate() + value.len() + RECORD_OVERHEAD_BYTES;
         if grown > batch_bytes as usize {
@@ -63,13 +79,13 @@ pub(crate) fn of_lines(
     if batch.is_empty() { Ok(()) } else { take(finished(batch)?) }
 }
 
-fn finished(builder: BatchBuilder) -> Result<Batch, Error> {
+pub(crate) fn finished(builder: BatchBuilder) -> Result<Batch, Error> {
     let bytes = Bytes::from(builder.finish()?.to_vec());
     let records = u64::from(BatchHeader::parse(&bytes)?.record_count.unsigned_abs());
     Ok(Batch { bytes, records })
 }
 
-fn now() -> Timestamp {
+pub(crate) fn now() -> Timestamp {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     Timestamp(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }

@@ -6,7 +6,7 @@
 //! memory that a run may need is touched and given back before it, so that the first system does not pay for the page faults of all.
 
 mod cases;
-mod table;
+pub(crate) mod table;
 
 use std::time::Duration;
 
@@ -153,7 +153,7 @@ fn place(running: &Running, case: &Case, topic: &str) -> Place {
 }
 
 /// Has the machine find this much memory, and gives it back.
-fn touch(bytes: u64) {
+pub(crate) fn touch(bytes: u64) {
     const PAGE_BYTES: usize = 4096;
     let mut memory = vec![0_u8; usize::try_from(bytes).unwrap_or(0)];
     for page in memory.chunks_mut(PAGE_BYTES) {

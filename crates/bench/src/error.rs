@@ -23,6 +23,10 @@ pub(crate) enum Error {
     NotReady(&'static str, u64, String),
     #[error("cannot list offsets after {0} attempts; check that the partitions have leaders")]
     NotLed(u32),
+    #[error("topic {0} was not compacted; see server.log in the work directory")]
+    NotCompacted(&'static str),
+    #[error("the compacted log has {records} records for {keys} keys")]
+    WronglyCompacted { records: u64, keys: u64 },
 }
 
 fn name(code: i16) -> String {

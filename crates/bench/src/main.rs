@@ -13,6 +13,7 @@ use thalweg_types::CompressionType;
 
 mod bare;
 mod batches;
+mod compact;
 mod compare;
 mod connections;
 mod error;
@@ -34,7 +35,8 @@ mod system;
   thalweg-bench fetch --topic load --server-pid 4711
   thalweg-bench produce --topic lines --file /var/log/dpkg.log --compression lz4
   thalweg-bench fetch --topic lines --output lines.txt
-  thalweg-bench compare --thalweg target/release/thalweg --kafka-jars target/kafka/libs --rounds 5")]
+  thalweg-bench compare --thalweg target/release/thalweg --kafka-jars target/kafka/libs --rounds 5
+  thalweg-bench compact --kafka-jars target/kafka/libs")]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -48,6 +50,8 @@ enum Command {
     Fetch(Fetch),
     /// Run systems side by side, a fresh process and directory for each run, and print medians and ratios as Markdown.
     Compare(compare::Compare),
+    /// Compact the same log with each system by turns, and print rate, CPU, memory and the latency of a producer meanwhile.
+    Compact(compact::Compact),
     /// Kill a server under load and print how long it takes to acknowledge again.
     Recover(recover::Recover),
     /// Run a minimal server for `produce` that only writes and flushes, as a baseline for this
@@ -150,6 +154,7 @@ fn main() -> ExitCode {
         Command::Produce(arguments) => ("produce", produce::run(&arguments).map(print("produce"))),
         Command::Fetch(arguments) => ("fetch", fetch::run(&arguments).map(print("fetch"))),
         Command::Compare(arguments) => ("compare", compare::run(&arguments)),
+        Command::Compact(arguments) => ("compact", compact::run(&arguments)),
         Command::Recover(arguments) => ("recover", recover::run(&arguments)),
         Command::Bare(arguments) => ("bare", bare::run(&arguments)),
     };

@@ -67,7 +67,7 @@ pub(crate) fn run(arguments: &Produce) -> Result<Figures, Error> {
 }
 
 /// Keeps a bounded number of batches in flight, and the time each took.
-struct Flow {
+pub(crate) struct Flow {
     sender: Box<dyn Sender>,
     in_flight_max: usize,
     in_flight: VecDeque<Instant>,
@@ -75,12 +75,17 @@ struct Flow {
 }
 
 impl Flow {
-    fn new(sender: Box<dyn Sender>, in_flight_max: usize) -> Self {
+    pub(crate) fn new(sender: Box<dyn Sender>, in_flight_max: usize) -> Self {
         Self { sender, in_flight_max, in_flight: VecDeque::new(), tally: Tally::default() }
     }
 
     /// `due` is when it ought to have been sent; by default, now.
-    fn send(&mut self, partition: i32, batch: &Batch, due: Option<Instant>) -> Result<(), Error> {
+    pub(crate) fn send(
+        &mut self,
+        partition: i32,
+        batch: &Batch,
+        due: Option<Instant>,
+    ) -> Result<(), Error> {
         while self.in_flight.len() >= self.in_flight_max {
             self.take_answer()?;
         }
@@ -91,7 +96,7 @@ impl Flow {
         Ok(())
     }
 
-    fn take_answer(&mut self) -> Result<(), Error> {
+    pub(crate) fn take_answer(&mut self) -> Result<(), Error> {
         self.sender.take_answer()?;
         if let Some(sent) = self.in_flight.pop_front() {
             let took_us = sent.elapsed().as_micros();
@@ -100,7 +105,7 @@ impl Flow {
         Ok(())
     }
 
-    fn finish(mut self) -> Result<Tally, Error> {
+    pub(crate) fn finish(mut self) -> Result<Tally, Error> {
         while !self.in_flight.is_empty() {
             self.take_answer()?;
         }

@@ -11,7 +11,8 @@ use clap::Args;
 
 use crate::error::Error;
 use crate::figures;
-use crate::{Protocol, kafka};
+use crate::kafka::wire::{self, Resource};
+use crate::{Place, Protocol, kafka};
 
 /// A system that takes longer to start, or to end, is broken.
 const START_SECONDS_MAX: u64 = 60;
@@ -83,6 +84,15 @@ pub(crate) fn all(with_kafka: bool) -> Vec<System> {
     all
 }
 
+/// Ours, then Apache Kafka, both as they come.
+pub(crate) fn with_defaults(with_kafka: bool) -> Vec<System> {
+    let mut systems = vec![System { name: "Thalweg", server: Server::Thalweg, topic_configs: &[] }];
+    if with_kafka {
+        systems.push(System { name: "Kafka", server: Server::Kafka, topic_configs: &[] });
+    }
+    systems
+}
+
 impl Site {
     /// Deletes the data of earlier runs, and nothing else that may be there. Before the first run and after the last one, never between:
     /// where many files have just been deleted, ext4 without a journal is slow to make new ones, for minutes.
@@ -92,6 +102,18 @@ impl Site {
             fs::remove_dir_all(data)?;
         }
         Ok(())
+    }
+
+    /// The offset up to which the running server has compacted the topic's first partition.
+    pub(crate) fn clean_end(&self, topic: &str) -> Option<u64> {
+        // Our log directory, and Kafka's.
+        let log_dirs = [self.data().join("logs"), self.data()];
+        let read =
+            |log_dir: &PathBuf| fs::read_to_string(log_dir.join("cleaner-offset-checkpoint")).ok();
+        let checkpoint = log_dirs.iter().find_map(read)?;
+        checkpoint
+            .lines()
+            .find_map(|line| line.strip_prefix(topic)?.strip_prefix(" 0 ")?.parse().ok())
     }
 
     fn data(&self) -> PathBuf {
@@ -118,8 +140,12 @@ fn empty(directory: &Path) -> Result<(), Error> {
 }
 
 impl System {
+    pub(crate) fn is_ours(&self) -> bool {
+        self.server == Server::Thalweg
+    }
+
     pub(crate) fn speaks(&self, protocol: Protocol) -> bool {
-        self.server == Server::Thalweg || protocol == Protocol::Kafka
+        self.is_ours() || protocol == Protocol::Kafka
     }
 }
 
@@ -195,6 +221,30 @@ impl Running {
                     return Err(Error::NotReady(self.name, START_SECONDS_MAX, log));
                 }
             }
+        }
+    }
+
+    pub(crate) fn configure(
+        &self,
+        resource: Resource<'_>,
+        name: &str,
+        value: &str,
+    ) -> Result<(), Error> {
+        let mut connection = kafka::Connection::open(self.address(Protocol::Kafka))?;
+        let request = wire::set_config(resource, name, value);
+        wire::read_configured(connection.call(wire::INCREMENTAL_ALTER_CONFIGS, &request)?)
+    }
+
+    /// The topic's first partition, over one Kafka connection.
+    pub(crate) fn place(&self, topic: &str) -> Place {
+        Place {
+            protocol: Protocol::Kafka,
+            address: Some(self.address(Protocol::Kafka)),
+            topic: topic.to_owned(),
+            partition: 0,
+            partitions: 1,
+            connections: 1,
+            server_pid: Some(self.pid()),
         }
     }
 

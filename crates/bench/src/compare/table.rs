@@ -38,19 +38,13 @@ impl Table {
             }
             write!(f, "| {case} | {name} |")?;
             for figure in FIGURES {
-                let values: Vec<_> = outcomes.iter().filter_map(|o| (figure.of)(o)).collect();
-                write!(f, " {} |", Spread { values, decimals: figure.decimals })?;
+                write!(f, " {} |", figure.spread(outcomes))?;
             }
             writeln!(f)?;
             if system != first {
                 write!(f, "| | ÷ {} |", self.systems.get(first).unwrap_or(&""))?;
                 for figure in FIGURES {
-                    // Neighbours in time are compared, so that the machine's moods cancel out.
-                    let pairs = outcomes.iter().zip(of(first));
-                    let values = pairs
-                        .filter_map(|(other, own)| Some((figure.of)(other)? / (figure.of)(own)?))
-                        .filter(|ratio| ratio.is_finite());
-                    write!(f, " {} |", Spread { values: values.collect(), decimals: 2 })?;
+                    write!(f, " {} |", figure.ratios(outcomes, of(first)))?;
                 }
                 writeln!(f)?;
             }
@@ -91,13 +85,26 @@ impl fmt::Display for Table {
 }
 
 /// One column.
-struct Figure {
-    name: &'static str,
-    of: fn(&Outcome) -> Option<f64>,
-    decimals: usize,
+pub(crate) struct Figure<T> {
+    pub(crate) name: &'static str,
+    pub(crate) of: fn(&T) -> Option<f64>,
+    pub(crate) decimals: usize,
 }
 
-const FIGURES: &[Figure] = &[
+impl<T> Figure<T> {
+    pub(crate) fn spread(&self, outcomes: &[T]) -> Spread {
+        Spread { values: outcomes.iter().filter_map(self.of).collect(), decimals: self.decimals }
+    }
+
+    /// Compares the outcomes of the same round, so that changes in the machine's speed cancel out.
+    pub(crate) fn ratios(&self, dividends: &[T], divisors: &[T]) -> Spread {
+        let ratio = |(dividend, divisor)| Some((self.of)(dividend)? / (self.of)(divisor)?);
+        let ratios = dividends.iter().zip(divisors).filter_map(ratio);
+        Spread { values: ratios.filter(|ratio| ratio.is_finite()).collect(), decimals: 2 }
+    }
+}
+
+const FIGURES: &[Figure<Outcome>] = &[
     Figure { name: "produce MB/s", of: |o| Some(o.produced.megabytes_per_second()), decimals: 0 },
     Figure { name: "CPU s/GB", of: |o| o.produced.cpu_seconds_per_gigabyte(), decimals: 2 },
     Figure { name: "answered ms", of: |o| o.produced.answered_ms(0.5), decimals: 2 },
@@ -111,12 +118,12 @@ const FIGURES: &[Figure] = &[
     },
 ];
 
-fn mebibytes(bytes: u64) -> f64 {
+pub(crate) fn mebibytes(bytes: u64) -> f64 {
     bytes as f64 / f64::from(1 << 20)
 }
 
 /// Prints as `median (least-most)`.
-struct Spread {
+pub(crate) struct Spread {
     values: Vec<f64>,
     decimals: usize,
 }

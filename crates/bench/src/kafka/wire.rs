@@ -18,6 +18,7 @@ pub(crate) const PRODUCE: Api = Api { key: 0, version: 3 };
 pub(crate) const FETCH: Api = Api { key: 1, version: 4 };
 pub(crate) const LIST_OFFSETS: Api = Api { key: 2, version: 1 };
 pub(crate) const CREATE_TOPICS: Api = Api { key: 19, version: 2 };
+pub(crate) const INCREMENTAL_ALTER_CONFIGS: Api = Api { key: 44, version: 0 };
 
 /// Wait this long for the replicas (Produce) or for records (Fetch).
 const TIMEOUT_MS: i32 = 30_000;
@@ -31,6 +32,13 @@ const EARLIEST: i64 = -2;
 pub(crate) struct Fetched<'a> {
     pub(crate) high_watermark: i64,
     pub(crate) records: &'a [u8],
+}
+
+/// The owner of a config.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Resource<'a> {
+    Topic(&'a str),
+    Cluster,
 }
 
 /// Everything of a Produce request before the records, which follow as they are.
@@ -127,6 +135,30 @@ pub(crate) fn read_created(body: &[u8]) -> Result<(), Error> {
     let mut fields = Fields(body);
     fields.i32()?; // Throttle time.
     fields.topic()?;
+    fields.no_error()
+}
+
+pub(crate) fn set_config(resource: Resource<'_>, name: &str, value: &str) -> BytesMut {
+    let (kind, owner) = match resource {
+        Resource::Topic(topic) => (2, topic),
+        Resource::Cluster => (4, ""),
+    };
+    let mut body = BytesMut::new();
+    body.put_i32(1);
+    body.put_i8(kind);
+    put_string(&mut body, owner);
+    body.put_i32(1);
+    put_string(&mut body, name);
+    body.put_i8(0); // Set.
+    put_string(&mut body, value);
+    body.put_i8(0); // Not only a check.
+    body
+}
+
+pub(crate) fn read_configured(body: &[u8]) -> Result<(), Error> {
+    let mut fields = Fields(body);
+    fields.i32()?; // Throttle time.
+    fields.i32()?; // One resource.
     fields.no_error()
 }
 

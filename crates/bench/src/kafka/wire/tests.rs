@@ -6,8 +6,9 @@ use kafka_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use kafka_protocol::messages::{
-    CreateTopicsRequest, CreateTopicsResponse, FetchRequest, FetchResponse, ListOffsetsRequest,
-    ListOffsetsResponse, ProduceRequest, TopicName,
+    CreateTopicsRequest, CreateTopicsResponse, FetchRequest, FetchResponse,
+    IncrementalAlterConfigsRequest, ListOffsetsRequest, ListOffsetsResponse, ProduceRequest,
+    TopicName,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
@@ -84,6 +85,12 @@ fn requests_are_what_another_implementation_reads() {
     assert_eq!((topic.replication_factor, create.validate_only), (1, false));
     assert_eq!(topic.configs[0].name.as_str(), "flush.messages");
     assert_eq!(topic.configs[0].value.as_deref(), Some("1"));
+
+    let body = set_config(Resource::Topic("orders"), "segment.ms", "5");
+    let alter: IncrementalAlterConfigsRequest = decoded(&body, INCREMENTAL_ALTER_CONFIGS);
+    let (resource, config) = (&alter.resources[0], &alter.resources[0].configs[0]);
+    assert_eq!((resource.resource_type, resource.resource_name.as_str()), (2, "orders"));
+    assert_eq!((config.name.as_str(), config.value.as_deref()), ("segment.ms", Some("5")));
 
     let list: ListOffsetsRequest = decoded(&list_earliest("orders", 3), LIST_OFFSETS);
     let partition = &list.topics[0].partitions[0];
