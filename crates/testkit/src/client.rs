@@ -17,6 +17,10 @@ pub enum Library {
     FranzGo,
     /// Generated from the protobuf files; speaks to gateways' gRPC, with fewer verbs.
     PythonGrpc,
+    Sarama,
+    KafkaGo,
+    KafkaJs,
+    KafkaPython,
 }
 
 /// A client program that is installed.
@@ -26,8 +30,11 @@ pub struct Client {
 }
 
 impl Library {
-    /// Those of Kafka's protocol.
+    /// Those of Kafka's protocol that have every verb.
     pub const ALL: [Self; 3] = [Self::Librdkafka, Self::Java, Self::FranzGo];
+
+    /// Old libraries, which only consume. Only `make soak` installs them.
+    const OLD: [Self; 4] = [Self::Sarama, Self::KafkaGo, Self::KafkaJs, Self::KafkaPython];
 
     fn program(self) -> PathBuf {
         let file = match self {
@@ -35,6 +42,9 @@ impl Library {
             Self::Java => "java/client.jar",
             Self::FranzGo => "go-client",
             Self::PythonGrpc => "python-grpc/.generated",
+            Self::Sarama | Self::KafkaGo => "old-go-client",
+            Self::KafkaJs => "old-node/.installed",
+            Self::KafkaPython => "old-python/.installed",
         };
         clients_directory().join(file)
     }
@@ -46,7 +56,8 @@ impl Client {
         if library.program().exists() {
             return Some(Self { library });
         }
-        skip(test, &format!("no {library:?} client: run scripts/install-test-clients"));
+        let flag = if Library::OLD.contains(&library) { " --old" } else { "" };
+        skip(test, &format!("no {library:?} client: run scripts/install-test-clients{flag}"));
         None
     }
 
@@ -62,10 +73,11 @@ impl Client {
     /// The program with a verb of `clients/README.md` and its arguments, on the cluster that one of the addresses of `kafka` is of.
     pub fn command(&self, kafka: impl ToString, verb: &str, arguments: &[&str]) -> Command {
         let directory = clients_directory();
+        let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients");
         let mut command = match self.library {
             Library::Librdkafka => {
                 let mut command = Self::python();
-                command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/python/client.py"));
+                command.arg(sources.join("python/client.py"));
                 command
             }
             Library::Java => {
@@ -83,9 +95,25 @@ impl Client {
             Library::FranzGo => Command::new(directory.join("go-client")),
             Library::PythonGrpc => {
                 let mut command = Self::python();
-                let programs = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/python");
-                command.arg(programs.join("grpc_client.py"));
+                command.arg(sources.join("python/grpc_client.py"));
                 command.env("PYTHONPATH", directory.join("python-grpc"));
+                command
+            }
+            Library::Sarama | Library::KafkaGo => {
+                let mut command = Command::new(self.library.program());
+                command.arg(if self.library == Library::Sarama { "sarama" } else { "kafka-go" });
+                command
+            }
+            Library::KafkaJs => {
+                let mut command = Command::new("node");
+                command.arg(sources.join("old/node/client.js"));
+                command.env("NODE_PATH", directory.join("old-node/node_modules"));
+                command
+            }
+            Library::KafkaPython => {
+                let mut command = Self::python();
+                command.arg(sources.join("old/python/client.py"));
+                command.env("PYTHONPATH", directory.join("old-python"));
                 command
             }
         };

@@ -427,6 +427,19 @@ impl Cluster {
         self.brokers().into_iter().find(is_at)
     }
 
+    /// The number of the broker with this node id.
+    ///
+    /// # Panics
+    /// When there is none.
+    pub fn broker_with_id(&self, id: i64) -> usize {
+        let has_id = |broker: &usize| {
+            let file = self.data_directory(Party::Broker(*broker)).join("logs/storage.meta");
+            let identity = std::fs::read_to_string(file).unwrap_or_default();
+            identity.lines().any(|line| line == format!("node.id={id}"))
+        };
+        self.brokers().into_iter().find(has_id).unwrap_or_else(|| panic!("no broker has id {id}"))
+    }
+
     pub fn data_directory(&self, party: Party) -> PathBuf {
         self.directory.path().join(format!("{party}-data"))
     }

@@ -76,7 +76,8 @@ impl Server {
         Some(server)
     }
 
-    fn prepare(test: &str, settings: &[(&str, &str)]) -> Option<Self> {
+    /// A server that is not started yet.
+    pub fn prepare(test: &str, settings: &[(&str, &str)]) -> Option<Self> {
         let Some(program) = program() else {
             skip(test, "no thalweg program: cargo build -p thalweg, or set THALWEG_BIN");
             return None;
@@ -111,6 +112,11 @@ impl Server {
     /// The program that runs, which is also the command line.
     pub fn program(&self) -> &Path {
         self.node.program()
+    }
+
+    /// Another program, from the next start on.
+    pub fn set_program(&mut self, program: PathBuf) {
+        self.node.set_program(program);
     }
 
     pub fn data_directory(&self) -> PathBuf {

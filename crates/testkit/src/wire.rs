@@ -4,7 +4,10 @@ use std::collections::VecDeque;
 use std::io;
 
 use bytes::{Bytes, BytesMut};
-use thalweg_kafka::messages::{RequestHeader, ResponseHeader};
+use thalweg_kafka::messages::offset_commit::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use thalweg_kafka::messages::{OffsetCommitRequest, RequestHeader, ResponseHeader};
 use thalweg_kafka::{ApiKey, KafkaString, Message, Reader, Writer};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -74,6 +77,23 @@ impl Connection {
         reader.finish().map_err(invalid)?;
         Ok(answer)
     }
+}
+
+/// A commit of a group without members, with one offset for each partition from 0 on.
+pub fn commit_request(
+    group: &str,
+    topic: &str,
+    offsets: impl Iterator<Item = i64>,
+) -> OffsetCommitRequest {
+    let partition = |(partition_index, committed_offset)| OffsetCommitRequestPartition {
+        partition_index,
+        committed_offset,
+        committed_metadata: Some(KafkaString::default()),
+        ..Default::default()
+    };
+    let partitions = (0..).zip(offsets).map(partition).collect();
+    let topic = OffsetCommitRequestTopic { name: topic.into(), partitions, ..Default::default() };
+    OffsetCommitRequest { group_id: group.into(), topics: vec![topic], ..Default::default() }
 }
 
 fn frame<Q: Message>(

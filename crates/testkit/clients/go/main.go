@@ -34,7 +34,11 @@ func run(ctx context.Context, bootstrap, verb string, args []string) error {
 	case "produce":
 		return produce(ctx, bootstrap, args[0], int32(number(args[1])), args[2])
 	case "consume":
-		return consume(ctx, bootstrap, args[0], int32(number(args[1])), number(args[2]), number(args[3]))
+		fetchBytes := int32(1 << 20)
+		if len(args) > 4 {
+			fetchBytes = int32(number(args[4]))
+		}
+		return consume(ctx, bootstrap, args[0], int32(number(args[1])), number(args[2]), number(args[3]), fetchBytes)
 	case "group":
 		return group(bootstrap, args[0], args[1], args[2])
 	}
@@ -96,11 +100,12 @@ func produce(ctx context.Context, bootstrap, topic string, partition int32, code
 	return failure
 }
 
-func consume(ctx context.Context, bootstrap, topic string, partition int32, from, count int64) error {
+func consume(ctx context.Context, bootstrap, topic string, partition int32, from, count int64, fetchBytes int32) error {
 	client, err := kgo.NewClient(
 		kgo.SeedBrokers(strings.Split(bootstrap, ",")...),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {partition: kgo.NewOffset().At(from)}}),
 		kgo.ConsumeResetOffset(kgo.NoResetOffset()),
+		kgo.FetchMaxPartitionBytes(fetchBytes),
 	)
 	if err != nil {
 		return err

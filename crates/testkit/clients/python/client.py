@@ -62,13 +62,14 @@ def produce(bootstrap, topic, partition, codec):
         raise KafkaException(failures[0] if failures else KafkaError(KafkaError._MSG_TIMED_OUT))
 
 
-def consume(bootstrap, topic, partition, start, count):
+def consume(bootstrap: str, topic: str, partition: str, start: str, count: str, fetch_bytes: str = "1048576") -> None:
     consumer = Consumer({
         "bootstrap.servers": bootstrap,
         "group.id": "unused",
         "enable.auto.commit": False,
         "auto.offset.reset": "error",
         "enable.partition.eof": False,
+        "max.partition.fetch.bytes": int(fetch_bytes),
     })
     consumer.assign([TopicPartition(topic, int(partition), int(start))])
     left, deadline = int(count), time.monotonic() + PATIENCE

@@ -36,10 +36,10 @@ def produce(channel, topic, partition, codec):
             print("ack", answer.request_index * REQUEST_RECORDS + place, written.base_offset + place)
 
 
-def consume(channel, topic, partition, start, count):
+def consume(channel: grpc.Channel, topic: str, partition: str, start: str, count: str, fetch_bytes: str = "0") -> None:
     consumer, position, left = consumer_pb2_grpc.ConsumerStub(channel), int(start), int(count)
     while left:
-        wanted = consumer_pb2.FetchPartition(topic=topic, partition=int(partition), offset=position)
+        wanted = consumer_pb2.FetchPartition(topic=topic, partition=int(partition), offset=position, max_bytes=int(fetch_bytes))
         answer = consumer.Fetch(consumer_pb2.FetchRequest(partitions=[wanted], min_bytes=1, max_wait_ms=5000), timeout=PATIENCE)
         [fetched] = answer.partitions
         require_no_error(fetched.error)
@@ -49,11 +49,29 @@ def consume(channel, topic, partition, start, count):
         position = fetched.next_offset
 
 
-def subscribe(channel, topic, group, count):
+def stream(channel: grpc.Channel, topic: str, partition: str, start: str, count: str, fetch_bytes: str = "0") -> None:
+    outgoing: queue.Queue[consumer_pb2.FetchStreamRequest | None] = queue.Queue()
+    wanted = consumer_pb2.FetchPartition(topic=topic, partition=int(partition), offset=int(start), max_bytes=int(fetch_bytes))
+    outgoing.put(consumer_pb2.FetchStreamRequest(start=consumer_pb2.FetchStreamStart(partitions=[wanted], credit_bytes=CREDIT_BYTES)))
+    left = int(count)
+    for answer in consumer_pb2_grpc.ConsumerStub(channel).FetchStream(iter(outgoing.get, None), timeout=PATIENCE):
+        for fetched in answer.partitions:
+            require_no_error(fetched.error)
+            for record in fetched.records[:left]:
+                print_record(record)
+                left -= 1
+        if not left:
+            break
+        outgoing.put(consumer_pb2.FetchStreamRequest(credit_bytes=answer.charged_bytes))
+    outgoing.put(None)
+
+
+def subscribe(channel: grpc.Channel, topic: str, group: str, count: str, fetch_bytes: str = "0") -> None:
     """Reads as the only member of a group until it has `count` records; commits them, and says what is committed."""
     outgoing = queue.Queue()
     start = consumer_pb2.SubscribeStart(
-        group_id=group, topics=[topic], offset_reset=consumer_pb2.OFFSET_RESET_EARLIEST, credit_bytes=CREDIT_BYTES)
+        group_id=group, topics=[topic], offset_reset=consumer_pb2.OFFSET_RESET_EARLIEST, credit_bytes=CREDIT_BYTES,
+        max_bytes=int(fetch_bytes))
     outgoing.put(consumer_pb2.SubscribeRequest(start=start))
     left = int(count)
     for answer in consumer_pb2_grpc.ConsumerStub(channel).Subscribe(iter(outgoing.get, None), timeout=PATIENCE):
@@ -135,7 +153,7 @@ def to_hex(message, field):
 
 VERBS = {
     "produce": produce, "consume": consume, "create": create, "delete": delete, "describe": describe, "subscribe": subscribe,
-    "committed": committed,
+    "committed": committed, "stream": stream,
 }
 
 if __name__ == "__main__":

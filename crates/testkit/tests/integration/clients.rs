@@ -14,7 +14,7 @@ mod restart;
 
 use thalweg_testkit::RecordLine;
 
-const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
+pub(crate) const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
 /// Compares what was read with what was written at `first_offset` and on, and shows the first difference rather than everything.
 fn assert_same_records(read: &[(i64, RecordLine)], first_offset: i64, written: &[RecordLine]) {

@@ -2,9 +2,12 @@
 
 mod clients;
 mod cluster;
+mod compaction;
 mod cost;
 mod disks;
 mod hostile;
 mod installation;
 mod likeness;
+mod offsets_topic;
 mod releases;
+mod streams;

@@ -8,12 +8,34 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use thalweg_testkit::members::{Member, assert_commits_never_go_back, wait_until_read};
-use thalweg_testkit::{Client, Cluster, Library, Server, Shape, finish, rolling_upgrade, skip};
+use thalweg_testkit::network::Party;
+use thalweg_testkit::{
+    Client, Cluster, Folder, Library, Server, Shape, finish, rolling_upgrade, skip,
+};
+
+use crate::offsets_topic::OFFSETS;
+use crate::offsets_topic::commits::Commits;
 
 const RELEASES: &[&str] = &["0.1.0"];
 
 fn kept(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("releases").join(name)
+}
+
+/// Unpacks the program of a release into `folder`.
+pub(crate) fn unpack_program(release: &str, folder: &Path) -> Option<PathBuf> {
+    // Nothing can install old programs, so their absence is no skip that fails a run; scripts/test names it.
+    let Some(programs) = std::env::var_os("THALWEG_RELEASES") else {
+        eprintln!("not run without THALWEG_RELEASES: see {}", kept("README.md").display());
+        return None;
+    };
+    let packed =
+        Path::new(&programs).join(format!("{release}/thalweg-{}.zst", std::env::consts::ARCH));
+    let program = folder.join("thalweg");
+    finish(Command::new("zstd").arg("-d").arg(packed).arg("-o").arg(&program), b"")
+        .expect_success();
+    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("our own file");
+    Some(program)
 }
 
 /// Records a skip for the first program that is missing.
@@ -60,32 +82,28 @@ fn what_earlier_releases_offered_is_still_offered() {
 #[test]
 fn a_cluster_of_the_last_release_is_upgraded_under_load_and_loses_nothing() {
     let test = "a rolling upgrade";
-    // Nothing can install old programs, so their absence is no skip that fails a run; scripts/test names it.
-    let Some(programs) = std::env::var_os("THALWEG_RELEASES") else {
-        return eprintln!("not run without THALWEG_RELEASES: see {}", kept("README.md").display());
-    };
+    let place = tempfile::tempdir().unwrap();
+    let Some(old) = unpack_program(RELEASES.last().unwrap(), place.path()) else { return };
     let Some(client) = Client::find(Library::Librdkafka, test) else { return };
     let shape = Shape::new(3, 3, 1)
         .coordinators(1)
         .with("coordinator.groups.initial_rebalance_delay_ms", "0")
         .with("broker.offsets_topic_partitions", "2")
         .with("broker.default_replication_factor", "3");
-    let place = tempfile::tempdir().unwrap();
     let Some(mut cluster) = Cluster::prepare(test, &shape) else { return };
-    let release = Path::new(&programs).join(RELEASES.last().unwrap());
-    let packed = release.join(format!("thalweg-{}.zst", std::env::consts::ARCH));
-    let old = place.path().join("thalweg");
-    finish(Command::new("zstd").arg("-d").arg(packed).arg("-o").arg(&old), b"").expect_success();
-    fs::set_permissions(&old, fs::Permissions::from_mode(0o755)).unwrap();
 
     // Beside the load, a group reads one more record at every stage.
     let (mut group, mut stages) = (Vec::new(), 0);
+    let mut commits = None;
     let verdict = rolling_upgrade(&mut cluster, client, &old, |cluster| {
         if group.is_empty() {
             finish(&mut cluster.command(&["topic", "create", "stages"]), b"").expect_success();
             group.push(Member::join(&client, cluster.bootstrap(), "stages", "readers", "range"));
+            let commits = commits.insert(Commits::begin(cluster, cluster.kafka(1), 10));
+            (0..40).for_each(|_| commits.round());
         }
         finish(&mut cluster.command(&["produce", "stages"]), b"next\n").expect_success();
+        assert_offsets_are_cleaned_once_no_broker_is_old(cluster, stages);
         stages += 1;
         wait_until_read(&group, 1, stages);
     });
@@ -95,4 +113,17 @@ fn a_cluster_of_the_last_release_is_upgraded_under_load_and_loses_nothing() {
     assert!(verdict.acknowledged > 200, "{verdict}");
     group[0].leave();
     assert_commits_never_go_back(&group);
+    commits.unwrap().assert_kept(cluster.kafka(1));
+}
+
+fn assert_offsets_are_cleaned_once_no_broker_is_old(cluster: &Cluster, upgraded: i64) {
+    for broker in cluster.brokers() {
+        let folder = Folder::new(&cluster.data_directory(Party::Broker(broker)), OFFSETS, 0);
+        // The controllers are upgraded first, then the brokers.
+        if upgraded < (cluster.controllers().len() + cluster.brokers().len()) as i64 {
+            assert_eq!(folder.clean_end(), 0, "only {upgraded} nodes are upgraded");
+        } else {
+            folder.wait_clean_to(1);
+        }
+    }
 }

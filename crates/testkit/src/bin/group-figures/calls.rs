@@ -3,13 +3,10 @@
 use std::time::{Duration, Instant};
 
 use thalweg_kafka::KafkaString;
-use thalweg_kafka::messages::offset_commit::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
 use thalweg_kafka::messages::{
-    FindCoordinatorRequest, FindCoordinatorResponse, OffsetCommitRequest, OffsetCommitResponse,
+    FindCoordinatorRequest, FindCoordinatorResponse, OffsetCommitResponse,
 };
-use thalweg_testkit::wire::Connection;
+use thalweg_testkit::wire::{Connection, commit_request};
 use thalweg_testkit::{Cluster, finish};
 use tokio::time::sleep;
 
@@ -44,21 +41,7 @@ pub(crate) async fn coordinator(cluster: &Cluster, group: &str) -> String {
 
 /// Commits one offset in each of so many partitions, for a group without members.
 pub(crate) async fn commit(connection: &mut Connection, group: &str, partitions: usize) -> i16 {
-    let partition = |index: usize| OffsetCommitRequestPartition {
-        partition_index: i32::try_from(index).expect("a small number"),
-        committed_offset: 1,
-        committed_metadata: Some(KafkaString::default()),
-        ..Default::default()
-    };
-    let request = OffsetCommitRequest {
-        group_id: group.into(),
-        topics: vec![OffsetCommitRequestTopic {
-            name: TOPIC.into(),
-            partitions: (0..partitions).map(partition).collect(),
-            ..Default::default()
-        }],
-        ..Default::default()
-    };
+    let request = commit_request(group, TOPIC, std::iter::repeat_n(1, partitions));
     let answer: OffsetCommitResponse = connection.call(8, request).await.expect("an answer");
     let mut told = answer.topics.iter().flat_map(|topic| &topic.partitions);
     told.find_map(|told| Some(told.error_code).filter(|code| *code != 0)).unwrap_or(0)

@@ -28,6 +28,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 /** The Java client with its default settings on the command line; verbs and formats are those of ../README.md. */
 public class Client {
     static final Duration PATIENCE = Duration.ofSeconds(60);
+    static final int FETCH_BYTES = 1 << 20;
 
     public static void main(String[] args) throws Exception {
         try {
@@ -42,7 +43,9 @@ public class Client {
     static void run(String bootstrap, String verb, String[] args) throws Exception {
         switch (verb) {
             case "produce" -> produce(bootstrap, args[0], Integer.parseInt(args[1]), args[2]);
-            case "consume" -> consume(bootstrap, partition(args), Long.parseLong(args[2]), Integer.parseInt(args[3]));
+            case "consume" -> consume(bootstrap, partition(args), Long.parseLong(args[2]), Integer.parseInt(args[3]),
+                args.length > 4 ? Integer.parseInt(args[4]) : FETCH_BYTES);
+            case "count-words" -> new WordCount().run(bootstrap, args[0], args[1], args[2]);
             case "offsets" -> offsets(bootstrap, partition(args), Long.parseLong(args[2]));
             case "open" -> open(bootstrap);
             case "group" -> new GroupMember(bootstrap, args[1], args[2]).run(args[0]);
@@ -59,7 +62,7 @@ public class Client {
         Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap);
         Admin.create(settings).close(Duration.ZERO);
         new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer()).close(Duration.ZERO);
-        try (var consumer = consumer(bootstrap)) {
+        try (var consumer = consumer(bootstrap, FETCH_BYTES)) {
             var partition = new TopicPartition("nowhere", 0);
             consumer.assign(List.of(partition));
             consumer.seek(partition, 0);
@@ -92,8 +95,8 @@ public class Client {
         }
     }
 
-    static void consume(String bootstrap, TopicPartition partition, long from, int count) {
-        try (var consumer = consumer(bootstrap)) {
+    static void consume(String bootstrap, TopicPartition partition, long from, int count, int fetchBytes) {
+        try (var consumer = consumer(bootstrap, fetchBytes)) {
             consumer.assign(List.of(partition));
             consumer.seek(partition, from);
             long deadline = System.nanoTime() + PATIENCE.toNanos();
@@ -113,7 +116,7 @@ public class Client {
     }
 
     static void offsets(String bootstrap, TopicPartition partition, long timestamp) {
-        try (var consumer = consumer(bootstrap)) {
+        try (var consumer = consumer(bootstrap, FETCH_BYTES)) {
             System.out.println("earliest " + consumer.beginningOffsets(List.of(partition)).get(partition));
             System.out.println("latest " + consumer.endOffsets(List.of(partition)).get(partition));
             var found = consumer.offsetsForTimes(Map.of(partition, timestamp)).get(partition);
@@ -158,8 +161,9 @@ public class Client {
         }
     }
 
-    static KafkaConsumer<byte[], byte[]> consumer(String bootstrap) {
-        Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap, "auto.offset.reset", "none");
+    static KafkaConsumer<byte[], byte[]> consumer(String bootstrap, int fetchBytes) {
+        Map<String, Object> settings = Map.of(
+            "bootstrap.servers", bootstrap, "auto.offset.reset", "none", "max.partition.fetch.bytes", fetchBytes);
         return new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer());
     }
 
