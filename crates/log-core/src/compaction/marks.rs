@@ -54,8 +54,10 @@ impl Marks {
         let has_erased_less = self.erased_to < follower.erased_to && !mutant!(Mutant::M45);
         let may_miss_deletion = (follower.erased_to < self.erased_to || has_erased_less)
             && follower_end < self.erased_to.max(follower.erased_to);
-        let lost_replacement =
-            !follower.allow_truncation(follower_end) && !follower.are_within(epochs, offsets.end);
+        // A restart could only bring the same cleaned end again, even if this log does not know its epoch.
+        let lost_replacement = follower.cleaned != self.cleaned
+            && !follower.allow_truncation(follower_end)
+            && !follower.are_within(epochs, offsets.end);
         if may_miss_deletion || lost_replacement || follower.rebased_in != self.rebased_in {
             return Some(Adoption::Restart { at: offsets.start, marks: *self });
         }
