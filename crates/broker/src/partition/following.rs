@@ -151,8 +151,9 @@ impl Partition {
         let offsets = self.log.offsets();
         let is_empty = offsets.log_start() == offsets.log_end();
         let begins = first.base_offset < offsets.log_end() && offsets.log_end() < first.end_offset;
-        let is_log_start = push.log_start == offsets.log_end();
-        if !(is_empty && begins && is_log_start) {
+        // An earlier leader may have named this log start, and failed before the current one heard of it.
+        let is_in_range = push.log_start <= offsets.log_end();
+        if !(is_empty && begins && is_in_range) {
             return;
         }
         let to = first.base_offset.max(Offset::ZERO);
