@@ -2,6 +2,7 @@
 
 mod bench;
 
+mod compaction;
 mod follower;
 mod handshake;
 mod high_watermark;

@@ -1,6 +1,7 @@
 //! One replica, node 1, of a partition that nodes 2 and 3 have too.
 
 use thalweg_log_core::EpochIndex;
+use thalweg_log_core::compaction::Marks;
 use thalweg_replication_core::{
     Action, AlterOutcome, Answer, BatchSpan, Fitness, Handshake, Identity, LogEnds, LogView,
     Metadata, Partition, Peer, Proposal, Push, PushRefusal, Replica, Report, ReportRefusal, Timing,
@@ -21,6 +22,7 @@ pub(crate) struct Bench {
     pub(crate) replica: Replica,
     pub(crate) ends: LogEnds,
     pub(crate) epochs: EpochIndex,
+    pub(crate) marks: Marks,
     pub(crate) partition: Partition,
     pub(crate) peers: Vec<Peer>,
     pub(crate) now: Moment,
@@ -55,6 +57,7 @@ impl Bench {
             replica: Replica::new(me, Fitness::Fit, timing),
             ends: LogEnds { flushed_end: Offset(10), log_end: Offset(10), ..LogEnds::default() },
             epochs,
+            marks: Marks::NONE,
             partition: Partition {
                 leader: Some(ME),
                 leader_epoch: EPOCH,
@@ -95,7 +98,7 @@ impl Bench {
     pub(crate) fn metadata(&mut self) -> Vec<Action> {
         let metadata =
             Metadata { applied: LogIndex(100), partition: &self.partition, peers: &self.peers };
-        let log = LogView::new(self.ends, &self.epochs);
+        let log = LogView { ends: self.ends, epochs: &self.epochs, marks: self.marks };
         self.replica.handle_metadata(&metadata, log, self.now);
         self.actions()
     }
@@ -127,7 +130,7 @@ impl Bench {
     }
 
     fn log(&self) -> LogView<'_> {
-        LogView::new(self.ends, &self.epochs)
+        LogView { ends: self.ends, epochs: &self.epochs, marks: self.marks }
     }
 
     // ---- As the leader ----
@@ -148,7 +151,7 @@ impl Bench {
     }
 
     pub(crate) fn local(&mut self) -> Vec<Action> {
-        let log = LogView::new(self.ends, &self.epochs);
+        let log = LogView { ends: self.ends, epochs: &self.epochs, marks: self.marks };
         self.replica.handle_local(log, self.now);
         self.actions()
     }
@@ -157,7 +160,7 @@ impl Bench {
     pub(crate) fn handshake(&self, node: i32, end: i64) -> Handshake {
         let last = Offset(end - 1);
         Handshake {
-            marks: Some(Default::default()),
+            marks: Some(Marks::NONE),
             node: NodeId(node),
             broker_epoch: session(node),
             dir_id: dir(node),
@@ -172,7 +175,7 @@ impl Bench {
     }
 
     pub(crate) fn ask(&mut self, handshake: &Handshake) -> Verdict {
-        let log = LogView::new(self.ends, &self.epochs);
+        let log = LogView { ends: self.ends, epochs: &self.epochs, marks: self.marks };
         let Answer { verdict, .. } =
             self.replica.handle_handshake(handshake.node, handshake, log, self.now);
         verdict
@@ -221,7 +224,7 @@ impl Bench {
     pub(crate) fn answer(&mut self, handshake: &Handshake, verdict: Verdict) -> Vec<Action> {
         let Handshake { leader_epoch, attempt, .. } = *handshake;
         let answer = Answer { leader_epoch, attempt, verdict };
-        let log = LogView::new(self.ends, &self.epochs);
+        let log = LogView { ends: self.ends, epochs: &self.epochs, marks: self.marks };
         self.replica.handle_answer(&answer, log, self.now);
         self.actions()
     }
@@ -233,7 +236,7 @@ impl Bench {
         self.ends.log_end = to;
         self.ends.flushed_end = to;
         self.ends.high_watermark = self.ends.high_watermark.min(to);
-        let log = LogView::new(self.ends, &self.epochs);
+        let log = LogView { ends: self.ends, epochs: &self.epochs, marks: self.marks };
         self.replica.handle_cut(log, self.now);
         self.actions()
     }
