@@ -4,6 +4,8 @@
 //! registration is applied; a failed flush is the end of the process; a replica of which nothing is known is set aside, and deleted only
 //! when a committed fact says so; a stream from a follower counts only until a newer one from it is there.
 
+mod cleaner;
+mod cuts;
 mod holds;
 mod lifecycle;
 mod metadata;
@@ -14,7 +16,7 @@ mod streams;
 use std::collections::BTreeMap;
 
 use thalweg_log_core::Chain;
-use thalweg_metadata_core::{HoldId, Image};
+use thalweg_metadata_core::{Candidate, HoldId, Image};
 use thalweg_replication_core::{ControllerLease, Fitness, Identity, Lease, Replica, Timing};
 use thalweg_types::{
     Acks, BrokerEpoch, ClusterId, DirId, IncarnationId, LeaderEpoch, Moment, NodeId, Offset,
@@ -28,6 +30,8 @@ use crate::message::{Ask, CONTROLLERS, FIRST_CONTROLLER, Host, Message};
 use crate::network::Time;
 use crate::quorum::{RETURN_MS, SESSION_MS};
 use crate::rng::Rng;
+pub(crate) use cleaner::Cleaner;
+use cuts::Cut;
 use holds::Holds;
 
 pub(crate) const TIMING: Timing = Timing { lag_ms_max: 3_000, retry_ms: 100 };
@@ -67,6 +71,8 @@ pub(crate) struct Broker {
     has_ended_cleanly: bool,
     pub(crate) faults: Faults,
     pub(crate) holds: Holds,
+    /// Only in runs with compacted topics.
+    pub(crate) cleaner: Option<Cleaner>,
     rng: Rng,
     later_rng: Rng,
 }
@@ -117,13 +123,6 @@ pub(crate) struct Part {
     catch_up: BTreeMap<NodeId, (Time, bool)>,
     /// Ordered in this epoch, and not made yet.
     cut: Option<(LeaderEpoch, Cut)>,
-}
-
-/// What a follower wants of its log.
-#[derive(Debug, Clone, Copy)]
-enum Cut {
-    Truncate { to: Offset, unclean: bool },
-    Restart { at: Offset },
 }
 
 /// Who waits for the high watermark, or for the leader's own disk.
@@ -187,6 +186,7 @@ impl Broker {
                 rate: 1_000,
             },
             holds: Holds::new(seed, host),
+            cleaner: None,
             rng,
             later_rng: Rng::new(seed, &format!("later broker {host}")),
         }
@@ -237,6 +237,15 @@ impl Broker {
     pub(crate) fn files(&self, id: TopicIdPartition) -> Option<&DiskLog> {
         let stray = self.stray.get(&id).map(|(log, _)| &log.disk);
         stray.or_else(|| self.disk.logs.get(&id))
+    }
+
+    /// Its offer for an unclean election. R9: a damaged replica is not offered, however long its log.
+    pub(crate) fn candidate(&self, id: TopicIdPartition) -> Option<Candidate> {
+        let (node, broker_epoch) = self.session?;
+        let part = self.parts.get(&id).filter(|part| part.replica.fitness() != Fitness::Suspect)?;
+        let last = part.log.disk.batches().last();
+        let last_epoch = last.map_or(LeaderEpoch::NONE, |last| last.header.leader_epoch);
+        Some(Candidate { node, broker_epoch, last_epoch, durable_end: part.log.end() })
     }
 
     fn identity(&self) -> Option<Identity> {

@@ -308,18 +308,16 @@ impl Clients {
             if !batch.is_intact() {
                 env.checker.read_damaged(partition, batch.base());
             }
-            for (offset, value) in batch.records() {
-                if offset < consumer.position || offset >= high_watermark {
-                    continue;
-                }
-                if offset > consumer.position {
-                    let position = consumer.position;
-                    env.oracle.violated("I8", || format!("{partition}: {offset} after {position}"));
-                }
+            let (base, position) = (batch.base(), consumer.position);
+            if base > position {
+                env.oracle.violated("I8", || format!("{partition}: {base} after {position}"));
+            }
+            let unread = position..high_watermark;
+            for (offset, value) in batch.records().filter(|(offset, _)| unread.contains(offset)) {
                 env.oracle.check_read(partition, offset, value);
                 env.checker.read(partition, offset, value);
-                consumer.position = Offset(offset.0 + 1);
             }
+            consumer.position = position.max(batch.end().min(high_watermark));
         }
     }
 

@@ -9,7 +9,10 @@
 //! The durable mark is what the log's owner believes to be flushed. On the disk it is noted with the next flush only, so after the loss of
 //! power the last flush looks like one that was under way.
 
+use std::ops::Range;
+
 use thalweg_invariants::{Mutant, mutant};
+use thalweg_log_core::compaction;
 use thalweg_record::{Attributes, BatchHeader};
 use thalweg_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
@@ -21,6 +24,8 @@ pub(crate) struct Batch {
     pub(crate) header: BatchHeader,
     /// The first record's.
     pub(crate) value: u64,
+    /// One bit for each record that compaction has removed. Batches of compacted topics have at most eight.
+    removed: u8,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,6 +62,7 @@ pub(crate) struct DiskLog {
     pub(crate) segments: Vec<Offset>,
     /// Producer snapshots with their log ends: caches.
     pub(crate) snapshots: Vec<(Offset, Vec<u8>)>,
+    pub(crate) compaction: compaction::State,
 }
 
 impl Batch {
@@ -68,7 +74,7 @@ impl Batch {
     ) -> Self {
         let header = BatchHeader {
             base_offset: Offset::ZERO,
-            batch_length: 49 + 20 * records,
+            batch_length: 0,
             leader_epoch: LeaderEpoch::NONE,
             magic: 2,
             crc: 0,
@@ -81,7 +87,18 @@ impl Batch {
             base_sequence: producer.2,
             record_count: records,
         };
-        let mut batch = Self { header, value };
+        Self::sealed(header, value, 0)
+    }
+
+    /// A batch without records.
+    pub(crate) fn empty(header: BatchHeader) -> Self {
+        Self::sealed(header, 0, 0)
+    }
+
+    /// Gives the header its simulated length and checksum.
+    pub(crate) fn sealed(header: BatchHeader, value: u64, removed: u8) -> Self {
+        let mut batch = Self { header, value, removed };
+        batch.header.batch_length = 49 + 20 * header.record_count;
         batch.header.crc = batch.checksum();
         batch
     }
@@ -106,6 +123,19 @@ impl Batch {
         self.header.crc == self.checksum()
     }
 
+    /// Whether it has a record at each of its offsets.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.header.record_count > self.header.last_offset_delta
+    }
+
+    /// Whether it has this record, or had it before compaction. An empty batch can only be judged by its leader epoch.
+    pub(crate) fn covers(&self, offset: Offset, (value, epoch): (u64, LeaderEpoch)) -> bool {
+        let own = self.value.wrapping_add_signed(offset.records_since(self.base()));
+        (self.base()..self.end()).contains(&offset)
+            && self.header.leader_epoch == epoch
+            && (self.header.is_empty() || own == value)
+    }
+
     pub(crate) fn base(&self) -> Offset {
         self.header.base_offset
     }
@@ -122,8 +152,9 @@ impl Batch {
 
     /// Offset and value of every record.
     pub(crate) fn records(&self) -> impl Iterator<Item = (Offset, u64)> + use<> {
-        let (base, value) = (self.base().0, self.value);
-        (0..self.header.record_count).map(move |at| {
+        let (base, value, removed) = (self.base().0, self.value, self.removed);
+        let count = if self.header.is_empty() { 0 } else { self.header.last_offset_delta + 1 };
+        (0..count).filter(move |at| removed == 0 || removed >> at & 1 == 0).map(move |at| {
             (Offset(base + i64::from(at)), value.wrapping_add(u64::from(at.cast_unsigned())))
         })
     }
@@ -141,6 +172,7 @@ impl DiskLog {
             high_watermark: start,
             segments: vec![start],
             snapshots: Vec::new(),
+            compaction: compaction::State::default(),
         }
     }
 
@@ -156,6 +188,12 @@ impl DiskLog {
     pub(crate) fn batches_from(&self, offset: Offset) -> impl Iterator<Item = &Batch> {
         let first = self.stored.partition_point(|stored| stored.batch.end() <= offset);
         self.stored[first..].iter().map(|stored| &stored.batch)
+    }
+
+    /// The batches that hold any of `offsets`.
+    pub(crate) fn batches_in(&self, offsets: Range<Offset>) -> impl Iterator<Item = &Batch> {
+        self.batches_from(offsets.start)
+            .take_while(move |it| it.base().max(offsets.start) < offsets.end)
     }
 
     /// Below, everything really is durable.
@@ -195,8 +233,8 @@ impl DiskLog {
     pub(crate) fn drop_before(&mut self, base: Offset) {
         let gone = self.stored.partition_point(|stored| stored.batch.end() <= base);
         self.stored.drain(..gone);
+        self.start = self.start.max(base);
         if self.stored.is_empty() {
-            self.start = self.start.max(base);
             self.durable_end = self.durable_end.max(base);
             self.durable_mark = self.durable_mark.max(base);
         }
@@ -207,7 +245,21 @@ impl DiskLog {
         }
     }
 
+    /// Replaces the durable batches at `offsets`, atomically.
+    pub(crate) fn replace(&mut self, offsets: Range<Offset>, batches: &[Batch]) {
+        let [start, end] = [offsets.start, offsets.end]
+            .map(|offset| self.stored.partition_point(|stored| stored.batch.end() <= offset));
+        let new = batches.iter().map(|&batch| Stored { batch, written: 0, state: State::Durable });
+        self.stored.splice(start..end, new);
+    }
+
     // ---- Flushes ----
+
+    /// Notes the durable mark on the disk, and returns whether it has reached `end`.
+    pub(crate) fn checkpoint(&mut self, end: Offset) -> bool {
+        self.noted_mark = self.noted_mark.max(self.durable_mark);
+        end <= self.durable_mark
+    }
 
     /// A flush that began after `captured` writes reported success. Returns how far its caller may believe the log to be flushed.
     pub(crate) fn flushed(&mut self, captured: u64) -> Offset {

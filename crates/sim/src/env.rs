@@ -12,6 +12,7 @@ use crate::message::{Ask, HOSTS, Host, Message, StreamMessage};
 use crate::network::{MS, Network, Time};
 use crate::oracle::Oracle;
 use crate::rng::Rng;
+use crate::run::CompactionCounts;
 
 /// Something that happens at a time.
 #[derive(Debug)]
@@ -69,6 +70,11 @@ pub(crate) enum Event {
         broker: Host,
         life: u64,
     },
+    /// The cleaner takes its next step.
+    Clean {
+        broker: Host,
+        life: u64,
+    },
     StartBroker {
         broker: Host,
     },
@@ -111,6 +117,8 @@ pub(crate) enum Event {
     },
     /// Something befalls a member of a group.
     MemberFault,
+    /// A fault that is aimed at compacted logs.
+    CompactionFault,
     Nemesis,
     Heal,
     Audit,
@@ -151,6 +159,7 @@ pub(crate) struct Stats {
     pub(crate) held_back: u64,
     /// Calls that were sent twice.
     pub(crate) repeats: u64,
+    pub(crate) compaction: CompactionCounts,
 }
 
 pub(crate) struct Env {

@@ -10,7 +10,8 @@
 //! | `sim.rs` | the run: events to whom they are for, checks after each, the end |
 //! | `env.rs` | time, queue, connections, trace |
 //! | `network.rs`, `disk.rs` | the machines' faults |
-//! | `log.rs` | `log-core` over a disk, with recovery |
+//! | `log.rs` | `log-core` over a disk, with recovery and compaction |
+//! | `keys.rs` | the keys and tombstones of compacted topics |
 //! | `broker.rs` | the shell around `replication-core` |
 //! | `quorum.rs` | one committed log, controllers around `metadata-core` |
 //! | `clients.rs` | producers and consumers |
@@ -29,6 +30,7 @@ mod coordinators;
 mod disk;
 mod env;
 mod groups;
+mod keys;
 mod log;
 mod message;
 mod nemesis;
@@ -45,8 +47,8 @@ mod sim;
 pub use checker::Counts;
 pub use groups::GroupCounts;
 pub use run::{
-    Report, Totals, run_coordinated_seed, run_crash, run_early_seed, run_named, run_seed,
-    run_with_bug, seeds_to_find,
+    CompactionCounts, Report, Totals, run_compacted_seed, run_coordinated_seed, run_crash,
+    run_early_seed, run_named, run_seed, run_with_bug, seeds_to_find,
 };
 pub use script::Named;
 pub use sim::Crash;

@@ -4,7 +4,10 @@
 //! suspect. What lies above the mark is written and flushed again before it counts, because nobody knows whether a flush of it failed.
 //! Producer snapshots are caches: the newest one at or below the log's end is taken, and the rest of the log replayed onto it.
 
+mod cleaning;
+
 use thalweg_invariants::{Mutant, mutant};
+use thalweg_log_core::compaction::Marks;
 use thalweg_log_core::{
     AppendDecision, AppendError, EpochIndex, LogConfig, Origin, PartitionLog, ProducerStates,
     RecoveredLog, SegmentFacts, TruncateError,
@@ -13,22 +16,25 @@ use thalweg_replication_core::{Fitness, LogView};
 use thalweg_types::{LeaderEpoch, Offset, Timestamp};
 
 use crate::disk::{Batch, DiskLog};
+pub(crate) use cleaning::Cleaned;
+use cleaning::Cleaning;
 
 /// Batches between two producer snapshots.
 const SNAPSHOT_BATCHES: usize = 12;
 
 /// A log in use.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(crate) struct Log {
     pub(crate) core: PartitionLog,
     pub(crate) disk: DiskLog,
     since_snapshot: usize,
+    cleaning: Option<Box<Cleaning>>,
 }
 
 impl Log {
     pub(crate) fn empty(config: LogConfig, now: Timestamp) -> Self {
         let core = PartitionLog::new(config, 0, now);
-        Self { core, disk: DiskLog::empty_at(Offset::ZERO), since_snapshot: 0 }
+        Self { core, disk: DiskLog::empty_at(Offset::ZERO), since_snapshot: 0, cleaning: None }
     }
 
     /// Opens what is on the disk. `clean`: the last owner left a proof that everything was in order, so nothing is scanned.
@@ -51,11 +57,13 @@ impl Log {
                 end = disk.end();
             }
             if fitness == Fitness::Fit {
+                disk.log_start = disk.log_start.min(end);
                 disk.forget_beyond_end();
                 disk.rewrite_and_flush();
             }
         }
-        let log = Self { core: open(&disk, end, config, now), disk, since_snapshot: 0 };
+        let log =
+            Self { core: open(&disk, end, config, now), disk, since_snapshot: 0, cleaning: None };
         (log, fitness)
     }
 
@@ -63,6 +71,8 @@ impl Log {
     pub(crate) fn restart_at(&mut self, at: Offset, now: Timestamp) {
         let config = self.core.config().clone();
         self.disk = DiskLog::empty_at(at);
+        self.disk.compaction = self.core.compaction().restarted();
+        self.cleaning = None;
         self.core = open(&self.disk, at, config, now);
         self.since_snapshot = 0;
     }
@@ -81,6 +91,24 @@ impl Log {
 
     pub(crate) fn log_start(&self) -> Offset {
         self.core.offsets().log_start()
+    }
+
+    /// From the batch that holds the log start.
+    pub(crate) fn batches(&self) -> impl Iterator<Item = &Batch> {
+        self.disk.batches_in(self.log_start()..self.end())
+    }
+
+    pub(crate) fn is_compacted(&self) -> bool {
+        self.core.config().cleanup_policy.compact
+    }
+
+    pub(crate) fn marks(&self) -> Marks {
+        self.core.compaction().marks
+    }
+
+    /// Whether it is a copy that has not reached its cleaned end yet.
+    pub(crate) fn is_unfinished(&self) -> bool {
+        self.end() < self.marks().cleaned.end_offset
     }
 
     pub(crate) fn append_produced(
@@ -150,6 +178,12 @@ impl Log {
             return Ok(Vec::new());
         };
         let removed = self.disk.truncate(plan.cut.offset);
+        self.cleaning = None;
+        if self.disk.end() < self.log_start() {
+            // The log start was inside the first removed batch.
+            self.restart_at(self.log_start(), now);
+            return Ok(removed);
+        }
         let mut facts = SegmentFacts::empty_at(plan.cut.segment_base_offset, now);
         for batch in self.disk.batches_from(plan.cut.segment_base_offset) {
             facts.push(&batch.header, self.core.config(), now);
@@ -168,11 +202,15 @@ impl Log {
         }
         self.core.apply_retention(&plan, now);
         self.disk.log_start = self.log_start();
-        self.disk.segments = self.core.segments().iter().map(|s| s.base_offset).collect();
+        self.note_segments();
         if let Some(first) = self.disk.segments.first().copied() {
             self.disk.drop_before(first);
         }
         !plan.delete.is_empty()
+    }
+
+    fn note_segments(&mut self) {
+        self.disk.segments = self.core.segments().iter().map(|s| s.base_offset).collect();
     }
 
     pub(crate) fn move_log_start(&mut self, to: Offset) {
@@ -215,7 +253,9 @@ fn open(disk: &DiskLog, end: Offset, config: LogConfig, now: Timestamp) -> Parti
         epochs,
         producers: producers_at(disk, end, now),
     };
-    PartitionLog::recover(found, config, 0, now)
+    let mut core = PartitionLog::recover(found, config, 0, now);
+    core.set_compaction(disk.compaction);
+    core
 }
 
 fn producers_at(disk: &DiskLog, end: Offset, now: Timestamp) -> ProducerStates {

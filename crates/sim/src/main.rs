@@ -7,8 +7,8 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 use thalweg_invariants::Mutant;
 use thalweg_sim::{
-    Crash, Named, Report, Totals, run_coordinated_seed, run_crash, run_early_seed, run_named,
-    run_seed, run_with_bug, seeds_to_find,
+    Crash, Named, Report, Totals, run_compacted_seed, run_coordinated_seed, run_crash,
+    run_early_seed, run_named, run_seed, run_with_bug, seeds_to_find,
 };
 
 #[derive(Parser)]
@@ -33,6 +33,9 @@ enum Command {
         /// With coordinators.
         #[arg(long)]
         coordinated: bool,
+        /// With compacted topics.
+        #[arg(long, conflicts_with = "coordinated")]
+        compacted: bool,
     },
     /// Run one seed, with everything that happens if asked.
     Replay {
@@ -51,6 +54,9 @@ enum Command {
         /// With coordinators.
         #[arg(long)]
         coordinated: bool,
+        /// With compacted topics.
+        #[arg(long, conflicts_with = "coordinated")]
+        compacted: bool,
     },
     /// Play every named script.
     Scripts {
@@ -85,11 +91,17 @@ fn main() -> ExitCode {
     // What a run finds is reported by the run; the default hook would print a panic of its own for each.
     std::panic::set_hook(Box::new(|_| {}));
     match Arguments::parse().command {
-        Command::Run { seeds, seconds, from, coordinated } => {
-            let one = if coordinated { run_coordinated_seed } else { run_seed };
+        Command::Run { seeds, seconds, from, coordinated, compacted } => {
+            let one = if coordinated {
+                run_coordinated_seed
+            } else if compacted {
+                run_compacted_seed
+            } else {
+                run_seed
+            };
             run(seeds, seconds, from, one)
         }
-        Command::Replay { seed, trace, bug, script, early, coordinated } => {
+        Command::Replay { seed, trace, bug, script, early, coordinated, compacted } => {
             let bug = bug.and_then(|name| Mutant::ALL.iter().find(|bug| bug.name() == name));
             let script = script.and_then(|name| Named::ALL.iter().find(|s| s.name() == name));
             let report = match (bug, script) {
@@ -97,6 +109,7 @@ fn main() -> ExitCode {
                 (None, Some(script)) => run_named(seed, *script, trace),
                 (None, None) if early => run_early_seed(seed, trace),
                 (None, None) if coordinated => run_coordinated_seed(seed, trace),
+                (None, None) if compacted => run_compacted_seed(seed, trace),
                 (None, None) => run_seed(seed, trace),
             };
             println!("{report:#?}");

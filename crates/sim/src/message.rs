@@ -180,6 +180,8 @@ pub(crate) enum StreamMessage {
     Answer(TopicIdPartition, Answer),
     Push(TopicIdPartition, OwnedPush),
     Report(TopicIdPartition, Report),
+    /// The leader has ended the session, and the follower must send a new handshake.
+    Closed(TopicIdPartition),
 }
 
 /// A push and the batches it carries.

@@ -3,6 +3,7 @@
 //! What must be survived has limits, and the nemesis keeps them: what destroys data (damage, an empty disk, loss of power where nothing is
 //! flushed) hits a replica only while another one that may be elected has everything. Everything else comes as it likes.
 
+mod compaction;
 mod destruction;
 mod operator;
 

@@ -3,6 +3,9 @@
 //! The truth about a partition is every record that any leader ever counted as committed, by offset. It only grows; the one thing that
 //! takes it back is an unclean election, which is marked. Whatever contradicts it is a violation, named after the invariant.
 
+mod compaction;
+mod history;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_metadata_core::{Image, Record, Registration};
@@ -13,10 +16,13 @@ use thalweg_types::{
 use crate::disk::{Batch, DiskLog};
 use crate::log::Log;
 use crate::message::Host;
+use history::History;
 
 #[derive(Debug, Default)]
 pub(crate) struct Oracle {
     truths: BTreeMap<TopicIdPartition, Truth>,
+    /// Of compacted partitions only.
+    histories: BTreeMap<TopicIdPartition, History>,
     pub(crate) violations: Vec<String>,
     /// Leaders that moved their high watermark in the event that is being handled.
     pub(crate) commits: Vec<(Host, TopicIdPartition, Offset)>,
@@ -32,6 +38,8 @@ pub(crate) struct Oracle {
     pub(crate) commanded: BTreeSet<TopicIdPartition>,
     /// Records given up by unclean elections.
     pub(crate) given_up: u64,
+    /// Where the unclean elections of the current event began to give up records.
+    pub(crate) kept_ends: BTreeMap<TopicIdPartition, Offset>,
     pub(crate) records_committed: u64,
     pub(crate) unclean_elections: u64,
     /// By incarnation: whether the life before ended cleanly, and what is damaged.
@@ -87,10 +95,9 @@ impl Oracle {
         let known = *truth.leaders.entry(epoch).or_insert(who);
         if truth.is_unclean_due && truth.unclean <= Some(epoch) {
             truth.is_unclean_due = false;
-            let agreed = agreed_end(truth, &log.disk, log.end());
-            self.given_up += (truth.values.len() - agreed) as u64;
-            truth.values.truncate(agreed);
+            self.replace_truth(id, log);
         }
+        let truth = &self.truths[&id];
         let (end, have) = (truth.values.len(), agreed_end(truth, &log.disk, log.end()));
         let is_newest = truth.newest == epoch;
         if known != who {
@@ -101,6 +108,19 @@ impl Oracle {
                 format!("{id}: broker {} leads in {epoch} with {have} of {end} records", who.0)
             });
         }
+    }
+
+    /// After an unclean election, the new leader's log is the truth. It can have committed records that an earlier one gave up.
+    fn replace_truth(&mut self, id: TopicIdPartition, log: &Log) {
+        let (agreed, batches) = (self.agreed_end(id, &log.disk), self.uncompacted(id, log));
+        let given_up = self.true_end(id).records_since(agreed).cast_unsigned();
+        self.given_up += given_up;
+        self.kept_ends.extend((given_up > 0).then_some((id, agreed)));
+        let restored = agreed.max(log.log_start())..log.high_watermark();
+        let values = &mut self.truths.entry(id).or_default().values;
+        values.resize(restored.start.0 as usize, (0, LeaderEpoch::NONE));
+        let records = batches.iter().flat_map(Batch::written);
+        values.extend(records.filter(|(at, _)| restored.contains(at)).map(|(_, value)| value));
     }
 
     /// I1, I2, I9: what is committed now, and what was committed before.
@@ -207,10 +227,8 @@ impl Oracle {
             return true;
         };
         let offset = Offset(i64::try_from(at).unwrap_or(i64::MAX));
-        let there = disk.batches_from(offset).next().and_then(|batch| {
-            batch.written().find(|(known, _)| *known == offset).map(|(_, value)| value)
-        });
-        disk.log_start > offset || there == Some(last)
+        let there = disk.batches_from(offset).next();
+        disk.log_start > offset || there.is_some_and(|batch| batch.covers(offset, last))
     }
 
     /// I6, I17: nobody believes more committed than is, and nobody gives up what is not.
@@ -354,13 +372,15 @@ impl Oracle {
 /// Below, the log has what is committed; what its retention has taken counts as there.
 fn agreed_end(truth: &Truth, disk: &DiskLog, log_end: Offset) -> usize {
     let mut end = usize::try_from(disk.log_start.0).unwrap_or(0).min(truth.values.len());
-    let in_log = disk.batches_from(disk.log_start).flat_map(Batch::written);
-    for (offset, value) in in_log.filter(|(offset, _)| *offset < log_end) {
+    let in_log = disk
+        .batches_from(disk.log_start)
+        .flat_map(|batch| (batch.base().0..batch.end().0).map(move |at| (Offset(at), batch)));
+    for (offset, batch) in in_log.filter(|(offset, _)| *offset < log_end) {
         let at = usize::try_from(offset.0).unwrap_or(usize::MAX);
         if at < end {
             continue;
         }
-        if at != end || truth.values.get(at) != Some(&value) {
+        if at != end || !truth.values.get(at).is_some_and(|known| batch.covers(offset, *known)) {
             break;
         }
         end += 1;

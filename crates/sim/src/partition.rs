@@ -1,8 +1,10 @@
 //! From the image to what replication goes by.
 
-use thalweg_log_core::LogConfig;
+use thalweg_log_core::{CleanupPolicy, LogConfig};
 use thalweg_metadata_core::{Image, LeaderRecovery, Partition};
 use thalweg_replication_core::{self as replication, Peer};
+
+use crate::plan::Compaction;
 
 /// The registration of a partition.
 pub(crate) fn of_image(state: &Partition) -> replication::Partition {
@@ -40,5 +42,17 @@ pub(crate) fn log_config(state: &Partition, retention_bytes: Option<u64>) -> Log
         durability: state.durability,
         min_in_sync_replicas: state.min_isr,
         ..LogConfig::default()
+    }
+}
+
+/// A compacted log stays small, so retention needs a lower limit to delete anything. Simulated records have no age.
+pub(crate) fn compacted(config: LogConfig, plan: &Compaction) -> LogConfig {
+    LogConfig {
+        segment_bytes: plan.segment_bytes,
+        cleanup_policy: CleanupPolicy { compact: true, delete: config.retention_bytes.is_some() },
+        retention_bytes: config.retention_bytes.map(|bytes| bytes / 2),
+        retention_ms: None,
+        compaction: plan.config,
+        ..config
     }
 }

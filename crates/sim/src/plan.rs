@@ -1,6 +1,7 @@
 //! What a run is about: the cluster's shape, its topics, its load, for how long, and which kinds of faults; all of it from the seed.
 
 use thalweg_invariants::Mutant;
+use thalweg_log_core::CompactionConfig;
 use thalweg_types::Durability;
 
 use crate::message::BROKERS_MAX;
@@ -26,6 +27,18 @@ pub(crate) struct Plan {
     pub(crate) coordinators: bool,
     /// With groups that they decide about.
     pub(crate) groups: Groups,
+    /// All topics are compacted.
+    pub(crate) compaction: Option<Compaction>,
+}
+
+/// How topics are compacted, and what else happens to them.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Compaction {
+    pub(crate) config: CompactionConfig,
+    pub(crate) segment_bytes: u64,
+    pub(crate) deletes_records: bool,
+    /// The operator elects any replica as soon as a partition has no leader.
+    pub(crate) has_unclean_elections: bool,
 }
 
 /// How many groups and members.
@@ -141,6 +154,7 @@ impl Plan {
             script: None,
             coordinators: false,
             groups: Groups::None,
+            compaction: None,
         }
     }
 
@@ -155,6 +169,26 @@ impl Plan {
         for topic in &mut plan.topics {
             topic.durability = Durability::Fsync;
         }
+        plan
+    }
+
+    /// With compacted topics. The usual faults are further apart, because these runs have their own too.
+    pub(crate) fn compacted(seed: u64) -> Self {
+        let (mut plan, mut rng) = (Self::random(seed), Rng::new(seed, "plan of compaction"));
+        plan.faults_until = rng.between(30, 70) * SECOND;
+        plan.pause *= rng.between(1, 2);
+        plan.later.throttles = rng.chance(800);
+        let config = CompactionConfig {
+            delete_retention_ms: [0, 300, 1_000, 4_000, 600_000][rng.index(5)],
+            dirty_ppm_min: [0, 200_000, 500_000][rng.index(3)],
+            ..CompactionConfig::default()
+        };
+        plan.compaction = Some(Compaction {
+            config,
+            segment_bytes: rng.between(800, 5_000),
+            deletes_records: rng.chance(300),
+            has_unclean_elections: rng.chance(400),
+        });
         plan
     }
 
@@ -202,10 +236,24 @@ impl Plan {
             faults_until: script.until,
             pause: SECOND,
             kinds,
-            later: Later { old_positions: stage.old_positions, ..Later::default() },
+            later: Later {
+                old_positions: stage.old_positions,
+                throttles: stage.is_compacted,
+                ..Later::default()
+            },
             script: Some(script),
             coordinators: stage.groups != Groups::None,
             groups: stage.groups,
+            compaction: stage.is_compacted.then(|| Compaction {
+                config: CompactionConfig {
+                    delete_retention_ms: 1_000,
+                    dirty_ppm_min: 0,
+                    ..CompactionConfig::default()
+                },
+                segment_bytes: 3_000,
+                deletes_records: false,
+                has_unclean_elections: false,
+            }),
         }
     }
 

@@ -36,6 +36,25 @@ pub struct Report {
     pub groups: GroupCounts,
     /// Messages that the coordinator of the groups got as such.
     pub steps: u64,
+    pub compaction: CompactionCounts,
+}
+
+/// What happened to compacted logs.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct CompactionCounts {
+    pub rounds: u64,
+    /// Rounds that ended early because their map was full.
+    pub full_maps: u64,
+    /// Swaps that erased tombstones.
+    pub erasures: u64,
+    /// Followers that kept their log and extended its marks.
+    pub extensions: u64,
+    /// Followers that dropped their log and took the leader's marks.
+    pub restarts: u64,
+    /// Sessions that ended because the leader had cleaned batches that the follower lacked.
+    pub closed_sessions: u64,
+    /// Unfinished copies that began to lead.
+    pub rebases: u64,
 }
 
 /// Runs a seed.
@@ -46,6 +65,11 @@ pub fn run_seed(seed: u64, is_tracing: bool) -> Report {
 /// Runs a seed with coordinators.
 pub fn run_coordinated_seed(seed: u64, is_tracing: bool) -> Report {
     run_plan(seed, Plan::coordinated(seed), is_tracing)
+}
+
+/// Runs a seed with compacted topics.
+pub fn run_compacted_seed(seed: u64, is_tracing: bool) -> Report {
+    run_plan(seed, Plan::compacted(seed), is_tracing)
 }
 
 /// Runs a seed as it was when it was kept, in the mix of then.
@@ -83,6 +107,10 @@ pub fn run_with_bug(seed: u64, bug: Mutant, is_tracing: bool) -> Report {
         Mutant::M14 | Mutant::M21 => run_coordinated_seed(seed, is_tracing),
         Mutant::M29 => run_named(seed, Named::StaleSnapshot, is_tracing),
         Mutant::M33 => run_named(seed, Named::LateRegistrations, is_tracing),
+        Mutant::M40 => run_named(seed, Named::AwayPastHorizon, is_tracing),
+        Mutant::M41 => run_named(seed, Named::UncleanBelowCleanEnd, is_tracing),
+        Mutant::M42 | Mutant::M43 | Mutant::M46 => run_compacted_seed(seed, is_tracing),
+        Mutant::M45 => run_named(seed, Named::CopyThroughFailovers, is_tracing),
         _ => run_plan(seed, Plan::biased(seed, bug), is_tracing),
     }
 }
@@ -129,6 +157,7 @@ fn judged(seed: u64, mut sim: Sim) -> Report {
         counts: sim.env.checker.counts,
         groups: sim.group_judge.counts,
         steps: sim.steps.count,
+        compaction: stats.compaction,
     }
 }
 
@@ -150,6 +179,7 @@ pub struct Totals {
     pub coordinated: u64,
     pub counts: Counts,
     pub groups: GroupCounts,
+    pub compaction: CompactionCounts,
 }
 
 impl Totals {
@@ -173,6 +203,14 @@ impl Totals {
         sum.strays_refused += more.strays_refused;
         sum.fetches += more.fetches;
         sum.generations += more.generations;
+        let (sum, more) = (&mut self.compaction, report.compaction);
+        sum.rounds += more.rounds;
+        sum.full_maps += more.full_maps;
+        sum.erasures += more.erasures;
+        sum.extensions += more.extensions;
+        sum.restarts += more.restarts;
+        sum.closed_sessions += more.closed_sessions;
+        sum.rebases += more.rebases;
         let (sum, more) = (&mut self.counts, report.counts);
         sum.acknowledged += more.acknowledged;
         sum.unknown += more.unknown;
@@ -228,6 +266,9 @@ impl std::fmt::Display for Totals {
             f,
             "offsets committed {commits}, refused {refused} (late ones {strays_refused}), fetched {fetches}; generations and epochs of members {generations}"
         )?;
+        if self.compaction.rounds > 0 {
+            writeln!(f, "{:?}", self.compaction)?;
+        }
         write!(f, "lost {lost}, duplicated {duplicated}, reordered {reordered}, torn {torn}")
     }
 }

@@ -4,6 +4,7 @@
 //! when that is so. A script that is not played to its end says so, and that is a failure of its own kind: it has tested nothing.
 
 mod acts;
+mod compaction;
 mod disks;
 mod elections;
 mod grouped;
@@ -36,6 +37,8 @@ pub(crate) struct Stage {
     pub(crate) durability: Durability,
     /// Retention takes old records during the run.
     pub(crate) is_small: bool,
+    /// The topic is compacted, and replicas catch up slowly.
+    pub(crate) is_compacted: bool,
     /// High watermarks that a log notes down are old.
     pub(crate) old_positions: bool,
     /// With coordinators and groups.
@@ -49,6 +52,7 @@ impl Stage {
         min_isr: 2,
         durability: Durability::Fsync,
         is_small: false,
+        is_compacted: false,
         old_positions: false,
         groups: Groups::None,
     };

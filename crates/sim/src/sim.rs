@@ -9,7 +9,7 @@ use thalweg_metadata_core::LeaderRecovery;
 use thalweg_replication_core::Role;
 use thalweg_types::{BrokerEpoch, Durability, NodeId, Offset, TopicIdPartition};
 
-use crate::broker::Broker;
+use crate::broker::{Broker, Cleaner};
 use crate::clients::Clients;
 use crate::coordinators::{Coordinator, Judge};
 use crate::disk::DiskLog;
@@ -100,6 +100,10 @@ impl Sim {
             broker.faults.coalesces = sim.plan.later.coalesces;
             broker.faults.throttles = sim.plan.later.throttles;
             broker.holds.are_used = sim.plan.later.session_holds;
+            broker.cleaner = sim.plan.compaction.map(|plan| Cleaner::new(seed, broker.host, plan));
+        }
+        if sim.plan.compaction.is_some() && sim.plan.script.is_none() {
+            sim.env.at(5 * SECOND, Event::CompactionFault);
         }
         if let Some(first) = sim.plan.script.as_ref().and_then(|script| script.steps.first()) {
             sim.env.at(first.at, Event::Script(0));
@@ -167,6 +171,7 @@ impl Sim {
                 self.clients.handle_answer(&mut self.env, id, None, |_| None);
             }
             Event::Nemesis => self.disturb(),
+            Event::CompactionFault => self.disturb_compaction(),
             Event::Heal => self.heal(),
             Event::Audit => self.audit(),
             Event::Script(step) => self.script_step(step),
@@ -190,6 +195,7 @@ impl Sim {
             | Event::Cut { broker, life, .. }
             | Event::CatchUp { broker, life, .. }
             | Event::AlterTimeout { broker, life, .. }
+            | Event::Clean { broker, life }
             | Event::BrokerTick { broker, life } => (*broker, *life),
             _ => return,
         };
@@ -207,6 +213,7 @@ impl Sim {
             Event::AlterTimeout { partition, epoch, attempt, .. } => {
                 broker.handle_alter_timeout(env, partition, (epoch, attempt));
             }
+            Event::Clean { .. } => broker.handle_clean(env),
             _ => broker.handle_tick(env),
         }
     }
@@ -267,6 +274,7 @@ impl Sim {
             | Event::Cut { broker, .. }
             | Event::CatchUp { broker, .. }
             | Event::AlterTimeout { broker, .. }
+            | Event::Clean { broker, .. }
             | Event::BrokerTick { broker, .. } => Some(*broker),
             Event::CoordinatorTick { host, .. } | Event::CoordinatorTimeout { host, .. } => {
                 Some(*host)
@@ -315,7 +323,8 @@ impl Sim {
         if self.given_up != self.env.oracle.given_up {
             self.given_up = self.env.oracle.given_up;
             for id in self.partitions() {
-                let end = self.env.oracle.true_end(id);
+                let kept_end = self.env.oracle.kept_ends.remove(&id);
+                let end = kept_end.unwrap_or_else(|| self.env.oracle.true_end(id));
                 self.env.checker.given_up(id, end);
                 self.clients.go_back(id, end);
             }
@@ -383,7 +392,9 @@ impl Sim {
             let is_running = broker.is_up && broker.session().map(|(_, epoch)| epoch) == registered;
             let Some(part) = broker.parts.get(&id).filter(|_| is_running) else { continue };
             let have = part.log.end();
-            let is_complete = have >= end && self.env.oracle.agrees_at_end(id, &part.log.disk);
+            let is_complete = have >= end
+                && !part.log.is_unfinished()
+                && self.env.oracle.agrees_at_end(id, &part.log.disk);
             if !is_complete && !self.nemesis.is_damaged(at) && !self.env.oracle.has_liar {
                 self.env.oracle.violated("I4", || {
                     format!("{id}: broker {at} may be elected with {have} of {end}")

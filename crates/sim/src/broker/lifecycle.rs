@@ -54,6 +54,7 @@ impl Broker {
         let (host, life) = (self.host, self.life);
         env.note(|| format!("broker {host} starts"));
         env.after(0, Event::BrokerTick { broker: host, life });
+        self.schedule_cleaner(env);
     }
 
     fn recover_logs(&mut self, env: &mut Env) {
@@ -65,6 +66,7 @@ impl Broker {
             let host = self.host;
             if fitness == Fitness::Fit {
                 env.oracle.check_producers(id, host, &log);
+                env.oracle.check_if_finished(id, host, &log);
             } else {
                 env.stats.suspects += 1;
             }

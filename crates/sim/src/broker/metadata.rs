@@ -148,7 +148,11 @@ impl Broker {
             let resource = thalweg_metadata_core::ConfigResource::Topic(topic.id);
             self.image.config(&resource, "retention.bytes")?.parse().ok()
         });
-        part.log.core.configure(partition::log_config(&state, retention));
+        let mut config = partition::log_config(&state, retention);
+        if let Some(cleaner) = &self.cleaner {
+            config = partition::compacted(config, &cleaner.plan);
+        }
+        part.log.core.configure(config);
         let registration = partition::of_image(&state);
         let peers = partition::peers(&self.image, &state);
         let applied = self.image.position().index;

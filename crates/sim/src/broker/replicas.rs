@@ -1,6 +1,7 @@
 //! Replicas: executing what their cores want, flushing, pushing to followers.
 
 use thalweg_invariants::{Mutant, mutant};
+use thalweg_record::BatchHeader;
 use thalweg_replication_core::{AckFailure, Action, AlterOutcome, Fitness, PushCursor, Role};
 use thalweg_types::{Acks, Durability, LeaderEpoch, Moment, NodeId, Offset, TopicIdPartition};
 
@@ -69,11 +70,13 @@ impl Broker {
             Action::BeginEpoch(epoch) => {
                 env.mark(&[1, u64::from(epoch.0.cast_unsigned())]);
                 env.stats.elections += 1;
+                rebase_marks(env, id, part, epoch);
                 if part.log.core.begin_leader_epoch(epoch).is_err() {
                     env.oracle.violated("I7", || format!("{id}: {host} begins {epoch} too late"));
                 }
                 env.oracle.leader_begins(id, epoch, (host, self.life), &part.log);
                 env.oracle.check_producers(id, host, &part.log);
+                env.oracle.check_compacted(id, host, &part.log);
             }
             Action::Commit(to) => {
                 env.mark(&[2, to.0.cast_unsigned()]);
@@ -102,7 +105,7 @@ impl Broker {
             Action::Truncate { to, unclean } => {
                 self.order_cut(env, id, part, Cut::Truncate { to, unclean });
             }
-            Action::Adopt(adoption) => unreachable!("{adoption:?}, but no log is compacted"),
+            Action::Adopt(adoption) => self.order_cut(env, id, part, Cut::Adopt(adoption)),
             Action::Restart { at } => self.order_cut(env, id, part, Cut::Restart { at }),
             Action::FollowHighWatermark(to) => {
                 part.log.core.follow_high_watermark(to);
@@ -128,55 +131,6 @@ impl Broker {
         if let Some((node, epoch)) = self.session {
             self.ask(env, Asked::Unfit, Ask::Unfit { node, epoch, partition: id });
         }
-    }
-
-    /// At once, or, as where cuts wait for the disk, a while later.
-    fn order_cut(&mut self, env: &mut Env, id: TopicIdPartition, part: &mut Part, cut: Cut) {
-        if !self.faults.late_cuts {
-            self.make_cut(env, id, part, cut);
-            return;
-        }
-        part.cut = Some((part.replica.epoch(), cut));
-        let delay = self.later_rng.between(0, if self.faults.slow_disk { 900 } else { 30 }) * MS;
-        env.after(delay, Event::Cut { broker: self.host, life: self.life, partition: id });
-    }
-
-    /// Makes the cut that the replica waits for, if it still does: another leader was told of the log as it is.
-    pub(crate) fn handle_cut_due(&mut self, env: &mut Env, id: TopicIdPartition) {
-        self.with(env, id, |broker, env, part| {
-            let Some((epoch, cut)) = part.cut.take() else { return };
-            if part.replica.epoch() == epoch && matches!(part.replica.role(), Role::Follower(_)) {
-                broker.make_cut(env, id, part, cut);
-            }
-        });
-    }
-
-    fn make_cut(&mut self, env: &mut Env, id: TopicIdPartition, part: &mut Part, cut: Cut) {
-        let (host, wall) = (self.host, self.wall(env));
-        let known = (part.log.high_watermark(), self.is_marked(id));
-        let who = (host, self.node());
-        match cut {
-            Cut::Truncate { to, unclean } => {
-                env.stats.truncations += 1;
-                match part.log.truncate(to, unclean, wall) {
-                    Ok(removed) => env.oracle.cut(id, who, &removed, known),
-                    Err(error) => env.oracle.violated("I12", || format!("{id}: {host}: {error}")),
-                }
-                env.oracle.check_producers(id, host, &part.log);
-            }
-            Cut::Restart { at } => {
-                let removed: Vec<_> =
-                    part.log.disk.batches().filter(|batch| batch.end() > at).copied().collect();
-                env.oracle.cut(id, who, &removed, known);
-                part.log.restart_at(at, wall);
-            }
-        }
-        part.replica.handle_cut(part.log.view(), self.moment(env));
-    }
-
-    /// Whether an unclean election allows to lose what is committed.
-    fn is_marked(&self, id: TopicIdPartition) -> bool {
-        self.image.partition_by_id(id).is_some_and(|state| state.unclean_epoch.is_some())
     }
 
     // ---- Flushes ----
@@ -251,6 +205,16 @@ impl Broker {
         for node in followers {
             while let Some(cursor) = part.replica.next_push(node) {
                 if self.must_wait(env, id, part, node) {
+                    break;
+                }
+                // Compaction also empties the batches below the log start.
+                let is_gone = part.log.is_compacted() && cursor.from < part.log.log_start();
+                if is_gone || cursor.is_outdated(&part.log.marks()) {
+                    env.stats.compaction.closed_sessions += u64::from(!is_gone);
+                    part.replica.handle_follower_gone(node, cursor.session);
+                    if let Some(connection) = part.sessions.remove(&(node, cursor.session)) {
+                        env.stream(self.host, connection, StreamMessage::Closed(id));
+                    }
                     break;
                 }
                 let Some(push) = read_push(part, &cursor) else {
@@ -367,6 +331,16 @@ impl Broker {
     }
 }
 
+/// Before the replica leads in `epoch`.
+fn rebase_marks(env: &mut Env, id: TopicIdPartition, part: &mut Part, epoch: LeaderEpoch) {
+    let log = &mut part.log;
+    let Some(marks) = log.marks().rebased(epoch, log.core.epochs(), log.end()) else { return };
+    log.change_compaction(|state| state.marks = marks);
+    env.stats.compaction.rebases += 1;
+    let is_recovering = part.replica.as_leader().is_some_and(|it| it.partition().recovering);
+    env.oracle.rebased(id, epoch, is_recovering, log);
+}
+
 /// The batches for a cursor; `None` when one of them is damaged.
 fn read_push(part: &Part, cursor: &PushCursor) -> Option<OwnedPush> {
     let mut batches = Vec::new();
@@ -377,7 +351,10 @@ fn read_push(part: &Part, cursor: &PushCursor) -> Option<OwnedPush> {
         if !batch.is_intact() {
             return None;
         }
-        batches.push(*batch);
+        // The follower's log can end inside a hole.
+        let is_split = batch.header.is_hole() && batch.base() < cursor.from;
+        let rest = || BatchHeader::hole(cursor.from..batch.end(), batch.header.leader_epoch);
+        batches.push(is_split.then(rest).flatten().map_or(*batch, Batch::empty));
     }
     if batches.is_empty() && cursor.from < cursor.log_end {
         return None;

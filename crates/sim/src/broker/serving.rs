@@ -27,7 +27,14 @@ impl Broker {
     ) {
         self.refresh_lease(env);
         let result = self.with(env, partition, |broker, env, part| match call {
-            Call::Produce(batch, acks) => broker.produce(env, (asker, id), part, (batch, acks)),
+            Call::Produce(batch, acks) => {
+                let end = part.log.end();
+                let result = broker.produce(env, (asker, id), part, (batch, acks));
+                if part.log.end() > end {
+                    env.oracle.appended(partition, &part.log);
+                }
+                result
+            }
             Call::Fetch { from, of_anybody } => {
                 let following = part.replica.may_serve_as_follower().filter(|_| of_anybody);
                 env.stats.follower_reads += u64::from(following.is_some());
@@ -46,6 +53,21 @@ impl Broker {
         if self.is_dirty {
             self.start_flush(env);
         }
+    }
+
+    /// DeleteRecords. The new log start can lie inside a batch.
+    pub(crate) fn delete_records(&mut self, env: &mut Env, id: TopicIdPartition, to: Offset) {
+        self.with(env, id, |broker, env, part| {
+            if part.replica.may_serve_readers()
+                && let Ok(to) = part.log.core.decide_log_start(to)
+            {
+                env.fault(|| {
+                    format!("broker {} deletes the records of {id} below {to}", broker.host)
+                });
+                part.log.move_log_start(to);
+                part.replica.handle_local(part.log.view(), broker.moment(env));
+            }
+        });
     }
 
     /// `None`: it will be answered when it is committed.

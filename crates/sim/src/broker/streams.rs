@@ -3,7 +3,7 @@
 use thalweg_replication_core::{BatchSpan, Push, Role, Verdict};
 use thalweg_types::TopicIdPartition;
 
-use super::Broker;
+use super::{Broker, Part};
 use crate::disk::Batch;
 use crate::env::Env;
 use crate::message::{Host, OwnedPush, StreamMessage};
@@ -59,6 +59,15 @@ impl Broker {
                     });
                 }
             }
+            StreamMessage::Closed(id) => {
+                if self.streams.get(&from) == Some(&connection) {
+                    self.with(env, id, |broker, env, part| {
+                        if broker.followed(part) == Some(from) {
+                            part.replica.handle_leader_gone(broker.moment(env));
+                        }
+                    });
+                }
+            }
             StreamMessage::Push(id, push) => {
                 if self.streams.get(&from) == Some(&connection) {
                     self.handle_push(env, id, connection, &push);
@@ -78,8 +87,11 @@ impl Broker {
             env.break_stream(connection);
             return;
         }
+        let is_copy = self.parts.get(&id).is_some_and(|part| part.log.is_unfinished())
+            || !push.batches.iter().all(Batch::is_complete);
         let has_written = self.with(env, id, |broker, env, part| {
             let now = broker.moment(env);
+            broker.begin_at_batch(env, part, push);
             let spans: Vec<_> = push.batches.iter().map(span).collect();
             let checked = Push {
                 session: push.session,
@@ -106,8 +118,33 @@ impl Broker {
             part.replica.handle_local(part.log.view(), now);
             !push.batches.is_empty()
         });
+        if let Some(part) = self.parts.get(&id).filter(|_| is_copy) {
+            env.oracle.check_if_finished(id, self.host, &part.log);
+        }
         if has_written == Some(true) {
             self.start_flush(env);
+        }
+    }
+
+    /// As in `broker/src/partition/following.rs`: an empty log that begins inside the first pushed batch takes the whole batch.
+    fn begin_at_batch(&self, env: &Env, part: &mut Part, push: &OwnedPush) {
+        let end = part.log.end();
+        if let Role::Follower(follower) = part.replica.role()
+            && follower.is_following()
+            && follower.epoch() == push.leader_epoch
+            && part.log.log_start() == end
+            && push.log_start <= end
+            && let Some(first) = push.batches.first().filter(|it| it.base() < end && end < it.end())
+        {
+            part.log.restart_at(first.base(), self.wall(env));
+            part.replica.handle_cut(part.log.view(), self.moment(env));
+        }
+    }
+
+    fn followed(&self, part: &Part) -> Option<Host> {
+        match part.replica.role() {
+            Role::Follower(follower) => self.host_of(follower.leader()),
+            _ => None,
         }
     }
 
@@ -121,11 +158,7 @@ impl Broker {
         for id in ids {
             self.with(env, id, |broker, env, part| {
                 let now = broker.moment(env);
-                let followed = match part.replica.role() {
-                    Role::Follower(follower) => broker.host_of(follower.leader()),
-                    _ => None,
-                };
-                if leader.is_some() && followed == leader {
+                if leader.is_some() && broker.followed(part) == leader {
                     part.replica.handle_leader_gone(now);
                 }
                 let gone = part.sessions.iter().filter(|(_, known)| **known == connection);

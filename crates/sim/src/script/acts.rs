@@ -1,7 +1,7 @@
 //! What scripts do and what they look at.
 
-use thalweg_metadata_core::{Candidate, Partition, Reassign};
-use thalweg_replication_core::{Fitness, Role};
+use thalweg_metadata_core::{Partition, Reassign};
+use thalweg_replication_core::Role;
 use thalweg_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicIdPartition};
 
 use crate::broker::Part;
@@ -252,18 +252,7 @@ impl Sim {
         let Some(id) = self.first() else { return };
         let Some(state) = self.quorum.image.partition_by_id(id) else { return };
         let partition_epoch = state.partition_epoch;
-        let candidates = self.brokers.iter().filter(|broker| broker.is_up).filter_map(|broker| {
-            let (node, broker_epoch) = broker.session()?;
-            let part = broker.parts.get(&id)?;
-            let last = part.log.disk.batches().last();
-            (part.replica.fitness() != Fitness::Suspect).then_some(Candidate {
-                node,
-                broker_epoch,
-                last_epoch: last.map_or(LeaderEpoch::NONE, |last| last.header.leader_epoch),
-                durable_end: part.log.end(),
-            })
-        });
-        let candidates = candidates.collect();
+        let candidates = self.brokers.iter().filter_map(|it| it.candidate(id)).collect();
         let topic = "topic-0".to_owned();
         self.administer(Admin::Unclean { topic, partition_epoch, candidates });
     }

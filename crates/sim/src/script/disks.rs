@@ -74,6 +74,37 @@ pub(super) fn retention() -> Vec<Step> {
     ]
 }
 
+pub(super) fn log_start_in_batch() -> Vec<Step> {
+    vec![
+        at(8_000, |sim| sim.cut_link(sim.actors().leader, sim.actors().follower)),
+        when(
+            14_000,
+            |sim| sim.in_sync() == 2,
+            |sim| {
+                sim.heal_network();
+                sim.cut_link(sim.actors().leader, sim.actors().other);
+                delete_into_batch(sim);
+            },
+        ),
+        when(
+            14_000,
+            |sim| sim.part(sim.actors().follower).is_some_and(|it| it.log.log_start().0 > 0),
+            |sim| sim.kill_for_long(sim.actors().leader),
+        ),
+        when(14_000, |sim| sim.leads(sim.actors().other), |_| {}),
+    ]
+}
+
+/// Moves the leader's log start into its last committed batch of several records.
+fn delete_into_batch(sim: &mut Sim) {
+    let leader = sim.actors().leader;
+    let Some((id, part)) = sim.first().zip(sim.part(leader)) else { return };
+    let committed = part.log.disk.batches_in(Offset::ZERO..part.log.high_watermark());
+    if let Some(batch) = committed.filter(|batch| batch.header.record_count > 1).last().copied() {
+        sim.brokers[leader].delete_records(&mut sim.env, id, batch.header.last_offset());
+    }
+}
+
 pub(super) fn many_partitions() -> Vec<Step> {
     vec![
         at(8_000, |sim| sim.kill_for_long(0)),

@@ -2,7 +2,7 @@
 
 use thalweg_types::Durability;
 
-use super::{Script, Stage, disks, elections, grouped, networks, processes};
+use super::{Script, Stage, compaction, disks, elections, grouped, networks, processes};
 use crate::network::SECOND;
 use crate::plan::Groups;
 
@@ -93,6 +93,16 @@ catalogue! {
     ClockJumps => disks::clock_jumps,
     /// F40: retention takes what readers and slow followers are at.
     Retention => disks::retention,
+    /// F40: a follower restarts at a log start inside a batch, and the next leader has never heard of that log start.
+    LogStartInBatch => disks::log_start_in_batch,
+    /// F40, K4: a follower is away until tombstones that it lacks are erased.
+    AwayPastHorizon => compaction::away_past_horizon,
+    /// F40, K7: an unclean election chooses a log that ends below the clean end of the others.
+    UncleanBelowCleanEnd => compaction::unclean_below_clean_end,
+    /// F40, K7: an unclean election chooses an unfinished copy of a compacted log.
+    UnfinishedCopyElected => compaction::unfinished_copy_elected,
+    /// F40, K4: a first copy goes through two failovers, between leaders that have erased different tombstones.
+    CopyThroughFailovers => compaction::copy_through_failovers,
     /// F45, smaller: a broker with all of two dozen partitions is gone.
     ManyPartitions => disks::many_partitions,
     /// F46: the only complete replica is gone for good, and the operator elects another one.
@@ -124,6 +134,10 @@ impl Named {
             | Self::PageCacheRestart => in_memory,
             Self::NewLeaderBehind => Stage { old_positions: true, ..usual },
             Self::Retention => Stage { is_small: true, ..usual },
+            Self::AwayPastHorizon
+            | Self::UncleanBelowCleanEnd
+            | Self::UnfinishedCopyElected
+            | Self::CopyThroughFailovers => Stage { is_compacted: true, ..usual },
             Self::ManyPartitions => Stage { topics: 24, ..usual },
             Self::UncleanByCommand | Self::LyingAfterUnclean => Stage { min_isr: 1, ..usual },
             Self::CoordinatorGone | Self::ZombieCoordinator | Self::GroupChurn => {

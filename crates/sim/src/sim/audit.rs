@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_metadata_core::Candidate;
-use thalweg_replication_core::Fitness;
-use thalweg_types::{Durability, LeaderEpoch, NodeId, TopicIdPartition};
+use thalweg_types::{Durability, NodeId, TopicIdPartition};
 
 use super::Sim;
 use crate::broker::Broker;
@@ -117,11 +115,15 @@ impl Sim {
                         format!("{id}: broker {host} has {have} (ends at {log_end}) of {end}")
                     });
                 }
+                let leading = leader.and_then(|leader| self.brokers[leader].parts.get(&id));
+                if let Some(leading) = leading.filter(|_| part.log.is_compacted()) {
+                    self.env.oracle.check_compacted(id, host, &part.log);
+                    self.env.oracle.check_agreement(id, host, &part.log, &leading.log);
+                }
                 let is_clients = !self.is_coordinated(id);
                 if Some(host) == leader && is_clients {
                     let log_start = part.log.log_start();
-                    let batches: Vec<Batch> =
-                        part.log.disk.batches_from(log_start).copied().collect();
+                    let batches = self.env.oracle.uncompacted(id, &part.log);
                     let records = batches.iter().flat_map(Batch::records);
                     let records = records.filter(|(offset, _)| *offset >= log_start);
                     self.env.checker.drained(id, log_start, records);
@@ -154,17 +156,7 @@ impl Sim {
                 return;
             }
             let (topic, partition_epoch) = (topic.name.to_string(), state.partition_epoch);
-            let candidate = |broker: &Broker| {
-                let (node, broker_epoch) = broker.session()?;
-                // R9: damaged replicas are not offered, however long their logs.
-                let part = broker.parts.get(&id)?;
-                let log = (part.replica.fitness() != Fitness::Suspect).then_some(&part.log)?;
-                let last = log.disk.batches().last();
-                let last_epoch = last.map_or(LeaderEpoch::NONE, |last| last.header.leader_epoch);
-                Some(Candidate { node, broker_epoch, last_epoch, durable_end: log.end() })
-            };
-            let up = self.brokers.iter().filter(|broker| broker.is_up);
-            let candidates: Vec<_> = up.filter_map(candidate).collect();
+            let candidates = self.brokers.iter().filter_map(|it| it.candidate(id)).collect();
             self.administer(Admin::Unclean { topic, partition_epoch, candidates });
         }
     }

@@ -1,5 +1,6 @@
 //! Runs of the simulated cluster.
 
+mod compaction;
 mod coordinators;
 mod groups;
 mod seeds;

@@ -1,0 +1,69 @@
+//! Every batch that a leader of a compacted partition has appended, committed or not.
+//!
+//! One leader writes one batch at one offset, and compaction keeps the leader epoch of each offset. So any log can be restored to its
+//! uncompacted form, even one whose records an unclean election has given up.
+
+use std::collections::BTreeMap;
+
+use thalweg_types::{LeaderEpoch, Offset};
+
+use crate::disk::Batch;
+use crate::log::Log;
+
+#[derive(Debug, Default)]
+pub(super) struct History {
+    /// By the epoch of their leader, in offset order.
+    appended: BTreeMap<LeaderEpoch, Vec<Batch>>,
+    /// The unfinished copies that began to lead, by that epoch. The records that one lacked are lost to all logs copied from it.
+    bases: BTreeMap<LeaderEpoch, Vec<Batch>>,
+}
+
+impl History {
+    pub(super) fn append(&mut self, batch: Batch) {
+        self.appended.entry(batch.header.leader_epoch).or_default().push(batch);
+    }
+
+    pub(super) fn rebase(&mut self, epoch: LeaderEpoch, log: &Log) {
+        self.bases.insert(epoch, log.disk.batches().copied().collect());
+    }
+
+    /// The batches of `log` from its start on, as their leaders appended them. Fails with the first offset that none of them wrote.
+    pub(super) fn originals(&self, log: &Log) -> Result<Vec<&Batch>, Offset> {
+        let (mut originals, mut next) = (Vec::new(), log.log_start());
+        for batch in log.batches() {
+            let appended = self.appended.get(&batch.header.leader_epoch).ok_or(next)?;
+            let mut appended = from(appended, next).iter();
+            if batch.base() > next {
+                return Err(next);
+            }
+            while next < batch.end() {
+                let is_next = |it: &&Batch| it.base() <= next && it.end() <= batch.end();
+                let original = appended.next().filter(is_next).ok_or(next)?;
+                originals.push(original);
+                next = original.end();
+            }
+        }
+        Ok(originals)
+    }
+
+    /// Like [`Self::originals`], but without the records that were lost with the election of an unfinished copy.
+    pub(super) fn expected(&self, log: &Log) -> Result<Vec<&Batch>, Offset> {
+        let mut batches = self.originals(log)?;
+        let Some(base) = self.bases.get(&log.marks().rebased_in) else { return Ok(batches) };
+        for batch in &mut batches {
+            let last = batch.header.last_offset();
+            if let Some(kept) = from(base, last).first()
+                && kept.base() <= last
+                && kept.header.leader_epoch == batch.header.leader_epoch
+            {
+                *batch = kept;
+            }
+        }
+        Ok(batches)
+    }
+}
+
+/// From the batch that holds `offset`.
+fn from(batches: &[Batch], offset: Offset) -> &[Batch] {
+    &batches[batches.partition_point(|batch| batch.end() <= offset)..]
+}
