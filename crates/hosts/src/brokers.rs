@@ -61,6 +61,20 @@ pub(crate) struct Seen {
     pub(crate) feeds: Feeds,
     pub(crate) logs: Logs,
     pub(crate) trace: Trace,
+    /// The metrics of every life of every broker.
+    registries: Arc<Mutex<Vec<Registry>>>,
+}
+
+impl Seen {
+    /// Damaged ranges that brokers have repaired.
+    pub(crate) fn repaired_count(&self) -> u64 {
+        let count = |registry: &Registry| {
+            let text = registry.encode().ok()?;
+            text.lines()
+                .find_map(|line| line.split_once("repaired_ranges_total ")?.1.parse::<u64>().ok())
+        };
+        self.registries.lock().iter().filter_map(count).sum()
+    }
 }
 
 /// A broker that runs.
@@ -117,13 +131,16 @@ async fn start(name: &str, fs: SimFs, seen: &Seen) -> Result<Life, Ended> {
     let feed = Feed::start(channel.clone(), FeedOptions::default());
     seen.feeds.lock().insert(name.to_owned(), feed.clone());
     let disk = Disk::open(fs, Arc::clone(&events)).map_err(Ended::Unreadable)?;
+    let registry = Registry::new();
+    let metrics = registry.register(Metrics::register);
+    seen.registries.lock().push(registry);
     let started = Broker::start(Parts {
         options: options(name),
         log_dir: Arc::clone(&disk.dir),
         events: Arc::clone(&events),
         feed,
         controller: ControllerClient::new(channel),
-        metrics: Registry::new().register(Metrics::register),
+        metrics,
         clock: Arc::new(HostClock::new()),
     });
     let broker = match started.await {

@@ -1,7 +1,7 @@
 //! One run of a whole cluster: three controllers, three brokers, two coordinators, two clients, faults for a while, and then none.
 //!
 //! In the end every record and committed offset is read again, and the clients' histories are checked. All replicas must be in sync, with
-//! the same bytes.
+//! the same bytes or, if they are compacted, the same last values.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -22,7 +22,9 @@ use crate::kafka::Bootstrap;
 use crate::nemesis::{Machine, Nemesis};
 use crate::pace::WORK_TIME;
 use crate::panics::{self, Panics};
+use crate::replicas::Compared;
 use crate::report::{Ended, Report};
+use crate::rot::Rot;
 use crate::run::{NOTE_EVERY, TIME_MAX, images, simulation, unless_powerless};
 use crate::traffic::{self, Record};
 use crate::{checks, groups, network, replicas, topics};
@@ -53,14 +55,15 @@ pub fn run_cluster(seed: u64, bug: Option<Mutant>) -> Report {
     }
     sim.client(LAST, read_all(record.clone(), offsets.clone()));
     let clients = (1..=CLIENTS).map(client).collect();
+    let mut rot = Rot::new(seed, &machines);
     let mut nemesis = Nemesis::new(seed, machines, clients, seen.trace.clone());
-    let driven = drive(&mut sim, &mut nemesis, &seen);
+    let driven = drive(&mut sim, &mut nemesis, &mut rot, &seen);
     let simulated = sim.elapsed();
     drop(sim);
     let verdict = checker::check(&record.history());
     let (compared, failed) = match driven {
         Ok(compared) => (compared, None),
-        Err(violation) => (0, Some(violation)),
+        Err(violation) => (Compared::default(), Some(violation)),
     };
     let broken = verdict.violations.first().map(ToString::to_string);
     // What is not read in the end for another reason is not lost.
@@ -71,16 +74,25 @@ pub fn run_cluster(seed: u64, bug: Option<Mutant>) -> Report {
         panics::first().or(broken).or(wrong).or(failed).or_else(|| offsets.check().err());
     let trace = seen.trace.lines();
     let faults = nemesis.faults;
+    let (flipped, repaired) = (rot.flip_count, seen.repaired_count());
+    let figures = figures(&verdict, compared, &record, &offsets);
     Ended { seed, trace, faults, simulated, violation }
-        .with(figures(&verdict, compared, &record, &offsets))
+        .with(format!("{figures}, {flipped} flipped, {repaired} repaired"))
 }
 
-fn figures(verdict: &Verdict, compared: u64, record: &Record, offsets: &groups::History) -> String {
+fn figures(
+    verdict: &Verdict,
+    compared: Compared,
+    record: &Record,
+    offsets: &groups::History,
+) -> String {
     let (by_kafka, commits) = (record.kafka_acknowledged_count(), offsets.acknowledged_count());
     let Verdict { acknowledged, failed, unknown, unknown_applied, drained, .. } = verdict;
+    let Compared { records, removed, removed_commits, erasing } = compared;
     format!(
         "{acknowledged} acknowledged, {failed} refused, {unknown} unknown of which {unknown_applied} written, {drained} drained, \
-         {compared} compared, {by_kafka} Kafka records, {commits} commits"
+         {records} compared, {by_kafka} Kafka records, {commits} commits, {removed} compacted, \
+         {removed_commits} superseded commits removed, {erasing} replicas erased tombstones"
     )
 }
 
@@ -127,7 +139,7 @@ fn bootstrap() -> Bootstrap {
 
 async fn work(number: u32, record: Record, offsets: groups::History) -> turmoil::Result {
     if number == 1 {
-        topics::create(&record.trace).await?;
+        tokio::try_join!(topics::create(&record.trace), topics::configure_scrubbers())?;
     }
     topics::await_created().await?;
     let bootstrap = bootstrap();
@@ -152,8 +164,13 @@ async fn read_all(record: Record, offsets: groups::History) -> turmoil::Result {
     Ok(())
 }
 
-/// Until everything has healed and everybody has the same. Says how many records were compared.
-fn drive(sim: &mut Sim<'_>, nemesis: &mut Nemesis, seen: &Seen) -> Result<u64, String> {
+/// Until everything has healed and everybody has the same.
+fn drive(
+    sim: &mut Sim<'_>,
+    nemesis: &mut Nemesis,
+    rot: &mut Rot,
+    seen: &Seen,
+) -> Result<Compared, String> {
     let mut noted = Duration::ZERO;
     let mut has_healed = false;
     let mut unsettled = None;
@@ -165,6 +182,7 @@ fn drive(sim: &mut Sim<'_>, nemesis: &mut Nemesis, seen: &Seen) -> Result<u64, S
         }
         if now < WORK_TIME {
             nemesis.act(sim);
+            rot.act(now, seen);
         } else if !has_healed {
             has_healed = true;
             nemesis.heal(sim);
@@ -179,6 +197,7 @@ fn drive(sim: &mut Sim<'_>, nemesis: &mut Nemesis, seen: &Seen) -> Result<u64, S
             let newest = images.iter().map(|(_, image)| image).max_by_key(|it| it.position().index);
             if is_over && has_healed {
                 unsettled = newest.and_then(|image| replicas::unsettled(image, &seen.logs));
+                unsettled = unsettled.or_else(|| rot.unrepaired(seen));
                 if let Some(image) = newest.filter(|_| unsettled.is_none()) {
                     return replicas::compare(image, &seen.logs);
                 }

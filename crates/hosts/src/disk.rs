@@ -1,4 +1,4 @@
-//! A log dir on a simulated host: its two loops as tasks, on a disk that takes its time.
+//! A log dir on a simulated host: its loops as tasks, on a disk that takes its time.
 //!
 //! What is appended lies in memory until the disk is done with it; how long that takes is drawn, mostly a few milliseconds, sometimes far
 //! more. Whoever crashes meanwhile loses it.
@@ -19,6 +19,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use crate::clock::HostClock;
+use crate::pace::pause_between;
 
 /// As the dir's own threads: what nobody waits for is flushed after so long.
 const LAZY: Duration = Duration::from_secs(1);
@@ -32,7 +33,7 @@ const JOURNAL_BYTES_MAX: u64 = 384 << 10;
 const TAIL_BYTES_MAX: u64 = 96 << 10;
 
 /// Where the logs are.
-const PLACE: &str = "/logs";
+pub(crate) const PLACE: &str = "/logs";
 
 /// Passes on to the broker what storage says, and wakes the loops.
 #[derive(Debug)]
@@ -46,7 +47,7 @@ struct Watched {
 #[derive(Debug)]
 pub(crate) struct Disk {
     pub(crate) dir: Arc<LogDir>,
-    loops: [JoinHandle<()>; 2],
+    loops: [JoinHandle<()>; 4],
 }
 
 impl Disk {
@@ -70,11 +71,13 @@ impl Disk {
         let loops = [
             tokio::spawn(flush_forever(Arc::clone(&dir), Arc::clone(&watched))),
             tokio::spawn(write_behind_forever(Arc::clone(&dir), watched)),
+            tokio::spawn(clean_forever(Arc::clone(&dir))),
+            tokio::spawn(scrub_forever(Arc::clone(&dir))),
         ];
         Ok(Self { dir, loops })
     }
 
-    /// Nothing is flushed or written behind any more.
+    /// Nothing is flushed, written behind, cleaned or scrubbed any more.
     pub(crate) async fn stop(self) {
         for task in self.loops {
             task.abort();
@@ -107,6 +110,25 @@ async fn write_behind_forever(dir: Arc<LogDir>, watched: Arc<Watched>) {
     }
 }
 
+/// Some rounds are due by the topics' configs, and others are requested as by an operator.
+async fn clean_forever(dir: Arc<LogDir>) {
+    loop {
+        pause_between(100, 1_200).await;
+        for log in dir.logs() {
+            if log.config().cleanup_policy.compact && simulation::entropy().is_multiple_of(3) {
+                log.request_compaction();
+            }
+        }
+        dir.step_clean();
+    }
+}
+
+async fn scrub_forever(dir: Arc<LogDir>) {
+    loop {
+        sleep(if dir.step_scrub() { patience() } else { PAUSE }).await;
+    }
+}
+
 /// How long the disk takes this time.
 fn patience() -> Duration {
     let drawn = simulation::entropy();
@@ -133,6 +155,10 @@ impl LogObserver for Watched {
 
     fn room_available(&self) {
         self.events.room_available();
+    }
+
+    fn erase_limit(&self, log: &Log) -> Offset {
+        self.events.erase_limit(log)
     }
 
     fn flush_wanted(&self) {

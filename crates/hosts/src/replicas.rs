@@ -4,15 +4,37 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use thalweg_metadata_core::Image;
-use thalweg_record::Batches;
+use thalweg_record::{BatchError, Batches, DecompressLimits, records};
 use thalweg_storage::{Chunk, Log, LogDir};
-use thalweg_types::{NodeId, Offset, TopicIdPartition};
+use thalweg_types::{LeaderEpoch, NodeId, Offset, ProducerId, Sequence, TopicIdPartition};
 
 use crate::brokers::Logs;
+use crate::table::Table;
 use crate::topics;
 
 /// Bytes compared at a time.
 const BYTES_MAX: usize = 1 << 20;
+
+/// What the last comparison covered.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Compared {
+    /// Byte for byte.
+    pub(crate) records: u64,
+    /// By compaction, from all replicas of the clients' topic and of the offsets topic.
+    pub(crate) removed: i64,
+    pub(crate) removed_commits: i64,
+    /// Replicas that lack tombstones.
+    pub(crate) erasing: u64,
+}
+
+/// What the replicas of a compacted log have in common, however far each is cleaned.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Summary {
+    table: Table,
+    epoch_starts: BTreeMap<LeaderEpoch, Offset>,
+    /// Of each producer's last batch.
+    sequences: BTreeMap<ProducerId, (Offset, Sequence)>,
+}
 
 /// The logs of everyone who lives, by node.
 fn dirs(logs: &Logs) -> BTreeMap<NodeId, Arc<LogDir>> {
@@ -51,14 +73,18 @@ pub(crate) fn unsettled(image: &Image, logs: &Logs) -> Option<String> {
     None
 }
 
-/// I2: below the high watermark all replicas have the same bytes. Says how many records were compared.
-pub(crate) fn compare(image: &Image, logs: &Logs) -> Result<u64, String> {
+/// I2: below the high watermark all replicas have the same bytes, or the same [`Summary`] if they are compacted.
+pub(crate) fn compare(image: &Image, logs: &Logs) -> Result<Compared, String> {
     let dirs = dirs(logs);
-    let mut compared = 0;
+    let mut compared = Compared::default();
     for (name, id, partition) in partitions(image) {
         let replicas = partition.replicas.iter();
         let logs: Vec<_> = replicas.filter_map(|node| dirs.get(node)?.log(&id)).collect();
         let Some((first, others)) = logs.split_first() else { continue };
+        if first.config().cleanup_policy.compact {
+            compare_compacted(&name, &logs, &mut compared)?;
+            continue;
+        }
         let expected = batches(first)?;
         for other in others {
             let found = batches(other)?;
@@ -69,9 +95,46 @@ pub(crate) fn compare(image: &Image, logs: &Logs) -> Result<u64, String> {
             }
         }
         let records = first.offsets().high_watermark().records_since(first.offsets().log_start());
-        compared += u64::try_from(records).unwrap_or(0);
+        compared.records += u64::try_from(records).unwrap_or(0);
     }
     Ok(compared)
+}
+
+fn compare_compacted(name: &str, logs: &[Arc<Log>], compared: &mut Compared) -> Result<(), String> {
+    let mut summaries = Vec::new();
+    for log in logs {
+        let (mut summary, mut removed) = (Summary::default(), 0);
+        for (at, batch) in batches(log)? {
+            removed += summary.add(&batch).map_err(|error| format!("{name} at {at}: {error}"))?;
+        }
+        match log.topic_partition().topic.is_internal() {
+            true => compared.removed_commits += removed,
+            false => compared.removed += removed,
+        }
+        compared.erasing += u64::from(log.compaction().marks.erased_to > Offset::ZERO);
+        summaries.push(summary);
+    }
+    summaries.dedup();
+    if summaries.len() > 1 {
+        return Err(format!("I2: replicas of {name} differ in last values, epochs or producers"));
+    }
+    Ok(())
+}
+
+impl Summary {
+    /// Returns how many records the batch has lost.
+    fn add(&mut self, batch: &[u8]) -> Result<i64, BatchError> {
+        let records = records(batch, &DecompressLimits::default())?;
+        let header = records.header();
+        self.epoch_starts.entry(header.leader_epoch).or_insert(header.base_offset);
+        if header.has_producer() {
+            self.sequences.insert(header.producer_id, (header.base_offset, header.last_sequence()));
+        }
+        for record in &records {
+            self.table.apply(&record?);
+        }
+        Ok(i64::from(header.last_offset_delta + 1 - header.record_count))
+    }
 }
 
 /// What is below the high watermark: every batch with the offset it begins at.
@@ -89,6 +152,9 @@ fn batches(log: &Log) -> Result<Vec<(Offset, Vec<u8>)>, String> {
             };
             for batch in Batches::new(&bytes) {
                 let (header, batch) = batch.map_err(|error| failed(&error))?;
+                if header.base_offset != next {
+                    return Err(format!("K1: {} has no batch at {next}", log.topic_partition()));
+                }
                 next = header.next_offset();
                 found.push((header.base_offset, batch.to_vec()));
             }
@@ -103,7 +169,7 @@ fn batches(log: &Log) -> Result<Vec<(Offset, Vec<u8>)>, String> {
 type Found<'a> = (String, TopicIdPartition, &'a thalweg_metadata_core::Partition);
 
 fn partitions(image: &Image) -> Vec<Found<'_>> {
-    let topics = topics::with_offsets().filter_map(|topic| image.topic(topic.name));
+    let topics = topics::every().filter_map(|topic| image.topic(topic.name));
     let partitions = topics.flat_map(|topic| {
         topic.partitions.iter().map(|(index, partition)| {
             let id = TopicIdPartition { topic_id: topic.id, partition: *index };

@@ -13,6 +13,19 @@ use tokio::time::sleep;
 use crate::controllers::endpoints;
 use crate::trace::Trace;
 
+/// Only ended segments are compacted, and only they get flipped bits.
+const CONFIGS: &[(&str, &str)] = &[("segment.ms", "2000")];
+
+/// Tombstones expire sooner than most faults end.
+const COMPACTED_CONFIGS: &[(&str, &str)] = &[
+    ("cleanup.policy", "compact"),
+    ("delete.retention.ms", "800"),
+    ("min.cleanable.dirty.ratio", "0.1"),
+];
+
+/// Long enough that readers and cleaners often meet damage first.
+const SCRUB_INTERVAL_MS: &str = "4000";
+
 #[derive(Debug)]
 pub(crate) struct Topic {
     pub(crate) name: &'static str,
@@ -22,20 +35,28 @@ pub(crate) struct Topic {
     pub(crate) is_idempotent: bool,
 }
 
-/// All of them are flushed before they are acknowledged.
+/// The topics that keep every record. All records are flushed before they are acknowledged.
 pub(crate) const ALL: &[Topic] = &[
     Topic { name: "orders", partitions: 3, replicas: 3, is_idempotent: true },
     Topic { name: "events", partitions: 2, replicas: 3, is_idempotent: false },
     Topic { name: "alone", partitions: 3, replicas: 1, is_idempotent: true },
 ];
 
+/// Compacted. Its records have keys, and some are tombstones.
+pub(crate) const STATE: &Topic =
+    &Topic { name: "state", partitions: 1, replicas: 3, is_idempotent: true };
+
 /// Created up front, because the default of 50 partitions would make a run slow. Only coordinators write to it.
 pub(crate) const OFFSETS: &Topic =
     &Topic { name: "__consumer_offsets", partitions: 2, replicas: 3, is_idempotent: false };
 
 /// The clients' topics and the offsets topic.
-pub(crate) fn with_offsets() -> impl Iterator<Item = &'static Topic> {
-    ALL.iter().chain([OFFSETS])
+pub(crate) fn every() -> impl Iterator<Item = &'static Topic> {
+    ALL.iter().chain([STATE, OFFSETS])
+}
+
+pub(crate) fn named(name: &str) -> &'static Topic {
+    every().find(|topic| topic.name == name).expect("a run has no other topics")
 }
 
 impl Topic {
@@ -44,11 +65,22 @@ impl Topic {
         (0..self.partitions).map(place).collect()
     }
 
+    pub(crate) fn is_compacted(&self) -> bool {
+        [STATE.name, OFFSETS.name].contains(&self.name)
+    }
+
     fn wanted(&self) -> proto::NewTopic {
+        let configs =
+            CONFIGS.iter().chain(if self.is_compacted() { COMPACTED_CONFIGS } else { &[] });
+        let entry = |&(name, value): &(&str, &str)| proto::ConfigEntry {
+            name: name.to_owned(),
+            value: Some(value.to_owned()),
+        };
         proto::NewTopic {
             name: self.name.to_owned(),
             partition_count: self.partitions,
             replication_factor: self.replicas,
+            configs: configs.map(entry).collect(),
             ..Default::default()
         }
     }
@@ -57,7 +89,7 @@ impl Topic {
 /// Creates them, as soon as there are brokers enough.
 pub(crate) async fn create(trace: &Trace) -> turmoil::Result {
     let mut client = ControllerClient::new(controllers(endpoints())?);
-    for topic in with_offsets() {
+    for topic in every() {
         loop {
             let request =
                 proto::CreateTopicsRequest { topics: vec![topic.wanted()], validate_only: false };
@@ -84,11 +116,32 @@ pub(crate) async fn create(trace: &Trace) -> turmoil::Result {
     Ok(())
 }
 
+/// Has every broker scrub its segments several times in a run.
+pub(crate) async fn configure_scrubbers() -> turmoil::Result {
+    let mut client = ControllerClient::new(controllers(endpoints())?);
+    let cluster = proto::config_target::Target::Cluster(proto::config_target::Cluster {});
+    let change = proto::ConfigChange {
+        name: "thalweg.scrub.interval.ms".to_owned(),
+        value: Some(SCRUB_INTERVAL_MS.to_owned()),
+        ..Default::default()
+    };
+    let target = Some(proto::ConfigTarget { target: Some(cluster) });
+    let resources = vec![proto::ConfigAlteration { target, changes: vec![change], replace: false }];
+    let request = proto::AlterConfigsRequest { resources, validate_only: false };
+    loop {
+        let answer = client.alter_configs(request.clone()).await;
+        if answer.is_ok_and(|it| it.get_ref().resources.iter().all(|it| it.error.is_none())) {
+            return Ok(());
+        }
+        sleep(Duration::from_millis(250)).await;
+    }
+}
+
 /// Waits until the running host could know all of them.
 pub(crate) async fn await_created() -> turmoil::Result {
     let feed = Feed::start(controllers(endpoints())?, FeedOptions::default());
     let is_there = |topic: &Topic| feed.image().topic(topic.name).is_some();
-    while !with_offsets().all(is_there) {
+    while !every().all(is_there) {
         sleep(Duration::from_millis(100)).await;
     }
     Ok(())

@@ -6,11 +6,13 @@ mod protocol;
 mod read;
 mod routed;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_testkit::history::{History, Outcome, Place};
+use thalweg_types::{LeaderEpoch, Offset};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -30,6 +32,10 @@ const KAFKA_ID_MIN: u32 = 100;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Record {
     history: Arc<Mutex<History>>,
+    /// Of the compacted topic, which loses records on purpose.
+    compacted: Arc<Mutex<History>>,
+    /// Of each batch that was read, by its base offset.
+    epochs: Arc<Mutex<BTreeMap<(Place, Offset), LeaderEpoch>>>,
     /// What no history shows: an answer that should not be.
     wrong: Arc<Mutex<Vec<String>>>,
     /// Clients that have ended.
@@ -72,6 +78,14 @@ impl Record {
         *self.is_read.lock()
     }
 
+    fn history_of(&self, topic: &str) -> MutexGuard<'_, History> {
+        if topics::named(topic).is_compacted() {
+            self.compacted.lock()
+        } else {
+            self.history.lock()
+        }
+    }
+
     fn wrong(&self, what: String) {
         self.trace.note(&what);
         self.wrong.lock().push(what);
@@ -79,7 +93,7 @@ impl Record {
 }
 
 /// Runs client `number`, counted from 1: a producer and a reader for every topic over gRPC, and for one topic over the Kafka protocol. After
-/// the faults, each of these partitions must accept one more record.
+/// the faults, each of these partitions must accept one more record. It also writes the compacted topic, and reads old segments.
 pub(crate) async fn work(number: u32, bootstrap: &Bootstrap, record: &Record) -> turmoil::Result {
     let (routed, kafka) = (Routed::start()?, || KafkaClient::new(bootstrap));
     let mut tasks = JoinSet::new();
@@ -94,6 +108,14 @@ pub(crate) async fn work(number: u32, bootstrap: &Bootstrap, record: &Record) ->
     let (kafka_id, kafka_topic) = (KAFKA_ID_MIN + number * 10, &topics::ALL[number as usize - 1]);
     tasks.spawn_local(Producer::new(kafka_id, kafka(), record).produce(kafka_topic));
     tasks.spawn_local(read::follow(kafka_id, kafka(), kafka_topic, record.clone()));
+    let id = number * 10 + 8;
+    tasks.spawn_local(Producer::new(id, routed.clone(), record).produce(topics::STATE));
+    let beside = routed.in_rack(brokers::name(number.into()));
+    if number == 1 {
+        tasks.spawn_local(read::reread(id, beside, topics::STATE, record.clone()));
+    } else {
+        tasks.spawn_local(read::reread(id, kafka(), &topics::ALL[0], record.clone()));
+    }
     while let Some(ended) = tasks.join_next().await {
         ended?;
     }
@@ -110,8 +132,13 @@ pub(crate) async fn read_all(bootstrap: &Bootstrap, record: &Record) -> turmoil:
     let (routed, kafka) = (Routed::start()?, KafkaClient::new(bootstrap));
     let until = Instant::now() + LAST_TIME_MAX;
     let read = async |place: Place| {
-        let by_kafka = read::drain("kafka-drain", &kafka, place.clone(), until, record).await?;
-        let drained = read::drain("drain", &routed, place.clone(), until, record).await?;
+        let (by_kafka, kafka_table) =
+            read::drain("kafka-drain", &kafka, place.clone(), until, record).await?;
+        let (drained, table) = read::drain("drain", &routed, place.clone(), until, record).await?;
+        if topics::named(&place.topic).is_compacted() {
+            let sends = &record.compacted.lock().sends;
+            return kafka_table.check(&place, sends).and_then(|()| table.check(&place, sends));
+        }
         // The second may have more: a batch whose outcome is unknown can still arrive.
         if !drained.seen.starts_with(&by_kafka.seen) {
             record.wrong(format!("{place} has different records over Kafka and gRPC"));
@@ -119,7 +146,7 @@ pub(crate) async fn read_all(bootstrap: &Bootstrap, record: &Record) -> turmoil:
         record.history.lock().drains.push(drained);
         Ok::<_, String>(())
     };
-    try_join_all(all_places().map(read)).await?;
+    try_join_all(all_places().chain(topics::STATE.places()).map(read)).await?;
     *record.is_read.lock() = true;
     Ok(())
 }

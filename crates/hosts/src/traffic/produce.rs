@@ -19,7 +19,8 @@ use tokio::time::{Instant, timeout};
 use super::Record;
 use super::protocol::Protocol;
 use crate::pace::{self, LAST_TIME_MAX, is_over, pause_between};
-use crate::topics::Topic;
+use crate::table;
+use crate::topics::{self, Topic};
 
 /// Batches of a producer without an answer, for one partition.
 const UNDER_WAY: u64 = 3;
@@ -136,10 +137,13 @@ impl<'a, P: Protocol> Lane<'a, P> {
         }
         let now = i64::try_from(pace::now().as_millis()).unwrap_or(0);
         for _ in 0..records {
-            let value = self.value(self.number).to_bytes();
+            let value = self.value(self.number);
+            let key =
+                topics::named(&self.place.topic).is_compacted().then(|| table::key_of(&value));
+            let bytes = (key.is_none() || !table::is_tombstone(&value)).then(|| value.to_bytes());
             self.number += 1;
             builder
-                .push(Timestamp(now), None, Some(&value), &[])
+                .push(Timestamp(now), key.as_deref().map(str::as_bytes), bytes.as_deref(), &[])
                 .map_err(|error| error.to_string())?;
         }
         builder.finish().map_err(|error| error.to_string())
@@ -172,7 +176,7 @@ impl<'a, P: Protocol> Lane<'a, P> {
             if matches!(answer, Err(Error { code: ErrorCode::CorruptMessage, .. })) {
                 producer.record.wrong(format!("{what} was damaged on its way"));
             }
-            let mut history = producer.record.history.lock();
+            let mut history = producer.record.history_of(&place.topic);
             for (position, value) in (0..).zip(values) {
                 let outcome = match reported {
                     Reported::Acknowledged(base) => Reported::Acknowledged(base + position),

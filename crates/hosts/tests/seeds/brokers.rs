@@ -44,6 +44,14 @@ fn what_all_in_sync_replicas_acknowledged_outlives_crashes_power_cuts_and_partit
     assert!(commits > 50 * count, "hardly any offset was committed");
     assert!(sum("compared") >= sum("acknowledged"), "not everything was compared");
     assert!(sum("faults") > 2 * count, "hardly anything went wrong");
+    let [records, commits, flipped, repaired] =
+        ["compacted", "superseded", "flipped", "repaired"].map(sum);
+    println!(
+        "compaction removed {records} records and {commits} commits; {flipped} bits flipped, {repaired} ranges repaired"
+    );
+    assert!(records > 50 * count && commits > 50 * count, "hardly anything was compacted");
+    assert!(sum("replicas") > count, "hardly any replica erased tombstones");
+    assert!(repaired > count, "hardly any damage was repaired");
 }
 
 /// The first seed that finds a planted bug, in the words of `found`.
