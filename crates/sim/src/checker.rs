@@ -24,6 +24,8 @@ struct Known {
     producer: u64,
     fate: Fate,
     offset: Option<Offset>,
+    /// It may be at a second offset, and out of order there.
+    may_repeat: bool,
 }
 
 #[derive(Debug)]
@@ -85,7 +87,8 @@ impl Checker {
         records: u64,
     ) -> u64 {
         let first = self.known.len() as u64 + 1;
-        let known = Known { partition, producer, fate: Fate::Unknown, offset: None };
+        let known =
+            Known { partition, producer, fate: Fate::Unknown, offset: None, may_repeat: false };
         for _ in 0..records {
             self.known.push(known);
         }
@@ -134,6 +137,13 @@ impl Checker {
         }
     }
 
+    /// The record was deleted or lost before its producer retried it.
+    pub(crate) fn allow_repeat(&mut self, value: u64) {
+        if let Some(known) = self.get_mut(value) {
+            known.may_repeat = true;
+        }
+    }
+
     fn check_order(
         &mut self,
         partition: TopicIdPartition,
@@ -141,6 +151,9 @@ impl Checker {
         value: u64,
         floor: Option<Offset>,
     ) {
+        if self.get(value).is_some_and(|known| known.may_repeat) {
+            return;
+        }
         let producer = self.get(value).map_or(0, |known| known.producer);
         let seen = self.partitions.entry(partition).or_default();
         let (last, last_offset) = seen.last.get(&producer).copied().unwrap_or((0, Offset::NONE));
@@ -205,7 +218,7 @@ impl Checker {
         }
         let Some(known) = self.get_mut(value) else { return };
         let before = *known.offset.get_or_insert(offset);
-        if before != offset {
+        if before != offset && !known.may_repeat {
             self.counts.duplicated += 1;
             self.broken(format!("{partition}: {value} {how} at {offset}, and is at {before}"));
         }

@@ -31,6 +31,9 @@ impl Broker {
                 let end = part.log.end();
                 let result = broker.produce(env, (asker, id), part, (batch, acks));
                 if part.log.end() > end {
+                    if env.oracle.is_forgotten(partition, &batch, &part.log) {
+                        batch.records().for_each(|(_, value)| env.checker.allow_repeat(value));
+                    }
                     env.oracle.appended(partition, &part.log);
                 }
                 result

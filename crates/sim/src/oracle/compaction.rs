@@ -31,6 +31,11 @@ impl Oracle {
         }
     }
 
+    /// Whether the leader has lost an earlier append of this batch for a valid reason, so that it cannot recognise a retry.
+    pub(crate) fn is_forgotten(&self, id: TopicIdPartition, batch: &Batch, log: &Log) -> bool {
+        self.histories.get(&id).is_some_and(|history| history.is_forgotten(batch, log))
+    }
+
     /// K7: an unfinished copy leads only after an unclean election.
     pub(crate) fn rebased(
         &mut self,

@@ -14,6 +14,8 @@ use crate::log::Log;
 pub(super) struct History {
     /// By the epoch of their leader, in offset order.
     appended: BTreeMap<LeaderEpoch, Vec<Batch>>,
+    /// Every offset at which a batch was appended, by its first value.
+    attempts: BTreeMap<u64, Vec<Offset>>,
     /// The unfinished copies that began to lead, by that epoch. The records that one lacked are lost to all logs copied from it.
     bases: BTreeMap<LeaderEpoch, Vec<Batch>>,
 }
@@ -21,6 +23,16 @@ pub(super) struct History {
 impl History {
     pub(super) fn append(&mut self, batch: Batch) {
         self.appended.entry(batch.header.leader_epoch).or_default().push(batch);
+        self.attempts.entry(batch.value).or_default().push(batch.base());
+    }
+
+    /// Whether an earlier append of this batch lies below the log start, or was a hole in an unfinished copy that was elected.
+    pub(super) fn is_forgotten(&self, batch: &Batch, log: &Log) -> bool {
+        let base = self.bases.get(&log.marks().rebased_in).map_or(&[][..], Vec::as_slice);
+        let is_gone = |at: &Offset| {
+            *at < log.log_start() || from(base, *at).first().is_some_and(|it| it.header.is_hole())
+        };
+        self.attempts.get(&batch.value).is_some_and(|offsets| offsets.iter().any(is_gone))
     }
 
     pub(super) fn rebase(&mut self, epoch: LeaderEpoch, log: &Log) {

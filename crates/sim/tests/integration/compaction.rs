@@ -5,12 +5,15 @@
 use thalweg_sim::{Totals, run_compacted_seed};
 
 /// `make soak` goes through thousands.
-const SEEDS: u64 = 120;
+const SEEDS: u64 = 80;
+
+/// Seeds that failed once.
+const REGRESSIONS: [u64; 2] = [2_713, 2_931];
 
 #[test]
 fn replicas_that_clean_at_different_times_agree() {
     let mut totals = Totals::default();
-    for seed in 1..=SEEDS {
+    for seed in (1..=SEEDS).chain(REGRESSIONS) {
         let report = run_compacted_seed(seed, false);
         totals.add(&report);
         assert_eq!(report.violation, None, "thalweg-sim replay {seed} --compacted --trace");
