@@ -42,11 +42,20 @@ fn dirs(logs: &Logs) -> BTreeMap<NodeId, Arc<LogDir>> {
     logs.values().filter_map(|(node, dir)| Some((*node, dir.upgrade()?))).collect()
 }
 
-/// Where the logs of every broker end, to be noted.
+/// Where the logs of every broker end, how far they are cleaned and erased, and where they are known to be damaged. For the trace.
 pub(crate) fn ends(logs: &Logs) -> String {
     let ends = dirs(logs).into_iter().map(|(node, dir)| {
         let ends: Vec<_> = dir.logs().iter().map(|log| log.offsets().log_end().0).collect();
-        format!("{node}: {ends:?}")
+        let (mut cleaned, mut damaged) = (Vec::new(), Vec::new());
+        for log in dir.logs() {
+            let state = log.compaction();
+            if log.config().cleanup_policy.compact {
+                cleaned.push((state.clean_end.0, state.marks.erased_to.0));
+            }
+            damaged
+                .extend(log.damaged_ranges().iter().map(|it| it.offsets.start.0..it.offsets.end.0));
+        }
+        format!("{node}: {ends:?} cleaned {cleaned:?} damaged {damaged:?}")
     });
     ends.collect::<Vec<_>>().join(", ")
 }
