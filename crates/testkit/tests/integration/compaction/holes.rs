@@ -128,7 +128,7 @@ impl Writer {
         for _ in 0..3 {
             in_run = self.write(plain(), "---") + 1;
             for _ in 0..12 {
-                self.write(plain(), "LLLLLLLLLL");
+                self.write(plain(), "LL");
             }
             self.restart();
         }
@@ -163,7 +163,7 @@ impl Writer {
             let line = match letter {
                 'k' => record(&format!("key-{offset}"), value),
                 't' => record(&format!("key-{}", offset - 1), None),
-                'L' => record("replaced", Some(vec![b'x'; 10_000])),
+                'L' => record("replaced", Some(vec![b'x'; 50_000])),
                 _ => record("replaced", value),
             };
             self.timestamp_ms += 10;

@@ -15,14 +15,17 @@ const USUAL: i32 = 1 << 20;
 fn every_client_reads_a_log_full_of_holes() {
     let test = "clients read a compacted log";
     let Some(holes) = Holes::make(test) else { return };
-    for (node, address) in holes.listeners() {
-        fetch_at_every_offset(&holes, node, address);
-        read_with_kcat(&holes, test, address);
-    }
-    read_with_each(&holes, test, &Library::ALL);
-    if let Some(client) = Client::find(Library::PythonGrpc, test) {
-        read_over_grpc(&holes, client);
-    }
+    let holes = &holes;
+    std::thread::scope(|scope| {
+        for (node, address) in holes.listeners() {
+            scope.spawn(move || fetch_at_every_offset(holes, node, address));
+            scope.spawn(move || read_with_kcat(holes, test, address));
+        }
+        if let Some(client) = Client::find(Library::PythonGrpc, test) {
+            scope.spawn(move || read_over_grpc(holes, client));
+        }
+        read_with_each(holes, test, &Library::ALL);
+    });
 }
 
 #[test]
