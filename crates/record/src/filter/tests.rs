@@ -1,3 +1,5 @@
+//! Holes and filtered batches keep their offsets, and the remaining records are unchanged.
+
 use proptest::prelude::*;
 use thalweg_types::CompressionType;
 
