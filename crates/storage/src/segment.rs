@@ -25,6 +25,7 @@ use crate::open_files::{OpenFiles, Place};
 
 mod damaged;
 mod reader;
+mod reclaim;
 mod reindex;
 
 pub(crate) use reader::{Reader, Source, check_batch};

@@ -129,6 +129,7 @@ impl Work<'_> {
                 }
                 None => bytes_of(&group),
             };
+            group.into_iter().for_each(|source| source.segment.reclaim(&mut self.throttle));
         }
     }
 

@@ -101,7 +101,7 @@ impl Throttle {
         if std::mem::replace(&mut self.journal_position, position) != position {
             self.busy_until_ns = now_ns + BUSY_NS;
         }
-        let is_busy = now_ns < self.busy_until_ns;
+        let is_busy = self.is_busy();
         let is_behind = shared.tail_budget.unwritten_bytes() > shared.tail_bytes_max / 4;
         if shared.waiting.is_any() || shared.is_short() || (is_busy && is_behind) {
             REST_MAX
@@ -110,6 +110,11 @@ impl Throttle {
         } else {
             Duration::ZERO
         }
+    }
+
+    /// Whether producers have written lately.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.shared.clock.monotonic_ns() < self.busy_until_ns
     }
 
     fn elapsed(&self) -> Duration {

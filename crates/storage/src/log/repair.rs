@@ -127,6 +127,7 @@ impl Repair {
     pub fn finish(mut self) -> Result<(), RewriteError> {
         self.rewrite.swap(|state| merged(state, self.state), &mut self.throttle)?;
         self.log.retry_compaction();
+        self.reader.into_segment().reclaim(&mut self.throttle);
         Ok(())
     }
 

@@ -48,6 +48,10 @@ impl Reader {
         }
     }
 
+    pub(crate) fn into_segment(self) -> Arc<Segment> {
+        self.source.segment
+    }
+
     /// The next batch. After [`ReadError::Corrupt`], the reader stays before the damage until [`Self::skip_damage`].
     pub(crate) fn next(
         &mut self,
