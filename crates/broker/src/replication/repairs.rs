@@ -2,7 +2,7 @@
 //!
 //! 1. Each damaged range is fetched from another replica, in-sync ones first, and the segment is rewritten.
 //! 2. If an undamaged in-sync replica has the range but cannot supply it, this replica becomes suspect and is copied again as a whole.
-//!    That happens if the two have erased different tombstones, or if the other runs release 0.1.0.
+//!    That happens if the two are compacted too differently, or if the other runs release 0.1.0.
 //! 3. Otherwise this replica is the best there is. It serves what is whole and keeps trying, until an operator accepts the loss.
 
 pub(super) mod peers;
