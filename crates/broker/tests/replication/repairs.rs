@@ -2,14 +2,22 @@
 
 use std::os::unix::fs::FileExt;
 
+use thalweg_storage::Chunk;
 use thalweg_types::Offset;
 
 use crate::produce;
 use crate::rig::{Rig, batches_of};
 
-/// Overwrites a few bytes of the first segment, once that is written.
+/// Overwrites a few bytes of the first segment, once its first batch has left memory, from where it would be repaired.
 async fn damage(rig: &Rig, number: usize, position: u64) {
     scrub(rig, number).await;
+    let (log, filler) = (rig.log(number, "orders"), format!("filler-{number}"));
+    rig.create(&filler, &[number], 1).await;
+    while let Chunk::Tail(_) =
+        log.read(Offset(0), log.offsets().log_end(), 1, true).unwrap().chunks[0]
+    {
+        rig.produce(&filler, &vec![7; 512 << 10]).await;
+    }
     let segment = rig.place(number).join("orders-0").join("00000000000000000000.log");
     let file = std::fs::OpenOptions::new().write(true).open(&segment).unwrap();
     file.write_all_at(b"damage", position).unwrap();
