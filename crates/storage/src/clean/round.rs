@@ -103,10 +103,15 @@ impl Work<'_> {
 
     /// Rewrites the segments that begin below both `end` and the end of the round.
     fn rewrite_groups(&mut self, round: &mut Round, end: Offset) -> Result<(), RewriteError> {
-        let (log, mut from) = (self.log, Offset::ZERO);
+        let (log, mut from, end) = (self.log, Offset::ZERO, end.min(round.end()));
         loop {
             // Looked up for each group, because retention may delete segments meanwhile.
-            let mut group = log.sources(from..end.min(round.end()));
+            let mut group = log.sources(from..end);
+            // Until that is durable, a crash could bring them back uncleaned, with values whose tombstones this round erases (K4).
+            let start = group.first().map_or(end, |first| first.facts.base_offset);
+            if start > from.max(log.checkpointed().start) {
+                return Err(RewriteError::Interrupted);
+            }
             let facts: Vec<_> = group.iter().map(|source| source.facts).collect();
             log.shared.measure_space();
             group.truncate(compaction::next_group(

@@ -387,3 +387,33 @@ fn the_cleaner_keeps_its_rate_and_a_stop_does_not_wait_for_it() {
     assert!(began.elapsed() < Duration::from_secs(20));
     assert_eq!(keyed.offsets().len(), 30);
 }
+
+/// Lets retention delete the second segment while a round rewrites the first.
+#[derive(Debug)]
+struct RetentionMeanwhile;
+
+impl LogObserver for RetentionMeanwhile {
+    fn flushed(&self, _log: &Arc<Log>, _durable_end: Offset) {}
+    fn failed(&self, _error: &DirFailed) {}
+
+    fn erase_limit(&self, log: &Log) -> Offset {
+        let is_in_round = log.checkpointed().end == Offset(30);
+        if is_in_round {
+            log.delete_records(Offset(20)).unwrap();
+            log.apply_retention(Timestamp(0)).unwrap();
+        }
+        Offset(i64::MAX)
+    }
+}
+
+#[test]
+fn a_round_does_not_pass_over_segments_whose_deletion_is_not_durable() {
+    let mut bench = Bench::new(1);
+    bench.options.observer = Arc::new(RetentionMeanwhile);
+    let mut keyed = Keyed::on(bench);
+    keyed.fill(10..20, 100);
+    keyed.fill(20..40, 2);
+    assert_eq!((keyed.compact(), keyed.log.compaction().clean_end), (0, Offset(0)));
+    assert_eq!(keyed.compact(), 1);
+    assert_eq!(keyed.offsets(), [28, 29]);
+}
