@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use thalweg_types::CompressionType;
 
-use crate::compare::touch;
+use crate::compare::{touch, turns};
 use crate::error::Error;
 use crate::figures::{Figures, Meter, Tally};
 use crate::kafka::wire::Resource;
@@ -64,13 +64,12 @@ struct Latency {
 
 /// Prints the tables at the end, and progress on standard error.
 pub(crate) fn run(arguments: &Compact) -> Result<(), Error> {
-    let systems = system::with_defaults(arguments.site.kafka_jars.is_some());
+    let systems = system::with_defaults(&arguments.site);
     let mut table = Table::new(&systems);
     arguments.site.clear()?;
     for round in 0..arguments.rounds as usize {
         let progress = format!("round {} of {}", round + 1, arguments.rounds);
-        for turn in 0..systems.len() {
-            let index = (turn + round) % systems.len();
+        for index in turns(round, systems.len()) {
             let (running, log) = prepare(arguments, &systems[index])?;
             let cleaning = clean(&arguments.site, &running, &log)?;
             log.verify(&running)?;

@@ -6,8 +6,11 @@
 //! memory that a run may need is touched and given back before it, so that the first system does not pay for the page faults of all.
 
 mod cases;
+mod replicas;
 pub(crate) mod table;
 
+use std::fmt::Display;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -30,13 +33,22 @@ const SETTLING: Duration = Duration::from_secs(3);
 pub(crate) struct Compare {
     #[command(flatten)]
     site: Site,
+    /// Another `thalweg` program to measure by turns, with default settings.
+    #[arg(long, value_name = "PROGRAM")]
+    baseline: Option<PathBuf>,
     /// Set of workloads to run.
     #[arg(long, value_enum, default_value = "sizes")]
     cases: Cases,
+    /// Run only the workloads whose printed name contains this text. Repeat it to add more.
+    #[arg(long, value_name = "TEXT")]
+    only: Vec<String>,
+    /// Duration of each workload with a fixed rate.
+    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    seconds: u64,
     /// Number of runs per system and workload.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: u32,
-    /// Bytes of batches in each run.
+    /// Bytes of batches in each run at full speed; `replicas` sends half of it.
     #[arg(long, default_value_t = 512 << 20)]
     bytes: u64,
     /// Bytes of batches to warm each system up with.
@@ -56,6 +68,8 @@ enum Cases {
     Rates,
     /// Every combination of protocol, record size, batch size and connections; Thalweg only.
     Matrix,
+    /// Three brokers and three replicas: fixed rates and full speed, 1 and 100 partitions, CPU time by kind of thread.
+    Replicas,
 }
 
 /// What one system did with one load in one round.
@@ -70,20 +84,28 @@ struct Outcome {
 
 /// Prints the table when all is done, and how it goes on standard error.
 pub(crate) fn run(arguments: &Compare) -> Result<(), Error> {
-    let systems =
-        system::all(arguments.site.kafka_jars.is_some() && arguments.cases != Cases::Matrix);
+    let cases = match arguments.cases {
+        Cases::Sizes => cases::sizes(),
+        Cases::Partitions => cases::partitions(),
+        Cases::Latency => cases::latency(),
+        Cases::Rates => cases::rates(),
+        Cases::Matrix => cases::matrix(),
+        Cases::Replicas => return replicas::run(arguments),
+    };
+    let cases = select(cases, &arguments.only)?;
+    let mut systems = system::all(&arguments.site);
+    systems.retain(|system| system.is_ours() || arguments.cases != Cases::Matrix);
+    systems.extend(arguments.baseline.as_deref().map(system::baseline));
     let mut table = Table::new(&systems);
     arguments.site.clear()?;
-    for round in 0..arguments.rounds {
-        for case in cases::of(arguments.cases) {
-            for turn in 0..systems.len() {
-                // The order turns round, so that nobody always comes after the same neighbour.
-                let index = (turn + round as usize) % systems.len();
+    for round in 0..arguments.rounds as usize {
+        for case in &cases {
+            for index in turns(round, systems.len()) {
                 let Some(system) = systems.get(index).filter(|system| system.speaks(case.protocol))
                 else {
                     continue;
                 };
-                let outcome = run_once(arguments, system, &case)?;
+                let outcome = run_once(arguments, system, case)?;
                 eprintln!(
                     "round {} of {}, {case}, {}: {:.0} MB/s, {:.2} CPU s/GB",
                     round + 1,
@@ -92,12 +114,28 @@ pub(crate) fn run(arguments: &Compare) -> Result<(), Error> {
                     outcome.produced.megabytes_per_second(),
                     outcome.produced.cpu_seconds_per_gigabyte().unwrap_or(f64::NAN)
                 );
-                table.add(&case, index, outcome);
+                table.add(case, index, outcome);
             }
         }
     }
     println!("{table}");
     arguments.site.clear()
+}
+
+/// Keeps the loads whose name contains one of the texts, or all if there is no text. A text that matches nothing is an error.
+fn select<T: Display>(mut loads: Vec<T>, texts: &[String]) -> Result<Vec<T>, Error> {
+    let matches = |load: &T, text: &str| load.to_string().contains(text);
+    if let Some(text) = texts.iter().find(|text| !loads.iter().any(|load| matches(load, text))) {
+        let names = loads.iter().map(T::to_string).collect();
+        return Err(Error::NoSuchLoad { text: text.clone(), names });
+    }
+    loads.retain(|load| texts.is_empty() || texts.iter().any(|text| matches(load, text)));
+    Ok(loads)
+}
+
+/// The order of the systems in a round. It rotates, so that no system is always first.
+pub(crate) fn turns(round: usize, system_count: usize) -> impl Iterator<Item = usize> {
+    (0..system_count).map(move |turn| (turn + round) % system_count)
 }
 
 fn run_once(arguments: &Compare, system: &System, case: &Case) -> Result<Outcome, Error> {
@@ -116,7 +154,7 @@ fn run_once(arguments: &Compare, system: &System, case: &Case) -> Result<Outcome
             std::thread::sleep(SETTLING);
         }
     }
-    let bytes = case.bytes(arguments.bytes);
+    let bytes = case.bytes(arguments.bytes, arguments.seconds);
     let produced = produce::run(&load(&running, case, "load", bytes))?;
     let fetched = fetch::run(&reading(&running, case, "load"))?;
     running.stop()?;
@@ -160,4 +198,22 @@ pub(crate) fn touch(bytes: u64) {
         page[0] = 1;
     }
     std::hint::black_box(&memory);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn loads_that_match_any_text_are_kept_in_order() {
+        let loads = || vec!["a b", "b c", "c d"];
+        assert_eq!(select(loads(), &[]).unwrap(), loads());
+        assert_eq!(select(loads(), &["d".into(), "a".into()]).unwrap(), ["a b", "c d"]);
+    }
+
+    #[test]
+    fn a_text_that_matches_nothing_is_an_error_that_lists_the_loads() {
+        let error = select(vec!["a", "b"], &["a".into(), "x".into()]).unwrap_err();
+        assert_eq!(error.to_string(), "--only \"x\" matches no load; the loads are:\n  a\n  b");
+    }
 }

@@ -10,22 +10,20 @@ use crate::figures::{Figures, Meter, Tally};
 /// does not leave the others waiting.
 pub(crate) struct Start<'a> {
     barrier: &'a Barrier,
-    gone: bool,
 }
 
 impl Start<'_> {
     /// Blocks until every connection is ready.
-    pub(crate) fn go(mut self) {
-        self.gone = true;
-        self.barrier.wait();
+    pub(crate) fn go(self) {
+        drop(self);
     }
 }
 
 impl Drop for Start<'_> {
     fn drop(&mut self) {
-        if !self.gone {
-            self.barrier.wait();
-        }
+        // First all connections get ready, then the measurement does.
+        self.barrier.wait();
+        self.barrier.wait();
     }
 }
 
@@ -36,17 +34,29 @@ pub(crate) fn run(
     server_pid: Option<u32>,
     work: impl Fn(u32, Start<'_>) -> Result<Tally, Error> + Sync,
 ) -> Result<Figures, Error> {
+    run_after(|| (), count, server_pid, work)
+}
+
+/// Like [`run`], and calls `on_ready` when all connections are open and none has begun.
+pub(crate) fn run_after(
+    on_ready: impl FnOnce(),
+    count: u32,
+    server_pid: Option<u32>,
+    work: impl Fn(u32, Start<'_>) -> Result<Tally, Error> + Sync,
+) -> Result<Figures, Error> {
     let barrier = Barrier::new(count as usize + 1);
     thread::scope(|scope| {
         let running: Vec<_> = (0..count)
             .map(|index| {
-                let start = Start { barrier: &barrier, gone: false };
+                let start = Start { barrier: &barrier };
                 let work = &work;
                 scope.spawn(move || work(index, start))
             })
             .collect();
         barrier.wait();
+        on_ready();
         let meter = Meter::start(server_pid);
+        barrier.wait();
         let mut total = Tally::default();
         let mut failed = None;
         for connection in running {
@@ -60,9 +70,30 @@ pub(crate) fn run(
     })
 }
 
+/// The positions among `count` partitions that connection `index` of `connections` works on. Surplus connections share a partition.
+pub(crate) fn share(count: u32, index: u32, connections: u32) -> impl Iterator<Item = u32> {
+    (index % count..count).step_by(connections as usize)
+}
+
 #[cfg(test)]
 mod tests {
+    use std::sync::Mutex;
+
     use super::*;
+
+    #[test]
+    fn the_measurement_gets_ready_between_opening_and_sending() {
+        let events = Mutex::new(Vec::new());
+        let note = |event| events.lock().unwrap().push(event);
+        let work = |_, start: Start<'_>| {
+            note("open");
+            start.go();
+            note("send");
+            Ok(Tally::default())
+        };
+        run_after(|| note("ready"), 2, None, work).unwrap();
+        assert_eq!(*events.lock().unwrap(), ["open", "open", "ready", "send", "send"]);
+    }
 
     #[test]
     fn what_all_connections_moved_is_added_up() {

@@ -1,6 +1,7 @@
 //! What can go wrong between a file, a socket and a server.
 
 use std::io;
+use std::process::ExitStatus;
 
 use thalweg_record::BatchError;
 use thalweg_types::ErrorCode;
@@ -21,12 +22,35 @@ pub(crate) enum Error {
     NothingToSend,
     #[error("{0} was not ready after {1} seconds; see {2}")]
     NotReady(&'static str, u64, String),
+    #[error("cannot start {0}: {1}")]
+    NotStarted(String, io::Error),
+    #[error("a server ended ({0}); see {1}")]
+    Ended(ExitStatus, String),
+    #[error("cannot read /proc/{0}/task/*/schedstat")]
+    NoThreadTimes(u32),
+    #[error("Java printed no thread dump; see {0}")]
+    NoThreadDump(String),
+    #[error("partition {partition} of {topic} has {count} in-sync replicas, expected {expected}")]
+    NotInSync { topic: String, partition: i32, count: usize, expected: usize },
+    #[error("topic {topic} has leaders on {count} brokers, expected {expected}")]
+    NotSpread { topic: String, count: usize, expected: usize },
+    #[error("--only {text:?} matches no load; the loads are:\n  {}", names.join("\n  "))]
+    NoSuchLoad { text: String, names: Vec<String> },
+    #[error("{0}: {1}")]
+    During(String, Box<Error>),
     #[error("cannot list offsets after {0} attempts; check that the partitions have leaders")]
     NotLed(u32),
     #[error("topic {0} was not compacted; see server.log in the work directory")]
     NotCompacted(&'static str),
     #[error("the compacted log has {records} records for {keys} keys")]
     WronglyCompacted { records: u64, keys: u64 },
+}
+
+impl Error {
+    /// Names the step that failed.
+    pub(crate) fn during(self, step: &impl ToString) -> Self {
+        Self::During(step.to_string(), Box::new(self))
+    }
 }
 
 fn name(code: i16) -> String {

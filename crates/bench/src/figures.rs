@@ -3,8 +3,7 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-/// Ticks of the kernel's CPU accounting in a second: fixed at 100 on Linux, whatever the kernel's own tick is.
-const TICKS_PER_SECOND: f64 = 100.0;
+use crate::usage::{cpu_seconds, resident_bytes};
 
 /// What one or several connections moved.
 #[derive(Debug, Clone, Default)]
@@ -78,30 +77,6 @@ impl Figures {
     }
 }
 
-/// User and system time of a process so far.
-fn cpu_seconds(pid: u32) -> Option<f64> {
-    parse_cpu_seconds(&std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
-}
-
-/// Fields 14 and 15 of the kernel's line; counted after the program's name, which may hold anything.
-fn parse_cpu_seconds(stat: &str) -> Option<f64> {
-    let (_, after_name) = stat.rsplit_once(')')?;
-    let mut fields = after_name.split_ascii_whitespace().skip(11);
-    let user: u32 = fields.next()?.parse().ok()?;
-    let system: u32 = fields.next()?.parse().ok()?;
-    Some((f64::from(user) + f64::from(system)) / TICKS_PER_SECOND)
-}
-
-/// Resident memory of a process, without files' pages that it has mapped.
-pub(crate) fn resident_bytes(pid: u32) -> Option<u64> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let kib = |name: &str| -> Option<u64> {
-        let line = status.lines().find_map(|line| line.strip_prefix(name))?;
-        line.split_ascii_whitespace().next()?.parse().ok()
-    };
-    Some((kib("RssAnon:")? + kib("RssShmem:")?) * 1024)
-}
-
 impl fmt::Display for Figures {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
@@ -130,19 +105,6 @@ impl fmt::Display for Figures {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn cpu_time_is_found_behind_any_program_name() {
-        let line = "42 (a) b (c) S 1 2 3 4 5 6 7 8 9 10 250 150 0 0 20 0 1 0";
-        assert_eq!(parse_cpu_seconds(line), Some(4.0));
-        assert_eq!(parse_cpu_seconds("42 (a) S 1"), None);
-    }
-
-    #[test]
-    fn a_process_has_resident_memory_and_one_that_is_gone_has_none() {
-        assert!(resident_bytes(std::process::id()).expect("this process is there") > 0);
-        assert_eq!(resident_bytes(u32::MAX), None);
-    }
 
     #[test]
     fn figures_say_rate_and_cost() {

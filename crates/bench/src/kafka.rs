@@ -1,7 +1,10 @@
 //! The Kafka protocol, one partition in each request.
 
 mod connection;
+mod leaders;
 pub(crate) mod wire;
+
+use std::net::SocketAddr;
 
 use bytes::Bytes;
 
@@ -11,6 +14,7 @@ use crate::fetch::Taker;
 use crate::produce::Sender;
 use crate::{Fetch, Place};
 pub(crate) use connection::Connection;
+pub(crate) use leaders::Leaders;
 
 /// Sends batches over one connection.
 pub(crate) struct Producer {
@@ -77,13 +81,19 @@ pub(crate) fn fetch(
     Ok(())
 }
 
+/// Asks one node for the brokers, and for the partitions of `topic`.
+pub(crate) fn metadata(address: SocketAddr, topic: Option<&str>) -> Result<wire::Metadata, Error> {
+    wire::read_metadata(Connection::open(address)?.call(wire::METADATA, &wire::metadata(topic))?)
+}
+
 /// Makes a topic; one that exists already is an error.
 pub(crate) fn create_topic(
     connection: &mut Connection,
     topic: &str,
     partitions: i32,
+    replication_factor: i16,
     configs: &[(&str, &str)],
 ) -> Result<(), Error> {
-    let body = wire::create_topic(topic, partitions, configs);
+    let body = wire::create_topic(topic, partitions, replication_factor, configs);
     wire::read_created(connection.call(wire::CREATE_TOPICS, &body)?)
 }

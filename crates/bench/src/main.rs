@@ -25,6 +25,7 @@ mod pace;
 mod produce;
 mod recover;
 mod system;
+mod usage;
 
 /// Measures throughput and latency of a Kafka listener or a gRPC gateway.
 #[derive(Debug, Parser)]
@@ -36,6 +37,7 @@ mod system;
   thalweg-bench produce --topic lines --file /var/log/dpkg.log --compression lz4
   thalweg-bench fetch --topic lines --output lines.txt
   thalweg-bench compare --thalweg target/release/thalweg --kafka-jars target/kafka/libs --rounds 5
+  thalweg-bench compare --cases replicas --baseline old/thalweg --only '16 KiB, 10 MB/s'
   thalweg-bench compact --kafka-jars target/kafka/libs")]
 struct Cli {
     #[command(subcommand)]
@@ -48,7 +50,7 @@ enum Command {
     Produce(Produce),
     /// Read partitions from the beginning to their current end.
     Fetch(Fetch),
-    /// Run systems side by side, a fresh process and directory for each run, and print medians and ratios as Markdown.
+    /// Run systems side by side, with fresh processes and directories for each run, and print medians and ratios as Markdown.
     Compare(compare::Compare),
     /// Compact the same log with each system by turns, and print rate, CPU, memory and the latency of a producer meanwhile.
     Compact(compact::Compact),
@@ -140,12 +142,9 @@ impl Place {
 
     /// The partitions that connection `index` works on, from 0: every partition belongs to some connection, and none has nothing to do.
     fn share(&self, index: u32) -> Vec<i32> {
-        let (count, of) = (self.partitions.unsigned_abs(), self.connections);
-        let mut share: Vec<_> = (index..count).step_by(of as usize).collect();
-        if share.is_empty() {
-            share.push(index % count);
-        }
-        share.into_iter().filter_map(|p| self.partition.checked_add_unsigned(p)).collect()
+        connections::share(self.partitions.unsigned_abs(), index, self.connections)
+            .filter_map(|p| self.partition.checked_add_unsigned(p))
+            .collect()
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io::BufReader;
+use std::net::SocketAddr;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use crate::batches::{self, Batch};
 use crate::error::Error;
 use crate::figures::{Figures, Tally};
 use crate::pace::Pace;
-use crate::{Produce, Protocol, connections, grpc, kafka};
+use crate::{Place, Produce, Protocol, connections, grpc, kafka};
 
 /// One connection that batches are sent over. Answers come in the order of the batches; one that is a refusal is an error.
 pub(crate) trait Sender {
@@ -19,8 +20,29 @@ pub(crate) trait Sender {
     fn take_answer(&mut self) -> Result<(), Error>;
 }
 
+/// The server and the partitions of one connection.
+#[derive(Debug, Clone)]
+pub(crate) struct Route {
+    pub(crate) address: SocketAddr,
+    pub(crate) partitions: Vec<i32>,
+}
+
 /// Sends everything and waits for every answer. A batch that is refused ends the run.
 pub(crate) fn run(arguments: &Produce) -> Result<Figures, Error> {
+    let place = &arguments.place;
+    run_routed(
+        arguments,
+        |index| Route { address: place.address(), partitions: place.share(index) },
+        || (),
+    )
+}
+
+/// Like [`run`], with a route for each connection. Calls `on_ready` just before the first batch.
+pub(crate) fn run_routed(
+    arguments: &Produce,
+    route_of: impl Fn(u32) -> Route + Sync,
+    on_ready: impl FnOnce(),
+) -> Result<Figures, Error> {
     let place = &arguments.place;
     let generated = match arguments.file {
         Some(_) => None,
@@ -30,8 +52,9 @@ pub(crate) fn run(arguments: &Produce) -> Result<Figures, Error> {
             arguments.record_bytes,
         )?),
     };
-    connections::run(place.connections, place.server_pid, |index, start| {
-        let partitions = place.share(index);
+    connections::run_after(on_ready, place.connections, place.server_pid, |index, start| {
+        let Route { address, partitions } = route_of(index);
+        let place = &Place { address: Some(address), ..place.clone() };
         let sender: Box<dyn Sender> = match place.protocol {
             Protocol::Kafka => Box::new(kafka::Producer::open(place, &partitions)?),
             Protocol::Grpc => Box::new(grpc::Producer::open(place, &partitions)?),

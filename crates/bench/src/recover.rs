@@ -37,7 +37,7 @@ pub(crate) struct Recover {
 /// Prints for each kill the time from the start of the new process to its first acknowledgement.
 pub(crate) fn run(arguments: &Recover) -> Result<(), Error> {
     arguments.site.clear()?;
-    for system in system::all(arguments.site.kafka_jars.is_some()) {
+    for system in system::all(&arguments.site) {
         let mut running = Running::start(&arguments.site, &system)?;
         running.make_topic(TOPIC, 1)?;
         produce::run(&load(&running, arguments.bytes))?;

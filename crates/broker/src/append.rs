@@ -7,6 +7,7 @@
 //! Only a topic that chooses the codec of its batches (`compression.type` other than `producer`) has batches of other codecs unpacked and
 //! compressed anew; what its producers compress themselves in that codec is stored as it came.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -20,6 +21,7 @@ use tokio::time::timeout;
 use crate::admission::Admission;
 use crate::error::{AckError, AppendError, ProduceError};
 use crate::partition::{AppendRules, Compression, Condition, Partition, Pending};
+use crate::trace::{Stage, Timeline};
 
 /// What a batch may unpack to while it is compressed anew, as a multiple of the largest batch allowed; the memory is the thread's for the
 /// while.
@@ -34,6 +36,13 @@ pub(crate) struct Checked {
     produced: Produced,
     /// Bytes of records that were compressed anew.
     pub(crate) recompressed_bytes: Option<usize>,
+    timeline: Option<Arc<Timeline>>,
+}
+
+impl Checked {
+    pub(crate) fn traced(self, timeline: Option<Arc<Timeline>>) -> Self {
+        Self { timeline: timeline.inspect(|timeline| timeline.reach(Stage::Checked)), ..self }
+    }
 }
 
 /// Checks a batch as the topic's configuration asks, and compresses it anew where the topic chooses the codec. That happens here and
@@ -54,7 +63,7 @@ pub(crate) fn check(rules: AppendRules, batch: BytesMut) -> Result<Checked, Appe
         Some(target) if !target.is_met_by(&produced.header) => {
             recompress(rules, target, &batch, produced)
         }
-        _ => Ok(Checked { batch, produced, recompressed_bytes: None }),
+        _ => Ok(Checked { batch, produced, recompressed_bytes: None, timeline: None }),
     }
 }
 
@@ -71,7 +80,7 @@ pub(crate) async fn append(
     condition: Option<&Condition>,
 ) -> Result<Pending, AppendError> {
     let _permit = admission.enter().await?;
-    partition.append(checked.batch, &checked.produced, acks, condition)
+    partition.append(checked.batch, &checked.produced, acks, condition, checked.timeline)
 }
 
 /// Waits for the acknowledgement, as long as the producer does.
@@ -106,7 +115,7 @@ fn recompress(
         return Err(AppendError::TooLargeRecompressed { codec: target.codec, bytes, bytes_max });
     }
     let produced = Produced { header: BatchHeader::parse(&batch)?, ..sent };
-    Ok(Checked { batch, produced, recompressed_bytes: Some(unpacked.size_bytes()) })
+    Ok(Checked { batch, produced, recompressed_bytes: Some(unpacked.size_bytes()), timeline: None })
 }
 
 impl Compression {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use tempfile::TempDir;
 use thalweg_env::fs::RealFs;
-use thalweg_env::{SeededRandom, SystemClock};
+use thalweg_env::{Clock, SeededRandom, SystemClock};
 use thalweg_log_core::LogConfig;
 use thalweg_metadata_core::{
     Image, LeaderRecovery, NodeRole, Partition as State, Position, Record, Registration as Node,
@@ -71,14 +71,19 @@ impl Bench {
             )
         };
         let log_dir = Arc::new(LogDir::open(options).unwrap());
-        Self { hub: hub(), log_dir, events, place }
+        Self { hub: hub(Arc::new(SystemClock::new())), log_dir, events, place }
     }
 
     /// Of a broker that has not heard of its controller for a moment.
     pub(crate) fn in_doubt(self) -> Self {
         let lease = Lease::new(Duration::MAX, Duration::ZERO);
         lease.confirm(Moment(0));
-        Self { hub: hub_with(lease), ..self }
+        Self { hub: hub_with(lease, Arc::new(SystemClock::new())), ..self }
+    }
+
+    /// Its partitions and streams go by this clock.
+    pub(crate) fn with_clock(self, clock: Arc<dyn Clock>) -> Self {
+        Self { hub: hub(clock), ..self }
     }
 
     /// The one partition, without a role, known to the flush events; created if it is not there.
@@ -119,16 +124,16 @@ impl Bench {
 }
 
 /// Of node 1, which never loses its controller.
-fn hub() -> Arc<Hub> {
+fn hub(clock: Arc<dyn Clock>) -> Arc<Hub> {
     let lease = Lease::new(Duration::MAX, Duration::MAX);
     lease.confirm(Moment(u64::MAX / 2));
-    hub_with(lease)
+    hub_with(lease, clock)
 }
 
-fn hub_with(lease: Lease) -> Arc<Hub> {
+fn hub_with(lease: Lease, clock: Arc<dyn Clock>) -> Arc<Hub> {
     let dir_id = DirId(Uuid::from_bytes([1; 16]));
     let me = Identity { node: NodeId(1), broker_epoch: BrokerEpoch(0), dir_id };
-    Arc::new(Hub::new(me, Timing::DEFAULT, lease, Arc::new(SystemClock::new())))
+    Arc::new(Hub::new(me, Timing::DEFAULT, lease, clock, Arc::default()))
 }
 
 /// The registration under which node `leader` leads alone.

@@ -226,12 +226,20 @@ impl Broker {
     ) -> Result<Pending, AppendError> {
         self.check_author(partition, acks, condition)?;
         let bytes = batch.len() as u64;
+        let timeline = self.session.events.trace.begin(partition.name(), batch.len());
         let appended = match append::check(partition.rules(), batch) {
             Ok(checked) => {
                 if let Some(bytes) = checked.recompressed_bytes {
                     self.metrics.recompressed(bytes);
                 }
-                append::append(&self.admission, partition, checked, acks, condition).await
+                append::append(
+                    &self.admission,
+                    partition,
+                    checked.traced(timeline),
+                    acks,
+                    condition,
+                )
+                .await
             }
             Err(error) => Err(error),
         };
@@ -300,8 +308,13 @@ impl Broker {
         pending: Pending,
         wait: Duration,
     ) -> Result<Appended, ProduceError> {
-        let since = pending.since;
+        let (since, offset, timeline) =
+            (pending.since, pending.appended.base_offset, pending.timeline.clone());
         let acknowledged = append::acknowledged(pending, wait).await;
+        if let Some(timeline) = timeline {
+            let code = acknowledged.as_ref().map_or_else(ProduceError::code, |_| ErrorCode::None);
+            self.session.events.trace.end(timeline, offset, code);
+        }
         match &acknowledged {
             Ok(_) => self.metrics.produce_seconds.observe(since.elapsed().as_secs_f64()),
             Err(_) => self.metrics.unacknowledged(),

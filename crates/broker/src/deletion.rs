@@ -83,7 +83,7 @@ mod tests {
         for records in [4, 1] {
             let batch = batch(records);
             let produced = crate::bench::checked(&batch);
-            partition.append(batch, &produced, Acks::Leader, None).unwrap();
+            partition.append(batch, &produced, Acks::Leader, None, None).unwrap();
             if records == 4 {
                 bench.log_dir.step_flush().unwrap();
             }

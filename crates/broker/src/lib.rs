@@ -9,6 +9,7 @@
 //! | [`fetch`] | long poll and offset look-up |
 //! | `deletion` | deleting records on every replica |
 //! | `maintenance` | operators' requests to compact and scrub |
+//! | `trace` | the stages of slow acknowledgements |
 //! | `hosting` | following the metadata image |
 //! | `replication` | the streams and tasks between replicas |
 //! | `kafka` | the Kafka calls, translated |
@@ -45,6 +46,7 @@ mod shutdown;
 mod start;
 mod storage_report;
 mod tasks;
+mod trace;
 
 pub use broker::{Awaited, Broker, TopicRef};
 pub use configs::DescribeConfigsError;

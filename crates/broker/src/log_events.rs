@@ -5,18 +5,20 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use thalweg_storage::{DirFailed, Log, LogObserver};
+use thalweg_storage::{DirFailed, Log, LogObserver, TimedFlush};
 use thalweg_types::Offset;
 use tokio::sync::{Notify, watch};
 
 use crate::error::AckError;
 use crate::hosting::Hosted;
+use crate::trace::SlowTrace;
 
 /// Handed to [`thalweg_storage::LogDir::open`] before there is a broker, and to the broker afterwards.
 #[derive(Debug, Default)]
 pub struct LogEvents {
     pub(crate) hosted: Arc<Hosted>,
     pub(crate) room_available: Notify,
+    pub(crate) trace: Arc<SlowTrace>,
     disk_low: watch::Sender<bool>,
     failed: AtomicBool,
 }
@@ -42,6 +44,15 @@ impl LogObserver for LogEvents {
         if let Some(partition) = self.hosted.get(log.id()) {
             partition.flushed();
         }
+    }
+
+    /// The flushing thread itself sends the acknowledgements and reports that the flush allows.
+    fn around_flush(&self, flush: &mut dyn FnMut()) {
+        thalweg_inline::scope(flush);
+    }
+
+    fn flush_timed(&self, flush: TimedFlush) {
+        self.trace.flushed(flush);
     }
 
     fn erase_limit(&self, log: &Log) -> Offset {

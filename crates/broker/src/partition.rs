@@ -38,6 +38,7 @@ use thalweg_types::{
 use tokio::sync::{Notify, oneshot};
 
 use crate::error::{AckError, AppendError, NotLeading};
+use crate::trace::{Stage, Timeline};
 pub(crate) use condition::LogStanding;
 pub use condition::{Condition, CoordinatorCondition};
 use deleting::DeletionWaiters;
@@ -109,6 +110,7 @@ pub struct Pending {
     pub appended: Appended,
     /// When the append took place.
     pub(crate) since: Instant,
+    pub(crate) timeline: Option<Arc<Timeline>>,
     verdict: Option<oneshot::Receiver<AckVerdict>>,
 }
 
@@ -251,6 +253,7 @@ impl Partition {
         produced: &Produced,
         acks: Acks,
         condition: Option<&Condition>,
+        timeline: Option<Arc<Timeline>>,
     ) -> Result<Pending, AppendError> {
         self.enter(|entered| {
             let epoch = entered.inner.replica.admit_append(acks)?;
@@ -264,13 +267,15 @@ impl Partition {
             }
             entered.handle_local();
             entered.settle();
-            Ok(self.pending(&mut entered.inner, appended, AckPosition::of(acks)))
+            let timeline = timeline.inspect(|timeline| timeline.reach(Stage::Appended));
+            Ok(self.pending(&mut entered.inner, appended, AckPosition::of(acks), timeline))
         })
     }
 
     /// The journal's flush covers this log up to a new durable end.
     pub(crate) fn flushed(&self) {
         self.enter(|entered| {
+            entered.inner.acks.trace(Stage::Flushed, || self.log.offsets().recovery_point());
             entered.handle_local();
             entered.list_for_leader();
         });
@@ -373,12 +378,13 @@ impl Partition {
         inner: &mut Inner,
         appended: Appended,
         position: Option<AckPosition>,
+        timeline: Option<Arc<Timeline>>,
     ) -> Pending {
         let end = Offset(appended.last_offset.0 + 1);
         let verdict = position
             .filter(|position| inner.reached(self.log.offsets()).by(*position) < end)
-            .map(|position| inner.acks.add(position, end));
-        Pending { appended, since: Instant::now(), verdict }
+            .map(|position| inner.acks.add(position, end, timeline.clone()));
+        Pending { appended, since: Instant::now(), timeline, verdict }
     }
 }
 

@@ -153,6 +153,7 @@ impl Tasks {
         running.extend([tokio::spawn(following), tokio::spawn(beating), tokio::spawn(retaining)]);
         running.extend([tokio::spawn(holding), tokio::spawn(flushing)]);
         running.push(tokio::spawn(Arc::clone(&repairs).run()));
+        running.push(tokio::spawn(Arc::clone(&session.events.trace).log_forever()));
         Self { reconciled, repairs, running: Mutex::new(running) }
     }
 

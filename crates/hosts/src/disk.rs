@@ -92,7 +92,7 @@ async fn flush_forever(dir: Arc<LogDir>, watched: Arc<Watched>) {
         // Late or not, there may be something.
         let _ = timeout(LAZY, watched.flush.notified()).await;
         sleep(patience()).await;
-        if dir.step_flush().is_err() {
+        if thalweg_inline::scope(|| dir.step_flush()).is_err() {
             return;
         }
     }

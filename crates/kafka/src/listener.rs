@@ -6,6 +6,7 @@
 //! ```
 //!
 //! A connection stays on its thread for life and a request is handled where its bytes arrive, so produce and fetch cross no thread.
+//! Only the response to a produce request may be written by another thread: the one that completes it.
 //! Everything a client can make grow has a limit in [`ListenerOptions`]. Authentication and TLS are not here yet.
 //!
 //! [`start_local`] runs the same connections on any [`ByteStream`], as tasks of the caller. Timeouts use tokio's clock, so a simulation
@@ -35,7 +36,7 @@ use futures_util::Stream;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::runtime::Builder;
 use tokio::sync::{mpsc, watch};
-use tokio::task::{JoinSet, LocalSet};
+use tokio::task::JoinSet;
 
 pub use counters::{Counters, CountersSnapshot};
 pub use wire::ByteStream;
@@ -181,17 +182,17 @@ pub fn start<B: Backend>(
 ///
 /// # Panics
 ///
-/// When called outside a [`LocalSet`].
+/// When called outside a tokio runtime.
 pub fn start_local<B: Backend, S: ByteStream>(
     options: ListenerOptions,
     backend: Arc<B>,
-    incoming: impl Stream<Item = (S, SocketAddr)> + 'static,
+    incoming: impl Stream<Item = (S, SocketAddr)> + Send + 'static,
 ) -> ListenerHandle {
     let (handle, acceptor, event_loops) =
         assemble(options.address, ListenerOptions { runtimes: 1, ..options }, backend);
     let mut accept = Some(acceptor.accept_streams(incoming));
     for event_loop in event_loops {
-        tokio::task::spawn_local(event_loop.serve(accept.take()));
+        tokio::spawn(event_loop.serve(accept.take()));
     }
     handle
 }
@@ -255,7 +256,7 @@ fn start_threads<B: Backend>(
         let accept = accept.take();
         let spawned = std::thread::Builder::new()
             .name(format!("kafka-{number}"))
-            .spawn(move || LocalSet::new().block_on(&runtime, event_loop.serve(accept)));
+            .spawn(move || runtime.block_on(event_loop.serve(accept)));
         handle.threads.push(spawned.map_err(StartError::Threads)?);
     }
     Ok(handle)
@@ -316,11 +317,11 @@ struct EventLoop<B> {
 
 impl<B: Backend> EventLoop<B> {
     /// One loop of a listener also runs `accept`.
-    async fn serve(mut self, accept: Option<impl Future<Output = ()> + 'static>) {
+    async fn serve(mut self, accept: Option<impl Future<Output = ()> + Send + 'static>) {
         let mut connections = JoinSet::new();
         let mut accepting = JoinSet::new();
         if let Some(accept) = accept {
-            accepting.spawn_local(accept);
+            accepting.spawn(accept);
         }
         let mut stopped = self.stopped.clone();
         loop {
@@ -329,7 +330,7 @@ impl<B: Backend> EventLoop<B> {
                 _ = stopped.wait_for(|stop| *stop) => break,
                 Some(accepted) = self.inbox.recv() => {
                     let shared = Arc::clone(&self.shared);
-                    connections.spawn_local(connection::serve(accepted, shared, self.stopped.clone()));
+                    connections.spawn(connection::serve(accepted, shared, self.stopped.clone()));
                 }
                 Some(ended) = connections.join_next() => report_panic(ended),
             }

@@ -193,9 +193,9 @@ impl Leader {
         let follower = self.followers.iter().find(|follower| follower.node == node)?;
         let stream = follower.heard()?.stream?;
         let LogEnds { log_start, high_watermark, log_end, .. } = self.ends;
-        let is_due = stream.pushed_to < log_end
-            || stream.told_high_watermark < high_watermark
-            || stream.told_log_start < log_start;
+        let is_urgent = stream.pushed_to < log_end || stream.told_log_start < log_start;
+        let is_due = is_urgent || stream.told_high_watermark < high_watermark;
+        let partition = self.partition();
         is_due.then_some(PushCursor {
             session: stream.session,
             leader_epoch: self.epoch,
@@ -204,6 +204,7 @@ impl Leader {
             high_watermark,
             log_start,
             marks: stream.marks,
+            may_wait: !is_urgent && partition.isr.len() > partition.min_isr as usize,
         })
     }
 

@@ -123,6 +123,9 @@ pub struct PushCursor {
     pub log_start: Offset,
     /// The leader's when it accepted the follower.
     pub marks: Marks,
+    /// Only the high watermark is new, and only the follower's readers wait for it: if this leader fails, enough in-sync replicas remain
+    /// to commit the same records again (R3).
+    pub may_wait: bool,
 }
 
 impl PushCursor {

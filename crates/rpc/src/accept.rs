@@ -15,7 +15,7 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt as _};
 use parking_lot::Mutex;
 use thalweg_types::Caller;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 use tokio::time::Sleep;
 use tonic::transport::server::{Connected, TcpConnectInfo};
@@ -147,6 +147,8 @@ pub(crate) struct Connection<IO> {
     closing: Pin<Box<dyn Future<Output = ()> + Send>>,
     /// Until when something must have come; `None` once it has.
     first_byte_due: Option<Pin<Box<Sleep>>>,
+    /// Was read from `io`, and is the next byte to be read from here.
+    peeked: Option<u8>,
     _place: Place,
 }
 
@@ -164,7 +166,15 @@ impl<IO> Connection<IO> {
             let _ = closing.wait_for(|closing| *closing).await;
         });
         let first_byte_due = Some(Box::pin(tokio::time::sleep(first_byte_time_max)));
-        Self { io, caller: Arc::new(caller), closing, first_byte_due, _place: place }
+        Self { io, caller: Arc::new(caller), closing, first_byte_due, peeked: None, _place: place }
+    }
+}
+
+impl<IO: AsyncRead + Unpin> Connection<IO> {
+    /// Waits for the next byte, and leaves it to be read again.
+    pub(crate) async fn peek(&mut self) -> io::Result<u8> {
+        let byte = self.read_u8().await?;
+        Ok(*self.peeked.insert(byte))
     }
 }
 
@@ -177,6 +187,10 @@ impl<IO: AsyncRead + Unpin> AsyncRead for Connection<IO> {
         // Every connection is always being read, so this one place is enough to break it off.
         if self.closing.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
+        if let Some(byte) = self.peeked.take_if(|_| buffer.remaining() > 0) {
+            buffer.put_slice(&[byte]);
+            return Poll::Ready(Ok(()));
         }
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.io).poll_read(cx, buffer);

@@ -7,6 +7,7 @@
 //! * [`channel`] and [`channel_in_memory`]: the same tuning from the calling side;
 //! * [`LeaderChannel`]: a channel to several nodes of which one decides;
 //! * [`slices`]: answers whose payload is not copied on its way;
+//! * [`frames`]: a stream of messages in both directions without HTTP/2, on a server's port;
 //! * [`Error`]: what went wrong by Kafka's code, whether it may have been applied, and where to go instead; both ways to and from a
 //!   [`tonic::Status`];
 //! * [`CallContext`]: who calls, through which listener;
@@ -19,6 +20,7 @@ mod channel;
 mod context;
 mod deadline;
 mod error;
+pub mod frames;
 mod leader;
 mod limits;
 mod memory;

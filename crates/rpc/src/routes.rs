@@ -15,13 +15,17 @@ use tower::util::BoxCloneSyncService;
 use tower::{Service, ServiceExt as _};
 
 use crate::error::Error;
+use crate::frames;
 use crate::stack::CallService;
 
 type GrpcService = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 
 /// Services by their full names, such as `thalweg.producer.v1.Producer`. A call for any other name is refused as unimplemented.
 #[derive(Debug, Clone, Default)]
-pub struct Routes(Arc<HashMap<&'static str, Route>>);
+pub struct Routes {
+    services: Arc<HashMap<&'static str, Route>>,
+    pub(crate) frames: Option<frames::Acceptor>,
+}
 
 #[derive(Debug, Clone)]
 struct Route {
@@ -47,26 +51,36 @@ impl Routes {
         self.with_route(service, true)
     }
 
+    /// Serves each connection that speaks [`frames`] by a task of its own. A server has one such service at most.
+    #[must_use]
+    pub fn with_frames<F: Future<Output = ()> + Send + 'static>(
+        self,
+        serve: impl Fn(frames::Connection) -> F + Send + Sync + 'static,
+    ) -> Self {
+        let acceptor = frames::Acceptor::new(move |connection| serve(connection).boxed());
+        Self { frames: Some(acceptor), ..self }
+    }
+
     fn with_route<S: CallService + NamedService + Sync>(
         mut self,
         service: S,
         is_apart: bool,
     ) -> Self {
         let service = BoxCloneSyncService::new(service);
-        Arc::make_mut(&mut self.0).insert(S::NAME, Route { service, is_apart });
+        Arc::make_mut(&mut self.services).insert(S::NAME, Route { service, is_apart });
         self
     }
 
     /// Full names of the services, sorted.
     pub fn names(&self) -> Vec<&'static str> {
-        let mut names: Vec<_> = self.0.keys().copied().collect();
+        let mut names: Vec<_> = self.services.keys().copied().collect();
         names.sort_unstable();
         names
     }
 
     /// Names of those that are counted apart.
     pub(crate) fn apart(&self) -> impl Iterator<Item = &'static str> {
-        self.0.iter().filter(|(_, route)| route.is_apart).map(|(name, _)| *name)
+        self.services.iter().filter(|(_, route)| route.is_apart).map(|(name, _)| *name)
     }
 }
 
@@ -80,7 +94,7 @@ impl Service<Request<Body>> for Routes {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        match self.0.get(service_name(request.uri().path())) {
+        match self.services.get(service_name(request.uri().path())) {
             Some(route) => route.service.clone().oneshot(request).boxed(),
             None => {
                 let message = format!("unknown gRPC service: {}", request.uri().path());

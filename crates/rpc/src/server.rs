@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::Stream;
+use futures_util::{Stream, StreamExt as _};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -114,7 +114,12 @@ impl Server {
         (self.run(incoming, None, routes), connector)
     }
 
-    fn run<I, IO>(self, incoming: I, local_addr: Option<SocketAddr>, routes: Routes) -> ServerHandle
+    fn run<I, IO>(
+        self,
+        incoming: I,
+        local_addr: Option<SocketAddr>,
+        mut routes: Routes,
+    ) -> ServerHandle
     where
         I: Stream<Item = io::Result<IO>> + Send + Unpin + 'static,
         IO: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
@@ -124,12 +129,16 @@ impl Server {
             call_time_max: self.options.call_time_max,
             request_bytes_max: self.options.request_bytes_max,
         };
+        let frames = routes.frames.take();
         let service = stack::around(routes, &stack_options, self.observer);
         let (stop, mut stopped) = watch::channel(false);
         let (close, closing) = watch::channel(false);
         let ServerOptions { connections_max, connections_per_ip_max, .. } = self.options;
         let gate = Gate::new(self.options.name, connections_max, connections_per_ip_max, closing);
-        let incoming = gate.admit(incoming);
+        let incoming = match frames {
+            Some(frames) => frames.filter(gate.admit(incoming)).boxed(),
+            None => gate.admit(incoming).boxed(),
+        };
         let task = tokio::spawn(async move {
             let signal = async move {
                 // A dropped handle is a signal, too.

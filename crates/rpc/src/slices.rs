@@ -29,7 +29,10 @@ use crate::limits::{MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX};
 const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 
 /// Before each message: whether it is compressed (0 or 1), and its length.
-const PREFIX_BYTES: usize = 5;
+pub(crate) const PREFIX_BYTES: usize = 5;
+
+/// The first byte of the prefix of an uncompressed message.
+pub(crate) const MESSAGE: u8 = 0;
 
 /// A payload below this is copied: a frame and a write of its own would cost more.
 const COPIED_BYTES_MAX: usize = 8 * 1024;
@@ -46,8 +49,16 @@ pub struct Slices {
 }
 
 impl Slices {
+    /// A copy of a message.
+    pub fn of(message: &impl Message) -> Self {
+        let mut slices = Self::default();
+        slices.put_message(message);
+        slices
+    }
+
     /// Appends the fields of a message.
     pub fn put_message(&mut self, message: &impl Message) {
+        self.open.reserve(message.encoded_len());
         message.encode(&mut self.open).expect("the buffer grows");
     }
 
@@ -86,7 +97,7 @@ impl Slices {
         }
     }
 
-    fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.done_bytes + self.open.len()
     }
 
@@ -96,9 +107,9 @@ impl Slices {
     }
 
     /// With what tells the reader where it ends.
-    fn framed(self) -> Vec<Bytes> {
+    pub(crate) fn framed(self, kind: u8) -> Vec<Bytes> {
         let mut framed = Self::default();
-        put_prefix(self.len(), &mut framed.open);
+        put_prefix(kind, self.len(), &mut framed.open);
         for slice in self.into_slices() {
             framed.put_slice(slice);
         }
@@ -106,8 +117,8 @@ impl Slices {
     }
 }
 
-fn put_prefix(bytes: usize, target: &mut BytesMut) {
-    target.put_u8(0);
+fn put_prefix(kind: u8, bytes: usize, target: &mut BytesMut) {
+    target.put_u8(kind);
     target.put_u32(u32::try_from(bytes).unwrap_or(u32::MAX));
 }
 
@@ -153,7 +164,7 @@ impl http_body::Body for Sending {
             }
             let status = match ready!(self.messages.poll_next_unpin(cx)) {
                 Some(Ok(message)) if message.len() <= MESSAGE_BYTES_MAX => {
-                    self.present = message.framed().into();
+                    self.present = message.framed(MESSAGE).into();
                     continue;
                 }
                 Some(Ok(message)) => {
@@ -181,7 +192,7 @@ pub async fn call<M: Message + Default>(
 ) -> Result<Messages<M>, Status> {
     let bytes = message.encoded_len();
     let mut framed = BytesMut::with_capacity(PREFIX_BYTES + bytes);
-    put_prefix(bytes, &mut framed);
+    put_prefix(MESSAGE, bytes, &mut framed);
     message.encode(&mut framed).expect("the buffer grows");
     let body = Body::new(crate::leader::Whole::new(framed.freeze()));
     let mut request = Request::new(body);

@@ -113,6 +113,8 @@ pub struct Broker {
     pub offsets_topic_replication_factor: i32,
     pub auto_create_topics: bool,
     pub tail_bytes_max: u64,
+    /// -1: off.
+    pub trace_slow_ms: i64,
     /// -1 = automatic.
     pub disk_reserve_bytes: i64,
     pub fetch_bytes_max: usize,

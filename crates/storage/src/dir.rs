@@ -1,10 +1,11 @@
 //! A log dir: one directory on one disk, its journal, its logs and its threads.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use thalweg_env::fs::{self, DirLock, Fs};
@@ -21,6 +22,7 @@ mod background;
 mod create;
 mod pace;
 mod presence;
+mod reclaim;
 mod recovery;
 mod retire;
 mod shared;
@@ -65,6 +67,15 @@ pub trait LogObserver: std::fmt::Debug + Send + Sync + 'static {
     /// keep it short.
     fn flushed(&self, log: &Arc<Log>, durable_end: Offset);
 
+    /// Must call `flush`, which makes one flush and reports it. The flushing thread holds no lock here, so the observer may act on the
+    /// reports before the next flush begins.
+    fn around_flush(&self, flush: &mut dyn FnMut()) {
+        flush();
+    }
+
+    /// A flush has ended. Called before its reports.
+    fn flush_timed(&self, _flush: TimedFlush) {}
+
     /// The dir failed. Called once; nothing is flushed any more.
     fn failed(&self, error: &DirFailed);
 
@@ -84,6 +95,15 @@ pub trait LogObserver: std::fmt::Debug + Send + Sync + 'static {
 
     /// The same of [`LogDir::step_write_behind`].
     fn write_behind_wanted(&self) {}
+}
+
+/// One flush of the journal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TimedFlush {
+    pub took: Duration,
+    pub bytes: u64,
+    /// The segment writer was at work at the start or the end.
+    pub beside_segment_writes: bool,
 }
 
 /// For tools and tests that look for themselves.
@@ -135,6 +155,8 @@ pub(crate) struct Inner {
     writing: Mutex<work::Writing>,
     /// Folders of deleted partitions, to be removed.
     trash: Mutex<Vec<PathBuf>>,
+    /// Deleted files whose blocks are freed in steps, oldest first.
+    reclaimable: Mutex<VecDeque<reclaim::Deleted>>,
     /// Held by the cleaner thread that writes `cleaner-offset-checkpoint`.
     pub(crate) clean_ends_file: Mutex<()>,
     lock: Box<dyn DirLock>,
@@ -182,6 +204,7 @@ impl LogDir {
         let started = self
             .start_thread("log-flush", Inner::flush_forever)
             .and_then(|()| self.start_thread("log-write", Inner::write_behind_forever))
+            .and_then(|()| self.start_thread("log-reclaim", Inner::reclaim_forever))
             .and_then(|()| self.start_thread("log-scrub", Inner::scrub_forever));
         started.map_err(|source| OpenError::Io {
             path: self.inner.shared.path.clone(),

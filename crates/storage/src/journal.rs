@@ -49,6 +49,7 @@ pub(crate) use recovery::{Found, FoundEntry, scan};
 
 use entry::{FILE_HEADER, FileHeader};
 use flush::Gathering;
+pub(crate) use flush::Group;
 use space::{PREWRITE_BYTES, create_file};
 use stage::{Piece, Stage};
 

@@ -48,7 +48,7 @@ pub use chunk::{Chunk, FileRange, FileSlice, ReadSlice};
 pub use clean::{Activity, CleanerConfig, CleanerScope, CompactionStatus, RoundReport};
 pub use damage::{Damage, DamagedRange};
 pub use dir::{
-    DiskSpace, LogDir, LogDirOptions, LogObserver, NewLog, NoObserver, Reserve, Suspect,
+    DiskSpace, LogDir, LogDirOptions, LogObserver, NewLog, NoObserver, Reserve, Suspect, TimedFlush,
 };
 pub use error::{
     AppendError, DirFailed, OpenError, ReadError, RewriteError, StorageError, WriteError,

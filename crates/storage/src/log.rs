@@ -523,6 +523,10 @@ impl Log {
         self.oldest_uncovered.load(Ordering::Acquire)
     }
 
+    pub(crate) fn has_lagging_reader(&self) -> bool {
+        self.state.lock().tail.has_lagging_reader(&*self.shared.clock)
+    }
+
     pub(crate) fn evict(&self, below: u64) {
         self.state.lock().tail.evict_below(below, &self.shared.tail_budget);
     }

@@ -1,8 +1,8 @@
-//! The loads.
+//! The loads for one node.
 
 use std::fmt;
 
-use super::{CAUGHT_UP_BYTES, Cases};
+use super::CAUGHT_UP_BYTES;
 use crate::Protocol;
 
 /// One load: what is sent, and by how many.
@@ -19,9 +19,6 @@ pub(super) struct Case {
     pub(super) rate: Option<u64>,
 }
 
-/// How long a load of fixed rate lasts.
-const PACED_SECONDS: u64 = 8;
-
 /// The middle of all loads; the others differ from it in what they are about.
 const MIDDLE: Case = Case {
     protocol: Protocol::Kafka,
@@ -35,21 +32,25 @@ const MIDDLE: Case = Case {
 
 const BATCH_BYTES: [u32; 3] = [16 * 1024, 64 * 1024, 1024 * 1024];
 
-pub(super) fn of(cases: Cases) -> Vec<Case> {
-    match cases {
-        Cases::Sizes => BATCH_BYTES.map(|batch_bytes| Case { batch_bytes, ..MIDDLE }).to_vec(),
-        Cases::Partitions => [1, 1000].map(|partitions| Case { partitions, ..MIDDLE }).to_vec(),
-        Cases::Latency => {
-            vec![Case { batch_bytes: 1024, in_flight: 1, ..MIDDLE }]
-        }
-        Cases::Rates => [20_000_000, 60_000_000, 120_000_000]
-            .map(|rate| Case { rate: Some(rate), connections: 8, ..MIDDLE })
-            .to_vec(),
-        Cases::Matrix => matrix(),
-    }
+pub(super) fn sizes() -> Vec<Case> {
+    BATCH_BYTES.map(|batch_bytes| Case { batch_bytes, ..MIDDLE }).to_vec()
 }
 
-fn matrix() -> Vec<Case> {
+pub(super) fn partitions() -> Vec<Case> {
+    [1, 1000].map(|partitions| Case { partitions, ..MIDDLE }).to_vec()
+}
+
+pub(super) fn latency() -> Vec<Case> {
+    vec![Case { batch_bytes: 1024, in_flight: 1, ..MIDDLE }]
+}
+
+pub(super) fn rates() -> Vec<Case> {
+    [20_000_000, 60_000_000, 120_000_000]
+        .map(|rate| Case { rate: Some(rate), connections: 8, ..MIDDLE })
+        .to_vec()
+}
+
+pub(super) fn matrix() -> Vec<Case> {
     let mut all = Vec::new();
     for protocol in [Protocol::Kafka, Protocol::Grpc] {
         for record_bytes in [100, 1024] {
@@ -74,9 +75,9 @@ fn matrix() -> Vec<Case> {
 
 impl Case {
     /// Of the bytes each run moves, what this load moves: single records are many answers for few bytes.
-    pub(super) fn bytes(&self, of: u64) -> u64 {
+    pub(super) fn bytes(&self, of: u64, paced_seconds: u64) -> u64 {
         match (self.rate, self.in_flight) {
-            (Some(rate), _) => rate * PACED_SECONDS,
+            (Some(rate), _) => rate * paced_seconds,
             (None, 1) => of.min(CAUGHT_UP_BYTES) / 16,
             (None, _) => of,
         }
@@ -107,7 +108,7 @@ impl fmt::Display for Case {
     }
 }
 
-fn size(bytes: u32) -> String {
+pub(super) fn size(bytes: u32) -> String {
     match bytes {
         _ if bytes.is_multiple_of(1 << 20) => format!("{} MiB", bytes >> 20),
         _ if bytes.is_multiple_of(1 << 10) => format!("{} KiB", bytes >> 10),

@@ -122,6 +122,13 @@ pub(crate) fn mebibytes(bytes: u64) -> f64 {
     bytes as f64 / f64::from(1 << 20)
 }
 
+/// The middle value, or the upper of the two in the middle.
+pub(super) fn median(values: impl Iterator<Item = f64>) -> Option<f64> {
+    let mut sorted: Vec<_> = values.collect();
+    sorted.sort_by(f64::total_cmp);
+    sorted.get(sorted.len() / 2).copied()
+}
+
 /// Prints as `median (least-most)`.
 pub(crate) struct Spread {
     values: Vec<f64>,
@@ -130,15 +137,13 @@ pub(crate) struct Spread {
 
 impl fmt::Display for Spread {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut sorted = self.values.clone();
-        sorted.sort_by(f64::total_cmp);
-        let decimals = self.decimals;
+        let (decimals, values) = (self.decimals, || self.values.iter().copied());
         let (Some(least), Some(median), Some(most)) =
-            (sorted.first(), sorted.get(sorted.len() / 2), sorted.last())
+            (values().reduce(f64::min), median(values()), values().reduce(f64::max))
         else {
             return write!(f, "-");
         };
-        match sorted.len() {
+        match self.values.len() {
             1 => write!(f, "{median:.decimals$}"),
             _ => write!(f, "{median:.decimals$} ({least:.decimals$}-{most:.decimals$})"),
         }

@@ -1,7 +1,10 @@
 //! The few requests this client sends and the answers it reads, in versions without tagged fields.
 //!
-//! Requests name one topic and one partition; answers are read for that one. Numbers are big-endian, strings have a 16-bit length,
+//! Requests name at most one topic and one partition; answers are read for that one. Numbers are big-endian, strings have a 16-bit length,
 //! arrays and records a 32-bit one.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use bytes::{BufMut, BytesMut};
 
@@ -17,6 +20,7 @@ pub(crate) struct Api {
 pub(crate) const PRODUCE: Api = Api { key: 0, version: 3 };
 pub(crate) const FETCH: Api = Api { key: 1, version: 4 };
 pub(crate) const LIST_OFFSETS: Api = Api { key: 2, version: 1 };
+pub(crate) const METADATA: Api = Api { key: 3, version: 4 };
 pub(crate) const CREATE_TOPICS: Api = Api { key: 19, version: 2 };
 pub(crate) const INCREMENTAL_ALTER_CONFIGS: Api = Api { key: 44, version: 0 };
 
@@ -32,6 +36,19 @@ const EARLIEST: i64 = -2;
 pub(crate) struct Fetched<'a> {
     pub(crate) high_watermark: i64,
     pub(crate) records: &'a [u8],
+}
+
+/// The brokers by their ids, and the partitions of one topic.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Metadata {
+    pub(crate) brokers: BTreeMap<i32, SocketAddr>,
+    pub(crate) partitions: BTreeMap<i32, Replicas>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Replicas {
+    pub(crate) leader: i32,
+    pub(crate) in_sync_count: usize,
 }
 
 /// The owner of a config.
@@ -112,13 +129,52 @@ pub(crate) fn read_offset(body: &[u8]) -> Result<i64, Error> {
     fields.i64()
 }
 
-/// One topic with one replica of each partition.
-pub(crate) fn create_topic(topic: &str, partitions: i32, configs: &[(&str, &str)]) -> BytesMut {
+pub(crate) fn metadata(topic: Option<&str>) -> BytesMut {
+    let mut body = BytesMut::new();
+    body.put_i32(topic.is_some().into());
+    if let Some(topic) = topic {
+        put_string(&mut body, topic);
+    }
+    body.put_i8(0); // Do not create the topic.
+    body
+}
+
+/// Brokers must advertise IP addresses. An error of the topic or of any partition is an error.
+pub(crate) fn read_metadata(body: &[u8]) -> Result<Metadata, Error> {
+    let (mut fields, mut metadata) = (Fields(body), Metadata::default());
+    fields.i32()?; // Throttle time.
+    for _ in 0..fields.i32()? {
+        metadata.brokers.insert(fields.i32()?, fields.address()?);
+        fields.string()?; // Rack.
+    }
+    fields.string()?; // Cluster id.
+    fields.i32()?; // Controller.
+    for _ in 0..fields.i32()? {
+        fields.no_error()?;
+        fields.string()?; // Name.
+        fields.take::<1>()?; // Whether it is internal.
+        for _ in 0..fields.i32()? {
+            fields.no_error()?;
+            let (index, leader) = (fields.i32()?, fields.i32()?);
+            fields.ids()?; // Assigned replicas.
+            let in_sync_count = fields.ids()?.len();
+            metadata.partitions.insert(index, Replicas { leader, in_sync_count });
+        }
+    }
+    Ok(metadata)
+}
+
+pub(crate) fn create_topic(
+    topic: &str,
+    partitions: i32,
+    replication_factor: i16,
+    configs: &[(&str, &str)],
+) -> BytesMut {
     let mut body = BytesMut::new();
     body.put_i32(1);
     put_string(&mut body, topic);
     body.put_i32(partitions);
-    body.put_i16(1); // Replicas of each.
+    body.put_i16(replication_factor);
     body.put_i32(0); // No manual assignment.
     body.put_i32(i32::try_from(configs.len()).unwrap_or(i32::MAX));
     for (name, value) in configs {
@@ -196,9 +252,25 @@ impl Fields<'_> {
         if self.i32()? != 1 {
             return Err(Error::Malformed("expected exactly one topic in the response"));
         }
-        let name_bytes = usize::try_from(self.i16()?).unwrap_or(0);
-        self.0 = self.0.get(name_bytes..).ok_or(Error::Malformed("response is truncated"))?;
-        Ok(())
+        self.string().map(drop)
+    }
+
+    fn address(&mut self) -> Result<SocketAddr, Error> {
+        let host = String::from_utf8_lossy(self.string()?).parse();
+        match (host, u16::try_from(self.i32()?)) {
+            (Ok(host), Ok(port)) => Ok(SocketAddr::new(host, port)),
+            _ => Err(Error::Malformed("a broker advertises no IP address and port")),
+        }
+    }
+
+    fn ids(&mut self) -> Result<Vec<i32>, Error> {
+        (0..self.i32()?).map(|_| self.i32()).collect()
+    }
+
+    /// A null string is read as an empty one.
+    fn string(&mut self) -> Result<&[u8], Error> {
+        let length = usize::try_from(self.i16()?).unwrap_or(0);
+        self.0.split_off(..length).ok_or(Error::Malformed("response is truncated"))
     }
 
     fn no_error(&mut self) -> Result<(), Error> {

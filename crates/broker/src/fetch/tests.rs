@@ -12,7 +12,7 @@ use crate::bench::{Bench, batch};
 fn produce(partition: &Partition, records: usize) {
     let batch = batch(records);
     let produced = check_produced(&batch, &ProduceLimits::default()).unwrap();
-    partition.append(batch, &produced, Acks::All, None).unwrap();
+    partition.append(batch, &produced, Acks::All, None, None).unwrap();
 }
 
 fn call(partition: &Arc<Partition>, offset: i64) -> FetchCall {

@@ -22,7 +22,7 @@ fn a_partition_unknown_to_the_cluster_is_set_aside_and_its_name_is_free_again() 
     let partition = bench.leading();
     let batch = crate::bench::batch(3);
     let produced = crate::bench::checked(&batch);
-    partition.append(batch, &produced, thalweg_types::Acks::Leader, None).unwrap();
+    partition.append(batch, &produced, thalweg_types::Acks::Leader, None, None).unwrap();
     let id = partition.id();
 
     reconciler(&bench).set_strays_aside(&Image::default());

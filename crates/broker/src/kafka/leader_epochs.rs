@@ -57,7 +57,7 @@ mod tests {
     fn append(partition: &Partition, records: usize) {
         let batch = batch(records);
         let produced = crate::bench::checked(&batch);
-        partition.append(batch, &produced, Acks::Leader, None).unwrap();
+        partition.append(batch, &produced, Acks::Leader, None, None).unwrap();
     }
 
     /// What a reader that believes in `current_leader_epoch` is told of `leader_epoch`: error code, epoch, end.

@@ -153,7 +153,7 @@ mod tests {
         let batch = batch(3);
         let size = i64::try_from(batch.len()).unwrap();
         let produced = crate::bench::checked(&batch);
-        partition.append(batch, &produced, Acks::Leader, None).unwrap();
+        partition.append(batch, &produced, Acks::Leader, None, None).unwrap();
 
         let result = described(&bench, false, &None);
 

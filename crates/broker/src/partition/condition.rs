@@ -57,7 +57,7 @@ impl Partition {
                 log_start_offset: offsets.log_start(),
                 duplicate: false,
             };
-            Ok(self.pending(&mut entered.inner, stands, Some(AckPosition::Standing)))
+            Ok(self.pending(&mut entered.inner, stands, Some(AckPosition::Standing), None))
         })
     }
 

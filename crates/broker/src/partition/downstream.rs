@@ -17,6 +17,12 @@ pub(crate) trait Downstream: Debug + Send + Sync + 'static {
     /// Queues a partition that has something to push. A partition lists itself once until the stream calls [`Partition::next_push`].
     fn list(&self, partition: Arc<Partition>);
 
+    /// Whether a push that only moves the high watermark may wait.
+    fn defers_commits(&self) -> bool;
+
+    /// Notes a partition with such a push, once until the stream calls [`Partition::end_deferral`].
+    fn defer(&self, partition: Arc<Partition>);
+
     /// Queues the answer to a handshake. An answer that begins a session must be queued under the partition's lock.
     ///
     /// # Errors

@@ -10,6 +10,7 @@ mod upstreams;
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use thalweg_env::Clock;
@@ -19,11 +20,15 @@ use thalweg_replication_core::{Fitness, Identity, Proposal, Replica, Timing};
 use thalweg_types::{Moment, NodeId, TopicIdPartition};
 
 use super::Partition;
+use crate::trace::SlowTrace;
 use deadlines::Deadlines;
 pub(crate) use lease::Lease;
 use mailbox::Mailbox;
 pub(crate) use upstreams::Upstream;
 use upstreams::Upstreams;
+
+/// How long a consumer's read from a follower is remembered: as long as a fetch may wait for records.
+const FOLLOWER_READ_MS: u64 = 300_000;
 
 #[derive(Debug)]
 pub(crate) struct Hub {
@@ -31,6 +36,9 @@ pub(crate) struct Hub {
     timing: Timing,
     configs: ArcSwap<Configs>,
     clock: Arc<dyn Clock>,
+    /// In milliseconds of [`Hub::now`].
+    follower_reads_until: AtomicU64,
+    trace: Arc<SlowTrace>,
     pub(crate) lease: Lease,
     pub(crate) deadlines: Deadlines,
     /// For the controller. The partition always receives the outcome.
@@ -53,12 +61,20 @@ struct Configs {
 }
 
 impl Hub {
-    pub(crate) fn new(me: Identity, timing: Timing, lease: Lease, clock: Arc<dyn Clock>) -> Self {
+    pub(crate) fn new(
+        me: Identity,
+        timing: Timing,
+        lease: Lease,
+        clock: Arc<dyn Clock>,
+        trace: Arc<SlowTrace>,
+    ) -> Self {
         Self {
             me,
             timing,
             configs: ArcSwap::default(),
             clock,
+            follower_reads_until: AtomicU64::new(0),
+            trace,
             lease,
             deadlines: Deadlines::default(),
             proposals: Mailbox::default(),
@@ -81,6 +97,7 @@ impl Hub {
     /// Reloads the configs from the metadata image.
     pub(crate) fn configure(&self, image: &Image, settings: &StaticConfigs) {
         let own = BrokerConfig::resolve(image, self.me.node, settings);
+        self.trace.configure(own.trace_slow_ms);
         let defaults = StaticConfigs::default();
         let rate = |id| BrokerConfig::resolve(image, id, &defaults).follower_catch_up_rate;
         let followers = image.nodes().map(|node| (node.id, rate(node.id))).collect();
@@ -90,6 +107,17 @@ impl Hub {
     /// A follower's rate limit while it catches up, in bytes per second.
     pub(crate) fn follower_catch_up_rate(&self, node: NodeId) -> u64 {
         self.configs.load().followers.get(&node).copied().unwrap_or(u64::MAX)
+    }
+
+    /// A consumer reads a partition that this broker follows.
+    pub(super) fn note_follower_read(&self) {
+        let until = self.now().saturating_add_ms(FOLLOWER_READ_MS);
+        self.follower_reads_until.store(until.0, Ordering::Relaxed);
+    }
+
+    /// Whether leaders should tell this broker of every commit at once.
+    pub(crate) fn has_follower_reads(&self) -> bool {
+        self.now().0 < self.follower_reads_until.load(Ordering::Relaxed)
     }
 
     /// The machine's monotonic clock, as the rules measure time.

@@ -16,6 +16,7 @@ use thalweg_types::{LeaderEpoch, Moment, NodeId, Offset, TopicIdPartition, Topic
 
 use super::settle::Entered;
 use super::{Downstream, Inner, Partition};
+use crate::trace::Stage;
 
 /// A follower that is pushed to.
 #[derive(Debug)]
@@ -27,6 +28,8 @@ pub(super) struct Link {
     pub(super) stream: Arc<dyn Downstream>,
     /// It is on the stream's list, or what it is to be sent is being read.
     pub(super) is_listed: bool,
+    /// The stream will call [`Partition::end_deferral`].
+    is_deferred: bool,
 }
 
 /// What a stream is to send of a partition.
@@ -92,7 +95,9 @@ impl Partition {
                 .inspect(|core| replica.handle_handshake(node, handshake, core.into(), now));
             if let Verdict::Accepted { session, .. } = answer.verdict {
                 let (epoch, stream) = (handshake.leader_epoch, Arc::clone(stream));
-                entered.inner.links.push(Link { node, epoch, session, stream, is_listed: false });
+                let link =
+                    Link { node, epoch, session, stream, is_listed: false, is_deferred: false };
+                entered.inner.links.push(link);
             }
             // Under the lock, so before anything of the session can be pushed.
             stream.answer(self.id, &answer)
@@ -117,7 +122,11 @@ impl Partition {
                 {
                     Err(refusal)
                 }
-                Ok(()) | Err(_) => Ok(()),
+                Err(_) => Ok(()),
+                Ok(()) => {
+                    entered.inner.acks.trace(Stage::Replicated(follower), || report.flushed_end);
+                    Ok(())
+                }
             }
         })
     }
@@ -165,7 +174,7 @@ impl Partition {
         let Some(at) = inner.links.iter().position(|link| link.is_on(stream)) else {
             return NextPush::Nothing;
         };
-        let Inner { replica, links, .. } = &mut *inner;
+        let Inner { replica, links, acks, .. } = &mut *inner;
         let link = &mut links[at];
         link.is_listed = false;
         let Some(cursor) = replica.next_push(link.node).filter(|cursor| link.is_of(cursor)) else {
@@ -191,9 +200,19 @@ impl Partition {
         }
         let push = OwnedPush::new(cursor, batches);
         replica.pushed(link.node, &cursor, push.end());
+        acks.trace(Stage::Sent(link.node), || push.end());
         let more = replica.next_push(link.node).is_some();
         link.is_listed = more;
         NextPush::Ready { push, more }
+    }
+
+    /// A deferred high watermark has waited long enough. Says whether the stream must now put the partition on its list.
+    pub(crate) fn end_deferral(&self, stream: &Arc<impl Downstream>) -> bool {
+        let mut inner = self.inner.lock();
+        inner.links.iter_mut().find(|link| link.is_on(stream)).is_some_and(|link| {
+            link.is_deferred = false;
+            !std::mem::replace(&mut link.is_listed, true)
+        })
     }
 
     /// Whether what this follower is pushed can wait: nobody's acknowledgement waits for it.
@@ -218,12 +237,13 @@ impl Partition {
         batches: Vec<Bytes>,
     ) -> Option<(OwnedPush, bool)> {
         let mut inner = self.inner.lock();
-        let Inner { replica, links, .. } = &mut *inner;
+        let Inner { replica, links, acks, .. } = &mut *inner;
         // Another epoch may have begun while it was read.
         let is_it = |link: &&mut Link| link.is_on(stream) && link.is_of(&cursor);
         let link = links.iter_mut().find(is_it)?;
         let push = OwnedPush::new(cursor, batches);
         replica.pushed(link.node, &cursor, push.end());
+        acks.trace(Stage::Sent(link.node), || push.end());
         link.is_listed = replica.next_push(link.node).is_some();
         Some((push, link.is_listed))
     }
@@ -289,9 +309,15 @@ impl Entered<'_> {
             return;
         }
         for link in links.iter_mut().filter(|link| !link.is_listed) {
-            if replica.next_push(link.node).is_some_and(|cursor| link.is_of(&cursor)) {
+            let Some(cursor) = replica.next_push(link.node).filter(|cursor| link.is_of(cursor))
+            else {
+                continue;
+            };
+            if !(cursor.may_wait && link.stream.defers_commits()) {
                 link.is_listed = true;
                 self.due.stream(&link.stream);
+            } else if !std::mem::replace(&mut link.is_deferred, true) {
+                self.due.deferring_stream(&link.stream);
             }
         }
     }

@@ -59,6 +59,9 @@ impl Partition {
         }
         let is_current = inner.replica.true_high_watermark().is_some();
         let is_leaders = following.is_none();
+        if !is_leaders {
+            self.hub.note_follower_read();
+        }
         Ok(View { epoch, offsets: self.log.offsets(), is_current, is_leaders })
     }
 

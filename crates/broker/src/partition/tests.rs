@@ -12,7 +12,7 @@ use crate::bench::{Bench, batch, checked, follow, lead, led_by, take_over};
 fn append(partition: &Partition, records: usize, acks: Acks) -> Result<Pending, AppendError> {
     let batch = batch(records);
     let produced = checked(&batch);
-    partition.append(batch, &produced, acks, None)
+    partition.append(batch, &produced, acks, None, None)
 }
 
 #[tokio::test]
@@ -173,9 +173,9 @@ async fn a_retried_batch_is_acknowledged_with_the_original_offsets_and_not_befor
     let partition = bench.leading();
     let batch = crate::bench::idempotent_batch(7, 0, 2);
     let produced = checked(&batch);
-    partition.append(batch.clone(), &produced, Acks::All, None).unwrap();
+    partition.append(batch.clone(), &produced, Acks::All, None, None).unwrap();
 
-    let retried = partition.append(batch, &produced, Acks::All, None).unwrap();
+    let retried = partition.append(batch, &produced, Acks::All, None, None).unwrap();
     assert!(retried.appended.duplicate);
     let waiting = tokio::spawn(retried.acknowledged());
     tokio::time::sleep(Duration::from_millis(5)).await;

@@ -12,6 +12,7 @@ use tokio::sync::{Notify, oneshot};
 
 use super::{Downstream, Partition};
 use crate::error::AckError;
+use crate::trace::{Stage, Timeline};
 
 /// Which position must reach the end of the appended batch before its producer is answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +41,7 @@ struct AckWaiter {
     position: AckPosition,
     end: Offset,
     verdict: oneshot::Sender<AckVerdict>,
+    timeline: Option<Arc<Timeline>>,
 }
 
 /// The producers waiting for one partition, in the order of the ends they wait for.
@@ -58,6 +60,8 @@ pub(crate) struct Due {
     readers: Vec<Arc<Notify>>,
     /// Streams of followers that have something to be told of the partition.
     streams: Vec<Arc<dyn Downstream>>,
+    /// Those for which it can wait.
+    deferring_streams: Vec<Arc<dyn Downstream>>,
     /// The leader that has something to be told of it.
     leader: Option<NodeId>,
     /// The replica waits for a cut.
@@ -75,13 +79,24 @@ impl AckWaiters {
         &mut self,
         position: AckPosition,
         end: Offset,
+        timeline: Option<Arc<Timeline>>,
     ) -> oneshot::Receiver<AckVerdict> {
         let (verdict, receiver) = oneshot::channel();
         // New batches end last; only a duplicate waits for an older end, so the search from the back is short.
         let place =
             self.waiting.iter().rposition(|other| other.end <= end).map_or(0, |before| before + 1);
-        self.waiting.insert(place, AckWaiter { position, end, verdict });
+        self.waiting.insert(place, AckWaiter { position, end, verdict, timeline });
         receiver
+    }
+
+    /// The batches below `end` have reached a stage. Costs nothing while the trace is off.
+    pub(crate) fn trace(&self, stage: Stage, end: impl FnOnce() -> Offset) {
+        let outer = [self.waiting.front(), self.waiting.back()];
+        if outer.iter().flatten().any(|waiter| waiter.timeline.is_some()) {
+            let end = end();
+            let reached = self.waiting.iter().take_while(|waiter| waiter.end <= end);
+            reached.flat_map(|waiter| &waiter.timeline).for_each(|timeline| timeline.reach(stage));
+        }
     }
 
     /// Takes everyone whose position has reached their end.
@@ -97,6 +112,9 @@ impl AckWaiters {
                 continue;
             }
             if let Some(waiter) = self.waiting.remove(index) {
+                if let Some(timeline) = waiter.timeline {
+                    timeline.reach(Stage::Released);
+                }
                 due.acks.push((waiter.verdict, Ok(())));
             }
         }
@@ -147,6 +165,10 @@ impl Due {
         self.streams.push(Arc::clone(stream));
     }
 
+    pub(crate) fn deferring_stream(&mut self, stream: &Arc<dyn Downstream>) {
+        self.deferring_streams.push(Arc::clone(stream));
+    }
+
     pub(crate) fn leader(&mut self, leader: NodeId) {
         self.leader = Some(leader);
     }
@@ -165,7 +187,8 @@ impl Due {
 
     /// Tells everyone of `partition`. Call without holding any lock.
     pub(super) fn wake(self, partition: &Partition) {
-        if self.cut || self.log_start || self.leader.is_some() || !self.streams.is_empty() {
+        let has_streams = !self.streams.is_empty() || !self.deferring_streams.is_empty();
+        if self.cut || self.log_start || self.leader.is_some() || has_streams {
             self.wake_replicas(partition);
         }
         for (waiter, verdict) in self.acks {
@@ -185,6 +208,9 @@ impl Due {
         let Some(itself) = partition.this.upgrade() else { return };
         for stream in &self.streams {
             stream.list(Arc::clone(&itself));
+        }
+        for stream in &self.deferring_streams {
+            stream.defer(Arc::clone(&itself));
         }
         if let Some(leader) = self.leader {
             partition.hub.upstreams.get(leader).outbox.put(Arc::clone(&itself));
@@ -219,8 +245,8 @@ mod tests {
     #[test]
     fn each_waiter_is_told_when_its_own_position_reaches_its_end() {
         let mut waiters = AckWaiters::default();
-        let mut committed = waiters.add(AckPosition::HighWatermark, Offset(5));
-        let mut durable = waiters.add(AckPosition::DurableEnd, Offset(7));
+        let mut committed = waiters.add(AckPosition::HighWatermark, Offset(5), None);
+        let mut durable = waiters.add(AckPosition::DurableEnd, Offset(7), None);
 
         let mut due = Due::default();
         waiters.reached(reached(7, 4), &mut due);
@@ -238,8 +264,8 @@ mod tests {
     #[test]
     fn a_duplicate_waits_for_the_original_end_among_later_ones() {
         let mut waiters = AckWaiters::default();
-        let mut later = waiters.add(AckPosition::HighWatermark, Offset(20));
-        let mut duplicate = waiters.add(AckPosition::HighWatermark, Offset(10));
+        let mut later = waiters.add(AckPosition::HighWatermark, Offset(20), None);
+        let mut duplicate = waiters.add(AckPosition::HighWatermark, Offset(10), None);
 
         let mut due = Due::default();
         waiters.reached(reached(15, 15), &mut due);
@@ -252,7 +278,7 @@ mod tests {
     #[test]
     fn a_failure_reaches_everyone_still_waiting() {
         let mut waiters = AckWaiters::default();
-        let mut waiting = waiters.add(AckPosition::HighWatermark, Offset(1));
+        let mut waiting = waiters.add(AckPosition::HighWatermark, Offset(1), None);
 
         let mut due = Due::default();
         waiters.fail_all(AckError::LeadershipLost, &mut due);

@@ -21,7 +21,7 @@ pub(crate) async fn make_cuts(hub: Arc<Hub>) {
         let failed: Vec<_> = waiting
             .map(make_cut)
             .buffer_unordered(CUTS_MAX)
-            .filter_map(async |it| it)
+            .filter_map(std::future::ready)
             .collect()
             .await;
         if !failed.is_empty() {

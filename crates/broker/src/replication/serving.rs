@@ -9,16 +9,19 @@
 //!
 //! What a bad peer says ends its own stream with a typed refusal and changes nothing else (B52).
 
+mod deferred;
 mod stream;
 mod throttle;
 mod window;
 
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::stream::BoxStream;
+use futures_util::{StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 use thalweg_metadata_feed::Feed;
 use thalweg_proto::internal::replication::v1 as proto;
@@ -26,7 +29,8 @@ use thalweg_proto::internal::replication::v1::replication_server::{
     Replication, ReplicationServer,
 };
 use thalweg_replication_core::{Answer, Handshake, HandshakeRefusal, Verdict};
-use thalweg_rpc::Error;
+use thalweg_rpc::frames::{Connection, Messages};
+use thalweg_rpc::{Error, Routes};
 use thalweg_types::{BrokerEpoch, ErrorCode, NodeId, TopicIdPartition};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -78,7 +82,16 @@ impl ReplicationService {
         self.0.streams.lock().values().for_each(|stream| stream.close(None));
     }
 
-    /// As a route of a server.
+    /// Adds the service to a server's routes, over frames and over gRPC.
+    pub fn add_to(self, routes: Routes) -> Routes {
+        let serving = Arc::clone(&self.0);
+        // Consumers that wait for records hold calls of gateways; replicas must get in all the same.
+        routes
+            .with_apart(self.into_server())
+            .with_frames(move |connection| Arc::clone(&serving).serve_frames(connection))
+    }
+
+    /// Over gRPC only.
     pub fn into_server(self) -> ReplicationServer<Self> {
         ReplicationServer::new(self).max_decoding_message_size(REQUEST_BYTES_MAX)
     }
@@ -92,20 +105,8 @@ impl Replication for ReplicationService {
         &self,
         request: Request<Streaming<proto::ReplicateRequest>>,
     ) -> Result<Response<Self::ReplicateStream>, Status> {
-        let mut requests = request.into_inner();
-        let first = tokio::time::timeout(HELLO_PATIENCE, requests.message())
-            .await
-            .map_err(|_| Error::timed_out(HELLO_PATIENCE))?
-            .map_err(Error::from)?
-            .ok_or_else(|| {
-                Error::invalid_request("the replication stream ended before its hello message")
-            })?;
-        let stream = self.0.open(first.hello.as_ref())?;
-        let (serving, reader) = (Arc::clone(&self.0), Arc::clone(&stream));
-        let first = proto::ReplicateRequest { hello: None, ..first };
-        // Ends with the requests, or with the responses: their stream is dropped when the follower is gone.
-        tokio::spawn(async move { serving.read(&reader, first, requests).await });
-        Ok(Response::new(Box::pin(stream::responses(stream))))
+        let responses = self.0.begin(request.into_inner().err_into().boxed()).await?;
+        Ok(Response::new(responses.err_into().boxed()))
     }
 
     async fn read_replica(
@@ -117,6 +118,33 @@ impl Replication for ReplicationService {
 }
 
 impl Serving {
+    async fn serve_frames(self: Arc<Self>, connection: Connection) {
+        let (requests, sender) = connection.split(REQUEST_BYTES_MAX);
+        let begun = self.begin(requests).await;
+        let responses =
+            begun.unwrap_or_else(|error| futures_util::stream::iter([Err(error)]).boxed());
+        sender.send_all(responses.map_ok(wire::response_to_slices)).await;
+    }
+
+    /// Waits for the hello, and leaves the other requests to a task.
+    async fn begin(
+        self: &Arc<Self>,
+        mut requests: Messages<proto::ReplicateRequest>,
+    ) -> Result<Messages<proto::ReplicateResponse>, Error> {
+        let first = tokio::time::timeout(HELLO_PATIENCE, requests.try_next())
+            .await
+            .map_err(|_| Error::timed_out(HELLO_PATIENCE))??
+            .ok_or_else(|| {
+                Error::invalid_request("the replication stream ended before its hello message")
+            })?;
+        let stream = self.open(first.hello.as_ref())?;
+        let (serving, reader) = (Arc::clone(self), Arc::clone(&stream));
+        let first = proto::ReplicateRequest { hello: None, ..first };
+        // Ends with the requests, or with the responses: their stream is dropped when the follower is gone.
+        tokio::spawn(async move { serving.read(&reader, first, requests).await });
+        Ok(stream::responses(stream).boxed())
+    }
+
     /// Checks who speaks, and closes its older stream.
     fn open(&self, hello: Option<&proto::Hello>) -> Result<Arc<FollowerStream>, Error> {
         let hello = hello.ok_or_else(|| {
@@ -170,7 +198,7 @@ impl Serving {
         &self,
         stream: &Arc<FollowerStream>,
         first: proto::ReplicateRequest,
-        mut requests: Streaming<proto::ReplicateRequest>,
+        mut requests: Messages<proto::ReplicateRequest>,
     ) {
         let ended = self.take_in_all(stream, first, &mut requests).await;
         if let Err(error) = ended {
@@ -191,22 +219,19 @@ impl Serving {
         &self,
         stream: &Arc<FollowerStream>,
         first: proto::ReplicateRequest,
-        requests: &mut Streaming<proto::ReplicateRequest>,
+        requests: &mut Messages<proto::ReplicateRequest>,
     ) -> Result<(), Error> {
         self.take_in(stream, first)?;
-        loop {
-            let request = tokio::select! {
-                request = requests.message() => request?,
-                () = stream.closed() => return Ok(()),
-            };
-            let Some(request) = request else { return Ok(()) };
+        let mut requests = pin!(requests.take_until(stream.closed()));
+        while let Some(request) = requests.try_next().await? {
             if request.hello.is_some() {
                 return Err(Error::invalid_request(
                     "duplicate hello message on the replication stream",
                 ));
             }
-            self.take_in(stream, request)?;
+            thalweg_inline::scope(|| self.take_in(stream, request))?;
         }
+        Ok(())
     }
 
     fn take_in(
@@ -214,6 +239,7 @@ impl Serving {
         stream: &Arc<FollowerStream>,
         request: proto::ReplicateRequest,
     ) -> Result<(), Error> {
+        stream.set_defers_commits(request.defer_commits);
         stream.taken(request.taken_count)?;
         for handshake in request.handshakes {
             let session = (stream.node(), stream.number().0);

@@ -13,9 +13,13 @@ mod exchange;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use thalweg_metadata_core::{Endpoint, Image};
 use thalweg_metadata_feed::Feed;
+use thalweg_proto::internal::replication::v1 as proto;
 use thalweg_proto::internal::replication::v1::replication_client::ReplicationClient;
+use thalweg_rpc::frames::{self, Messages};
+use thalweg_rpc::slices::Slices;
 use thalweg_rpc::{Error, MESSAGE_BYTES_MAX};
 use thalweg_types::{ErrorCode, NodeId};
 use tokio::task::JoinSet;
@@ -78,14 +82,33 @@ async fn follow_leader(following: Arc<Following>, upstream: Arc<Upstream>) {
     }
 }
 
+/// Opens a stream to a leader: over frames if it accepts them, and otherwise over gRPC, which is all that release 0.1.0 has.
+async fn open(
+    image: &Image,
+    leader: NodeId,
+    requests: impl Stream<Item = proto::ReplicateRequest> + Send + 'static,
+) -> Result<Messages<proto::ReplicateResponse>, Error> {
+    let Some(connection) = frames::connect(&address(image, leader)?).await? else {
+        let responses = client(image, leader)?.replicate(requests).await?.into_inner();
+        tracing::info!(%leader, "leader does not accept frames; replicating over gRPC");
+        return Ok(responses.err_into().boxed());
+    };
+    let (responses, sender) = connection.split(MESSAGE_BYTES_MAX);
+    tokio::spawn(sender.send_all(requests.map(|request| Ok(Slices::of(&request)))));
+    Ok(responses)
+}
+
 /// A client for the internal listener of another broker.
 pub(super) fn client(image: &Image, node: NodeId) -> Result<ReplicationClient<Channel>, Error> {
+    let channel = thalweg_rpc::channel(&address(image, node)?)
+        .map_err(|error| Error::new(ErrorCode::BrokerNotAvailable, error.to_string()))?;
+    Ok(ReplicationClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX))
+}
+
+fn address(image: &Image, node: NodeId) -> Result<String, Error> {
     let unavailable =
         |what: &str| Error::new(ErrorCode::BrokerNotAvailable, format!("node {node} {what}"));
     let registered = image.node(node).ok_or_else(|| unavailable("is not registered"))?;
     let endpoint = registered.endpoint(Endpoint::INTERNAL);
-    let address = endpoint.ok_or_else(|| unavailable("has no internal listener"))?.address();
-    let channel = thalweg_rpc::channel(&address)
-        .map_err(|error| Error::new(ErrorCode::BrokerNotAvailable, error.to_string()))?;
-    Ok(ReplicationClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX))
+    Ok(endpoint.ok_or_else(|| unavailable("has no internal listener"))?.address())
 }

@@ -10,6 +10,7 @@ use thalweg_proto::internal::replication::v1 as proto;
 use thalweg_replication_core::{
     Answer, Fitness, Handshake, HandshakeRefusal, PushCursor, Report, Verdict,
 };
+use thalweg_rpc::slices::Slices;
 use thalweg_types::{
     BrokerEpoch, DirId, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId,
     TopicIdPartition, Uuid,
@@ -223,6 +224,21 @@ pub(crate) fn answer_from_proto(
 
 fn position(offset: i64, field: &'static str) -> Result<Offset, Malformed> {
     if offset < 0 { Err(Malformed(field)) } else { Ok(Offset(offset)) }
+}
+
+/// Encodes a response without copying its large batches.
+pub(crate) fn response_to_slices(mut response: proto::ReplicateResponse) -> Slices {
+    const PUSHES_FIELD: u32 = 2;
+    const BATCHES_FIELD: u32 = 4;
+    let pushes = std::mem::take(&mut response.pushes);
+    let mut slices = Slices::of(&response);
+    for mut push in pushes {
+        let batches = std::mem::take(&mut push.batches);
+        let mut nested = Slices::of(&push);
+        batches.into_iter().for_each(|batch| nested.put_bytes(BATCHES_FIELD, batch));
+        slices.put_nested(PUSHES_FIELD, nested);
+    }
+    slices
 }
 
 pub(crate) fn push_to_proto(

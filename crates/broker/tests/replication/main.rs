@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rig::{Rig, node_id, value_of};
+use rig::{Rig, Transport, node_id, value_of};
 use thalweg_broker::error::FetchError;
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_routes::Fetched;
@@ -48,6 +48,22 @@ async fn what_is_acknowledged_by_all_is_on_every_replica() {
     let log = rig.converged("orders", &[1, 2, 3]).await;
     assert_has(&log, &acknowledged);
     assert_eq!(rig.state("orders").isr.len(), 3);
+    rig.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leaders_with_and_without_frames_replicate_batches_of_any_size() {
+    let mut rig = Rig::new(2).await;
+    rig.transport = Transport::Grpc;
+    rig.start(3).await;
+    for (topic, replicas) in [("frames", [1, 2, 3]), ("grpc", [3, 2, 1])] {
+        rig.create(topic, &replicas, 2).await;
+        let mut acknowledged = Acknowledged::new();
+        for value in [1, 20_000, 300_000, 5].map(|size| vec![7; size]) {
+            acknowledged.insert(rig.produce(topic, &value).await, value);
+        }
+        assert_has(&rig.converged(topic, &replicas).await, &acknowledged);
+    }
     rig.stop().await;
 }
 

@@ -3,28 +3,37 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::stream;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use thalweg_proto::internal::broker::v1 as broker;
 use thalweg_proto::internal::broker::v1::broker_client::BrokerClient;
 use thalweg_proto::internal::replication::v1 as proto;
 use thalweg_proto::internal::replication::v1::replication_client::ReplicationClient;
-use thalweg_rpc::Error;
+use thalweg_rpc::slices::Slices;
+use thalweg_rpc::{Error, MESSAGE_BYTES_MAX, frames};
 use thalweg_types::ErrorCode;
-use tonic::transport::Channel;
 
-use crate::rig::{PATIENCE, Rig, node_id};
+use crate::rig::{PATIENCE, Rig, Transport, node_id};
 
 /// What the leader says first, or why the stream ended.
 async fn say(
-    client: &ReplicationClient<Channel>,
+    (address, transport): &(String, Transport),
     requests: Vec<proto::ReplicateRequest>,
 ) -> Result<Option<proto::ReplicateResponse>, Error> {
-    let mut client = client.clone();
     let conversation = async move {
         // The stream stays open: it is the leader who ends it.
-        let said = futures_util::StreamExt::chain(stream::iter(requests), stream::pending());
-        let mut told = client.replicate(said).await?.into_inner();
-        Ok(told.message().await?)
+        let said = stream::iter(requests).chain(stream::pending());
+        match transport {
+            Transport::Grpc => {
+                let mut client = ReplicationClient::new(thalweg_rpc::channel(address).unwrap());
+                Ok(client.replicate(said).await?.into_inner().message().await?)
+            }
+            Transport::Frames => {
+                let (mut told, sender) =
+                    frames::connect(address).await?.unwrap().split(MESSAGE_BYTES_MAX);
+                tokio::spawn(sender.send_all(said.map(|request| Ok(Slices::of(&request)))));
+                told.try_next().await
+            }
+        }
     };
     tokio::time::timeout(PATIENCE, conversation).await.expect("it is told much sooner")
 }
@@ -71,13 +80,17 @@ fn handshake(rig: &Rig) -> proto::Handshake {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn followers_that_say_what_cannot_be_are_refused_and_disturb_nobody() {
+    tokio::join!(refuses_bad_followers(Transport::Frames), refuses_bad_followers(Transport::Grpc));
+}
+
+async fn refuses_bad_followers(transport: Transport) {
     let mut rig = Rig::new(3).await;
     rig.create("orders", &[1, 2, 3], 2).await;
     // Its place is taken by somebody who is not it.
     rig.kill(3).await;
     rig.in_sync("orders", 2).await;
     let hello = hello(&rig);
-    let client = ReplicationClient::new(thalweg_rpc::channel(&rig.internal(1)).unwrap());
+    let client = (rig.internal(1), transport);
 
     let bad = |change: fn(&mut proto::Hello)| {
         let mut hello = hello.clone();

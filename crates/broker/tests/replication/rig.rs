@@ -40,7 +40,16 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(4);
 pub(crate) struct Rig {
     dir: tempfile::TempDir,
     controller: Handle,
+    /// Of the brokers that are started from now on.
+    pub(crate) transport: Transport,
     pub(crate) nodes: BTreeMap<usize, Node>,
+}
+
+/// How a leader is followed.
+#[derive(Clone, Copy)]
+pub(crate) enum Transport {
+    Frames,
+    Grpc,
 }
 
 /// A broker that runs.
@@ -63,7 +72,8 @@ impl Rig {
         let mut options = ControllerOptions::new(place, Arc::new(RealFs), Arc::new(OsRandom));
         options.session_timeout = SESSION_TIMEOUT;
         let controller = Controller::start(options).await.unwrap();
-        let mut rig = Self { dir, controller, nodes: BTreeMap::new() };
+        let mut rig =
+            Self { dir, controller, transport: Transport::Frames, nodes: BTreeMap::new() };
         for number in 1..=count {
             rig.start(number).await;
         }
@@ -99,8 +109,11 @@ impl Rig {
             ..ServerOptions::default()
         };
         let (service, streams) = InternalService::new(Arc::clone(&broker));
-        let routes = Routes::new().with(broker.replication_service().into_server()).with(service);
-        let internal = Server::new(server).serve_on(listener, routes).unwrap();
+        let routes = match self.transport {
+            Transport::Frames => broker.replication_service().add_to(Routes::new()),
+            Transport::Grpc => Routes::new().with(broker.replication_service().into_server()),
+        };
+        let internal = Server::new(server).serve_on(listener, routes.with(service)).unwrap();
         let controller = Some(controller);
         let node = Node { broker, log_dir: kept, controller, internal, streams };
         self.nodes.insert(number, node);

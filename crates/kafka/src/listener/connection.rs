@@ -12,7 +12,6 @@
 //! nothing for `stall_timeout` is closed.
 
 use std::collections::VecDeque;
-use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -20,10 +19,11 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 
 use bytes::BytesMut;
+use futures_util::future::BoxFuture;
+use thalweg_inline::{Task, Wakers};
 use thalweg_types::Caller;
 use tokio::sync::watch;
 use tokio::time::{Instant, Sleep};
-use tracing::Instrument as _;
 
 use super::frames::Frames;
 use super::log_limit::escaped;
@@ -43,7 +43,10 @@ const UNSENT_BYTES_MAX: usize = 256 * 1024;
 /// Bytes of an unfinished request that count as progress.
 const PROGRESS_BYTES: usize = 64 * 1024;
 
-type Answer = Pin<Box<dyn Future<Output = Reply>>>;
+/// Requests that arrive together are replicated in one message. After this many bytes, it leaves without the rest.
+const GATHERED_BYTES_MAX: usize = 256 * 1024;
+
+type Answer = BoxFuture<'static, Reply>;
 
 struct Connection<B> {
     shared: Arc<Shared<B>>,
@@ -56,12 +59,12 @@ struct Connection<B> {
     /// Memory of the request being read.
     share: Share,
     /// A wait for more of it.
-    wait: Option<Pin<Box<dyn Future<Output = Granted>>>>,
+    wait: Option<BoxFuture<'static, Granted>>,
     queue: WriteQueue,
     /// What `queue` holds, as all connections together see it.
     unsent: UnsentShare,
     /// A wait until others' clients have taken their answers.
-    gate: Option<Pin<Box<dyn Future<Output = ()>>>>,
+    gate: Option<BoxFuture<'static, ()>>,
     /// False once the client has ended its side, broken the protocol, or the listener stops.
     is_reading: bool,
     /// When the client ended its side. It may be gone, which a socket does not tell before something is written.
@@ -111,12 +114,18 @@ impl Slot {
 }
 
 impl SlotState {
-    fn begin(mut answer: Answer, context: &mut Context<'_>) -> Self {
-        match answer.as_mut().poll(context) {
+    fn begin(mut answer: Answer, key: ApiKey, wakers: Wakers<'_>) -> Self {
+        match poll_answer(&mut answer, key, wakers) {
             Poll::Ready(reply) => Self::Ready(reply),
             Poll::Pending => Self::Waiting(answer),
         }
     }
+}
+
+/// Only a produce request is sure to finish quickly enough for another thread.
+fn poll_answer(answer: &mut Answer, key: ApiKey, wakers: Wakers<'_>) -> Poll<Reply> {
+    let waker = if key == ApiKey::Produce { wakers.inline } else { wakers.home };
+    answer.as_mut().poll(&mut Context::from_waker(waker))
 }
 
 /// Serves the connection to its end.
@@ -172,25 +181,32 @@ pub(super) async fn serve<B: Backend>(
         let _ = stopped.wait_for(|stop| *stop).await;
     });
     let mut is_stopping = false;
-    let ended = poll_fn(|context| {
+    let ended = Task::new(move |wakers| {
+        let _span = span.enter();
+        if wakers.is_inline {
+            connection.acknowledge(wakers)?;
+            return Poll::Pending;
+        }
+        let context = &mut Context::from_waker(wakers.home);
         if !is_stopping && stop.as_mut().poll(context).is_ready() {
             is_stopping = true;
             connection.is_reading = false;
         }
-        connection.poll(context)
+        connection.poll(wakers)
     });
-    if let Err(error) = ended.instrument(span).await {
+    if let Err(error) = ended.await {
         tracing::debug!(%error, %peer, "Kafka connection failed");
     }
 }
 
 impl<B: Backend> Connection<B> {
     /// Ready when the connection is to be closed: everything answered, or broken.
-    fn poll(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll(&mut self, wakers: Wakers<'_>) -> Poll<io::Result<()>> {
+        let context = &mut Context::from_waker(wakers.home);
         loop {
             let had_unsent = !self.queue.is_empty();
-            let was_held = self.poll_read(context)?;
-            self.poll_waiting(context);
+            let was_held = thalweg_inline::scope(|| self.poll_read(wakers))?;
+            self.poll_waiting(wakers);
             self.collect_answers();
             if let Poll::Ready(written) = self.queue.poll_write(&mut self.wire, context)
                 && written.map(|bytes| self.count_written(bytes))? > 0
@@ -203,7 +219,7 @@ impl<B: Backend> Connection<B> {
             if !self.is_reading && self.slots.is_empty() && self.queue.is_empty() {
                 return Poll::Ready(Ok(()));
             }
-            if self.begin_deferred(context) {
+            if self.begin_deferred(wakers) {
                 continue;
             }
             // Reading stopped at a limit that the answers just sent have lifted.
@@ -213,6 +229,32 @@ impl<B: Backend> Connection<B> {
             }
         }
         self.poll_idle(context)
+    }
+
+    /// Sends the responses to finished produce requests, on the thread that finished them. Anything more is left to [`Self::poll`].
+    fn acknowledge(&mut self, wakers: Wakers<'_>) -> io::Result<()> {
+        if self.awaits_only_produce() {
+            self.poll_waiting(wakers);
+            self.collect_answers();
+            let context = &mut Context::from_waker(wakers.home);
+            if let Poll::Ready(bytes) = self.queue.poll_write(&mut self.wire, context)? {
+                self.count_written(bytes);
+            }
+        }
+        if !self.awaits_only_produce() {
+            wakers.home.wake_by_ref();
+        }
+        Ok(())
+    }
+
+    /// Whether no limit, unsent response or other request is waiting for the produce requests to finish.
+    fn awaits_only_produce(&self) -> bool {
+        let is_producing =
+            |slot: &Slot| slot.question.key == ApiKey::Produce && !slot.is_deferred();
+        self.may_read()
+            && self.gate.is_none()
+            && self.queue.is_empty()
+            && self.slots.iter().all(is_producing)
     }
 
     // ---- in ----
@@ -226,14 +268,21 @@ impl<B: Backend> Connection<B> {
     }
 
     /// Reads and starts requests. True when a limit, not a lack of bytes, ended it.
-    fn poll_read(&mut self, context: &mut Context<'_>) -> io::Result<bool> {
+    fn poll_read(&mut self, wakers: Wakers<'_>) -> io::Result<bool> {
+        let context = &mut Context::from_waker(wakers.home);
+        let mut gathered_bytes = 0;
         while self.may_read() {
             if self.poll_gate(context).is_pending() {
                 return Ok(false);
             }
             match self.frames.next() {
                 Ok(Some(frame)) => {
-                    self.start(frame, context);
+                    gathered_bytes += frame.len();
+                    self.start(frame, wakers);
+                    if gathered_bytes >= GATHERED_BYTES_MAX {
+                        gathered_bytes = 0;
+                        thalweg_inline::poll_woken();
+                    }
                     continue;
                 }
                 Ok(None) => {}
@@ -310,7 +359,7 @@ impl<B: Backend> Connection<B> {
         Poll::Ready(self.share.bytes() - arrived)
     }
 
-    fn start(&mut self, frame: BytesMut, context: &mut Context<'_>) {
+    fn start(&mut self, frame: BytesMut, wakers: Wakers<'_>) {
         let received_at = Instant::now();
         self.last_progress = received_at;
         self.unfinished_bytes = 0;
@@ -333,7 +382,7 @@ impl<B: Backend> Connection<B> {
         self.shared.counters.request(parsed.question.key);
         let (question, answer) = self.answer_to(parsed, received_at);
         let state = match self.slots.iter().all(|earlier| earlier.admits(question.key)) {
-            true => SlotState::begin(answer, context),
+            true => SlotState::begin(answer, question.key, wakers),
             false => SlotState::Deferred(answer),
         };
         self.slots_bytes += request_bytes;
@@ -373,7 +422,7 @@ impl<B: Backend> Connection<B> {
     // ---- out ----
 
     /// Begins the first deferred request, if its turn has come and the client has caught up. Says whether it did.
-    fn begin_deferred(&mut self, context: &mut Context<'_>) -> bool {
+    fn begin_deferred(&mut self, wakers: Wakers<'_>) -> bool {
         let first = self.slots.partition_point(|slot| !slot.is_deferred());
         let has_turn = self.slots.get(first).is_some_and(|slot| {
             self.slots.range(..first).all(|earlier| earlier.admits(slot.question.key))
@@ -385,17 +434,17 @@ impl<B: Backend> Connection<B> {
             && let SlotState::Deferred(answer) =
                 std::mem::replace(state, SlotState::Ready(Reply::None))
         {
-            *state = SlotState::begin(answer, context);
+            *state = SlotState::begin(answer, question.key, wakers);
             let key = question.key;
             self.update_hurry(key);
         }
         true
     }
 
-    fn poll_waiting(&mut self, context: &mut Context<'_>) {
+    fn poll_waiting(&mut self, wakers: Wakers<'_>) {
         for slot in &mut self.slots {
             if let SlotState::Waiting(answer) = &mut slot.state
-                && let Poll::Ready(reply) = answer.as_mut().poll(context)
+                && let Poll::Ready(reply) = poll_answer(answer, slot.question.key, wakers)
             {
                 slot.state = SlotState::Ready(reply);
             }

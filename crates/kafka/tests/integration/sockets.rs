@@ -85,6 +85,11 @@ impl Backend for Echo {
 }
 
 impl Echo {
+    /// In a scope, as a flush does: produce requests then finish on the calling thread where they may.
+    fn release(&self, count: usize) {
+        thalweg_inline::scope(|| self.release.add_permits(count));
+    }
+
     async fn park(&self) {
         self.parked.fetch_add(1, Ordering::SeqCst);
         self.release.acquire().await.expect("never closed").forget();
@@ -276,7 +281,7 @@ fn pipelined_answers_come_in_the_order_of_their_requests() {
     let early = socket.read(&mut [0]).expect_err("the parked fetch holds back the others");
     assert!(matches!(early.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut));
     socket.set_read_timeout(Some(PATIENCE)).expect("settable");
-    served.echo.release.add_permits(1);
+    served.echo.release(1);
     assert_eq!(answer::<FetchResponse>(&mut socket, 12, 1).0, 1);
     assert_eq!(answer::<MetadataResponse>(&mut socket, 9, 1).0, 2);
     let (id, produced) = answer::<ProduceResponse>(&mut socket, 7, 0);
@@ -293,11 +298,28 @@ fn produce_requests_overlap_with_each_other_and_with_nothing_else() {
     socket.write_all(&requests.concat()).expect("writes");
     for begun in [2, 2, 5, 5] {
         served.assert_begun(begun);
-        served.echo.release.add_permits(1);
+        served.echo.release(1);
     }
     for id in 1_i32..=6 {
         assert_eq!(raw_answer(&mut socket)[..4], id.to_be_bytes());
     }
+}
+
+#[test]
+fn a_produce_request_finished_by_another_thread_lets_the_connection_read_on_and_close() {
+    let served = serve(|options| {
+        options.in_flight_max = 2;
+        options.drain_timeout = 2 * PATIENCE;
+    });
+    let mut socket = served.connect();
+    socket.write_all(&[1, 2, 3].map(|id| produce(id, -1, 1)).concat()).expect("writes");
+    socket.shutdown(Shutdown::Write).expect("shuts down");
+    for (id, begun) in [(1, 2), (2, 3), (3, 3)] {
+        served.assert_begun(begun);
+        served.echo.release(1);
+        assert_eq!(answer::<ProduceResponse>(&mut socket, 7, 0).0, id);
+    }
+    assert_closed(&mut socket);
 }
 
 #[test]
@@ -308,7 +330,7 @@ fn a_parked_request_holds_up_no_other_connection() {
     parked.write_all(&fetch(1, 1000, 10)).expect("writes");
     served.wait_until("it is parked", |served| served.echo.parked.load(Ordering::SeqCst) == 1);
     served.assert_serves();
-    served.echo.release.add_permits(1);
+    served.echo.release(1);
     assert_eq!(answer::<FetchResponse>(&mut parked, 12, 1).0, 1);
 }
 
@@ -325,7 +347,7 @@ fn a_parked_request_does_not_keep_the_connection_of_a_client_that_left() {
     served.wait_until("only who stays is connected", |served| {
         served.handle.counters().snapshot().connections_open == 1
     });
-    served.echo.release.add_permits(11);
+    served.echo.release(11);
     assert_eq!(answer::<FetchResponse>(&mut staying, 12, 1).0, 1);
 }
 
@@ -337,7 +359,7 @@ fn requests_begin_in_order_and_wait_in_the_socket_beyond_the_limit() {
     socket.write_all(&[fetch(0, 1000, 10), requests].concat()).expect("writes");
     served.assert_begun(1);
     assert_eq!(served.handle.counters().requests(ApiKey::Metadata), 3);
-    served.echo.release.add_permits(1);
+    served.echo.release(1);
     assert_eq!(answer::<FetchResponse>(&mut socket, 12, 1).0, 0);
     for id in 1..10 {
         assert_eq!(answer::<MetadataResponse>(&mut socket, 9, 1).1.controller_id, id);
@@ -351,7 +373,7 @@ fn requests_wait_in_the_socket_beyond_the_byte_limit() {
     socket.write_all(&[fetch(1, 1000, 10), metadata(2)].concat()).expect("writes");
     served.assert_begun(1);
     assert_eq!(served.handle.counters().requests(ApiKey::Metadata), 0);
-    served.echo.release.add_permits(1);
+    served.echo.release(1);
     assert_eq!(answer::<FetchResponse>(&mut socket, 12, 1).0, 1);
     assert_eq!(answer::<MetadataResponse>(&mut socket, 9, 1).0, 2);
 }
@@ -729,7 +751,7 @@ fn a_client_that_has_closed_its_side_still_gets_its_answers() {
     socket.write_all(&[fetch(1, 1000, 10), metadata(2)].concat()).expect("writes");
     socket.shutdown(Shutdown::Write).expect("half-closes");
     served.wait_until("it is parked", |served| served.echo.parked.load(Ordering::SeqCst) == 1);
-    served.echo.release.add_permits(1);
+    served.echo.release(1);
     assert_eq!(answer::<FetchResponse>(&mut socket, 12, 1).0, 1);
     assert_eq!(answer::<MetadataResponse>(&mut socket, 9, 1).0, 2);
     assert_closed(&mut socket);
@@ -773,7 +795,7 @@ fn a_request_being_handled_is_not_idleness() {
     let mut socket = served.connect();
     socket.write_all(&fetch(1, 1000, 10)).expect("writes");
     std::thread::sleep(Duration::from_millis(300));
-    served.echo.release.add_permits(1);
+    served.echo.release(1);
     assert_eq!(answer::<FetchResponse>(&mut socket, 12, 1).0, 1);
 }
 
@@ -806,7 +828,7 @@ fn shutdown_answers_what_was_asked_and_then_closes() {
     let stopping = std::thread::spawn(move || runtime.block_on(handle.shutdown()));
     assert_closed(&mut idle);
     assert!(!stopping.is_finished(), "a request is still being handled");
-    echo.release.add_permits(1);
+    echo.release(1);
     assert_eq!(answer::<FetchResponse>(&mut parked, 12, 1).0, 1);
     assert_closed(&mut parked);
     stopping.join().expect("stops");

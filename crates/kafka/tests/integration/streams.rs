@@ -10,7 +10,6 @@ use thalweg_kafka::messages::sync_group::SyncGroupRequestAssignment;
 use thalweg_kafka::messages::{RequestHeader, ResponseHeader, SyncGroupRequest, SyncGroupResponse};
 use thalweg_kafka::{ApiKey, ApiTable, Backend, Reader, Reply, Request, RequestContext, Writer};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufStream, DuplexStream};
-use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep, timeout};
 
 /// Only a label: nothing is bound.
@@ -54,8 +53,7 @@ fn serve<const N: usize>(bytes_max: usize) -> (ListenerHandle, [DuplexStream; N]
 }
 
 async fn run(test: impl Future<Output = ()>) {
-    let test = timeout(Duration::from_secs(60), test);
-    LocalSet::new().run_until(test).await.expect("the test ends");
+    timeout(Duration::from_secs(60), test).await.expect("the test ends");
 }
 
 fn payload(bytes: usize) -> Bytes {

@@ -21,6 +21,8 @@ pub struct BrokerConfig {
     pub leader_catch_up_rate: u64,
     /// `follower.replication.throttled.rate`: bytes a second that replicas here take in while they are catching up.
     pub follower_catch_up_rate: u64,
+    /// `thalweg.trace.slow.ms`; `None` while the trace is off.
+    pub trace_slow_ms: Option<u64>,
 }
 
 /// The configs of a broker's cleaner and scrubber.
@@ -74,6 +76,7 @@ impl BrokerConfig {
             reads_by_rack: values.text("replica.selector.class") == RACK_AWARE,
             leader_catch_up_rate: rate("leader.replication.throttled.rate"),
             follower_catch_up_rate: rate("follower.replication.throttled.rate"),
+            trace_slow_ms: u64::try_from(values.number("thalweg.trace.slow.ms")).ok(),
         }
     }
 }

@@ -336,6 +336,8 @@ pub(super) const BROKER: &[Definition] = configs! {
         "Rate at which the scrubber reads all segments, in bytes per second; 0 switches that off.";
     "thalweg.scrub.interval.ms" Long Some("604800000"), Allowed::Range(1, LONG_MAX), [], Dynamic,
         "Time between the starts of two passes of the scrubber, in milliseconds.";
+    "thalweg.trace.slow.ms" Long Some("-1"), Allowed::Range(-1, LONG_MAX), [], Dynamic,
+        "Log the stages of acknowledgements and flushes that take at least this many milliseconds; -1 switches that off.";
     "transaction.max.timeout.ms" Int Some("900000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "Maximum transaction timeout that a producer may request, in milliseconds.";
     "unclean.leader.election.enable" Boolean Some("false"), Allowed::Only("false", UNCLEAN_BY_COMMAND), [], Dynamic,

@@ -238,10 +238,19 @@ pub const KEYS: &[Key] = &[
         256 * MIB,
         4 * MIB,
         UNBOUNDED,
-        "Memory for caching the newest records of all partitions. Caught-up consumers are served \
-         from this cache.",
+        "Memory for caching the newest records of all partitions. Once records are in segments, \
+         they use more than 1/16 of it only for partitions with a lagging reader.",
     )
     .within_memory(8),
+    Key::integer(
+        "broker.trace_slow_ms",
+        -1,
+        -1,
+        UNBOUNDED,
+        "Log the stages of acknowledgements and flushes that take at least this long. -1 switches \
+         that off.",
+    )
+    .sets("thalweg.trace.slow.ms"),
     Key::integer(
         "broker.disk_reserve_bytes",
         -1,

@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use super::Shared;
 
-/// A piece that the disk has done in a millisecond or so.
-const GENTLE_BYTES: usize = 512 << 10;
+/// A piece that the disk writes in about the time of one flush.
+const GENTLE_BYTES: usize = 128 << 10;
 
 /// A piece that gives a disk its full rate.
 const FULL_BYTES: usize = 4 << 20;
 
 /// The least part of its time that the writer works.
-const SHARE_MIN: f64 = 0.25;
+const SHARE_MIN: f64 = 0.1;
 
 /// A disk that stood still for a while is not to be left alone for longer still.
 const REST_MAX: Duration = Duration::from_millis(20);
@@ -80,8 +80,13 @@ impl Pace {
             return Self::FULL;
         }
         let urgency = ((filled - 0.25) / 0.75).max(0.0);
-        let piece_bytes = GENTLE_BYTES << (urgency * 3.0) as u32;
+        let piece_bytes = GENTLE_BYTES * (1 + (urgency * 8.0) as usize);
         Self { piece_bytes, share: SHARE_MIN + (1.0 - SHARE_MIN) * urgency }
+    }
+
+    /// Whether one thread should write alone. Several would fill each other's rests.
+    pub(super) fn is_gentle(self) -> bool {
+        self.share < 1.0 / 3.0
     }
 
     /// How long to rest after a piece that took so long.
@@ -113,14 +118,14 @@ mod tests {
 
     #[test]
     fn the_more_is_unwritten_the_less_the_writer_rests() {
-        let took = Duration::from_millis(3);
+        let took = Duration::from_millis(2);
         let rest = |unwritten| Pace::of(unwritten, 1_000).rest(took);
-        assert_eq!(rest(0), 3 * took);
-        assert_eq!(rest(250), 3 * took);
+        assert_eq!(rest(0), 9 * took);
+        assert_eq!(rest(250), 9 * took);
         assert!(rest(250) > rest(700) && rest(700) > rest(999) && rest(999) > Duration::ZERO);
         assert_eq!((rest(1_000), rest(u64::MAX)), (Duration::ZERO, Duration::ZERO));
         assert_eq!(Pace::of(1_000, 1_000), Pace::FULL);
-        assert_eq!(Pace::of(0, 0).rest(took), 3 * took, "nothing to write");
+        assert_eq!(Pace::of(0, 0).rest(took), 9 * took, "nothing to write");
         assert_eq!(Pace::of(0, 1_000).rest(Duration::from_secs(5)), REST_MAX);
     }
 

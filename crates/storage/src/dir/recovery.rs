@@ -119,6 +119,7 @@ pub(super) fn open(options: LogDirOptions) -> Result<Inner, OpenError> {
         flushing: Mutex::default(),
         writing: Mutex::default(),
         trash: Mutex::new(trash),
+        reclaimable: Mutex::default(),
         clean_ends_file: Mutex::default(),
         lock,
     })
@@ -148,6 +149,7 @@ fn shared(options: &LogDirOptions, volume: Option<Box<dyn fs::Volume>>) -> Share
         tail_budget: TailBudget::default(),
         tail_bytes_max: options.tail_bytes_max,
         evict_below: AtomicU64::new(0),
+        recent_from: AtomicU64::new(0),
         failed: OnceLock::new(),
         failure_reported: AtomicBool::new(false),
         room_wanted: AtomicBool::new(false),

@@ -1,12 +1,17 @@
 //! Taking logs out of service: their folders get names that say why, and are removed later or kept for an operator.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use thalweg_types::{TopicId, TopicIdPartition, TopicPartition};
 
 use super::LogDir;
 use crate::error::StorageError;
 use crate::layout;
+use crate::segment::Segment;
+
+/// The new path of a log's folder, and the segments in it.
+type Retired = (PathBuf, Vec<Arc<Segment>>);
 
 impl LogDir {
     /// Deletes a log: nothing is appended to it any more, its folder gets another name, durably, and is removed later. Readers keep what
@@ -18,9 +23,14 @@ impl LogDir {
     /// The same for many, with one sync. An error is the first one; the other logs are deleted all the same.
     pub fn delete_all(&self, ids: &[TopicIdPartition]) -> Result<(), StorageError> {
         let retired = self.retire(ids, layout::DELETED_FOLDER_SUFFIX)?;
-        self.inner.trash.lock().extend(retired.iter().flatten().cloned());
-        self.inner.shared.wake_writer();
-        retired.into_iter().try_for_each(|one| one.map(drop))
+        let mut first_error = None;
+        for one in retired {
+            match one {
+                Ok((folder, segments)) => self.inner.reclaim_folder(folder, segments),
+                Err(error) => first_error = first_error.or(Some(error)),
+            }
+        }
+        first_error.map_or(Ok(()), Err)
     }
 
     /// Sets a log aside of which the cluster does not know: as [`LogDir::delete`], but its folder, brought up to date, stays, under a
@@ -28,27 +38,26 @@ impl LogDir {
     pub fn set_aside(&self, id: &TopicIdPartition) -> Result<PathBuf, StorageError> {
         // What only the journal has would be lost with the log's place in it.
         self.inner.write_all_behind()?;
-        let log = self.log(id).ok_or(StorageError::Unknown(*id))?;
-        let suffix = self.free_stray_suffix(log.topic_partition(), id.topic_id)?;
-        self.retire(&[*id], &suffix)?.remove(0)
+        self.retire(&[*id], layout::STRAY_FOLDER_SUFFIX)?.remove(0).map(|(folder, _)| folder)
     }
 
-    /// A suffix under which nothing was set aside yet: a partition's files may be damaged more than once.
-    fn free_stray_suffix(
+    /// An unused path with this suffix. A partition may be damaged more than once, or deleted again before its first folder is gone.
+    fn free_path(
         &self,
         name: &TopicPartition,
         topic_id: TopicId,
-    ) -> Result<String, StorageError> {
+        suffix: &str,
+    ) -> Result<PathBuf, StorageError> {
         let shared = &self.inner.shared;
         let mut number = 1_u64;
         loop {
             let suffix = match number {
-                1 => layout::STRAY_FOLDER_SUFFIX.to_owned(),
-                _ => format!("-{number}{}", layout::STRAY_FOLDER_SUFFIX),
+                1 => suffix.to_owned(),
+                _ => format!("-{number}{suffix}"),
             };
             let folder = shared.path.join(layout::unserved_folder(name, topic_id, &suffix));
             match shared.fs.kind(&folder) {
-                Ok(None) => return Ok(suffix),
+                Ok(None) => return Ok(folder),
                 Ok(Some(_)) => number += 1,
                 Err(source) => {
                     let operation = "check for logs moved aside earlier";
@@ -70,9 +79,7 @@ impl LogDir {
         let suspect = inner.suspects.iter().find(|suspect| suspect.id == Some(*id));
         let Some(suspect) = suspect.filter(|_| self.log(id).is_none()) else { return Ok(None) };
         let folder = shared.path.join(suspect.name.to_string());
-        let suffix = self.free_stray_suffix(&suspect.name, id.topic_id)?;
-        let aside = layout::unserved_folder(&suspect.name, id.topic_id, &suffix);
-        let aside = shared.path.join(aside);
+        let aside = self.free_path(&suspect.name, id.topic_id, layout::STRAY_FOLDER_SUFFIX)?;
         let moved = match shared.fs.kind(&folder) {
             Ok(None) => return Ok(None),
             Ok(Some(_)) => {
@@ -91,7 +98,7 @@ impl LogDir {
         &self,
         ids: &[TopicIdPartition],
         suffix: &str,
-    ) -> Result<Vec<Result<PathBuf, StorageError>>, StorageError> {
+    ) -> Result<Vec<Result<Retired, StorageError>>, StorageError> {
         let shared = &self.inner.shared;
         let _hurry = shared.hurry();
         let _folders = self.inner.folders.lock();
@@ -106,14 +113,13 @@ impl LogDir {
         Ok(retired)
     }
 
-    fn rename_retired(&self, id: &TopicIdPartition, suffix: &str) -> Result<PathBuf, StorageError> {
+    fn rename_retired(&self, id: &TopicIdPartition, suffix: &str) -> Result<Retired, StorageError> {
         let shared = &self.inner.shared;
         let log = self.log(id).ok_or(StorageError::Unknown(*id))?;
-        log.delete()?;
+        let target = self.free_path(log.topic_partition(), id.topic_id, suffix)?;
+        let segments = log.delete()?;
         shared.doomed.lock().retain(|(doomed, _)| doomed != id);
         self.inner.logs.write().remove(id);
-        let retired = layout::unserved_folder(log.topic_partition(), id.topic_id, suffix);
-        let target = shared.path.join(retired);
         shared.open_files.damages.forget_folder(log.folder());
         let renamed = shared.ballast.spend_on(|| shared.fs.rename(log.folder(), &target));
         renamed.map_err(|source| StorageError::Io {
@@ -121,6 +127,6 @@ impl LogDir {
             operation: "rename a log's directory",
             source,
         })?;
-        Ok(target)
+        Ok((target, segments))
     }
 }

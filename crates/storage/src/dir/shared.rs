@@ -46,6 +46,7 @@ pub(crate) struct Shared {
     pub(crate) tail_budget: TailBudget,
     pub(crate) tail_bytes_max: u64,
     pub(super) evict_below: AtomicU64,
+    pub(super) recent_from: AtomicU64,
     pub(super) failed: OnceLock<DirFailed>,
     pub(super) failure_reported: AtomicBool,
     pub(super) room_wanted: AtomicBool,
@@ -259,6 +260,21 @@ impl Shared {
         if self.tail_budget.bytes() > self.tail_bytes_max {
             self.evict_below.fetch_max(below, Ordering::Relaxed);
         }
+    }
+
+    /// This much of the newest batches stays in memory even without a lagging reader: enough for readers that keep up.
+    pub(super) fn recent_bytes(&self) -> u64 {
+        self.tail_bytes_max / 16
+    }
+
+    /// Stream position below which written batches stay in memory only for lagging readers.
+    pub(crate) fn recent_from(&self) -> u64 {
+        self.recent_from.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn move_recent(&self) {
+        let from = self.journal().position().saturating_sub(self.recent_bytes());
+        self.recent_from.store(from, Ordering::Relaxed);
     }
 
     pub(crate) fn doom(&self, id: TopicIdPartition, segments: impl Iterator<Item = Arc<Segment>>) {

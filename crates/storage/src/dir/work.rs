@@ -9,10 +9,11 @@ use std::time::Duration;
 use thalweg_env::fs;
 use thalweg_types::{Offset, TopicIdPartition};
 
-use super::Inner;
 use super::presence::Presence;
+use super::{Inner, TimedFlush};
 use crate::checkpoint::{self, LogCheckpoint};
 use crate::error::{DirFailed, StorageError, WriteError};
+use crate::journal::Group;
 use crate::layout;
 use crate::log::{BeingCut, Log, Unsynced};
 use crate::parallel::in_parallel;
@@ -56,11 +57,10 @@ impl Inner {
     fn flush_group(&self, only_wanted: bool) -> Result<bool, WriteError> {
         let mut unreported = self.flushing.lock();
         self.shared.check_health()?;
-        let journal = self.shared.journal();
-        let group = journal.begin_flush(only_wanted);
+        let group = self.shared.journal().begin_flush(only_wanted);
         let has_flushed = group.is_some();
         if let Some(mut group) = group {
-            let synced = journal.sync(&mut group);
+            let synced = self.sync_timed(&mut group);
             self.shared.room.flushed(!synced.as_ref().is_err_and(fs::is_out_of_space));
             synced.map_err(|error| self.shared.classify("flush the journal", error))?;
             let position = group.position;
@@ -71,6 +71,18 @@ impl Inner {
         // What was staged for this flush is not any more.
         self.shared.report_room();
         Ok(has_flushed)
+    }
+
+    fn sync_timed(&self, group: &mut Group) -> io::Result<()> {
+        let shared = &self.shared;
+        let (begun_ns, was_writing) = (shared.clock.monotonic_ns(), self.writing.is_locked());
+        shared.journal().sync(group)?;
+        shared.observer.flush_timed(TimedFlush {
+            took: Duration::from_nanos(shared.clock.monotonic_ns().saturating_sub(begun_ns)),
+            bytes: group.bytes,
+            beside_segment_writes: was_writing || self.writing.is_locked(),
+        });
+        Ok(())
     }
 
     /// Tells logs how far they are flushed, and their observer. Those that are being cut are told by the next call.
@@ -92,7 +104,9 @@ impl Inner {
         let shared = &self.shared;
         while !shared.is_stopping() {
             shared.flush_wanted.store(false, Ordering::Release);
-            let pause = match self.step_flush(true) {
+            let mut flushed = Ok(false);
+            shared.observer.around_flush(&mut || flushed = self.step_flush(true));
+            let pause = match flushed {
                 Ok(true) => continue,
                 Ok(false) => LAZY_FLUSH,
                 Err(WriteError::NoSpace) => NO_SPACE_PAUSE,
@@ -261,7 +275,7 @@ impl Inner {
         logs: &[Arc<Log>],
         writing: &mut Writing,
     ) -> io::Result<Vec<Result<(), WriteError>>> {
-        let workers = self.shared.workers;
+        let workers = if self.shared.pace().is_gentle() { 1 } else { self.shared.workers };
         let volume = self.shared.volume.as_ref().filter(|_| logs.len() >= FEW_LOGS);
         let Some(volume) = volume.filter(|_| writing.alone_passes == 0) else {
             writing.alone_passes = writing.alone_passes.saturating_sub(1);
@@ -333,7 +347,10 @@ impl Inner {
             let log = self.logs.read().get(&id).cloned();
             let removed = log.map_or(Ok(()), |log| log.remove_doomed(&segment));
             match removed {
-                Ok(()) => self.shared.open_files.damages.forget(&segment.path("log")),
+                Ok(()) => {
+                    self.shared.open_files.damages.forget(&segment.path("log"));
+                    self.reclaim_segment(segment);
+                }
                 Err(error) if fs::is_out_of_space(&error) => {
                     self.shared.doomed.lock().push((id, segment));
                 }
@@ -357,12 +374,16 @@ impl Inner {
         !trash.is_empty()
     }
 
+    /// Releases the written batches that no reader is likely to want, or that exceed the budget.
     fn evict(&self) {
         let shared = &self.shared;
         shared.move_eviction();
-        if shared.tail_budget.bytes() > shared.tail_bytes_max {
-            let below = shared.evict_below();
-            self.logs.read().values().for_each(|log| log.evict(below));
+        if shared.tail_budget.bytes() > shared.recent_bytes() {
+            shared.move_recent();
+            for log in self.logs.read().values() {
+                let is_wanted = log.has_lagging_reader();
+                log.evict(if is_wanted { shared.evict_below() } else { shared.recent_from() });
+            }
         }
     }
 

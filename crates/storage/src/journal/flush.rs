@@ -34,6 +34,8 @@ pub(crate) struct Group {
     sync_dir: bool,
     /// Stream position that the group reaches to.
     pub(crate) position: u64,
+    /// Of the stream, since the last flush.
+    pub(crate) bytes: u64,
 }
 
 impl Gathering {
@@ -83,6 +85,7 @@ impl Journal {
             pieces: inner.stage.as_mut().map(|stage| stage.take()).unwrap_or_default(),
             sync_dir: std::mem::take(&mut inner.dir_unsynced),
             position: inner.position,
+            bytes: inner.position - inner.durable_position,
         })
     }
 

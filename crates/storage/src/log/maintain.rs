@@ -178,18 +178,16 @@ impl Log {
         Ok(())
     }
 
-    /// From now on nothing is appended, and readers find nothing.
-    pub(crate) fn delete(&self) -> Result<(), StorageError> {
+    /// From now on nothing is appended, and readers find nothing. Returns the segments that it had.
+    pub(crate) fn delete(&self) -> Result<Vec<Arc<Segment>>, StorageError> {
         let _files = self.files.lock();
         let mut state = self.state.lock();
         if self.deleted.swap(true, Ordering::AcqRel) {
             return Err(StorageError::Unknown(self.id));
         }
         state.tail.clear(&self.shared.tail_budget);
-        for segment in std::mem::take(&mut state.segments).into_values() {
-            segment.abandon();
-        }
-        Ok(())
+        let segments = std::mem::take(&mut state.segments).into_values();
+        Ok(segments.inspect(|segment| segment.abandon()).collect())
     }
 
     /// Fails when the newest segment, or the folder of a log without any, has lost its name.

@@ -90,7 +90,7 @@ impl Log {
         bytes_max: usize,
         at_least_one: bool,
     ) -> Result<ReadSlice, ReadError> {
-        let state = self.state.lock();
+        let mut state = self.state.lock();
         let offsets = state.core.offsets();
         if from < offsets.log_start() || from > offsets.log_end() {
             return Err(ReadError::OutOfRange {
@@ -103,6 +103,7 @@ impl Log {
         if from >= end {
             return Ok(ReadSlice::default());
         }
+        state.tail.note_read(from, self.shared.recent_from(), &*self.shared.clock);
         if let Some(batches) = state.tail.from(from) {
             let mut slice = ReadSlice::default();
             let mut needs_one = at_least_one;

@@ -1,12 +1,16 @@
-//! Freeing the blocks of a replaced segment in small steps (K8).
+//! Freeing the blocks of a replaced or deleted segment in small steps (K8).
 //!
 //! Closing a removed file frees all its blocks at once. On a file system mounted with `discard`, a segment of 1 GiB then holds up the
 //! journal's flushes for most of a second.
 
+use std::path::Path;
 use std::sync::Arc;
+
+use thalweg_env::fs::OpenMode;
 
 use super::Segment;
 use crate::dir::Throttle;
+use crate::layout;
 
 /// A disk discards this in a millisecond or two.
 const STEP_BYTES: u64 = 2 << 20;
@@ -15,6 +19,27 @@ const STEP_BYTES: u64 = 2 << 20;
 const IDLE_STEP_BYTES: u64 = 32 << 20;
 
 impl Segment {
+    pub(crate) fn is_slow_to_free(&self) -> bool {
+        self.written_bytes() > STEP_BYTES
+    }
+
+    /// [`Segment::reclaim`] after its name was removed. A crash must not bring the name back with a shortened file.
+    pub(crate) fn reclaim_deleted(self: Arc<Self>, throttle: &mut Throttle) {
+        if self.fs.sync_dir(&self.folder).is_ok() {
+            self.reclaim(throttle);
+        }
+    }
+
+    /// Removes the file from the folder of a deleted log, and reclaims it. After a failure, it goes with the folder.
+    pub(crate) fn reclaim_from(self: Arc<Self>, folder: &Path, throttle: &mut Throttle) {
+        let path = folder.join(layout::file_name(self.base_offset, "log"));
+        let Ok(file) = self.fs.open(&path, OpenMode::ReadWrite) else { return };
+        *self.log.file.lock() = Some(file);
+        if self.fs.remove_file(&path).is_ok() {
+            self.reclaim(throttle);
+        }
+    }
+
     /// Shortens the file step by step and closes it. If a reader or a hard link still needs the file, it is only closed.
     pub(crate) fn reclaim(self: Arc<Self>, throttle: &mut Throttle) {
         let Some(segment) = Arc::into_inner(self) else { return };

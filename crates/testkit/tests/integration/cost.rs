@@ -3,9 +3,11 @@
 //! A server with small bounds, so that it soon works as it does after hours: journal files and memory used again. Then one connection
 //! produces with acks=all, five batches in flight, and the kernel's own accounts of the server process are read before and after.
 
+mod replicated;
+
 use std::fmt;
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -106,7 +108,7 @@ fn a_durable_batch_costs_few_system_calls_little_new_memory_and_two_writes_of_it
         return skip(TEST, "/proc/PID/io cannot be read here");
     }
     create_topic(&server);
-    let mut producer = Producer::connect(&server);
+    let mut producer = Producer::connect(server.kafka());
     producer.produce(WARM_UP_BATCHES);
 
     let account = || Account::of(server.process_id()).expect("as before");
@@ -120,8 +122,8 @@ fn a_durable_batch_costs_few_system_calls_little_new_memory_and_two_writes_of_it
     }
 
     let batches = BATCHES as u64;
-    // Appending makes no call: frames are staged. A flush writes once, its answers leave in one call and wake their thread by another; a
-    // slow disk has all five batches in a flush, a fast one each alone. Segments are written 2 MiB at a time.
+    // Appending makes no call: frames are staged. A flush writes once, its answers leave in one call and may wake their thread by another; a
+    // slow disk has all five batches in a flush, a fast one each alone. Segments take 128 KiB or more at a time.
     assert!(cost.writes * 2 <= batches * 7, "{figures}");
     // Nothing is read to be written: old contents of journal files and segments are no business of an append. 0.00 was measured.
     assert!(cost.reads <= batches / 10, "{figures}");
@@ -150,8 +152,8 @@ struct Producer {
 }
 
 impl Producer {
-    fn connect(server: &Server) -> Self {
-        let socket = TcpStream::connect(server.kafka()).expect("the server accepts connections");
+    fn connect(leader: SocketAddr) -> Self {
+        let socket = TcpStream::connect(leader).expect("the server accepts connections");
         socket.set_nodelay(true).expect("settable");
         socket.set_read_timeout(Some(PATIENCE)).expect("settable");
         let mut producer = Self { socket, request: request() };

@@ -80,9 +80,7 @@ impl Composition for Broker {
         .await?;
         machine.check_broker(&broker);
         let (gateways, streams) = InternalService::new(Arc::clone(&broker));
-        let replication = broker.replication_service().into_server();
-        // Consumers that wait for records hold calls of gateways; replicas must get in all the same.
-        let routes = Routes::new().with(gateways).with_apart(replication);
+        let routes = broker.replication_service().add_to(Routes::new().with(gateways));
         let internal = Server::new(ServerOptions::default()).serve_on(listener, routes)?;
         let backend = kafka::backend(&broker, &machine);
         let kafka = kafka::serve(&settings.broker.kafka, kafka, backend, &machine)?;

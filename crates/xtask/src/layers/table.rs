@@ -245,6 +245,12 @@ pub(super) const CRATES: &[Crate] = &[
         never_named: &[],
     },
     Crate {
+        name: "inline",
+        layer: Layer::Adapters,
+        never: &[Never::Any(Layer::Cores)],
+        never_named: &[],
+    },
+    Crate {
         name: "telemetry",
         layer: Layer::Adapters,
         never: &[Never::Any(Layer::Cores)],

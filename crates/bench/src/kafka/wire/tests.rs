@@ -5,10 +5,13 @@ use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, Partition
 use kafka_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
+use kafka_protocol::messages::metadata_response::{
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
 use kafka_protocol::messages::{
     CreateTopicsRequest, CreateTopicsResponse, FetchRequest, FetchResponse,
-    IncrementalAlterConfigsRequest, ListOffsetsRequest, ListOffsetsResponse, ProduceRequest,
-    TopicName,
+    IncrementalAlterConfigsRequest, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest,
+    MetadataResponse, ProduceRequest, TopicName,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
@@ -79,10 +82,10 @@ fn requests_are_what_another_implementation_reads() {
     assert_eq!(partition.partition_max_bytes, 4096);
 
     let create: CreateTopicsRequest =
-        decoded(&create_topic("orders", 3, &[("flush.messages", "1")]), CREATE_TOPICS);
+        decoded(&create_topic("orders", 3, 2, &[("flush.messages", "1")]), CREATE_TOPICS);
     let topic = &create.topics[0];
     assert_eq!((topic.name.as_str(), topic.num_partitions), ("orders", 3));
-    assert_eq!((topic.replication_factor, create.validate_only), (1, false));
+    assert_eq!((topic.replication_factor, create.validate_only), (2, false));
     assert_eq!(topic.configs[0].name.as_str(), "flush.messages");
     assert_eq!(topic.configs[0].value.as_deref(), Some("1"));
 
@@ -126,5 +129,38 @@ fn answers_that_another_implementation_writes_are_read() {
         let answer = CreateTopicsResponse::default().with_topics(vec![topic]);
         answer.encode(&mut body, CREATE_TOPICS.version).expect("encodes");
         assert_eq!(read_created(&body).is_ok(), created);
+    }
+}
+
+#[test]
+fn metadata_is_asked_for_one_topic_or_none_and_creates_nothing() {
+    let request: MetadataRequest = decoded(&metadata(Some("orders")), METADATA);
+    assert!(!request.allow_auto_topic_creation);
+    assert_eq!(request.topics.unwrap()[0].name.as_ref().unwrap().as_str(), "orders");
+    assert_eq!(decoded::<MetadataRequest>(&metadata(None), METADATA).topics, Some(Vec::new()));
+}
+
+#[test]
+fn metadata_gives_leaders_and_in_sync_replicas_unless_it_is_cut_short() {
+    let broker = MetadataResponseBroker::default()
+        .with_node_id(2.into())
+        .with_host("127.0.0.1".into())
+        .with_port(9092);
+    let partition = MetadataResponsePartition::default()
+        .with_partition_index(7)
+        .with_leader_id(2.into())
+        .with_replica_nodes(vec![1.into(), 2.into(), 3.into()])
+        .with_isr_nodes(vec![2.into(), 3.into()]);
+    let topic = MetadataResponseTopic::default().with_partitions(vec![partition]);
+    let answer = MetadataResponse::default().with_brokers(vec![broker]).with_topics(vec![topic]);
+    let mut body = BytesMut::new();
+    answer.encode(&mut body, METADATA.version).expect("encodes");
+    let expected = Metadata {
+        brokers: [(2, ([127, 0, 0, 1], 9092).into())].into(),
+        partitions: [(7, Replicas { leader: 2, in_sync_count: 2 })].into(),
+    };
+    assert_eq!(read_metadata(&body).expect("readable"), expected);
+    for cut in 0..body.len() {
+        assert!(read_metadata(&body[..cut]).is_err(), "cut at {cut}");
     }
 }

@@ -15,7 +15,7 @@ fn append(
     condition: &Condition,
 ) -> Result<Pending, AppendError> {
     let produced = check_produced(&batch, &ProduceLimits::default()).unwrap();
-    partition.append(batch, &produced, Acks::All, Some(condition))
+    partition.append(batch, &produced, Acks::All, Some(condition), None)
 }
 
 /// In leader epoch 1.

@@ -26,7 +26,7 @@ fn answer(partition: &Partition, verdict: Verdict) {
 fn append(partition: &Partition) -> Result<(), AppendError> {
     let batch = batch(3);
     let produced = crate::bench::checked(&batch);
-    partition.append(batch, &produced, Acks::None, None).map(drop)
+    partition.append(batch, &produced, Acks::None, None, None).map(drop)
 }
 
 /// I17: the batch in which the leader's log begins comes whole.
@@ -122,7 +122,7 @@ fn a_deletion_that_finds_the_journal_full_is_made_when_there_is_room() {
     lead(&other, 1);
     let large = batch(20_000);
     let produced = crate::bench::checked(&large);
-    while other.append(large.clone(), &produced, Acks::None, None).is_ok() {}
+    while other.append(large.clone(), &produced, Acks::None, None, None).is_ok() {}
     bench.log_dir.step_flush().unwrap();
     // Notes of deletions take what batches leave.
     assert!((1..20_000).any(|to| other.log().delete_records(Offset(to)).is_err()));

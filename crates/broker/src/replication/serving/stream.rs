@@ -9,6 +9,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,8 +21,8 @@ use thalweg_rpc::Error;
 use thalweg_storage::{ReadError, ReadSlice};
 use thalweg_types::{BrokerEpoch, NodeId, TopicIdPartition};
 use tokio::sync::Notify;
-use tonic::Status;
 
+use super::deferred::DeferredCommits;
 use super::throttle::Throttle;
 use super::window::Window;
 use crate::blocking::spawn_blocking;
@@ -56,6 +57,8 @@ pub(super) struct FollowerStream {
     hub: Arc<Hub>,
     /// Shared with the streams of all other followers.
     leader_catch_up: Arc<Mutex<Throttle>>,
+    /// As the follower last asked.
+    defers_commits: AtomicBool,
     /// There may be something to send.
     filled: Notify,
     /// Wakes the task that reads the follower's requests.
@@ -66,6 +69,7 @@ pub(super) struct FollowerStream {
 struct State {
     /// Partitions that have something to be sent, in turn.
     listed: VecDeque<Arc<Partition>>,
+    deferred: DeferredCommits,
     /// Those among them that wait for the follower to take in what it was sent of them.
     held: Vec<Arc<Partition>>,
     /// Those that have a follower to catch up, while that is to wait.
@@ -124,6 +128,7 @@ impl FollowerStream {
             Window::new(bounded(hello.window_bytes), bounded(hello.partition_window_bytes));
         let state = State {
             listed: VecDeque::new(),
+            deferred: DeferredCommits::default(),
             held: Vec::new(),
             throttled: Vec::new(),
             catch_up: Throttle::default(),
@@ -142,6 +147,7 @@ impl FollowerStream {
             state,
             hub,
             leader_catch_up,
+            defers_commits: AtomicBool::new(false),
             filled: Notify::new(),
             closing: Notify::new(),
         }
@@ -153,6 +159,10 @@ impl FollowerStream {
 
     // ---- Inputs ----
 
+    pub(super) fn set_defers_commits(&self, defers: bool) {
+        self.defers_commits.store(defers, Ordering::Relaxed);
+    }
+
     /// The follower has taken in so many responses.
     pub(super) fn taken(&self, count: u64) -> Result<(), Error> {
         let mut state = self.state.lock();
@@ -160,8 +170,11 @@ impl FollowerStream {
         if taken.map_err(|error| Error::invalid_request(error.to_string()))? {
             let held = std::mem::take(&mut state.held);
             state.listed.extend(held);
+            let needed_room = !state.listed.is_empty() || !state.unread.is_empty();
             drop(state);
-            self.filled.notify_one();
+            if needed_room {
+                self.filled.notify_one();
+            }
         }
         Ok(())
     }
@@ -172,6 +185,7 @@ impl FollowerStream {
         if state.end.is_none() {
             state.end = Some(error.map_or(End::Quiet, End::Failed));
             state.listed.clear();
+            state.deferred = DeferredCommits::default();
             state.held.clear();
             state.throttled.clear();
             state.unread.clear();
@@ -191,12 +205,12 @@ impl FollowerStream {
     // ---- Outputs ----
 
     /// The next response; `None` at the end of the stream.
-    async fn next(self: &Arc<Self>) -> Option<Result<proto::ReplicateResponse, Status>> {
+    async fn next(self: &Arc<Self>) -> Option<Result<proto::ReplicateResponse, Error>> {
         loop {
             if let Some(end) = &mut self.state.lock().end {
                 return match std::mem::replace(end, End::Quiet) {
                     End::Quiet => None,
-                    End::Failed(error) => Some(Err(error.into())),
+                    End::Failed(error) => Some(Err(error)),
                 };
             }
             let response = self.compose();
@@ -204,14 +218,20 @@ impl FollowerStream {
                 self.state.lock().window.sent(response.sizes);
                 return Some(Ok(response.message));
             }
-            if self.state.lock().throttled.is_empty() {
-                self.filled.notified().await;
-                continue;
+            match self.wait_ms().map(Duration::from_millis) {
+                None => self.filled.notified().await,
+                Some(wait) => drop(tokio::time::timeout(wait, self.filled.notified()).await),
             }
-            let wait = Duration::from_millis(self.catch_up_wait_ms());
-            // Any other wake-up checks the throttled partitions too.
-            let _ = tokio::time::timeout(wait, self.filled.notified()).await;
         }
+    }
+
+    /// Time until a throttled or deferred partition is due.
+    fn wait_ms(&self) -> Option<u64> {
+        let state = self.state.lock();
+        let (deferred, has_throttled) =
+            (state.deferred.wait_ms(self.hub.now()), !state.throttled.is_empty());
+        drop(state);
+        deferred.into_iter().chain(has_throttled.then(|| self.catch_up_wait_ms())).min()
     }
 
     fn compose(self: &Arc<Self>) -> Response {
@@ -225,6 +245,7 @@ impl FollowerStream {
         let loaded_bytes = response.bytes;
         let is_limited = self.limits_catch_up();
         self.take_back_throttled();
+        self.list_deferred();
         while response.bytes - loaded_bytes < RESPONSE_BYTES {
             let Some(partition) = self.next_listed() else { break };
             let is_catching_up = is_limited && partition.is_catching_up(self.node);
@@ -282,6 +303,16 @@ impl FollowerStream {
             let mut state = self.state.lock();
             let throttled = std::mem::take(&mut state.throttled);
             state.listed.extend(throttled);
+        }
+    }
+
+    fn list_deferred(self: &Arc<Self>) {
+        let mut state = self.state.lock();
+        let is_sending = !state.listed.is_empty();
+        let due = state.deferred.take_due(self.hub.now(), is_sending);
+        drop(state);
+        for partition in due.into_iter().filter(|partition| partition.end_deferral(self)) {
+            self.state.lock().listed.push_back(partition);
         }
     }
 
@@ -356,6 +387,16 @@ impl Downstream for FollowerStream {
         self.filled.notify_one();
     }
 
+    fn defers_commits(&self) -> bool {
+        self.defers_commits.load(Ordering::Relaxed)
+    }
+
+    fn defer(&self, partition: Arc<Partition>) {
+        if self.state.lock().deferred.add(partition, self.hub.now()) {
+            self.filled.notify_one();
+        }
+    }
+
     fn answer(&self, id: TopicIdPartition, answer: &Answer) -> Result<(), Error> {
         let answer = wire::answer_to_proto(id, answer);
         let mut state = self.state.lock();
@@ -406,7 +447,7 @@ impl Drop for Sending {
 /// The responses, each made when the connection asks for it.
 pub(super) fn responses(
     stream: Arc<FollowerStream>,
-) -> impl Stream<Item = Result<proto::ReplicateResponse, Status>> + Send + 'static {
+) -> impl Stream<Item = Result<proto::ReplicateResponse, Error>> + Send + 'static {
     futures_util::stream::unfold(Sending(stream), |sending| async move {
         let response = sending.0.next().await?;
         Some((response, sending))

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::Stream;
+use futures_util::{Stream, TryStreamExt as _};
 use thalweg_metadata_feed::codec;
 use thalweg_proto::internal::replication::v1 as proto;
 use thalweg_rpc::Error;
@@ -14,7 +14,7 @@ use thalweg_types::{ClusterId, ErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPa
 use tokio::sync::Notify;
 
 use super::Following;
-use crate::partition::{PushError, ReceivedPush, Upstream};
+use crate::partition::{Hub, PushError, ReceivedPush, Upstream};
 use crate::replication::serving::PUSH_BYTES;
 use crate::replication::wire;
 
@@ -34,6 +34,7 @@ const REQUEST_PARTITIONS_MAX: usize = 5_000;
 
 /// The sending half's view of the stream.
 struct Sending {
+    hub: Arc<Hub>,
     upstream: Arc<Upstream>,
     progress: Arc<Progress>,
     hello: Option<proto::Hello>,
@@ -73,19 +74,20 @@ impl Following {
     }
 
     async fn try_exchange(&self, upstream: &Arc<Upstream>) -> Result<(), Error> {
-        let mut client = super::client(&self.feed.image(), upstream.leader)?;
         let progress = Arc::new(Progress::default());
         let receiving = Receiving(Arc::clone(&progress));
         let sending = Sending {
+            hub: Arc::clone(&self.hub),
             upstream: Arc::clone(upstream),
             progress,
             hello: Some(self.hello(upstream.leader)),
             left: Vec::new(),
         };
-        let opening = client.replicate(requests(sending));
+        let opening =
+            async { super::open(&self.feed.image(), upstream.leader, requests(sending)).await };
         let opened = tokio::time::timeout(OPEN_PATIENCE, opening).await;
-        let mut responses = opened.map_err(|_| Error::timed_out(OPEN_PATIENCE))??.into_inner();
-        while let Some(response) = responses.message().await? {
+        let mut responses = opened.map_err(|_| Error::timed_out(OPEN_PATIENCE))??;
+        while let Some(response) = responses.try_next().await? {
             self.take_in(upstream.leader, response, &receiving.0).await?;
         }
         Ok(())
@@ -227,7 +229,11 @@ impl Sending {
                 // leader's window could stay closed for ever.
                 self.progress.untold_bytes.swap(0, Ordering::AcqRel);
                 request.taken_count = self.progress.taken_count.load(Ordering::Acquire);
+                request.defer_commits = !self.hub.has_follower_reads();
                 return Some(request);
+            }
+            if !self.left.is_empty() {
+                continue;
             }
             tokio::select! {
                 () = self.upstream.outbox.filled() => {}

@@ -249,3 +249,16 @@ fn after_a_change_to_fsync_the_high_watermark_waits_for_flushes() {
     bench.report(3, &report(three, 16, 16)).unwrap();
     assert_eq!(bench.high_watermark(), 16);
 }
+
+/// With too few in sync, a successor could not commit the records again, and readers would miss them until this leader returns.
+#[test]
+fn a_push_may_wait_only_without_records_and_with_a_replica_to_spare() {
+    for (min_isr, may_wait) in [(2, true), (3, false)] {
+        let mut bench = Bench::leading_with(|partition| partition.min_isr = min_isr);
+        bench.connect(2, 10);
+        bench.connect(3, 10);
+        assert_eq!(bench.replica.next_push(NodeId(2)).unwrap().may_wait, may_wait);
+        bench.append(1);
+        assert!(!bench.replica.next_push(NodeId(2)).unwrap().may_wait);
+    }
+}

@@ -193,9 +193,11 @@ fn readers_of_what_is_cut_keep_it_or_find_nothing() {
             dir.step_write_behind().unwrap();
         }
     }
+    let end = log.offsets().log_end();
+    // The last batch is in memory until it is in its segment.
+    let tail = log.read(Offset(58), end, 1 << 20, true).unwrap();
     dir.write_all_behind().unwrap();
     dir.step_write_behind().unwrap();
-    let end = log.offsets().log_end();
     let ranges: Vec<_> = (0..60)
         .flat_map(|from| log.read(Offset(from), end, 200_000, true).unwrap().chunks)
         .collect();
@@ -207,7 +209,6 @@ fn readers_of_what_is_cut_keep_it_or_find_nothing() {
         })
         .collect();
     assert!(ranges.len() > 20, "{}", ranges.len());
-    let tail = log.read(Offset(58), end, 1 << 20, true).unwrap();
     let cut = log.truncate(Offset(8), false).unwrap();
     for from in (cut.0..40).step_by(8) {
         follow(&log, from, from + 8, 1);

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use bytes::BytesMut;
+use thalweg_env::SimClock;
 use thalweg_proto::internal::replication::v1::answer::Verdict;
 use thalweg_record::BatchBuilder;
 use thalweg_replication_core::{Fitness, Handshake, Partition as Registration};
@@ -29,7 +30,7 @@ fn partition_with(bench: &Bench, index: i32, batch: BytesMut) -> Arc<Partition> 
     let replicas = vec![NodeId(1), FOLLOWER];
     bench::take_over(&partition, &Registration { replicas, ..bench::led_by(1, 1) });
     let produced = crate::bench::checked(&batch);
-    partition.append(batch, &produced, Acks::Leader, None).unwrap();
+    partition.append(batch, &produced, Acks::Leader, None, None).unwrap();
     partition
 }
 
@@ -172,4 +173,86 @@ async fn nothing_is_read_while_there_is_no_room_on_the_wire() {
     stream.taken(1).unwrap();
     stream.compose();
     assert!(stream.state.lock().unread.is_empty());
+}
+
+/// A partition whose follower has flushed the three records that it was sent. They are committed now, which the follower does not know.
+fn committed(bench: &Bench, stream: &Arc<FollowerStream>) -> Arc<Partition> {
+    let partition = bench.partition();
+    let replicas = vec![NodeId(1), FOLLOWER];
+    bench::take_over(
+        &partition,
+        &Registration { isr: replicas.clone(), replicas, ..bench::led_by(1, 1) },
+    );
+    append(&partition);
+    let has_all = Handshake {
+        log_end: Offset(3),
+        flushed_end: Offset(3),
+        last_epoch: LeaderEpoch(1),
+        ..handshake(1)
+    };
+    partition.handle_handshake(&has_all, stream).unwrap();
+    assert_eq!(pushes(stream), []);
+    bench.log_dir.step_flush().unwrap();
+    partition
+}
+
+fn append(partition: &Partition) {
+    let batch = bench::batch(3);
+    let produced = bench::checked(&batch);
+    partition.append(batch, &produced, Acks::All, None, None).unwrap();
+}
+
+/// The number of batches and the high watermark of each push in the next response.
+fn pushes(stream: &Arc<FollowerStream>) -> Vec<(usize, i64)> {
+    stream
+        .compose()
+        .message
+        .pushes
+        .iter()
+        .map(|push| (push.batches.len(), push.high_watermark))
+        .collect()
+}
+
+fn deferring() -> (Bench, Arc<SimClock>, Arc<FollowerStream>) {
+    let clock = Arc::new(SimClock::new(Timestamp(0)));
+    let bench = Bench::stepped().with_clock(Arc::clone(&clock) as _);
+    let stream = stream(&bench);
+    stream.set_defers_commits(true);
+    (bench, clock, stream)
+}
+
+#[test]
+fn a_commit_is_sent_at_once_unless_the_follower_can_wait() {
+    let bench = Bench::stepped();
+    let stream = stream(&bench);
+    committed(&bench, &stream);
+    assert_eq!(pushes(&stream), [(0, 3)]);
+}
+
+#[test]
+fn a_deferred_commit_is_sent_alone_at_its_deadline() {
+    let (bench, clock, stream) = deferring();
+    committed(&bench, &stream);
+    clock.advance_ms(49);
+    assert_eq!((pushes(&stream), stream.wait_ms()), (vec![], Some(1)));
+    clock.advance_ms(1);
+    assert_eq!((pushes(&stream), stream.wait_ms()), (vec![(0, 3)], None));
+}
+
+#[test]
+fn a_deferred_commit_travels_with_the_next_batch_and_only_there() {
+    let (bench, clock, stream) = deferring();
+    append(&committed(&bench, &stream));
+    assert_eq!(pushes(&stream), [(1, 3)]);
+    clock.advance_ms(50);
+    assert_eq!(pushes(&stream), []);
+}
+
+#[test]
+fn a_deferred_commit_joins_the_push_of_another_partition() {
+    let (bench, clock, stream) = deferring();
+    committed(&bench, &stream);
+    clock.advance_ms(20);
+    partition(&bench, 1).handle_handshake(&handshake(1), &stream).unwrap();
+    assert_eq!(pushes(&stream), [(1, 0), (0, 3)]);
 }

@@ -1,0 +1,169 @@
+//! A system that runs with three brokers on this machine.
+//!
+//! Thalweg has seven processes: three controllers, three brokers and a coordinator. Kafka has three, each both broker and controller.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::process::{Process, START_SECONDS_MAX, free_addresses};
+use super::thalweg::Services;
+use super::threads::Grouping;
+use super::{Server, Site, System, TopicConfigs, apache_kafka};
+use crate::error::Error;
+use crate::kafka::{self, Connection, Leaders};
+use crate::usage::{Cost, Sample};
+
+/// Also the number of controllers, and the replication factor.
+pub(crate) const BROKER_COUNT: usize = 3;
+
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// All processes are killed when it is dropped.
+pub(crate) struct Cluster {
+    nodes: Vec<Node>,
+    brokers: Vec<SocketAddr>,
+    topic_configs: TopicConfigs,
+}
+
+struct Node {
+    process: Process,
+    threads: Grouping,
+}
+
+/// A node before its start: the name of its log, its command, and the grouping of its threads.
+type Planned = (String, Command, Grouping);
+
+#[derive(Default)]
+struct Plan {
+    nodes: Vec<Planned>,
+    brokers: Vec<SocketAddr>,
+}
+
+impl Cluster {
+    /// Starts on empty directories, and waits until every broker lists all three.
+    pub(crate) fn start(site: &Site, system: &System) -> Result<Self, Error> {
+        site.renew_data()?;
+        let Plan { nodes, brokers } = match &system.server {
+            Server::Thalweg { program } => Plan::thalweg(site, program)?,
+            Server::Kafka { jars } => Plan::kafka(site, jars)?,
+        };
+        let mut cluster = Self { nodes: Vec::new(), brokers, topic_configs: system.topic_configs };
+        for (name, command, threads) in nodes {
+            let process = Process::spawn(command, site.file(&format!("{name}.log")))?;
+            cluster.nodes.push(Node { process, threads });
+        }
+        let logs = site.file("*.log").display().to_string();
+        let not_ready = || Error::NotReady(system.name, START_SECONDS_MAX, logs.clone());
+        cluster.retry(|cluster| cluster.is_formed().then_some(()).ok_or_else(not_ready))?;
+        for node in &mut cluster.nodes {
+            node.threads.read_names(&mut node.process)?;
+        }
+        Ok(cluster)
+    }
+
+    /// Makes a topic with a replica on each broker, and waits until all replicas are in sync.
+    pub(crate) fn make_topic(&mut self, topic: &str, partitions: i32) -> Result<(), Error> {
+        let configs = [self.topic_configs, &[("min.insync.replicas", "2")]].concat();
+        let mut connection = Connection::open(self.brokers[0])?;
+        kafka::create_topic(&mut connection, topic, partitions, BROKER_COUNT as i16, &configs)?;
+        self.retry(|cluster| cluster.leaders(topic)?.await_serving(topic))
+    }
+
+    /// Fails unless the topic has all its replicas in sync, and its leaders on as many brokers as possible.
+    pub(crate) fn leaders(&self, topic: &str) -> Result<Leaders, Error> {
+        let ask =
+            |broker| Leaders::checked(topic, &kafka::metadata(broker, Some(topic))?, BROKER_COUNT);
+        // A broker that has fallen behind may also have old metadata, so all are asked.
+        for broker in &self.brokers[1..] {
+            ask(*broker)?;
+        }
+        ask(self.brokers[0])
+    }
+
+    pub(crate) fn check_running(&mut self) -> Result<(), Error> {
+        self.nodes.iter_mut().try_for_each(|node| node.process.check_running())
+    }
+
+    pub(crate) fn sample(&self) -> Result<Vec<Sample>, Error> {
+        self.pids().map(|pid| Sample::take(pid).ok_or(Error::NoThreadTimes(pid))).collect()
+    }
+
+    /// The cost of all processes since an earlier [`sample`](Self::sample).
+    pub(crate) fn cost_since(&self, before: &[Sample]) -> Result<Cost, Error> {
+        let mut cost = Cost::default();
+        for ((node, before), after) in self.nodes.iter().zip(before).zip(self.sample()?) {
+            cost.add(before, &after, |thread| node.threads.kind_of(thread));
+        }
+        Ok(cost)
+    }
+
+    pub(crate) fn pids(&self) -> impl Iterator<Item = u32> {
+        self.nodes.iter().map(|node| node.process.pid())
+    }
+
+    fn is_formed(&self) -> bool {
+        self.brokers.iter().all(|asked| {
+            kafka::metadata(*asked, None).is_ok_and(|metadata| {
+                let listed = metadata.brokers.values().filter(|node| self.brokers.contains(node));
+                listed.count() == BROKER_COUNT
+            })
+        })
+    }
+
+    /// Repeats `attempt` until it succeeds, a process ends or the time is up.
+    fn retry(&mut self, attempt: impl Fn(&Self) -> Result<(), Error>) -> Result<(), Error> {
+        let started = Instant::now();
+        loop {
+            self.check_running()?;
+            match attempt(self) {
+                Err(_) if started.elapsed().as_secs() < START_SECONDS_MAX => thread::sleep(PAUSE),
+                outcome => return outcome,
+            }
+        }
+    }
+}
+
+impl Plan {
+    fn thalweg(site: &Site, program: &Path) -> Result<Self, Error> {
+        const PROCESS_COUNT: usize = 2 * BROKER_COUNT + 1;
+        let addresses = free_addresses::<{ 3 * PROCESS_COUNT }>()?;
+        let (listeners, _) = addresses.as_chunks();
+        let (controllers, others) = listeners.split_at(BROKER_COUNT);
+        let (brokers, coordinator) = (&others[..BROKER_COUNT], others[BROKER_COUNT]);
+        let voters: Vec<_> = controllers.iter().map(|[_, grpc, _]| *grpc).collect();
+        let services = Services { program, voters: &voters };
+        let mut plan = Self::default();
+        for (id, &listeners) in (1..).zip(controllers) {
+            let name = format!("controller-{id}");
+            let command = services.controller(id, &site.data().join(&name), listeners);
+            plan.nodes.push((name, command, Grouping::Whole("controllers")));
+        }
+        for (number, &listeners @ [kafka, ..]) in (1..).zip(brokers) {
+            let name = format!("broker-{number}");
+            let command = services.broker(&site.data().join(&name), listeners);
+            plan.nodes.push((name, command, Grouping::ByName));
+            plan.brokers.push(kafka);
+        }
+        let command = services.coordinator(coordinator);
+        plan.nodes.push(("coordinator".to_owned(), command, Grouping::Whole("coordinator")));
+        Ok(plan)
+    }
+
+    fn kafka(site: &Site, jars: &Path) -> Result<Self, Error> {
+        let addresses = free_addresses::<{ 2 * BROKER_COUNT }>()?;
+        let (brokers, voters) = addresses.split_at(BROKER_COUNT);
+        let mut plan = Self::default();
+        for (id, (&broker, &controller)) in (1..).zip(brokers.iter().zip(voters)) {
+            let name = format!("kafka-{id}");
+            let data = site.data().join(&name);
+            let node = apache_kafka::Node { id, broker, controller, voters, data };
+            plan.nodes.push((name, node.prepare(jars, site)?, Grouping::Kafka(BTreeMap::new())));
+            plan.brokers.push(broker);
+        }
+        Ok(plan)
+    }
+}

@@ -1,0 +1,87 @@
+//! A server process with its log file, and addresses for it to listen on.
+
+use std::fs::File;
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::error::Error;
+
+/// A system that takes longer to start is broken.
+pub(super) const START_SECONDS_MAX: u64 = 60;
+
+/// Killed when dropped.
+pub(super) struct Process {
+    child: Child,
+    log: PathBuf,
+}
+
+impl Process {
+    /// Standard output and standard error both go to `log`.
+    pub(super) fn spawn(mut command: Command, log: PathBuf) -> Result<Self, Error> {
+        let output = File::create(&log)?;
+        command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
+        let program = command.get_program().display().to_string();
+        let child = command.spawn().map_err(|error| Error::NotStarted(program, error))?;
+        Ok(Self { child, log })
+    }
+
+    pub(super) fn signal(&mut self, signal: Signal) -> Result<(), Error> {
+        // The id of an ended process may already belong to another one.
+        self.check_running()?;
+        Ok(kill_process(Pid::from_child(&self.child), signal).map_err(io::Error::from)?)
+    }
+
+    pub(super) fn kill(&mut self) -> Result<(), Error> {
+        self.child.kill()?;
+        self.child.wait()?;
+        Ok(())
+    }
+
+    pub(super) fn check_running(&mut self) -> Result<(), Error> {
+        match self.child.try_wait()? {
+            Some(status) => Err(Error::Ended(status, self.log.display().to_string())),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn not_ready(&self, name: &'static str) -> Error {
+        Error::NotReady(name, START_SECONDS_MAX, self.log.display().to_string())
+    }
+
+    pub(super) fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
+    pub(super) fn log(&self) -> &Path {
+        &self.log
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // If this fails, there is nothing else to try.
+        let _ = self.kill();
+    }
+}
+
+/// Distinct addresses that are free at the moment. Two calls may return the same address.
+pub(super) fn free_addresses<const COUNT: usize>() -> Result<[SocketAddr; COUNT], Error> {
+    let mut addresses = [SocketAddr::from(([127, 0, 0, 1], 0)); COUNT];
+    let mut held = Vec::new();
+    for address in &mut addresses {
+        let listener = TcpListener::bind(*address)?;
+        *address = listener.local_addr()?;
+        held.push(listener);
+    }
+    Ok(addresses)
+}
+
+/// `1@ADDRESS,2@ADDRESS,...`, as both systems write it.
+pub(super) fn voter_list(voters: &[SocketAddr]) -> String {
+    let voters: Vec<_> = (1..).zip(voters).map(|(id, address)| format!("{id}@{address}")).collect();
+    voters.join(",")
+}

@@ -1,0 +1,59 @@
+//! Command lines of Thalweg's services. Only addresses and paths differ from the defaults.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+
+use super::process::voter_list;
+
+/// The addresses of a process: Kafka, gRPC and HTTP.
+pub(super) type Listeners = [SocketAddr; 3];
+
+/// The services of one cluster.
+pub(super) struct Services<'a> {
+    pub(super) program: &'a Path,
+    pub(super) voters: &'a [SocketAddr],
+}
+
+pub(super) fn standalone(program: &Path, data: &Path, [kafka, grpc, http]: Listeners) -> Command {
+    let mut command = Command::new(program);
+    command.arg("standalone").arg("--data-dir").arg(data);
+    command.args(["--kafka-address", &kafka.to_string()]);
+    command.args(["--grpc-address", &grpc.to_string()]);
+    command.args(["--http-address", &http.to_string()]);
+    command
+}
+
+impl Services<'_> {
+    pub(super) fn controller(&self, id: usize, data: &Path, listeners: Listeners) -> Command {
+        let mut command = self.service("controller", listeners);
+        command.args(["--node-id", &id.to_string(), "--voters", &voter_list(self.voters)]);
+        command.arg("--data-dir").arg(data);
+        command
+    }
+
+    pub(super) fn broker(&self, data: &Path, listeners: Listeners) -> Command {
+        let mut command = self.kafka_service("broker", listeners);
+        command.arg("--data-dir").arg(data);
+        command
+    }
+
+    pub(super) fn coordinator(&self, listeners: Listeners) -> Command {
+        self.kafka_service("coordinator", listeners)
+    }
+
+    fn kafka_service(&self, name: &str, listeners @ [kafka, ..]: Listeners) -> Command {
+        let controllers: Vec<_> = self.voters.iter().map(SocketAddr::to_string).collect();
+        let mut command = self.service(name, listeners);
+        command.args(["--controllers", &controllers.join(",")]);
+        command.args(["--kafka-address", &kafka.to_string()]);
+        command
+    }
+
+    fn service(&self, name: &str, [_, grpc, http]: Listeners) -> Command {
+        let mut command = Command::new(self.program);
+        command.args([name, "--internal-address", &grpc.to_string()]);
+        command.args(["--http-address", &http.to_string()]);
+        command
+    }
+}

@@ -1,0 +1,177 @@
+//! The CPU time, memory and disk writes of a process and its threads, read from `/proc`.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+/// Ticks of the kernel's CPU accounting in a second: fixed at 100 on Linux, whatever the kernel's own tick is.
+const TICKS_PER_SECOND: f64 = 100.0;
+
+/// The kernel rounds a process's user time and system time down to a tick each. Threads are counted in nanoseconds.
+const ROUNDING_SECONDS: f64 = 2.0 / TICKS_PER_SECOND;
+
+/// The counters of one process at one moment.
+#[derive(Debug)]
+pub(crate) struct Sample {
+    /// Includes threads that have ended.
+    cpu_seconds: f64,
+    threads: BTreeMap<u32, Thread>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Thread {
+    pub(crate) id: u32,
+    /// The kernel keeps only the first 15 bytes.
+    pub(crate) name: String,
+    cpu_ns: u64,
+    /// How often the thread was put on a CPU.
+    switch_count: u64,
+}
+
+/// The cost of several processes between two samples of each.
+#[derive(Debug, Default)]
+pub(crate) struct Cost {
+    pub(crate) cpu_seconds_by_kind: BTreeMap<String, f64>,
+    /// Context switches. Those of threads that have ended are missing.
+    pub(crate) switch_count: u64,
+}
+
+impl Sample {
+    /// `None` if the process is gone or the kernel keeps no scheduler statistics.
+    pub(crate) fn take(pid: u32) -> Option<Self> {
+        let cpu_seconds = cpu_seconds(pid)?;
+        // A thread may end between the listing and the reading.
+        let threads: BTreeMap<_, _> = fs::read_dir(format!("/proc/{pid}/task"))
+            .ok()?
+            .filter_map(|entry| Thread::read(&entry.ok()?.path()))
+            .map(|thread| (thread.id, thread))
+            .collect();
+        (!threads.is_empty()).then_some(Self { cpu_seconds, threads })
+    }
+}
+
+impl Thread {
+    fn read(task: &Path) -> Option<Self> {
+        let id = task.file_name()?.to_str()?.parse().ok()?;
+        let read = |name| fs::read_to_string(task.join(name)).ok();
+        Self::parse(id, &read("comm")?, &read("schedstat")?)
+    }
+
+    /// `schedstat` holds the time on a CPU, the time waiting for one, and the number of time slices.
+    pub(crate) fn parse(id: u32, comm: &str, schedstat: &str) -> Option<Self> {
+        let mut fields = schedstat.split_ascii_whitespace();
+        let cpu_ns = fields.next()?.parse().ok()?;
+        let switch_count = fields.nth(1)?.parse().ok()?;
+        Some(Self { id, name: comm.trim_end().to_owned(), cpu_ns, switch_count })
+    }
+}
+
+impl Cost {
+    /// Adds one process. Time that no live thread accounts for belongs to ended threads, and `kind_of` gets `None` for it.
+    pub(crate) fn add(
+        &mut self,
+        before: &Sample,
+        after: &Sample,
+        kind_of: impl Fn(Option<&Thread>) -> String,
+    ) {
+        let mut remainder_seconds = after.cpu_seconds - before.cpu_seconds;
+        for thread in after.threads.values() {
+            let (cpu_ns, switch_count) =
+                before.threads.get(&thread.id).map_or((0, 0), |old| (old.cpu_ns, old.switch_count));
+            let seconds = thread.cpu_ns.saturating_sub(cpu_ns) as f64 / 1e9;
+            *self.cpu_seconds_by_kind.entry(kind_of(Some(thread))).or_default() += seconds;
+            self.switch_count += thread.switch_count.saturating_sub(switch_count);
+            remainder_seconds -= seconds;
+        }
+        if remainder_seconds > ROUNDING_SECONDS {
+            *self.cpu_seconds_by_kind.entry(kind_of(None)).or_default() += remainder_seconds;
+        }
+    }
+
+    pub(crate) fn cpu_seconds(&self) -> f64 {
+        self.cpu_seconds_by_kind.values().sum()
+    }
+}
+
+/// User and system time of a process so far.
+pub(crate) fn cpu_seconds(pid: u32) -> Option<f64> {
+    parse_cpu_seconds(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
+}
+
+/// Fields 14 and 15 of the kernel's line; counted after the program's name, which may hold anything.
+fn parse_cpu_seconds(stat: &str) -> Option<f64> {
+    let (_, after_name) = stat.rsplit_once(')')?;
+    let mut fields = after_name.split_ascii_whitespace().skip(11);
+    let user: u32 = fields.next()?.parse().ok()?;
+    let system: u32 = fields.next()?.parse().ok()?;
+    Some((f64::from(user) + f64::from(system)) / TICKS_PER_SECOND)
+}
+
+/// Resident memory of a process, without files' pages that it has mapped.
+pub(crate) fn resident_bytes(pid: u32) -> Option<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    Some((number_after(&status, "RssAnon:")? + number_after(&status, "RssShmem:")?) * 1024)
+}
+
+/// Bytes that a process has written to disks or to their page cache so far.
+pub(crate) fn written_bytes(pid: u32) -> Option<u64> {
+    number_after(&fs::read_to_string(format!("/proc/{pid}/io")).ok()?, "write_bytes:")
+}
+
+fn number_after(text: &str, label: &str) -> Option<u64> {
+    let line = text.lines().find_map(|line| line.strip_prefix(label))?;
+    line.split_ascii_whitespace().next()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sample(cpu_seconds: f64, threads: &[(u32, &str, &str)]) -> Sample {
+        let parse = |&(id, comm, schedstat)| (id, Thread::parse(id, comm, schedstat).unwrap());
+        Sample { cpu_seconds, threads: threads.iter().map(parse).collect() }
+    }
+
+    fn cost(before: &Sample, after: &Sample) -> Cost {
+        let mut cost = Cost::default();
+        cost.add(before, after, |thread| thread.map_or("ended", |live| &live.name).to_owned());
+        cost
+    }
+
+    #[test]
+    fn cpu_time_is_found_behind_any_program_name() {
+        let line = "42 (a) b (c) S 1 2 3 4 5 6 7 8 9 10 250 150 0 0 20 0 1 0";
+        assert_eq!(parse_cpu_seconds(line), Some(4.0));
+        assert_eq!(parse_cpu_seconds("42 (a) S 1"), None);
+    }
+
+    #[test]
+    fn a_process_has_resident_memory_and_one_that_is_gone_has_none() {
+        assert!(resident_bytes(std::process::id()).expect("this process is there") > 0);
+        assert_eq!(resident_bytes(u32::MAX), None);
+    }
+
+    #[test]
+    fn a_thread_has_its_running_time_and_not_its_waiting_time() {
+        let expected = Thread { id: 7, name: "G1 Conc#0".to_owned(), cpu_ns: 500, switch_count: 3 };
+        assert_eq!(Thread::parse(7, "G1 Conc#0\n", "500 90 3\n"), Some(expected));
+        assert_eq!(Thread::parse(7, "a\n", "500 90\n"), None);
+    }
+
+    #[test]
+    fn new_threads_count_in_full_and_ended_ones_as_the_remainder() {
+        let before = sample(3.0, &[(1, "a", "1000000000 0 10"), (2, "b", "2000000000 0 5")]);
+        let after = sample(5.0, &[(1, "a", "2000000000 0 14"), (3, "a", "250000000 0 2")]);
+        let cost = cost(&before, &after);
+        assert_eq!(cost.cpu_seconds_by_kind, [("a".into(), 1.25), ("ended".into(), 0.75)].into());
+        assert_eq!((cost.cpu_seconds(), cost.switch_count), (2.0, 6));
+    }
+
+    #[test]
+    fn rounding_is_not_taken_for_ended_threads() {
+        for total in [0.49, 0.51] {
+            let cost = cost(&sample(0.0, &[]), &sample(total, &[(1, "a", "500000000 0 1")]));
+            assert_eq!(cost.cpu_seconds_by_kind, [("a".into(), 0.5)].into());
+        }
+    }
+}

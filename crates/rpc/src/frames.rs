@@ -1,0 +1,124 @@
+//! A stream of protobuf messages in both directions, on a connection of its own and without HTTP/2.
+//!
+//! It does the job of one bidirectional gRPC call. A message costs one write and one read, and the thread that has something to say can
+//! write it (see [`thalweg_inline`]). It shares a gRPC server's port; the first byte tells the two apart.
+//!
+//! ```text
+//!   client ─► "THALWEG-FRAMES/1"  frame  frame ...
+//!   server ─►      "THALWEG-FRAMES/1"  frame  frame ...
+//!
+//!   frame:  kind (1 byte) | length (4 bytes, big endian) | that many bytes
+//!
+//!   kind 0  a message
+//!   kind 2  a thalweg.common.v1.ErrorDetail, which ends the stream
+//!   kind 3  a sign of life, empty
+//! ```
+//!
+//! There is no flow control besides TCP's. Connections count towards the server's limits, but do not pass the [`stack`](crate::stack).
+
+mod receiving;
+mod sending;
+mod serving;
+
+use std::io;
+use std::time::Duration;
+
+use futures_util::stream::BoxStream;
+use prost::Message;
+use thalweg_types::ErrorCode;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, Interval, MissedTickBehavior};
+
+use crate::error::Error;
+use crate::limits::CONNECT_TIMEOUT;
+use crate::simulation::{self, Io};
+pub use sending::Sender;
+pub(crate) use serving::Acceptor;
+
+/// HTTP/2 begins with "P", and TLS with 0x16.
+const PREFACE: &[u8; 16] = b"THALWEG-FRAMES/1";
+
+const ERROR: u8 = 2;
+const SIGN_OF_LIFE: u8 = 3;
+
+/// Between two signs of life.
+const TICK: Duration = Duration::from_secs(3);
+
+/// A frozen peer is noticed within 15 seconds, as over gRPC.
+const SILENT_TICKS_MAX: u32 = 5;
+
+/// A connection on which both ends have sent the preface.
+pub struct Connection(Box<dyn Io>);
+
+/// The peer's messages. The stream ends when the peer closes the connection, and after an error.
+pub type Messages<M> = BoxStream<'static, Result<M, Error>>;
+
+/// Connects to `host:port`. `None` if the server there does not accept frames: use gRPC instead.
+///
+/// # Errors
+///
+/// The server cannot be reached or does not respond.
+pub async fn connect(address: &str) -> Result<Option<Connection>, Error> {
+    let connecting = async {
+        let mut io = dial(address).await.map_err(|error| broken(&error).not_applied())?;
+        let is_accepted = write_preface(&mut io).await.is_ok() && reads_preface(&mut io).await;
+        Ok(is_accepted.then(|| Connection(io)))
+    };
+    let connected = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await;
+    connected.map_err(|_| Error::timed_out(CONNECT_TIMEOUT))?
+}
+
+impl Connection {
+    /// The two directions. Dropping the messages ends the sender too, after a moment for its last frames.
+    pub fn split<M: Message + Default + 'static>(
+        self,
+        message_bytes_max: usize,
+    ) -> (Messages<M>, Sender) {
+        let (reading, writing) = tokio::io::split(self.0);
+        let (receiving, received_all) = oneshot::channel();
+        (
+            receiving::messages(reading, message_bytes_max, receiving),
+            Sender::new(writing, received_all),
+        )
+    }
+}
+
+async fn dial(address: &str) -> io::Result<Box<dyn Io>> {
+    if let Some(dial) = simulation::dial() {
+        return dial(address.to_owned()).await;
+    }
+    let socket = TcpStream::connect(address).await?;
+    socket.set_nodelay(true)?;
+    Ok(Box::new(socket))
+}
+
+async fn write_preface(io: &mut impl Io) -> io::Result<()> {
+    io.write_all(PREFACE).await?;
+    io.flush().await
+}
+
+/// Stops at the first wrong byte: another protocol may send fewer bytes and then wait.
+async fn reads_preface(io: &mut impl Io) -> bool {
+    for expected in PREFACE {
+        if io.read_u8().await.ok() != Some(*expected) {
+            return false;
+        }
+    }
+    true
+}
+
+/// A pause of this process counts as one tick, however long it was.
+fn ticks() -> Interval {
+    let mut ticks = tokio::time::interval_at(Instant::now() + TICK, TICK);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
+}
+
+fn broken(reason: &impl ToString) -> Error {
+    Error::new(ErrorCode::NetworkException, reason.to_string())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,107 @@
+//! Cuts a connection's bytes into frames, and notices a silent peer.
+
+use bytes::{Buf as _, Bytes, BytesMut};
+use futures_util::StreamExt as _;
+use prost::Message;
+use tokio::io::{AsyncReadExt as _, ReadHalf};
+use tokio::sync::oneshot;
+use tokio::time::Interval;
+
+use super::{ERROR, Messages, SIGN_OF_LIFE, SILENT_TICKS_MAX, broken, ticks};
+use crate::error::Error;
+use crate::simulation::Io;
+use crate::slices::{MESSAGE, PREFIX_BYTES};
+
+/// Holds any usual message. Only the part that gets used is resident.
+const BUFFER_BYTES: usize = 2 << 20;
+
+struct Receiving {
+    io: ReadHalf<Box<dyn Io>>,
+    /// Reused from its start once the messages in it are dropped.
+    buffer: BytesMut,
+    message_bytes_max: usize,
+    ticks: Interval,
+    _receiving: oneshot::Sender<()>,
+}
+
+pub(super) fn messages<M: Message + Default + 'static>(
+    io: ReadHalf<Box<dyn Io>>,
+    message_bytes_max: usize,
+    receiving: oneshot::Sender<()>,
+) -> Messages<M> {
+    let buffer = BytesMut::with_capacity(BUFFER_BYTES);
+    let receiving =
+        Receiving { io, buffer, message_bytes_max, ticks: ticks(), _receiving: receiving };
+    let next = |mut receiving: Box<Receiving>| async move {
+        Ok(receiving.next().await?.map(|message| (message, receiving)))
+    };
+    futures_util::stream::try_unfold(Box::new(receiving), next).boxed()
+}
+
+impl Receiving {
+    async fn next<M: Message + Default>(&mut self) -> Result<Option<M>, Error> {
+        loop {
+            match self.next_frame().await? {
+                None => return Ok(None),
+                Some((MESSAGE, payload)) => return decode(payload).map(Some),
+                Some((ERROR, payload)) => return Err(Error::from_detail(decode(payload)?)),
+                Some((SIGN_OF_LIFE, _)) => {}
+                Some((kind, _)) => {
+                    return Err(Error::invalid_request(format!("unknown kind of frame: {kind}")));
+                }
+            }
+        }
+    }
+
+    async fn next_frame(&mut self) -> Result<Option<(u8, Bytes)>, Error> {
+        // Many small frames can come from one read.
+        tokio::task::consume_budget().await;
+        if self.buffer.is_empty() {
+            self.buffer.reserve(BUFFER_BYTES);
+            if self.read().await? == 0 {
+                return Ok(None);
+            }
+        }
+        self.fill(PREFIX_BYTES).await?;
+        let (kind, bytes) = (self.buffer.get_u8(), self.buffer.get_u32() as usize);
+        if bytes > self.message_bytes_max {
+            return Err(Error::invalid_request(format!(
+                "the message is too large: {bytes} bytes, the limit is {}",
+                self.message_bytes_max
+            )));
+        }
+        self.fill(bytes).await?;
+        let payload = self.buffer.split_to(bytes).freeze();
+        if bytes > BUFFER_BYTES {
+            // The enlarged buffer goes with its message.
+            self.buffer = BytesMut::from(&self.buffer[..]);
+        }
+        Ok(Some((kind, payload)))
+    }
+
+    async fn fill(&mut self, bytes: usize) -> Result<(), Error> {
+        while self.buffer.len() < bytes {
+            self.buffer.reserve(bytes - self.buffer.len());
+            if self.read().await? == 0 {
+                return Err(broken(&"the connection ended inside a message"));
+            }
+        }
+        Ok(())
+    }
+
+    async fn read(&mut self) -> Result<usize, Error> {
+        for _ in 0..SILENT_TICKS_MAX {
+            tokio::select! {
+                biased;
+                read = self.io.read_buf(&mut self.buffer) => return read.map_err(|error| broken(&error)),
+                _ = self.ticks.tick() => {}
+            }
+        }
+        Err(broken(&"the peer has stopped responding"))
+    }
+}
+
+fn decode<M: Message + Default>(payload: Bytes) -> Result<M, Error> {
+    M::decode(payload)
+        .map_err(|error| Error::invalid_request(format!("malformed message: {error}")))
+}

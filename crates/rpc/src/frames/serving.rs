@@ -1,0 +1,67 @@
+//! Picks the connections that speak frames out of those of a gRPC server.
+
+use std::fmt;
+use std::io;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use futures_util::{Stream, StreamExt as _};
+use tokio::sync::Semaphore;
+
+use super::{Connection, PREFACE, reads_preface, write_preface};
+use crate::accept::Connection as Admitted;
+use crate::limits::CONNECT_TIMEOUT;
+use crate::simulation::Io;
+
+/// Bounds the memory for unfinished messages, one on each connection. Further peers fall back to gRPC.
+pub(super) const CONNECTIONS_MAX: usize = 128;
+
+#[derive(Clone)]
+pub(crate) struct Acceptor {
+    serve: Arc<dyn Fn(Connection) -> BoxFuture<'static, ()> + Send + Sync>,
+    places: Arc<Semaphore>,
+}
+
+impl Acceptor {
+    pub(crate) fn new(
+        serve: impl Fn(Connection) -> BoxFuture<'static, ()> + Send + Sync + 'static,
+    ) -> Self {
+        Self { serve: Arc::new(serve), places: Arc::new(Semaphore::new(CONNECTIONS_MAX)) }
+    }
+
+    /// Serves the connections that speak frames, and returns the others.
+    pub(crate) fn filter<IO: Io>(
+        self,
+        admitted: impl Stream<Item = io::Result<Admitted<IO>>> + Send,
+    ) -> impl Stream<Item = io::Result<Admitted<IO>>> + Send {
+        // Admission has already limited the connections, and the wait for their first byte.
+        admitted
+            .map(move |connection| self.clone().sort(connection))
+            .buffer_unordered(usize::MAX)
+            .filter_map(|other| std::future::ready(other.map(Ok)))
+    }
+
+    async fn sort<IO: Io>(self, connection: io::Result<Admitted<IO>>) -> Option<Admitted<IO>> {
+        let mut connection = connection.ok()?;
+        if connection.peek().await.ok()? != PREFACE[0] {
+            return Some(connection);
+        }
+        tokio::spawn(self.accept(Box::new(connection)));
+        None
+    }
+
+    async fn accept(self, mut io: Box<dyn Io>) {
+        if tokio::time::timeout(CONNECT_TIMEOUT, reads_preface(&mut io)).await == Ok(true)
+            && let Ok(_place) = self.places.try_acquire()
+            && write_preface(&mut io).await.is_ok()
+        {
+            (self.serve)(Connection(io)).await;
+        }
+    }
+}
+
+impl fmt::Debug for Acceptor {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Acceptor").finish_non_exhaustive()
+    }
+}
