@@ -12,10 +12,12 @@ mod error_code;
 mod group;
 mod id;
 mod modes;
+mod name;
 mod offset;
 mod producer;
 mod time;
 mod topic;
+mod transaction;
 mod uuid;
 
 pub use caller::{Caller, Identity};
@@ -33,5 +35,8 @@ pub use time::{Moment, Timestamp};
 pub use topic::{
     BATCH_BYTES_MAX, InvalidTopicName, PartitionIndex, TOPIC_NAME_BYTES_MAX, TopicId,
     TopicIdPartition, TopicName, TopicPartition,
+};
+pub use transaction::{
+    AbortedRange, Marker, TransactionProtocol, TransactionResult, TransactionalId,
 };
 pub use uuid::{ParseUuidError, Uuid};

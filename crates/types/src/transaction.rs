@@ -1,0 +1,59 @@
+//! Transactions (KIP-98, KIP-890): their names, their ends, and what readers must skip.
+
+use std::fmt;
+
+use crate::name::name_identity;
+use crate::{CoordinatorEpoch, Offset, ProducerEpoch, ProducerId};
+
+name_identity! {
+    /// A transactional producer, by the name that its configuration gives it. The name outlives the producer's restarts.
+    TransactionalId
+}
+
+/// The transaction protocol that a client speaks. The version of its request tells; a batch does not.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum TransactionProtocol {
+    /// KIP-98. The client adds partitions itself, and its transactions share one epoch.
+    V1,
+    /// KIP-890. The first batch adds its partition, and every end raises the epoch.
+    V2,
+}
+
+/// How a transaction ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum TransactionResult {
+    Abort,
+    Commit,
+}
+
+/// The end of one transaction, as each of its partitions receives it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Marker {
+    pub producer_id: ProducerId,
+    /// The epoch that the marker is stored with. It fences every lower one.
+    pub producer_epoch: ProducerEpoch,
+    /// Of the sender's partition of `__transaction_state`. [`CoordinatorEpoch::NONE`] if an operator aborts without a coordinator.
+    pub coordinator_epoch: CoordinatorEpoch,
+    pub result: TransactionResult,
+    /// `V2`: the end raised the epoch, so the marker ends only a transaction of a lower one. `V1`: also one of its own epoch.
+    pub protocol: TransactionProtocol,
+}
+
+/// The offsets of one partition in which a producer's transactional batches were aborted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct AbortedRange {
+    pub producer_id: ProducerId,
+    /// Of the transaction's first record.
+    pub first_offset: Offset,
+    /// Of its abort marker.
+    pub last_offset: Offset,
+}
+
+impl fmt::Display for TransactionResult {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Abort => "abort",
+            Self::Commit => "commit",
+        })
+    }
+}
