@@ -62,7 +62,7 @@ impl Subscription {
         writer.list(&self.topics, |writer, topic| writer.text(topic.as_str()));
         match &self.user_data {
             Some(bytes) => writer.bytes(bytes),
-            None => writer.no_bytes(),
+            None => writer.null(),
         }
         write_partitions(&mut writer, &self.owned);
         writer.i32(self.generation.map_or(-1, |generation| generation.0));
@@ -92,7 +92,7 @@ pub fn decode_whole_assignment(
 pub fn encode_assignment(version: i16, assigned: &NamedPartitions) -> Bytes {
     let mut writer = Writer::new(version);
     write_partitions(&mut writer, assigned);
-    writer.no_bytes();
+    writer.null();
     writer.finish()
 }
 

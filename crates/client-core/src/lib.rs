@@ -6,8 +6,9 @@
 //! | how does the leader of a classic group assign partitions? | [`classic`] |
 //! | what do members send inside JoinGroup and SyncGroup? | [`embedded`] |
 //! | how are partitions balanced with few moves? | [`assignor`] |
+//! | which names does a regular expression match? | [`Pattern`] |
 //!
-//! Coordinators need the last two as well, so `group-core` depends on this crate. This crate depends on no other core.
+//! Coordinators need the last three as well, so their cores depend on this crate. This crate depends on no other core.
 
 pub mod assignor;
 pub mod classic;
@@ -15,5 +16,7 @@ pub mod codec;
 pub mod embedded;
 pub mod partitioner;
 mod partitions;
+mod pattern;
 
 pub use partitions::PartitionSet;
+pub use pattern::{InvalidPattern, Pattern, REGEX_BYTES_MAX};

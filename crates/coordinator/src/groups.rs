@@ -205,7 +205,9 @@ impl Core for Hosted {
             | core::Request::Heartbeat(_)
             | core::Request::ConsumerHeartbeat(_)
             | core::Request::ListGroups(_) => false,
+            core::Request::CommitInTransaction(commit) => commit.guard.is_some(),
             core::Request::Leave(_)
+            | core::Request::WriteMarker(_)
             | core::Request::CommitOffsets(_)
             | core::Request::FetchOffsets(_)
             | core::Request::DeleteOffsets(_)

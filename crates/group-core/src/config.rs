@@ -36,8 +36,12 @@ pub struct GroupConfig {
 
     /// Text that may be kept with an offset, in bytes (`offset.metadata.max.bytes`).
     pub offset_metadata_bytes_max: usize,
-    /// Partitions that one call may commit, fetch or delete.
+    /// Partitions that one call may commit, fetch or delete, and that one transaction may commit.
     pub call_partitions_max: usize,
+    /// Offsets of all open transactions together.
+    pub pending_offsets_max: usize,
+    /// Producers whose verification is remembered, and producers whose markers' author is. The oldest make room.
+    pub producers_max: usize,
     /// How long offsets outlive the last use of their group (`offsets.retention.minutes`).
     pub offsets_retention_ms: u64,
     /// How often it is looked for what has expired (`offsets.retention.check.interval.ms`).
@@ -92,6 +96,8 @@ impl Default for GroupConfig {
             call_items_max: 10_000,
             offset_metadata_bytes_max: 4_096,
             call_partitions_max: 100_000,
+            pending_offsets_max: 250_000,
+            producers_max: 100_000,
             offsets_retention_ms: 7 * 24 * 3_600_000,
             offsets_check_interval_ms: 600_000,
             consumer_heartbeat_interval_ms: 5_000,

@@ -7,7 +7,7 @@
 //! | who shall own what? | `consumer/target.rs`, `assignor.rs` in `client-core` |
 //! | when may a member be given a partition (G3)? | `consumer/reconcile.rs` |
 //! | when is a member removed? | `consumer/removal.rs` |
-//! | what does a group subscribe to, and when is that something else? | `consumer/subscription.rs`, `consumer/regex.rs` |
+//! | what does a group subscribe to, and when is that something else? | `consumer/subscription.rs` |
 //! | what may clients of the classic protocol do in such a group? | `consumer/classic_members.rs` |
 //! | when does a group change its protocol? | `consumer/convert.rs` |
 //! | what is too much for one member? | `consumer/sizes.rs` |
@@ -23,7 +23,6 @@ mod member;
 mod offsets;
 mod reconcile;
 mod refusal;
-mod regex;
 mod removal;
 mod request;
 mod sizes;
@@ -31,7 +30,6 @@ mod subscription;
 mod target;
 
 pub(crate) use group::Group;
-pub use regex::{InvalidPattern, Pattern, REGEX_BYTES_MAX};
 
 #[cfg(test)]
 mod tests;

@@ -8,7 +8,7 @@ mod table;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use thalweg_types::{GroupId, Moment};
+use thalweg_types::{ErrorCode, GroupId, Moment};
 
 use crate::alarms::Alarms;
 use crate::classic;
@@ -45,6 +45,8 @@ pub struct Counts {
     pub groups: usize,
     pub members: usize,
     pub offsets: usize,
+    /// Offsets of transactions that have not ended.
+    pub pending_offsets: usize,
     /// Generations begun by members and target assignments computed since this core was loaded.
     pub rebalances: u64,
 }
@@ -68,6 +70,10 @@ impl Groups {
     pub fn replay(&mut self, record: Record) {
         match record {
             Record::Offset(key, value) => self.offsets.apply(key, value),
+            Record::PendingOffset(key, value) => self.offsets.replay_pending(key, value),
+            Record::MarkerAuthor(producer_id, value) => {
+                self.offsets.replay_author(producer_id, value)
+            }
             Record::Group(id, Some(stored)) => {
                 let group = classic::Group::from_stored(id.clone(), stored);
                 self.groups.insert(id, AnyGroup::Classic(group));
@@ -90,7 +96,7 @@ impl Groups {
             group.start(&mut step);
             alarms.set(id, group.next_deadline());
         });
-        self.offsets.see_topics(&step);
+        self.offsets.see_topics(&mut step);
         self.cleanup.start(&config, now.moment);
         self.finish(step)
     }
@@ -136,7 +142,7 @@ impl Groups {
         let config = Arc::clone(&self.config);
         let mut step = Step::new(&config, topics, now);
         self.groups.for_each_mut(|_, group| group.metadata_changed());
-        self.offsets.see_topics(&step);
+        self.offsets.see_topics(&mut step);
         self.purge(&mut step);
         self.finish(step)
     }
@@ -158,6 +164,7 @@ impl Groups {
             groups: self.groups.len(),
             members: self.groups.member_count(),
             offsets: self.offsets.count(),
+            pending_offsets: self.offsets.pending_count(),
             rebalances: self.rebalances,
         }
     }
@@ -174,6 +181,12 @@ impl Groups {
             Request::Heartbeat(heartbeat) => Response::Heartbeat(self.heartbeat(step, &heartbeat)),
             Request::Leave(leave) => Response::Leave(self.leave(step, &leave)),
             Request::CommitOffsets(commit) => Response::CommitOffsets(self.commit(step, &commit)),
+            Request::CommitInTransaction(commit) => {
+                Response::CommitInTransaction(self.commit_in_transaction(step, token, &commit))
+            }
+            Request::WriteMarker(marker) => Response::WriteMarker(
+                self.offsets.write_marker(step, &marker).err().unwrap_or(ErrorCode::None),
+            ),
             Request::FetchOffsets(fetch) => Response::FetchOffsets(self.fetch(step, &fetch)),
             Request::DeleteOffsets(delete) => {
                 Response::DeleteOffsets(self.delete_offsets(step, &delete))

@@ -7,7 +7,7 @@
 //!   Groups ─── handle*: looks, decides, changes          replay: changes
 //!     ├─ classic    groups whose clients agree among themselves (JoinGroup, SyncGroup, ...)
 //!     ├─ consumer   groups that are told by heartbeats what to read (KIP-848)
-//!     └─ offsets    what groups have committed
+//!     └─ offsets    what groups have committed, and what transactions are about to commit
 //!                   │
 //!                   ▼
 //!                Effects: records to append, answers that may leave when these and all earlier records are committed
@@ -25,6 +25,7 @@
 //! | what do the bytes in the topic mean? | `record.rs`, `record/` |
 //! | which states has a group of the classic protocol? | `classic/state.rs` |
 //! | who may commit? | `classic/commit.rs`, `consumer/offsets.rs`, then `offsets/commit.rs` |
+//! | what happens to offsets in a transaction? | `offsets/transactions.rs`, `offsets/pending.rs` |
 //! | when does an offset expire? | `offsets/expiry.rs` |
 //! | who shall read what, by the consumer protocol? | `consumer.rs` has the map of the rules |
 //! | who gets a call, and what is said when there is no group? | `groups/calls.rs` |
@@ -48,11 +49,12 @@ mod testing;
 mod topics;
 
 pub use config::{GroupConfig, ID_BYTES_MAX, Migration};
-pub use consumer::{InvalidPattern, Pattern, REGEX_BYTES_MAX};
 pub use effects::{Effects, Now, Token};
 pub use groups::{Counts, Groups};
+pub use offsets::Guard;
 pub use record::Record;
 pub use request::{Call, Client, Request};
 pub use response::Response;
 pub use thalweg_client_core::assignor::Assignor;
+pub use thalweg_client_core::{InvalidPattern, Pattern, REGEX_BYTES_MAX};
 pub use topics::{OwnTimes, TopicFacts, Topics};

@@ -4,13 +4,17 @@
 //! *simple* group is nothing but its offsets. An offset is there until another one is committed, it expires, somebody deletes it, or its topic is
 //! deleted. None is ever made up: what is not here is answered with "nothing".
 
+mod authors;
 mod commit;
 mod delete;
 mod expiry;
 mod fetch;
+mod guards;
+mod pending;
 mod purge;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -21,7 +25,11 @@ use crate::record::{CommittedOffset, OffsetKey, Record};
 use crate::request::TopicRef;
 use crate::topics::Topics;
 
+use authors::Authors;
 pub(crate) use expiry::Expiry;
+pub use guards::Guard;
+use guards::Guards;
+use pending::Pending;
 
 /// All offsets of one partition of `__consumer_offsets`.
 #[derive(Debug, Default)]
@@ -30,6 +38,9 @@ pub(crate) struct Offsets {
     topics: BTreeMap<TopicName, TopicUse>,
     /// Topics that were deleted and of which there may be offsets left, but not in groups up to this one.
     doomed: BTreeMap<TopicName, Option<GroupId>>,
+    pending: Pending,
+    guards: Guards,
+    authors: Authors,
 }
 
 type GroupOffsets = BTreeMap<TopicName, BTreeMap<PartitionIndex, CommittedOffset>>;
@@ -102,12 +113,22 @@ impl Offsets {
         self.topics.values().map(|used| used.offsets).sum()
     }
 
+    pub(crate) fn pending_count(&self) -> usize {
+        self.pending.count()
+    }
+
+    /// Whether the group has committed or pending offsets.
     pub(crate) fn has(&self, group: &GroupId) -> bool {
-        self.groups.contains_key(group)
+        self.groups.contains_key(group) || self.has_pending(group)
+    }
+
+    pub(crate) fn has_pending(&self, group: &GroupId) -> bool {
+        self.pending.has(group)
     }
 
     pub(crate) fn group_ids(&self) -> impl Iterator<Item = &GroupId> {
-        self.groups.keys()
+        let only_pending = self.pending.group_ids().filter(|id| !self.groups.contains_key(*id));
+        self.groups.keys().chain(only_pending)
     }
 
     /// The first group after this one that has offsets.

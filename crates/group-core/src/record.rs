@@ -15,6 +15,8 @@
 //!    7     group, member                0                0         0          a member's target
 //!    8     group, member                0                0         0          what a member has, and how far it is on its way
 //!    16    group, regular expression    0                0         0          the topics that it matched
+//!    29793 producer                     0                0         0          ours: who sends its markers (`record/transaction.rs`)
+//!    29808 producer, group, topic, ...  0                0         0          ours: an offset of a transaction that has not ended
 //! ```
 //!
 //! Kinds between and beyond are of share and streams groups and of later versions; they are skipped. Flexible values may carry tagged fields
@@ -26,11 +28,14 @@ mod key;
 mod offset;
 #[cfg(test)]
 mod tests;
+mod transaction;
 
 use bytes::Bytes;
 
 use thalweg_client_core::codec::Reader;
-use thalweg_types::{AssignmentEpoch, GroupId, MemberId, PartitionIndex, TopicId, TopicName};
+use thalweg_types::{
+    AssignmentEpoch, GroupId, MemberId, PartitionIndex, ProducerId, TopicId, TopicName,
+};
 
 pub use classic::{ClassicMember, GroupMetadata};
 pub use consumer::{
@@ -40,6 +45,7 @@ pub use consumer::{
 pub use key::{MemberKey, OffsetKey, RegularExpressionKey};
 pub use offset::CommittedOffset;
 pub use thalweg_client_core::codec::DecodeError;
+pub use transaction::{MarkerAuthor, PendingKey, PendingOffset};
 
 use key::Kind;
 
@@ -59,11 +65,14 @@ pub enum Record {
     Target(MemberKey, Option<AssignedPartitions>),
     CurrentAssignment(MemberKey, Option<CurrentAssignment>),
     RegularExpression(RegularExpressionKey, Option<RegularExpression>),
+    PendingOffset(PendingKey, Option<PendingOffset>),
+    MarkerAuthor(ProducerId, Option<MarkerAuthor>),
 }
 
 impl Record {
-    pub fn group(&self) -> &GroupId {
-        match self {
+    /// `None` for a record about a producer alone.
+    pub fn group(&self) -> Option<&GroupId> {
+        Some(match self {
             Self::Offset(key, _) => &key.group,
             Self::Group(group, _)
             | Self::ConsumerGroup(group, _)
@@ -73,7 +82,9 @@ impl Record {
             | Self::Target(key, _)
             | Self::CurrentAssignment(key, _) => &key.group,
             Self::RegularExpression(key, _) => &key.group,
-        }
+            Self::PendingOffset(key, _) => &key.offset.group,
+            Self::MarkerAuthor(..) => return None,
+        })
     }
 
     /// Bytes of key and value together, and a bound of what a batch needs for the record besides.
@@ -115,6 +126,12 @@ pub fn encode(record: &Record) -> (Bytes, Option<Bytes>) {
         Record::RegularExpression(key, value) => {
             (key.encode(), value.as_ref().map(RegularExpression::encode))
         }
+        Record::PendingOffset(key, value) => {
+            (key.encode(), value.as_ref().map(PendingOffset::encode))
+        }
+        Record::MarkerAuthor(producer_id, value) => {
+            (MarkerAuthor::key(*producer_id), value.as_ref().map(MarkerAuthor::encode))
+        }
     }
 }
 
@@ -155,6 +172,13 @@ pub fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Record>, Deco
             RegularExpressionKey::decode(&mut reader)?,
             read(value, RegularExpression::decode)?,
         ),
+        Kind::PendingOffset => Record::PendingOffset(
+            PendingKey::decode(&mut reader)?,
+            read(value, PendingOffset::decode)?,
+        ),
+        Kind::MarkerAuthor => {
+            Record::MarkerAuthor(ProducerId(reader.i64()?), read(value, MarkerAuthor::decode)?)
+        }
     };
     reader.end()?;
     Ok(Some(record))

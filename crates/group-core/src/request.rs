@@ -7,11 +7,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use thalweg_types::{
-    GenerationId, GroupId, InstanceId, LeaderEpoch, MemberEpoch, MemberId, Offset, PartitionIndex,
-    TopicId, TopicName, Uuid,
+    GenerationId, GroupId, InstanceId, LeaderEpoch, Marker, MemberEpoch, MemberId, Offset,
+    PartitionIndex, ProducerEpoch, ProducerId, TopicId, TopicName, Uuid,
 };
 
 use crate::effects::Token;
+use crate::offsets::Guard;
 
 /// One call of a client.
 #[derive(Debug, Clone, PartialEq)]
@@ -39,6 +40,9 @@ pub enum Request {
     Heartbeat(Heartbeat),
     Leave(Leave),
     CommitOffsets(CommitOffsets),
+    CommitInTransaction(CommitInTransaction),
+    /// Ends a producer's transaction for all groups of this partition. Only a coordinator that has not been replaced may answer.
+    WriteMarker(Marker),
     FetchOffsets(FetchOffsets),
     DeleteOffsets(DeleteOffsets),
     ListGroups(ListGroups),
@@ -129,6 +133,18 @@ pub struct CommitOffsets {
     /// Version 9 and later: the client understands the consumer protocol's errors (KIP-848).
     pub knows_consumer_protocol: bool,
     pub topics: Vec<TopicCommits>,
+}
+
+/// TxnOffsetCommit. The offsets are pending until the transaction's marker arrives.
+#[derive(Debug, Clone, PartialEq)]
+pub struct CommitInTransaction {
+    pub producer_id: ProducerId,
+    pub producer_epoch: ProducerEpoch,
+    /// `None` at first. Then the guard of the answer [`Unverified`](crate::response::CommittedInTransaction::Unverified), after the
+    /// transaction's coordinator has confirmed that this partition belongs to the transaction (X2).
+    pub guard: Option<Guard>,
+    /// Versions before 3 name no member. `retention_ms` and `knows_consumer_protocol` are ignored.
+    pub commit: CommitOffsets,
 }
 
 /// What is committed of one topic.
@@ -222,10 +238,12 @@ impl Request {
             Self::Heartbeat(heartbeat) => Some(&heartbeat.group),
             Self::Leave(leave) => Some(&leave.group),
             Self::CommitOffsets(commit) => Some(&commit.group),
+            Self::CommitInTransaction(pending) => Some(&pending.commit.group),
             Self::FetchOffsets(fetch) => Some(&fetch.group),
             Self::DeleteOffsets(delete) => Some(&delete.group),
             Self::ConsumerHeartbeat(heartbeat) => Some(&heartbeat.group),
-            Self::ListGroups(_)
+            Self::WriteMarker(_)
+            | Self::ListGroups(_)
             | Self::DescribeGroups(_)
             | Self::DeleteGroups(_)
             | Self::ConsumerDescribe(_) => None,

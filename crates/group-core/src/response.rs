@@ -9,6 +9,7 @@ use thalweg_types::{
     MemberEpoch, MemberId, Offset, PartitionIndex, TopicId, TopicName,
 };
 
+use crate::offsets::Guard;
 use crate::request::{CommitOffsets, Request, TopicCommits, TopicRef};
 
 /// The answer to the [`Request`] of the same name.
@@ -19,6 +20,10 @@ pub enum Response {
     Heartbeat(ErrorCode),
     Leave(Left),
     CommitOffsets(Vec<TopicErrors>),
+    CommitInTransaction(CommittedInTransaction),
+    /// `NONE` also if there was nothing to end. INVALID_PRODUCER_EPOCH: a later transaction of the producer is open.
+    /// TRANSACTION_COORDINATOR_FENCED: a later coordinator has sent a marker for the producer (X5).
+    WriteMarker(ErrorCode),
     FetchOffsets(FetchedOffsets),
     DeleteOffsets(DeletedOffsets),
     ListGroups(ListedGroups),
@@ -81,6 +86,15 @@ pub struct LeftMember {
 pub struct TopicErrors {
     pub topic: TopicRef,
     pub partitions: Vec<(PartitionIndex, ErrorCode)>,
+}
+
+/// TxnOffsetCommit.
+#[derive(Debug, Clone, PartialEq)]
+pub enum CommittedInTransaction {
+    /// Nothing is stored. Ask the transaction's coordinator, and after a yes repeat the call with this guard. If a marker or a reload has
+    /// removed the guard by then, the answer is a new one.
+    Unverified(Guard),
+    Decided(Vec<TopicErrors>),
 }
 
 /// OffsetFetch of one group.
@@ -215,6 +229,10 @@ impl Response {
             Request::Heartbeat(_) => Self::Heartbeat(error),
             Request::Leave(_) => Self::Leave(Left { error, members: Vec::new() }),
             Request::CommitOffsets(commit) => Self::CommitOffsets(commit.refused(error)),
+            Request::CommitInTransaction(pending) => Self::CommitInTransaction(
+                CommittedInTransaction::Decided(pending.commit.refused(error)),
+            ),
+            Request::WriteMarker(_) => Self::WriteMarker(error),
             Request::FetchOffsets(_) => {
                 Self::FetchOffsets(FetchedOffsets { error, topics: Vec::new() })
             }

@@ -24,10 +24,10 @@ macro_rules! catalogue {
             /// Every bug that code in this repository lets a test plant.
             pub const ALL: &[Self] = &[$(Self::$name),+];
 
-            /// Whether it is a bug of coordinators: planted, and to be found, in the tests of `coordinator-runtime` and `group-core`, and in
+            /// Whether it is a bug of coordinators: planted, and to be found, in the tests of `coordinator-runtime` and its cores, and in
             /// simulated clusters that have coordinators.
             pub fn is_of_coordinators(self) -> bool {
-                matches!(self, Self::M14 | Self::M21)
+                matches!(self, Self::M14 | Self::M15 | Self::M21 | Self::M27)
             }
 
             /// Whether it is a bug of the log dir, which only simulations with real log dirs find.
@@ -65,6 +65,7 @@ catalogue! {
     M11 "Eligible replicas survive a change of the minimum.",
     M12 "A replica stays eligible after an unclean restart.",
     M14 "A coordinator serves before it knows that it has read all there is, and that nobody else can write.",
+    M15 "An EndTxn with the epoch of the previous transaction ends the next one.",
     M18 "Recovery cuts at the first damage, even below what was flushed.",
     M19 "A producer snapshot is taken as it is, without the log after it.",
     M21 "The generation or member epoch of a call is not compared.",
@@ -72,6 +73,7 @@ catalogue! {
     M24 "The removal of the clean-shutdown marker is not flushed.",
     M25 "An empty disk keeps the identity of the one it replaces.",
     M26 "A follower cuts below its high watermark when its leader says so.",
+    M27 "The coordinator adds a partition to a transaction in memory only.",
     M28 "The high watermark counts as the true one before it reached the start of the leader's epoch.",
     M29 "A topic that a snapshot does not mention is deleted.",
     M30 "A replica with damaged data stays eligible and leads.",

@@ -133,9 +133,17 @@ impl Reader {
     pub fn list<T>(
         &mut self,
         element_bytes_min: usize,
-        mut element: impl FnMut(&mut Self) -> Result<T, DecodeError>,
+        element: impl FnMut(&mut Self) -> Result<T, DecodeError>,
     ) -> Result<Vec<T>, DecodeError> {
-        let count = self.length(false)?.ok_or(DecodeError::Null)?;
+        self.nullable_list(element_bytes_min, element)?.ok_or(DecodeError::Null)
+    }
+
+    pub fn nullable_list<T>(
+        &mut self,
+        element_bytes_min: usize,
+        mut element: impl FnMut(&mut Self) -> Result<T, DecodeError>,
+    ) -> Result<Option<Vec<T>>, DecodeError> {
+        let Some(count) = self.length(false)? else { return Ok(None) };
         let remaining = self.bytes.len();
         if count.saturating_mul(element_bytes_min.max(1)) > remaining {
             return Err(DecodeError::TooManyElements { count, remaining });
@@ -144,7 +152,7 @@ impl Reader {
         for _ in 0..count {
             list.push(element(self)?);
         }
-        Ok(list)
+        Ok(Some(list))
     }
 
     /// The tagged fields of a structure, if this version has any: `known` takes what it knows, the rest is skipped.

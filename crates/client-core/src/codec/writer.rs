@@ -39,6 +39,10 @@ impl Writer {
         self.bytes.put_i8(value);
     }
 
+    pub fn i16(&mut self, value: i16) {
+        self.bytes.put_i16(value);
+    }
+
     pub fn i32(&mut self, value: i32) {
         self.bytes.put_i32(value);
     }
@@ -80,9 +84,13 @@ impl Writer {
         self.bytes.put_slice(bytes);
     }
 
-    /// A byte field that is not there; never in flexible versions here.
-    pub fn no_bytes(&mut self) {
-        self.bytes.put_i32(-1);
+    /// A byte field or a list that is not there.
+    pub fn null(&mut self) {
+        if self.flexible {
+            self.unsigned_varint(0);
+        } else {
+            self.bytes.put_i32(-1);
+        }
     }
 
     /// Length of a list or of a byte field. Callers limit both to far less than 31 bits.
@@ -105,13 +113,21 @@ impl Writer {
         }
     }
 
-    /// The structure's tagged fields: none, or this one.
-    pub fn tagged(&mut self, field: Option<(usize, Bytes)>) {
-        let Some((tag, value)) = field else { return self.no_tagged() };
-        self.unsigned_varint(1);
-        self.unsigned_varint(tag);
-        self.unsigned_varint(value.len());
-        self.bytes.put_slice(&value);
+    /// The structure's tagged fields, in rising order of their tags.
+    pub fn tagged(
+        &mut self,
+        fields: impl IntoIterator<Item = (usize, Bytes), IntoIter: ExactSizeIterator>,
+    ) {
+        let fields = fields.into_iter();
+        if fields.len() == 0 {
+            return self.no_tagged();
+        }
+        self.unsigned_varint(fields.len());
+        for (tag, value) in fields {
+            self.unsigned_varint(tag);
+            self.unsigned_varint(value.len());
+            self.bytes.put_slice(&value);
+        }
     }
 
     /// The bytes of a tagged field.

@@ -23,10 +23,7 @@ impl Group {
         if !claims_generation && commit.member.is_empty() && commit.instance.is_none() {
             return Err(ErrorCode::UnknownMemberId);
         }
-        self.check_member(&commit.member, commit.instance.as_ref())?;
-        if commit.generation_or_epoch != self.generation.0 && !mutant!(Mutant::M21) {
-            return Err(ErrorCode::IllegalGeneration);
-        }
+        self.check_generation(commit)?;
         match self.state {
             // It was told of this generation, and is to fetch its share before it goes on.
             State::CompletingRebalance(_) => Err(ErrorCode::RebalanceInProgress),
@@ -36,6 +33,25 @@ impl Group {
                 Ok(())
             }
         }
+    }
+
+    /// A commit through a producer. It is no sign of the consumer's life, and a rebalance does not hold it up: a producer could only abort.
+    pub(crate) fn check_transactional_commit(
+        &self,
+        commit: &CommitOffsets,
+    ) -> Result<(), ErrorCode> {
+        if commit.generation_or_epoch < 0 && self.is_empty() {
+            return Ok(());
+        }
+        self.check_generation(commit)
+    }
+
+    fn check_generation(&self, commit: &CommitOffsets) -> Result<(), ErrorCode> {
+        self.check_member(&commit.member, commit.instance.as_ref())?;
+        if commit.generation_or_epoch != self.generation.0 && !mutant!(Mutant::M21) {
+            return Err(ErrorCode::IllegalGeneration);
+        }
+        Ok(())
     }
 
     /// Offsets may be deleted while nobody uses them; of groups that consume, topic by topic.

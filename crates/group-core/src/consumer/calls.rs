@@ -86,7 +86,7 @@ impl Groups {
 
     /// Takes in a record of a group of the consumer protocol.
     pub(crate) fn replay_consumer(&mut self, record: &Record) {
-        let id = record.group();
+        let Some(id) = record.group() else { return };
         let is_removal = match record {
             Record::ConsumerGroup(_, value) => value.is_none(),
             Record::ConsumerTopics(_, value) => value.is_none(),
@@ -95,7 +95,10 @@ impl Groups {
             Record::Target(_, value) => value.is_none(),
             Record::CurrentAssignment(_, value) => value.is_none(),
             Record::RegularExpression(_, value) => value.is_none(),
-            Record::Offset(..) | Record::Group(..) => return,
+            Record::Offset(..)
+            | Record::Group(..)
+            | Record::PendingOffset(..)
+            | Record::MarkerAuthor(..) => return,
         };
         if let Some(AnyGroup::Consumer(group)) = self.groups.get_mut(id) {
             group.apply(record);

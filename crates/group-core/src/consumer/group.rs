@@ -92,7 +92,11 @@ impl Group {
     pub(crate) fn apply(&mut self, record: &Record) {
         match record {
             // That the group is gone is for those to know who keep it.
-            Record::ConsumerGroup(_, None) | Record::Offset(..) | Record::Group(..) => {}
+            Record::ConsumerGroup(_, None)
+            | Record::Offset(..)
+            | Record::Group(..)
+            | Record::PendingOffset(..)
+            | Record::MarkerAuthor(..) => {}
             Record::ConsumerGroup(_, Some(value)) => {
                 (self.epoch, self.metadata_hash) = (value.epoch, value.metadata_hash);
             }

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use thalweg_client_core::PartitionSet;
+use thalweg_client_core::Pattern;
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::{ErrorCode, InstanceId, MemberEpoch, MemberId, Uuid};
 
@@ -13,7 +14,6 @@ use super::group::Group;
 use super::member::{AWAY, LEAVING, Member};
 use super::reconcile::{Current, MemberState, Report, Target};
 use super::refusal::Refusal;
-use super::regex::Pattern;
 use super::sizes::Room;
 use crate::record::{MemberMetadata, Record};
 use crate::request::{Client, ConsumerHeartbeat};

@@ -12,6 +12,22 @@ impl Group {
     /// A commit is a member's, of its present epoch: whoever has been told to give a partition up and has done so is of a later epoch, and
     /// whoever has been removed is no member. While the group is empty, tools may commit.
     pub(crate) fn check_commit(&self, request: &CommitOffsets) -> Result<(), ErrorCode> {
+        self.check_committer(request, request.knows_consumer_protocol)
+    }
+
+    /// A commit through a producer, whose version says nothing about the consumer's protocol.
+    pub(crate) fn check_transactional_commit(
+        &self,
+        request: &CommitOffsets,
+    ) -> Result<(), ErrorCode> {
+        self.check_committer(request, true)
+    }
+
+    fn check_committer(
+        &self,
+        request: &CommitOffsets,
+        knows_consumer_protocol: bool,
+    ) -> Result<(), ErrorCode> {
         if request.generation_or_epoch < 0 && self.is_empty() {
             return Ok(());
         }
@@ -21,7 +37,7 @@ impl Group {
         {
             return Err(ErrorCode::FencedInstanceId);
         }
-        if member.classic().is_none() && !request.knows_consumer_protocol {
+        if member.classic().is_none() && !knows_consumer_protocol {
             return Err(ErrorCode::UnsupportedVersion);
         }
         check_epoch(member, MemberEpoch(request.generation_or_epoch))

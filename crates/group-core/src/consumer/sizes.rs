@@ -6,11 +6,10 @@
 
 use std::collections::BTreeSet;
 
-use thalweg_client_core::PartitionSet;
+use thalweg_client_core::{PartitionSet, Pattern};
 use thalweg_types::{ErrorCode, TopicName};
 
 use super::refusal::Refusal;
-use super::regex::Pattern;
 use crate::record::MemberMetadata;
 use crate::topics::Topics;
 

@@ -7,8 +7,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use thalweg_client_core::Pattern;
+
 use super::group::{Group, after};
-use super::regex::Pattern;
 use super::sizes::{Room, matched};
 use crate::record::{ConsumerGroupMetadata, Record, RegularExpression, RegularExpressionKey};
 use crate::step::Step;

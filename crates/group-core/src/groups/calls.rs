@@ -9,11 +9,12 @@ use crate::classic;
 use crate::config::ID_BYTES_MAX;
 use crate::effects::Token;
 use crate::request::{
-    CommitOffsets, DeleteOffsets, FetchOffsets, Heartbeat, Leave, ListGroups, Sync,
+    CommitInTransaction, CommitOffsets, DeleteOffsets, FetchOffsets, Heartbeat, Leave, ListGroups,
+    Sync,
 };
 use crate::response::{
-    DeletedOffsets, DescribedGroup, FetchedOffsets, Joined, Left, LeftMember, ListedGroup,
-    ListedGroups, Response, Synced, TopicErrors,
+    CommittedInTransaction, DeletedOffsets, DescribedGroup, FetchedOffsets, Joined, Left,
+    LeftMember, ListedGroup, ListedGroups, Response, Synced, TopicErrors,
 };
 use crate::step::Step;
 
@@ -123,19 +124,58 @@ impl Groups {
     }
 
     fn check_commit(&mut self, step: &Step<'_>, commit: &CommitOffsets) -> Result<(), ErrorCode> {
-        if commit.group.as_str().len() > ID_BYTES_MAX {
-            return Err(ErrorCode::InvalidGroupId);
-        }
-        let partitions: usize = commit.topics.iter().map(|topic| topic.partitions.len()).sum();
-        if partitions > step.config.call_partitions_max {
-            return Err(ErrorCode::InvalidCommitOffsetSize);
-        }
+        check_size(step, commit)?;
         match self.groups.get_mut(&commit.group) {
             Some(group) => group.check_commit(step, commit),
             // Who does not claim to be a member of anything needs no group.
             None if commit.generation_or_epoch < 0 => Ok(()),
             None if commit.knows_consumer_protocol => Err(ErrorCode::GroupIdNotFound),
             None => Err(ErrorCode::IllegalGeneration),
+        }
+    }
+
+    /// The member is checked after the verification, because the group may change while that is under way.
+    pub(super) fn commit_in_transaction(
+        &mut self,
+        step: &mut Step<'_>,
+        token: Token,
+        request: &CommitInTransaction,
+    ) -> CommittedInTransaction {
+        let commit = &request.commit;
+        if let Err(error) =
+            check_size(step, commit).and_then(|()| self.offsets.check_producer(request))
+        {
+            return CommittedInTransaction::Decided(commit.refused(error));
+        }
+        if let Some(guard) = self.offsets.guard_needed(step, token, request) {
+            return CommittedInTransaction::Unverified(guard);
+        }
+        CommittedInTransaction::Decided(match self.check_transactional_member(step, commit) {
+            Ok(()) => self.offsets.commit_pending(step, request),
+            Err(error) => commit.refused(error),
+        })
+    }
+
+    /// A consumer that has lost its partitions must not commit through a producer (KIP-447). Producers know only the classic errors.
+    fn check_transactional_member(
+        &self,
+        step: &Step<'_>,
+        commit: &CommitOffsets,
+    ) -> Result<(), ErrorCode> {
+        // Older producers name no member. They rely on one transactional id per input partition.
+        if commit.generation_or_epoch < 0 && commit.member.is_empty() && commit.instance.is_none() {
+            return Ok(());
+        }
+        let checked = match self.groups.get(&commit.group) {
+            Some(AnyGroup::Classic(group)) => group.check_transactional_commit(commit),
+            Some(AnyGroup::Consumer(group)) => group.check_transactional_commit(commit),
+            None if commit.generation_or_epoch < 0 => Ok(()),
+            None => Err(ErrorCode::IllegalGeneration),
+        };
+        match checked {
+            Err(ErrorCode::StaleMemberEpoch) if self.is_merely_late(step, commit) => Ok(()),
+            Err(ErrorCode::StaleMemberEpoch) => Err(ErrorCode::IllegalGeneration),
+            checked => checked,
         }
     }
 
@@ -256,4 +296,15 @@ impl Groups {
         self.bury(step, id);
         Ok(())
     }
+}
+
+fn check_size(step: &Step<'_>, commit: &CommitOffsets) -> Result<(), ErrorCode> {
+    if commit.group.as_str().len() > ID_BYTES_MAX {
+        return Err(ErrorCode::InvalidGroupId);
+    }
+    let partitions: usize = commit.topics.iter().map(|topic| topic.partitions.len()).sum();
+    if partitions > step.config.call_partitions_max {
+        return Err(ErrorCode::InvalidCommitOffsetSize);
+    }
+    Ok(())
 }

@@ -42,7 +42,8 @@ impl Groups {
         if self.offsets.has_doomed() {
             return self.purge(step);
         }
-        let (mut looked_at, mut tombstones) = (0, 0);
+        let (mut looked_at, mut tombstones) =
+            (0, self.offsets.expire_authors(step, TOMBSTONES_MAX));
         while looked_at < LOOKED_AT_MAX && tombstones < TOMBSTONES_MAX {
             let Some(id) = self.group_after(self.cleanup.cursor.as_ref()) else {
                 self.cleanup.cursor = None;
@@ -78,7 +79,7 @@ impl Groups {
         let is_subscribed =
             |topic: &TopicName| group.is_some_and(|group| group.is_subscribed(topic));
         let looked = self.offsets.expire(step, id, expiry, expired_max, is_subscribed);
-        let is_over = group.is_some_and(AnyGroup::is_deserted);
+        let is_over = group.is_some_and(AnyGroup::is_deserted) && !self.offsets.has_pending(id);
         if is_over && looked.offsets == looked.expired {
             self.bury(step, id);
         }

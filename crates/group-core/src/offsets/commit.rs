@@ -10,41 +10,28 @@ use crate::step::Step;
 use crate::topics::TopicFacts;
 
 impl Offsets {
-    /// Every partition is decided by itself; only when all together are too much for one append, none is committed.
     pub(crate) fn commit(
         &mut self,
         step: &mut Step<'_>,
         commit: &CommitOffsets,
     ) -> Vec<TopicErrors> {
-        let mut records = Vec::new();
-        let mut answer = Vec::with_capacity(commit.topics.len());
-        for topic in &commit.topics {
-            let found = find(&topic.topic, step);
-            let mut partitions = Vec::with_capacity(topic.partitions.len());
-            for item in &topic.partitions {
-                let error = match &found {
-                    Ok((name, facts)) => check(item, facts, step)
-                        .map(|()| records.push(record(commit, name, facts, item, step))),
-                    Err(error) => Err(*error),
-                };
-                partitions.push((item.partition, error.err().unwrap_or(ErrorCode::None)));
-            }
-            answer.push(TopicErrors { topic: topic.topic.clone(), partitions });
-        }
-        if !fits(&records, step.config.records_bytes_max) {
-            return commit.refused(ErrorCode::InvalidCommitOffsetSize);
-        }
+        let (records, answer) = decide(step, commit, commit.retention_ms);
         for (key, value) in records {
             self.insert(key.clone(), value.clone());
             if let Some(used) = self.topics.get_mut(&key.topic) {
                 used.seen = step.topics.topic(key.topic.as_str()).map(|facts| facts.id);
             }
+            let overtaken = self.pending.has(&key.group).then(|| key.clone());
             step.record(Record::Offset(key, Some(value)));
+            // After the offset: if the batch ends between the two, no transaction has lost anything.
+            if let Some(key) = overtaken {
+                self.pending.tombstone_all(step, &key);
+            }
         }
         answer
     }
 
-    /// The partitions of a commit; `None` if one is unknown or would be set back.
+    /// The partitions of a commit; `None` if one is unknown, or its committed or a pending offset would be set back.
     pub(crate) fn advanced_by(
         &self,
         step: &Step<'_>,
@@ -55,7 +42,11 @@ impl Offsets {
             let (name, facts) = find(&topic.topic, step).ok()?;
             for item in &topic.partitions {
                 let stored = self.get(&commit.group, &name, item.partition);
-                if stored.is_some_and(|stored| item.offset < stored.offset) {
+                let (group, topic) = (commit.group.clone(), name.clone());
+                let pending =
+                    self.pending.line(&OffsetKey { group, topic, partition: item.partition });
+                let mut known = stored.into_iter().chain(pending.iter().map(|entry| &entry.offset));
+                if known.any(|known| item.offset < known.offset) {
                     return None;
                 }
                 advanced.push((facts.id, item.partition));
@@ -63,6 +54,33 @@ impl Offsets {
         }
         Some(advanced)
     }
+}
+
+/// What to store, and the answer. Every partition is decided by itself; only when all together are too much for one append, none is committed.
+pub(super) fn decide(
+    step: &Step<'_>,
+    commit: &CommitOffsets,
+    retention_ms: Option<i64>,
+) -> (Vec<(OffsetKey, CommittedOffset)>, Vec<TopicErrors>) {
+    let mut records = Vec::new();
+    let mut answer = Vec::with_capacity(commit.topics.len());
+    for topic in &commit.topics {
+        let found = find(&topic.topic, step);
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        for item in &topic.partitions {
+            let error = match &found {
+                Ok((name, facts)) => check(item, facts, step)
+                    .map(|()| records.push(record(commit, name, facts, item, retention_ms, step))),
+                Err(error) => Err(*error),
+            };
+            partitions.push((item.partition, error.err().unwrap_or(ErrorCode::None)));
+        }
+        answer.push(TopicErrors { topic: topic.topic.clone(), partitions });
+    }
+    if !fits(&records, step.config.records_bytes_max) {
+        return (Vec::new(), commit.refused(ErrorCode::InvalidCommitOffsetSize));
+    }
+    (records, answer)
 }
 
 fn find(topic: &TopicRef, step: &Step<'_>) -> Result<(TopicName, TopicFacts), ErrorCode> {
@@ -91,10 +109,11 @@ fn record(
     topic: &TopicName,
     facts: &TopicFacts,
     item: &PartitionCommit,
+    retention_ms: Option<i64>,
     step: &Step<'_>,
 ) -> (OffsetKey, CommittedOffset) {
     let committed_at = step.now.wall;
-    let retention_ms = commit.retention_ms.filter(|ms| *ms >= 0);
+    let retention_ms = retention_ms.filter(|ms| *ms >= 0);
     let expires_at = retention_ms.map(|ms| committed_at.saturating_add_ms(ms));
     let key =
         OffsetKey { group: commit.group.clone(), topic: topic.clone(), partition: item.partition };

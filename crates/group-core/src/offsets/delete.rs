@@ -45,8 +45,9 @@ impl Offsets {
         topic: &TopicName,
         partition: PartitionIndex,
     ) -> ErrorCode {
+        let key = OffsetKey { group: group.clone(), topic: topic.clone(), partition };
+        self.pending.tombstone_all(step, &key);
         if self.get(group, topic, partition).is_some() {
-            let key = OffsetKey { group: group.clone(), topic: topic.clone(), partition };
             let record = self.tombstone(key);
             step.record(record);
             return ErrorCode::None;
@@ -56,8 +57,11 @@ impl Offsets {
         if exists { ErrorCode::None } else { ErrorCode::UnknownTopicOrPartition }
     }
 
-    /// Everything that the group has committed.
+    /// Everything that the group has committed or is about to: no marker may bring it back.
     pub(crate) fn delete_group(&mut self, step: &mut Step<'_>, group: &GroupId) {
+        for key in self.pending.keys_of(group).cloned().collect::<Vec<_>>() {
+            self.pending.tombstone_all(step, &key);
+        }
         let keys: Vec<OffsetKey> = self
             .groups
             .get(group)

@@ -55,7 +55,11 @@ impl Offsets {
                 };
                 if expired.len() < expired_max && is_expired(offset, since, step) {
                     let (group, topic) = (group.clone(), topic.clone());
-                    expired.push(OffsetKey { group, topic, partition: *partition });
+                    let key = OffsetKey { group, topic, partition: *partition };
+                    // A transaction uses it, and falls back to it if it aborts.
+                    if self.pending.line(&key).is_empty() {
+                        expired.push(key);
+                    }
                 }
             }
         }

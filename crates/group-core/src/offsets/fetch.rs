@@ -5,14 +5,13 @@ use std::sync::Arc;
 use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
 
 use super::{Offsets, resolve};
-use crate::record::CommittedOffset;
+use crate::record::{CommittedOffset, OffsetKey};
 use crate::request::{FetchOffsets, TopicPartitions, TopicRef};
 use crate::response::{FetchedOffset, FetchedTopic};
 use crate::step::Step;
 use crate::topics::Topics;
 
 impl Offsets {
-    /// Every offset here is stable: none is committed by transactions yet, so whoever requires that gets the same.
     pub(crate) fn fetch(&self, step: &Step<'_>, fetch: &FetchOffsets) -> Vec<FetchedTopic> {
         match &fetch.topics {
             Some(topics) => {
@@ -33,6 +32,9 @@ impl Offsets {
         let one = |partition: &PartitionIndex| {
             if unknown {
                 return nothing(*partition, ErrorCode::UnknownTopicId);
+            }
+            if name.as_ref().is_some_and(|name| self.is_unstable(step, fetch, name, *partition)) {
+                return nothing(*partition, ErrorCode::UnstableOffsetCommit);
             }
             let found = name.as_ref().and_then(|name| {
                 self.get(&fetch.group, name, *partition)
@@ -62,7 +64,47 @@ impl Offsets {
                 topics.push(FetchedTopic { topic, partitions: current });
             }
         }
+        for OffsetKey { topic, partition, .. } in self.pending.keys_of(&fetch.group) {
+            if self.is_unstable(step, fetch, topic, *partition) {
+                mark_unstable(&mut topics, topic, *partition);
+            }
+        }
         topics
+    }
+
+    /// Whether the caller must wait for a transaction, or it would process again what that is about to commit (KIP-447).
+    fn is_unstable(
+        &self,
+        step: &Step<'_>,
+        fetch: &FetchOffsets,
+        topic: &TopicName,
+        partition: PartitionIndex,
+    ) -> bool {
+        if !fetch.require_stable || !self.pending.has(&fetch.group) {
+            return false;
+        }
+        let key = OffsetKey { group: fetch.group.clone(), topic: topic.clone(), partition };
+        self.pending
+            .line(&key)
+            .iter()
+            .any(|entry| is_of_this_topic(&entry.offset, topic, step.topics))
+    }
+}
+
+/// Puts the refusal into a list that is sorted by names, also for a partition that has no committed offset yet.
+fn mark_unstable(topics: &mut Vec<FetchedTopic>, name: &TopicName, partition: PartitionIndex) {
+    let is_before =
+        |it: &FetchedTopic| matches!(&it.topic, TopicRef::Name(other) if **other < *name.as_str());
+    let position = topics.partition_point(is_before);
+    let topic = TopicRef::Name(Arc::from(name.as_str()));
+    if topics.get(position).is_none_or(|found| found.topic != topic) {
+        topics.insert(position, FetchedTopic { topic, partitions: Vec::new() });
+    }
+    let partitions = &mut topics[position].partitions;
+    let refused = nothing(partition, ErrorCode::UnstableOffsetCommit);
+    match partitions.binary_search_by_key(&partition, |it| it.partition) {
+        Ok(found) => partitions[found] = refused,
+        Err(place) => partitions.insert(place, refused),
     }
 }
 

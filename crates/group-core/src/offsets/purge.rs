@@ -11,8 +11,9 @@ use crate::record::OffsetKey;
 use crate::step::Step;
 
 impl Offsets {
-    /// Looks which topics have gone since the last time.
-    pub(crate) fn see_topics(&mut self, step: &Step<'_>) {
+    /// Looks which topics have gone since the last time. Their pending offsets go at once, before a marker can commit them.
+    pub(crate) fn see_topics(&mut self, step: &mut Step<'_>) {
+        self.pending.purge(step);
         for (name, used) in &mut self.topics {
             let current = step.topics.topic(name.as_str()).map(|facts| facts.id);
             if used.seen.is_some() && used.seen != current {

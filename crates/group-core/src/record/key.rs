@@ -23,6 +23,8 @@ pub(super) enum Kind {
     Target = 7,
     CurrentAssignment = 8,
     RegularExpression = 16,
+    MarkerAuthor = i16::from_be_bytes(*b"ta"),
+    PendingOffset = i16::from_be_bytes(*b"tp"),
 }
 
 /// Whose offset it is.
@@ -48,7 +50,7 @@ pub struct RegularExpressionKey {
 }
 
 impl Kind {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 12] = [
         Self::LegacyOffset,
         Self::Offset,
         Self::Group,
@@ -59,6 +61,8 @@ impl Kind {
         Self::Target,
         Self::CurrentAssignment,
         Self::RegularExpression,
+        Self::MarkerAuthor,
+        Self::PendingOffset,
     ];
 
     pub(super) fn from_code(code: i16) -> Option<Self> {
@@ -81,10 +85,14 @@ pub(super) fn group(kind: Kind, group: &GroupId) -> Bytes {
 impl OffsetKey {
     pub(super) fn encode(&self) -> Bytes {
         let mut writer = Writer::new(Kind::Offset as i16);
+        self.write(&mut writer);
+        writer.finish()
+    }
+
+    pub(super) fn write(&self, writer: &mut Writer) {
         writer.text(self.group.as_str());
         writer.text(self.topic.as_str());
         writer.i32(self.partition.0);
-        writer.finish()
     }
 
     pub(super) fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {

@@ -264,7 +264,7 @@ fn a_text_too_long_to_be_said_is_cut_between_characters() {
     let long: String = "ä".repeat(crate::ID_BYTES_MAX);
     let (key, _) = encode(&Record::Group(long.as_str().into(), None));
     let read = decode(&key, None).expect("sound").expect("known");
-    assert_eq!(read.group().as_str().len(), crate::ID_BYTES_MAX - 1);
+    assert_eq!(read.group().unwrap().as_str().len(), crate::ID_BYTES_MAX - 1);
 }
 
 proptest! {

@@ -37,7 +37,8 @@ pub(super) struct Place {
 impl View {
     /// Takes in the next record. What it breaks of G1 and G3 is told.
     pub(super) fn apply(&mut self, record: &Record) -> Result<(), String> {
-        let group = self.groups.entry(record.group().clone()).or_default();
+        let Some(id) = record.group() else { return Ok(()) };
+        let group = self.groups.entry(id.clone()).or_default();
         match record {
             Record::Group(_, metadata) => group.classic = metadata.clone(),
             Record::ConsumerMember(key, Some(member)) if member.classic.is_some() => {

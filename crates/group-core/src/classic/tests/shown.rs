@@ -104,7 +104,7 @@ fn what_there_is_can_be_counted() {
     let members = world.stable(3);
     world.commit(members[0].member.as_str(), 1, "t", 5);
     world.commit(members[0].member.as_str(), 1, "u", 6);
-    let counts = Counts { groups: 1, members: 3, offsets: 2, rebalances: 1 };
+    let counts = Counts { groups: 1, members: 3, offsets: 2, pending_offsets: 0, rebalances: 1 };
     assert_eq!(world.groups.counts(), counts);
     world.reload();
     assert_eq!(world.groups.counts(), Counts { rebalances: 0, ..counts });

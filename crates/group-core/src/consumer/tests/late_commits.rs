@@ -1,9 +1,10 @@
 //! Commits that name an earlier epoch of their member (KIP-1251).
 
-use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId};
 
 use super::world::{World, beat, join, owning};
-use crate::request::{CommitOffsets, PartitionCommit, TopicCommits, TopicRef};
+use crate::request::{CommitInTransaction, CommitOffsets, PartitionCommit, TopicCommits, TopicRef};
+use crate::response::CommittedInTransaction;
 use crate::{Request, Response};
 
 const STALE: ErrorCode = ErrorCode::StaleMemberEpoch;
@@ -23,14 +24,14 @@ fn after_two_rebalances() -> World {
     world
 }
 
-fn commit(world: &mut World, epoch: i32, partition: i32, offset: i64) -> ErrorCode {
+fn request(epoch: i32, partition: i32, offset: i64) -> CommitOffsets {
     let partitions = vec![PartitionCommit {
         partition: PartitionIndex(partition),
         offset: Offset(offset),
         leader_epoch: LeaderEpoch::NONE,
         metadata: "".into(),
     }];
-    let request = CommitOffsets {
+    CommitOffsets {
         group: "g".into(),
         member: "a".into(),
         instance: None,
@@ -38,11 +39,52 @@ fn commit(world: &mut World, epoch: i32, partition: i32, offset: i64) -> ErrorCo
         retention_ms: None,
         knows_consumer_protocol: true,
         topics: vec![TopicCommits { topic: TopicRef::Name("t".into()), partitions }],
-    };
-    match world.call(Request::CommitOffsets(request)).0 {
+    }
+}
+
+fn commit(world: &mut World, epoch: i32, partition: i32, offset: i64) -> ErrorCode {
+    match world.call(Request::CommitOffsets(request(epoch, partition, offset))).0 {
         Response::CommitOffsets(topics) => topics[0].partitions[0].1,
         other => panic!("{other:?}"),
     }
+}
+
+/// The same through a producer whose verification succeeds.
+fn commit_in_transaction(world: &mut World, epoch: i32, partition: i32, offset: i64) -> ErrorCode {
+    let commit =
+        CommitOffsets { knows_consumer_protocol: false, ..request(epoch, partition, offset) };
+    let (producer_id, producer_epoch) = (ProducerId(1), ProducerEpoch(0));
+    let mut request = CommitInTransaction { producer_id, producer_epoch, guard: None, commit };
+    loop {
+        match world.call(Request::CommitInTransaction(request.clone())).0 {
+            Response::CommitInTransaction(CommittedInTransaction::Unverified(guard)) => {
+                assert!(request.guard.replace(guard).is_none(), "verified once");
+            }
+            Response::CommitInTransaction(CommittedInTransaction::Decided(topics)) => {
+                return topics[0].partitions[0].1;
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+#[test]
+fn a_commit_in_a_transaction_follows_the_same_rules_with_the_classic_error() {
+    let mut world = after_two_rebalances();
+    let (ok, illegal) = (ErrorCode::None, ErrorCode::IllegalGeneration);
+    let mut by_epoch = |partition| {
+        [0, 2, 3, 4].map(|epoch| commit_in_transaction(&mut world, epoch, partition, 5))
+    };
+    assert_eq!(by_epoch(0), [illegal, ok, ok, illegal]);
+    assert_eq!(by_epoch(1), [illegal, illegal, ok, illegal]);
+    assert_eq!(
+        commit_in_transaction(&mut world, 2, 0, 4),
+        illegal,
+        "it would undo a pending offset"
+    );
+    assert_eq!(commit(&mut world, 2, 0, 4), STALE);
+    world.accepted(&beat("a", -1));
+    assert_eq!(commit_in_transaction(&mut world, 3, 0, 6), ErrorCode::UnknownMemberId);
 }
 
 #[test]

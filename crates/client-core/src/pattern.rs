@@ -1,4 +1,4 @@
-//! Subscriptions by regular expression, resolved here and not by the clients (KIP-848).
+//! Regular expressions as clients send them: for subscriptions (KIP-848), and for lists of transactional ids (KIP-1152).
 //!
 //! Kafka says RE2 syntax, and that the whole name must match. The expressions of the `regex` crate are close to it: linear time, no
 //! back-references, no look-around, the same groups, flags, repetitions and POSIX classes. What differs:
@@ -49,7 +49,12 @@ impl Pattern {
     }
 
     pub fn matches(&self, name: &TopicName) -> bool {
-        self.0.is_match(name.as_str().as_bytes())
+        self.matches_text(name.as_str())
+    }
+
+    /// Outside ASCII, `.` and classes match single bytes.
+    pub fn matches_text(&self, text: &str) -> bool {
+        self.0.is_match(text.as_bytes())
     }
 }
 

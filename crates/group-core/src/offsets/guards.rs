@@ -1,0 +1,60 @@
+//! Guards: they show that no marker has arrived while a transaction's coordinator was asked about it (X2).
+//!
+//! Without one, offsets that were verified just before the transaction ended would be stored after its marker, and stay pending for ever.
+//! Losing a guard is always safe: the coordinator is asked again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use thalweg_types::{Moment, ProducerEpoch, ProducerId};
+
+use crate::effects::Token;
+
+/// No verification takes longer.
+const LIFE_MS: u64 = 60_000;
+
+/// Names one verification. It is made of the call that began it and that call's time, so no later core of the process makes it again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Guard {
+    pub(crate) made_at: Moment,
+    pub(crate) token: Token,
+}
+
+type Transaction = (ProducerId, ProducerEpoch);
+
+#[derive(Debug, Default)]
+pub(super) struct Guards {
+    by_transaction: BTreeMap<Transaction, Guard>,
+    by_age: BTreeSet<(Guard, Transaction)>,
+}
+
+impl Guards {
+    pub(super) fn get(&self, transaction: Transaction) -> Option<Guard> {
+        self.by_transaction.get(&transaction).copied()
+    }
+
+    /// The transaction's guard, which is `new` if it had none. The oldest guards make room.
+    pub(super) fn note(&mut self, transaction: Transaction, new: Guard, count_max: usize) -> Guard {
+        if let Some(guard) = self.get(transaction) {
+            return guard;
+        }
+        while let Some(&(oldest, owner)) = self.by_age.first()
+            && (self.by_age.len() >= count_max || new.made_at.ms_since(oldest.made_at) > LIFE_MS)
+        {
+            self.by_age.pop_first();
+            self.by_transaction.remove(&owner);
+        }
+        self.by_transaction.insert(transaction, new);
+        self.by_age.insert((new, transaction));
+        new
+    }
+
+    /// Removes the guards of all epochs.
+    pub(super) fn remove(&mut self, producer_id: ProducerId) {
+        let epochs =
+            (producer_id, ProducerEpoch(i16::MIN))..=(producer_id, ProducerEpoch(i16::MAX));
+        while let Some((&transaction, &guard)) = self.by_transaction.range(epochs.clone()).next() {
+            self.by_transaction.remove(&transaction);
+            self.by_age.remove(&(guard, transaction));
+        }
+    }
+}
