@@ -96,8 +96,12 @@ pub trait Core {
 pub enum Refusal {
     #[error("another coordinator serves this partition")]
     NotCoordinator,
+    /// The core has not seen the call.
     #[error("the partition is being loaded")]
     Loading,
+    /// The core had taken the call when the log failed. Its records may have been stored.
+    #[error("the coordinator's log failed, and the partition is being loaded again")]
+    Interrupted,
     #[error("too many requests are waiting for the coordinator's log")]
     Busy,
     #[error("the record to be stored exceeds the log's maximum batch size")]
@@ -105,11 +109,12 @@ pub enum Refusal {
 }
 
 impl Refusal {
+    /// A code whose outcome is *not applied* only if the call certainly stored nothing.
     pub fn code(self) -> ErrorCode {
         match self {
             Self::NotCoordinator => ErrorCode::NotCoordinator,
             Self::Loading => ErrorCode::CoordinatorLoadInProgress,
-            Self::Busy => ErrorCode::CoordinatorNotAvailable,
+            Self::Interrupted | Self::Busy => ErrorCode::CoordinatorNotAvailable,
             Self::TooLarge => ErrorCode::UnknownServerError,
         }
     }

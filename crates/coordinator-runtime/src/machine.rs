@@ -451,11 +451,11 @@ impl<C: Core, F: Fn() -> C> Machine<C, F> {
             _ => Report::LoadFailed(failure.why),
         };
         self.actions.push_back(Action::Report(report));
-        let refusal = match now.moment < self.lease_until {
-            true => Refusal::Loading,
-            false => Refusal::NotCoordinator,
+        let (of_taken, refusal) = match now.moment < self.lease_until {
+            true => (Refusal::Interrupted, Refusal::Loading),
+            false => (Refusal::NotCoordinator, Refusal::NotCoordinator),
         };
-        self.refuse_all(refusal);
+        self.refuse_all(of_taken);
         let until = now.moment.saturating_add_ms(self.pause_ms);
         self.pause_ms = (self.pause_ms * 2).min(PAUSE_MS_MAX);
         self.phase = Phase::Pausing { until, refusal };

@@ -20,7 +20,7 @@ use tokio::task::JoinHandle;
 use crate::groups::{Ask, GroupTenant, OFFSETS_TOPIC};
 use crate::kafka::refusal_of;
 use crate::metrics::Snapshot;
-use crate::shards::{Resources, Shards};
+use crate::shards::{Resources, Shards, Unserved};
 
 /// How often the session is looked at while there is none.
 const SESSION_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -218,7 +218,7 @@ impl Coordinator {
                 };
                 let ask = self.ask(client, request.clone());
                 let answer = self.groups.ask_partition(partition, ask).await;
-                answer.unwrap_or_else(|error| Response::refused(&request, error))
+                answer.unwrap_or_else(|why| Response::refused(&request, refusal_of(&request, why)))
             }
         });
         join_all(answers).await
@@ -232,7 +232,7 @@ impl Coordinator {
         });
         let mut listed = ListedGroups { error: ErrorCode::None, groups: Vec::new() };
         for answer in join_all(asked).await {
-            match answer {
+            match answer.map_err(Unserved::code) {
                 Ok(Response::ListGroups(some)) if some.error == ErrorCode::None => {
                     listed.groups.extend(some.groups);
                 }

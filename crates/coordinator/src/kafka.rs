@@ -12,6 +12,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use thalweg_coordinator_runtime::Refusal;
 use thalweg_group_core as group_core;
 use thalweg_kafka::{
     ApiKey, ApiTable, Backend, Features, KafkaString, Reply, Request, RequestContext, Response,
@@ -21,6 +22,7 @@ use thalweg_routes::ClientRef;
 use thalweg_types::ErrorCode;
 
 use crate::coordinator::Coordinator;
+use crate::shards::Unserved;
 
 /// Of each thread; a few hundred KiB.
 const KNOWN_HOSTS_MAX: usize = 4_096;
@@ -119,16 +121,25 @@ struct To<'a> {
 }
 
 /// The code by which clients know that they may ask again: not every one of them is known to be an answer to every call.
-pub(crate) fn refusal_of(request: &group_core::Request, refused: ErrorCode) -> ErrorCode {
+pub(crate) fn refusal_of(request: &group_core::Request, why: Unserved) -> ErrorCode {
     use group_core::Request as Asked;
-    match (request, refused) {
+    let is_loading = matches!(why, Unserved::Refused(Refusal::Loading | Refusal::Interrupted));
+    match request {
         // What was not committed of a rebalance is gone: its members join again.
-        (Asked::Sync(_), ErrorCode::CoordinatorLoadInProgress) => ErrorCode::RebalanceInProgress,
+        Asked::Sync(_) if is_loading => ErrorCode::RebalanceInProgress,
         // Nobody is missed before the partition is loaded.
-        (Asked::Heartbeat(_), ErrorCode::CoordinatorLoadInProgress) => ErrorCode::None,
+        Asked::Heartbeat(_) if is_loading => ErrorCode::None,
+        // A read stores nothing, wherever it was interrupted.
+        Asked::FetchOffsets(_) | Asked::DescribeGroups(_) | Asked::ConsumerDescribe(_)
+            if is_loading =>
+        {
+            ErrorCode::CoordinatorLoadInProgress
+        }
         // Java consumers before 3.9 give up on it.
-        (Asked::FetchOffsets(_), ErrorCode::CoordinatorNotAvailable) => ErrorCode::NotCoordinator,
-        _ => refused,
+        Asked::FetchOffsets(_) if why.code() == ErrorCode::CoordinatorNotAvailable => {
+            ErrorCode::NotCoordinator
+        }
+        _ => why.code(),
     }
 }
 

@@ -46,6 +46,14 @@ struct Shard<T: Tenant> {
     figures: Arc<T::Figures>,
 }
 
+/// Why a request has no response from its core.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Unserved {
+    /// The internal topic does not exist yet.
+    NoTopic,
+    Refused(Refusal),
+}
+
 /// Shared by all tenants of a node.
 pub(crate) struct Resources<L> {
     pub(crate) feed: Feed,
@@ -53,6 +61,15 @@ pub(crate) struct Resources<L> {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) random: Arc<dyn Random>,
     pub(crate) lease: Lease,
+}
+
+impl Unserved {
+    pub(crate) fn code(self) -> ErrorCode {
+        match self {
+            Self::NoTopic => ErrorCode::CoordinatorNotAvailable,
+            Self::Refused(refusal) => refusal.code(),
+        }
+    }
 }
 
 impl<T: Tenant, L: Logs> Shards<T, L> {
@@ -70,10 +87,8 @@ impl<T: Tenant, L: Logs> Shards<T, L> {
         &self,
         key: &str,
         request: Request<T>,
-    ) -> Result<Response<T>, ErrorCode> {
-        let Some(partition) = self.partition_of(key) else {
-            return Err(ErrorCode::CoordinatorNotAvailable);
-        };
+    ) -> Result<Response<T>, Unserved> {
+        let partition = self.partition_of(key).ok_or(Unserved::NoTopic)?;
         self.ask_partition(partition, request).await
     }
 
@@ -81,12 +96,10 @@ impl<T: Tenant, L: Logs> Shards<T, L> {
         &self,
         partition: PartitionIndex,
         request: Request<T>,
-    ) -> Result<Response<T>, ErrorCode> {
+    ) -> Result<Response<T>, Unserved> {
         let shell = self.hosted.read().get(&partition).map(|shard| Arc::clone(&shard.shell));
-        match shell {
-            Some(shell) => shell.call(request).await.map_err(Refusal::code),
-            None => Err(ErrorCode::NotCoordinator),
-        }
+        let shell = shell.ok_or(Unserved::Refused(Refusal::NotCoordinator))?;
+        shell.call(request).await.map_err(Unserved::Refused)
     }
 
     pub(crate) fn partitions(&self) -> Vec<PartitionIndex> {

@@ -76,7 +76,8 @@ pub(crate) async fn ask_as<B: BrokerPort>(
     let answer_by = start + answer_wait_max;
     let refusals_until = start + answer_wait_max.min(COORDINATOR_WAIT_MAX);
     let error = loop {
-        let asking = shared.coordinators.call(group, client.clone(), request.clone(), version);
+        let key = thalweg_types::CoordinatorKey::Group(group);
+        let asking = shared.coordinators.call(key, client.clone(), request.clone(), version);
         let refusal = match timeout_at(answer_by, asking).await {
             Err(_) => break Error::timed_out(start.elapsed()),
             Ok(Ok(response)) => match routing_refusal(&response) {

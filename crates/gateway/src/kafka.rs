@@ -3,6 +3,7 @@
 //! ```text
 //!  Produce, Fetch, ListOffsets, ... ──► RoutedBrokers ──────► the leaders
 //!  JoinGroup, OffsetCommit, ...     ──► CoordinatorPort ────► the group's coordinator
+//!  InitProducerId, EndTxn, ...      ──► CoordinatorPort ────► the transactional id's coordinator
 //!  Metadata, CreateTopics, ...      ──► kafka_cluster ──────► image and controller; the nodes shown are gateways
 //! ```
 //!
@@ -11,11 +12,13 @@
 //! one goes on where this one ended, but for fetch sessions, which clients begin anew.
 
 mod fetch;
+mod forwarder;
 mod groups;
 mod log_dirs;
 mod member;
 mod offsets;
 mod produce;
+mod transactions;
 mod turns;
 mod words;
 
@@ -139,6 +142,13 @@ impl Backend for KafkaBackend {
             Request::DeleteRecords(request) => offsets::delete_records(self, request).await.into(),
             request if groups::APIS.contains(&context.api_key) => {
                 groups::answer(self, &context, request).await
+            }
+            // While the feature is off, a coordinator may be of a release that does not know these calls.
+            request
+                if kafka_cluster::is_transaction_call(&request)
+                    && self.parts.feed.image().has_transactions() =>
+            {
+                transactions::answer(self, &context, request).await
             }
             request => kafka_cluster::answer(&**self, &context, request).await,
         }

@@ -1,15 +1,15 @@
-//! FindCoordinator: who coordinates a group, as the image says.
+//! FindCoordinator: who coordinates a group or a transactional id, as the image says.
 //!
-//! The topic that holds the groups is made when the first coordinator is asked for. Until it is there, while nobody coordinates the group's
+//! The topic that holds the keys is made when the first coordinator is asked for. Until it is there, while nobody coordinates the key's
 //! partition and while the one who does is about to go, a client is told to ask again.
 
 use thalweg_controller_client::NewTopic;
 use thalweg_kafka::KafkaString;
 use thalweg_kafka::messages::find_coordinator::Coordinator;
 use thalweg_kafka::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
-use thalweg_types::{ErrorCode, NodeId};
+use thalweg_types::{CoordinatorKey, ErrorCode, NodeId, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 
-use crate::{Call, Member, View};
+use crate::{Call, Member, TRANSACTIONS_OFF, View};
 
 /// First version that asks for several coordinators at once (KIP-699).
 const MANY_KEYS_SINCE: i16 = 4;
@@ -19,16 +19,11 @@ const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
 
-/// Holds the groups.
-const OFFSETS_TOPIC: &str = "__consumer_offsets";
-
 /// What a client is told when it may ask again.
-const NO_COORDINATOR: &str = "no coordinator is currently available for this group";
+const NO_COORDINATOR: &str = "no coordinator is currently available for this key";
 
 /// Clients try again for ever after most codes. On this one librdkafka and Java both give up and show the message.
 const FINAL: ErrorCode = ErrorCode::ClusterAuthorizationFailed;
-const NO_TRANSACTIONS: &str =
-    "Thalweg does not support transactions: remove transactional.id (idempotence works without it)";
 const NO_SHARE_GROUPS: &str = "Thalweg does not support share groups";
 
 pub(crate) async fn find_coordinator<M: Member>(
@@ -40,8 +35,13 @@ pub(crate) async fn find_coordinator<M: Member>(
         ..MANY_KEYS_SINCE => vec![request.key],
         _ => request.coordinator_keys,
     };
-    if request.key_type == GROUP && !keys.is_empty() {
-        make_offsets_topic(call).await;
+    match request.key_type {
+        _ if keys.is_empty() => {}
+        GROUP => make_topic(call, OFFSETS_TOPIC).await,
+        TRANSACTION if call.member.image().has_transactions() => {
+            make_topic(call, TRANSACTIONS_TOPIC).await;
+        }
+        _ => {}
     }
     let image = call.member.image();
     let view = call.view(&image);
@@ -60,31 +60,23 @@ pub(crate) async fn find_coordinator<M: Member>(
     }
 }
 
-/// Once there is somebody to write to it. What fails is answered by the image afterwards: nobody coordinates the group.
-async fn make_offsets_topic<M: Member>(call: &Call<'_, M>) {
+/// Once there is somebody to write to it. What fails is answered by the image afterwards: nobody coordinates the key.
+async fn make_topic<M: Member>(call: &Call<'_, M>, topic: &str) {
     let image = call.member.image();
-    if image.topic(OFFSETS_TOPIC).is_some() || image.live_coordinators().next().is_none() {
+    if image.topic(topic).is_some() || image.live_coordinators().next().is_none() {
         return;
     }
-    let topics = vec![NewTopic::with_defaults(OFFSETS_TOPIC)];
+    let topics = vec![NewTopic::with_defaults(topic)];
     match call.member.controller().create_topics(topics, false).await {
         Ok(answer) => {
             // Somebody else may have been faster.
             let refused = answer.items.iter().filter_map(|item| item.as_ref().err());
             for error in refused.filter(|error| error.code != ErrorCode::TopicAlreadyExists) {
-                tracing::warn!(
-                    %error, topic = OFFSETS_TOPIC,
-                    "controller rejected the creation of the offsets topic"
-                );
+                tracing::warn!(%error, topic, "controller rejected the creation of an internal topic");
             }
             call.member.served(answer.index).await;
         }
-        Err(error) => {
-            tracing::warn!(
-                %error, topic = OFFSETS_TOPIC,
-                "request to create the offsets topic failed"
-            )
-        }
+        Err(error) => tracing::warn!(%error, topic, "request to create an internal topic failed"),
     }
 }
 
@@ -97,13 +89,14 @@ fn find(view: &View<'_>, key_type: i8, key: KafkaString) -> Coordinator {
         error_message: Some(KafkaString::from(message)),
         ..Default::default()
     };
-    match key_type {
-        GROUP => {}
-        TRANSACTION => return refused(key, FINAL, NO_TRANSACTIONS),
+    let wanted = match key_type {
+        GROUP => CoordinatorKey::Group(&key),
+        TRANSACTION if view.image().has_transactions() => CoordinatorKey::Transaction(&key),
+        TRANSACTION => return refused(key, FINAL, TRANSACTIONS_OFF),
         SHARE => return refused(key, FINAL, NO_SHARE_GROUPS),
         _ => return refused(key, ErrorCode::InvalidRequest, "unknown coordinator key type"),
-    }
-    let partition = view.image().group_partition(&key);
+    };
+    let partition = view.image().partition_for(wanted);
     let Some(node) = partition.and_then(|partition| view.coordinator(partition)) else {
         return refused(key, ErrorCode::CoordinatorNotAvailable, NO_COORDINATOR);
     };
@@ -119,6 +112,8 @@ fn find(view: &View<'_>, key_type: i8, key: KafkaString) -> Coordinator {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
+
+    use thalweg_metadata_core::{Position, Record, TRANSACTION_VERSION};
 
     use super::*;
     use crate::Listed;
@@ -137,7 +132,7 @@ mod tests {
         let view = View::direct(&image, "kafka", NodeId(1));
         let mut nodes = BTreeSet::new();
         for group in (0..100).map(|number| format!("group-{number}")) {
-            let partition = image.group_partition(&group).unwrap();
+            let partition = image.partition_for(CoordinatorKey::Group(&group)).unwrap();
             let node = image.coordinator_of(partition).unwrap().node.unwrap();
             assert_eq!(found(&view, &group), (node.0, 0));
             nodes.insert(node);
@@ -167,7 +162,21 @@ mod tests {
         let stopping = sample::coordinated(50, &[coordinator(7, true)]);
         assert_eq!(found(&View::direct(&stopping, "kafka", NodeId(1)), "g"), (-1, unavailable));
         let view = View::direct(&nobody, "kafka", NodeId(1));
-        assert_eq!(find(&view, TRANSACTION, "t".into()).error_code, FINAL.code());
         assert_eq!(find(&view, 9, "t".into()).error_code, ErrorCode::InvalidRequest.code());
+    }
+
+    #[test]
+    fn a_transactional_id_is_refused_for_good_until_the_level_is_raised() {
+        let mut image = sample::coordinated(50, &[coordinator(7, false)]);
+        let mut at_level = |level| {
+            let set = Record::FeatureSet { name: TRANSACTION_VERSION.to_owned(), level };
+            image.apply(Position::START, &set);
+            find(&View::direct(&image, "kafka", NodeId(1)), TRANSACTION, "t".into())
+        };
+        let refused = at_level(0);
+        assert_eq!(refused.error_code, FINAL.code());
+        assert!(refused.error_message.unwrap().contains("thalweg cluster features"));
+        // The groups' topic is not the one for transactions.
+        assert_eq!(at_level(1).error_code, ErrorCode::CoordinatorNotAvailable.code());
     }
 }

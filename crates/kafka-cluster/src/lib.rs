@@ -24,12 +24,15 @@ mod sample;
 mod security;
 mod topic_partitions;
 mod topics;
+mod transactions;
 mod view;
 
 use std::sync::Arc;
 
 use thalweg_controller_client::ControllerClient;
-use thalweg_kafka::messages::{DescribeLogDirsResponse, ListGroupsResponse};
+use thalweg_kafka::messages::{
+    DescribeLogDirsResponse, ListGroupsResponse, ListTransactionsResponse,
+};
 use thalweg_kafka::{Reply, Request, RequestContext};
 use thalweg_metadata_core::config::Entry;
 use thalweg_metadata_core::{ConfigTarget, Image, StaticConfigs};
@@ -38,8 +41,11 @@ use thalweg_types::{ErrorCode, LogIndex, NodeId, ProducerId};
 
 pub use broker_configs::entries_told;
 pub use features::features;
-pub use refused::refuse_group_call;
+pub use refused::{refuse_group_call, refuse_transaction_call};
 pub use security::Resource;
+pub use transactions::{
+    TRANSACTION_APIS, TRANSACTIONS_OFF, TRANSACTIONS_OFF_CODE, is_transaction_call,
+};
 pub use view::{Listed, View};
 
 /// A request that cannot be answered, and what the client is told.
@@ -100,7 +106,7 @@ impl<M: Member> Call<'_, M> {
     }
 }
 
-/// Answers any call that the node does not serve itself. For those about records and groups, the client is sent elsewhere.
+/// Answers any call that the node does not serve itself. For those about records, groups and transactions, the client is sent elsewhere.
 pub async fn answer<M: Member>(member: &M, context: &RequestContext, request: Request) -> Reply {
     let (call, version) = (&Call { member, context }, context.api_version);
     match request {
@@ -113,8 +119,8 @@ pub async fn answer<M: Member>(member: &M, context: &RequestContext, request: Re
         Request::FindCoordinator(request) => {
             coordinators::find_coordinator(call, request).await.into()
         }
-        Request::InitProducerId(request) => {
-            producers::init_producer_id(call, &request).await.into()
+        Request::InitProducerId(request) if request.transactional_id.is_none() => {
+            producers::init_producer_id(call).await.into()
         }
         Request::CreateTopics(request) => topics::create_topics(call, request).await.into(),
         Request::DeleteTopics(request) => topics::delete_topics(call, request).await.into(),
@@ -149,6 +155,14 @@ pub async fn answer<M: Member>(member: &M, context: &RequestContext, request: Re
         Request::DeleteAcls(request) => security::delete_acls(&request).into(),
         Request::DescribeLogDirs(_) => DescribeLogDirsResponse::default().into(),
         Request::ListGroups(_) => ListGroupsResponse::default().into(),
+        Request::ListTransactions(_) => ListTransactionsResponse::default().into(),
+        request if is_transaction_call(&request) => {
+            let code = match member.image().has_transactions() {
+                true => ErrorCode::NotCoordinator,
+                false => TRANSACTIONS_OFF_CODE,
+            };
+            refuse_transaction_call(&request, code).map_or(Reply::Close, Reply::Response)
+        }
         request => match refuse_group_call(&request, ErrorCode::NotCoordinator) {
             Some(response) => Reply::Response(response),
             None => refused::refuse_partition_call(request),

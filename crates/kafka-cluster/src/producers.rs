@@ -1,31 +1,19 @@
-//! InitProducerId for idempotent producers.
+//! InitProducerId for producers that are idempotent and not transactional.
 
-use thalweg_kafka::messages::{InitProducerIdRequest, InitProducerIdResponse};
-use thalweg_types::{ErrorCode, ProducerEpoch, ProducerId};
+use thalweg_kafka::messages::InitProducerIdResponse;
+use thalweg_types::ErrorCode;
 
+use crate::refused::no_producer_id;
 use crate::{Call, Member};
 
-pub(crate) async fn init_producer_id<M: Member>(
-    call: &Call<'_, M>,
-    request: &InitProducerIdRequest,
-) -> InitProducerIdResponse {
-    let refused = |code: ErrorCode| InitProducerIdResponse {
-        error_code: code.code(),
-        producer_id: ProducerId::NONE.0,
-        producer_epoch: ProducerEpoch::NONE.0,
-        ..Default::default()
-    };
-    if request.transactional_id.is_some() {
-        // There are no transactions, and this code is final for every client.
-        return refused(ErrorCode::TransactionalIdAuthorizationFailed);
-    }
+pub(crate) async fn init_producer_id<M: Member>(call: &Call<'_, M>) -> InitProducerIdResponse {
     match call.member.new_producer_id().await {
         Ok(id) => {
             InitProducerIdResponse { producer_id: id.0, producer_epoch: 0, ..Default::default() }
         }
         Err(error) => {
             tracing::warn!(%error, "failed to allocate a producer id");
-            refused(ErrorCode::CoordinatorLoadInProgress)
+            no_producer_id(ErrorCode::CoordinatorLoadInProgress)
         }
     }
 }

@@ -80,6 +80,17 @@ impl Versions {
     }
 }
 
+impl Kind {
+    /// The name of the structure that it is, or is an array of.
+    pub(crate) fn structure(&self) -> Option<&str> {
+        match self {
+            Self::Scalar(_) => None,
+            Self::Array(item) => item.structure(),
+            Self::Struct(name) => Some(name),
+        }
+    }
+}
+
 impl Direction {
     pub(crate) fn suffix(self) -> &'static str {
         match self {

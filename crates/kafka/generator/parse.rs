@@ -166,11 +166,33 @@ impl<'a> Parser<'a> {
         let known = self.structs.iter().any(|known| known.name == word);
         match (has_fields, known) {
             (true, false) => self.structure(word.to_owned(), line.indent, versions)?,
-            (false, true) => {}
+            (false, true) => self.widen(word, versions),
             (true, true) => return Err(format!("{}: {word} has fields already", line.number)),
             (false, false) => return Err(format!("{}: unknown type {word}", line.number)),
         }
         Ok(Kind::Struct(word.to_owned()))
+    }
+
+    /// A structure is used in `more` versions. Fields that were in all of its versions stay so.
+    fn widen(&mut self, name: &str, more: Versions) {
+        let Some(one) = self.structs.iter_mut().find(|known| known.name == name) else { return };
+        let before = one.versions;
+        if before.contains(more) {
+            return;
+        }
+        let after = Versions { from: before.from.min(more.from), to: before.to.max(more.to) };
+        one.versions = after;
+        let mut inner = Vec::new();
+        for field in one.fields.iter_mut().filter(|field| field.versions == before) {
+            field.versions = after;
+            if field.nullable == Some(before) {
+                field.nullable = Some(after);
+            }
+            inner.extend(field.kind.structure().map(str::to_owned));
+        }
+        for name in inner {
+            self.widen(&name, after);
+        }
     }
 }
 

@@ -77,11 +77,13 @@ impl ApiTable {
 }
 
 /// What is said to clients. Produce is offered from version 0 although 0-2 are refused: librdkafka takes a higher minimum for a
-/// server without message format 2 and drops features (KAFKA-18659).
+/// server without message format 2 and drops features (KAFKA-18659). AddPartitionsToTxn ends at version 3: later ones are between
+/// nodes, which do not use a Kafka listener.
 fn advertised(key: ApiKey) -> VersionRange {
     let versions = key.versions();
     match key {
         ApiKey::Produce => VersionRange { min: 0, ..versions },
+        ApiKey::AddPartitionsToTxn => VersionRange { max: 3, ..versions },
         _ => versions,
     }
 }

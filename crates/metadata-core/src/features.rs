@@ -38,6 +38,15 @@ pub const THALWEG_VERSION: &str = "thalweg.version";
 /// and its followers could miss a deletion.
 pub const COMPACTION_LEVEL: i16 = 1;
 
+/// Transactions. Release 0.1.0 cannot follow a log that holds one, so there is no way back.
+///
+/// | level | means |
+/// |---|---|
+/// | 0 | transactional ids are refused, and nothing transactional is stored |
+/// | 1 | Kafka clients speak the protocol of KIP-98 |
+/// | 2 | those that know KIP-890 speak that one |
+pub const TRANSACTION_VERSION: &str = "transaction.version";
+
 /// In order of name.
 pub const FEATURES: &[Feature] = &[
     Feature {
@@ -52,6 +61,13 @@ pub const FEATURES: &[Feature] = &[
         level_min: 0,
         level_max: 1,
         level_default: 1,
+        is_reversible: false,
+    },
+    Feature {
+        name: TRANSACTION_VERSION,
+        level_min: 0,
+        level_max: 2,
+        level_default: 2,
         is_reversible: false,
     },
 ];

@@ -51,7 +51,7 @@ pub use decide::{
 pub use error::{Error, FeatureRefusal, Holdout};
 pub use features::{
     COMPACTION_LEVEL, FEATURES, Feature, GROUP_VERSION, RequiredLevel, SupportedFeatures,
-    THALWEG_VERSION,
+    THALWEG_VERSION, TRANSACTION_VERSION,
 };
 pub use image::{Coordinator, Image, Node, Partition, Position, Topic};
 pub use key::Key;

@@ -1,9 +1,10 @@
-//! The coordinators of a cluster, as one: a call goes to the node that the metadata names for the group.
+//! The coordinators of a cluster, as one: a call goes to the node that the metadata names for the group or transactional id.
 //!
-//! If the node answers NOT_COORDINATOR, the metadata on one side is stale, and the call is retried. The offsets topic is created on
-//! first use. A call that was sent and not answered is not resent: that decision is the client's.
+//! If the node answers NOT_COORDINATOR, the metadata on one side is stale, and the call is retried. The internal topics are created
+//! on first use. A call that was sent and not answered is not resent: that decision is the client's.
 
 mod connections;
+mod refusals;
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -14,24 +15,21 @@ use futures_util::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use thalweg_controller_client::{ControllerClient, NewTopic};
 use thalweg_kafka::{ApiKey, Reader, Request, Response, Writer};
+use thalweg_kafka_cluster::{TRANSACTIONS_OFF, TRANSACTIONS_OFF_CODE};
 use thalweg_metadata_core::Image;
 use thalweg_metadata_feed::Feed;
 use thalweg_proto::internal::coordinator::v1 as proto;
-use thalweg_proto::internal::coordinator::v1::coordinator_client::CoordinatorClient;
 use thalweg_rpc::Error;
-use thalweg_types::{ErrorCode, NodeId};
+use thalweg_types::{CoordinatorKey, ErrorCode, NodeId, TRANSACTIONS_TOPIC};
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout};
-use tonic::transport::Channel;
 
-use self::connections::Connections;
+use self::connections::{Client, Connections, Pace};
+use self::refusals::{Verdict, verdict};
 use crate::brokers::internal_endpoint;
 use crate::port::{ClientRef, CoordinatorPort};
 use crate::{errors, wire};
-
-/// Holds the groups.
-const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// How long a call looks for its coordinator. Less than a session timeout of a group's member, which is at least six seconds.
 const COORDINATOR_WAIT_MAX: Duration = Duration::from_secs(3);
@@ -59,77 +57,84 @@ impl RoutedCoordinators {
         Self { feed, controller, runtime: Handle::current(), known: Mutex::default() }
     }
 
-    async fn ask(
+    /// Makes a call at the coordinator of `key`, and again while that cannot be reached or `verdict` says so.
+    async fn ask<T>(
         &self,
-        group: &str,
-        request: proto::CallRequest,
-        key: ApiKey,
-        version: i16,
-    ) -> Result<Response, Error> {
+        key: CoordinatorKey<'_>,
+        pace: Pace,
+        call: impl Fn(Client) -> BoxFuture<'static, Result<T, Error>>,
+        verdict: impl Fn(&T) -> Verdict,
+    ) -> Result<T, Error> {
+        if key.topic() == TRANSACTIONS_TOPIC && !self.feed.image().has_transactions() {
+            return Err(Error::new(TRANSACTIONS_OFF_CODE, TRANSACTIONS_OFF));
+        }
         let end = Instant::now() + COORDINATOR_WAIT_MAX;
         let mut pause = RETRY_PAUSE_FIRST;
-        // If this fails, the lookup below reports that the group has no coordinator.
-        let _ = timeout(COORDINATOR_WAIT_MAX, self.make_offsets_topic()).await;
+        // If this fails, the lookup below reports that the key has no coordinator.
+        let _ = timeout(COORDINATOR_WAIT_MAX, self.make_topic(key.topic())).await;
+        // That coordinator may have stored the call before it lost the partition. So no later attempt may report that nothing was done.
+        let mut sent_away = None;
         loop {
             let mut changed = self.feed.changed();
             changed.mark_unchanged();
             let image = self.feed.image();
-            let answer = match coordinator_of(&image, group) {
-                Ok(node) => {
-                    let answer = self.call_node(&image, node, request.clone(), key, version);
-                    answer.await?.ok_or_else(|| not_available(group, "is unreachable"))
-                }
+            let answer = match coordinator_of(&image, key) {
+                Ok(node) => match self.call_node(&image, node, pace, &call).await {
+                    Ok(answer) => answer.ok_or_else(|| not_available(key, "is unreachable")),
+                    Err(error) if sent_away.is_some() => return Err(error.outcome_unknown()),
+                    Err(error) => return Err(error),
+                },
                 Err(nobody) => Err(nobody),
             };
-            let is_last = Instant::now() + pause >= end;
-            match answer {
-                Ok(answer) if is_last || !is_elsewhere(&answer) => return Ok(answer),
-                Err(error) if is_last => return Err(error),
-                _ => {
-                    // Retry after the pause even if the metadata has not changed.
-                    let _ = timeout(pause, changed.changed()).await;
-                    pause = (pause * 2).min(RETRY_PAUSE_MAX);
+            let failure = match answer.map(|answer| (verdict(&answer), answer)) {
+                Ok((Verdict::Elsewhere, answer)) => {
+                    sent_away = Some(answer);
+                    None
                 }
+                Ok((Verdict::Loading, _)) if sent_away.is_some() => None,
+                Ok((_, answer)) => return Ok(answer),
+                Err(error) => Some(error),
+            };
+            if Instant::now() + pause >= end {
+                let nobody = || not_available(key, "is not known");
+                return sent_away.ok_or_else(|| failure.unwrap_or_else(nobody));
             }
+            // Retry after the pause even if the metadata has not changed.
+            let _ = timeout(pause, changed.changed()).await;
+            pause = (pause * 2).min(RETRY_PAUSE_MAX);
         }
     }
 
-    /// Creates the topic if it is missing and a coordinator is live.
-    async fn make_offsets_topic(&self) {
+    /// Creates an internal topic if it is missing and a coordinator is live.
+    async fn make_topic(&self, topic: &str) {
         let image = self.feed.image();
-        if image.topic(OFFSETS_TOPIC).is_some() || image.live_coordinators().next().is_none() {
+        if image.topic(topic).is_some() || image.live_coordinators().next().is_none() {
             return;
         }
-        let topics = vec![NewTopic::with_defaults(OFFSETS_TOPIC)];
+        let topics = vec![NewTopic::with_defaults(topic)];
         let refused = match self.controller.create_topics(topics, false).await {
             Ok(answer) => answer.items.into_iter().find_map(Result::err),
             Err(error) => Some(error),
         };
         // Somebody else may have been faster.
         if let Some(error) = refused.filter(|error| error.code != ErrorCode::TopicAlreadyExists) {
-            tracing::warn!(
-                %error, topic = OFFSETS_TOPIC,
-                "failed to create the offsets topic"
-            );
+            tracing::warn!(%error, topic, "failed to create an internal topic");
         }
     }
 
     /// `None`: the node cannot be reached, and so has not been asked.
-    async fn call_node(
+    async fn call_node<T>(
         &self,
         image: &Image,
         node: NodeId,
-        request: proto::CallRequest,
-        key: ApiKey,
-        version: i16,
-    ) -> Result<Option<Response>, Error> {
-        let (mut client, _place) = self.client(image, node, key)?;
-        match client.call(request).await {
-            Ok(answer) => decode(key, version, answer.into_inner().body).map(Some),
-            Err(status) => {
-                let error = Error::from(status);
-                if errors::is_misrouted(&error) { Ok(None) } else { Err(error) }
-            }
+        pace: Pace,
+        call: impl Fn(Client) -> BoxFuture<'static, Result<T, Error>>,
+    ) -> Result<Option<T>, Error> {
+        let (client, _place) = self.client(image, node, pace)?;
+        match call(client).await {
+            Ok(answer) => Ok(Some(answer)),
+            Err(error) if errors::is_misrouted(&error) => Ok(None),
+            Err(error) => Err(error),
         }
     }
 
@@ -137,8 +142,8 @@ impl RoutedCoordinators {
         &self,
         image: &Image,
         node: NodeId,
-        key: ApiKey,
-    ) -> Result<(CoordinatorClient<Channel>, OwnedSemaphorePermit), Error> {
+        pace: Pace,
+    ) -> Result<(Client, OwnedSemaphorePermit), Error> {
         let endpoint = internal_endpoint(image, node)?;
         let mut known = self.known.lock();
         known.retain(|id, connections| match *id == node {
@@ -146,23 +151,22 @@ impl RoutedCoordinators {
             false => image.node(*id).is_some(),
         });
         let _connections_live_there = self.runtime.enter();
-        known.entry(node).or_insert_with(|| Connections::new(endpoint)).take(key)
+        known.entry(node).or_insert_with(|| Connections::new(endpoint)).take(pace)
     }
 }
 
 impl CoordinatorPort for RoutedCoordinators {
-    fn call(
-        &self,
-        group: &str,
+    fn call<'a>(
+        &'a self,
+        key: CoordinatorKey<'a>,
         client: ClientRef,
         request: Request,
         version: i16,
-    ) -> BoxFuture<'_, Result<Response, Error>> {
-        let group = group.to_owned();
+    ) -> BoxFuture<'a, Result<Response, Error>> {
         async move {
-            let key = request.api_key();
-            let request = encode(&client, request, version)?;
-            self.ask(&group, request, key, version).await
+            let api = request.api_key();
+            let call = forward(encode(&client, request, version)?, api, version);
+            self.ask(key, Pace::of(api), call, verdict).await
         }
         .boxed()
     }
@@ -175,13 +179,14 @@ impl CoordinatorPort for RoutedCoordinators {
     ) -> BoxFuture<'_, Vec<(NodeId, Result<Response, Error>)>> {
         async move {
             let image = self.feed.image();
-            let key = request.api_key();
+            let api = request.api_key();
             let request = encode(&client, request, version);
             let asked = image.live_coordinators().map(|node| {
                 let (id, request, image) = (node.id, request.clone(), &image);
                 async move {
                     let answer = async {
-                        let asked = self.call_node(image, id, request?, key, version);
+                        let call = forward(request?, api, version);
+                        let asked = self.call_node(image, id, Pace::of(api), call);
                         let unreachable =
                             || errors::unavailable(format!("node {id} is unreachable"));
                         match timeout(ANSWER_TIME_MAX, asked).await {
@@ -198,15 +203,27 @@ impl CoordinatorPort for RoutedCoordinators {
     }
 }
 
-/// The coordinator of a group according to the metadata.
-fn coordinator_of(image: &Image, group: &str) -> Result<NodeId, Error> {
-    let nobody = || not_available(group, "is not known");
-    let partition = image.group_partition(group).ok_or_else(nobody)?;
+/// One attempt of a Kafka call.
+fn forward(
+    request: proto::CallRequest,
+    api: ApiKey,
+    version: i16,
+) -> impl Fn(Client) -> BoxFuture<'static, Result<Response, Error>> {
+    move |mut client| {
+        let request = request.clone();
+        async move { decode(api, version, client.call(request).await?.into_inner().body) }.boxed()
+    }
+}
+
+/// The coordinator of a key according to the metadata.
+fn coordinator_of(image: &Image, key: CoordinatorKey<'_>) -> Result<NodeId, Error> {
+    let nobody = || not_available(key, "is not known");
+    let partition = image.partition_for(key).ok_or_else(nobody)?;
     image.coordinator_node(partition).map(|node| node.id).ok_or_else(nobody)
 }
 
-fn not_available(group: &str, why: &str) -> Error {
-    let message = format!("the coordinator of group {group:?} {why}");
+fn not_available(key: CoordinatorKey<'_>, why: &str) -> Error {
+    let message = format!("the coordinator of {key} {why}");
     Error::new(ErrorCode::CoordinatorNotAvailable, message).not_applied()
 }
 
@@ -239,39 +256,6 @@ fn decode(key: ApiKey, version: i16, body: Bytes) -> Result<Response, Error> {
     Ok(response)
 }
 
-/// Whether the node that answered does not coordinate the group. Nothing was done then.
-fn is_elsewhere(response: &Response) -> bool {
-    let elsewhere = ErrorCode::NotCoordinator.code();
-    match response {
-        Response::JoinGroup(answer) => answer.error_code == elsewhere,
-        Response::SyncGroup(answer) => answer.error_code == elsewhere,
-        Response::Heartbeat(answer) => answer.error_code == elsewhere,
-        Response::LeaveGroup(answer) => answer.error_code == elsewhere,
-        Response::ConsumerGroupHeartbeat(answer) => answer.error_code == elsewhere,
-        Response::OffsetDelete(answer) => answer.error_code == elsewhere,
-        Response::OffsetCommit(answer) => {
-            let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-            partitions.any(|partition| partition.error_code == elsewhere)
-        }
-        Response::OffsetFetch(answer) => {
-            let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-            answer.error_code == elsewhere
-                || answer.groups.iter().any(|group| group.error_code == elsewhere)
-                || partitions.any(|partition| partition.error_code == elsewhere)
-        }
-        Response::DescribeGroups(answer) => {
-            answer.groups.iter().any(|group| group.error_code == elsewhere)
-        }
-        Response::ConsumerGroupDescribe(answer) => {
-            answer.groups.iter().any(|group| group.error_code == elsewhere)
-        }
-        Response::DeleteGroups(answer) => {
-            answer.results.iter().any(|group| group.error_code == elsewhere)
-        }
-        _ => false,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use thalweg_kafka::messages::{HeartbeatRequest, HeartbeatResponse};
@@ -297,7 +281,7 @@ mod tests {
         let bytes = writer.finish().to_bytes();
         let read = decode(ApiKey::Heartbeat, 4, bytes.clone()).unwrap();
         assert_eq!(read, Response::from(answer));
-        assert!(is_elsewhere(&read));
+        assert_eq!(verdict(&read), Verdict::Elsewhere);
         assert!(decode(ApiKey::Heartbeat, 4, bytes.slice(1..)).is_err());
         assert!(decode(ApiKey::Heartbeat, 0, bytes).is_err());
     }

@@ -4,6 +4,7 @@
 //!  gateway ─────► BrokerPort ──────► RoutedBrokers ──────► the leader that the metadata names
 //!  coordinator ─► LeaderLog ───────►   (one append stream for each broker)
 //!  gateway ─────► CoordinatorPort ─► RoutedCoordinators ─► the coordinator that the metadata names
+//!  broker ──────► Verifier ────────► CoordinatorPort
 //! ```
 //!
 //! Callers and brokers share the types of calls and answers. [`wire`] converts them to and from protobuf, [`kafka`] to and from Kafka's
@@ -17,6 +18,7 @@ pub mod kafka;
 pub mod maintenance;
 mod port;
 mod target;
+mod verification;
 pub mod wire;
 
 pub use brokers::{LeaderLog, RoutedBrokers, RoutedOptions};
@@ -27,5 +29,7 @@ pub use calls::{
 pub use coordinators::RoutedCoordinators;
 pub use port::{BrokerPort, ClientRef, CoordinatorPort, NoCoordinators};
 pub use target::Target;
+pub use thalweg_types::CoordinatorKey;
+pub use verification::{RoutedVerifier, Verifier};
 // Fetch sessions keep these two, so they are defined beside them.
 pub use thalweg_kafka::fetch::{Bounds, Wanted};

@@ -13,8 +13,8 @@ use thalweg_metadata_core::config::Entry;
 use thalweg_proto::admin::v1::ReplicaStatus;
 use thalweg_rpc::Error;
 use thalweg_types::{
-    Caller, ErrorCode, IsolationLevel, LogIndex, NodeId, PartitionIndex, ProducerEpoch, ProducerId,
-    TopicName,
+    Caller, CoordinatorKey, ErrorCode, IsolationLevel, LogIndex, NodeId, PartitionIndex,
+    ProducerEpoch, ProducerId, TopicName,
 };
 
 use crate::calls::{
@@ -86,23 +86,37 @@ pub trait BrokerPort: Send + Sync + 'static {
 ///
 /// Used as a trait object, unlike [`BrokerPort`]: boxing a future is cheap compared with a group call.
 pub trait CoordinatorPort: Send + Sync + 'static {
-    /// Asks the coordinator of `group`. A call of a group's member may be answered as late as its rebalance ends; dropping the future
+    /// Asks the coordinator of `key`. A call of a group's member may be answered as late as its rebalance ends; dropping the future
     /// withdraws it. Refusals of the coordinator itself, `NOT_COORDINATOR` among them, are in the response; the error says that none came.
-    fn call(
-        &self,
-        group: &str,
+    fn call<'a>(
+        &'a self,
+        key: CoordinatorKey<'a>,
         client: ClientRef,
         request: Request,
         version: i16,
-    ) -> BoxFuture<'_, Result<Response, Error>>;
+    ) -> BoxFuture<'a, Result<Response, Error>>;
 
-    /// Asks every live coordinator: each answers for the groups it has.
+    /// Asks every live coordinator: each answers for the groups or transactional ids it has.
     fn call_each(
         &self,
         client: ClientRef,
         request: Request,
         version: i16,
     ) -> BoxFuture<'_, Vec<(NodeId, Result<Response, Error>)>>;
+
+    /// Aborts the open transaction of `id` for an operator and fences its producer. `seen` is the producer that the operator means; the
+    /// transaction of any other is left alone. Resolves when the decision is committed, which may be before all markers are written.
+    ///
+    /// Fails with TRANSACTIONAL_ID_NOT_FOUND, with INVALID_TXN_STATE if nothing is open, and with PRODUCER_FENCED if `seen` is out of date.
+    /// The default is for a port that reaches no coordinator of transactions.
+    fn abort_transaction<'a>(
+        &'a self,
+        id: &'a str,
+        _seen: Option<(ProducerId, ProducerEpoch)>,
+        _client: ClientRef,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(std::future::ready(Err(no_coordinator(CoordinatorKey::Transaction(id)))))
+    }
 }
 
 /// The client on whose behalf a coordinator is called. A group shows `id` and `host` for its members.
@@ -122,14 +136,12 @@ pub struct NoCoordinators;
 impl CoordinatorPort for NoCoordinators {
     fn call(
         &self,
-        group: &str,
+        key: CoordinatorKey<'_>,
         _client: ClientRef,
         _request: Request,
         _version: i16,
     ) -> BoxFuture<'_, Result<Response, Error>> {
-        let message = format!("no coordinator is known for group {group:?}");
-        let error = Error::new(ErrorCode::CoordinatorNotAvailable, message).not_applied();
-        Box::pin(std::future::ready(Err(error)))
+        Box::pin(std::future::ready(Err(no_coordinator(key))))
     }
 
     fn call_each(
@@ -140,4 +152,9 @@ impl CoordinatorPort for NoCoordinators {
     ) -> BoxFuture<'_, Vec<(NodeId, Result<Response, Error>)>> {
         Box::pin(std::future::ready(Vec::new()))
     }
+}
+
+fn no_coordinator(key: CoordinatorKey<'_>) -> Error {
+    let message = format!("no coordinator is known for {key}");
+    Error::new(ErrorCode::CoordinatorNotAvailable, message).not_applied()
 }

@@ -111,6 +111,8 @@ pub struct Broker {
     pub default_replication_factor: i32,
     pub offsets_topic_partitions: i32,
     pub offsets_topic_replication_factor: i32,
+    pub transactions_topic_partitions: i32,
+    pub transactions_topic_replication_factor: i32,
     pub auto_create_topics: bool,
     pub tail_bytes_max: u64,
     /// -1: off.

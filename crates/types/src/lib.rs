@@ -7,6 +7,7 @@
 //! `-1` ("none" in the Kafka protocol) is a named constant, never a bare literal; conversions to raw integers are explicit.
 
 mod caller;
+mod coordinator_key;
 mod epoch;
 mod error_code;
 mod group;
@@ -21,6 +22,7 @@ mod transaction;
 mod uuid;
 
 pub use caller::{Caller, Identity};
+pub use coordinator_key::{CoordinatorKey, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 pub use epoch::{
     AssignmentEpoch, BrokerEpoch, ControllerEpoch, CoordinatorEpoch, GenerationId, GroupEpoch,
     LeaderEpoch, MemberEpoch, PartitionEpoch,

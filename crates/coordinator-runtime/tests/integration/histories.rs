@@ -14,7 +14,7 @@ mod world;
 use proptest::prelude::*;
 use thalweg_coordinator_runtime::{Action, Limits, Machine, Now, PortError, Refusal, Token};
 use thalweg_invariants::{Mutant, Plant};
-use thalweg_types::{CoordinatorEpoch, Moment, NodeId, Timestamp};
+use thalweg_types::{CoordinatorEpoch, Moment, NodeId, Outcome, Timestamp};
 
 use ledger::{Ask, Ledger};
 use log::Log;
@@ -175,6 +175,23 @@ fn who_has_no_lease_proves_by_a_record_that_nobody_has_taken_over() {
         });
         assert_eq!(answered.collect::<Vec<_>>(), [(Token(1), true), (Token(2), true)]);
     }
+}
+
+#[test]
+fn a_call_whose_append_may_have_landed_is_never_told_that_nothing_was_stored() {
+    let now = Now { moment: Moment(1), wall: Timestamp(0) };
+    let mut machine = serving(Moment(u64::MAX), now);
+    machine.handle_call(Token(1), Ask::Add(1), now);
+    let Some(Action::Append { ticket, .. }) = machine.poll_action() else { panic!("no append") };
+    machine.handle_appended(ticket, Err(PortError::Unknown("timed out".into())), now);
+    machine.handle_call(Token(2), Ask::Add(2), now);
+
+    let outcomes = std::iter::from_fn(|| machine.poll_action()).filter_map(|action| match action {
+        Action::Answer { token, answer } => Some((token, answer.unwrap_err().code().outcome())),
+        _ => None,
+    });
+    let expected = [(Token(1), Outcome::Unknown), (Token(2), Outcome::NotApplied)];
+    assert_eq!(outcomes.collect::<Vec<_>>(), expected);
 }
 
 #[test]

@@ -22,6 +22,8 @@ use super::*;
 use crate::groups::{Ask, GroupTenant, OFFSETS_TOPIC};
 use crate::testing::{self, NODE};
 
+const ELSEWHERE: Unserved = Unserved::Refused(Refusal::NotCoordinator);
+
 /// Logs that start empty and accept everything. Counts the batches of each, fences included.
 #[derive(Default)]
 struct MemoryLogs(Mutex<HashMap<String, usize>>);
@@ -190,7 +192,7 @@ async fn two_tenants_are_served_side_by_side_each_on_its_own_topic() {
         let request = group_core::Request::DescribeGroups(vec!["a".into()]);
         groups.ask("a", Ask { client, fresh: Uuid::ZERO, request }).await.map(drop)
     };
-    assert_eq!(diaries.ask("a", ()).await, Err(ErrorCode::CoordinatorNotAvailable));
+    assert_eq!(diaries.ask("a", ()).await, Err(Unserved::NoTopic));
 
     // The second topic has two partitions. This node gets the one of key "a".
     let (zero, one, epoch) = (PartitionIndex(0), PartitionIndex(1), CoordinatorEpoch(5));
@@ -206,13 +208,13 @@ async fn two_tenants_are_served_side_by_side_each_on_its_own_topic() {
     assert_eq!((groups.partitions(), diaries.partitions()), (vec![zero], vec![one]));
     assert_eq!(ask_groups().await, Ok(()));
     assert_eq!(diaries.ask("a", ()).await, Ok(Vec::new()));
-    assert_eq!(diaries.ask("b", ()).await, Err(ErrorCode::NotCoordinator));
+    assert_eq!(diaries.ask("b", ()).await, Err(ELSEWHERE));
 
     // Losing the groups' partition does not disturb the other tenant.
     let topic_id = feed.image().topic(OFFSETS_TOPIC).unwrap().id;
     let lost = Record::CoordinatorAssigned { topic_id, partition: zero, node: None, epoch };
     publish(2, vec![lost]).await;
-    assert_eq!(ask_groups().await, Err(ErrorCode::NotCoordinator));
+    assert_eq!(ask_groups().await, Err(ELSEWHERE));
     let entries = diaries.ask("a", ()).await.unwrap();
     assert_eq!(entries, [Entry::Executed(one, epoch), Entry::MetadataChanged]);
     let batches = resources.logs.0.lock();

@@ -1,24 +1,18 @@
 //! Calls about groups: each goes to its group's coordinator, and one about several groups is split and put together again.
-//!
-//! When no coordinator answers, the client is told `COORDINATOR_NOT_AVAILABLE`, on which it looks for the coordinator and asks again.
 
-use std::collections::HashSet;
-use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::{self, StreamExt as _};
 use thalweg_kafka::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DeleteGroupsRequest,
     DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse, ListGroupsRequest,
     ListGroupsResponse, OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse,
 };
 use thalweg_kafka::{ApiKey, KafkaString, Reply, Request, RequestContext, Response};
-use thalweg_kafka_cluster::{Member as _, refuse_group_call};
-use thalweg_routes::ClientRef;
-use thalweg_types::ErrorCode;
+use thalweg_types::{CoordinatorKey, ErrorCode};
 use tokio::time::timeout;
 
 use super::KafkaBackend;
+use super::forwarder::{Forwarder, each, each_once, unanswered};
 
 /// The calls answered here.
 pub(super) const APIS: &[ApiKey] = &[
@@ -39,34 +33,15 @@ pub(super) const APIS: &[ApiKey] = &[
 /// First version of OffsetFetch that is about several groups (KIP-709).
 const FETCHES_MANY_SINCE: i16 = 8;
 
-/// Groups of one request that are asked for at a time.
-const ASKED_AT_ONCE: usize = 64;
-
 /// How long a commit waits for those before it. Clients wait for its answer three times as long by default.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(10);
-
-/// On whose behalf, and in which version.
-struct Forwarder<'a> {
-    backend: &'a KafkaBackend,
-    client: ClientRef,
-    version: i16,
-}
 
 pub(super) async fn answer(
     backend: &KafkaBackend,
     context: &RequestContext,
     request: Request,
 ) -> Reply {
-    let forwarder = Forwarder {
-        backend,
-        client: ClientRef {
-            id: context.client_id.clone().unwrap_or_default(),
-            // As Kafka shows it.
-            host: KafkaString::from(format!("/{}", context.peer.ip())),
-            caller: Arc::clone(&context.caller),
-        },
-        version: context.api_version,
-    };
+    let forwarder = Forwarder::new(backend, context);
     match request {
         Request::OffsetFetch(request) if forwarder.version >= FETCHES_MANY_SINCE => {
             forwarder.fetch_offsets(request).await.into()
@@ -88,18 +63,7 @@ pub(super) async fn answer(
 impl Forwarder<'_> {
     /// Passes on a call about one group.
     async fn ask(&self, group: &str, request: Request) -> Reply {
-        let unanswered = unanswered(&request);
-        let coordinators = &self.backend.parts.coordinators;
-        match coordinators.call(group, self.client.clone(), request, self.version).await {
-            Ok(response) => Reply::Response(response),
-            Err(error) => {
-                tracing::debug!(
-                    %error, group,
-                    "failed to forward a request to the group coordinator"
-                );
-                unanswered
-            }
-        }
+        self.forward(CoordinatorKey::Group(group), request).await
     }
 
     async fn commit(&self, connection: u64, request: OffsetCommitRequest) -> Reply {
@@ -113,7 +77,7 @@ impl Forwarder<'_> {
 
     async fn fetch_offsets(&self, request: OffsetFetchRequest) -> OffsetFetchResponse {
         let require_stable = request.require_stable;
-        let groups = self.each(request.groups, |group| {
+        let groups = each(request.groups, |group| {
             let name = group.group_id.clone();
             let one =
                 OffsetFetchRequest { groups: vec![group], require_stable, ..Default::default() };
@@ -129,7 +93,7 @@ impl Forwarder<'_> {
 
     async fn describe(&self, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
         let include_authorized_operations = request.include_authorized_operations;
-        let groups = self.each(each_once(request.groups), |name| {
+        let groups = each(each_once(request.groups), |name| {
             let groups = vec![name.clone()];
             let one = DescribeGroupsRequest { groups, include_authorized_operations };
             async move {
@@ -147,7 +111,7 @@ impl Forwarder<'_> {
         request: ConsumerGroupDescribeRequest,
     ) -> ConsumerGroupDescribeResponse {
         let include_authorized_operations = request.include_authorized_operations;
-        let groups = self.each(each_once(request.group_ids), |name| {
+        let groups = each(each_once(request.group_ids), |name| {
             let group_ids = vec![name.clone()];
             let one = ConsumerGroupDescribeRequest { group_ids, include_authorized_operations };
             async move {
@@ -161,7 +125,7 @@ impl Forwarder<'_> {
     }
 
     async fn delete(&self, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
-        let results = self.each(each_once(request.groups_names), |name| {
+        let results = each(each_once(request.groups_names), |name| {
             let one = DeleteGroupsRequest { groups_names: vec![name.clone()] };
             async move {
                 match self.ask(&name, one.into()).await {
@@ -173,15 +137,9 @@ impl Forwarder<'_> {
         DeleteGroupsResponse { results: results.await, ..Default::default() }
     }
 
-    /// Clients ask every node and put the answers together: each gateway answers for its share of the coordinators.
     async fn list(&self, request: ListGroupsRequest) -> ListGroupsResponse {
-        let coordinators = &self.backend.parts.coordinators;
-        let answers =
-            coordinators.call_each(self.client.clone(), request.into(), self.version).await;
-        let image = self.backend.image();
-        let view = self.backend.view(&image, &self.client.caller.listener);
         let mut whole = ListGroupsResponse::default();
-        for (_, answer) in answers.into_iter().filter(|(node, _)| view.stands_for(*node)) {
+        for answer in self.ask_share(request.into()).await {
             match answer {
                 Ok(Response::ListGroups(share)) => {
                     whole.groups.extend(share.groups);
@@ -194,26 +152,6 @@ impl Forwarder<'_> {
         }
         whole
     }
-
-    /// Asks for every item, and puts the answers together in the order of the items.
-    async fn each<T, R, F>(&self, items: Vec<T>, ask: impl Fn(T) -> F) -> Vec<R>
-    where
-        F: Future<Output = Vec<R>>,
-    {
-        stream::iter(items.into_iter().map(ask)).buffered(ASKED_AT_ONCE).concat().await
-    }
-}
-
-/// Each name where it stands first: a group that is named very often is not described as often.
-fn each_once(mut names: Vec<KafkaString>) -> Vec<KafkaString> {
-    let mut known = HashSet::new();
-    names.retain(|name| known.insert(name.clone()));
-    names
-}
-
-fn unanswered(request: &Request) -> Reply {
-    refuse_group_call(request, ErrorCode::CoordinatorNotAvailable)
-        .map_or(Reply::Close, Reply::Response)
 }
 
 /// The group of a call that is passed on as it is.

@@ -145,12 +145,9 @@ impl Calls {
 }
 
 impl Commit {
-    /// Whether it was surely not stored. A coordinator that reloads after an append with an unknown outcome answers the commits in that append
-    /// with `CoordinatorLoadInProgress`, so that code proves nothing, although [`ErrorCode::outcome`] says otherwise.
+    /// Whether it was surely not stored.
     fn is_refused(&self) -> bool {
-        self.result.is_err_and(|code| {
-            code.outcome() == Outcome::NotApplied && code != ErrorCode::CoordinatorLoadInProgress
-        })
+        self.result.is_err_and(|code| code.outcome() == Outcome::NotApplied)
     }
 
     /// Whether its member gave up on its connection, and then sent `later` on a new one.

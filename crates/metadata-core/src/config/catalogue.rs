@@ -21,6 +21,8 @@ const DURABILITIES: &[&str] = &["fsync", "replicated"];
 
 // Why a config takes one value only.
 const OWN_EXPANSION_LIMIT: &str = "the decompressed size of a batch has a fixed limit";
+const ALWAYS_VERIFIED: &str =
+    "without verification, a late batch opens a transaction that never ends";
 const UNCLEAN_BY_COMMAND: &str =
     "an unclean leader election requires an explicit command for each partition";
 
@@ -340,6 +342,15 @@ pub(super) const BROKER: &[Definition] = configs! {
         "Log the stages of acknowledgements and flushes that take at least this many milliseconds; -1 switches that off.";
     "transaction.max.timeout.ms" Int Some("900000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "Maximum transaction timeout that a producer may request, in milliseconds.";
+    "transaction.partition.verification.enable" Boolean Some("true"), Allowed::Only("true", ALWAYS_VERIFIED), [], Dynamic,
+        "Always true: a partition accepts a transaction's first batch only after its coordinator confirms it.";
+    "transaction.state.log.num.partitions" Int Some("50"), Allowed::Range(1, 10_000), [], ReadOnly,
+        "Partition count of __transaction_state, which is created on first use.";
+    "transaction.state.log.replication.factor" Int Some("3"), Allowed::Range(1, 32_767), [], ReadOnly,
+        "Replication factor of __transaction_state; reduced if fewer brokers are live when it is \
+         created.";
+    "transactional.id.expiration.ms" Int Some("604800000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
+        "Time after which a transactional id without a transaction expires, in milliseconds.";
     "unclean.leader.election.enable" Boolean Some("false"), Allowed::Only("false", UNCLEAN_BY_COMMAND), [], Dynamic,
         "Always false: an unclean leader election requires an explicit command for each partition.";
 };

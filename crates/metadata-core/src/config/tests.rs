@@ -298,6 +298,13 @@ fn the_log_configs_of_kafka_that_the_catalogue_lacks_are_refused_with_a_reason()
         "offsets.retention.check.interval.ms",
         "offsets.topic.compression.codec",
         "offsets.topic.segment.bytes",
+        "add.partitions.to.txn.retry.backoff.ms",
+        "transaction.abort.timed.out.transaction.cleanup.interval.ms",
+        "transaction.remove.expired.transaction.cleanup.interval.ms",
+        "transaction.state.log.load.buffer.size",
+        "transaction.state.log.min.isr",
+        "transaction.state.log.segment.bytes",
+        "transaction.two.phase.commit.enable",
     ];
     let refusals = of_brokers.into_iter().map(InvalidConfig::unknown_of_brokers);
     for refusal in refusals.chain([InvalidConfig::unknown_of_topics("internal.segment.bytes")]) {

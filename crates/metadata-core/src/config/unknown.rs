@@ -22,7 +22,24 @@ const UNSUPPORTED: &[(&[&str], &str)] = &[
         "Thalweg has no TLS, authentication or authorization",
     ),
     (&["remote.", "follower.fetch.last.tiered."], NO_TIERS),
-    (&["transaction.", "transactional."], "Thalweg has no transactions"),
+    (&["transaction.two.phase."], "Thalweg has no two-phase commit (KIP-939)"),
+    (
+        &["transaction.state.log.segment.bytes"],
+        "set segment.bytes on the topic __transaction_state instead",
+    ),
+    (
+        &["transaction.state.log.min.isr"],
+        "set min.insync.replicas on the topic __transaction_state instead",
+    ),
+    (&["transaction.state.log.load."], "coordinators use a fixed value"),
+    (
+        &["transaction.abort.timed.out.", "transaction.remove.expired."],
+        "coordinators act at each deadline, not at intervals",
+    ),
+    (
+        &["add.partitions.to.txn."],
+        "a request waits at the coordinator until the previous transaction has ended",
+    ),
     (&["share.", "group.share.", "errors.deadletterqueue."], "Thalweg has no share groups"),
     (&["streams.", "group.streams."], "Thalweg has no streams groups"),
     (&["metric.reporters", "config.providers"], "Java plugins cannot be loaded"),

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use thalweg_types::{CoordinatorEpoch, NodeId, PartitionIndex, TopicId, TopicIdPartition};
+use thalweg_types::{
+    CoordinatorEpoch, CoordinatorKey, NodeId, PartitionIndex, TopicId, TopicIdPartition,
+};
 
 use super::{Coordinator, Image, Node, Topic};
 use crate::key::Key;
@@ -43,10 +45,10 @@ impl Image {
         self.coordinators.get(&id).copied()
     }
 
-    /// The partition that holds a consumer group. `None`: there is no topic for groups yet.
-    pub fn group_partition(&self, group: &str) -> Option<TopicIdPartition> {
-        let topic = self.topic("__consumer_offsets")?;
-        let partition = thalweg_types::coordinator_partition(group, topic.partition_count())?;
+    /// The partition that holds a group or a transactional id. `None`: its topic does not exist yet.
+    pub fn partition_for(&self, key: CoordinatorKey<'_>) -> Option<TopicIdPartition> {
+        let topic = self.topic(key.topic())?;
+        let partition = thalweg_types::coordinator_partition(key.id(), topic.partition_count())?;
         Some(TopicIdPartition { topic_id: topic.id, partition })
     }
 

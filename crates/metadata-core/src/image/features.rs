@@ -4,13 +4,18 @@ use std::sync::Arc;
 
 use super::Image;
 use crate::error::Error;
-use crate::features::SupportedFeatures;
+use crate::features::{SupportedFeatures, TRANSACTION_VERSION};
 use crate::record::Record;
 
 impl Image {
     /// The level at which a feature works; 0: it is off.
     pub fn feature_level(&self, name: &str) -> i16 {
         self.features.get(name).copied().unwrap_or(0)
+    }
+
+    /// Whether anything transactional may be stored.
+    pub fn has_transactions(&self) -> bool {
+        self.feature_level(TRANSACTION_VERSION) > 0
     }
 
     /// Features that are on, in order of name.

@@ -1,7 +1,7 @@
 //! Connections to one coordinator: as many as the calls under way need.
 //!
-//! One connection takes only so many calls at a time, and every member that waits for the others of its group is one. Members that wait have
-//! connections of their own: however many they are, a heartbeat finds its way.
+//! One connection takes only so many calls at a time, and every member that waits for the others of its group is one. Calls that wait have
+//! connections of their own: however many they are, a heartbeat or the end of a transaction finds its way.
 
 use std::sync::Arc;
 
@@ -16,14 +16,25 @@ use crate::errors;
 /// Of each kind. On so many, more members wait than a coordinator lets wait at a time.
 const CONNECTIONS_MAX: usize = 25;
 
-type Client = CoordinatorClient<Channel>;
+pub(super) type Client = CoordinatorClient<Channel>;
+
+/// What a call may wait for at the coordinator. Calls of one pace share connections.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pace {
+    /// Only for the coordinator's log.
+    Prompt,
+    /// For the other members of its group.
+    Rebalance,
+    /// For the markers of its producer's previous transaction.
+    Markers,
+}
 
 #[derive(Debug)]
 pub(super) struct Connections {
     endpoint: String,
-    /// For calls whose answer may come when others have asked.
-    waiting: Vec<Connection>,
     prompt: Vec<Connection>,
+    rebalance: Vec<Connection>,
+    markers: Vec<Connection>,
 }
 
 #[derive(Debug)]
@@ -33,9 +44,22 @@ struct Connection {
     places: Arc<Semaphore>,
 }
 
+impl Pace {
+    pub(super) fn of(api: ApiKey) -> Self {
+        match api {
+            ApiKey::JoinGroup | ApiKey::SyncGroup => Self::Rebalance,
+            ApiKey::InitProducerId
+            | ApiKey::AddPartitionsToTxn
+            | ApiKey::AddOffsetsToTxn
+            | ApiKey::TxnOffsetCommit => Self::Markers,
+            _ => Self::Prompt,
+        }
+    }
+}
+
 impl Connections {
     pub(super) fn new(endpoint: String) -> Self {
-        Self { endpoint, waiting: Vec::new(), prompt: Vec::new() }
+        Self { endpoint, prompt: Vec::new(), rebalance: Vec::new(), markers: Vec::new() }
     }
 
     pub(super) fn lead_to(&self, endpoint: &str) -> bool {
@@ -43,10 +67,11 @@ impl Connections {
     }
 
     /// A connection for one call, and the place on it, to be kept until the call has ended. Must be called within a tokio runtime.
-    pub(super) fn take(&mut self, key: ApiKey) -> Result<(Client, OwnedSemaphorePermit), Error> {
-        let connections = match key {
-            ApiKey::JoinGroup | ApiKey::SyncGroup => &mut self.waiting,
-            _ => &mut self.prompt,
+    pub(super) fn take(&mut self, pace: Pace) -> Result<(Client, OwnedSemaphorePermit), Error> {
+        let connections = match pace {
+            Pace::Prompt => &mut self.prompt,
+            Pace::Rebalance => &mut self.rebalance,
+            Pace::Markers => &mut self.markers,
         };
         if let Some(free) = connections.iter().find_map(Connection::take) {
             return Ok(free);

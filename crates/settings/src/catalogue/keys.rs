@@ -225,6 +225,24 @@ pub const KEYS: &[Key] = &[
          topic is created.",
     )
     .sets("offsets.topic.replication.factor"),
+    Key::integer(
+        "broker.transactions_topic_partitions",
+        50,
+        1,
+        10_000,
+        "Number of partitions of `__transaction_state`, which stores transactional ids and is \
+         created on first use. The partitions are divided among the coordinators.",
+    )
+    .sets("transaction.state.log.num.partitions"),
+    Key::integer(
+        "broker.transactions_topic_replication_factor",
+        3,
+        1,
+        32_767,
+        "Replication factor of `__transaction_state`. Reduced if fewer brokers are live when the \
+         topic is created.",
+    )
+    .sets("transaction.state.log.replication.factor"),
     Key::new(
         "broker.auto_create_topics",
         Kind::Boolean,

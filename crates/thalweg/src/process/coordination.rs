@@ -1,6 +1,6 @@
 //! A coordinator as a part of any process, and the Kafka backend of a process that is broker and coordinator at once.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -16,7 +16,7 @@ use thalweg_metadata_feed::Feed;
 use thalweg_routes::{ClientRef, CoordinatorPort, RoutedBrokers};
 use thalweg_rpc::Error;
 use thalweg_settings::{GroupAssignor, GroupMigration, Groups, Settings};
-use thalweg_types::{DirId, IncarnationId, NodeId, Uuid};
+use thalweg_types::{CoordinatorKey, DirId, ErrorCode, IncarnationId, NodeId, Uuid};
 
 use super::machine::Machine;
 
@@ -138,34 +138,47 @@ impl Backend for BothBackends {
     }
 }
 
-/// The coordinator of this process, as the gateway beside it sees it: it has all groups.
-pub(super) struct LocalCoordinator(pub(super) Arc<Coordinator>);
+/// The coordinator of this process, as the gateway and the broker beside it see it: it has all groups and transactions.
+#[derive(Default)]
+pub(super) struct LocalCoordinator(OnceLock<Weak<Coordinator>>);
 
 impl LocalCoordinator {
-    async fn answer(
-        &self,
-        client: ClientRef,
-        request: Request,
-        version: i16,
-    ) -> Result<Response, Error> {
-        let key = request.api_key();
-        let answer = self.0.answer(&client, version, request).await;
-        answer.ok_or_else(|| Error::invalid_request(format!("{key:?} is not a group request")))
+    /// The broker needs this port before the coordinator can start.
+    pub(super) fn connect(&self, coordinator: &Arc<Coordinator>) {
+        self.0.get_or_init(|| Arc::downgrade(coordinator));
+    }
+
+    fn get(&self) -> Result<Arc<Coordinator>, Error> {
+        self.0.get().and_then(Weak::upgrade).ok_or_else(|| {
+            Error::new(ErrorCode::CoordinatorNotAvailable, "the coordinator is not running")
+                .not_applied()
+        })
     }
 }
 
+async fn answer(
+    coordinator: &Coordinator,
+    client: ClientRef,
+    request: Request,
+    version: i16,
+) -> Result<Response, Error> {
+    let api = request.api_key();
+    let answer = coordinator.answer(&client, version, request).await;
+    answer.ok_or_else(|| Error::invalid_request(format!("coordinators do not serve {api:?}")))
+}
+
 impl CoordinatorPort for LocalCoordinator {
-    fn call(
-        &self,
-        group: &str,
+    fn call<'a>(
+        &'a self,
+        key: CoordinatorKey<'a>,
         client: ClientRef,
         request: Request,
         version: i16,
-    ) -> BoxFuture<'_, Result<Response, Error>> {
-        let group = group.to_owned();
+    ) -> BoxFuture<'a, Result<Response, Error>> {
         Box::pin(async move {
-            self.0.ready(&group).await;
-            self.answer(client, request, version).await
+            let coordinator = self.get()?;
+            coordinator.ready(key.id()).await;
+            answer(&coordinator, client, request, version).await
         })
     }
 
@@ -175,8 +188,9 @@ impl CoordinatorPort for LocalCoordinator {
         request: Request,
         version: i16,
     ) -> BoxFuture<'_, Vec<(NodeId, Result<Response, Error>)>> {
-        Box::pin(
-            async move { vec![(self.0.node_id(), self.answer(client, request, version).await)] },
-        )
+        Box::pin(async move {
+            let Ok(coordinator) = self.get() else { return Vec::new() };
+            vec![(coordinator.node_id(), answer(&coordinator, client, request, version).await)]
+        })
     }
 }

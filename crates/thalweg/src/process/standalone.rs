@@ -84,6 +84,7 @@ impl Composition for Standalone {
 
         let endpoints = endpoints(settings, &addresses)?;
         let identity = coordination::identity_beside(log_dir.meta().dir_id);
+        let coordinators = Arc::new(LocalCoordinator::default());
         let broker = Broker::start(Parts {
             options: broker::options(settings, configs.clone(), endpoints, &machine),
             log_dir,
@@ -116,6 +117,7 @@ impl Composition for Standalone {
                 endpoints: vec![kafka::endpoint(&settings.broker.kafka, &addresses.kafka)],
             },
         );
+        coordinators.connect(&coordinator);
         session.registered().await.map_err(StartError::Registration)?;
         let backend = BothBackends::new(
             kafka::backend(&broker, &machine),
@@ -123,9 +125,9 @@ impl Composition for Standalone {
         );
         let kafka = kafka::serve(&settings.broker.kafka, addresses.kafka, backend, &machine)?;
         let port = Arc::new(LocalBroker::new(Arc::clone(&broker)));
-        let groups = Arc::new(LocalCoordinator(Arc::clone(&coordinator)));
         let gateway =
-            gateway::serve(settings, addresses.grpc, channel, feed, port, groups, &machine).await?;
+            gateway::serve(settings, addresses.grpc, channel, feed, port, coordinators, &machine)
+                .await?;
         Operations::started(&machine);
         let coordination = Coordination { coordinator, streams, between };
         Ok(Self { gateway, kafka, coordination, broker, internal, controller, operations })

@@ -16,8 +16,8 @@ use thalweg_metadata_feed::{Feed, Publisher};
 use thalweg_proto::admin::v1::ReplicaStatus;
 use thalweg_routes::maintenance::MaintenanceCall;
 use thalweg_routes::{
-    BrokerStorage, ClientRef, CoordinatorPort, FetchCall, FetchedPartition, ListedOffset,
-    OffsetQuery, ProduceCall, Produced,
+    BrokerStorage, ClientRef, CoordinatorKey, CoordinatorPort, FetchCall, FetchedPartition,
+    ListedOffset, OffsetQuery, ProduceCall, Produced,
 };
 use thalweg_rpc::{CallContext, Deadline};
 use thalweg_telemetry::Registry;
@@ -200,7 +200,7 @@ impl Coordinator {
 impl CoordinatorPort for Coordinator {
     fn call(
         &self,
-        _group: &str,
+        _key: CoordinatorKey<'_>,
         _client: ClientRef,
         request: Request,
         _version: i16,

@@ -12,7 +12,7 @@ use thalweg_kafka::messages::{
     OffsetFetchResponse, Request, Response, consumer_group_describe, delete_groups,
     describe_groups, list_groups, offset_commit, offset_fetch,
 };
-use thalweg_routes::{ClientRef, CoordinatorPort};
+use thalweg_routes::{ClientRef, CoordinatorKey, CoordinatorPort};
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, NodeId};
 
@@ -273,11 +273,12 @@ fn state(group: &MemoryGroup) -> &'static str {
 impl CoordinatorPort for MemoryCoordinator {
     fn call(
         &self,
-        group: &str,
+        key: CoordinatorKey<'_>,
         _client: ClientRef,
         request: Request,
         version: i16,
     ) -> BoxFuture<'_, Result<Response, Error>> {
+        let group = key.id();
         let key = request.api_key();
         let versions = key.versions();
         assert!(versions.contains(version), "{} has no version {version}", key.name());

@@ -18,7 +18,7 @@ use thalweg_kafka::messages::{
 };
 use thalweg_metadata_core::Image;
 use thalweg_metadata_feed::Feed;
-use thalweg_routes::{ClientRef, CoordinatorPort};
+use thalweg_routes::{ClientRef, CoordinatorKey, CoordinatorPort};
 use thalweg_rpc::Error;
 use thalweg_types::{
     Caller, ErrorCode, LeaderEpoch, MemberEpoch, Moment, NodeId, Offset, PartitionIndex, Timestamp,
@@ -321,7 +321,7 @@ fn name(topic: request::TopicRef) -> thalweg_kafka::KafkaString {
 impl CoordinatorPort for CoreCoordinator {
     fn call(
         &self,
-        _group: &str,
+        _key: CoordinatorKey<'_>,
         client: ClientRef,
         request: KafkaRequest,
         _version: i16,

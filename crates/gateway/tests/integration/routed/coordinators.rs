@@ -9,7 +9,7 @@ use thalweg_kafka::messages::{
     HeartbeatRequest, OffsetCommitRequest, OffsetCommitResponse, offset_commit,
 };
 use thalweg_kafka::{Request, Response};
-use thalweg_routes::{ClientRef, CoordinatorPort, RoutedCoordinators};
+use thalweg_routes::{ClientRef, CoordinatorKey, CoordinatorPort, RoutedCoordinators};
 use thalweg_rpc::{Error, channel};
 use thalweg_types::{Caller, ErrorCode, NodeId, Outcome};
 use tokio::sync::Semaphore;
@@ -28,7 +28,8 @@ async fn a_coordinator_that_cannot_be_reached_is_not_looked_for_without_end() {
     let client =
         ClientRef { id: "c".into(), host: "/127.0.0.1".into(), caller: Caller::local().into() };
     let request = HeartbeatRequest { group_id: "g".into(), ..Default::default() };
-    let asked = timeout(PATIENCE, coordinators.call("g", client, request.into(), 4));
+    let asked =
+        timeout(PATIENCE, coordinators.call(CoordinatorKey::Group("g"), client, request.into(), 4));
     let error = asked.await.expect("it takes less").unwrap_err();
     assert_eq!(
         (error.code, error.outcome),
@@ -45,7 +46,7 @@ struct Hesitant {
 impl CoordinatorPort for Hesitant {
     fn call(
         &self,
-        _group: &str,
+        _key: CoordinatorKey<'_>,
         _client: ClientRef,
         request: Request,
         _version: i16,

@@ -13,7 +13,7 @@ use thalweg_proto::internal::coordinator::v1 as proto;
 use thalweg_proto::internal::coordinator::v1::coordinator_server::{
     Coordinator, CoordinatorServer,
 };
-use thalweg_routes::{ClientRef, CoordinatorPort as _, RoutedCoordinators};
+use thalweg_routes::{ClientRef, CoordinatorKey, CoordinatorPort as _, RoutedCoordinators};
 use thalweg_rpc::{Routes, STREAMS_PER_CONNECTION_MAX, Server, ServerOptions, channel};
 use thalweg_types::Caller;
 use tokio::sync::{Barrier, Semaphore};
@@ -72,7 +72,7 @@ async fn members_that_wait_for_each_other_keep_nobody_out() {
         let client =
             ClientRef { id: "c".into(), host: "/127.0.0.1".into(), caller: Caller::local().into() };
         tokio::spawn(async move {
-            let answer = coordinators.call("g", client, request, version);
+            let answer = coordinators.call(CoordinatorKey::Group("g"), client, request, version);
             timeout(PATIENCE, answer).await.expect("it takes less").unwrap()
         })
     };

@@ -1,7 +1,9 @@
 //! Features: what a new cluster has, and how levels move.
 
 use super::*;
-use crate::{FeatureRefusal, FeatureUpdate, GROUP_VERSION, Holdout, THALWEG_VERSION};
+use crate::{
+    FeatureRefusal, FeatureUpdate, GROUP_VERSION, Holdout, THALWEG_VERSION, TRANSACTION_VERSION,
+};
 
 fn to(name: &str, level: i16, may_lower: bool) -> FeatureUpdate {
     FeatureUpdate { name: name.to_owned(), level, may_lower }
@@ -23,7 +25,8 @@ impl Cluster {
     /// Made by release 0.1.0; its one broker is upgraded.
     fn upgraded() -> Self {
         let mut cluster = Self::of_brokers(1);
-        cluster.commit(&[Record::FeatureSet { name: THALWEG_VERSION.to_owned(), level: 0 }]);
+        let off = |name: &str| Record::FeatureSet { name: name.to_owned(), level: 0 };
+        cluster.commit(&[THALWEG_VERSION, TRANSACTION_VERSION].map(off));
         cluster
     }
 

@@ -4,6 +4,8 @@
 
 use std::borrow::Cow;
 
+use thalweg_types::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+
 use super::{CreateTopic, static_value};
 use crate::decide::Policy;
 use crate::image::Image;
@@ -51,13 +53,16 @@ pub(super) fn completed<'a>(
 /// `None`: not an internal topic.
 fn dimensions(name: &str, policy: &Policy) -> Option<(i32, i16)> {
     match name {
-        "__consumer_offsets" => Some((
+        OFFSETS_TOPIC => Some((
             setting(policy, "offsets.topic.num.partitions").unwrap_or(PARTITION_COUNT),
             setting(policy, "offsets.topic.replication.factor").unwrap_or(REPLICATION_FACTOR),
         )),
-        "__transaction_state" | "__share_group_state" => {
-            Some((PARTITION_COUNT, REPLICATION_FACTOR))
-        }
+        TRANSACTIONS_TOPIC => Some((
+            setting(policy, "transaction.state.log.num.partitions").unwrap_or(PARTITION_COUNT),
+            setting(policy, "transaction.state.log.replication.factor")
+                .unwrap_or(REPLICATION_FACTOR),
+        )),
+        "__share_group_state" => Some((PARTITION_COUNT, REPLICATION_FACTOR)),
         _ => None,
     }
 }

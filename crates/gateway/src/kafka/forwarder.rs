@@ -1,0 +1,83 @@
+//! Passes a client's calls on to coordinators.
+//!
+//! When no coordinator answers, the client is told `COORDINATOR_NOT_AVAILABLE`, on which it looks for the coordinator and asks again. That
+//! code leaves the outcome open.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use futures_util::stream::{self, StreamExt as _};
+use thalweg_kafka::{KafkaString, Reply, Request, RequestContext, Response};
+use thalweg_kafka_cluster::{Member as _, refuse_group_call, refuse_transaction_call};
+use thalweg_routes::ClientRef;
+use thalweg_rpc::Error;
+use thalweg_types::{CoordinatorKey, ErrorCode};
+
+use super::KafkaBackend;
+
+/// Keys of one request that are asked for at a time.
+const ASKED_AT_ONCE: usize = 64;
+
+/// On whose behalf, and in which version.
+pub(super) struct Forwarder<'a> {
+    pub(super) backend: &'a KafkaBackend,
+    pub(super) version: i16,
+    client: ClientRef,
+}
+
+impl<'a> Forwarder<'a> {
+    pub(super) fn new(backend: &'a KafkaBackend, context: &RequestContext) -> Self {
+        let client = ClientRef {
+            id: context.client_id.clone().unwrap_or_default(),
+            // As Kafka shows it.
+            host: KafkaString::from(format!("/{}", context.peer.ip())),
+            caller: Arc::clone(&context.caller),
+        };
+        Self { backend, version: context.api_version, client }
+    }
+
+    /// Passes on a call about one group or transactional id.
+    pub(super) async fn forward(&self, key: CoordinatorKey<'_>, request: Request) -> Reply {
+        let unanswered = unanswered(&request);
+        let coordinators = &self.backend.parts.coordinators;
+        match coordinators.call(key, self.client.clone(), request, self.version).await {
+            Ok(response) => Reply::Response(response),
+            Err(error) => {
+                tracing::debug!(%error, %key, "failed to forward a request to the coordinator");
+                unanswered
+            }
+        }
+    }
+
+    /// For a listing. Clients ask every node and put the answers together, so each gateway answers for its share of the coordinators.
+    pub(super) async fn ask_share(&self, request: Request) -> Vec<Result<Response, Error>> {
+        let coordinators = &self.backend.parts.coordinators;
+        let answers = coordinators.call_each(self.client.clone(), request, self.version).await;
+        let image = self.backend.image();
+        let view = self.backend.view(&image, &self.client.caller.listener);
+        let share = answers.into_iter().filter(|(node, _)| view.stands_for(*node));
+        share.map(|(_, answer)| answer).collect()
+    }
+}
+
+/// Asks for every item, and puts the answers together in the order of the items.
+pub(super) async fn each<T, R, F>(items: Vec<T>, ask: impl Fn(T) -> F) -> Vec<R>
+where
+    F: Future<Output = Vec<R>>,
+{
+    stream::iter(items.into_iter().map(ask)).buffered(ASKED_AT_ONCE).concat().await
+}
+
+/// Each name where it stands first: what is named very often is not described as often.
+pub(super) fn each_once(mut names: Vec<KafkaString>) -> Vec<KafkaString> {
+    let mut known = HashSet::new();
+    names.retain(|name| known.insert(name.clone()));
+    names
+}
+
+pub(super) fn unanswered(request: &Request) -> Reply {
+    let code = ErrorCode::CoordinatorNotAvailable;
+    let refused =
+        refuse_group_call(request, code).or_else(|| refuse_transaction_call(request, code));
+    refused.map_or(Reply::Close, Reply::Response)
+}
