@@ -91,7 +91,7 @@ pub struct TopicErrors {
 /// TxnOffsetCommit.
 #[derive(Debug, Clone, PartialEq)]
 pub enum CommittedInTransaction {
-    /// Nothing is stored. Ask the transaction's coordinator, and after a yes repeat the call with this guard. If a marker or a reload has
+    /// Nothing is stored. Ask the transaction's coordinator, and after a yes repeat the call with this guard. If its marker or a reload has
     /// removed the guard by then, the answer is a new one.
     Unverified(Guard),
     Decided(Vec<TopicErrors>),

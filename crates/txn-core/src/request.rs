@@ -3,14 +3,11 @@
 use std::sync::Arc;
 
 use thalweg_types::{
-    GroupId, ProducerId, TopicName, TopicPartition, TransactionProtocol, TransactionResult,
-    TransactionalId, coordinator_partition,
+    GroupId, OFFSETS_TOPIC, ProducerId, TopicName, TopicPartition, TransactionProtocol,
+    TransactionResult, TransactionalId, coordinator_partition,
 };
 
 use crate::transaction::Producer;
-
-/// Where group coordinators store offsets.
-const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// Every call that is decided here.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -1,4 +1,4 @@
-//! Guards: they show that no marker has arrived while a transaction's coordinator was asked about it (X2).
+//! Guards: they show that a transaction's marker has not arrived while its coordinator was asked about it (X2).
 //!
 //! Without one, offsets that were verified just before the transaction ended would be stored after its marker, and stay pending for ever.
 //! Losing a guard is always safe: the coordinator is asked again.
@@ -48,10 +48,9 @@ impl Guards {
         new
     }
 
-    /// Removes the guards of all epochs.
-    pub(super) fn remove(&mut self, producer_id: ProducerId) {
-        let epochs =
-            (producer_id, ProducerEpoch(i16::MIN))..=(producer_id, ProducerEpoch(i16::MAX));
+    /// Removes the producer's guards up to `last_epoch`.
+    pub(super) fn remove(&mut self, producer_id: ProducerId, last_epoch: ProducerEpoch) {
+        let epochs = (producer_id, ProducerEpoch(i16::MIN))..=(producer_id, last_epoch);
         while let Some((&transaction, &guard)) = self.by_transaction.range(epochs.clone()).next() {
             self.by_transaction.remove(&transaction);
             self.by_age.remove(&(guard, transaction));

@@ -6,7 +6,9 @@
 #[cfg(test)]
 mod tests;
 
-use thalweg_types::{ErrorCode, Marker, ProducerId, TransactionProtocol, TransactionResult};
+use thalweg_types::{
+    ErrorCode, Marker, ProducerEpoch, ProducerId, TransactionProtocol, TransactionResult,
+};
 
 use super::{Guard, Offsets};
 use crate::effects::Token;
@@ -89,12 +91,13 @@ impl Offsets {
         step: &mut Step<'_>,
         marker: &Marker,
     ) -> Result<(), ErrorCode> {
-        self.guards.remove(marker.producer_id);
-        let takes_own_epoch = marker.protocol == TransactionProtocol::V1;
-        if let Some(open) = self.pending.open(marker.producer_id)
-            && (open.epoch > marker.producer_epoch
-                || open.epoch == marker.producer_epoch && !takes_own_epoch)
-        {
+        let last_epoch = match marker.protocol {
+            TransactionProtocol::V1 => marker.producer_epoch,
+            TransactionProtocol::V2 => ProducerEpoch(marker.producer_epoch.0.saturating_sub(1)),
+        };
+        // The next transaction's guard stays. Its verification often waits for this very marker.
+        self.guards.remove(marker.producer_id, last_epoch);
+        if self.pending.open(marker.producer_id).is_some_and(|open| open.epoch > last_epoch) {
             return Err(ErrorCode::InvalidProducerEpoch);
         }
         self.authors.admit(step, marker)?;

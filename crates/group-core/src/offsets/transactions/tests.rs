@@ -149,6 +149,17 @@ fn kafka_14884_offsets_that_were_verified_before_a_marker_are_verified_again() {
 }
 
 #[test]
+fn a_marker_removes_only_the_guards_of_epochs_that_it_ends() {
+    let mut world = World::new(&[("t", 1)]);
+    let next = (7, 4);
+    let guard = guard_of(&mut world, next, None);
+    mark(&mut world, marker(PRODUCER, Commit));
+    assert_eq!(guard_of(&mut world, next, None), guard);
+    mark(&mut world, old_marker(next, 1));
+    assert_ne!(guard_of(&mut world, next, Some(guard)), guard);
+}
+
+#[test]
 fn a_late_marker_or_commit_does_not_touch_the_next_transaction() {
     let mut world = World::new(&[("t", 1)]);
     pend(&mut world, (7, 4), offset(0, 20));
