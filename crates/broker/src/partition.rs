@@ -380,7 +380,7 @@ impl Partition {
         position: Option<AckPosition>,
         timeline: Option<Arc<Timeline>>,
     ) -> Pending {
-        let end = Offset(appended.last_offset.0 + 1);
+        let end = appended.awaited_end;
         let verdict = position
             .filter(|position| inner.reached(self.log.offsets()).by(*position) < end)
             .map(|position| inner.acks.add(position, end, timeline.clone()));

@@ -1,9 +1,14 @@
 //! What may be appended, and as what: the decision and its refusals.
 
+use thalweg_invariants::{Mutant, mutant};
 use thalweg_record::BatchHeader;
-use thalweg_types::{ErrorCode, LeaderEpoch, Offset, Timestamp, TimestampType};
+use thalweg_types::{
+    ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, TimestampType,
+    TransactionProtocol,
+};
 
 use crate::config::LogConfig;
+use crate::marker::MarkerError;
 use crate::producers::ProducerError;
 use crate::segment::RollReason;
 
@@ -15,6 +20,14 @@ pub enum Origin {
         leader_epoch: LeaderEpoch,
         /// The smallest timestamp of its records, which no header has; `NONE` if they have none.
         min_timestamp: Timestamp,
+    },
+    /// Like `Client`, in a request that names a transactional id. Only such a request may have transactional batches.
+    Transaction {
+        leader_epoch: LeaderEpoch,
+        min_timestamp: Timestamp,
+        protocol: TransactionProtocol,
+        /// The coordinator has confirmed the partition, under a guard that [holds](crate::Guards::holds).
+        is_verified: bool,
     },
     /// A leader's log, or this log's own journal: the batch was accepted once and has its offset and leader epoch.
     Replica,
@@ -34,7 +47,8 @@ pub enum AppendDecision {
         /// Whether a new segment begins with this batch, and why.
         roll: Option<RollReason>,
     },
-    /// The log has this batch; answer as for the first time, under the same conditions (R4).
+    /// The log has this batch; answer as for the first time, under the same conditions (R4). For a marker, both offsets are that of
+    /// its producer's newest change: the marker is committed when that offset is.
     Duplicate { base_offset: Offset, last_offset: Offset, timestamp: Timestamp },
 }
 
@@ -53,8 +67,16 @@ pub enum AppendError {
     LargerThanSegment { size_bytes: u64, limit_bytes: u64 },
     #[error("clients cannot write control batches")]
     ControlBatch,
-    #[error("transactional batches are not accepted")]
+    #[error("the batch is transactional, but its request names no transactional id")]
     Transactional,
+    /// The batch passes every other rule. See [`Guards`](crate::Guards) for what the leader does now.
+    #[error(
+        "the coordinator has not confirmed this partition for producer {producer_id}'s transaction \
+         of epoch {epoch}"
+    )]
+    Unverified { producer_id: ProducerId, epoch: ProducerEpoch },
+    #[error(transparent)]
+    Marker(#[from] MarkerError),
     #[error("timestamp {timestamp} is more than {limit_ms} ms from the broker's time {now}")]
     TimestampOutOfRange { timestamp: Timestamp, now: Timestamp, limit_ms: i64 },
     #[error("a producer may not set the timestamp type LogAppendTime")]
@@ -69,6 +91,20 @@ pub enum AppendError {
     EpochWentBack { given: LeaderEpoch, latest: LeaderEpoch },
 }
 
+impl AppendDecision {
+    /// The end that the log must have committed before the batch with this header is acknowledged. A repetition waits as the first try
+    /// does (R4), and a marker as any batch (X4).
+    pub fn awaited_end(&self, header: &BatchHeader) -> Offset {
+        match *self {
+            _ if header.attributes.is_control() && mutant!(Mutant::M38) => Offset::ZERO,
+            Self::Duplicate { .. } if mutant!(Mutant::M13) => Offset::ZERO,
+            Self::Append { last_offset, .. } | Self::Duplicate { last_offset, .. } => {
+                Offset(last_offset.0 + 1)
+            }
+        }
+    }
+}
+
 impl AppendError {
     pub fn code(&self) -> ErrorCode {
         match self {
@@ -79,7 +115,8 @@ impl AppendError {
             Self::BatchTooLarge { .. } => ErrorCode::MessageTooLarge,
             Self::LargerThanSegment { .. } => ErrorCode::RecordListTooLarge,
             Self::ControlBatch => ErrorCode::InvalidRecord,
-            Self::Transactional => ErrorCode::InvalidTxnState,
+            Self::Transactional | Self::Unverified { .. } => ErrorCode::InvalidTxnState,
+            Self::Marker(error) => error.code(),
             Self::TimestampOutOfRange { .. } | Self::AppendTimeClaimed => {
                 ErrorCode::InvalidTimestamp
             }
@@ -89,12 +126,12 @@ impl AppendError {
     }
 }
 
-/// The kinds of batch that nobody may append yet.
-pub(crate) fn check_kind(header: &BatchHeader) -> Result<(), AppendError> {
+/// Clients write no markers, and transactional batches only with a transactional id.
+pub(crate) fn check_kind(header: &BatchHeader, has_id: bool) -> Result<(), AppendError> {
     if header.attributes.is_control() {
         return Err(AppendError::ControlBatch);
     }
-    if header.attributes.is_transactional() {
+    if header.attributes.is_transactional() && !has_id {
         return Err(AppendError::Transactional);
     }
     Ok(())

@@ -11,6 +11,10 @@
 //! made from it decides what becomes of each batch. The caller replaces the segments in [groups](next_group), oldest first, and stores
 //! the [`State`] with each group. So a log is correct after any group.
 //!
+//! A round also *settles* transactions (K9): it removes aborted batches and makes committed ones ordinary. No batch needs the markers after
+//! that, so they are erased like tombstones, in the order of the log. If committed batches kept their markers alive instead, markers would
+//! go out of order, and one offset could not tell which ones a replica lacks (K4).
+//!
 //! Replicas clean independently. Their [`Marks`] tell whether one can continue with the batches of another.
 
 mod marks;
@@ -31,7 +35,7 @@ pub struct State {
     pub marks: Marks,
     /// Below this offset, this replica has at most one record of each key.
     pub clean_end: Offset,
-    /// The first tombstone below the clean end. It makes a round due even if nothing is dirty.
+    /// The first tombstone or marker below the clean end. It makes a round due even if nothing is dirty.
     pub tombstone: Option<Tombstone>,
 }
 
@@ -44,6 +48,11 @@ pub struct Tombstone {
 }
 
 impl State {
+    /// No batch that begins below this offset needs a marker.
+    pub fn settled_to(&self) -> Offset {
+        self.clean_end.max(self.marks.erased_to)
+    }
+
     /// The state of a log that drops all its records. The marks stay until a leader replaces them, which is never unsafe.
     #[must_use]
     pub fn restarted(&self) -> Self {

@@ -12,20 +12,24 @@
 //! log_start <= last_stable <= high_watermark <= log_end        offsets.rs   positions, and who may move them
 //! epoch -> start offset                                        epochs.rs    which leader wrote what (KIP-101, KIP-279)
 //! producer id -> epoch, last five batches                      producers.rs what is a repetition (KIP-98)
+//! open transactions, their markers                             marker.rs    what ends one; guards.rs: what may open one (KIP-890)
+//! aborted ranges                                               aborts.rs    what a reader of committed records skips
 //! [segment][segment][active segment]                           segment.rs   where the files end
 //! leader epoch, end, chain                                     chain.rs     what an append continues
 //! clean end, marks                                             compaction.rs which records compaction removes
 //! ```
 //!
 //! What this crate does not know: the encoding of records (`record`), files and journals (`storage`), replicas (`replication-core`).
-//! Transactions are not tracked yet; transactional and control batches are refused with a typed error rather than half understood.
 
+mod aborts;
 mod append;
 mod chain;
 pub mod compaction;
 mod config;
 mod epochs;
+mod guards;
 mod index;
+mod marker;
 mod offsets;
 mod partition_log;
 mod producers;
@@ -35,16 +39,19 @@ mod segment;
 mod test_batch;
 mod truncation;
 
+pub use aborts::{AbortBlock, AbortEntry};
 pub use append::{AppendDecision, AppendError, Origin};
 pub use chain::{Chain, Continuation, ContinuationError};
 pub use config::{CleanupPolicy, CompactionConfig, LogConfig};
 pub use epochs::{EpochEnd, EpochEntry, EpochIndex, InvalidEpochs};
+pub use guards::{GUARDS_MAX, Guard, Guards};
 pub use index::{IndexEntry, TimeIndexEntry, entry_for, position_of, scan_start_for_timestamp};
+pub use marker::MarkerError;
 pub use offsets::LogOffsets;
 pub use partition_log::{LogStartError, PartitionLog, RecoveredLog};
 pub use producers::{
-    BATCHES_KEPT, CorruptSnapshot, ProducerBatch, ProducerError, ProducerState, ProducerStates,
-    SequenceCheck,
+    BATCHES_KEPT, CorruptSnapshot, LastMarker, OpenTransaction, ProducerBatch, ProducerError,
+    ProducerState, ProducerStates, SequenceCheck,
 };
 pub use segment::{
     Placement, RollReason, SegmentFacts, holding, jitter_ms, roll_reason, with_timestamp_from,

@@ -5,7 +5,7 @@
 //!                                                 recovery_point ..... log_end
 //! ```
 //!
-//! All are exclusive ends. Each moves forward only; truncation alone, which is a method of its own, moves ends back. The order is
+//! All are exclusive ends. Each moves forward only; truncation alone, which has methods of its own, moves ends back. The order is
 //! checked after every change, as invariant I6, I8, I12 or I17: callers refuse bad input before they come here.
 
 use thalweg_invariants::{HIGH_WATERMARK, OFFSETS, RETENTION, TRUNCATION, check};
@@ -36,7 +36,7 @@ impl LogOffsets {
     }
 
     /// The positions of a log found on disk, whose whole content was read from there and is therefore durable. A remembered high
-    /// watermark is a cache: it is brought into the range the log itself shows.
+    /// watermark is a cache: it is brought into the range the log itself shows. [`hold_back`](Self::hold_back) must follow.
     pub fn recovered(
         log_start: Offset,
         high_watermark: Offset,
@@ -76,7 +76,7 @@ impl LogOffsets {
     }
 
     /// Everything below `to` is known to be on every in-sync replica: the leader's way to commit. Moving to a lower place changes
-    /// nothing. `first_unstable` is the start of the oldest open transaction, if any.
+    /// nothing. `first_unstable` is the start of the oldest transaction without a committed marker, if any.
     pub fn commit(&mut self, to: Offset, first_unstable: Option<Offset>) {
         check!(
             HIGH_WATERMARK,
@@ -99,15 +99,16 @@ impl LogOffsets {
         self.check_order();
     }
 
-    /// Records below `to` are no longer readable. Lower than now changes nothing; never above what is stable.
+    /// Records below `to` are no longer readable. Lower than now changes nothing; never above what is committed.
     pub fn move_log_start(&mut self, to: Offset) {
         check!(
             RETENTION,
-            to <= self.last_stable || to <= self.log_start,
-            "log start to {to}, stable only up to {}",
-            self.last_stable
+            to <= self.high_watermark,
+            "log start to {to}, committed only up to {}",
+            self.high_watermark
         );
         self.log_start = self.log_start.max(to);
+        self.last_stable = self.last_stable.max(to);
         self.check_order();
     }
 
@@ -127,6 +128,12 @@ impl LogOffsets {
         self.high_watermark = self.high_watermark.min(to);
         self.last_stable = self.last_stable.min(to);
         self.check_order();
+    }
+
+    /// Sets the last stable offset after a start or a truncation, which can show transactions below the high watermark to be open (X6).
+    pub fn hold_back(&mut self, first_unstable: Option<Offset>) {
+        let stable = first_unstable.unwrap_or(self.high_watermark);
+        self.last_stable = stable.clamp(self.log_start, self.high_watermark);
     }
 
     /// The topic's durability changed; what counts as durable follows (R19).

@@ -5,18 +5,19 @@
 //! flush alone where there is one replica, ends in [`advance_high_watermark`](PartitionLog::advance_high_watermark). Between a decision
 //! and its application nothing else may change the log; the shell holds its lock over both.
 
-use thalweg_record::BatchHeader;
-use thalweg_types::{ErrorCode, LeaderEpoch, Offset, Timestamp, TimestampType};
+use thalweg_invariants::{Mutant, mutant};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 
-use crate::append::{self, AppendDecision, AppendError, Origin};
 use crate::compaction;
 use crate::config::LogConfig;
 use crate::epochs::{EpochEnd, EpochIndex};
 use crate::offsets::LogOffsets;
-use crate::producers::{ProducerStates, SequenceCheck};
+use crate::producers::ProducerStates;
 use crate::retention;
-use crate::segment::{self, Placement, RollReason, SegmentFacts};
+use crate::segment::{self, SegmentFacts};
 use crate::truncation::{self, TruncateError, TruncationPlan};
+
+mod appending;
 
 /// The state of one log, and its rules.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,156 +102,25 @@ impl PartitionLog {
         epochs.truncate_from_start(log_start);
         // An epoch may begin at the log end: its leader has not written yet.
         epochs.truncate_from_end(Offset(log_end.0.saturating_add(1)));
+        let high_watermark = found.high_watermark.max(found.producers.committed_to());
+        let mut offsets =
+            LogOffsets::recovered(log_start, high_watermark, log_end, config.durability);
+        let mut producers = found.producers;
+        if mutant!(Mutant::M39) {
+            producers.forget_open_transactions();
+        }
+        producers.commit(offsets.high_watermark());
+        offsets.hold_back(producers.first_unstable());
         Self {
-            offsets: LogOffsets::recovered(
-                log_start,
-                found.high_watermark,
-                log_end,
-                config.durability,
-            ),
+            offsets,
             leader_epoch: epochs.latest().map_or(LeaderEpoch::NONE, |newest| newest.epoch),
             config,
             epochs,
-            producers: found.producers,
+            producers,
             segments,
             jitter_seed,
             compaction: compaction::State::default(),
             is_roll_requested: false,
-        }
-    }
-
-    // ---- Appending ----
-
-    /// Whether this batch may be appended now, and as what. The bytes were checked before ([`thalweg_record`]); this is what only
-    /// the log can know. A repetition is recognised before any rule that a change of configuration or the passing of time could
-    /// break, so that a retry is always answered like the first try.
-    pub fn decide_append(
-        &self,
-        header: &BatchHeader,
-        origin: Origin,
-        now: Timestamp,
-    ) -> Result<AppendDecision, AppendError> {
-        append::check_kind(header)?;
-        match origin {
-            Origin::Client { leader_epoch, min_timestamp } => {
-                self.decide_produced(header, leader_epoch, min_timestamp, now)
-            }
-            Origin::Replica => self.decide_replicated(header, now),
-        }
-    }
-
-    fn decide_produced(
-        &self,
-        header: &BatchHeader,
-        leader_epoch: LeaderEpoch,
-        min_timestamp: Timestamp,
-        now: Timestamp,
-    ) -> Result<AppendDecision, AppendError> {
-        self.check_leader_epoch(leader_epoch)?;
-        if let SequenceCheck::Duplicate(original) = self.producers.check(header)? {
-            return Ok(AppendDecision::Duplicate {
-                base_offset: original.base_offset,
-                last_offset: original.last_offset,
-                timestamp: original.max_timestamp,
-            });
-        }
-        append::check_size(header, &self.config)?;
-        append::check_timestamps(header, min_timestamp, &self.config, now)?;
-        let log_end = self.offsets.log_end();
-        let mut stamped = BatchHeader { base_offset: log_end, leader_epoch, ..*header };
-        // The offset after the last record must exist too: it becomes the log end.
-        if log_end.checked_add(i64::from(header.last_offset_delta) + 1).is_none() {
-            return Err(AppendError::OffsetsExhausted { log_end });
-        }
-        let log_append_time =
-            (self.config.timestamp_type == TimestampType::LogAppendTime).then_some(now);
-        if let Some(now) = log_append_time {
-            stamped.max_timestamp = now;
-        }
-        Ok(self.append_of(&stamped, log_append_time, now))
-    }
-
-    fn decide_replicated(
-        &self,
-        header: &BatchHeader,
-        now: Timestamp,
-    ) -> Result<AppendDecision, AppendError> {
-        let (base_offset, log_end) = (header.base_offset, self.offsets.log_end());
-        if base_offset != log_end {
-            return Err(AppendError::NotAtLogEnd { base_offset, log_end });
-        }
-        // Of the last record: an epoch in which this log led, and wrote nothing, is none of its history.
-        let last = log_end.0.checked_sub(1).map(Offset);
-        let latest = last.and_then(|last| self.epochs.epoch_at(last)).unwrap_or(LeaderEpoch::NONE);
-        if header.leader_epoch < latest {
-            return Err(AppendError::EpochWentBack { given: header.leader_epoch, latest });
-        }
-        if base_offset.checked_add(i64::from(header.last_offset_delta) + 1).is_none() {
-            return Err(AppendError::OffsetsExhausted { log_end });
-        }
-        Ok(self.append_of(header, None, now))
-    }
-
-    fn append_of(
-        &self,
-        stamped: &BatchHeader,
-        log_append_time: Option<Timestamp>,
-        now: Timestamp,
-    ) -> AppendDecision {
-        let active = active(&self.segments);
-        let jitter_ms = segment::jitter_ms(&self.config, self.jitter_seed, active.base_offset);
-        let requested =
-            (self.is_roll_requested && !active.is_empty()).then_some(RollReason::Requested);
-        AppendDecision::Append {
-            base_offset: stamped.base_offset,
-            last_offset: stamped.last_offset(),
-            leader_epoch: stamped.leader_epoch,
-            log_append_time,
-            roll: segment::roll_reason(active, stamped, &self.config, jitter_ms, now).or(requested),
-        }
-    }
-
-    /// Notes a batch that was decided on, stamped as the decision said, and says where in which segment it belongs. `roll` is the
-    /// decision's; with one, the batch opens a segment of its own base offset.
-    pub fn apply_append(
-        &mut self,
-        stamped: &BatchHeader,
-        roll: Option<RollReason>,
-        now: Timestamp,
-    ) -> Placement {
-        if roll.is_some() {
-            self.roll_at(stamped.base_offset, now);
-        }
-        if stamped.leader_epoch > LeaderEpoch::NONE {
-            self.epochs.assign(stamped.leader_epoch, stamped.base_offset);
-            self.leader_epoch = self.leader_epoch.max(stamped.leader_epoch);
-        }
-        self.producers.apply(stamped, now);
-        self.offsets.appended(stamped.next_offset());
-        let active = self.segments.last_mut().expect("a log has an active segment");
-        active.push(stamped, &self.config, now)
-    }
-
-    /// A leader begins: its epoch starts at the log end. Returns whether the epoch index changed. An epoch at or below the present one
-    /// changes nothing but is an error when it is older, because whoever says so acts on old knowledge.
-    pub fn begin_leader_epoch(&mut self, epoch: LeaderEpoch) -> Result<bool, AppendError> {
-        if epoch < self.leader_epoch {
-            let current = self.leader_epoch;
-            return Err(AppendError::FencedLeaderEpoch { given: epoch, current });
-        }
-        self.leader_epoch = epoch;
-        if epoch <= LeaderEpoch::NONE {
-            return Ok(false);
-        }
-        Ok(self.epochs.assign(epoch, self.offsets.log_end()))
-    }
-
-    fn check_leader_epoch(&self, given: LeaderEpoch) -> Result<(), AppendError> {
-        let current = self.leader_epoch;
-        match given.cmp(&current) {
-            std::cmp::Ordering::Less => Err(AppendError::FencedLeaderEpoch { given, current }),
-            std::cmp::Ordering::Equal => Ok(()),
-            std::cmp::Ordering::Greater => Err(AppendError::UnknownLeaderEpoch { given, current }),
         }
     }
 
@@ -263,17 +133,20 @@ impl PartitionLog {
 
     /// As the leader: everything below `to` is durable on every in-sync replica, this one included (R3).
     pub fn advance_high_watermark(&mut self, to: Offset) {
-        self.offsets.commit(to, None);
+        self.producers.commit(to);
+        self.offsets.commit(to, self.producers.first_unstable());
     }
 
     /// As a follower: the leader says that everything below `to` is committed.
     pub fn follow_high_watermark(&mut self, to: Offset) {
-        self.offsets.follow(to, None);
+        self.producers.commit(to);
+        self.offsets.follow(to, self.producers.first_unstable());
     }
 
     // ---- Giving up old records ----
 
-    /// Where DeleteRecords moves the log start when a client asks for `to`; -1 asks for everything that is committed.
+    /// Where DeleteRecords moves the log start when a client asks for `to`; -1 asks for everything. It never passes the last stable
+    /// offset, so a replica that begins at the log start receives all of every undecided transaction.
     pub fn decide_log_start(&self, to: Offset) -> Result<Offset, LogStartError> {
         let high_watermark = self.offsets.high_watermark();
         match to {
@@ -285,7 +158,8 @@ impl PartitionLog {
         }
     }
 
-    /// Records below `to` are no longer readable. The segments they were in go with the next retention.
+    /// Records below `to` are no longer readable. The segments they were in go with the next retention. A follower may pass the start of a
+    /// transaction whose marker it lacks: its leader has that marker.
     pub fn move_log_start(&mut self, to: Offset) {
         self.offsets.move_log_start(to);
         self.epochs.truncate_from_start(self.offsets.log_start());
@@ -341,7 +215,11 @@ impl PartitionLog {
 
     /// Forgets producers not heard of for `producer.id.expiration.ms` and says how many they were.
     pub fn expire_producers(&mut self, now: Timestamp) -> usize {
-        self.producers.expire(now, self.config.producer_id_expiration_ms)
+        self.producers.expire(
+            now,
+            self.config.producer_id_expiration_ms,
+            self.offsets.high_watermark(),
+        )
     }
 
     // ---- Compaction ----
@@ -399,6 +277,10 @@ impl PartitionLog {
         self.offsets.truncated(cut.next_offset, plan.unclean);
         self.epochs.truncate_from_end(cut.next_offset);
         self.producers = producers;
+        self.follow_high_watermark(
+            self.offsets.high_watermark().max(self.producers.committed_to()),
+        );
+        self.offsets.hold_back(self.producers.first_unstable());
     }
 
     /// Drops every record: the log is empty and begins at `at`, which may lie anywhere. For a follower whose log has nothing in common

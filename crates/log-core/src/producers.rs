@@ -8,17 +8,24 @@
 //! runs alike on a leader, on a follower and in recovery. When a producer was last heard of is kept beside them and is not part of
 //! that function: it is the local time of the append or of the replay, never a record's timestamp, so that records with old timestamps
 //! do not lose their protection early and records from the future do not stay for ever. It only bounds how long state is kept.
+//!
+//! Transactions are part of the same function (X7). A producer's first transactional batch opens one, and its next marker ends it.
 
 use std::collections::BTreeMap;
 use std::collections::VecDeque;
 
 use thalweg_invariants::{PRODUCER_STATE, check};
-use thalweg_record::BatchHeader;
-use thalweg_types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use thalweg_record::{BatchHeader, ControlRecord};
+use thalweg_types::{
+    AbortedRange, CoordinatorEpoch, ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence,
+    Timestamp, TransactionProtocol, TransactionResult,
+};
 
 mod snapshot;
+mod unstable;
 
 pub use snapshot::CorruptSnapshot;
+use unstable::Unstable;
 
 /// Batches remembered per producer: a client keeps at most this many unanswered on one connection, so a repetition of one further back
 /// cannot come from a correct client.
@@ -28,16 +35,36 @@ pub const BATCHES_KEPT: usize = 5;
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ProducerStates {
     producers: BTreeMap<ProducerId, ProducerState>,
+    unstable: Unstable,
 }
 
 /// One producer's part of the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProducerState {
     pub epoch: ProducerEpoch,
-    /// The last batches of this epoch, oldest first; at most [`BATCHES_KEPT`], at least one.
+    /// The last batches of this epoch, oldest first; at most [`BATCHES_KEPT`]. None if the epoch has only markers.
     pub batches: VecDeque<ProducerBatch>,
-    /// Local time when its last batch was appended or replayed.
+    pub open: Option<OpenTransaction>,
+    pub last_marker: Option<LastMarker>,
+    /// Local time when its last batch or marker was appended or replayed.
     pub last_heard: Timestamp,
+}
+
+/// A transaction that has batches in this log, and no marker yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct OpenTransaction {
+    pub first_offset: Offset,
+    /// Local time when its first batch was appended or replayed.
+    pub opened_at: Timestamp,
+}
+
+/// A producer's newest marker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LastMarker {
+    pub offset: Offset,
+    pub timestamp: Timestamp,
+    /// The highest of all its markers. An operator's has none, and compaction erases it.
+    pub coordinator_epoch: CoordinatorEpoch,
 }
 
 /// One remembered batch.
@@ -74,6 +101,16 @@ pub enum ProducerError {
         "producer id {producer_id}, epoch {epoch} and sequence {sequence} must not be negative"
     )]
     Malformed { producer_id: ProducerId, epoch: ProducerEpoch, sequence: Sequence },
+    #[error(
+        "the batch is not transactional, but producer {producer_id} has a transaction open since \
+         offset {first_offset}"
+    )]
+    OutsideTransaction { producer_id: ProducerId, first_offset: Offset },
+    #[error(
+        "producer {producer_id}'s transaction of epoch {epoch} is still open, since offset \
+         {first_offset}"
+    )]
+    EarlierTransaction { producer_id: ProducerId, epoch: ProducerEpoch, first_offset: Offset },
 }
 
 impl ProducerError {
@@ -82,6 +119,8 @@ impl ProducerError {
             Self::Fenced { .. } => ErrorCode::InvalidProducerEpoch,
             Self::OutOfOrder { .. } => ErrorCode::OutOfOrderSequenceNumber,
             Self::Malformed { .. } => ErrorCode::InvalidRecord,
+            Self::OutsideTransaction { .. } => ErrorCode::InvalidTxnState,
+            Self::EarlierTransaction { .. } => ErrorCode::TransactionAbortable,
         }
     }
 }
@@ -91,7 +130,8 @@ impl ProducerError {
 impl ProducerStates {
     /// Whether a batch from a client continues, repeats or breaks its producer's numbering.
     ///
-    /// A producer without state may start at any sequence: retention may have taken what it wrote, or its state may have expired.
+    /// A producer without remembered batches may start at any sequence: retention may have taken what it wrote, or its state may have
+    /// expired.
     pub fn check(&self, header: &BatchHeader) -> Result<SequenceCheck, ProducerError> {
         let producer_id = header.producer_id;
         if producer_id == ProducerId::NONE {
@@ -110,61 +150,158 @@ impl ProducerStates {
         {
             return Ok(SequenceCheck::Duplicate(*original));
         }
-        let expected = if epoch > state.epoch { Sequence::ZERO } else { state.next_sequence() };
+        if let Some(OpenTransaction { first_offset, .. }) = state.open
+            && !header.attributes.is_transactional()
+        {
+            return Err(ProducerError::OutsideTransaction { producer_id, first_offset });
+        }
+        let expected = match state.batches.back() {
+            _ if epoch > state.epoch => Sequence::ZERO,
+            Some(newest) => newest.last_sequence.next(),
+            None => given,
+        };
         if given != expected {
             return Err(ProducerError::OutOfOrder { producer_id, given, expected });
         }
         Ok(SequenceCheck::New)
     }
 
-    /// Notes a batch that is now in the log. `now` is the local time.
-    pub fn apply(&mut self, stamped: &BatchHeader, now: Timestamp) {
-        if stamped.producer_id == ProducerId::NONE {
-            return;
+    /// Whether a new transactional batch may be appended without asking the coordinator (X2).
+    ///
+    /// Under protocol 2 a transaction has an epoch of its own, so its first batch has sequence 0. That does not depend on what this log
+    /// remembers: neither retention nor expiry touches an open transaction.
+    pub(crate) fn admit_transactional(
+        &self,
+        header: &BatchHeader,
+        protocol: TransactionProtocol,
+        is_verified: bool,
+    ) -> Result<bool, ProducerError> {
+        let (producer_id, given) = (header.producer_id, header.base_sequence);
+        let state = self.producers.get(&producer_id);
+        let has_batches = state.is_some_and(|state| !state.batches.is_empty());
+        if protocol == TransactionProtocol::V2 && !has_batches && given != Sequence::ZERO {
+            return Err(ProducerError::OutOfOrder { producer_id, given, expected: Sequence::ZERO });
         }
-        let batch = ProducerBatch {
-            base_sequence: stamped.base_sequence,
-            last_sequence: stamped.last_sequence(),
-            base_offset: stamped.base_offset,
-            last_offset: stamped.last_offset(),
-            max_timestamp: stamped.max_timestamp,
-        };
-        let state = self.producers.entry(stamped.producer_id).or_insert_with(|| ProducerState {
+        match state.and_then(|state| Some((state.epoch, state.open?.first_offset))) {
+            Some((epoch, _)) if epoch == header.producer_epoch => Ok(true),
+            // Its marker is lost. The batch must not tie its own outcome to those records.
+            Some((epoch, first_offset)) if is_verified => {
+                Err(ProducerError::EarlierTransaction { producer_id, epoch, first_offset })
+            }
+            _ => Ok(is_verified),
+        }
+    }
+
+    /// Notes a batch that is now in the log. `now` is the local time. A control batch counts as a marker whose record is unknown.
+    pub fn apply(&mut self, stamped: &BatchHeader, now: Timestamp) {
+        self.apply_with(stamped, None, now);
+    }
+
+    /// [`apply`](Self::apply) with the record of a control batch. Returns the transaction that it aborts, if that has batches here.
+    pub fn apply_with(
+        &mut self,
+        stamped: &BatchHeader,
+        control: Option<ControlRecord>,
+        now: Timestamp,
+    ) -> Option<AbortedRange> {
+        let (producer_id, offset) = (stamped.producer_id, stamped.base_offset);
+        if producer_id == ProducerId::NONE {
+            return None;
+        }
+        let state = self.producers.entry(producer_id).or_insert_with(|| ProducerState {
             epoch: stamped.producer_epoch,
             batches: VecDeque::with_capacity(1),
+            open: None,
+            last_marker: None,
             last_heard: now,
         });
         if state.epoch != stamped.producer_epoch {
             state.batches.clear();
             state.epoch = stamped.producer_epoch;
         }
-        state.push(batch);
         state.last_heard = state.last_heard.max(now);
+        if !stamped.attributes.is_control() {
+            state.push(stamped);
+            if stamped.attributes.is_transactional() && state.open.is_none() {
+                state.open = Some(OpenTransaction { first_offset: offset, opened_at: now });
+                self.unstable.open.insert(offset, producer_id);
+            }
+            return None;
+        }
+        let given = control.map_or(CoordinatorEpoch::NONE, |control| control.coordinator_epoch);
+        let (timestamp, coordinator_epoch) =
+            (stamped.max_timestamp, state.coordinator_epoch().max(given));
+        state.last_marker = Some(LastMarker { offset, timestamp, coordinator_epoch });
+        let first_offset = state.open.take()?.first_offset;
+        self.unstable.end(first_offset, offset);
+        let range = AbortedRange { producer_id, first_offset, last_offset: offset };
+        (control?.result == TransactionResult::Abort).then_some(range)
     }
 
-    /// The states of the producers that wrote at or after `offset`; `None` if these are more than `count_max`.
+    /// Notes that the markers below `high_watermark` are committed.
+    pub(crate) fn commit(&mut self, high_watermark: Offset) {
+        self.unstable.commit(high_watermark);
+    }
+
+    /// These states treat the markers below this offset as committed. A snapshot can know more than a remembered high watermark.
+    pub(crate) fn committed_to(&self) -> Offset {
+        self.unstable.committed_to
+    }
+
+    /// For a replay from a snapshot that is older than the log's first batch, or than its `erased_to`. The markers of these transactions may
+    /// be gone, and so is every batch below that point which needs one.
+    pub fn forget_open_transactions(&mut self) {
+        for producer_id in std::mem::take(&mut self.unstable.open).into_values() {
+            self.producers.entry(producer_id).and_modify(|state| state.open = None);
+        }
+    }
+
+    /// The states of the producers that wrote at or after `offset` or have a transaction open; `None` if these are more than `count_max`.
     pub fn changed_since(&self, offset: Offset, count_max: usize) -> Option<Self> {
         let is_changed = |(_, state): &(&ProducerId, &ProducerState)| {
-            state.batches.back().is_some_and(|newest| newest.last_offset >= offset)
+            state.last_offset() >= offset || state.open.is_some()
         };
         let changed = self.producers.iter().filter(is_changed).take(count_max.saturating_add(1));
         let producers: BTreeMap<_, _> = changed.map(|(id, state)| (*id, state.clone())).collect();
-        (producers.len() <= count_max).then_some(Self { producers })
+        (producers.len() <= count_max).then(|| Self { producers, unstable: self.unstable.clone() })
     }
 
     /// Takes over what [`changed_since`](Self::changed_since) gave, of a log whose states were these at that offset.
     pub fn update(&mut self, changed: Self) {
+        // A producer may have ended its transaction and expired since.
+        self.forget_open_transactions();
         self.producers.extend(changed.producers);
+        self.unstable = changed.unstable;
     }
 
-    /// Forgets the producers not heard of for `expiration_ms` and says how many they were.
-    pub fn expire(&mut self, now: Timestamp, expiration_ms: i64) -> usize {
+    /// Forgets the producers not heard of for `expiration_ms` and says how many they were. A producer stays while it has a transaction
+    /// open, or a marker at or above `high_watermark`, whose truncation would open one again.
+    pub fn expire(&mut self, now: Timestamp, expiration_ms: i64, high_watermark: Offset) -> usize {
         let before = self.producers.len();
-        self.producers.retain(|_, state| now.ms_since(state.last_heard) < expiration_ms);
+        self.producers.retain(|_, state| {
+            now.ms_since(state.last_heard) < expiration_ms
+                || state.open.is_some()
+                || state.last_marker.is_some_and(|marker| marker.offset >= high_watermark)
+        });
         before - self.producers.len()
     }
 
-    /// State of one producer, if any of its batches is remembered.
+    /// The open transactions, oldest first.
+    pub fn open_transactions(&self) -> impl Iterator<Item = (ProducerId, OpenTransaction)> {
+        self.unstable.open.values().filter_map(|id| Some((*id, self.producers.get(id)?.open?)))
+    }
+
+    /// The start of the oldest open transaction.
+    pub fn first_open(&self) -> Option<Offset> {
+        self.unstable.first_open()
+    }
+
+    /// The start of the oldest transaction that is open or has an uncommitted marker.
+    pub fn first_unstable(&self) -> Option<Offset> {
+        self.unstable.first_offset()
+    }
+
+    /// State of one producer, if any of its batches or markers is remembered.
     pub fn get(&self, producer_id: ProducerId) -> Option<&ProducerState> {
         self.producers.get(&producer_id)
     }
@@ -191,11 +328,41 @@ impl ProducerState {
         self.batches.back().map_or(Sequence::ZERO, |newest| newest.last_sequence.next())
     }
 
+    /// The offset of its newest change: the last of its last batch, or its last marker's.
+    pub fn last_offset(&self) -> Offset {
+        let batch = self.batches.back().map(|newest| newest.last_offset);
+        batch.max(self.last_marker.map(|marker| marker.offset)).unwrap_or(Offset::NONE)
+    }
+
+    /// [`Sequence::NONE`] if this epoch has no batch.
+    pub fn last_sequence(&self) -> Sequence {
+        self.batches.back().map_or(Sequence::NONE, |newest| newest.last_sequence)
+    }
+
+    /// The timestamp of its newest batch or marker.
+    pub fn last_timestamp(&self) -> Timestamp {
+        let batch = self.batches.back().map(|newest| (newest.last_offset, newest.max_timestamp));
+        let marker = self.last_marker.map(|marker| (marker.offset, marker.timestamp));
+        batch.max(marker).map_or(Timestamp::NONE, |(_, timestamp)| timestamp)
+    }
+
+    /// [`CoordinatorEpoch::NONE`] before its first marker.
+    pub fn coordinator_epoch(&self) -> CoordinatorEpoch {
+        self.last_marker.map_or(CoordinatorEpoch::NONE, |marker| marker.coordinator_epoch)
+    }
+
     fn repeated_by(&self, base: Sequence, last: Sequence) -> Option<&ProducerBatch> {
         self.batches.iter().find(|known| known.base_sequence == base && known.last_sequence == last)
     }
 
-    fn push(&mut self, batch: ProducerBatch) {
+    fn push(&mut self, stamped: &BatchHeader) {
+        let batch = ProducerBatch {
+            base_sequence: stamped.base_sequence,
+            last_sequence: stamped.last_sequence(),
+            base_offset: stamped.base_offset,
+            last_offset: stamped.last_offset(),
+            max_timestamp: stamped.max_timestamp,
+        };
         check!(
             PRODUCER_STATE,
             self.batches.back().is_none_or(|newest| newest.last_offset < batch.base_offset),

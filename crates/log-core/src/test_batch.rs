@@ -1,7 +1,10 @@
 //! Batch headers for the tests of this crate: the fields its rules read, made short.
 
 use thalweg_record::{Attributes, BatchHeader};
-use thalweg_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use thalweg_types::{
+    CoordinatorEpoch, LeaderEpoch, Marker, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp,
+    TransactionProtocol, TransactionResult,
+};
 
 /// A batch of `records` records from no idempotent producer, without timestamps, of 100 bytes a record beside its header.
 pub(crate) fn batch(records: i32) -> BatchHeader {
@@ -22,11 +25,23 @@ pub(crate) fn batch(records: i32) -> BatchHeader {
     }
 }
 
+/// An abort by the coordinator of epoch 5.
+pub(crate) fn abort(producer_id: i64, epoch: i16, protocol: TransactionProtocol) -> Marker {
+    Marker {
+        producer_id: ProducerId(producer_id),
+        producer_epoch: ProducerEpoch(epoch),
+        coordinator_epoch: CoordinatorEpoch(5),
+        result: TransactionResult::Abort,
+        protocol,
+    }
+}
+
 pub(crate) trait Vary {
     fn at(self, base_offset: i64) -> Self;
     fn epoch(self, leader_epoch: i32) -> Self;
     fn time(self, timestamp: i64) -> Self;
     fn from(self, producer_id: i64, epoch: i16, sequence: i32) -> Self;
+    fn transactional(self) -> Self;
 }
 
 impl Vary for BatchHeader {
@@ -36,6 +51,10 @@ impl Vary for BatchHeader {
 
     fn epoch(self, leader_epoch: i32) -> Self {
         Self { leader_epoch: LeaderEpoch(leader_epoch), ..self }
+    }
+
+    fn transactional(self) -> Self {
+        Self { attributes: Attributes(0x10), ..self }
     }
 
     fn time(self, timestamp: i64) -> Self {

@@ -62,6 +62,12 @@ impl BatchBuilder {
         self
     }
 
+    #[must_use]
+    pub(crate) fn control(mut self) -> Self {
+        self.attributes.0 |= Attributes::TRANSACTIONAL | Attributes::CONTROL;
+        self
+    }
+
     /// Appends a record. Fails, and leaves the batch as it was, when the batch would outgrow its 31-bit length or record count, or when
     /// the timestamp is further from the first record's than 64 bits hold.
     pub fn push(

@@ -34,6 +34,8 @@ pub enum BatchError {
     OffsetOverflow { base_offset: i64, last_offset_delta: i32 },
     #[error("a client may not write control records")]
     Control,
+    #[error("the control batch is not a transaction marker: {0}")]
+    ControlRecord(&'static str),
     #[error("a client may not set the delete horizon")]
     DeleteHorizon,
     #[error("producer id {producer_id}, epoch {producer_epoch}, sequence {base_sequence}: {rule}")]
@@ -78,6 +80,7 @@ impl BatchError {
             | Self::BaseOffset(_)
             | Self::OffsetOverflow { .. }
             | Self::Control
+            | Self::ControlRecord(_)
             | Self::DeleteHorizon
             | Self::Producer { .. }
             | Self::Record { .. }

@@ -32,11 +32,13 @@ impl BatchHeader {
         Self::empty(self.base_offset, self.last_offset_delta, self.leader_epoch).sealed()
     }
 
-    /// This batch without its records, but with its producer's id, epoch and sequences.
+    /// This batch without its records, but with its producer's id, epoch and sequences. A marker stays a control batch. A batch of data is
+    /// no longer transactional, so that it opens no transaction.
     #[must_use]
     pub fn emptied(&self) -> Self {
+        let control = Attributes(Attributes::TRANSACTIONAL | Attributes::CONTROL);
         Self {
-            attributes: Attributes(self.attributes.0 & Attributes::TRANSACTIONAL),
+            attributes: if self.attributes.is_control() { control } else { Attributes::default() },
             producer_id: self.producer_id,
             producer_epoch: self.producer_epoch,
             base_sequence: self.base_sequence,

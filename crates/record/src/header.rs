@@ -186,7 +186,7 @@ impl Attributes {
     const CODEC_MASK: i16 = 0x07;
     pub(crate) const LOG_APPEND_TIME: i16 = 0x08;
     pub(crate) const TRANSACTIONAL: i16 = 0x10;
-    const CONTROL: i16 = 0x20;
+    pub(crate) const CONTROL: i16 = 0x20;
     pub(crate) const DELETE_HORIZON: i16 = 0x40;
 
     pub(crate) fn with_compression(self, compression: CompressionType) -> Self {
@@ -218,6 +218,11 @@ impl Attributes {
     /// Control batches hold one transaction marker and are hidden from consumers.
     pub fn is_control(self) -> bool {
         self.0 & Self::CONTROL != 0
+    }
+
+    /// Whether the batch holds records of a transaction, which a later marker commits or aborts.
+    pub fn awaits_marker(self) -> bool {
+        self.is_transactional() && !self.is_control()
     }
 
     /// Whether the base timestamp is the moment from which tombstones of this batch may go (KIP-534).

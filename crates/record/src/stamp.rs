@@ -32,6 +32,18 @@ pub fn stamp_create_time(batch: &mut [u8], max_timestamp: Timestamp) {
     stamp_time(batch, 0, max_timestamp);
 }
 
+/// Makes a batch of a committed transaction an ordinary one, which needs no marker. `batch` is one whole batch.
+///
+/// # Panics
+/// As [`stamp`].
+pub fn stamp_settled(batch: &mut [u8]) {
+    let stored = batch.first_chunk::<HEADER_BYTES>().expect("a parsed batch holds a whole header");
+    let attributes = i16::from_be_bytes([stored[at::ATTRIBUTES], stored[at::ATTRIBUTES + 1]]);
+    put(batch, at::ATTRIBUTES, &(attributes & !Attributes::TRANSACTIONAL).to_be_bytes());
+    let crc = checksum::compute(batch);
+    put(batch, at::CRC, &crc.to_be_bytes());
+}
+
 fn stamp_time(batch: &mut [u8], type_bit: i16, max_timestamp: Timestamp) {
     let sent = *batch.first_chunk::<HEADER_BYTES>().expect("a parsed batch holds a whole header");
     let attributes = i16::from_be_bytes([sent[at::ATTRIBUTES], sent[at::ATTRIBUTES + 1]]);

@@ -15,6 +15,7 @@
 //! journal the log's present history begins. If the dir's checkpoint is lost, nobody knows whether it did: the file is *settled*, that is,
 //! replaced by one that says no more than this for good, and what is in segments is taken as it is.
 
+use std::cmp::Ordering;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -97,6 +98,7 @@ pub(crate) fn carry_out(place: Place<'_>, to: &LogCheckpoint) -> io::Result<Opti
             remove_file_if_there(&**place.fs, &path)?;
         }
     }
+    remove_abort_files(place, to, &names)?;
     let segment = Segment::new(
         Arc::clone(place.fs),
         Arc::clone(place.open_files),
@@ -121,6 +123,24 @@ pub(crate) fn keeps_snapshot(to: &LogCheckpoint, snapshot: Offset) -> bool {
 
 fn is_anew(to: &LogCheckpoint) -> bool {
     to.active.is_empty() && to.log_start == to.active.base_offset
+}
+
+/// The segment that is cut keeps its entries but loses their seal, which a new history of the same size would fit.
+fn remove_abort_files(place: Place<'_>, to: &LogCheckpoint, names: &[String]) -> io::Result<()> {
+    for extension in layout::ABORT_EXTENSIONS {
+        let keeps_active = extension == layout::ABORT_INDEX && !to.active.is_empty();
+        let stays = |base: &Offset| match base.cmp(&to.active.base_offset) {
+            Ordering::Less => !is_anew(to),
+            Ordering::Equal => keeps_active,
+            Ordering::Greater => false,
+        };
+        for base_offset in layout::offsets_of(names, extension).into_iter().filter(|it| !stays(it))
+        {
+            let path = place.folder.join(layout::file_name(base_offset, extension));
+            remove_file_if_there(&**place.fs, &path)?;
+        }
+    }
+    Ok(())
 }
 
 fn remove_segment(place: Place<'_>, base_offset: Offset) -> io::Result<()> {

@@ -84,6 +84,9 @@ pub enum ReadError {
     Corrupt { path: PathBuf, position: u64, reason: String },
     #[error("cannot read {path}: {source}")]
     Io { path: PathBuf, source: Arc<io::Error> },
+    /// Batches were read, but the log has changed too much to tell which of them were aborted. Read again.
+    #[error("the log was compacted or truncated while offset {offset} was read")]
+    Outdated { offset: Offset },
 }
 
 /// Why a log was not created, deleted or maintained.
@@ -191,12 +194,7 @@ impl AppendError {
 impl ReadError {
     /// Whether the disk has lost the bytes, as opposed to a failure that passes, such as too many open files.
     pub(crate) fn is_unreadable(&self) -> bool {
-        let Self::Io { source, .. } = self else { return false };
-        matches!(source.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof)
-            || matches!(
-                Errno::from_io_error(source),
-                Some(Errno::IO | Errno::NODATA | Errno::BADMSG)
-            )
+        matches!(self, Self::Io { source, .. } if is_unreadable(source))
     }
 
     pub fn code(&self) -> ErrorCode {
@@ -204,7 +202,7 @@ impl ReadError {
             Self::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
             // Kafka's clients tell their callers of this one; they would try again for ever after a storage error.
             Self::Corrupt { .. } => ErrorCode::CorruptMessage,
-            Self::Io { .. } => ErrorCode::KafkaStorageError,
+            Self::Io { .. } | Self::Outdated { .. } => ErrorCode::KafkaStorageError,
         }
     }
 }
@@ -222,4 +220,10 @@ impl StorageError {
             }
         }
     }
+}
+
+/// See [`ReadError::is_unreadable`].
+pub(crate) fn is_unreadable(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof)
+        || matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::NODATA | Errno::BADMSG))
 }

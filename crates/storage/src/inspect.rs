@@ -18,6 +18,7 @@ use crate::checkpoint::{self, LogCheckpoint};
 use crate::cut;
 use crate::layout;
 
+mod aborts;
 mod indexes;
 mod scan;
 mod verify;

@@ -16,6 +16,7 @@
 //!     compaction                     present once the log was compacted or repaired (ours, see swap.rs)
 //!     suspect                        present once the partition was found damaged, and from-journal/ (ours, see dir/recovery/suspects.rs)
 //!     00000000000000000000.log       segment, named by its base offset; .index .timeindex .snapshot beside it
+//!     00000000000000000000.txnindex  its aborted transactions, if it has any; .txnseal beside it (ours, see segment/seal.rs)
 //!   <topic>-<partition>.<topic id>-new/        a partition in the making; gets its name when it is whole
 //!   <topic>-<partition>.<topic id>-delete/     a deleted partition, on its way out
 //!   <topic>-<partition>.<topic id>-stray/      a partition that the cluster does not know, for an operator to look at
@@ -54,6 +55,11 @@ pub(crate) const CLEANED_FILE_SUFFIX: &str = ".cleaned";
 
 /// The files of one segment.
 pub(crate) const SEGMENT_EXTENSIONS: [&str; 3] = ["log", "index", "timeindex"];
+
+/// The files that a segment has only with transactions.
+pub(crate) const ABORT_INDEX: &str = "txnindex";
+pub(crate) const ABORT_SEAL: &str = "txnseal";
+pub(crate) const ABORT_EXTENSIONS: [&str; 2] = [ABORT_SEAL, ABORT_INDEX];
 
 /// Text files larger than this are not ours.
 pub(crate) const TEXT_BYTES_MAX: u64 = 1 << 20;

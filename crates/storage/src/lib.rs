@@ -39,6 +39,7 @@ mod log;
 mod open_files;
 mod parallel;
 mod read_buffers;
+mod replay;
 mod scrub;
 mod segment;
 mod swap;

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use thalweg_env::fs::is_out_of_space;
 use thalweg_invariants::{FAILED_FLUSH, check};
@@ -20,7 +20,8 @@ use thalweg_log_core::{
     AppendDecision, EpochEnd, LogConfig, LogOffsets, Origin, PartitionLog, RollReason,
 };
 use thalweg_record::{
-    BatchHeader, Batches, Produced, stamp, stamp_create_time, stamp_log_append_time, verify_crc,
+    BatchHeader, Batches, ControlRecord, Produced, stamp, stamp_create_time, stamp_log_append_time,
+    verify_crc,
 };
 use thalweg_types::{Durability, LeaderEpoch, Offset, Timestamp, TopicIdPartition, TopicPartition};
 
@@ -29,9 +30,11 @@ use crate::clean::Cleaning;
 use crate::dir::Shared;
 use crate::error::{AppendError, WriteError};
 use crate::journal::{Entry, EntryKind, JournalError, Written};
+use crate::replay::Note;
 use crate::segment::Segment;
 use crate::tail::{self, Tail, TailBatch};
 
+mod aborted;
 mod age;
 mod maintain;
 mod marks;
@@ -40,11 +43,13 @@ mod repair;
 mod rewrite;
 mod sources;
 mod time;
+mod transactions;
 mod truncate;
 mod write_behind;
 
 use truncate::Cuts;
 
+pub(crate) use aborted::Aborted;
 pub use maintain::Retained;
 pub use repair::Repair;
 pub(crate) use rewrite::{Claim, Rewrite};
@@ -89,6 +94,8 @@ struct State {
     truncated_at: u64,
     /// Base offset and true age of the segment that retention has kept although its headers call it expired.
     understated: Option<(Offset, Timestamp)>,
+    /// Base offset of a segment that became the active one with batches, but without an index of aborts.
+    unindexed: Option<Offset>,
 }
 
 /// What only the holder of the `files` lock changes: what is on disk, beside the segments themselves.
@@ -124,6 +131,8 @@ pub struct Appended {
     pub log_start_offset: Offset,
     /// The log had this batch already; the answer waits for the same things as the first one did (R4).
     pub duplicate: bool,
+    /// See [`AppendDecision::awaited_end`].
+    pub awaited_end: Offset,
 }
 
 /// What a log is opened or created with.
@@ -149,6 +158,35 @@ impl State {
             self.begun_with.push((log_end, self.core.producers().snapshot(log_end)));
         }
     }
+
+    /// The rules and the tail take a batch whose frame is at this position of the journal.
+    fn apply(
+        &mut self,
+        (batch, header, control): (Bytes, &BatchHeader, Option<ControlRecord>),
+        roll: Option<RollReason>,
+        position: u64,
+        shared: &Shared,
+        now: Timestamp,
+    ) {
+        if roll.is_some() {
+            self.note_beginning();
+        }
+        let (placement, aborted) = self.core.apply_append_with(header, control, roll, now);
+        let note = Note::of(header, aborted, self.core.producers());
+        self.tail
+            .push(TailBatch::new(batch, header, placement, position, note), &shared.tail_budget);
+    }
+}
+
+/// The base offset of `active`, if it has batches and their aborts are unknown.
+fn unindexed(active: Option<&Arc<Segment>>) -> Option<Offset> {
+    let is_indexed = |it: &Segment| it.written_bytes() == 0 || it.knows_aborts() || it.is_sealed();
+    active.filter(|active| !is_indexed(active)).map(|active| active.base_offset)
+}
+
+/// A producer's header, with the largest timestamp that its records really have.
+fn header_to_store(produced: &Produced) -> BatchHeader {
+    BatchHeader { max_timestamp: produced.records.max_timestamp, ..produced.header }
 }
 
 impl Log {
@@ -161,6 +199,7 @@ impl Log {
             state: Mutex::new(State {
                 core: parts.core,
                 tail: Tail::default(),
+                unindexed: unindexed(parts.segments.values().next_back()),
                 segments: parts.segments,
                 begun_with: Vec::new(),
                 journal_end: parts.checkpoint.covered_position,
@@ -205,20 +244,30 @@ impl Log {
     /// nothing was appended.
     pub fn append_as_leader(
         &self,
-        mut batch: BytesMut,
+        batch: BytesMut,
         produced: &Produced,
         epoch: LeaderEpoch,
+    ) -> Result<Appended, AppendError> {
+        let origin =
+            Origin::Client { leader_epoch: epoch, min_timestamp: produced.records.min_timestamp };
+        self.append_produced(batch, produced, origin)
+    }
+
+    fn append_produced(
+        &self,
+        mut batch: BytesMut,
+        produced: &Produced,
+        origin: Origin,
     ) -> Result<Appended, AppendError> {
         self.shared.check_health().map_err(AppendError::Offline)?;
         self.check_usable()?;
         let now = self.shared.clock.now();
         let mut state = self.state.lock();
-        let origin =
-            Origin::Client { leader_epoch: epoch, min_timestamp: produced.records.min_timestamp };
-        let header =
-            BatchHeader { max_timestamp: produced.records.max_timestamp, ..produced.header };
+        let header = header_to_store(produced);
+        state.prepare_for(&header);
         let decision = state.core.decide_append(&header, origin, now)?;
         let log_start_offset = state.core.offsets().log_start();
+        let awaited_end = decision.awaited_end(&header);
         let (base_offset, last_offset, leader_epoch, log_append_time, roll) = match decision {
             AppendDecision::Append {
                 base_offset,
@@ -236,6 +285,7 @@ impl Log {
                     log_append_time: stamped.then_some(timestamp),
                     log_start_offset,
                     duplicate: true,
+                    awaited_end,
                 });
             }
         };
@@ -252,6 +302,7 @@ impl Log {
             log_append_time,
             log_start_offset,
             duplicate: false,
+            awaited_end,
         })
     }
 
@@ -268,6 +319,7 @@ impl Log {
         for batch in Batches::new(batches) {
             let (header, batch) = batch?;
             verify_crc(batch, &header)?;
+            state.prepare_for(&header);
             let AppendDecision::Append { roll, .. } =
                 state.core.decide_append(&header, Origin::Replica, now)?
             else {
@@ -287,7 +339,8 @@ impl Log {
         roll: Option<RollReason>,
         now: Timestamp,
     ) -> Result<(), AppendError> {
-        self.shared.check_space(self.name.topic.is_internal())?;
+        let control = ControlRecord::parse(stamped, &batch)?;
+        self.shared.check_space(self.name.topic.is_internal() || control.is_some())?;
         if !self.shared.tail_has_space(batch.len()) {
             return Err(self.shared.throttled());
         }
@@ -299,13 +352,8 @@ impl Log {
         };
         let awaited = state.core.config().durability == Durability::Fsync;
         let written = self.write_journal(state, kind, stamped.next_offset(), awaited)?;
-        if roll.is_some() {
-            state.note_beginning();
-        }
-        let placement = state.core.apply_append(stamped, roll, now);
-        let kept = tail::into_kept(batch);
-        let entry = TailBatch::new(kept, stamped, placement, written.position);
-        state.tail.push(entry, &self.shared.tail_budget);
+        let kept = (tail::into_kept(batch), stamped, control);
+        state.apply(kept, roll, written.position, &self.shared, now);
         state.tail.evict_below(self.shared.evict_below(), &self.shared.tail_budget);
         Ok(())
     }
@@ -347,7 +395,7 @@ impl Log {
     /// A batch from the journal, found by recovery: as appended before, frame and all.
     pub(crate) fn reappend(
         &self,
-        batch: bytes::Bytes,
+        batch: Bytes,
         header: &BatchHeader,
         rolled: bool,
         position: u64,
@@ -356,14 +404,10 @@ impl Log {
     ) -> Result<(), AppendError> {
         let mut state = self.state.lock();
         state.core.decide_append(header, Origin::Replica, now)?;
+        let control = ControlRecord::parse(header, &batch)?;
         // The reason is not remembered, nor does anything depend on it.
-        let roll = rolled.then_some(RollReason::Bytes);
-        if rolled {
-            state.note_beginning();
-        }
-        let placement = state.core.apply_append(header, roll, now);
-        let entry = TailBatch::new(batch, header, placement, position);
-        state.tail.push(entry, &self.shared.tail_budget);
+        let roll = (rolled || state.needs_new_segment(header)).then_some(RollReason::Bytes);
+        state.apply((batch, header, control), roll, position, &self.shared, now);
         state.journal_end = end_position;
         self.oldest_uncovered.fetch_min(position, Ordering::AcqRel);
         Ok(())
@@ -383,7 +427,7 @@ impl Log {
     pub(crate) fn replay_log_start(&self, to: Offset) {
         let mut state = self.state.lock();
         state.core.follow_high_watermark(to);
-        let to = to.min(state.core.offsets().last_stable());
+        let to = to.min(state.core.offsets().high_watermark());
         state.core.move_log_start(to);
     }
 

@@ -240,9 +240,12 @@ fn scrub_first(
 
 fn scrub(log: &Log, source: &Source, throttle: &mut Throttle) -> Result<(), RewriteError> {
     let (mut reader, mut damaged) = (Reader::new(source), Vec::new());
+    let (mut has_transactions, settled_to) = (false, log.compaction().settled_to());
     loop {
         match reader.next(throttle) {
-            Ok(Some((_, batch))) => {
+            Ok(Some((header, batch))) => {
+                has_transactions |=
+                    header.attributes.is_transactional() && header.base_offset >= settled_to;
                 log.shared.scrubber.read_bytes.fetch_add(batch.len() as u64, Ordering::Relaxed);
             }
             Ok(None) => break,
@@ -252,6 +255,11 @@ fn scrub(log: &Log, source: &Source, throttle: &mut Throttle) -> Result<(), Rewr
             Err(error) => return Err(error),
         }
     }
+    let is_whole = damaged.is_empty();
     log.report_damage(source, damaged);
+    // While the batches are whole, the index of their aborts can still be rebuilt.
+    if is_whole && (has_transactions || source.segment.is_sealed()) {
+        log.check_aborts(&source.segment)?;
+    }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! One segment on disk: its file of batches, its two indexes, and how a place in it is found.
+//! One segment on disk: its file of batches, its indexes, and how a place in it is found.
 //!
 //! Files are opened when needed, as many at a time as [`OpenFiles`] allows, and stay readable for whoever holds them, even while retention deletes their names. Only the
 //! segment writer writes; readers see what [`Segment::written_bytes`] covers. The indexes are caches in Kafka's formats: a damaged or
@@ -23,12 +23,17 @@ use crate::error::ReadError;
 use crate::layout;
 use crate::open_files::{OpenFiles, Place};
 
+mod aborts;
 mod damaged;
 mod reader;
 mod reclaim;
 mod reindex;
+mod seal;
 
+use aborts::Aborts;
+pub(crate) use aborts::{AbortIndex, Trace};
 pub(crate) use reader::{Reader, Source, check_batch};
+pub(crate) use seal::Seal;
 
 /// How much is read at a time when batches are walked one after the other.
 const WALK_BYTES: usize = 16 << 10;
@@ -82,6 +87,9 @@ pub(crate) struct Segment {
     log: Arc<Place>,
     index: RwLock<Option<Vec<IndexEntry>>>,
     time_index: RwLock<Option<Vec<TimeIndexEntry>>>,
+    aborts: Mutex<Aborts>,
+    /// Held by the reader that rebuilds `aborts`, and taken before the log's locks.
+    pub(crate) rebuilding_aborts: Mutex<()>,
 }
 
 /// A batch in a segment file, found by walking.
@@ -112,6 +120,8 @@ impl Segment {
             log: Arc::default(),
             index: RwLock::new(None),
             time_index: RwLock::new(None),
+            aborts: Mutex::default(),
+            rebuilding_aborts: Mutex::default(),
         }
     }
 
@@ -209,7 +219,8 @@ impl Segment {
         self.log.keep();
         let _ = self.log_file();
         let mut marked = Vec::new();
-        for extension in ["log", "index", "timeindex", "snapshot"] {
+        let optional = layout::ABORT_EXTENSIONS.into_iter().chain(["snapshot"]);
+        for extension in layout::SEGMENT_EXTENSIONS.into_iter().chain(optional) {
             let path = self.path(extension);
             let mut target = path.clone().into_os_string();
             target.push(".");
@@ -496,7 +507,7 @@ impl Segment {
         for extension in ["index", "timeindex"] {
             self.fs.open(&self.path(extension), OpenMode::ReadWrite)?.sync_all()?;
         }
-        Ok(())
+        self.sync_aborts()
     }
 
     /// Adds entries to the indexes, in memory and in their files, which need not be durable. Entries that are there already, from an

@@ -2,7 +2,8 @@
 //!
 //! 1. The new files are written and synced under their names with `.cleaned`.
 //! 2. The decision is written to `compaction.swap`. From the moment it is durable, the new segments count.
-//! 3. The new files take their names, and the other old segments are removed.
+//! 3. The new files take their names, and the other old segments are removed. So are the indexes of aborts: a compacted segment needs none,
+//!    and any other is rebuilt when it is needed.
 //! 4. `compaction.swap` is renamed to `compaction`, which needs no space.
 //!
 //! A start repeats steps 3 and 4 if it finds a decision. Otherwise it removes the `.cleaned` files. Both files have this text, whose
@@ -105,13 +106,16 @@ pub(crate) fn read(fs: &dyn Fs, path: &Path) -> io::Result<Option<Decision>> {
     Ok(str::from_utf8(&bytes).ok().and_then(Decision::from_text))
 }
 
-/// Removes the old segments whose names no new one takes.
+/// Removes the old segments whose names no new one takes, and the aborts of all old ones.
 fn remove_sources(place: Place<'_>, decision: &Decision) -> io::Result<()> {
     let is_source =
         |base: Offset| decision.bounds.windows(2).any(|new| new[0] < base && base < new[1]);
+    let is_replaced = |base| decision.bounds.windows(2).any(|new| (new[0]..new[1]).contains(&base));
     for entry in place.fs.list(place.folder)? {
         let parse = |extension| layout::parse_file_name(&entry.name, extension);
-        if layout::SEGMENT_EXTENSIONS.into_iter().find_map(parse).is_some_and(is_source) {
+        if layout::SEGMENT_EXTENSIONS.into_iter().find_map(parse).is_some_and(is_source)
+            || layout::ABORT_EXTENSIONS.into_iter().find_map(parse).is_some_and(is_replaced)
+        {
             remove_file_if_there(&**place.fs, &place.folder.join(&entry.name))?;
         }
     }

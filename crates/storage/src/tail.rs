@@ -8,13 +8,20 @@
 //! seen from here; whoever takes batches out of requests sees to that.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{Bytes, BytesMut};
 use thalweg_env::Clock;
 use thalweg_log_core::Placement;
 use thalweg_record::BatchHeader;
-use thalweg_types::Offset;
+use thalweg_types::{AbortedRange, Offset};
+
+use crate::replay::Note;
+
+mod aborts;
+
+use aborts::RecentAborts;
 
 /// A buffer with more spare room than this is not kept for the sake of its batch.
 const SPARE_BYTES_MAX: usize = 4096;
@@ -37,6 +44,7 @@ pub(crate) struct Tail {
     written: usize,
     /// On the monotonic clock.
     lagging_reader_until_ns: u64,
+    aborts: RecentAborts,
 }
 
 #[derive(Debug, Clone)]
@@ -47,6 +55,8 @@ pub(crate) struct TailBatch {
     pub(crate) placement: Placement,
     /// Where its frame is in the journal's stream.
     pub(crate) journal_position: u64,
+    /// Boxed, so that logs without transactions do not pay for it.
+    pub(crate) note: Option<Box<Note>>,
 }
 
 impl TailBudget {
@@ -65,6 +75,7 @@ impl TailBatch {
         header: &BatchHeader,
         placement: Placement,
         journal_position: u64,
+        note: Option<Note>,
     ) -> Self {
         Self {
             bytes,
@@ -72,6 +83,7 @@ impl TailBatch {
             next_offset: header.next_offset(),
             placement,
             journal_position,
+            note: note.map(Box::new),
         }
     }
 }
@@ -90,7 +102,15 @@ impl Tail {
         let bytes = batch.bytes.len() as u64;
         budget.bytes.fetch_add(bytes, Ordering::Relaxed);
         budget.unwritten_bytes.fetch_add(bytes, Ordering::Relaxed);
+        if let Some(entry) = batch.note.as_deref().and_then(Note::entry) {
+            self.aborts.push(entry);
+        }
         self.batches.push_back(batch);
+    }
+
+    /// Adds the aborts that overlap `offsets` and have their marker here to `found`.
+    pub(crate) fn find_aborted(&self, offsets: &Range<Offset>, found: &mut Vec<AbortedRange>) {
+        self.aborts.find(offsets, found);
     }
 
     /// The batches that hold `from` and what follows; `None` when `from` is older than the tail or at its end.
@@ -137,8 +157,7 @@ impl Tail {
         while self.written > 0
             && let Some(batch) = self.batches.pop_front_if(|b| b.journal_position < position)
         {
-            self.written -= 1;
-            budget.bytes.fetch_sub(batch.bytes.len() as u64, Ordering::Relaxed);
+            self.evicted(&batch, budget);
         }
     }
 
@@ -147,8 +166,15 @@ impl Tail {
         while self.written > 0
             && let Some(batch) = self.batches.pop_front_if(|b| b.next_offset <= offset)
         {
-            self.written -= 1;
-            budget.bytes.fetch_sub(batch.bytes.len() as u64, Ordering::Relaxed);
+            self.evicted(&batch, budget);
+        }
+    }
+
+    fn evicted(&mut self, batch: &TailBatch, budget: &TailBudget) {
+        self.written -= 1;
+        budget.bytes.fetch_sub(batch.bytes.len() as u64, Ordering::Relaxed);
+        if batch.note.is_some() {
+            self.aborts.evict_through(batch.base_offset);
         }
     }
 
@@ -158,6 +184,7 @@ impl Tail {
             budget.bytes.fetch_sub(batch.bytes.len() as u64, Ordering::Relaxed);
         }
         self.written = self.written.min(self.batches.len());
+        self.aborts.truncate(offset);
     }
 
     /// Lets go of everything.
@@ -168,5 +195,6 @@ impl Tail {
         budget.bytes.fetch_sub(all, Ordering::Relaxed);
         self.batches.clear();
         self.written = 0;
+        self.aborts = RecentAborts::default();
     }
 }

@@ -56,6 +56,7 @@ impl Partition {
                 log_append_time: None,
                 log_start_offset: offsets.log_start(),
                 duplicate: false,
+                awaited_end: end,
             };
             Ok(self.pending(&mut entered.inner, stands, Some(AckPosition::Standing), None))
         })

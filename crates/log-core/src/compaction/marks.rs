@@ -16,9 +16,10 @@ use crate::epochs::{EpochEnd, EpochIndex};
 /// What compaction may have removed from a log. While a follower catches up, the offsets can lie beyond its log end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Marks {
-    /// Every removed record was replaced by a record below this end. The epoch is that of the last offset below it.
+    /// Every removed record was replaced by a record below this end, and every settled transaction has its marker below it. The epoch
+    /// is that of the last offset below it.
     pub cleaned: EpochEnd,
-    /// Tombstones below this offset may be missing, and so are all records that they deleted.
+    /// Tombstones and markers below this offset may be missing, and so are all records that they deleted or aborted.
     pub erased_to: Offset,
     /// The last epoch whose leader began with an unfinished copy of a compacted log. Other replicas may have keys that it lacks.
     pub rebased_in: LeaderEpoch,

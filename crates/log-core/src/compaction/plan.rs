@@ -49,7 +49,7 @@ pub enum Wait {
     Clean,
     /// All dirty records are in the active segment.
     ActiveSegment,
-    /// The first dirty segment reaches above the last stable offset.
+    /// The first dirty segment reaches above the last stable offset, or up to an undecided transaction.
     Uncommitted,
     /// The first dirty segment has a record younger than `min.compaction.lag.ms`.
     MinLag,
@@ -87,6 +87,10 @@ impl Backlog {
 /// The next round of a compacted log. The caller makes its offsets durable in ended segments before it begins (K3).
 pub fn plan(log: &PartitionLog, occasion: &Occasion) -> Result<Plan, Wait> {
     let (config, backlog, now) = (log.config().compaction, Backlog::of(log), occasion.now);
+    // A follower's log start can pass the start of a transaction whose marker it lacks.
+    if log.producers().first_unstable().is_some_and(|first| first < backlog.dirty_start) {
+        return Err(Wait::Uncommitted);
+    }
     let (end, obstacle) = cleanable_end(log, backlog.dirty_start, now);
     let dirty = backlog.dirty_start..end;
     let ppm = ppm(bytes_in(log, dirty.clone()), backlog.clean_bytes);
@@ -165,7 +169,10 @@ fn cleanable_end(log: &PartitionLog, dirty_start: Offset, now: Timestamp) -> (Of
         if segment.base_offset == log.active_segment().base_offset {
             return (end, Wait::ActiveSegment);
         }
-        if segment.next_offset > log.offsets().last_stable() && !mutant!(Mutant::M42) {
+        // The last batch before an undecided transaction may be aborted. Without it, a consumer could not reach the last stable offset.
+        let is_stable = segment.next_offset <= log.offsets().last_stable()
+            && log.producers().first_unstable() != Some(segment.next_offset);
+        if !is_stable && !mutant!(Mutant::M42) {
             return (end, Wait::Uncommitted);
         }
         if lag_ms_min > 0 && now.ms_since(segment.newest_timestamp()) < lag_ms_min {

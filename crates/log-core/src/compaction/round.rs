@@ -7,13 +7,16 @@
 //! | all records are replaced | a hole, or an empty batch if its producer's state needs it (K5) |
 //! | tombstones | first a delete horizon; after that they are erased, in the order of the log (K4) |
 //! | records without a key | they stay and are counted, because nothing replaces them |
+//! | records of an aborted transaction | as if all were replaced; they replace nothing themselves |
+//! | records of a committed transaction | as other records, in a batch that is no longer transactional |
+//! | a marker | as a tombstone that nothing replaces |
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::BytesMut;
 use thalweg_invariants::{Mutant, mutant};
-use thalweg_record::{BatchError, BatchHeader, DecompressLimits, Record, Records};
+use thalweg_record::{BatchError, BatchHeader, DecompressLimits, Record, Records, stamp_settled};
 use thalweg_types::{Offset, Timestamp};
 
 use super::offset_map::{KeyHash, MapLimits, OffsetMap};
@@ -39,6 +42,7 @@ pub struct Mapping {
     batch_end: Offset,
     pending: Vec<(KeyHash, Offset)>,
     has_keyless_records: bool,
+    has_transactions: bool,
 }
 
 /// What the second half needs besides the log.
@@ -94,14 +98,22 @@ impl Mapping {
             batch_end: dirty_start,
             pending: Vec::with_capacity(PENDING_KEYS_MAX),
             has_keyless_records: false,
+            has_transactions: false,
         }
     }
 
     /// Maps the next batch. Returns false if the map is full. Add nothing more after that or after an error. The mapping is still valid
-    /// then, and only ends earlier.
-    pub fn add(&mut self, batch: &[u8]) -> Result<bool, BatchError> {
+    /// then, and only ends earlier. `is_aborted` says whether the batch belongs to an aborted transaction.
+    pub fn add(&mut self, batch: &[u8], is_aborted: bool) -> Result<bool, BatchError> {
+        let header = BatchHeader::parse(batch)?;
+        self.has_transactions |= header.attributes.is_transactional();
+        if is_aborted || header.attributes.is_control() {
+            self.batch_end = self.batch_end.max(header.next_offset());
+            self.mapped.end = self.batch_end;
+            return Ok(true);
+        }
         let records = read(batch)?;
-        self.batch_end = self.batch_end.max(records.header().next_offset());
+        self.batch_end = self.batch_end.max(header.next_offset());
         for record in &records {
             let record = record?;
             match record.key {
@@ -147,13 +159,21 @@ impl Mapping {
     pub fn into_round(self, log: &PartitionLog, terms: Terms<'_>) -> Round {
         let Terms { now, log_start, producers } = terms;
         let remembered = producers.iter().filter(|(id, _)| log.producers().get(*id).is_some());
-        let batches = remembered.flat_map(|(_, state)| &state.batches);
+        let batches = remembered.flat_map(|(_, state)| {
+            let marker = state.last_marker.map(|marker| marker.offset);
+            state.batches.iter().map(|batch| batch.base_offset).chain(marker)
+        });
+        // The outcome of a transaction may lie beyond the mapped batches, but it is committed.
+        let cleaned_end = match self.has_transactions || producers.first_open().is_some() {
+            true => log.offsets().high_watermark().max(self.batch_end),
+            false => self.batch_end,
+        };
         let retention_ms = log.config().compaction.delete_retention_ms;
         Round {
             survivors: self.map.sorted_offsets(),
-            producer_batches: batches.map(|batch| batch.base_offset).collect(),
+            producer_batches: batches.collect(),
             log_start,
-            cleaned: log.epochs().ending_at(self.batch_end),
+            cleaned: log.epochs().ending_at(cleaned_end),
             tombstones: Tombstones {
                 now,
                 horizon: now.saturating_add_ms(retention_ms).min(HORIZON_MAX),
@@ -175,12 +195,20 @@ impl Round {
     }
 
     /// Decides on the next batch. Stop after an error: a batch that cannot be read may hold a value that a later tombstone deletes.
-    pub fn filter(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<Fate, BatchError> {
+    /// `is_aborted` is as for [`Mapping::add`].
+    pub fn filter(
+        &mut self,
+        header: &BatchHeader,
+        batch: &[u8],
+        is_aborted: bool,
+    ) -> Result<Fate, BatchError> {
         if header.base_offset >= self.end() {
             return Ok(Fate::Unchanged);
         }
         let offsets = header.base_offset..header.next_offset();
-        if header.is_empty() || offsets.end <= self.log_start || self.replaces_all(&offsets) {
+        let is_marker = header.attributes.is_control();
+        let is_replaced = !is_marker && self.replaces_all(&offsets);
+        if header.is_empty() || offsets.end <= self.log_start || is_aborted || is_replaced {
             return Ok(self.emptied(header));
         }
         let records = read(batch)?;
@@ -190,10 +218,10 @@ impl Round {
         for record in &records {
             let record = record?;
             if record.offset < self.end() {
-                if self.is_obsolete(&record, &self.survivors[survivors.clone()]) {
+                if !is_marker && self.is_obsolete(&record, &self.survivors[survivors.clone()]) {
                     continue;
                 }
-                let is_tombstone = record.key.is_some() && record.value.is_none();
+                let is_tombstone = is_marker || (record.key.is_some() && record.value.is_none());
                 if is_tombstone && self.tombstones.erase(record.offset, header) {
                     continue;
                 }
@@ -204,17 +232,25 @@ impl Round {
         }
         let new_horizon = horizon.filter(|_| has_tombstone && horizon != header.delete_horizon());
         if kept.is_empty() {
-            Ok(self.emptied(header))
-        } else if kept.len() == header.record_count as usize && new_horizon.is_none() {
-            Ok(Fate::Unchanged)
-        } else {
-            records.filtered(&kept, new_horizon).map(Fate::Rewritten)
+            return Ok(self.emptied(header));
         }
+        let is_whole = kept.len() == header.record_count as usize && new_horizon.is_none();
+        let is_committed = header.attributes.awaits_marker();
+        if is_whole && !is_committed {
+            return Ok(Fate::Unchanged);
+        }
+        let mut new = if is_whole { batch.into() } else { records.filtered(&kept, new_horizon)? };
+        if is_committed {
+            stamp_settled(&mut new);
+        }
+        Ok(Fate::Rewritten(new))
     }
 
     /// Whether all batches in `offsets` become holes. They need not be read or filtered then.
     pub fn leaves_only_holes(&self, offsets: &Range<Offset>) -> bool {
-        self.replaces_all(offsets) && self.producer_batches.range(offsets.clone()).next().is_none()
+        !self.mapping.has_transactions
+            && self.replaces_all(offsets)
+            && self.producer_batches.range(offsets.clone()).next().is_none()
     }
 
     /// The state to store together with the batches filtered so far, which end at `filtered_to`.
@@ -233,6 +269,11 @@ impl Round {
     /// The clean end after the round.
     pub fn end(&self) -> Offset {
         self.mapping.end()
+    }
+
+    /// The round relies on the log up to here, which must be durable before its first swap (K3).
+    pub fn cleaned_end(&self) -> Offset {
+        self.cleaned.end_offset
     }
 
     /// Records without a key in the batches filtered so far.

@@ -1,11 +1,14 @@
 //! The whole log against a naive model: a list of batches, searched and replayed from the beginning whenever the log is asked.
 
 use proptest::prelude::*;
-use thalweg_record::Attributes;
-use thalweg_types::Durability;
+use thalweg_record::{Attributes, BatchHeader};
+use thalweg_types::{Durability, TimestampType};
 
 use super::*;
+use crate::append::{AppendDecision, AppendError, Origin};
 use crate::test_batch::{Vary, batch};
+
+mod transactions;
 
 const NOW: Timestamp = Timestamp(1_000_000);
 const LEADER: Origin =

@@ -1,10 +1,12 @@
 //! Batches that real clients produced and a real broker stored (see `fixtures/README.md`): parsed, verified, compared record by record.
 
 use thalweg_record::{
-    BatchHeader, Batches, DecompressLimits, ProduceLimits, RecordHeader, check_produced, records,
-    stamp, verify_crc,
+    BatchHeader, Batches, ControlRecord, DecompressLimits, ProduceLimits, RecordHeader,
+    check_produced, control_batch, records, stamp, verify_crc,
 };
-use thalweg_types::{CompressionType, LeaderEpoch, Offset, Timestamp};
+use thalweg_types::{
+    CompressionType, LeaderEpoch, Marker, Offset, Timestamp, TransactionProtocol, TransactionResult,
+};
 
 const RECORDS: i64 = 8;
 
@@ -108,10 +110,19 @@ fn a_transaction_ends_with_a_marker_in_a_control_batch() {
     assert!(header.attributes.is_control() && header.attributes.is_transactional());
     assert_eq!(header.base_offset, Offset(RECORDS));
     assert_eq!(header.last_sequence(), thalweg_types::Sequence::NONE);
-    let records = records(batch, &DecompressLimits::default()).expect("readable");
-    let marker = records.iter().next().expect("one record").expect("well-formed");
-    // KIP-98: version 0, type 1 = commit.
-    assert_eq!(marker.key, Some([0, 0, 0, 1].as_slice()));
+    let control = ControlRecord::parse(&header, batch).expect("well-formed").expect("a marker");
+    assert_eq!(control.result, TransactionResult::Commit);
+
+    let marker = Marker {
+        producer_id: header.producer_id,
+        producer_epoch: header.producer_epoch,
+        coordinator_epoch: control.coordinator_epoch,
+        result: control.result,
+        protocol: TransactionProtocol::V2,
+    };
+    let mut built = control_batch(&marker, header.max_timestamp);
+    stamp(&mut built, header.base_offset, header.leader_epoch);
+    assert_eq!(&built[..], batch, "we write the bytes that Kafka wrote");
 }
 
 /// Producers send base offset 0; with that put back, what the broker stored is what the client sent.

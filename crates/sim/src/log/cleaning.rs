@@ -81,7 +81,7 @@ impl Log {
             if !batch.is_intact() {
                 return None;
             }
-            let added = keys::encode(batch).and_then(|bytes| mapping.add(&bytes));
+            let added = keys::encode(batch).and_then(|bytes| mapping.add(&bytes, false));
             if !added.expect("the batch is well-formed") {
                 break;
             }
@@ -135,7 +135,7 @@ impl Log {
 
 fn filter(round: &mut Round, batch: &Batch) -> Result<Batch, BatchError> {
     let bytes = keys::encode(batch)?;
-    match round.filter(&BatchHeader::parse(&bytes)?, &bytes)? {
+    match round.filter(&BatchHeader::parse(&bytes)?, &bytes, false)? {
         Fate::Unchanged => Ok(*batch),
         Fate::Emptied(header) => Ok(Batch::empty(header)),
         Fate::Rewritten(bytes) => keys::decode(batch, &bytes),

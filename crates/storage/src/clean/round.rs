@@ -15,8 +15,11 @@ use thalweg_types::{BATCH_BYTES_MAX, Offset};
 use super::RoundReport;
 use crate::dir::Throttle;
 use crate::error::RewriteError;
-use crate::log::{Claim, Log, Rewrite};
-use crate::segment::{Reader, Source};
+use crate::log::{Aborted, Claim, Log, Rewrite};
+use crate::segment::{Miss, Patience, Reader, Source};
+
+/// Offsets whose aborts are looked up together.
+const ABORTS_WINDOW: i64 = 16 << 10;
 
 /// A round in progress.
 struct Work<'a> {
@@ -24,19 +27,27 @@ struct Work<'a> {
     claim: Arc<Claim>,
     throttle: Throttle,
     report: RoundReport,
+    /// The last look-up of aborts.
+    aborted: (Range<Offset>, Aborted),
 }
 
 /// Runs a round if one is due, and returns whether it was completed. `checkpoint` makes the log's segments and log start durable.
-pub(super) fn run(log: &Arc<Log>, checkpoint: impl FnOnce() -> Result<(), RewriteError>) -> bool {
+pub(super) fn run(log: &Arc<Log>, checkpoint: impl Fn() -> Result<(), RewriteError>) -> bool {
     let Ok(claim) = Claim::new(log) else { return false };
     let Ok(plan) = log.plan_round() else { return false };
     let (clock, log_start) = (&log.shared.clock, log.offsets().log_start());
     let began_ns = clock.monotonic_ns();
     let durable = log.checkpointed();
     let is_durable = log_start <= durable.start && plan.dirty.end <= durable.end;
-    let mut work = Work { log, claim, throttle: throttle(log), report: RoundReport::default() };
-    let outcome =
-        if is_durable { Ok(()) } else { checkpoint() }.and_then(|()| work.clean(plan.dirty));
+    let mut work = Work {
+        log,
+        claim,
+        throttle: throttle(log),
+        report: RoundReport::default(),
+        aborted: Default::default(),
+    };
+    let outcome = if is_durable { Ok(()) } else { checkpoint() }
+        .and_then(|()| work.clean(plan.dirty, checkpoint));
     let is_complete = outcome.is_ok();
     match outcome {
         Ok(()) => {
@@ -50,7 +61,11 @@ pub(super) fn run(log: &Arc<Log>, checkpoint: impl FnOnce() -> Result<(), Rewrit
 }
 
 impl Work<'_> {
-    fn clean(&mut self, dirty: Range<Offset>) -> Result<(), RewriteError> {
+    fn clean(
+        &mut self,
+        dirty: Range<Offset>,
+        checkpoint: impl Fn() -> Result<(), RewriteError>,
+    ) -> Result<(), RewriteError> {
         let (log, shared, durable) = (self.log, &self.log.shared, self.log.checkpointed());
         let dirty_sources = log.sources(dirty.clone());
         let total_bytes =
@@ -81,6 +96,9 @@ impl Work<'_> {
             Terms { now: shared.clock.now(), log_start: durable.start, producers: &producers };
         // A copy, because sorting the map takes too long for the log's lock.
         let mut round = mapping.into_round(&log.inspect(Clone::clone), terms);
+        if round.cleaned_end() > log.offsets().recovery_point().max(durable.end) {
+            checkpoint()?;
+        }
         self.rewrite_groups(&mut round, end)?;
         let filtered_to = if mapped.is_ok() { round.end() } else { end };
         self.claim.store(|state| round.state_after(state, filtered_to))?;
@@ -93,7 +111,11 @@ impl Work<'_> {
         let mut reader = Reader::new(source);
         while let Some((header, batch)) = reader.next(&mut self.throttle)? {
             let is_dirty = header.next_offset() > mapping.end();
-            if is_dirty && !mapping.add(batch).map_err(batch_error(&header))? {
+            if is_dirty
+                && !mapping
+                    .add(batch, self.is_aborted(&header, source)?)
+                    .map_err(batch_error(&header))?
+            {
                 return Ok(false);
             }
             self.advance(batch.len() as u64);
@@ -154,7 +176,9 @@ impl Work<'_> {
         }
         let mut reader = Reader::new(source);
         while let Some((header, batch)) = reader.next(&mut self.throttle)? {
-            let fate = round.filter(&header, batch).map_err(batch_error(&header))?;
+            let is_aborted =
+                header.base_offset < round.end() && self.is_aborted(&header, source)?;
+            let fate = round.filter(&header, batch, is_aborted).map_err(batch_error(&header))?;
             self.advance(batch.len() as u64);
             let rewrite = match rewrite {
                 Some(rewrite) => rewrite,
@@ -173,6 +197,20 @@ impl Work<'_> {
             }
         }
         Ok(())
+    }
+
+    fn is_aborted(&mut self, header: &BatchHeader, source: &Source) -> Result<bool, RewriteError> {
+        if !header.attributes.awaits_marker() {
+            return Ok(false);
+        }
+        let offset = header.base_offset;
+        if !self.aborted.0.contains(&offset) {
+            let window = offset
+                ..Offset(offset.0.saturating_add(ABORTS_WINDOW)).min(source.facts.next_offset);
+            let aborted = self.log.aborted_in(&window, Patience::Wait).map_err(Miss::into_error)?;
+            self.aborted = (window, aborted);
+        }
+        Ok(self.aborted.1.holding(header.producer_id, offset).is_some())
     }
 
     /// A delete horizon or another compression level can enlarge a batch. Followers must still be able to take it.

@@ -33,6 +33,8 @@ mod reclaiming;
 mod scrubbing;
 mod starts;
 mod timestamps;
+mod transacting;
+mod transactions;
 mod truncation;
 
 #[derive(Debug, Default)]

@@ -22,7 +22,7 @@ const MISFITS_MAX: usize = 1000;
 pub(super) type Misfit = (u64, Problem);
 
 /// The entries of one index file, of a length that is taken once. `N` bytes each.
-struct Entries<const N: usize> {
+pub(super) struct Entries<const N: usize> {
     file: Arc<dyn File>,
     /// Of the next entry.
     position: u64,
@@ -32,7 +32,7 @@ struct Entries<const N: usize> {
 }
 
 impl<const N: usize> Entries<N> {
-    fn new(file: Arc<dyn File>) -> io::Result<(Self, Option<Misfit>)> {
+    pub(super) fn new(file: Arc<dyn File>) -> io::Result<(Self, Option<Misfit>)> {
         let bytes = file.len()?;
         let end = bytes - bytes % N as u64;
         let misfit = (end < bytes).then_some((end, Problem::PartOfAnEntry { bytes: bytes - end }));
@@ -40,7 +40,7 @@ impl<const N: usize> Entries<N> {
     }
 
     /// The next entry, which stays the next one, and its position.
-    fn peek(&mut self) -> io::Result<Option<(u64, [u8; N])>> {
+    pub(super) fn peek(&mut self) -> io::Result<Option<(u64, [u8; N])>> {
         if self.position >= self.end {
             return Ok(None);
         }
@@ -56,7 +56,7 @@ impl<const N: usize> Entries<N> {
         Ok(entry.map(|entry| (self.position, *entry)))
     }
 
-    fn skip(&mut self) {
+    pub(super) fn skip(&mut self) {
         self.position += N as u64;
     }
 }
@@ -67,7 +67,7 @@ fn note(misfits: &mut Vec<Misfit>, misfit: Misfit) {
     }
 }
 
-fn open(fs: &dyn Fs, path: &Path) -> io::Result<Option<Arc<dyn File>>> {
+pub(super) fn open(fs: &dyn Fs, path: &Path) -> io::Result<Option<Arc<dyn File>>> {
     match fs.open(path, OpenMode::Read) {
         Ok(file) => Ok(Some(file)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

@@ -9,9 +9,10 @@ use std::path::{Path, PathBuf};
 
 use thalweg_env::fs::{self, Fs};
 use thalweg_log_core::{EpochIndex, SegmentFacts};
-use thalweg_record::{BatchError, BatchHeader};
-use thalweg_types::{LeaderEpoch, Offset, Timestamp, TopicId, TopicIdPartition};
+use thalweg_record::{BatchError, BatchHeader, ControlRecord};
+use thalweg_types::{LeaderEpoch, Offset, ProducerId, Timestamp, TopicId, TopicIdPartition};
 
+use super::aborts::Aborts;
 use super::indexes::{Indexes, Misfit};
 use super::scan::{BadBytes, BadReason, Piece, SegmentScan, StoredBatch};
 use super::{DurableMarks, partition_of, segments};
@@ -92,6 +93,15 @@ pub enum Problem {
          {newest}"
     )]
     TimeIndexEnd { newest: Timestamp },
+    #[error("the control batch at offset {offset} is malformed: {source}")]
+    Marker { offset: Offset, source: BatchError },
+    #[error(
+        "the transaction index has an abort of producer {producer_id} at offset {offset}, but the \
+         segment has no such marker"
+    )]
+    AbortMarker { producer_id: ProducerId, offset: Offset },
+    #[error("the transaction index does not match the count and checksum in its seal")]
+    AbortSeal,
     #[error(
         "segments are being replaced by compaction or a repair, so not all were verified; verify \
          again, or start the server if it is stopped"
@@ -259,6 +269,7 @@ impl Check<'_> {
     fn segment(&mut self, base_offset: Offset, is_last: bool) -> io::Result<()> {
         // The indexes first: a running server writes them after the batches.
         let mut indexes = Indexes::open(self.fs, self.folder, base_offset)?;
+        let mut aborts = Aborts::open(self.fs, self.folder, base_offset)?;
         let mut scan = match SegmentScan::open(self.fs, self.folder, base_offset) {
             // Retention was faster.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -282,16 +293,19 @@ impl Check<'_> {
                 Piece::Batch(batch) if batch.crc.is_ok() => {
                     self.batch(scan.path(), base_offset, &batch);
                     indexes.batch(batch.position, &batch.header)?;
+                    aborts.batch(&batch.header, self.control_record(scan.path(), &batch))?;
                     newest = newest.map(|newest| newest.max(batch.header.max_timestamp));
                 }
                 Piece::Batch(batch) => {
                     self.bad_batch(scan.path(), base_offset, &batch);
                     indexes.skip_to(batch.position + batch.bytes.len() as u64)?;
+                    aborts.skip();
                     newest = None;
                 }
                 Piece::Bad(bad) => {
                     indexes.skip_to(bad.position + bad.bytes)?;
                     self.bad_bytes(scan.path(), base_offset, is_last, bad);
+                    aborts.skip();
                     newest = None;
                 }
             }
@@ -299,7 +313,20 @@ impl Check<'_> {
         self.size(&scan, base_offset);
         indexes.end(newest.filter(|newest| !is_last && newest.0 >= 0))?;
         self.indexes(indexes, scan.size_bytes());
+        if let Some((path, position, problem)) = aborts.end()? {
+            // These files are synced when their segment ends.
+            let severity = if is_last { Severity::Unfinished } else { Severity::Damage };
+            self.find(severity, path, position, problem);
+        }
         Ok(())
+    }
+
+    fn control_record(&mut self, path: &Path, batch: &StoredBatch) -> Option<ControlRecord> {
+        ControlRecord::parse(&batch.header, &batch.bytes).unwrap_or_else(|source| {
+            let what = Problem::Marker { offset: batch.header.base_offset, source };
+            self.damage(path.to_owned(), Some(batch.position), what);
+            None
+        })
     }
 
     fn batch(&mut self, path: &Path, base_offset: Offset, batch: &StoredBatch) {

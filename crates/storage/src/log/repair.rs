@@ -16,6 +16,10 @@ use crate::dir::{LogDir, Throttle};
 use crate::error::{ReadError, RewriteError};
 use crate::segment::Reader;
 
+mod markers;
+
+use markers::Markers;
+
 /// The repair of one segment. Call [`Self::next_missing`] and fill what it returns until it returns nothing, then [`Self::finish`].
 /// Dropping it leaves the log as it is. All methods wait for the disk, and so does dropping it.
 #[derive(Debug)]
@@ -32,6 +36,7 @@ pub struct Repair {
     last_epoch: LeaderEpoch,
     /// The log's compaction state with the batches supplied so far.
     state: State,
+    markers: Markers,
 }
 
 impl LogDir {
@@ -53,6 +58,7 @@ impl LogDir {
         Ok(Repair {
             log: Arc::clone(log),
             reader: Reader::new(&source),
+            markers: Markers::at_start_of(log, &source.segment),
             rewrite: Rewrite::new(&claim, &[source]),
             throttle: Throttle::unlimited(&log.shared),
             log_start: checkpointed.start,
@@ -71,6 +77,7 @@ impl Repair {
             match self.reader.next(&mut self.throttle) {
                 Ok(Some((header, batch))) => {
                     self.rewrite.push(&header, batch, &mut self.throttle)?;
+                    self.markers.pass(&header, batch);
                     self.last_epoch = header.leader_epoch;
                 }
                 Ok(None) => return Ok(None),
@@ -99,28 +106,49 @@ impl Repair {
         let state = self.log.compaction().repaired(&self.wanted(), source);
         let state =
             state.ok_or_else(|| unusable("the replicas have erased different tombstones"))?;
-        for (header, batch) in self.fitting(batches, &epochs).map_err(|reason| unusable(&reason))? {
+        let fitting = self.fitting(batches, &epochs).map_err(|reason| unusable(&reason))?;
+        // This log may have had those batches settled, and then knows of no abort.
+        let cleaned_end = self.log.compaction().marks.cleaned.end_offset;
+        if fitting
+            .iter()
+            .any(|(it, _)| it.attributes.awaits_marker() && it.base_offset < cleaned_end)
+        {
+            return Err(unusable("their transactions must be compacted there first"));
+        }
+        for (header, batch) in fitting {
             self.skip_deleted(header.base_offset)?;
             self.rewrite.push(&header, batch, &mut self.throttle)?;
+            self.markers.pass(&header, batch);
             self.missing.start = header.next_offset();
         }
         self.state = merged(self.state, state);
         Ok(())
     }
 
-    /// Gives up the missing records below `end`, where a batch begins: holes take their place.
+    /// Gives up the missing records below `end`, where a batch begins: holes take their place. Lost markers are written again.
     pub fn give_up(&mut self, end: Offset) -> Result<(), RewriteError> {
         let start = self.wanted().start;
         let end = end.clamp(start, self.missing.end);
         self.skip_deleted(start)?;
-        // The high watermark must stay between two batches.
-        let middle = self.log.offsets().high_watermark().clamp(start, end);
-        for offsets in [start..middle, middle..end] {
-            self.rewrite.end_hole(&mut self.throttle)?;
-            self.rewrite.push_holes(offsets, &mut self.throttle)?;
+        let mut from = start;
+        for (header, batch) in self.markers.lost_in(&self.log, start..end) {
+            self.push_holes(from..header.base_offset)?;
+            self.rewrite.push(&header, &batch, &mut self.throttle)?;
+            self.markers.pass(&header, &batch);
+            from = header.next_offset();
         }
+        self.push_holes(from..end)?;
         self.missing.start = end;
         Ok(())
+    }
+
+    fn push_holes(&mut self, Range { start, end }: Range<Offset>) -> Result<(), RewriteError> {
+        // The high watermark must stay between two batches.
+        let middle = self.log.offsets().high_watermark().clamp(start, end);
+        [start..middle, middle..end].into_iter().try_for_each(|offsets| {
+            self.rewrite.end_hole(&mut self.throttle)?;
+            self.rewrite.push_holes(offsets, &mut self.throttle)
+        })
     }
 
     /// Swaps the repaired segment in, once nothing is missing.

@@ -166,7 +166,7 @@ impl Rewrite {
         let (claim, end) = (Arc::clone(&self.claim), self.next_offset());
         let (log, shared) = (&claim.log, &claim.log.shared);
         let files = claim.lock()?;
-        if !self.sources.iter().all(|source| log.has(source)) {
+        if !self.sources.iter().all(|source| log.has(&source.segment)) {
             return Err(RewriteError::Interrupted);
         }
         let is_complete = self.sources.last().is_some_and(|last| last.facts.next_offset == end);

@@ -7,9 +7,11 @@ use thalweg_log_core::{ProducerStates, SegmentFacts};
 use thalweg_types::Offset;
 
 use super::Log;
+use super::truncate::replay_floor;
 use crate::damage::DamagedRange;
 use crate::error::ReadError;
-use crate::segment::Source;
+use crate::replay::Replay;
+use crate::segment::{Segment, Source};
 
 impl Log {
     /// The damage that the scrubber has found, in the order of the log. It may lie below the log start.
@@ -36,18 +38,15 @@ impl Log {
     /// Notes all the damage in a segment, unless the segment was replaced while it was read.
     pub(crate) fn report_damage(&self, source: &Source, damaged: Vec<DamagedRange>) {
         let _files = self.files.lock();
-        if self.has(source) {
+        if self.has(&source.segment) {
             source.segment.set_damaged_ranges(damaged);
         }
     }
 
     /// Whether the segment is still part of the log.
-    pub(super) fn has(&self, source: &Source) -> bool {
+    pub(super) fn has(&self, segment: &Arc<Segment>) -> bool {
         let state = self.state.lock();
-        state
-            .segments
-            .get(&source.facts.base_offset)
-            .is_some_and(|it| Arc::ptr_eq(it, &source.segment))
+        state.segments.get(&segment.base_offset).is_some_and(|it| Arc::ptr_eq(it, segment))
     }
 
     /// From the log start to the active segment, as the durable checkpoint has them. Only segments below the end may be rewritten (K3).
@@ -61,8 +60,16 @@ impl Log {
         if self.inspect(|core| core.producers().is_empty()) {
             return Ok(ProducerStates::default());
         }
-        let snapshots = self.files.lock().snapshots.clone();
-        let segments = self.state.lock().segments.clone();
-        Ok(self.rebuild_producers(&snapshots, &segments, offset)?.0)
+        Ok(self.replay_before(offset)?.states)
+    }
+
+    /// A replay that has reached an offset in the segments. Waits for the disk, without a lock.
+    pub(super) fn replay_before(&self, offset: Offset) -> Result<Replay, ReadError> {
+        let (snapshots, segments, floor) = {
+            let files = self.files.lock();
+            let state = self.state.lock();
+            (files.snapshots.clone(), state.segments.clone(), replay_floor(&state, &files))
+        };
+        Ok(self.rebuild_producers(&snapshots, &segments, floor, offset)?.0)
     }
 }

@@ -15,13 +15,14 @@ use thalweg_types::Offset;
 
 use super::maintain::append_error;
 use super::write_behind::{checkpoint_of, read_snapshot};
-use super::{Files, Log, State};
+use super::{Files, Log, State, unindexed};
 use crate::checkpoint::ProducersAt;
 use crate::cut;
 use crate::error::{ReadError, StorageError};
 use crate::journal::EntryKind;
 use crate::layout;
-use crate::segment::{Miss, Patience, Segment};
+use crate::replay::Replay;
+use crate::segment::{AbortIndex, Miss, Patience, Segment};
 
 impl Log {
     /// Takes back everything from `to` on, and the batch that `to` lies in: records, indexes, epochs, producer states, durable end.
@@ -98,7 +99,6 @@ impl Log {
             .map_err(append_error)?;
         state.noted_log_start = Some(to);
         state.core.follow_high_watermark(to);
-        let to = to.min(state.core.offsets().last_stable());
         state.core.move_log_start(to);
         Ok(to)
     }
@@ -217,13 +217,19 @@ impl Log {
         place: &CutPlace,
     ) -> Result<(ProducerStates, Option<Offset>), ReadError> {
         let now = state.core.producers();
-        let last_offset = |states: &thalweg_log_core::ProducerState| {
-            states.batches.back().map(|batch| batch.last_offset)
-        };
-        if now.iter().all(|(_, states)| last_offset(states) < Some(place.offset)) {
+        // A producer expires only when its markers are committed, so only an unclean cut can reopen the transaction of one that has.
+        let may_reopen = place.offset < state.core.offsets().high_watermark()
+            && state
+                .segments
+                .range(place.plan.cut.segment_base_offset..)
+                .any(|it| it.1.is_sealed());
+        if !may_reopen && now.iter().all(|(_, states)| states.last_offset() < place.offset) {
             return Ok((now.clone(), None));
         }
-        self.rebuild_producers(&files.snapshots, &state.segments, place.offset)
+        let floor = replay_floor(state, files);
+        let (replay, snapshot) =
+            self.rebuild_producers(&files.snapshots, &state.segments, floor, place.offset)?;
+        Ok((replay.states, snapshot))
     }
 
     /// Producer states at the offset `at`, from the newest usable snapshot and the batches after it.
@@ -231,8 +237,9 @@ impl Log {
         &self,
         snapshots: &[Offset],
         segments: &BTreeMap<Offset, Arc<Segment>>,
+        floor: Offset,
         at: Offset,
-    ) -> Result<(ProducerStates, Option<Offset>), ReadError> {
+    ) -> Result<(Replay, Option<Offset>), ReadError> {
         let mut usable: Vec<_> =
             snapshots.iter().copied().filter(|snapshot| *snapshot <= at).collect();
         usable.sort_unstable();
@@ -240,40 +247,25 @@ impl Log {
             Some((read_snapshot(&*self.shared.fs, &self.folder, offset)?, offset))
         });
         let snapshot = read.as_ref().map(|(_, offset)| *offset);
-        let (mut states, from) = read.unwrap_or_default();
+        let (states, from) = read.unwrap_or_default();
+        let mut replay = Replay::new(states, from, floor, self.shared.clock.now());
         let first = segments.range(..=from).next_back().map_or(from, |(base, _)| *base);
         for segment in segments.range(first..).map(|(_, segment)| segment) {
             if segment.base_offset >= at {
                 break;
             }
-            self.replay_producers(&mut states, segment, from, at)?;
+            if let Some(begin) = segment.locate(from, Patience::Wait).map_err(Miss::into_error)? {
+                replay.walk(segment, begin.position, from..at, |_, _| false)?;
+            }
         }
-        Ok((states, snapshot))
+        Ok((replay, snapshot))
     }
+}
 
-    /// Applies the batches of a segment from `from` up to `to`.
-    fn replay_producers(
-        &self,
-        states: &mut ProducerStates,
-        segment: &Segment,
-        from: Offset,
-        to: Offset,
-    ) -> Result<(), ReadError> {
-        let now = self.shared.clock.now();
-        let begin = segment.locate(from, Patience::Wait).map_err(Miss::into_error)?;
-        let Some(begin) = begin else { return Ok(()) };
-        segment.walk_from(begin.position, |located| {
-            let header = &located.header;
-            if header.next_offset() > to {
-                return true;
-            }
-            if header.base_offset >= from {
-                states.apply(header, now);
-            }
-            header.next_offset() == to
-        })?;
-        Ok(())
-    }
+/// See [`Replay`].
+pub(super) fn replay_floor(state: &State, files: &Files) -> Offset {
+    let first = state.core.segments()[0].base_offset;
+    files.durable_log_start.max(first).max(state.core.compaction().settled_to())
 }
 
 // ---- Cutting ----
@@ -309,6 +301,7 @@ impl Log {
             doomed.iter().filter_map(Weak::upgrade).for_each(|segment| segment.cut_off());
             state.tail.clear(&self.shared.tail_budget);
         }
+        let aborts = gone.get(&active_base).and_then(|segment| segment.take_aborts());
         for segment in gone.values() {
             segment.cut_off();
             self.shared.open_files.damages.forget(&segment.path("log"));
@@ -316,8 +309,10 @@ impl Log {
         let segment = cut::carry_out(place, &checkpoint)
             .map_err(|error| self.shared.fail("truncate a log", error))?;
         if let Some(segment) = segment {
+            continue_aborts(&segment, aborts, &core);
             state.segments.insert(active_base, segment);
         }
+        state.unindexed = unindexed(state.segments.get(&active_base));
         self.note_epochs(&checkpoint)?;
         state.tail.truncate(log_end, &self.shared.tail_budget);
         state.core = core;
@@ -380,5 +375,14 @@ impl Log {
         written
             .and_then(|()| fs.sync_dir(&self.folder))
             .map_err(|error| self.shared.fail("write the leader epochs", error).into())
+    }
+}
+
+/// Gives a segment that was cut the part of its index of aborts that is left.
+fn continue_aborts(segment: &Segment, index: Option<AbortIndex>, core: &PartitionLog) {
+    let Some(index) = index.filter(|_| segment.written_bytes() > 0) else { return };
+    let end = core.offsets().log_end();
+    if segment.cut_aborts(index, end, core.producers().first_open().unwrap_or(end)).is_err() {
+        segment.lose_aborts();
     }
 }

@@ -23,7 +23,7 @@ use super::{Files, Log, State};
 use crate::checkpoint::{LogCheckpoint, ProducersAt};
 use crate::error::WriteError;
 use crate::layout;
-use crate::segment::Segment;
+use crate::segment::{Segment, Trace};
 use crate::tail::TailBatch;
 
 const BLOCK: u64 = BLOCK_BYTES as u64;
@@ -215,7 +215,9 @@ impl Log {
         let mut created = Vec::new();
         let mut sync_folder = false;
         self.write_beginnings(&work.begun_with, files)?;
-        let mut previous = files.checkpoint.active.base_offset;
+        // A start may have found segments beyond the checkpoint's.
+        let newest = self.state.lock().segments.keys().next_back().copied();
+        let mut previous = newest.unwrap_or_default().max(files.checkpoint.active.base_offset);
         let chunks = work
             .batches
             .chunk_by(|a, b| a.placement.segment_base_offset == b.placement.segment_base_offset);
@@ -429,6 +431,9 @@ fn cover_batches(segment: &Segment, batches: &[TailBatch], end_position: u64) ->
     let time_entries: Vec<_> =
         batches.iter().filter_map(|b| b.placement.time_index_entry).collect();
     segment.extend_indexes(&entries, &time_entries)?;
+    let mut trace = Trace::default();
+    batches.iter().for_each(|batch| trace.push(batch.next_offset, batch.note.as_deref()));
+    segment.extend_aborts(batches[0].placement.position..end_position, &trace)?;
     segment.set_written_bytes(end_position);
     Ok(())
 }

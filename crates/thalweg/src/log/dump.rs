@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::json;
 use thalweg_env::fs::RealFs;
-use thalweg_record::{BatchHeader, DecompressLimits, records};
+use thalweg_record::{BatchHeader, ControlRecord, DecompressLimits, records};
 use thalweg_storage::inspect::{self, BadBytes, Piece, SegmentScan, StoredBatch, Target};
 use thalweg_types::{Offset, TimestampType};
 
@@ -119,7 +119,7 @@ impl<W: Write> Dump<W> {
             time(header.max_timestamp),
             codec(header),
             producer(header),
-            flags(header).join(","),
+            marker(batch).map_or_else(|| flags(header).join(","), |it| it.result.to_string()),
             if batch.crc.is_ok() { "ok" } else { "BAD" },
         )
     }
@@ -144,6 +144,20 @@ impl<W: Write> Dump<W> {
     }
 
     fn records(&mut self, batch: &StoredBatch) -> io::Result<()> {
+        match ControlRecord::parse(&batch.header, &batch.bytes) {
+            Ok(None) => {}
+            // JSON has the marker in the batch's own line.
+            Ok(Some(_)) if self.format == OutputFormat::Json => return Ok(()),
+            Ok(Some(ControlRecord { result, coordinator_epoch })) => {
+                let (offset, time) = (batch.header.base_offset, time(batch.header.max_timestamp));
+                return writeln!(
+                    self.out,
+                    "{:>12}  offset {offset}  {time}  {result} marker  coordinator epoch {coordinator_epoch}",
+                    "|"
+                );
+            }
+            Err(error) => return self.unreadable(&error.to_string()),
+        }
         let decoded = match records(&batch.bytes, &DecompressLimits::default()) {
             Ok(decoded) => decoded,
             Err(error) => return self.unreadable(&error.to_string()),
@@ -212,9 +226,16 @@ fn facts(segment: Offset, batch: &StoredBatch) -> serde_json::Value {
         "codec": codec(header),
         "producer": producer,
         "flags": flags(header),
+        "marker": marker(batch).map(|it| {
+            json!({ "result": it.result.to_string(), "coordinator_epoch": it.coordinator_epoch.0 })
+        }),
         "crc": format!("{:08x}", header.crc),
         "crc_ok": batch.crc.is_ok(),
     })
+}
+
+fn marker(batch: &StoredBatch) -> Option<ControlRecord> {
+    batch.crc.as_ref().ok().and_then(|()| ControlRecord::parse(&batch.header, &batch.bytes).ok()?)
 }
 
 fn codec(header: &BatchHeader) -> String {

@@ -9,12 +9,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use thalweg_env::fs::{self, EntryKind as FsEntry};
+use thalweg_env::fs::{self, EntryKind as FsEntry, is_out_of_space};
 use thalweg_log_core::{
     EpochIndex, IndexEntry, LogConfig, PartitionLog, ProducerStates, RecoveredLog, SegmentFacts,
     TimeIndexEntry, compaction,
 };
-use thalweg_record::{BatchHeader, HEADER_BYTES, verify_crc};
+use thalweg_record::{BatchHeader, ControlRecord, HEADER_BYTES, verify_crc};
 use thalweg_types::{LeaderEpoch, Offset, Timestamp, TopicIdPartition, TopicPartition};
 
 use super::super::Shared;
@@ -25,7 +25,8 @@ use crate::cut;
 use crate::error::ReadError;
 use crate::layout;
 use crate::log::{Log, LogParts, checkpoint_of, read_snapshot};
-use crate::segment::{Patience, Segment, Window};
+use crate::replay::Replay;
+use crate::segment::{Patience, Segment, Trace, Window};
 use crate::swap;
 
 #[derive(Debug)]
@@ -53,9 +54,9 @@ impl FolderError {
     fn reading(id: TopicIdPartition, error: ReadError) -> Self {
         match error {
             ReadError::Io { source, .. } => Self::Io(io::Error::new(source.kind(), source)),
-            ReadError::Corrupt { .. } | ReadError::OutOfRange { .. } => {
-                Self::damaged(id, error.to_string())
-            }
+            ReadError::Corrupt { .. }
+            | ReadError::OutOfRange { .. }
+            | ReadError::Outdated { .. } => Self::damaged(id, error.to_string()),
         }
     }
 }
@@ -123,12 +124,16 @@ pub(super) fn open(
     };
     let cut = cut.as_ref().map(|(to, _)| to);
     let bases = layout::offsets_of(&names, "log");
+    let log_start = checkpoint.or(cut).map(|checkpoint| checkpoint.log_start);
+    let floor =
+        log_start.max(bases.first().copied()).unwrap_or_default().max(compaction.settled_to());
     let mut opening = Opening {
         shared,
         id,
         path: path.to_owned(),
         config: LogConfig::default(),
         was_clean,
+        floor,
         found: Found::new(checkpoint),
         segments: BTreeMap::new(),
     };
@@ -247,6 +252,8 @@ struct Opening<'a> {
     path: PathBuf,
     config: LogConfig,
     was_clean: bool,
+    /// See [`Replay`].
+    floor: Offset,
     found: Found,
     segments: BTreeMap<Offset, Arc<Segment>>,
 }
@@ -328,11 +335,9 @@ impl Opening<'_> {
     ) -> Result<Timestamp, FolderError> {
         let (end, newest) = match segment.last_batches() {
             Ok(last) => last,
-            // For those who read it: what is around the damage is served.
-            Err(ReadError::Corrupt { .. } | ReadError::OutOfRange { .. }) => {
-                return Ok(Timestamp::NONE);
-            }
             Err(error @ ReadError::Io { .. }) => return Err(FolderError::reading(self.id, error)),
+            // For those who read it: what is around the damage is served.
+            Err(_) => return Ok(Timestamp::NONE),
         };
         if end < next_offset {
             let base_offset = segment.base_offset;
@@ -445,11 +450,15 @@ impl Opening<'_> {
         let file = segment.log_file()?;
         let end = segment.written_bytes();
         let mut window = Window::new(Patience::Wait);
-        let mut scanned = Scanned { facts: start, entries: Vec::new(), time_entries: Vec::new() };
+        let (entries, time_entries, trace) = Default::default();
+        let mut scanned = Scanned { facts: start, entries, time_entries, trace };
         let now = self.shared.clock.now();
+        let mut replay = self.replay_from(start.next_offset);
         while scanned.facts.size_bytes < end {
             let position = scanned.facts.size_bytes;
-            let Some(header) = whole_batch(&mut window, &*file, position, end)? else { break };
+            let Some((header, control)) = whole_batch(&mut window, &*file, position, end)? else {
+                break;
+            };
             // Of the last record, as for appends: a newer one in which this log led, and wrote nothing, is none of its history.
             let last = scanned.facts.next_offset.0.checked_sub(1).map(Offset);
             let newest = last.and_then(|last| self.found.epochs.epoch_at(last));
@@ -460,12 +469,19 @@ impl Opening<'_> {
             if header.leader_epoch > LeaderEpoch::NONE {
                 self.found.epochs.assign(header.leader_epoch, header.base_offset);
             }
-            self.found.producers.apply(&header, now);
+            scanned.trace.push(header.next_offset(), replay.apply(&header, control).as_ref());
             let placement = scanned.facts.push(&header, &self.config, now);
             scanned.entries.extend(placement.index_entry);
             scanned.time_entries.extend(placement.time_index_entry);
         }
+        self.found.producers = replay.states;
         Ok(scanned)
+    }
+
+    /// Takes the producer states, which are those at `offset`.
+    fn replay_from(&mut self, offset: Offset) -> Replay {
+        let states = std::mem::take(&mut self.found.producers);
+        Replay::new(states, offset, self.floor, self.shared.clock.now())
     }
 
     /// Cuts the file and its indexes to what was read, durably.
@@ -488,6 +504,10 @@ impl Opening<'_> {
         segment.restore_indexes(&start).map_err(|error| FolderError::reading(self.id, error))?;
         segment.set_written_bytes(scanned.facts.size_bytes);
         segment.extend_indexes_if_room(&scanned.entries, &scanned.time_entries)?;
+        match segment.extend_aborts(start.size_bytes..scanned.facts.size_bytes, &scanned.trace) {
+            Err(error) if is_out_of_space(&error) => segment.lose_aborts(),
+            extended => extended?,
+        }
         segment.sync_indexes()?;
         // What an earlier process wrote, or named, but did not sync counts as durable from now on.
         file.sync_all()?;
@@ -542,7 +562,10 @@ impl Opening<'_> {
         // The checkpoint's own states had the right checksum. If they are wrong all the same, the batches tell.
         let newer = ProducerStates::restore(states).ok().filter(|(_, log_end)| *log_end == end);
         if let (Some(mut states), Some((newer, _))) = (older, newer) {
-            states.update(newer);
+            // A snapshot at the end has everything, and `newer` need not repeat its open transactions.
+            if snapshot != Some(end) {
+                states.update(newer);
+            }
             self.found.producers = states;
             return Ok(snapshot);
         }
@@ -571,7 +594,7 @@ impl Opening<'_> {
         to: Offset,
         checkpoint: &LogCheckpoint,
     ) -> Result<(), ReadError> {
-        let now = self.shared.clock.now();
+        let mut replay = self.replay_from(from);
         let active = checkpoint.active;
         let mut segments: Vec<_> = self.segments.values().cloned().collect();
         if active.size_bytes > 0 {
@@ -582,14 +605,9 @@ impl Opening<'_> {
             segments.push(Arc::new(Segment::new(fs, open_files, path, base_offset, bytes)));
         }
         for segment in segments {
-            segment.walk_from(0, |located| {
-                let header = &located.header;
-                if header.base_offset >= from && header.next_offset() <= to {
-                    self.found.producers.apply(header, now);
-                }
-                false
-            })?;
+            replay.walk(&segment, 0, from..to, |_, _| false)?;
         }
+        self.found.producers = replay.states;
         Ok(())
     }
 
@@ -650,15 +668,16 @@ struct Scanned {
     facts: SegmentFacts,
     entries: Vec<IndexEntry>,
     time_entries: Vec<TimeIndexEntry>,
+    trace: Trace,
 }
 
-/// The header of the batch at `position`, if it is whole and its checksum is right.
+/// The header and control record of the batch at `position`, if it is whole and its checksum is right.
 fn whole_batch(
     window: &mut Window,
     file: &dyn fs::File,
     position: u64,
     end: u64,
-) -> io::Result<Option<BatchHeader>> {
+) -> io::Result<Option<(BatchHeader, Option<ControlRecord>)>> {
     let header =
         window.at(file, position, HEADER_BYTES, end)?.and_then(|b| BatchHeader::parse(b).ok());
     let Some(header) = header else { return Ok(None) };
@@ -667,5 +686,7 @@ fn whole_batch(
         return Ok(None);
     }
     let bytes = window.at(file, position, size_bytes, end)?.unwrap_or_default();
-    Ok(verify_crc(bytes, &header).is_ok().then_some(header))
+    let control = verify_crc(bytes, &header)
+        .and_then(|()| ControlRecord::parse(&header, &bytes[..size_bytes]));
+    Ok(control.ok().map(|control| (header, control)))
 }

@@ -32,7 +32,11 @@ fn unreadable(keyed: &Keyed) -> Vec<i64> {
 }
 
 /// Without a source, the records are given up.
-fn repair(keyed: &Keyed, segment: i64, source: Option<&Keyed>) -> Result<(), RewriteError> {
+pub(super) fn repair(
+    keyed: &Keyed,
+    segment: i64,
+    source: Option<&Keyed>,
+) -> Result<(), RewriteError> {
     let mut repair = keyed.dir.begin_repair(&keyed.log, Offset(segment))?;
     while let Some(missing) = repair.next_missing()? {
         match source {

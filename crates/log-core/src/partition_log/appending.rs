@@ -1,0 +1,191 @@
+//! Appending to a log: the decisions about batches and markers, and what follows from them.
+
+use thalweg_record::{BatchHeader, ControlRecord};
+use thalweg_types::{AbortedRange, LeaderEpoch, Marker, Offset, Timestamp, TimestampType};
+
+use super::{PartitionLog, active};
+use crate::append::{self, AppendDecision, AppendError, Origin};
+use crate::marker;
+use crate::producers::SequenceCheck;
+use crate::segment::{self, Placement, RollReason};
+
+impl PartitionLog {
+    /// Whether this batch may be appended now, and as what. The bytes were checked before ([`thalweg_record`]); this is what only
+    /// the log can know. A repetition is recognised before any rule that a change of configuration or the passing of time could
+    /// break, so that a retry is always answered like the first try.
+    pub fn decide_append(
+        &self,
+        header: &BatchHeader,
+        origin: Origin,
+        now: Timestamp,
+    ) -> Result<AppendDecision, AppendError> {
+        match origin {
+            Origin::Client { leader_epoch, min_timestamp } => {
+                append::check_kind(header, false)?;
+                self.decide_produced(header, leader_epoch, min_timestamp, now)
+            }
+            Origin::Transaction { leader_epoch, min_timestamp, protocol, is_verified } => {
+                append::check_kind(header, true)?;
+                let decision = self.decide_produced(header, leader_epoch, min_timestamp, now)?;
+                if matches!(decision, AppendDecision::Append { .. })
+                    && header.attributes.is_transactional()
+                    && !self.producers.admit_transactional(header, protocol, is_verified)?
+                {
+                    let (producer_id, epoch) = (header.producer_id, header.producer_epoch);
+                    return Err(AppendError::Unverified { producer_id, epoch });
+                }
+                Ok(decision)
+            }
+            Origin::Replica => self.decide_replicated(header, now),
+        }
+    }
+
+    /// Whether the leader of `leader_epoch` appends a marker (X5). `header` is that of its
+    /// [`control_batch`](thalweg_record::control_batch). No limit of the topic applies, because a transaction must be able to end.
+    pub fn decide_marker(
+        &self,
+        marker: &Marker,
+        header: &BatchHeader,
+        leader_epoch: LeaderEpoch,
+        now: Timestamp,
+    ) -> Result<AppendDecision, AppendError> {
+        self.check_leader_epoch(leader_epoch)?;
+        if let Some(offset) = marker::check(marker, &self.producers)? {
+            let (base_offset, last_offset, timestamp) = (offset, offset, Timestamp::NONE);
+            return Ok(AppendDecision::Duplicate { base_offset, last_offset, timestamp });
+        }
+        Ok(self.append_of(&self.at_log_end(header, leader_epoch)?, None, now))
+    }
+
+    fn decide_produced(
+        &self,
+        header: &BatchHeader,
+        leader_epoch: LeaderEpoch,
+        min_timestamp: Timestamp,
+        now: Timestamp,
+    ) -> Result<AppendDecision, AppendError> {
+        self.check_leader_epoch(leader_epoch)?;
+        if let SequenceCheck::Duplicate(original) = self.producers.check(header)? {
+            return Ok(AppendDecision::Duplicate {
+                base_offset: original.base_offset,
+                last_offset: original.last_offset,
+                timestamp: original.max_timestamp,
+            });
+        }
+        append::check_size(header, &self.config)?;
+        append::check_timestamps(header, min_timestamp, &self.config, now)?;
+        let mut stamped = self.at_log_end(header, leader_epoch)?;
+        let log_append_time =
+            (self.config.timestamp_type == TimestampType::LogAppendTime).then_some(now);
+        if let Some(now) = log_append_time {
+            stamped.max_timestamp = now;
+        }
+        Ok(self.append_of(&stamped, log_append_time, now))
+    }
+
+    fn decide_replicated(
+        &self,
+        header: &BatchHeader,
+        now: Timestamp,
+    ) -> Result<AppendDecision, AppendError> {
+        let (base_offset, log_end) = (header.base_offset, self.offsets.log_end());
+        if base_offset != log_end {
+            return Err(AppendError::NotAtLogEnd { base_offset, log_end });
+        }
+        // Of the last record: an epoch in which this log led, and wrote nothing, is none of its history.
+        let last = log_end.0.checked_sub(1).map(Offset);
+        let latest = last.and_then(|last| self.epochs.epoch_at(last)).unwrap_or(LeaderEpoch::NONE);
+        if header.leader_epoch < latest {
+            return Err(AppendError::EpochWentBack { given: header.leader_epoch, latest });
+        }
+        Ok(self.append_of(&self.at_log_end(header, header.leader_epoch)?, None, now))
+    }
+
+    fn at_log_end(
+        &self,
+        header: &BatchHeader,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<BatchHeader, AppendError> {
+        let log_end = self.offsets.log_end();
+        // The offset after the last record must exist too: it becomes the log end.
+        if log_end.checked_add(i64::from(header.last_offset_delta) + 1).is_none() {
+            return Err(AppendError::OffsetsExhausted { log_end });
+        }
+        Ok(BatchHeader { base_offset: log_end, leader_epoch, ..*header })
+    }
+
+    fn append_of(
+        &self,
+        stamped: &BatchHeader,
+        log_append_time: Option<Timestamp>,
+        now: Timestamp,
+    ) -> AppendDecision {
+        let active = active(&self.segments);
+        let jitter_ms = segment::jitter_ms(&self.config, self.jitter_seed, active.base_offset);
+        let requested =
+            (self.is_roll_requested && !active.is_empty()).then_some(RollReason::Requested);
+        AppendDecision::Append {
+            base_offset: stamped.base_offset,
+            last_offset: stamped.last_offset(),
+            leader_epoch: stamped.leader_epoch,
+            log_append_time,
+            roll: segment::roll_reason(active, stamped, &self.config, jitter_ms, now).or(requested),
+        }
+    }
+
+    /// Notes a batch that was decided on, stamped as the decision said, and says where in which segment it belongs. `roll` is the
+    /// decision's; with one, the batch opens a segment of its own base offset.
+    pub fn apply_append(
+        &mut self,
+        stamped: &BatchHeader,
+        roll: Option<RollReason>,
+        now: Timestamp,
+    ) -> Placement {
+        self.apply_append_with(stamped, None, roll, now).0
+    }
+
+    /// [`apply_append`](Self::apply_append) with the record of a control batch. Also returns the transaction that it aborts, if that has
+    /// batches in this log.
+    pub fn apply_append_with(
+        &mut self,
+        stamped: &BatchHeader,
+        control: Option<ControlRecord>,
+        roll: Option<RollReason>,
+        now: Timestamp,
+    ) -> (Placement, Option<AbortedRange>) {
+        if roll.is_some() {
+            self.roll_at(stamped.base_offset, now);
+        }
+        if stamped.leader_epoch > LeaderEpoch::NONE {
+            self.epochs.assign(stamped.leader_epoch, stamped.base_offset);
+            self.leader_epoch = self.leader_epoch.max(stamped.leader_epoch);
+        }
+        let aborted = self.producers.apply_with(stamped, control, now);
+        self.offsets.appended(stamped.next_offset());
+        let active = self.segments.last_mut().expect("a log has an active segment");
+        (active.push(stamped, &self.config, now), aborted)
+    }
+
+    /// A leader begins: its epoch starts at the log end. Returns whether the epoch index changed. An epoch at or below the present one
+    /// changes nothing but is an error when it is older, because whoever says so acts on old knowledge.
+    pub fn begin_leader_epoch(&mut self, epoch: LeaderEpoch) -> Result<bool, AppendError> {
+        if epoch < self.leader_epoch {
+            let current = self.leader_epoch;
+            return Err(AppendError::FencedLeaderEpoch { given: epoch, current });
+        }
+        self.leader_epoch = epoch;
+        if epoch <= LeaderEpoch::NONE {
+            return Ok(false);
+        }
+        Ok(self.epochs.assign(epoch, self.offsets.log_end()))
+    }
+
+    fn check_leader_epoch(&self, given: LeaderEpoch) -> Result<(), AppendError> {
+        let current = self.leader_epoch;
+        match given.cmp(&current) {
+            std::cmp::Ordering::Less => Err(AppendError::FencedLeaderEpoch { given, current }),
+            std::cmp::Ordering::Equal => Ok(()),
+            std::cmp::Ordering::Greater => Err(AppendError::UnknownLeaderEpoch { given, current }),
+        }
+    }
+}
