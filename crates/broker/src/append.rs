@@ -32,14 +32,18 @@ const UNPACKED_BYTES_FREE: usize = 16 << 20;
 /// A batch that was checked and is what will be stored, but for the fields the log assigns.
 #[derive(Debug)]
 pub(crate) struct Checked {
-    batch: BytesMut,
-    produced: Produced,
+    pub(crate) batch: BytesMut,
+    pub(crate) produced: Produced,
     /// Bytes of records that were compressed anew.
     pub(crate) recompressed_bytes: Option<usize>,
-    timeline: Option<Arc<Timeline>>,
+    pub(crate) timeline: Option<Arc<Timeline>>,
 }
 
 impl Checked {
+    pub(crate) fn header(&self) -> &BatchHeader {
+        &self.produced.header
+    }
+
     pub(crate) fn traced(self, timeline: Option<Arc<Timeline>>) -> Self {
         Self { timeline: timeline.inspect(|timeline| timeline.reach(Stage::Checked)), ..self }
     }

@@ -15,7 +15,7 @@ use bytes::BytesMut;
 use thalweg_env::Clock;
 use thalweg_metadata_core::Image;
 use thalweg_metadata_feed::Feed;
-use thalweg_routes::Fetched;
+use thalweg_routes::{Fetched, Verifier};
 use thalweg_rpc::Error;
 use thalweg_storage::{Appended, DirFailed, LogDir};
 use thalweg_types::{
@@ -24,13 +24,13 @@ use thalweg_types::{
 };
 
 use crate::admission::Admission;
-use crate::append;
+use crate::append::{self, Checked};
 use crate::error::{AppendError, ConditionError, FetchError, ProduceError, Unknown};
 use crate::fetch::{FetchCall, FetchMemory, fetch};
 use crate::hosting::{Hosted, Place};
 use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
-use crate::partition::{Condition, CoordinatorCondition, Partition, Pending};
+use crate::partition::{Condition, CoordinatorCondition, LineBudget, Partition, Pending};
 use crate::producer_ids::ProducerIds;
 use crate::replication::ReplicationService;
 use crate::tasks::{Session, Tasks};
@@ -48,6 +48,8 @@ pub struct Broker {
     pub(crate) replication: ReplicationService,
     pub(crate) session: Session,
     pub(crate) controller: ControllerClient,
+    pub(crate) verifier: Arc<dyn Verifier>,
+    pub(crate) line_budget: LineBudget,
     pub(crate) producer_ids: ProducerIds,
     pub(crate) metrics: Metrics,
     pub(crate) log_dir: Arc<LogDir>,
@@ -198,7 +200,7 @@ impl Broker {
     }
 
     /// Appends one batch, exactly as the producer built it but for the fields the log assigns. Appended before the first `await`
-    /// that waits, so that calls made in order append in order.
+    /// that waits, so that calls made in order append in order. A transactional batch needs [`Broker::submit`].
     ///
     /// # Errors
     ///
@@ -225,36 +227,29 @@ impl Broker {
         condition: Option<&Condition>,
     ) -> Result<Pending, AppendError> {
         self.check_author(partition, acks, condition)?;
-        let bytes = batch.len() as u64;
-        let timeline = self.session.events.trace.begin(partition.name(), batch.len());
-        let appended = match append::check(partition.rules(), batch) {
+        let bytes = batch.len();
+        let appended = match self.check_batch(partition, batch) {
             Ok(checked) => {
-                if let Some(bytes) = checked.recompressed_bytes {
-                    self.metrics.recompressed(bytes);
-                }
-                append::append(
-                    &self.admission,
-                    partition,
-                    checked.traced(timeline),
-                    acks,
-                    condition,
-                )
-                .await
+                append::append(&self.admission, partition, checked, acks, condition).await
             }
             Err(error) => Err(error),
         };
-        match &appended {
-            Ok(pending) if !pending.appended.duplicate => {
-                self.metrics.batches_in.inc();
-                self.metrics.bytes_in.inc_by(bytes);
-                let records =
-                    pending.appended.last_offset.records_since(pending.appended.base_offset) + 1;
-                self.metrics.records_in.inc_by(u64::try_from(records).unwrap_or(0));
-            }
-            Ok(_) => {}
-            Err(error) => self.metrics.refused(error.code()),
-        }
+        self.metrics.count_append(appended.as_ref(), bytes);
         appended
+    }
+
+    /// Checks a batch by the topic's rules, and begins its trace.
+    pub(crate) fn check_batch(
+        &self,
+        partition: &Partition,
+        batch: BytesMut,
+    ) -> Result<Checked, AppendError> {
+        let timeline = self.session.events.trace.begin(partition.name(), batch.len());
+        let checked = append::check(partition.rules(), batch)?;
+        if let Some(bytes) = checked.recompressed_bytes {
+            self.metrics.recompressed(bytes);
+        }
+        Ok(checked.traced(timeline))
     }
 
     /// Waits for what is below the condition's end to be committed, if the condition holds now. Appends nothing.
@@ -270,7 +265,7 @@ impl Broker {
 
     /// Coordinators write to internal topics and nobody else does. That the assignment is in force is only the second line of defence: the
     /// first is the condition itself, under the partition's lock.
-    fn check_author(
+    pub(crate) fn check_author(
         &self,
         partition: &Partition,
         acks: Acks,

@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
+use thalweg_kafka_cluster::{TRANSACTIONS_OFF, TRANSACTIONS_OFF_CODE};
+use thalweg_log_core::ProducerError;
 use thalweg_record::BatchError;
 use thalweg_replication_core::{AckFailure, AppendRefusal};
+use thalweg_rpc::Error;
 use thalweg_types::{CoordinatorEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, Outcome};
 
 /// This broker cannot serve the partition as its leader in the epoch the caller means.
@@ -59,6 +62,37 @@ pub enum ConditionError {
     WeakAcks,
 }
 
+/// A transactional batch or a marker is refused before the log sees it. Nothing was appended.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum TransactionError {
+    #[error("{TRANSACTIONS_OFF}")]
+    Off,
+    #[error("a transactional batch needs a transactional id in its request")]
+    MissingId,
+    #[error("the transactional id is too long: {bytes} bytes, the limit is {bytes_max}")]
+    LongId { bytes: usize, bytes_max: usize },
+    #[error("a transactional batch requires acks=all")]
+    WeakAcks,
+    #[error(
+        "too many batches wait for transaction coordinators: the limit is {bytes_max} bytes {of}"
+    )]
+    Crowded { bytes_max: usize, of: &'static str },
+    #[error("markers of this producer kept arriving while its transaction was verified; retry")]
+    Overtaken,
+    /// It would overtake a batch that still waits to be verified or to be sent again.
+    #[error(transparent)]
+    Order(#[from] ProducerError),
+    /// The coordinator did not vouch for the transaction. `code` is the one for the producer.
+    #[error("{reason}")]
+    Unverified { code: ErrorCode, reason: Arc<str> },
+    #[error("the producer's previous batch was refused: {reason}")]
+    Behind { code: ErrorCode, reason: Arc<str> },
+    #[error("invalid marker: {0}")]
+    InvalidMarker(&'static str),
+    #[error("coordinator epoch {given} is fenced: the current epoch is {current}")]
+    Deposed { given: CoordinatorEpoch, current: CoordinatorEpoch },
+}
+
 /// The append happened, but its acknowledgement will not come. Whether the records stay in the log is not known here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AckError {
@@ -66,6 +100,8 @@ pub enum AckError {
     LeadershipLost,
     #[error("the records were not committed within the request timeout")]
     TimedOut,
+    #[error("the transaction was not verified within the request timeout; the batch still waits")]
+    StillWaiting,
     #[error("the log directory failed before the records were flushed")]
     LogDirFailed,
     #[error("the broker is shutting down")]
@@ -98,6 +134,8 @@ pub enum AppendError {
     TooLargeRecompressed { codec: thalweg_types::CompressionType, bytes: usize, bytes_max: usize },
     #[error(transparent)]
     Condition(#[from] ConditionError),
+    #[error(transparent)]
+    Transaction(#[from] TransactionError),
     #[error("the journal or write buffer is full: segment writes are not keeping up")]
     NoRoom,
     #[error(transparent)]
@@ -211,6 +249,36 @@ impl ConditionError {
     }
 }
 
+impl TransactionError {
+    /// A verifier's error as the producer hears it. Every client repeats a batch after NOT_ENOUGH_REPLICAS and takes it for definite;
+    /// neither holds for a coordinator's codes, such as CONCURRENT_TRANSACTIONS.
+    pub(crate) fn unverified(error: &Error) -> Self {
+        let code = match error.code {
+            _ if error.retriable => ErrorCode::NotEnoughReplicas,
+            ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch => {
+                ErrorCode::InvalidProducerEpoch
+            }
+            code @ (ErrorCode::InvalidProducerIdMapping
+            | ErrorCode::TransactionalIdAuthorizationFailed) => code,
+            _ => ErrorCode::TransactionAbortable,
+        };
+        Self::Unverified { code, reason: error.message.as_str().into() }
+    }
+
+    pub fn code(&self) -> ErrorCode {
+        match self {
+            Self::Off => TRANSACTIONS_OFF_CODE,
+            Self::MissingId => ErrorCode::InvalidTxnState,
+            Self::LongId { .. } | Self::InvalidMarker(_) => ErrorCode::InvalidRequest,
+            Self::WeakAcks => ErrorCode::InvalidRequiredAcks,
+            Self::Crowded { .. } | Self::Overtaken => ErrorCode::NotEnoughReplicas,
+            Self::Order(error) => error.code(),
+            Self::Unverified { code, .. } | Self::Behind { code, .. } => *code,
+            Self::Deposed { .. } => ErrorCode::TransactionCoordinatorFenced,
+        }
+    }
+}
+
 impl AckError {
     /// Always unknown: the records are in the local log, and may yet be committed by a later leader.
     pub fn outcome(self) -> Outcome {
@@ -239,6 +307,7 @@ impl AppendError {
             Self::TooLargeRecompressed { .. } => ErrorCode::MessageTooLarge,
             Self::CompressionNotCarried(_) => ErrorCode::UnsupportedCompressionType,
             Self::Condition(error) => error.code(),
+            Self::Transaction(error) => error.code(),
             Self::NoRoom => ErrorCode::KafkaStorageError,
             Self::Log(error) => error.code(),
         }
@@ -337,6 +406,15 @@ mod tests {
 
         assert_eq!(error.outcome(), Outcome::Unknown);
         assert_eq!(error.code().outcome(), Outcome::Unknown);
+    }
+
+    #[test]
+    fn a_failed_verification_is_definite_and_retriable_only_if_the_verifier_says_so() {
+        for code in ErrorCode::ALL.iter().copied() {
+            let told = TransactionError::unverified(&Error::from(code)).code();
+            assert_eq!(told.outcome(), Outcome::NotApplied, "{code}");
+            assert_eq!(told.is_retriable(), code.is_retriable(), "{code}");
+        }
     }
 
     #[test]

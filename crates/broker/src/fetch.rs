@@ -8,7 +8,8 @@
 //! What a reader may see ends at the high watermark, or at the last stable offset for `read_committed`. Batches still in memory are
 //! handed out as they came in. Older ones are read from their segment: at once when little is asked and cached, otherwise on blocking
 //! threads, several partitions at a time, so that a slow disk holds up nobody else; their checksums are verified on the way (D2).
-//! The empty batches that compaction leaves are skipped.
+//! The empty batches that compaction leaves are skipped. A `read_committed` reader also gets the aborted transactions of exactly the
+//! batches that it is sent.
 
 use std::sync::Arc;
 
@@ -95,6 +96,9 @@ pub async fn fetch(
     let load = |(at, found): (usize, Result<Found, FetchError>)| load(at, found?, &mut on_disk);
     let mut answer: Vec<_> = look.found.into_iter().enumerate().map(load).collect();
     read(call, on_disk, &mut answer).await;
+    if call.bounds.isolation == IsolationLevel::ReadCommitted {
+        add_aborted(call, &mut answer).await;
+    }
     let mut last = None;
     for batches in answer.iter_mut().flatten().flat_map(|one| &mut one.batches) {
         *batches = lease.tie(std::mem::take(batches));
@@ -279,6 +283,7 @@ fn load(
         last_stable_offset: view.offsets.last_stable(),
         log_start_offset: view.offsets.log_start(),
         batches,
+        aborted: Vec::new(),
         read_at,
     })
 }
@@ -297,6 +302,32 @@ async fn read(
     while let Some((at, read)) = reads.next().await {
         match (answer.get_mut(at), read) {
             (Some(Ok(fetched)), Ok(batches)) => fetched.batches.extend(batches),
+            (Some(fetched), Err(error)) => *fetched = Err(error.into()),
+            _ => {}
+        }
+    }
+}
+
+/// Without its aborted transactions, a partition's batches must not be sent.
+async fn add_aborted(call: &FetchCall, answer: &mut [Result<Fetched, FetchError>]) {
+    let mut on_disk = Vec::new();
+    for (at, (wanted, result)) in call.in_order().zip(answer.iter_mut()).enumerate() {
+        let (Ok(partition), Ok(fetched)) = (&wanted.target, &mut *result) else { continue };
+        match partition.log().aborted_ranges_cached(&fetched.batches) {
+            Ok(Some(aborted)) => fetched.aborted = aborted,
+            Ok(None) => {
+                let (log, batches) = (Arc::clone(partition.log()), fetched.batches.clone());
+                on_disk.push(
+                    async move { (at, blocking(move || log.aborted_ranges(&batches)).await) },
+                );
+            }
+            Err(error) => *result = Err(error.into()),
+        }
+    }
+    let mut reads = stream::iter(on_disk).buffer_unordered(READS_MAX);
+    while let Some((at, read)) = reads.next().await {
+        match (answer.get_mut(at), read) {
+            (Some(Ok(fetched)), Ok(aborted)) => fetched.aborted = aborted,
             (Some(fetched), Err(error)) => *fetched = Err(error.into()),
             _ => {}
         }

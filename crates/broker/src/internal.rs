@@ -8,6 +8,7 @@ mod append;
 mod configs;
 mod convert;
 mod fetch;
+mod markers;
 mod records;
 mod replicas;
 
@@ -18,6 +19,7 @@ use std::task::{Context, Poll};
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
+use thalweg_metadata_core::Endpoint;
 use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_proto::internal::broker::v1::broker_server::BrokerServer;
 use thalweg_routes::wire;
@@ -128,6 +130,27 @@ impl proto::broker_server::Broker for Calls {
         let resolved = fetch::resolve(&self.broker, request.into_inner())?;
         let pieces = fetch::pieces(Arc::clone(&self.broker), Arc::clone(&self.memory), resolved);
         Ok(Response::new(pieces.boxed()))
+    }
+
+    type WriteMarkersStream = BoxStream<'static, Result<proto::WriteMarkersResponse, Status>>;
+
+    async fn write_markers(
+        &self,
+        request: Request<Streaming<proto::WriteMarkersRequest>>,
+    ) -> Result<Response<Self::WriteMarkersStream>, Status> {
+        let broker = Arc::clone(&self.broker);
+        let answers = markers::answers(broker, request.into_inner(), self.closing.clone());
+        Ok(Response::new(answers.boxed()))
+    }
+
+    async fn describe_producers(
+        &self,
+        request: Request<proto::DescribeProducersRequest>,
+    ) -> Result<Response<proto::DescribeProducersResponse>, Status> {
+        let (partitions, filter) = wire::transactions::decode_producers_request(request.get_ref())?;
+        let found = self.broker.describe_producers(&partitions, filter, Endpoint::INTERNAL);
+        let partitions = found.into_iter().map(wire::transactions::encode_producers).collect();
+        Ok(Response::new(proto::DescribeProducersResponse { partitions }))
     }
 
     async fn describe_log(

@@ -8,6 +8,7 @@ mod list_offsets;
 pub(crate) mod log_dirs;
 mod member;
 mod produce;
+mod producers;
 
 use std::sync::Arc;
 
@@ -77,6 +78,9 @@ impl Backend for KafkaBackend {
             }
             Request::DescribeLogDirs(request) => {
                 log_dirs::describe_log_dirs(broker, request).await.into()
+            }
+            Request::DescribeProducers(request) => {
+                producers::describe_producers(broker, request).await.into()
             }
             request => kafka_cluster::answer(broker, context, request).await,
         }

@@ -6,6 +6,7 @@
 //! | `start` | how a broker registers and comes up |
 //! | `shutdown` | how it hands over and goes |
 //! | `partition` | the critical section: append, positions, who waits |
+//! | `transactions` | verifying transactional batches, writing markers, describing producers |
 //! | [`fetch`] | long poll and offset look-up |
 //! | `deletion` | deleting records on every replica |
 //! | `maintenance` | operators' requests to compact and scrub |
@@ -15,7 +16,7 @@
 //! | `kafka` | the Kafka calls, translated |
 //! | `internal` | the calls of gateways, translated |
 //!
-//! Imports point one way: `kafka` and `internal`, `broker`, `tasks`, `replication`, `hosting`, `partition`, `error`.
+//! Imports point one way: `kafka` and `internal`, `transactions`, `broker`, `tasks`, `replication`, `hosting`, `partition`, `error`.
 //!
 //! The rules of a log are `log-core`'s, its files `storage`'s, the wire `kafka`'s; this crate ties them together and adds what only
 //! a broker knows: who may be answered when.
@@ -47,6 +48,7 @@ mod start;
 mod storage_report;
 mod tasks;
 mod trace;
+mod transactions;
 
 pub use broker::{Awaited, Broker, TopicRef};
 pub use configs::DescribeConfigsError;
@@ -59,3 +61,4 @@ pub use options::BrokerOptions;
 pub use partition::{Condition, CoordinatorCondition, Partition, Pending};
 pub use replication::ReplicationService;
 pub use start::{Parts, StartError};
+pub use transactions::{Submitted, Waiting};

@@ -1,6 +1,7 @@
 //! The broker's figures. Every handle is resolved once, here; the hot path only adds to atomics.
 
 mod maintenance;
+mod transactions;
 
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
 use prometheus_client::metrics::counter::Counter;
@@ -11,14 +12,17 @@ use prometheus_client::registry::{Registry, Unit};
 use thalweg_storage::DiskSpace;
 use thalweg_types::ErrorCode;
 
+use crate::error::AppendError;
+use crate::partition::Pending;
 use maintenance::MaintenanceMetrics;
+use transactions::TransactionMetrics;
 
 /// Cheap to clone: all clones count into the same cells.
 #[derive(Debug, Clone)]
 pub struct Metrics {
-    pub(crate) batches_in: Counter,
-    pub(crate) records_in: Counter,
-    pub(crate) bytes_in: Counter,
+    batches_in: Counter,
+    records_in: Counter,
+    bytes_in: Counter,
     pub(crate) bytes_out: Counter,
     pub(crate) fetches: Counter,
     pub(crate) produce_seconds: Histogram,
@@ -33,6 +37,7 @@ pub struct Metrics {
     pub(crate) disk_available_bytes: Gauge,
     pub(crate) disk_reserve_bytes: Gauge,
     pub(crate) maintenance: MaintenanceMetrics,
+    pub(crate) transactions: TransactionMetrics,
     refused: Family<CodeLabel, Counter>,
     unacknowledged: Counter,
     recompressed_batches: Counter,
@@ -69,6 +74,7 @@ impl Metrics {
             disk_available_bytes: Gauge::default(),
             disk_reserve_bytes: Gauge::default(),
             maintenance: MaintenanceMetrics::default(),
+            transactions: TransactionMetrics::new(),
             refused: Family::default(),
             unacknowledged: Counter::default(),
             recompressed_batches: Counter::default(),
@@ -163,7 +169,22 @@ impl Metrics {
             metrics.recompressed_bytes.clone(),
         );
         registry.register_collector(Box::new(metrics.maintenance.clone()));
+        metrics.transactions.register(registry);
         metrics
+    }
+
+    /// Counts a batch of `bytes`, as its producer sent it, that was appended or refused.
+    pub(crate) fn count_append(&self, result: Result<&Pending, &AppendError>, bytes: usize) {
+        match result.map(|pending| &pending.appended) {
+            Ok(appended) if appended.duplicate => {}
+            Ok(appended) => {
+                self.batches_in.inc();
+                self.bytes_in.inc_by(bytes as u64);
+                let records = appended.last_offset.records_since(appended.base_offset) + 1;
+                self.records_in.inc_by(u64::try_from(records).unwrap_or(0));
+            }
+            Err(error) => self.refused(error.code()),
+        }
     }
 
     pub(crate) fn recompressed(&self, uncompressed_bytes: usize) {
@@ -179,7 +200,7 @@ impl Metrics {
         self.disk_reserve_bytes.set(bytes(space.reserve_bytes));
     }
 
-    pub(crate) fn refused(&self, code: ErrorCode) {
+    fn refused(&self, code: ErrorCode) {
         self.refused.get_or_create(&CodeLabel { code: Code(code) }).inc();
     }
 

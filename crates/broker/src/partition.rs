@@ -17,8 +17,10 @@ mod downstream;
 mod following;
 mod hub;
 mod leading;
+mod lines;
 mod reading;
 mod settle;
+mod transactions;
 mod waiters;
 
 use std::sync::{Arc, Weak};
@@ -27,7 +29,7 @@ use std::time::Instant;
 use arc_swap::ArcSwap;
 use bytes::BytesMut;
 use parking_lot::Mutex;
-use thalweg_log_core::{Chain, LogConfig, LogOffsets};
+use thalweg_log_core::{Chain, Guards, LogConfig, LogOffsets};
 use thalweg_record::Produced;
 use thalweg_replication_core::{self as replication, Fitness, Replica, Role};
 use thalweg_storage::{Appended, Log, StorageError};
@@ -48,7 +50,10 @@ pub(crate) use following::{PushError, ReceivedPush};
 pub(crate) use hub::{Hub, Lease, Upstream};
 use leading::Link;
 pub(crate) use leading::{Lacking, NextPush, OwnedPush};
+use lines::Lines;
+pub(crate) use lines::{LineBudget, TransactionalBatch};
 pub(crate) use reading::View;
+pub(crate) use transactions::{Offered, Question, Step};
 use waiters::{AckPosition, AckVerdict, AckWaiters, Reached};
 
 /// A partition replica on this broker.
@@ -96,6 +101,9 @@ struct Inner {
     wake_at: Option<Moment>,
     /// As the leader of a partition that coordinators write to.
     chain: Chain,
+    /// As the leader: the verifications of transactions, and the batches that wait for them.
+    guards: Guards,
+    lines: Lines,
     /// As the leader: the followers that are pushed to.
     links: Vec<Link>,
     /// As a follower.
@@ -135,6 +143,8 @@ impl Partition {
             readers: Vec::new(),
             wake_at: None,
             chain: Chain::default(),
+            guards: Guards::default(),
+            lines: Lines::default(),
             links: Vec::new(),
             to_leader: ToLeader::default(),
             cut: None,
@@ -163,6 +173,10 @@ impl Partition {
 
     pub fn log(&self) -> &Arc<Log> {
         &self.log
+    }
+
+    pub(crate) fn downgrade(&self) -> Weak<Self> {
+        self.this.clone()
     }
 
     pub(crate) fn rules(&self) -> AppendRules {

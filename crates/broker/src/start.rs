@@ -14,6 +14,7 @@ use thalweg_env::Clock;
 use thalweg_metadata_core::Image;
 use thalweg_metadata_feed::Feed;
 use thalweg_replication_core::{Identity, Timing};
+use thalweg_routes::Verifier;
 use thalweg_rpc::Error;
 use thalweg_storage::{LogDir, StorageError, StorageMeta};
 use thalweg_types::{BrokerEpoch, ClusterId, ErrorCode, LogIndex, NodeId};
@@ -26,7 +27,7 @@ use crate::hosting::Reconciler;
 use crate::log_events::LogEvents;
 use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
-use crate::partition::{Hub, Lease};
+use crate::partition::{Hub, Lease, LineBudget};
 use crate::producer_ids::ProducerIds;
 use crate::replication::ReplicationService;
 use crate::tasks::{Session, Tasks};
@@ -77,6 +78,8 @@ pub struct Parts {
     pub events: Arc<LogEvents>,
     pub feed: Feed,
     pub controller: ControllerClient,
+    /// The way to the coordinators of transactions.
+    pub verifier: Arc<dyn Verifier>,
     pub metrics: Metrics,
     pub clock: Arc<dyn Clock>,
 }
@@ -84,7 +87,8 @@ pub struct Parts {
 impl Broker {
     /// Registers, for which it waits as long as no controller takes it, and returns when every partition led here is served.
     pub async fn start(parts: Parts) -> Result<Arc<Self>, StartError> {
-        let Parts { mut options, log_dir, events, feed, controller, metrics, clock } = parts;
+        let Parts { mut options, log_dir, events, feed, controller, verifier, metrics, clock } =
+            parts;
         let meta = log_dir.meta();
         let registered = register(&controller, &options, &log_dir).await?;
         adopt(&log_dir, meta, registered)?;
@@ -115,6 +119,8 @@ impl Broker {
         let admission =
             Admission::new(Arc::clone(&log_dir), Arc::clone(&events), options.room_patience);
         let admission = Arc::new(admission);
+        let line_budget = LineBudget::default();
+        metrics.transactions.observe(&events.hosted, line_budget.clone(), Arc::clone(&clock));
         let shared = (&admission, Arc::clone(&clock));
         let tasks = Tasks::start((&session, registered), reconciler, &options, &metrics, shared);
         tasks.wait_reconciled(registered_at).await.ok_or(StartError::FeedEnded)?;
@@ -130,6 +136,8 @@ impl Broker {
             options,
             feed,
             controller,
+            verifier,
+            line_budget,
             metrics,
             log_dir,
             tasks,

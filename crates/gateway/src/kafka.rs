@@ -18,6 +18,7 @@ mod log_dirs;
 mod member;
 mod offsets;
 mod produce;
+mod producers;
 mod transactions;
 mod turns;
 mod words;
@@ -138,6 +139,9 @@ impl Backend for KafkaBackend {
             }
             Request::DescribeLogDirs(request) => {
                 log_dirs::describe_log_dirs(self, &context, request).await.into()
+            }
+            Request::DescribeProducers(request) => {
+                producers::describe_producers(self, request).await.into()
             }
             Request::DeleteRecords(request) => offsets::delete_records(self, request).await.into(),
             request if groups::APIS.contains(&context.api_key) => {

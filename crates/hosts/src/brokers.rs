@@ -16,6 +16,7 @@ use thalweg_env::{Random, SeededRandom, simulation};
 use thalweg_kafka::listener::ListenerHandle;
 use thalweg_metadata_core::Endpoint;
 use thalweg_metadata_feed::{Feed, FeedOptions, controllers};
+use thalweg_routes::{RoutedCoordinators, RoutedVerifier};
 use thalweg_rpc::{Routes, Server, ServerHandle, ServerOptions};
 use thalweg_storage::{LogDir, OpenError};
 use thalweg_telemetry::Registry;
@@ -134,12 +135,15 @@ async fn start(name: &str, fs: SimFs, seen: &Seen) -> Result<Life, Ended> {
     let registry = Registry::new();
     let metrics = registry.register(Metrics::register);
     seen.registries.lock().push(registry);
+    let controller = ControllerClient::new(channel);
+    let coordinators = Arc::new(RoutedCoordinators::new(feed.clone(), controller.clone()));
     let started = Broker::start(Parts {
         options: options(name),
         log_dir: Arc::clone(&disk.dir),
         events: Arc::clone(&events),
         feed,
-        controller: ControllerClient::new(channel),
+        controller,
+        verifier: Arc::new(RoutedVerifier::new(coordinators)),
         metrics,
         clock: Arc::new(HostClock::new()),
     });

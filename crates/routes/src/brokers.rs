@@ -5,6 +5,7 @@
 //!                 ▲                                          │
 //!                 └── refused, not applied: waits for newer metadata, then all of them go again, in order
 //!  fetch ────► split by leader ──► one call to each ──► merged in the order of the call
+//!  marker ───► one stream of markers to each broker, sent again after a leader change
 //! ```
 //!
 //! A batch is resent only if it was certainly not applied, or if its producer is idempotent. Any other batch without an answer has an
@@ -14,7 +15,9 @@
 mod appends;
 mod fetch;
 mod log;
+mod markers;
 mod nodes;
+mod producers;
 mod reads;
 
 use std::sync::Arc;
@@ -28,7 +31,7 @@ use thalweg_metadata_feed::Feed;
 use thalweg_proto::admin::v1::ReplicaStatus;
 use thalweg_rpc::Error;
 use thalweg_types::{
-    IsolationLevel, LeaderEpoch, LogIndex, NodeId, Offset, PartitionIndex, ProducerEpoch,
+    IsolationLevel, LeaderEpoch, LogIndex, Marker, NodeId, Offset, PartitionIndex, ProducerEpoch,
     ProducerId, TopicId, TopicName, TopicPartition,
 };
 use tonic::transport::Channel;
@@ -40,8 +43,10 @@ use crate::calls::{
 use crate::errors;
 use crate::maintenance::MaintenanceCall;
 use crate::port::BrokerPort;
+use crate::transactions::{MarkerAuthor, PartitionProducers, ProducerFilter};
 use appends::Appends;
 pub use log::LeaderLog;
+use markers::Markers;
 use nodes::Nodes;
 pub(crate) use nodes::internal_endpoint;
 use reads::Reads;
@@ -57,7 +62,7 @@ pub struct RoutedOptions {
     /// How long a broker that does not lead a partition any more may take to say what became of the batches it was sent. Then they end
     /// as unknown, or go to the new leader if they are idempotent.
     pub drain_time_max: Duration,
-    /// How long a call that only reads looks for a leader.
+    /// How long a marker, or a call that only reads, looks for a leader.
     pub leader_wait_max: Duration,
 }
 
@@ -76,6 +81,7 @@ impl Default for RoutedOptions {
 pub struct RoutedBrokers {
     feed: Feed,
     appends: Appends,
+    markers: Markers,
     reads: Reads,
 }
 
@@ -94,7 +100,7 @@ impl RoutedBrokers {
         let nodes = Arc::new(nodes);
         let appends = Appends::start(feed.clone(), Arc::clone(&nodes), options);
         let reads = Reads::new(feed.clone(), nodes, options.leader_wait_max);
-        Self { feed, appends, reads }
+        Self { feed, appends, markers: Markers::default(), reads }
     }
 
     /// Appends as [`BrokerPort::produce`] does, and with an id to no other topic than that.
@@ -172,6 +178,23 @@ impl BrokerPort for RoutedBrokers {
             .find_offset(name, at, isolation, LeaderEpoch::NONE)
             .await
             .map_err(errors::for_clients)
+    }
+
+    async fn write_marker(
+        &self,
+        at: TopicPartition,
+        marker: Marker,
+        author: MarkerAuthor,
+    ) -> Result<(), Error> {
+        self.markers.write(&self.reads, &at, marker, author).await
+    }
+
+    async fn describe_producers(
+        &self,
+        partitions: Vec<TopicPartition>,
+        filter: ProducerFilter,
+    ) -> Vec<Result<PartitionProducers, Error>> {
+        producers::describe(&self.reads, &partitions, filter).await
     }
 
     async fn describe_configs(&self, target: ConfigTarget) -> Result<Vec<Entry>, Error> {

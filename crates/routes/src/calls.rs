@@ -5,10 +5,14 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use thalweg_kafka::fetch::{Bounds, Wanted};
 use thalweg_proto::admin::v1::ReplicaStatus;
+use thalweg_record::Batches;
 use thalweg_rpc::Error;
 use thalweg_types::{
-    Acks, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, TopicName, TopicPartition,
+    AbortedRange, Acks, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, TopicName,
+    TopicPartition,
 };
+
+use crate::transactions::Transaction;
 
 /// One batch for one partition.
 #[derive(Debug)]
@@ -22,6 +26,8 @@ pub struct ProduceCall {
     pub timeout: Duration,
     /// The offset that its first record gets, if it is to be appended at all.
     pub expected_offset: Option<Offset>,
+    /// Required for a transactional batch, ignored for any other.
+    pub transaction: Option<Transaction>,
 }
 
 /// Where a batch went.
@@ -64,6 +70,8 @@ pub struct Fetched {
     pub log_start_offset: Offset,
     /// Whole batches, back to back; the first may begin below the offset asked for. A slice holds one batch or several.
     pub batches: Vec<Bytes>,
+    /// For `read_committed`: the aborted transactions that have records in `batches`, by first offset.
+    pub aborted: Vec<AbortedRange>,
     /// The replica that a Kafka reader should use instead (KIP-392); then there are no batches. Routed fetches never set it.
     pub read_at: Option<NodeId>,
 }
@@ -119,4 +127,22 @@ pub struct ListedOffset {
 pub struct EpochEnd {
     pub epoch: LeaderEpoch,
     pub end_offset: Offset,
+}
+
+impl Fetched {
+    /// The offset behind its last batch; `None` without batches.
+    pub fn end_offset(&self) -> Option<Offset> {
+        let last_of =
+            |slice: &Bytes| Batches::new(slice).flatten().last().map(|(header, _)| header);
+        self.batches.iter().rev().find_map(last_of).map(|header| header.next_offset())
+    }
+
+    /// Keeps the first `count` slices, and the aborted transactions that reach into them.
+    pub(crate) fn truncate(&mut self, count: usize) {
+        self.batches.truncate(count);
+        if !self.aborted.is_empty() {
+            let end = self.end_offset();
+            self.aborted.retain(|range| end.is_some_and(|end| range.first_offset < end));
+        }
+    }
 }

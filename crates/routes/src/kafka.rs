@@ -1,12 +1,30 @@
-//! Fetch results and offset lookups in Kafka's messages, the same at brokers and gateways.
+//! Transactions, fetch results and offset lookups in Kafka's messages, the same at brokers and gateways.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use thalweg_kafka::messages::fetch::PartitionData;
+use thalweg_kafka::KafkaString;
+use thalweg_kafka::messages::describe_producers::{
+    PartitionResponse, ProducerState, TopicResponse,
+};
+use thalweg_kafka::messages::fetch::{AbortedTransaction, PartitionData};
 use thalweg_kafka::messages::list_offsets::ListOffsetsPartitionResponse;
+use thalweg_kafka::messages::{DescribeProducersRequest, DescribeProducersResponse};
 use thalweg_record::Batches;
-use thalweg_types::{CompressionType, ErrorCode, NodeId, Timestamp};
+use thalweg_rpc::Error;
+use thalweg_types::{
+    AbortedRange, CompressionType, ErrorCode, NodeId, Offset, PartitionIndex, Timestamp, TopicName,
+    TopicPartition, TransactionProtocol,
+};
 
 use crate::calls::{Fetched, ListedOffset, OffsetQuery};
+use crate::transactions::{PartitionProducers, ProducerStatus, Transaction};
+
+/// First version of Produce whose client knows TRANSACTION_ABORTABLE (KIP-890).
+const ABORTABLE_SINCE: i16 = 11;
+/// First version of Produce that adds its partitions to the transaction (KIP-890).
+const PROTOCOL_2_SINCE: i16 = 12;
 
 /// First version of Fetch whose reader understands zstd (KIP-110).
 const ZSTD_SINCE: i16 = 10;
@@ -26,12 +44,34 @@ const WITH_LEADER_EPOCH: i16 = 4;
 /// First version of ListOffsets that knows OFFSET_NOT_AVAILABLE (KIP-207). Older clients get another retriable code.
 const WITH_OFFSET_NOT_AVAILABLE: i16 = 5;
 
+/// The transaction that a Produce request of this version names.
+pub fn transaction(transactional_id: Option<&KafkaString>, version: i16) -> Option<Transaction> {
+    let protocol = match version >= PROTOCOL_2_SINCE {
+        true => TransactionProtocol::V2,
+        false => TransactionProtocol::V1,
+    };
+    transactional_id.map(|id| Transaction { id: Arc::<str>::from(id.clone()).into(), protocol })
+}
+
+/// The error of a batch as a client of this version of Produce knows it.
+pub fn produce_code(code: ErrorCode, version: i16) -> ErrorCode {
+    match code {
+        ErrorCode::TransactionAbortable if version < ABORTABLE_SINCE => ErrorCode::InvalidTxnState,
+        code => code,
+    }
+}
+
 /// One partition of a Fetch response. The fetch session fills in the partition's index.
 pub fn partition_data(fetched: Fetched, version: i16) -> PartitionData {
     if version < ZSTD_SINCE && holds_zstd(&fetched.batches) {
         return refused_partition(ErrorCode::UnsupportedCompressionType);
     }
+    let aborted = |range: &AbortedRange| AbortedTransaction {
+        producer_id: range.producer_id.0,
+        first_offset: range.first_offset.0,
+    };
     PartitionData {
+        aborted_transactions: Some(fetched.aborted.iter().map(aborted).collect()),
         high_watermark: fetched.high_watermark.0,
         last_stable_offset: fetched.last_stable_offset.0,
         log_start_offset: fetched.log_start_offset.0,
@@ -80,6 +120,62 @@ pub fn listed_partition(
         Err(code) => answer.error_code = code.code(),
     }
     answer
+}
+
+/// Answers DescribeProducers with what `describe` finds. A partition that is named twice is answered once.
+pub async fn describe_producers<F>(
+    request: DescribeProducersRequest,
+    describe: impl FnOnce(Vec<TopicPartition>) -> F,
+) -> DescribeProducersResponse
+where
+    F: Future<Output = Vec<Result<PartitionProducers, Error>>>,
+{
+    let mut wanted = BTreeMap::<_, BTreeSet<i32>>::new();
+    for topic in request.topics {
+        wanted.entry(topic.name).or_default().extend(topic.partition_indexes);
+    }
+    let mut partitions = Vec::new();
+    for (name, indexes) in &wanted {
+        let Ok(topic) = TopicName::new(name) else { continue };
+        let at = |index| TopicPartition { topic: topic.clone(), partition: PartitionIndex(index) };
+        partitions.extend(indexes.iter().copied().map(at));
+    }
+    let mut found = describe(partitions).await.into_iter();
+    let topics = wanted.into_iter().map(|(name, indexes)| {
+        let results: Vec<_> = match TopicName::new(&name) {
+            Ok(_) => found.by_ref().take(indexes.len()).collect(),
+            Err(_) => vec![Err(ErrorCode::InvalidTopicException.into()); indexes.len()],
+        };
+        let partitions = indexes.into_iter().zip(results).map(described_partition).collect();
+        TopicResponse { name, partitions }
+    });
+    DescribeProducersResponse { topics: topics.collect(), ..Default::default() }
+}
+
+fn described_partition(
+    (partition_index, found): (i32, Result<PartitionProducers, Error>),
+) -> PartitionResponse {
+    let producer = |status: ProducerStatus| ProducerState {
+        producer_id: status.id.0,
+        producer_epoch: status.epoch.0.into(),
+        last_sequence: status.last_sequence.0,
+        last_timestamp: status.last_timestamp.0,
+        coordinator_epoch: status.coordinator_epoch.0,
+        current_txn_start_offset: status.transaction_start.unwrap_or(Offset::NONE).0,
+    };
+    match found {
+        Ok(found) => PartitionResponse {
+            partition_index,
+            active_producers: found.producers.into_iter().map(producer).collect(),
+            ..Default::default()
+        },
+        Err(error) => PartitionResponse {
+            partition_index,
+            error_code: error.code.code(),
+            error_message: Some(error.message.into()),
+            ..Default::default()
+        },
+    }
 }
 
 fn holds_zstd(slices: &[Bytes]) -> bool {

@@ -18,6 +18,7 @@ pub mod kafka;
 pub mod maintenance;
 mod port;
 mod target;
+mod transactions;
 mod verification;
 pub mod wire;
 
@@ -30,6 +31,9 @@ pub use coordinators::RoutedCoordinators;
 pub use port::{BrokerPort, ClientRef, CoordinatorPort, NoCoordinators};
 pub use target::Target;
 pub use thalweg_types::CoordinatorKey;
+pub use transactions::{
+    MarkerAuthor, PartitionProducers, ProducerFilter, ProducerStatus, Transaction,
+};
 pub use verification::{RoutedVerifier, Verifier};
 // Fetch sessions keep these two, so they are defined beside them.
 pub use thalweg_kafka::fetch::{Bounds, Wanted};

@@ -13,19 +13,24 @@ use thalweg_metadata_core::config::Entry;
 use thalweg_proto::admin::v1::ReplicaStatus;
 use thalweg_rpc::Error;
 use thalweg_types::{
-    Caller, CoordinatorKey, ErrorCode, IsolationLevel, LogIndex, NodeId, PartitionIndex,
-    ProducerEpoch, ProducerId, TopicName,
+    Caller, CoordinatorKey, ErrorCode, IsolationLevel, LogIndex, Marker, NodeId, PartitionIndex,
+    ProducerEpoch, ProducerId, TopicName, TopicPartition,
 };
 
 use crate::calls::{
     BrokerStorage, FetchCall, FetchedPartition, ListedOffset, OffsetQuery, ProduceCall, Produced,
 };
 use crate::maintenance::MaintenanceCall;
+use crate::transactions::{MarkerAuthor, PartitionProducers, ProducerFilter};
 
 /// The brokers of a cluster.
 pub trait BrokerPort: Send + Sync + 'static {
     /// Appends one batch. The first poll of the future hands it over: of two calls for one partition, the one polled first is
     /// appended first. With `Acks::None` the future resolves after that, without offsets (`Offset::NONE`).
+    ///
+    /// Other producers' batches may pass a transactional batch that waits for its coordinator. Such a batch is refused, definitely, with
+    /// `NOT_ENOUGH_REPLICAS` if it may be sent again, `TRANSACTION_ABORTABLE` if its transaction must be aborted, and
+    /// `INVALID_PRODUCER_EPOCH` or `INVALID_PRODUCER_ID_MAPPING` if its producer is fenced.
     fn produce(&self, call: ProduceCall) -> impl Future<Output = Result<Produced, Error>> + Send;
 
     /// Reads from several partitions, waiting for `min_bytes` at most `max_wait`. An error of one partition is in its place in the
@@ -43,6 +48,31 @@ pub trait BrokerPort: Send + Sync + 'static {
         at: OffsetQuery,
         isolation: IsolationLevel,
     ) -> impl Future<Output = Result<Option<ListedOffset>, Error>> + Send;
+
+    /// Ends a transaction in one partition. Resolves when the marker is committed there, also if it was written before (X4). Follows
+    /// leader changes for a limited time. Calling again does no harm.
+    ///
+    /// | error | meaning |
+    /// |---|---|
+    /// | `UNKNOWN_TOPIC_OR_PARTITION` | This node's metadata has no such partition. A broker's word is not taken for it. |
+    /// | `TRANSACTION_COORDINATOR_FENCED` | The author was replaced. |
+    /// | `INVALID_PRODUCER_EPOCH` | The producer has a later transaction open there, so this one is over (X5). |
+    /// | `INVALID_REQUEST`, `INVALID_TOPIC_EXCEPTION` | Nobody may write this marker, or none to this topic. |
+    /// | `INVALID_TXN_STATE` | The author is an operator, and the producer has no open transaction there. |
+    /// | any other | Call again. |
+    fn write_marker(
+        &self,
+        at: TopicPartition,
+        marker: Marker,
+        author: MarkerAuthor,
+    ) -> impl Future<Output = Result<(), Error>> + Send;
+
+    /// The producers of partitions, from their leaders, in the order of the call.
+    fn describe_producers(
+        &self,
+        partitions: Vec<TopicPartition>,
+        filter: ProducerFilter,
+    ) -> impl Future<Output = Vec<Result<PartitionProducers, Error>>> + Send;
 
     /// Every config of a resource, set or not; those of a broker are known to that broker alone.
     fn describe_configs(

@@ -6,6 +6,7 @@ pub mod client;
 pub mod fetch;
 pub mod maintenance;
 pub mod offsets;
+pub mod transactions;
 
 use thalweg_metadata_feed::codec::uuid_from_proto;
 use thalweg_proto::common::v1 as common;

@@ -8,6 +8,9 @@
 //! next ones not, if this broker comes to lead just then; sending the first ones again would turn the order round. So a refusal that the
 //! gateway answers by sending again closes the partition for this round of the stream, and the higher round opens it.
 //!
+//! A batch that waits for its transaction's coordinator is set aside, and the stream reads on: that coordinator's own appends may be behind it.
+//! Its partition keeps the producer's order. Such batches have a budget of their own and do not count against the stream's limits.
+//!
 //! The answer's body drives everything: who does not take answers is not read from.
 
 use std::collections::HashMap;
@@ -21,7 +24,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, Stream, StreamExt as _, stream};
 use thalweg_proto::internal::broker::v1 as proto;
-use thalweg_routes::{Target, wire};
+use thalweg_routes::{Target, Transaction, wire};
 use thalweg_rpc::Error;
 use thalweg_types::{Acks, ErrorCode, Offset, Outcome, TopicPartition};
 use tokio::sync::watch;
@@ -30,7 +33,8 @@ use tonic::{Status, Streaming};
 use super::convert;
 use crate::broker::Broker;
 use crate::error::{AppendError, ProduceError};
-use crate::partition::{Condition, Pending};
+use crate::partition::Condition;
+use crate::transactions::Submitted;
 
 /// Batches without an answer. They cost a few hundred bytes each; their records are the log's.
 const BATCHES_IN_FLIGHT_MAX: usize = 4_096;
@@ -55,6 +59,7 @@ pub(super) fn answers(
         closing: Some(closing),
         read_count: 0,
         appending: None,
+        waiting: FuturesUnordered::new(),
         pending: FuturesUnordered::new(),
         bytes_in_flight: 0,
         refused: HashMap::new(),
@@ -78,6 +83,8 @@ struct Appends {
     read_count: u64,
     /// The batch at work now. The next request is read when it is done.
     appending: Option<BoxFuture<'static, Appended>>,
+    /// Batches that wait for a coordinator.
+    waiting: FuturesUnordered<BoxFuture<'static, Appended>>,
     /// Appended batches whose acknowledgement is awaited.
     pending: FuturesUnordered<BoxFuture<'static, (proto::AppendResult, usize)>>,
     bytes_in_flight: usize,
@@ -93,6 +100,7 @@ struct Order {
     wait: Duration,
     round: u64,
     condition: Option<Condition>,
+    transaction: Option<Transaction>,
 }
 
 /// An append that was tried.
@@ -104,7 +112,7 @@ struct Appended {
     wait: Duration,
     /// `None`: of a coordinator, who sends nothing again as it was.
     round: Option<u64>,
-    result: Result<Pending, AppendError>,
+    result: Result<Submitted, ProduceError>,
 }
 
 /// What happens next on a stream.
@@ -122,7 +130,7 @@ impl Appends {
         let mut answer = proto::AppendResponse::default();
         while answer.results.is_empty() && !answer.closing {
             let is_over = self.requests.is_none() && self.appending.is_none();
-            if is_over && self.pending.is_empty() {
+            if is_over && self.waiting.is_empty() && self.pending.is_empty() {
                 return Ok(None);
             }
             match self.event().await? {
@@ -154,12 +162,14 @@ impl Appends {
 
     async fn event(&mut self) -> Result<Event, Error> {
         let reads_on = self.appending.is_none() && self.has_room();
-        let Self { requests, closing, appending, pending, .. } = self;
+        let Self { requests, closing, appending, waiting, pending, .. } = self;
         tokio::select! {
             biased;
             Some((result, bytes)) = pending.next(), if !pending.is_empty() => {
                 Ok(Event::Acknowledged(result, bytes))
             }
+            // Before anything is read: a refusal may close the round.
+            Some(appended) = waiting.next(), if !waiting.is_empty() => Ok(Event::Appended(appended)),
             appended = maybe(appending.as_mut()) => {
                 *appending = None;
                 Ok(Event::Appended(appended))
@@ -192,17 +202,19 @@ impl Appends {
         let broker = Arc::clone(&self.broker);
         let appending = async move {
             let round = order.round();
-            let Order { target, batch, acks, wait, condition, .. } = order;
+            let Order { target, batch, acks, wait, condition, transaction, .. } = order;
             let bytes = batch.len();
             let result = match (convert::find(&broker, &target), condition) {
                 (Ok(partition), Some(Condition::Coordinator(condition))) if batch.is_empty() => {
-                    broker.check_condition(&partition, condition)
+                    broker.check_condition(&partition, condition).map(Submitted::Appended)
                 }
                 (Ok(partition), condition) => {
-                    broker.append_if(&partition, batch, acks, condition.as_ref()).await
+                    let transaction = transaction.as_ref();
+                    broker.submit(&partition, batch, acks, condition.as_ref(), transaction).await
                 }
-                (Err(unknown), _) => Err(unknown.into()),
+                (Err(unknown), _) => Err(AppendError::from(unknown)),
             };
+            let result = result.map_err(ProduceError::from);
             Appended { number, bytes, target, acks, wait, round, result }
         };
         self.appending = Some(appending.boxed());
@@ -232,9 +244,18 @@ impl Appends {
         let Appended { number, bytes, target, acks, wait, round, result } = appended;
         let pending = match result {
             Ok(_) if acks == Acks::None => return Ok(Some(without_offsets(number))),
-            Ok(pending) => pending,
+            Ok(Submitted::Appended(pending)) => pending,
+            Ok(Submitted::Waiting(waiting)) => {
+                let in_line = async move {
+                    let (result, wait) = waiting.appended(wait).await;
+                    let result = result.map(Submitted::Appended);
+                    Appended { number, bytes, target, acks, wait, round, result }
+                };
+                self.waiting.push(in_line.boxed());
+                return Ok(None);
+            }
             Err(error) => {
-                let error = convert::not_produced(&self.broker, &error.into(), &target.at);
+                let error = convert::not_produced(&self.broker, &error, &target.at);
                 if let Some(round) = round.filter(|_| is_sent_again(&error)) {
                     self.close(target, round, error.clone())?;
                 }
@@ -293,6 +314,7 @@ fn check(request: proto::AppendRequest) -> Result<Order, Error> {
         wait: Duration::from_millis(request.timeout_ms.into()),
         round: request.round,
         condition: convert::condition(request.condition, !request.batch.is_empty())?,
+        transaction: request.transaction.map(wire::transactions::decode_transaction).transpose()?,
         // The log stamps it in place. While another message is in the buffer it came in, this is a copy.
         batch: request.batch.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..])),
     })

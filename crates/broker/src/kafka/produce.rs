@@ -1,4 +1,6 @@
 //! Produce: the batches of a request are appended in the order asked, and their acknowledgements awaited together.
+//!
+//! A batch that waits for its transaction's coordinator waits like one that is not yet acknowledged: later produce requests go on.
 
 use std::time::Duration;
 
@@ -10,12 +12,15 @@ use thalweg_kafka::messages::produce::{
 };
 use thalweg_kafka::{KafkaString, Reply, RequestContext, Response, all_begun_at_once};
 use thalweg_record::BatchHeader;
+use thalweg_routes::Transaction;
+use thalweg_routes::kafka::{produce_code, transaction};
 use thalweg_storage::Appended;
 use thalweg_types::{Acks, CompressionType, ErrorCode, NodeId, PartitionIndex};
 
 use super::{hints, topic_ref};
 use crate::broker::{Broker, TopicRef};
 use crate::error::{AppendError, ProduceError};
+use crate::transactions::Submitted;
 
 /// First version that may carry zstd (KIP-110).
 const ZSTD_SINCE: i16 = 7;
@@ -35,6 +40,8 @@ pub(super) async fn produce(
         )));
     };
     let wait = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let transaction = transaction(request.transactional_id.as_ref(), version);
+    let transaction = transaction.as_ref();
 
     let mut shapes = Vec::with_capacity(request.topic_data.len());
     let mut answers = Vec::with_capacity(request.topic_data.len());
@@ -44,7 +51,7 @@ pub(super) async fn produce(
             let name = topic.name.clone();
             answers.push(async move {
                 let target = topic_ref(version >= TOPIC_IDS_SINCE, &name, topic.topic_id);
-                (data.index, store(broker, version, &target, data, acks, wait).await)
+                (data.index, store(broker, version, &target, data, (acks, wait), transaction).await)
             });
         }
         shapes.push((topic.name, topic.topic_id, count));
@@ -58,8 +65,9 @@ pub(super) async fn produce(
         return if refused { Reply::Close } else { Reply::None };
     }
     let broker_id = broker.node_id();
-    let mut answers =
-        answers.into_iter().map(|(index, result)| partition_response(broker_id, index, result));
+    let mut answers = answers
+        .into_iter()
+        .map(|(index, result)| partition_response(broker_id, index, result, version));
     let responses = shapes.into_iter().map(|(name, topic_id, count)| TopicProduceResponse {
         name,
         topic_id,
@@ -77,8 +85,8 @@ async fn store(
     version: i16,
     topic: &TopicRef<'_>,
     data: PartitionProduceData,
-    acks: Acks,
-    wait: Duration,
+    (acks, wait): (Acks, Duration),
+    transaction: Option<&Transaction>,
 ) -> Result<Appended, ProduceError> {
     let awaited = broker
         .await_partition(topic, PartitionIndex(data.index))
@@ -88,11 +96,11 @@ async fn store(
     if version < ZSTD_SINCE && is_zstd(&batch) {
         return Err(AppendError::CompressionNotCarried(CompressionType::Zstd).into());
     }
-    let pending = broker.append(&awaited.partition, batch, acks).await?;
+    let submitted = broker.submit(&awaited.partition, batch, acks, None, transaction).await?;
     drop(awaited);
-    match acks {
-        Acks::None => Ok(pending.appended),
-        Acks::Leader | Acks::All => broker.acknowledged(pending, wait).await,
+    match submitted {
+        Submitted::Appended(pending) if acks == Acks::None => Ok(pending.appended),
+        submitted => broker.completed(submitted, wait).await,
     }
 }
 
@@ -105,6 +113,7 @@ fn partition_response(
     broker: NodeId,
     index: i32,
     result: Result<Appended, ProduceError>,
+    version: i16,
 ) -> PartitionProduceResponse {
     match result {
         Ok(appended) => PartitionProduceResponse {
@@ -116,7 +125,7 @@ fn partition_response(
         },
         Err(error) => PartitionProduceResponse {
             index,
-            error_code: error.code().code(),
+            error_code: produce_code(error.code(), version).code(),
             base_offset: -1,
             error_message: Some(KafkaString::from(error.to_string().as_str())),
             current_leader: leader_hint(broker, &error),

@@ -5,7 +5,9 @@
 
 use thalweg_log_core::{AppendDecision, Continuation, ContinuationError, LogOffsets, Origin};
 use thalweg_record::BatchHeader;
-use thalweg_types::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerId, Timestamp};
+use thalweg_types::{
+    CoordinatorEpoch, LeaderEpoch, Offset, ProducerId, Timestamp, TransactionProtocol,
+};
 
 use super::waiters::AckPosition;
 use super::{Inner, Partition, Pending};
@@ -95,8 +97,13 @@ impl Partition {
         if header.producer_id == ProducerId::NONE {
             return false;
         }
-        let origin = Origin::Client { leader_epoch: epoch, min_timestamp: Timestamp::NONE };
-        // Whether it is a repetition does not depend on the time.
+        // Whether it is a repetition depends neither on the time nor on the protocol, and this origin admits every producer's batches.
+        let origin = Origin::Transaction {
+            leader_epoch: epoch,
+            min_timestamp: Timestamp::NONE,
+            protocol: TransactionProtocol::V1,
+            is_verified: false,
+        };
         let decided = self.log.inspect(|core| core.decide_append(header, origin, Timestamp(0)));
         matches!(decided, Ok(AppendDecision::Duplicate { .. }))
     }

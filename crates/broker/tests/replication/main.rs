@@ -5,10 +5,12 @@
     reason = "a test ends at the first thing that is not as it should be"
 )]
 
+mod coordinators;
 mod deletions;
 mod peers;
 mod repairs;
 mod rig;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -31,6 +31,8 @@ use thalweg_types::{
     PartitionIndex, Timestamp, Uuid,
 };
 
+use crate::coordinators::Coordinators;
+
 /// Far more than anything takes on a machine that does much else.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -42,6 +44,8 @@ pub(crate) struct Rig {
     controller: Handle,
     /// Of the brokers that are started from now on.
     pub(crate) transport: Transport,
+    /// What all brokers ask about transactions.
+    pub(crate) coordinators: Arc<Coordinators>,
     pub(crate) nodes: BTreeMap<usize, Node>,
 }
 
@@ -55,6 +59,7 @@ pub(crate) enum Transport {
 /// A broker that runs.
 pub(crate) struct Node {
     pub(crate) broker: Arc<Broker>,
+    pub(crate) registry: Registry,
     log_dir: Weak<LogDir>,
     /// Its way to the controller.
     controller: Option<ServerHandle>,
@@ -72,8 +77,13 @@ impl Rig {
         let mut options = ControllerOptions::new(place, Arc::new(RealFs), Arc::new(OsRandom));
         options.session_timeout = SESSION_TIMEOUT;
         let controller = Controller::start(options).await.unwrap();
-        let mut rig =
-            Self { dir, controller, transport: Transport::Frames, nodes: BTreeMap::new() };
+        let mut rig = Self {
+            dir,
+            controller,
+            transport: Transport::Frames,
+            coordinators: Arc::default(),
+            nodes: BTreeMap::new(),
+        };
         for number in 1..=count {
             rig.start(number).await;
         }
@@ -92,13 +102,15 @@ impl Rig {
         let place = self.place(number);
         let log_dir = Arc::new(open(&place, &events).await);
         let kept = Arc::downgrade(&log_dir);
+        let registry = Registry::new();
         let broker = Broker::start(Parts {
             options: options(address),
             log_dir,
             events,
             feed: Feed::start(channel.clone(), FeedOptions::default()),
             controller: ControllerClient::new(channel),
-            metrics: Registry::new().register(Metrics::register),
+            verifier: Arc::clone(&self.coordinators) as _,
+            metrics: registry.register(Metrics::register),
             clock: Arc::new(SystemClock::new()),
         })
         .await
@@ -115,7 +127,7 @@ impl Rig {
         };
         let internal = Server::new(server).serve_on(listener, routes.with(service)).unwrap();
         let controller = Some(controller);
-        let node = Node { broker, log_dir: kept, controller, internal, streams };
+        let node = Node { broker, registry, log_dir: kept, controller, internal, streams };
         self.nodes.insert(number, node);
     }
 
@@ -126,7 +138,7 @@ impl Rig {
 
     /// The process dies: nobody is told, and nothing is finished.
     pub(crate) async fn kill(&mut self, number: usize) {
-        let Node { broker, log_dir, controller, internal, streams } =
+        let Node { broker, log_dir, controller, internal, streams, .. } =
             self.nodes.remove(&number).unwrap();
         drop((internal, streams, controller, broker));
         // Whoever is still in the middle of something has let go of it then.
@@ -139,7 +151,7 @@ impl Rig {
     }
 
     pub(crate) async fn stop_one(&mut self, number: usize) {
-        let Node { broker, log_dir, controller, internal, streams } =
+        let Node { broker, log_dir, controller, internal, streams, .. } =
             self.nodes.remove(&number).unwrap();
         drop(streams);
         internal.shutdown().await;
@@ -163,6 +175,10 @@ impl Rig {
     }
 
     // ---- Metadata ----
+
+    pub(crate) fn feed(&self) -> Feed {
+        self.controller.feed().clone()
+    }
 
     pub(crate) fn image(&self) -> Arc<Image> {
         self.controller.feed().image()
@@ -231,11 +247,15 @@ impl Rig {
     fn controller_client(
         &self,
     ) -> proto::controller_client::ControllerClient<tonic::transport::Channel> {
+        proto::controller_client::ControllerClient::new(self.controller_channel())
+    }
+
+    pub(crate) fn controller_channel(&self) -> tonic::transport::Channel {
         let (server, connector) = Server::new(ServerOptions::default())
             .serve_in_memory(Routes::new().with(self.controller.service()));
         // Serves to the end of the test.
         std::mem::forget(server);
-        proto::controller_client::ControllerClient::new(channel_in_memory(connector))
+        channel_in_memory(connector)
     }
 
     pub(crate) fn leader(&self, topic: &str) -> Option<usize> {

@@ -336,6 +336,7 @@ mod tests {
             last_stable_offset: Offset(1),
             log_start_offset: Offset::ZERO,
             batches: Vec::new(),
+            aborted: Vec::new(),
             read_at: None,
         }
     }

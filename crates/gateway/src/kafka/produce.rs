@@ -9,7 +9,8 @@ use thalweg_kafka::messages::{ProduceRequest, ProduceResponse};
 use thalweg_kafka::{KafkaString, Reply, RequestContext, Response, all_begun_at_once};
 use thalweg_metadata_core::Image;
 use thalweg_record::BatchHeader;
-use thalweg_routes::{ProduceCall, Produced};
+use thalweg_routes::kafka::{produce_code, transaction};
+use thalweg_routes::{ProduceCall, Produced, Transaction};
 use thalweg_rpc::Error;
 use thalweg_types::{Acks, CompressionType, ErrorCode, Offset, PartitionIndex, TopicName};
 
@@ -37,6 +38,7 @@ pub(super) async fn produce(
         return Reply::Response(Response::Produce(refuse_all(request)));
     };
     let timeout = time_for(acks, request.timeout_ms);
+    let transaction = transaction(request.transactional_id.as_ref(), version);
     let image = backend.parts.feed.image();
 
     let mut answers = Vec::new();
@@ -50,7 +52,7 @@ pub(super) async fn produce(
         shapes.push((topic.name.clone(), topic.topic_id, topic.partition_data.len()));
         for data in topic.partition_data {
             let index = data.index;
-            let call = check(&image, &name, version, data, (acks, timeout));
+            let call = check(&image, &name, version, data, (acks, timeout, transaction.clone()));
             answers.push(async move {
                 let result = match call {
                     Ok(call) => backend.parts.brokers.produce_to(topic_id, call).await,
@@ -68,7 +70,8 @@ pub(super) async fn produce(
         let refused = answers.iter().any(|(_, result)| result.is_err());
         return if refused { Reply::Close } else { Reply::None };
     }
-    let mut answers = answers.into_iter().map(|(index, result)| partition_response(index, result));
+    let mut answers =
+        answers.into_iter().map(|(index, result)| partition_response(index, result, version));
     let responses = shapes.into_iter().map(|(name, topic_id, count)| TopicProduceResponse {
         name,
         topic_id,
@@ -84,7 +87,7 @@ fn check(
     topic: &Result<TopicName, ErrorCode>,
     version: i16,
     data: PartitionProduceData,
-    (acks, timeout): (Acks, Duration),
+    (acks, timeout, transaction): (Acks, Duration, Option<Transaction>),
 ) -> Result<ProduceCall, Error> {
     let refused = |code: ErrorCode| Err(Error::from(code).not_applied());
     let topic = match topic {
@@ -99,7 +102,7 @@ fn check(
     if version < ZSTD_SINCE && is_zstd(&batch) {
         return refused(ErrorCode::UnsupportedCompressionType);
     }
-    Ok(ProduceCall { topic, partition, batch, acks, timeout, expected_offset: None })
+    Ok(ProduceCall { topic, partition, batch, acks, timeout, expected_offset: None, transaction })
 }
 
 /// A tenth less than the client's own patience, so that it hears what became of its batches.
@@ -117,7 +120,11 @@ fn is_zstd(batch: &[u8]) -> bool {
         .is_ok_and(|header| header.attributes.compression() == Some(CompressionType::Zstd))
 }
 
-fn partition_response(index: i32, result: Result<Produced, Error>) -> PartitionProduceResponse {
+fn partition_response(
+    index: i32,
+    result: Result<Produced, Error>,
+    version: i16,
+) -> PartitionProduceResponse {
     match result {
         Ok(produced) => PartitionProduceResponse {
             index,
@@ -128,7 +135,7 @@ fn partition_response(index: i32, result: Result<Produced, Error>) -> PartitionP
         },
         Err(error) => PartitionProduceResponse {
             index,
-            error_code: write_code(&error).code(),
+            error_code: produce_code(write_code(&error), version).code(),
             base_offset: Offset::NONE.0,
             error_message: Some(KafkaString::from(error.message)),
             ..Default::default()

@@ -93,6 +93,7 @@ impl<B: BrokerPort> Delivery<B> {
             acks: self.acks,
             timeout: self.timeout,
             expected_offset: self.expected_offset,
+            transaction: None,
         }
     }
 }

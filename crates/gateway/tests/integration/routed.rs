@@ -15,3 +15,4 @@ mod kafka;
 mod members;
 mod reads;
 mod streams;
+mod transactions;

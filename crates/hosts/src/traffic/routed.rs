@@ -55,6 +55,7 @@ impl Protocol for Routed {
             acks: Acks::All,
             timeout: REPLICAS_TIME_MAX,
             expected_offset: None,
+            transaction: None,
         };
         Ok(self.brokers.produce(call).await?.base_offset.0)
     }

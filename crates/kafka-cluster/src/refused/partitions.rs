@@ -1,9 +1,11 @@
 //! Calls about records at a node that stores none.
 
 use thalweg_kafka::messages::{
-    DeleteRecordsRequest, DeleteRecordsResponse, FetchRequest, FetchResponse, ListOffsetsRequest,
+    DeleteRecordsRequest, DeleteRecordsResponse, DescribeProducersRequest,
+    DescribeProducersResponse, FetchRequest, FetchResponse, ListOffsetsRequest,
     ListOffsetsResponse, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, ProduceRequest,
-    ProduceResponse, delete_records, fetch, list_offsets, offset_for_leader_epoch, produce,
+    ProduceResponse, delete_records, describe_producers, fetch, list_offsets,
+    offset_for_leader_epoch, produce,
 };
 use thalweg_kafka::{Reply, Request};
 use thalweg_types::ErrorCode;
@@ -18,6 +20,7 @@ pub(crate) fn refuse_partition_call(request: Request) -> Reply {
         Request::ListOffsets(request) => list_offsets(request).into(),
         Request::DeleteRecords(request) => delete_records(request).into(),
         Request::OffsetForLeaderEpoch(request) => offset_for_leader_epoch(request).into(),
+        Request::DescribeProducers(request) => describe_producers(request).into(),
         _ => Reply::Close,
     }
 }
@@ -108,4 +111,17 @@ fn offset_for_leader_epoch(request: OffsetForLeaderEpochRequest) -> OffsetForLea
         }
     });
     OffsetForLeaderEpochResponse { topics: topics.collect(), ..Default::default() }
+}
+
+fn describe_producers(request: DescribeProducersRequest) -> DescribeProducersResponse {
+    let topics = request.topics.into_iter().map(|topic| {
+        let partitions =
+            topic.partition_indexes.iter().map(|index| describe_producers::PartitionResponse {
+                error_code: NOT_LEADER,
+                partition_index: *index,
+                ..Default::default()
+            });
+        describe_producers::TopicResponse { partitions: partitions.collect(), name: topic.name }
+    });
+    DescribeProducersResponse { topics: topics.collect(), ..Default::default() }
 }

@@ -26,7 +26,7 @@ use crate::target::Target;
 use lanes::{LaneId, Lanes, Leader, NewBatch, Plan, Ticket, Verdict};
 use link::LinkId;
 
-/// Longest batch that a broker reads: its request also has a topic's name and some numbers. One that is longer would end the stream, and
+/// Longest batch, with its transactional id, that a broker reads: its request also has a topic's name and some numbers. One that is longer would end the stream, and
 /// with it everybody's batches under way.
 const BATCH_BYTES_MAX: usize = REQUEST_BYTES_MAX - 1024;
 
@@ -71,8 +71,9 @@ impl Appends {
         call: ProduceCall,
     ) -> Result<Produced, Error> {
         let shared = &*self.shared;
-        let ProduceCall { topic, partition, batch, acks, timeout, expected_offset } = call;
-        check_size(batch.len())?;
+        let ProduceCall { topic, partition, batch, acks, timeout, expected_offset, transaction } =
+            call;
+        check_size(batch.len() + transaction.as_ref().map_or(0, |it| it.id.as_str().len()))?;
         let target = Target { at: TopicPartition { topic, partition }, topic_id };
         let deadline = Instant::now() + timeout;
         let batch = NewBatch {
@@ -81,6 +82,7 @@ impl Appends {
             acks,
             deadline,
             expected_offset,
+            transaction,
         };
         let image = shared.feed.image();
         let leader = leader(&image, &target)?;
@@ -281,6 +283,7 @@ mod tests {
             round: u64::MAX,
             condition: Some(condition),
             topic_id: Bytes::from_static(&[1; 16]),
+            transaction: Some(proto::Transaction { transactional_id: String::new(), protocol: 2 }),
         };
         assert!(request.encoded_len() <= REQUEST_BYTES_MAX);
     }

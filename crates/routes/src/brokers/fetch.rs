@@ -508,7 +508,7 @@ fn merge(call: FetchCall, answers: Vec<Option<Answer>>) -> Vec<FetchedPartition>
                 fits
             });
             let count = fits.count();
-            fetched.batches.truncate(count);
+            fetched.truncate(count);
         }
         let result = result.map_err(|error| errors::for_clients(error.not_applied()));
         FetchedPartition { topic, partition, result }

@@ -67,6 +67,7 @@ impl LeaderLog {
             round: 0,
             condition: Some(proto::append_request::Condition::Coordinator(condition)),
             topic_id: Bytes::new(),
+            transaction: None,
         };
         let image = self.brokers.feed.image();
         let queued = leader(&image, &self.at)

@@ -29,14 +29,14 @@ const RETRY_PAUSE_FIRST: Duration = Duration::from_millis(10);
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// Longest time for one broker to answer what it answers from memory.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
+pub(super) const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The way to the brokers for calls that change nothing.
 #[derive(Debug)]
 pub(super) struct Reads {
     pub(super) feed: Feed,
     pub(super) nodes: Arc<Nodes>,
-    leader_wait_max: Duration,
+    pub(super) leader_wait_max: Duration,
     /// Which broker is asked next when any will do.
     turn: AtomicUsize,
 }
@@ -115,13 +115,24 @@ impl Reads {
         deleted.await
     }
 
+    /// [`Self::until_led`] for a call on one of the connections for reads.
+    pub(super) async fn ask_until_led<T>(
+        &self,
+        limits: (&TopicPartition, Duration),
+        is_retried: impl Fn(&Error) -> bool,
+        ask: impl Fn(Client) -> BoxFuture<'static, Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let ask = move |image: &Image, node| Ok(ask(self.nodes.reads(image, node)?));
+        self.until_led(limits, is_retried, ask).await
+    }
+
     /// Calls the current leader of a partition, and retries for at most `time_max` while the error `is_retried`. The last error says
     /// whether any attempt may have been applied.
-    async fn ask_until_led<T>(
+    pub(super) async fn until_led<T, F: Future<Output = Result<T, Error>>>(
         &self,
         (at, time_max): (&TopicPartition, Duration),
         is_retried: impl Fn(&Error) -> bool,
-        ask: impl Fn(Client) -> BoxFuture<'static, Result<T, Error>>,
+        ask: impl Fn(&Image, NodeId) -> Result<F, Error>,
     ) -> Result<T, Error> {
         let end = Instant::now() + time_max;
         let mut pause = RETRY_PAUSE_FIRST;
@@ -148,16 +159,16 @@ impl Reads {
         }
     }
 
-    async fn ask_leader<T>(
+    async fn ask_leader<T, F: Future<Output = Result<T, Error>>>(
         &self,
         at: &TopicPartition,
-        ask: &impl Fn(Client) -> BoxFuture<'static, Result<T, Error>>,
+        ask: &impl Fn(&Image, NodeId) -> Result<F, Error>,
     ) -> Result<T, Error> {
         let image = self.feed.image();
         let node = leader(&image, at)?;
-        let client = self.nodes.reads(&image, node)?;
+        let asked = ask(&image, node)?;
         tokio::select! {
-            answer = ask(client) => answer,
+            answer = asked => answer,
             // The former leader may have done it all the same.
             () = self.moved(at, node) => Err(errors::leaderless(at).outcome_unknown()),
         }
@@ -298,7 +309,7 @@ impl Reads {
     }
 }
 
-fn exists(image: &Image, at: &TopicPartition) -> bool {
+pub(super) fn exists(image: &Image, at: &TopicPartition) -> bool {
     image.partition(at.topic.as_str(), at.partition).is_some()
 }
 

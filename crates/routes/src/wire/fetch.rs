@@ -7,7 +7,7 @@ use thalweg_kafka::fetch::{Bounds, Wanted};
 use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_rpc::Error;
 use thalweg_rpc::slices::Slices;
-use thalweg_types::{LeaderEpoch, Offset};
+use thalweg_types::{AbortedRange, LeaderEpoch, Offset, ProducerId};
 
 use super::{decode_isolation, decode_refusal, decode_target, encode_isolation, encode_refusal};
 use crate::calls::Fetched;
@@ -131,9 +131,26 @@ pub(crate) fn decode_piece(
                 last_stable_offset: Offset(piece.last_stable_offset),
                 log_start_offset: Offset(piece.log_start_offset),
                 batches: piece.batches,
+                aborted: piece.aborted.into_iter().map(decode_aborted).collect(),
                 read_at: None,
             }));
         }
+    }
+}
+
+fn encode_aborted(range: AbortedRange) -> proto::AbortedRange {
+    proto::AbortedRange {
+        producer_id: range.producer_id.0,
+        first_offset: range.first_offset.0,
+        last_offset: range.last_offset.0,
+    }
+}
+
+fn decode_aborted(range: proto::AbortedRange) -> AbortedRange {
+    AbortedRange {
+        producer_id: ProducerId(range.producer_id),
+        first_offset: Offset(range.first_offset),
+        last_offset: Offset(range.last_offset),
     }
 }
 
@@ -150,13 +167,17 @@ struct Pieces {
 
 impl Pieces {
     fn add(&mut self, index: u32, fetched: Fetched) {
-        let partition = |batches| proto::FetchedPartition {
+        // They go with the first piece, so that a reader that drops later pieces can still judge what it keeps.
+        let mut aborted: Vec<_> = fetched.aborted.into_iter().map(encode_aborted).collect();
+        self.present_bytes += size_of_val(aborted.as_slice());
+        let mut partition = |batches| proto::FetchedPartition {
             index,
             high_watermark: fetched.high_watermark.0,
             last_stable_offset: fetched.last_stable_offset.0,
             log_start_offset: fetched.log_start_offset.0,
             batches,
             refusal: None,
+            aborted: std::mem::take(&mut aborted),
         };
         let mut batches: Vec<Bytes> = Vec::new();
         for slice in fetched.batches {
@@ -213,6 +234,11 @@ mod tests {
             last_stable_offset: Offset(8),
             log_start_offset: Offset(7),
             batches: vec![vec![1; PIECE_BYTES].into(), vec![2].into()],
+            aborted: vec![AbortedRange {
+                producer_id: ProducerId(1),
+                first_offset: Offset(2),
+                last_offset: Offset(3),
+            }],
             read_at: None,
         };
         let results = [Ok(fetched), Err(Error::from(ErrorCode::OffsetOutOfRange))];

@@ -14,6 +14,7 @@ use thalweg_controller_client::ControllerClient;
 use thalweg_kafka::listener::{Bound, ListenerHandle};
 use thalweg_metadata_core::{Endpoint, StaticConfigs};
 use thalweg_metadata_feed::{Feed, FeedOptions, controllers};
+use thalweg_routes::{RoutedCoordinators, RoutedVerifier};
 use thalweg_rpc::{Routes, Server, ServerHandle, ServerOptions};
 use thalweg_settings::{Loaded, Service, Settings};
 use thalweg_types::{IncarnationId, Uuid};
@@ -68,12 +69,15 @@ impl Composition for Broker {
             kafka::endpoint(&settings.broker.kafka, &kafka),
             internal_endpoint(settings, listener.local_addr()?.port()),
         ];
+        let controller = ControllerClient::new(controllers);
+        let coordinators = Arc::new(RoutedCoordinators::new(feed.clone(), controller.clone()));
         let broker = thalweg_broker::Broker::start(Parts {
             options: options(settings, configs, endpoints, &machine),
             log_dir,
             events,
             feed,
-            controller: ControllerClient::new(controllers),
+            controller,
+            verifier: Arc::new(RoutedVerifier::new(coordinators)),
             metrics: machine.registry.register(thalweg_broker::Metrics::register),
             clock: Arc::clone(&machine.clock),
         })

@@ -11,12 +11,12 @@ use thalweg_proto::admin::v1::ReplicaStatus;
 use thalweg_routes::maintenance::MaintenanceCall;
 use thalweg_routes::{
     BrokerPort, BrokerStorage, FetchCall, FetchPartition, FetchedPartition, ListedOffset,
-    OffsetQuery, ProduceCall, Produced,
+    MarkerAuthor, OffsetQuery, PartitionProducers, ProduceCall, Produced, ProducerFilter,
 };
 use thalweg_rpc::Error;
 use thalweg_types::{
-    Acks, IsolationLevel, LeaderEpoch, LogIndex, NodeId, Offset, PartitionIndex, ProducerEpoch,
-    ProducerId, TopicName, TopicPartition,
+    Acks, IsolationLevel, LeaderEpoch, LogIndex, Marker, NodeId, Offset, PartitionIndex,
+    ProducerEpoch, ProducerId, TopicName, TopicPartition,
 };
 
 /// A broker as the gateway sees it.
@@ -57,7 +57,15 @@ impl LocalBroker {
 
 impl BrokerPort for LocalBroker {
     async fn produce(&self, call: ProduceCall) -> Result<Produced, Error> {
-        let ProduceCall { topic, partition: index, batch, acks, timeout, expected_offset } = call;
+        let ProduceCall {
+            topic,
+            partition: index,
+            batch,
+            acks,
+            timeout,
+            expected_offset,
+            transaction,
+        } = call;
         let condition = expected_offset.map(Condition::Offset);
         let at = TopicPartition { topic, partition: index };
         let awaited = self
@@ -65,9 +73,9 @@ impl BrokerPort for LocalBroker {
             .await_partition(&TopicRef::Name(at.topic.as_str()), index)
             .await
             .map_err(|error| self.not_produced(&AppendError::from(error).into(), &at))?;
-        let pending = self
+        let submitted = self
             .broker
-            .append_if(&awaited.partition, batch, acks, condition.as_ref())
+            .submit(&awaited.partition, batch, acks, condition.as_ref(), transaction.as_ref())
             .await
             .map_err(|error| self.not_produced(&error.into(), &at))?;
         drop(awaited);
@@ -80,7 +88,7 @@ impl BrokerPort for LocalBroker {
         }
         let appended = self
             .broker
-            .acknowledged(pending, timeout)
+            .completed(submitted, timeout)
             .await
             .map_err(|error| self.not_produced(&error, &at))?;
         Ok(Produced {
@@ -122,6 +130,29 @@ impl BrokerPort for LocalBroker {
             Err(unknown) => Err(unknown.into()),
         };
         found.map_err(|error| self.unreadable(&error, &name))
+    }
+
+    async fn write_marker(
+        &self,
+        at: TopicPartition,
+        marker: Marker,
+        author: MarkerAuthor,
+    ) -> Result<(), Error> {
+        let written = async {
+            let found = self.partition(&at.topic, at.partition).await;
+            let partition = found.map_err(AppendError::from)?;
+            let pending = self.broker.append_marker(&partition, marker, author).await?;
+            self.broker.marker_committed(pending).await
+        };
+        written.await.map_err(|error| self.not_produced(&error, &at))
+    }
+
+    async fn describe_producers(
+        &self,
+        partitions: Vec<TopicPartition>,
+        filter: ProducerFilter,
+    ) -> Vec<Result<PartitionProducers, Error>> {
+        self.broker.describe_producers(&partitions, filter, Endpoint::PUBLIC)
     }
 
     async fn describe_configs(&self, target: ConfigTarget) -> Result<Vec<Entry>, Error> {

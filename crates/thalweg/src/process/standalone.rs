@@ -22,7 +22,7 @@ use thalweg_gateway::GatewayHandle;
 use thalweg_kafka::listener::{Bound, ListenerHandle};
 use thalweg_metadata_core::{Endpoint, StaticConfigs};
 use thalweg_metadata_feed::{Feed, FeedOptions};
-use thalweg_routes::{RoutedBrokers, RoutedOptions};
+use thalweg_routes::{RoutedBrokers, RoutedOptions, RoutedVerifier};
 use thalweg_rpc::{Routes, Server, ServerHandle, ServerOptions, channel_in_memory};
 use thalweg_settings::{Loaded, Service, Settings};
 use thalweg_storage::LogDir;
@@ -91,6 +91,7 @@ impl Composition for Standalone {
             events,
             feed: feed.clone(),
             controller: ControllerClient::new(channel.clone()),
+            verifier: Arc::new(RoutedVerifier::new(Arc::clone(&coordinators) as _)),
             metrics: machine.registry.register(thalweg_broker::Metrics::register),
             clock: Arc::clone(&machine.clock),
         })

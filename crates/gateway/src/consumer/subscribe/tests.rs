@@ -17,13 +17,14 @@ use thalweg_proto::admin::v1::ReplicaStatus;
 use thalweg_routes::maintenance::MaintenanceCall;
 use thalweg_routes::{
     BrokerStorage, ClientRef, CoordinatorKey, CoordinatorPort, FetchCall, FetchedPartition,
-    ListedOffset, OffsetQuery, ProduceCall, Produced,
+    ListedOffset, MarkerAuthor, OffsetQuery, PartitionProducers, ProduceCall, Produced,
+    ProducerFilter,
 };
 use thalweg_rpc::{CallContext, Deadline};
 use thalweg_telemetry::Registry;
 use thalweg_types::{
-    Caller, ControllerEpoch, IsolationLevel, LeaderEpoch, LogIndex, NodeId, Offset, PartitionIndex,
-    ProducerEpoch, ProducerId, Timestamp, TopicId, TopicName, Uuid,
+    Caller, ControllerEpoch, IsolationLevel, LeaderEpoch, LogIndex, Marker, NodeId, Offset,
+    PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicName, TopicPartition, Uuid,
 };
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -73,6 +74,23 @@ impl BrokerPort for Logs {
 
     async fn produce(&self, _: ProduceCall) -> Result<Produced, Error> {
         unreachable!("nobody writes")
+    }
+
+    async fn write_marker(
+        &self,
+        _: TopicPartition,
+        _: Marker,
+        _: MarkerAuthor,
+    ) -> Result<(), Error> {
+        unreachable!("not asked for here")
+    }
+
+    async fn describe_producers(
+        &self,
+        _: Vec<TopicPartition>,
+        _: ProducerFilter,
+    ) -> Vec<Result<PartitionProducers, Error>> {
+        unreachable!("not asked for here")
     }
 
     async fn describe_configs(&self, _: ConfigTarget) -> Result<Vec<Entry>, Error> {

@@ -16,11 +16,11 @@ use thalweg_record::{BatchHeader, ProduceLimits, check_produced, stamp};
 use thalweg_routes::maintenance::MaintenanceCall;
 use thalweg_routes::{
     BrokerPort, BrokerStorage, FetchCall, FetchPartition, Fetched, FetchedPartition, ListedOffset,
-    OffsetQuery, ProduceCall, Produced,
+    MarkerAuthor, OffsetQuery, PartitionProducers, ProduceCall, Produced, ProducerFilter,
 };
 use thalweg_rpc::{Error, LeaderHint};
 use thalweg_types::{
-    Acks, ErrorCode, IsolationLevel, LeaderEpoch, LogIndex, NodeId, Offset, PartitionIndex,
+    Acks, ErrorCode, IsolationLevel, LeaderEpoch, LogIndex, Marker, NodeId, Offset, PartitionIndex,
     ProducerEpoch, ProducerId, Timestamp, TopicName, TopicPartition,
 };
 use tokio::sync::watch;
@@ -138,6 +138,7 @@ impl MemoryBroker {
             last_stable_offset: end,
             log_start_offset: Offset::ZERO,
             batches,
+            aborted: Vec::new(),
             read_at: None,
         })
     }
@@ -227,6 +228,23 @@ impl BrokerPort for MemoryBroker {
                 log.iter().find(|(header, _)| header.max_timestamp >= time).map(found)
             }
         })
+    }
+
+    async fn write_marker(
+        &self,
+        _: TopicPartition,
+        _: Marker,
+        _: MarkerAuthor,
+    ) -> Result<(), Error> {
+        unreachable!("not asked for here")
+    }
+
+    async fn describe_producers(
+        &self,
+        _: Vec<TopicPartition>,
+        _: ProducerFilter,
+    ) -> Vec<Result<PartitionProducers, Error>> {
+        unreachable!("not asked for here")
     }
 
     async fn describe_configs(&self, target: ConfigTarget) -> Result<Vec<Entry>, Error> {

@@ -82,10 +82,18 @@ pub(crate) struct Script {
     topic_ids: Mutex<HashMap<String, Uuid>>,
     /// Where its own copies of logs begin, if not at 0.
     log_starts: Mutex<HashMap<At, i64>>,
-    /// How often it was asked for an offset.
+    /// How often it was asked for an offset or for producers.
     pub(crate) lookup_count: watch::Sender<usize>,
     /// Offsets up to which it has deleted.
     pub(crate) deletions: watch::Sender<Vec<i64>>,
+    /// Of the appends that named one.
+    pub(crate) transactions: Mutex<Vec<proto::Transaction>>,
+    /// It sends these with every partition that is read.
+    pub(crate) aborted: Mutex<Vec<proto::AbortedRange>>,
+    /// Those it has read, also if it refused them.
+    pub(crate) markers: watch::Sender<Vec<proto::MarkerWrite>>,
+    /// While set, it refuses everything with this code.
+    failure: Mutex<Option<ErrorCode>>,
 }
 
 impl Default for Script {
@@ -100,6 +108,10 @@ impl Default for Script {
             log_starts: Mutex::default(),
             lookup_count: watch::Sender::default(),
             deletions: watch::Sender::default(),
+            transactions: Mutex::default(),
+            aborted: Mutex::default(),
+            markers: watch::Sender::default(),
+            failure: Mutex::default(),
         }
     }
 }
@@ -128,6 +140,10 @@ impl Script {
         self.log_starts.lock().unwrap().insert((topic.to_owned(), partition), offset);
     }
 
+    pub(crate) fn fail_with(&self, code: Option<ErrorCode>) {
+        *self.failure.lock().unwrap() = code;
+    }
+
     pub(crate) fn freeze(&self, frozen: bool) {
         self.frozen.send_replace(frozen);
     }
@@ -145,6 +161,9 @@ impl Script {
     }
 
     fn refusal(&self, id: NodeId, at: &At, topic_id: &[u8]) -> Option<Error> {
+        if let Some(code) = *self.failure.lock().unwrap() {
+            return Some(code.into());
+        }
         let known = self.topic_ids.lock().unwrap().get(&at.0).copied();
         if !topic_id.is_empty() && known.is_some_and(|known| known.as_bytes() != topic_id) {
             return Some(Error::from(ErrorCode::UnknownTopicId));
@@ -173,6 +192,7 @@ impl ScriptedBroker {
         request: proto::AppendRequest,
         closed: &mut HashMap<At, u64>,
     ) -> Result<i64, Error> {
+        self.script.transactions.lock().unwrap().extend(request.transaction);
         let at = (request.topic, request.partition);
         if closed.get(&at).is_some_and(|round| request.round <= *round) {
             return Err(Error::new(ErrorCode::NotLeaderOrFollower, "an earlier one was refused"));
@@ -205,6 +225,7 @@ impl ScriptedBroker {
             high_watermark: end,
             last_stable_offset: end,
             batches: log[from..].iter().take_while(fits).cloned().collect(),
+            aborted: self.script.aborted.lock().unwrap().clone(),
             ..Default::default()
         }
     }
@@ -293,6 +314,47 @@ impl proto::broker_server::Broker for ScriptedBroker {
             }
         };
         Ok(Response::new(stream::once(answer).boxed()))
+    }
+
+    type WriteMarkersStream = BoxStream<'static, Result<proto::WriteMarkersResponse, Status>>;
+
+    async fn write_markers(
+        &self,
+        request: Request<Streaming<proto::WriteMarkersRequest>>,
+    ) -> Result<Response<Self::WriteMarkersStream>, Status> {
+        let (id, script) = (self.id, Arc::clone(&self.script));
+        let answers = request.into_inner().then(move |request| {
+            let script = Arc::clone(&script);
+            async move {
+                let markers = request?.markers;
+                let result = |write: &proto::MarkerWrite| {
+                    let refusal = script.refusal(id, &(write.topic.clone(), write.partition), &[]);
+                    proto::MarkerResult { number: write.number, refusal: refusal.map(refusal_of) }
+                };
+                let results = markers.iter().map(result).collect();
+                script.markers.send_modify(|read| read.extend(markers));
+                script.answering().await;
+                Ok(proto::WriteMarkersResponse { results })
+            }
+        });
+        Ok(Response::new(answers.boxed()))
+    }
+
+    /// Each partition that it leads has one producer, whose id is the broker's.
+    async fn describe_producers(
+        &self,
+        request: Request<proto::DescribeProducersRequest>,
+    ) -> Result<Response<proto::DescribeProducersResponse>, Status> {
+        self.script.lookup_count.send_modify(|count| *count += 1);
+        let producer =
+            proto::ProducerStatus { producer_id: self.id.0.into(), ..Default::default() };
+        let describe = |at: proto::PartitionName| proto::PartitionProducers {
+            producers: vec![producer],
+            refusal: self.script.refusal(self.id, &(at.topic, at.partition), &[]).map(refusal_of),
+            ..Default::default()
+        };
+        let partitions = request.into_inner().partitions.into_iter().map(describe).collect();
+        Ok(Response::new(proto::DescribeProducersResponse { partitions }))
     }
 
     /// Coordinators ask for it, gateways do not.

@@ -210,6 +210,7 @@ fn call(topic: &str, mut builder: BatchBuilder, number: i32) -> ProduceCall {
         acks: Acks::All,
         timeout: PATIENCE,
         expected_offset: None,
+        transaction: None,
     }
 }
 

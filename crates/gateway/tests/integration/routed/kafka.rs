@@ -29,7 +29,7 @@ const FETCH: i16 = 11;
 /// Of Produce and Fetch, with topics named by id.
 const BY_ID: i16 = 13;
 
-fn backend(cluster: &Cluster) -> Arc<KafkaBackend> {
+pub(crate) fn backend(cluster: &Cluster) -> Arc<KafkaBackend> {
     backend_with(cluster, Arc::new(NoCoordinators))
 }
 
@@ -95,7 +95,7 @@ pub(crate) async fn ask_as(
 }
 
 /// One batch for each of the partitions.
-fn produce_request(
+pub(crate) fn produce_request(
     acks: i16,
     batches: impl IntoIterator<Item = (i32, bytes::BytesMut)>,
 ) -> Request {
@@ -118,7 +118,7 @@ async fn produced(backend: &Arc<KafkaBackend>, request: Request) -> Vec<(i16, i6
     partitions.map(|one| (one.error_code, one.base_offset)).collect()
 }
 
-fn fetch_request(session: (i32, i32), offsets: &[(i32, i64)]) -> FetchRequest {
+pub(crate) fn fetch_request(session: (i32, i32), offsets: &[(i32, i64)]) -> FetchRequest {
     let partition = |(partition, fetch_offset): &(i32, i64)| fetch::FetchPartition {
         partition: *partition,
         fetch_offset: *fetch_offset,
@@ -140,7 +140,7 @@ fn fetch_request(session: (i32, i32), offsets: &[(i32, i64)]) -> FetchRequest {
     }
 }
 
-async fn fetched(backend: &Arc<KafkaBackend>, request: FetchRequest) -> FetchResponse {
+pub(crate) async fn fetched(backend: &Arc<KafkaBackend>, request: FetchRequest) -> FetchResponse {
     match ask(backend, FETCH, request).await {
         Reply::Response(Response::Fetch(answer)) => answer,
         other => panic!("{other:?}"),

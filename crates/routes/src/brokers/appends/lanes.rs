@@ -31,6 +31,7 @@ use super::link::{Link, LinkId, Queued, Sent, Taken};
 use crate::calls::Produced;
 use crate::errors;
 use crate::target::Target;
+use crate::transactions::Transaction;
 
 /// Wait before a partition is tried again at the leader that has just refused; doubled with every further refusal.
 const RETRY_PAUSE_FIRST: Duration = Duration::from_millis(5);
@@ -69,6 +70,7 @@ pub(super) struct NewBatch {
     pub(super) is_idempotent: bool,
     /// Its place, if it may have no other.
     pub(super) expected_offset: Option<Offset>,
+    pub(super) transaction: Option<Transaction>,
 }
 
 /// The next step for a lane.
@@ -544,6 +546,7 @@ impl Lanes {
                 acks: entry.batch.acks,
                 deadline: entry.batch.deadline,
                 expected_offset: entry.batch.expected_offset,
+                transaction: entry.batch.transaction.clone(),
                 round: queued.round,
             };
         }

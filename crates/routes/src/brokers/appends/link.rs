@@ -20,6 +20,7 @@ use super::Shared;
 use super::lanes::{LaneId, Ticket, Verdict};
 use crate::brokers::nodes::Client;
 use crate::target::Target;
+use crate::transactions::Transaction;
 use crate::wire;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -42,6 +43,7 @@ pub(super) enum Taken {
         acks: Acks,
         deadline: Instant,
         expected_offset: Option<Offset>,
+        transaction: Option<Transaction>,
         round: u64,
     },
     /// A request that belongs to no lane.
@@ -185,7 +187,7 @@ impl Stream for Outbound {
             Taken::Finished => Poll::Ready(None),
             Taken::Nothing => Poll::Pending,
             Taken::Once(request) => Poll::Ready(Some(request)),
-            Taken::Batch { target, bytes, acks, deadline, expected_offset, round } => {
+            Taken::Batch { target, bytes, acks, deadline, expected_offset, transaction, round } => {
                 let left = deadline.saturating_duration_since(Instant::now());
                 Poll::Ready(Some(proto::AppendRequest {
                     topic: target.at.topic.to_string(),
@@ -196,6 +198,7 @@ impl Stream for Outbound {
                     round,
                     condition: expected_offset.map(|offset| Condition::ExpectedOffset(offset.0)),
                     topic_id: target.wire_topic_id(),
+                    transaction: transaction.as_ref().map(wire::transactions::encode_transaction),
                 }))
             }
         }

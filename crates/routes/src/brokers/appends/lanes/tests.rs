@@ -39,6 +39,7 @@ impl Bench {
             deadline: self.now + Duration::from_secs(30),
             is_idempotent,
             expected_offset: None,
+            transaction: None,
         };
         let target = Target { at: at(), topic_id: None };
         self.lanes.add(&target, batch, ONE).unwrap()

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use thalweg_broker::{
     Broker, BrokerOptions, InternalService, InternalStreams, LogEvents, Metrics, Parts,
 };
@@ -14,10 +15,14 @@ use thalweg_metadata_core::Endpoint;
 use thalweg_metadata_feed::{Feed, FeedOptions};
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_proto::internal::controller::v1::controller_client;
-use thalweg_rpc::{Routes, Server, ServerHandle, ServerOptions, channel_in_memory};
+use thalweg_routes::Verifier;
+use thalweg_rpc::{Error, Routes, Server, ServerHandle, ServerOptions, channel_in_memory};
 use thalweg_storage::{LogDir, LogDirOptions, Reserve};
 use thalweg_telemetry::Registry;
-use thalweg_types::{IncarnationId, LogIndex, Uuid};
+use thalweg_types::{
+    IncarnationId, LogIndex, ProducerEpoch, ProducerId, TopicPartition, TransactionProtocol,
+    TransactionalId, Uuid,
+};
 use tokio::net::TcpListener;
 use tonic::transport::Channel;
 
@@ -134,6 +139,7 @@ impl Cluster {
             events,
             feed: Feed::start(self.channel.clone(), FeedOptions::default()),
             controller: ControllerClient::new(self.channel.clone()),
+            verifier: Arc::new(Confirming),
             metrics: Registry::new().register(Metrics::register),
             clock: Arc::new(SystemClock::new()),
         })
@@ -167,5 +173,22 @@ impl Running {
         self.streams.close();
         self.server.shutdown().await;
         self.broker.shutdown().await;
+    }
+}
+
+/// Coordinators that know every transaction.
+#[derive(Debug)]
+struct Confirming;
+
+impl Verifier for Confirming {
+    fn verify(
+        &self,
+        _: TransactionalId,
+        _: ProducerId,
+        _: ProducerEpoch,
+        _: TopicPartition,
+        _: TransactionProtocol,
+    ) -> BoxFuture<'static, Result<(), Error>> {
+        Box::pin(std::future::ready(Ok(())))
     }
 }

@@ -7,13 +7,14 @@ use futures_util::future::{join, join_all, poll_immediate};
 use thalweg_metadata_core::ConfigTarget;
 use thalweg_record::{BatchBuilder, BatchHeader, DecompressLimits, records};
 use thalweg_routes::{
-    Bounds, BrokerPort, FetchCall, FetchPartition, Fetched, ListedOffset, OffsetQuery, ProduceCall,
-    Wanted,
+    Bounds, BrokerPort, FetchCall, FetchPartition, Fetched, ListedOffset, MarkerAuthor,
+    OffsetQuery, ProduceCall, ProducerFilter, Transaction, Wanted,
 };
 use thalweg_rpc::Error;
 use thalweg_types::{
-    Acks, CompressionType, ErrorCode, IsolationLevel, LeaderEpoch, NodeId, Offset, Outcome,
-    PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp, TopicName,
+    Acks, CompressionType, CoordinatorEpoch, ErrorCode, IsolationLevel, LeaderEpoch, Marker,
+    NodeId, Offset, Outcome, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,
+    TopicName, TopicPartition, TransactionProtocol, TransactionResult,
 };
 use tokio::time::{Instant, timeout};
 
@@ -36,12 +37,42 @@ impl<B: BrokerPort> Suite<'_, B> {
         self.a_fetch_tells_errors_in_their_place().await;
         self.offsets_are_found_by_place_and_time().await;
         self.configs_and_identities_are_told().await;
+        self.a_transaction_is_described_until_an_operator_aborts_it().await;
     }
 
     async fn produce(&self, partition: i32, batch: BytesMut) -> Result<i64, Error> {
         let call = produce(self.topic, partition, batch);
         let produced = timeout(PATIENCE, self.port.produce(call)).await.expect("it takes less");
         produced.map(|produced| produced.base_offset.0)
+    }
+
+    async fn a_transaction_is_described_until_an_operator_aborts_it(&self) {
+        let (producer_id, producer_epoch) = (ProducerId(900), ProducerEpoch(3));
+        let builder = BatchBuilder::new(CompressionType::None);
+        let builder = builder.producer(producer_id, producer_epoch, Sequence(0)).transactional();
+        let transaction = Transaction { id: "billing".into(), protocol: TransactionProtocol::V2 };
+        let call = produce(self.topic, 1, filled(builder, &["open"]));
+        let at = TopicPartition { topic: call.topic.clone(), partition: call.partition };
+        let call = ProduceCall { transaction: Some(transaction), ..call };
+        let start = self.port.produce(call).await.unwrap().base_offset;
+        let open = async || {
+            let found = self.port.describe_producers(vec![at.clone()], ProducerFilter::Open).await;
+            let producers = found[0].as_ref().unwrap().producers.iter();
+            producers.map(|it| (it.id, it.epoch, it.transaction_start)).collect::<Vec<_>>()
+        };
+        assert_eq!(open().await, [(producer_id, producer_epoch, Some(start))]);
+
+        let marker = Marker {
+            producer_id,
+            producer_epoch,
+            coordinator_epoch: CoordinatorEpoch::NONE,
+            result: TransactionResult::Abort,
+            protocol: TransactionProtocol::V1,
+        };
+        self.port.write_marker(at.clone(), marker, MarkerAuthor::Operator).await.unwrap();
+        assert_eq!(open().await, []);
+        let again = self.port.write_marker(at.clone(), marker, MarkerAuthor::Operator).await;
+        assert_eq!(again.unwrap_err().code, ErrorCode::InvalidTxnState);
     }
 
     async fn batches_come_back_as_they_were_sent(&self) {
@@ -260,6 +291,7 @@ pub(super) fn produce(topic: &str, partition: i32, batch: BytesMut) -> ProduceCa
         acks: Acks::All,
         timeout: PATIENCE,
         expected_offset: None,
+        transaction: None,
     }
 }
 

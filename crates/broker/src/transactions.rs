@@ -1,0 +1,170 @@
+//! Transactions at a broker: batches are verified with their coordinator (X2), and markers end them (X4, X5).
+//!
+//! ```text
+//!  batch ─► its transaction is open in the log? ── yes ──────────────────────────────────────► appended
+//!                 │ no                                                                            ▲
+//!                 └─► guard noted, batch waits in its producer's line ─► coordinator asked ─► guard still there?
+//!                                                                              ▲                  │ no: a marker came
+//!                                                                              └──────────────────┘
+//! ```
+//!
+//! So a transaction costs one question for each of its partitions. While a batch waits, that producer's later batches for the partition
+//! line up behind it, and all others pass. [`Broker::submit`] returns as soon as a batch has its place, so callers never hold anything that
+//! others need while a coordinator is slow.
+
+mod markers;
+mod producers;
+mod verification;
+
+use std::time::Duration;
+
+use bytes::BytesMut;
+use thalweg_record::BatchHeader;
+use thalweg_routes::Transaction;
+use thalweg_storage::Appended;
+use thalweg_types::Acks;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
+
+use crate::broker::Broker;
+use crate::error::{AckError, AppendError, NotLeading, ProduceError, TransactionError};
+use crate::partition::{Condition, Offered, Partition, Pending, TransactionalBatch};
+
+/// The longest string of Kafka's protocol. A longer id could not be sent to its coordinator.
+const ID_BYTES_MAX: usize = i16::MAX as usize;
+
+/// A batch that has its place in its partition's order.
+#[derive(Debug)]
+pub enum Submitted {
+    Appended(Pending),
+    /// It waits for its transaction's coordinator.
+    Waiting(Waiting),
+}
+
+/// A batch in its producer's line. Dropping this only stops waiting; the batch may still be appended.
+#[derive(Debug)]
+pub struct Waiting(oneshot::Receiver<Result<Pending, AppendError>>);
+
+impl Broker {
+    /// As [`Broker::append_if`], but also for a transactional batch, whose request must name a `transaction`.
+    ///
+    /// # Errors
+    ///
+    /// Nothing was appended.
+    pub async fn submit(
+        &self,
+        partition: &Partition,
+        batch: BytesMut,
+        acks: Acks,
+        condition: Option<&Condition>,
+        transaction: Option<&Transaction>,
+    ) -> Result<Submitted, AppendError> {
+        let Some(transaction) = transaction.filter(|_| is_transactional(&batch)) else {
+            return self
+                .append_if(partition, batch, acks, condition)
+                .await
+                .map(Submitted::Appended);
+        };
+        let bytes = batch.len();
+        // Boxed, so that the future of every other append stays small.
+        let submitted = Box::pin(self.offer(partition, batch, acks, condition, transaction)).await;
+        match &submitted {
+            Ok(Submitted::Appended(pending)) => self.metrics.count_append(Ok(pending), bytes),
+            Ok(Submitted::Waiting(_)) => {}
+            Err(error) => self.metrics.count_append(Err(error), bytes),
+        }
+        submitted
+    }
+
+    /// Waits, at most `wait` in all, until a submitted batch is appended and may be acknowledged.
+    ///
+    /// # Errors
+    ///
+    /// [`ProduceError::outcome`] tells whether it may have been appended.
+    pub async fn completed(
+        &self,
+        submitted: Submitted,
+        wait: Duration,
+    ) -> Result<Appended, ProduceError> {
+        let (pending, wait) = match submitted {
+            Submitted::Appended(pending) => (pending, wait),
+            Submitted::Waiting(waiting) => {
+                let (pending, left) = Box::pin(waiting.appended(wait)).await;
+                (pending?, left)
+            }
+        };
+        self.acknowledged(pending, wait).await
+    }
+
+    async fn offer(
+        &self,
+        partition: &Partition,
+        batch: BytesMut,
+        acks: Acks,
+        condition: Option<&Condition>,
+        transaction: &Transaction,
+    ) -> Result<Submitted, AppendError> {
+        self.check_transactions(partition)?;
+        self.check_author(partition, acks, condition)?;
+        check_request(transaction, acks)?;
+        let batch = TransactionalBatch {
+            checked: self.check_batch(partition, batch)?,
+            condition: condition.copied(),
+            transaction: transaction.clone(),
+        };
+        let _permit = self.admission.enter().await?;
+        Ok(match partition.offer(batch, &self.line_budget)? {
+            Offered::Appended(pending) => Submitted::Appended(pending),
+            Offered::Lined { result, question } => {
+                if let Some(question) = question {
+                    verification::start(self, partition, question);
+                }
+                Submitted::Waiting(Waiting(result))
+            }
+        })
+    }
+
+    /// Whether the partition may hold transactions. Coordinators keep theirs as ordinary records, so internal topics have none.
+    fn check_transactions(&self, partition: &Partition) -> Result<(), AppendError> {
+        let topic = &partition.name().topic;
+        if topic.is_internal() {
+            return Err(AppendError::InternalTopic(topic.to_string()));
+        }
+        match self.image().has_transactions() {
+            true => Ok(()),
+            false => Err(TransactionError::Off.into()),
+        }
+    }
+}
+
+impl Waiting {
+    /// Waits at most `wait` for the append. Also returns how much of that time is left.
+    pub(crate) async fn appended(
+        self,
+        wait: Duration,
+    ) -> (Result<Pending, ProduceError>, Duration) {
+        let began = Instant::now();
+        let result = match timeout(wait, self.0).await {
+            Ok(Ok(result)) => result.map_err(ProduceError::from),
+            Ok(Err(_line_dropped)) => Err(AppendError::from(NotLeading::ShuttingDown).into()),
+            Err(_elapsed) => Err(AckError::StillWaiting.into()),
+        };
+        (result, wait.saturating_sub(began.elapsed()))
+    }
+}
+
+fn is_transactional(batch: &[u8]) -> bool {
+    BatchHeader::parse(batch).is_ok_and(|header| header.attributes.is_transactional())
+}
+
+fn check_request(transaction: &Transaction, acks: Acks) -> Result<(), TransactionError> {
+    match transaction.id.as_str().len() {
+        0 => Err(TransactionError::MissingId),
+        bytes if bytes > ID_BYTES_MAX => {
+            Err(TransactionError::LongId { bytes, bytes_max: ID_BYTES_MAX })
+        }
+        // X8: otherwise a commit could cover records that the next leader lacks.
+        _ if acks != Acks::All => Err(TransactionError::WeakAcks),
+        _ => Ok(()),
+    }
+}
