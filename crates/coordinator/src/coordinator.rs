@@ -1,7 +1,8 @@
 //! The coordinator as a whole: started, asked, stopped.
 
+mod transactions;
+
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -13,29 +14,37 @@ use thalweg_group_core::response::ListedGroups;
 use thalweg_group_core::{GroupConfig, Request, Response};
 use thalweg_metadata_core::StaticConfigs;
 use thalweg_metadata_feed::Feed;
-use thalweg_routes::{ClientRef, RoutedBrokers};
-use thalweg_types::{ErrorCode, GroupId, Moment, NodeId, TopicId, Uuid};
+use thalweg_routes::{ClientRef, RoutedBrokers, RoutedCoordinators, RoutedVerifier};
+use thalweg_rpc::Error;
+use thalweg_txn_core::TransactionConfig;
+use thalweg_types::{
+    CoordinatorKey, ErrorCode, GroupId, Moment, NodeId, OFFSETS_TOPIC, TopicId, TopicPartition,
+    Uuid,
+};
 use tokio::task::JoinHandle;
+use tokio::time::timeout;
 
-use crate::groups::{Ask, GroupTenant, OFFSETS_TOPIC};
+pub(crate) use self::transactions::ANOTHER_RESPONSE;
+use crate::groups::{Ask, GroupTenant};
 use crate::kafka::refusal_of;
-use crate::metrics::Snapshot;
-use crate::shards::{Resources, Shards, Unserved};
+use crate::shards::{LOAD_CHECK_INTERVAL, Resources, Shards, Unserved};
+use crate::transactions::{Outside, Totals, TransactionTenant};
 
 /// How often the session is looked at while there is none.
 const SESSION_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Longest wait for a group's partition to be loaded, and how often it is looked at: a start, or a first use.
+/// Longest wait for a partition to be loaded: at a start, or a first use.
 const READY_WAIT_MAX: Duration = Duration::from_secs(10);
-const READY_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How long a consumer's first call is held while its partition loads: less than the shortest session.
-const HOLD_MAX: Duration = Duration::from_secs(5);
+/// Longest wait for an internal topic to be created, and for this node to hear of it.
+const CREATION_TIME_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, Default)]
 pub struct CoordinatorOptions {
     /// Limits and times of groups.
     pub groups: GroupConfig,
+    /// Limits and times of transactions.
+    pub transactions: TransactionConfig,
     /// Whether asking for the metadata of a topic may create it.
     pub auto_create_topics: bool,
     /// The settings, under the names of Kafka's broker configs.
@@ -53,7 +62,7 @@ pub struct Parts {
     pub random: Arc<dyn Random>,
 }
 
-/// Serves the groups of the partitions that its session's node was given, until it is stopped or dropped.
+/// Serves the groups and transactions of the partitions that its session's node was given, until it is stopped or dropped.
 pub struct Coordinator {
     pub(crate) options: CoordinatorOptions,
     pub(crate) feed: Feed,
@@ -61,9 +70,13 @@ pub struct Coordinator {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) brokers: Arc<RoutedBrokers>,
     pub(crate) groups: Arc<Shards<GroupTenant>>,
+    pub(crate) transactions: Arc<Shards<TransactionTenant>>,
+    pub(crate) totals: Arc<Totals>,
+    /// For transactions that other nodes coordinate.
+    verifier: RoutedVerifier,
     session: Arc<NodeSession>,
     random: Arc<dyn Random>,
-    follower: JoinHandle<()>,
+    followers: [JoinHandle<()>; 2],
 }
 
 impl Coordinator {
@@ -82,10 +95,27 @@ impl Coordinator {
             clock: Arc::clone(&clock),
             random: Arc::clone(&random),
             lease,
+            counts: Arc::default(),
         });
         let tenant = GroupTenant { config: options.groups.clone(), feed: feed.clone() };
-        let groups = Arc::new(Shards::new(tenant, resources));
-        let follower = tokio::spawn(Arc::clone(&groups).follow(session.standing()));
+        let groups = Arc::new(Shards::new(tenant, Arc::clone(&resources)));
+        let coordinators = Arc::new(RoutedCoordinators::new(feed.clone(), controller.clone()));
+        let outside = Arc::new(Outside {
+            feed: feed.clone(),
+            brokers: Arc::clone(&brokers),
+            groups: Arc::clone(&groups),
+            coordinators: Arc::clone(&coordinators),
+            controller: controller.clone(),
+            standing: session.standing(),
+            warned_at: parking_lot::Mutex::default(),
+        });
+        let (config, totals) = (options.transactions.clone(), Arc::<Totals>::default());
+        let tenant = TransactionTenant { config, outside, totals: Arc::clone(&totals) };
+        let transactions = Arc::new(Shards::new(tenant, resources));
+        let followers = [
+            tokio::spawn(Arc::clone(&groups).follow(session.standing())),
+            tokio::spawn(Arc::clone(&transactions).follow(session.standing())),
+        ];
         Arc::new(Self {
             options,
             feed,
@@ -93,9 +123,12 @@ impl Coordinator {
             clock,
             brokers,
             groups,
+            transactions,
+            totals,
+            verifier: RoutedVerifier::new(coordinators),
             session,
             random,
-            follower,
+            followers,
         })
     }
 
@@ -107,11 +140,12 @@ impl Coordinator {
 
     /// Gives everything up at once.
     pub fn stop(&self) {
-        self.follower.abort();
+        self.followers.iter().for_each(JoinHandle::abort);
+        self.transactions.clear();
         self.groups.clear();
     }
 
-    /// Answers a Kafka call about groups on behalf of `client`; `None` for every other call.
+    /// Answers a Kafka call about groups or transactions on behalf of `client`; `None` for every other call.
     pub async fn answer(
         &self,
         client: &ClientRef,
@@ -121,27 +155,43 @@ impl Coordinator {
         crate::kafka::answer(self, client, version, request).await
     }
 
-    /// Waits, within bounds, until the group is served here: the first time its topic is made.
-    pub async fn ready(&self, group: &str) {
-        if self.feed.image().topic(OFFSETS_TOPIC).is_none() {
-            let topics = vec![NewTopic::with_defaults(OFFSETS_TOPIC)];
-            if let Err(error) = self.controller.create_topics(topics, false).await {
-                tracing::warn!(
-                    %error, topic = OFFSETS_TOPIC,
-                    "coordinator failed to create the offsets topic"
-                );
-            }
+    /// For the only coordinator of a process: waits, within bounds, until it serves the key. The first time, its topic is made.
+    /// Fails only for a transactional id while transactions are off.
+    pub async fn ready(&self, key: CoordinatorKey<'_>) -> Result<(), Error> {
+        if matches!(key, CoordinatorKey::Transaction(_)) {
+            self.require_transactions()?;
         }
+        self.make_topic(key.topic()).await;
+        let serves = || match key {
+            CoordinatorKey::Group(group) => self.groups.serves(group),
+            CoordinatorKey::Transaction(id) => self.transactions.serves(id),
+        };
         let served = async {
-            while !self.groups.serves(group) {
-                tokio::time::sleep(READY_CHECK_INTERVAL).await;
+            while !serves() {
+                tokio::time::sleep(LOAD_CHECK_INTERVAL).await;
             }
         };
-        if tokio::time::timeout(READY_WAIT_MAX, served).await.is_err() {
-            tracing::debug!(
-                group,
-                "timed out waiting for this coordinator to start serving the group"
-            );
+        if timeout(READY_WAIT_MAX, served).await.is_err() {
+            tracing::debug!(%key, "timed out waiting for this coordinator to start serving");
+        }
+        Ok(())
+    }
+
+    /// Creates an internal topic if it is missing. If that fails, the metadata still lacks it afterwards.
+    pub(crate) async fn make_topic(&self, topic: &str) {
+        if self.feed.image().topic(topic).is_some() {
+            return;
+        }
+        let creating = async {
+            let topics = vec![NewTopic::with_defaults(topic)];
+            match self.controller.create_topics(topics, false).await {
+                Ok(answer) => drop(self.feed.wait_for(answer.index).await),
+                Err(error) => tracing::warn!(%error, topic, "failed to create an internal topic"),
+            }
+        };
+        // Boxed: the caller's future stays small, for all the times that the topic exists.
+        if timeout(CREATION_TIME_MAX, Box::pin(creating)).await.is_err() {
+            tracing::warn!(topic, "timed out creating an internal topic");
         }
     }
 
@@ -180,22 +230,12 @@ impl Coordinator {
             return refused(ErrorCode::InvalidGroupId);
         }
         if is_first_call(&request) {
-            self.hold_while_loading(group).await;
+            self.groups.hold_while_loading(group, || self.node_id()).await;
         }
         let ask = self.ask(client, request.clone());
         match self.groups.ask(group, ask).await {
             Ok(response) => response,
             Err(error) => refused(refusal_of(&request, error)),
-        }
-    }
-
-    /// Clients back off for seconds when they hear of a load, which mostly takes a fraction of one.
-    async fn hold_while_loading(&self, group: &str) {
-        let deadline = tokio::time::Instant::now() + HOLD_MAX;
-        while self.groups.is_about_to_serve(group, self.node_id())
-            && tokio::time::Instant::now() < deadline
-        {
-            tokio::time::sleep(READY_CHECK_INTERVAL).await;
         }
     }
 
@@ -248,6 +288,12 @@ impl Coordinator {
         listed
     }
 
+    /// The partition that stores a group; `None` before the topic exists.
+    pub(crate) fn offsets_partition(&self, group: &str) -> Option<TopicPartition> {
+        let topic = self.feed.image().topic(OFFSETS_TOPIC)?.name.clone();
+        Some(TopicPartition { topic, partition: self.groups.partition_of(group)? })
+    }
+
     pub(crate) fn topic_id(&self, name: &str) -> Option<TopicId> {
         self.feed.image().topic(name).map(|topic| topic.id)
     }
@@ -262,27 +308,6 @@ impl Coordinator {
         let random = if may_need_id { self.random.next_u128() } else { 0 };
         Ask { client: client.clone(), fresh: Uuid::from_random_bits(random), request }
     }
-
-    /// Figures of this moment.
-    pub(crate) fn snapshot(&self) -> Snapshot {
-        let counts = self.groups.counts();
-        Snapshot {
-            partitions: self.groups.count(),
-            loading: self.groups.loading_count(),
-            loads: counts.loads.load(Ordering::Relaxed),
-            loads_failed: counts.loads_failed.load(Ordering::Relaxed),
-            loaded_ms: counts.loaded_ms.load(Ordering::Relaxed),
-            loaded_records: counts.loaded_records.load(Ordering::Relaxed),
-            appends: counts.appends.load(Ordering::Relaxed),
-            checks: counts.checks.load(Ordering::Relaxed),
-            dropped: counts.dropped.load(Ordering::Relaxed),
-            groups: self.groups.sum(|figures| &figures.groups),
-            members: self.groups.sum(|figures| &figures.members),
-            offsets: self.groups.sum(|figures| &figures.offsets),
-            rebalances: self.groups.sum(|figures| &figures.rebalances),
-            records: self.groups.sum(|figures| &figures.records),
-        }
-    }
 }
 
 impl Drop for Coordinator {
@@ -291,10 +316,10 @@ impl Drop for Coordinator {
     }
 }
 
-/// Whether a consumer needs the answer before it can read.
+/// Whether a consumer needs the answer before it can go on.
 fn is_first_call(request: &Request) -> bool {
     match request {
-        Request::Join(_) | Request::FetchOffsets(_) => true,
+        Request::Join(_) | Request::FetchOffsets(_) | Request::CommitInTransaction(_) => true,
         Request::ConsumerHeartbeat(heartbeat) => heartbeat.member_epoch.0 == 0,
         _ => false,
     }

@@ -13,12 +13,9 @@ use thalweg_metadata_core::config::GroupConfig;
 use thalweg_metadata_core::{Image, Record as Fact};
 use thalweg_metadata_feed::{Change, Feed};
 use thalweg_routes::ClientRef;
-use thalweg_types::{CoordinatorEpoch, GroupId, Moment, PartitionIndex, TopicId, TopicName, Uuid};
+use thalweg_types::{GroupId, Moment, OFFSETS_TOPIC, TopicId, TopicName, Uuid};
 
-use crate::tenant::Tenant;
-
-/// Where groups and their offsets are stored.
-pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
+use crate::tenant::{Assignment, Tenant};
 
 pub(crate) struct GroupTenant {
     pub(crate) config: core::GroupConfig,
@@ -67,12 +64,12 @@ impl Tenant for GroupTenant {
     type Orders = NoOrders;
     type Figures = Figures;
 
-    fn core(&self, figures: Arc<Figures>) -> Hosted {
+    fn core(&self, _: Assignment, figures: Arc<Figures>) -> Hosted {
         let groups = Groups::new(self.config.clone());
         Hosted { groups, feed: self.feed.clone(), figures, figures_due: Moment(0) }
     }
 
-    fn orders(&self, _: PartitionIndex, _: CoordinatorEpoch) -> NoOrders {
+    fn orders(&self, _: Assignment) -> NoOrders {
         NoOrders
     }
 

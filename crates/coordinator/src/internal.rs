@@ -1,40 +1,70 @@
-//! What gateways ask: Kafka's own messages, within gRPC.
+//! What other nodes ask: Kafka's own messages within gRPC, markers for pending offsets, and an operator's abort.
 
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use thalweg_kafka::{ApiKey, Reader, Request as KafkaRequest, Writer};
+use thalweg_kafka_cluster::TRANSACTION_APIS;
+use thalweg_proto::internal::broker::v1::MarkerWrite;
 use thalweg_proto::internal::coordinator::v1 as proto;
 use thalweg_proto::internal::coordinator::v1::coordinator_server::CoordinatorServer;
 use thalweg_routes::wire;
 use thalweg_rpc::{Error, MESSAGE_BYTES_MAX};
-use thalweg_types::ErrorCode;
-use tokio::sync::Semaphore;
+use thalweg_types::{ErrorCode, ProducerEpoch, ProducerId};
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tonic::{Request, Response, Status};
 
 use crate::coordinator::Coordinator;
+use crate::group_markers;
 use crate::kafka::{GROUP_APIS, answer};
 
 /// Calls at a time that the listener this is mounted on should take. Every member that waits for others behind a gateway is one.
-pub const CALLS_MAX: usize = 32 * 1024;
+pub const CALLS_MAX: usize = 48 * 1024;
 
-/// Of them, those that wait for others: two groups of the largest usual size, 10,000 members. The rest is for heartbeats and commits, which
+/// Of them, those that wait for others: two groups of the largest usual size, 10,000 members.
+const REBALANCING_MAX: usize = CALLS_MAX / 2;
+
+/// Of them, those that may wait for the markers of a transaction. The rest is for heartbeats, commits and the markers themselves, which
 /// nobody who waits may keep out.
-const WAITING_MAX: usize = CALLS_MAX / 4 * 3;
+const TRANSACTING_MAX: usize = CALLS_MAX / 3;
 
 /// Implements `thalweg.internal.coordinator.v1.Coordinator`.
 pub struct InternalService {
     coordinator: Arc<Coordinator>,
     /// Places for calls that wait for others.
-    waiting: Semaphore,
+    rebalancing: Semaphore,
+    /// Places for calls that may wait for markers.
+    transacting: Semaphore,
 }
 
 impl InternalService {
     /// The service, to be mounted on the listener between nodes.
     pub fn new(coordinator: Arc<Coordinator>) -> CoordinatorServer<Self> {
-        CoordinatorServer::new(Self { coordinator, waiting: Semaphore::new(WAITING_MAX) })
+        let (rebalancing, transacting) =
+            (Semaphore::new(REBALANCING_MAX), Semaphore::new(TRANSACTING_MAX));
+        CoordinatorServer::new(Self { coordinator, rebalancing, transacting })
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    /// Takes a place if the answer may have to wait for more than the coordinator's log.
+    fn place_for(&self, request: &KafkaRequest) -> Result<Option<SemaphorePermit<'_>>, Error> {
+        let (places, waiting) = match request {
+            // The leader's SyncGroup brings the assignment that the others wait for.
+            KafkaRequest::SyncGroup(sync) if !sync.assignments.is_empty() => return Ok(None),
+            KafkaRequest::JoinGroup(_) | KafkaRequest::SyncGroup(_) => {
+                (&self.rebalancing, "JoinGroup and SyncGroup requests")
+            }
+            KafkaRequest::InitProducerId(_)
+            | KafkaRequest::AddPartitionsToTxn(_)
+            | KafkaRequest::AddOffsetsToTxn(_)
+            | KafkaRequest::TxnOffsetCommit(_) => (&self.transacting, "transactional requests"),
+            _ => return Ok(None),
+        };
+        places.try_acquire().map(Some).map_err(|_| {
+            let message = format!("too many {waiting} are waiting at this coordinator");
+            Error::new(ErrorCode::CoordinatorNotAvailable, message).not_applied()
+        })
     }
 }
 
@@ -47,13 +77,10 @@ impl proto::coordinator_server::Coordinator for InternalService {
         let client = wire::client::decode(request.get_ref())?;
         let proto::CallRequest { api_key, api_version, body, .. } = request.into_inner();
         let (version, request) = decode(api_key, api_version, body)?;
-        let _place = match waits_for_others(&request) {
-            true => Some(self.waiting.try_acquire().map_err(|_| too_many_wait())?),
-            false => None,
-        };
+        let _place = self.place_for(&request)?;
         let response =
             answer(&self.coordinator, &client, version, request).await.ok_or_else(|| {
-                Error::invalid_request(format!("API key {api_key} is not a group API"))
+                Error::invalid_request(format!("API key {api_key} needs a transactional id here"))
             })?;
         let mut writer = Writer::new();
         response.encode(version, &mut writer).map_err(|error| {
@@ -65,25 +92,40 @@ impl proto::coordinator_server::Coordinator for InternalService {
         let body = writer.finish().to_bytes();
         Ok(Response::new(proto::CallResponse { body }))
     }
-}
 
-/// Whether the answer may come when others have asked. The leader's assignment is what they wait for.
-fn waits_for_others(request: &KafkaRequest) -> bool {
-    match request {
-        KafkaRequest::JoinGroup(_) => true,
-        KafkaRequest::SyncGroup(sync) => sync.assignments.is_empty(),
-        _ => false,
+    async fn write_marker(
+        &self,
+        request: Request<MarkerWrite>,
+    ) -> Result<Response<proto::WriteMarkerResponse>, Status> {
+        let (at, marker, author) = wire::transactions::decode_marker(request.get_ref())?;
+        let Coordinator { groups, feed, .. } = &*self.coordinator;
+        group_markers::apply(groups, feed, &at, marker, author).await?;
+        Ok(Response::new(proto::WriteMarkerResponse {}))
+    }
+
+    async fn abort_transaction(
+        &self,
+        request: Request<proto::AbortTransactionRequest>,
+    ) -> Result<Response<proto::AbortTransactionResponse>, Status> {
+        let proto::AbortTransactionRequest { transactional_id, producer, client } =
+            request.into_inner();
+        let client = wire::client::decode(&client.unwrap_or_default())?;
+        let seen = producer.map(decode_producer).transpose()?;
+        self.coordinator.abort_transaction(&transactional_id, seen, &client).await?;
+        Ok(Response::new(proto::AbortTransactionResponse {}))
     }
 }
 
-fn too_many_wait() -> Error {
-    let message = "too many JoinGroup and SyncGroup requests are waiting at this coordinator";
-    Error::new(ErrorCode::CoordinatorNotAvailable, message).not_applied()
+fn decode_producer(seen: proto::SeenProducer) -> Result<(ProducerId, ProducerEpoch), Error> {
+    let epoch = i16::try_from(seen.epoch).map_err(|_| {
+        Error::invalid_request(format!("epoch must be 0 to {}, got {}", i16::MAX, seen.epoch))
+    })?;
+    Ok((ProducerId(seen.id), ProducerEpoch(epoch)))
 }
 
 fn decode(api_key: i32, version: i32, body: Bytes) -> Result<(i16, KafkaRequest), Error> {
     let key = i16::try_from(api_key).ok().and_then(ApiKey::from_code);
-    let key = key.filter(|key| GROUP_APIS.contains(key));
+    let key = key.filter(|key| GROUP_APIS.contains(key) || TRANSACTION_APIS.contains(key));
     let (Some(key), Ok(version)) = (key, i16::try_from(version)) else {
         let message = format!("coordinators do not support API key {api_key} version {version}");
         return Err(Error::invalid_request(message));
@@ -97,7 +139,9 @@ fn decode(api_key: i32, version: i32, body: Bytes) -> Result<(i16, KafkaRequest)
 
 #[cfg(test)]
 mod tests {
-    use thalweg_kafka::messages::{HeartbeatRequest, JoinGroupRequest};
+    use thalweg_kafka::messages::{
+        AddPartitionsToTxnRequest, EndTxnRequest, HeartbeatRequest, JoinGroupRequest,
+    };
     use thalweg_proto::internal::coordinator::v1::coordinator_server::Coordinator as _;
 
     use super::*;
@@ -116,12 +160,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn members_that_wait_for_others_leave_room_for_those_that_do_not() {
+    async fn calls_that_wait_for_others_leave_room_for_those_that_do_not() {
         let coordinator = testing::coordinator(testing::image());
-        let service = InternalService { coordinator, waiting: Semaphore::new(0) };
+        let (rebalancing, transacting) = (Semaphore::new(0), Semaphore::new(0));
+        let service = InternalService { coordinator, rebalancing, transacting };
         let join = JoinGroupRequest { group_id: "g".into(), ..Default::default() };
-        let refused = Error::from(service.call(call(9, join.into())).await.unwrap_err());
-        assert_eq!(refused.code, ErrorCode::CoordinatorNotAvailable);
+        for waits in [call(9, join.into()), call(5, AddPartitionsToTxnRequest::default().into())] {
+            let refused = Error::from(service.call(waits).await.unwrap_err());
+            assert_eq!(refused.code, ErrorCode::CoordinatorNotAvailable);
+        }
+        service.call(call(5, EndTxnRequest::default().into())).await.unwrap();
         let heartbeat = HeartbeatRequest { group_id: "g".into(), ..Default::default() };
         service.call(call(4, heartbeat.into())).await.unwrap();
     }

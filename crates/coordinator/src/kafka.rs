@@ -1,10 +1,14 @@
-//! The Kafka calls about groups, translated: what clients send to what `group-core` decides on, and back.
+//! The Kafka calls about groups and transactions, translated: what clients send to what the cores decide on, and back.
 //!
 //! Versions differ in form only where this module can even it out; where they differ in meaning, the request says so to the core.
 
 mod administration;
+mod dialect;
 mod members;
 mod offsets;
+mod pending_offsets;
+mod transaction_reports;
+mod transactions;
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -28,7 +32,7 @@ use crate::shards::Unserved;
 const KNOWN_HOSTS_MAX: usize = 4_096;
 
 /// The calls about groups, each in every version the protocol crate knows.
-pub const GROUP_APIS: &[ApiKey] = &[
+pub(crate) const GROUP_APIS: &[ApiKey] = &[
     ApiKey::OffsetCommit,
     ApiKey::OffsetFetch,
     ApiKey::JoinGroup,
@@ -71,7 +75,7 @@ impl Backend for KafkaBackend {
     }
 
     async fn handle(self: &Arc<Self>, context: RequestContext, request: Request) -> Reply {
-        if GROUP_APIS.contains(&context.api_key) {
+        if is_coordinated(&request) {
             let client = client_of(&context);
             return match answer(&self.coordinator, &client, context.api_version, request).await {
                 Some(response) => Reply::Response(response),
@@ -87,7 +91,12 @@ impl Backend for KafkaBackend {
     }
 }
 
-/// Answers one of [`GROUP_APIS`]; `None` for every other request.
+/// Whether the request is about groups or transactions. A node that is broker and coordinator gives the others to its broker.
+pub fn is_coordinated(request: &Request) -> bool {
+    GROUP_APIS.contains(&request.api_key()) || kafka_cluster::is_transaction_call(request)
+}
+
+/// Answers a call that [`is_coordinated`]; `None` for every other request.
 pub(crate) async fn answer(
     coordinator: &Coordinator,
     client: &ClientRef,
@@ -108,6 +117,26 @@ pub(crate) async fn answer(
         Request::DescribeGroups(request) => to.describe(request).await.into(),
         Request::ConsumerGroupDescribe(request) => to.describe_consumer(request).await.into(),
         Request::DeleteGroups(request) => to.delete(request).await.into(),
+        // Boxed, so that the calls about groups do not carry its size.
+        request if kafka_cluster::is_transaction_call(&request) => {
+            return Box::pin(answer_transaction_call(to, request)).await;
+        }
+        _ => return None,
+    })
+}
+
+async fn answer_transaction_call(to: To<'_>, request: Request) -> Option<Response> {
+    Some(match request {
+        Request::ListTransactions(request) => to.list_transactions(request).await.into(),
+        request if !to.coordinator.feed.image().has_transactions() => {
+            kafka_cluster::refuse_transaction_call(&request, kafka_cluster::TRANSACTIONS_OFF_CODE)?
+        }
+        Request::InitProducerId(request) => to.init_producer(request).await.into(),
+        Request::AddPartitionsToTxn(request) => to.add_partitions(request).await.into(),
+        Request::AddOffsetsToTxn(request) => to.add_offsets(request).await.into(),
+        Request::TxnOffsetCommit(request) => to.commit_in_transaction(request).await.into(),
+        Request::EndTxn(request) => to.end(request).await.into(),
+        Request::DescribeTransactions(request) => to.describe_transactions(request).await.into(),
         _ => return None,
     })
 }
@@ -174,10 +203,10 @@ fn text(text: &KafkaString) -> Arc<str> {
 mod tests {
     use thalweg_kafka::messages::offset_fetch::OffsetFetchRequestGroup;
     use thalweg_kafka::messages::{
-        HeartbeatRequest, JoinGroupRequest, OffsetFetchRequest, SyncGroupRequest,
+        EndTxnRequest, HeartbeatRequest, JoinGroupRequest, OffsetFetchRequest, SyncGroupRequest,
     };
-    use thalweg_metadata_core::Image;
-    use thalweg_types::Caller;
+    use thalweg_metadata_core::{Image, Position, Record, TRANSACTION_VERSION};
+    use thalweg_types::{Caller, CoordinatorKey};
 
     use super::*;
     use crate::testing;
@@ -190,6 +219,7 @@ mod tests {
             Some(Response::SyncGroup(answer)) => answer.error_code,
             Some(Response::Heartbeat(answer)) => answer.error_code,
             Some(Response::OffsetFetch(answer)) => answer.groups[0].error_code,
+            Some(Response::EndTxn(answer)) => answer.error_code,
             other => panic!("{other:?}"),
         };
         ErrorCode::from_code(code).unwrap()
@@ -216,6 +246,22 @@ mod tests {
         assert_eq!(code(&coordinator, 5, sync.into()).await, ErrorCode::RebalanceInProgress);
         assert_eq!(code(&coordinator, 4, heartbeat.into()).await, ErrorCode::None);
         assert_eq!(code(&coordinator, 8, offset_fetch()).await, loading);
+    }
+
+    #[tokio::test]
+    async fn at_level_0_no_partition_is_loaded_and_a_transactional_id_is_refused_for_good() {
+        let mut image = testing::image_with_transactions();
+        let on = testing::coordinator(image.clone());
+        let off = Record::FeatureSet { name: TRANSACTION_VERSION.to_owned(), level: 0 };
+        image.apply(Position::START, &off);
+        let off = testing::coordinator(image);
+        assert_eq!((on.transactions.count(), off.transactions.count()), (1, 0));
+
+        let end = || EndTxnRequest { transactional_id: "t".into(), ..Default::default() }.into();
+        assert_eq!(code(&on, 5, end()).await, ErrorCode::CoordinatorLoadInProgress);
+        assert_eq!(code(&off, 5, end()).await, ErrorCode::TransactionalIdAuthorizationFailed);
+        let refused = off.ready(CoordinatorKey::Transaction("t")).await.unwrap_err();
+        assert!(refused.message.contains("thalweg cluster features"), "{refused}");
     }
 
     #[tokio::test]

@@ -1,25 +1,27 @@
-//! The coordinator service: the groups and committed offsets of the partitions it was given.
+//! The coordinator service: the groups, committed offsets and transactions of the partitions it was given.
 //!
 //! ```text
-//!   Kafka clients ──► KafkaBackend ──┐                      ┌── Shell: coordinator-runtime hosting group-core, one per partition
-//!   gateways ───► InternalService ───┴─► Coordinator ─► Shards ┤
+//!   Kafka clients ──► KafkaBackend ──┐                      ┌── Shell: coordinator-runtime hosting a core, one per partition
+//!   other nodes ─► InternalService ──┴─► Coordinator ─► Shards ┤
 //!                                                           └── LogPort: the partition's leader, over gRPC
 //! ```
 //!
-//! It keeps nothing on disk. The controller assigns it partitions of `__consumer_offsets`; the metadata says which, and it loads and serves
-//! them until it says otherwise. What is decided about groups is `group-core`'s, and that nobody else writes to the partition is seen to by
-//! `coordinator-runtime`. Here the two are put together and given a way in and a way out: requests are translated and led to the partition of
-//! their group, and appends to whichever broker leads it.
+//! It keeps nothing on disk. The controller assigns it partitions of `__consumer_offsets` and `__transaction_state`; the metadata says which,
+//! and it loads and serves them until it says otherwise. `group-core` and `txn-core` decide, and `coordinator-runtime` sees to it that nobody
+//! else writes to a partition. Here they are put together and given a way in and a way out: requests are translated and led to the partition
+//! of their group or transactional id, and appends and markers to whichever broker leads theirs.
 //!
 //! | question | file |
 //! |---|---|
 //! | which partitions are served at present? | `shards.rs` |
-//! | which cores are hosted, on which topics? | `tenant.rs`; the first one is `groups.rs` |
+//! | which cores are hosted, on which topics? | `tenant.rs`; they are `groups.rs` and `transactions.rs` |
+//! | where do markers go? | `transactions/orders.rs`; for pending offsets `group_markers.rs` |
 //! | how is the log reached? | `log_port.rs`, then `routes` |
 //! | which Kafka calls are served, and how? | `kafka.rs`, `kafka/` |
-//! | what do gateways ask? | `internal.rs` |
+//! | what do gateways, brokers and other coordinators ask? | `internal.rs` |
 
 mod coordinator;
+mod group_markers;
 mod groups;
 mod internal;
 mod kafka;
@@ -30,8 +32,9 @@ mod shards;
 mod tenant;
 #[cfg(test)]
 mod testing;
+mod transactions;
 
 pub use coordinator::{Coordinator, CoordinatorOptions, Parts};
 pub use internal::{CALLS_MAX, InternalService};
-pub use kafka::{GROUP_APIS, KafkaBackend};
+pub use kafka::{KafkaBackend, is_coordinated};
 pub use metrics::Metrics;

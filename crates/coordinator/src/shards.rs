@@ -15,17 +15,23 @@ use thalweg_metadata_core::Image;
 use thalweg_metadata_feed::{Feed, FeedStopped};
 use thalweg_routes::RoutedBrokers;
 use thalweg_types::{
-    CoordinatorEpoch, ErrorCode, Moment, NodeId, PartitionIndex, TopicId, TopicIdPartition,
-    TopicName, TopicPartition, coordinator_partition,
+    ErrorCode, Moment, NodeId, PartitionIndex, TopicIdPartition, TopicName, TopicPartition,
+    coordinator_partition,
 };
 use tokio::sync::watch;
-use tokio::time::interval;
+use tokio::time::{Instant, interval, sleep};
 
 use crate::log_port::Logs;
-use crate::tenant::Tenant;
+use crate::tenant::{Assignment, Tenant};
 
 /// How often partitions that panicked are restarted. The cause may be in the log and strike again at once.
 const REVIVAL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How long a call is held while its partition loads: less than the shortest session of a group's member.
+const HOLD_MAX: Duration = Duration::from_secs(5);
+
+/// How often a call that waits for a load looks at its partition.
+pub(crate) const LOAD_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 type Request<T> = <<T as Tenant>::Core as Core>::Request;
 type Response<T> = <<T as Tenant>::Core as Core>::Response;
@@ -35,13 +41,11 @@ pub(crate) struct Shards<T: Tenant, L = RoutedBrokers> {
     tenant: Arc<T>,
     resources: Arc<Resources<L>>,
     hosted: RwLock<HashMap<PartitionIndex, Shard<T>>>,
-    counts: Arc<Counts>,
 }
 
 struct Shard<T: Tenant> {
-    topic: TopicId,
     node: NodeId,
-    epoch: CoordinatorEpoch,
+    assignment: Assignment,
     shell: Arc<Shell<T::Core>>,
     figures: Arc<T::Figures>,
 }
@@ -61,6 +65,7 @@ pub(crate) struct Resources<L> {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) random: Arc<dyn Random>,
     pub(crate) lease: Lease,
+    pub(crate) counts: Arc<Counts>,
 }
 
 impl Unserved {
@@ -74,12 +79,7 @@ impl Unserved {
 
 impl<T: Tenant, L: Logs> Shards<T, L> {
     pub(crate) fn new(tenant: T, resources: Arc<Resources<L>>) -> Self {
-        Self {
-            tenant: Arc::new(tenant),
-            resources,
-            hosted: RwLock::default(),
-            counts: Arc::default(),
-        }
+        Self { tenant: Arc::new(tenant), resources, hosted: RwLock::default() }
     }
 
     /// Passes a request to the partition of `key`.
@@ -108,6 +108,23 @@ impl<T: Tenant, L: Logs> Shards<T, L> {
         partitions
     }
 
+    /// Whether the partition is served here, or about to be.
+    pub(crate) fn hosts(&self, partition: PartitionIndex) -> bool {
+        self.hosted.read().contains_key(&partition)
+    }
+
+    /// The partitions that the metadata gives to `node`. They start a moment after it says so.
+    pub(crate) fn assigned(&self, node: NodeId) -> Vec<PartitionIndex> {
+        let image = self.resources.feed.image();
+        Self::assignments(&image, node).map(|assignment| assignment.id.partition).collect()
+    }
+
+    fn assignments(image: &Image, node: NodeId) -> impl Iterator<Item = Assignment> {
+        let topic = image.topic(T::TOPIC).filter(|_| T::is_on(image)).map(|topic| topic.id);
+        let own = image.coordinated_by(node).filter(move |(id, _)| Some(id.topic_id) == topic);
+        own.map(|(id, epoch)| Assignment { id, epoch })
+    }
+
     /// Partitions that are being loaded.
     pub(crate) fn loading_count(&self) -> usize {
         let hosted = self.hosted.read();
@@ -131,13 +148,20 @@ impl<T: Tenant, L: Logs> Shards<T, L> {
         shard.is_some_and(|shard| shard.shell.standing() == Phase::Serving)
     }
 
-    /// Whether the metadata gives the key's partition to `node`, whose session holds, and it is not loaded yet.
-    pub(crate) fn is_about_to_serve(&self, key: &str, node: NodeId) -> bool {
+    /// Clients back off for seconds when they hear of a load, which mostly takes a fraction of one. `node` tells this node's id.
+    pub(crate) async fn hold_while_loading(&self, key: &str, node: impl Fn() -> NodeId) {
+        let deadline = Instant::now() + HOLD_MAX;
+        while !self.serves(key) && self.is_given(key, node()) && Instant::now() < deadline {
+            sleep(LOAD_CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Whether the metadata gives the key's partition to `node`, whose session holds.
+    fn is_given(&self, key: &str, node: NodeId) -> bool {
         let image = self.resources.feed.image();
         let assigned = Self::locate(&image, key).and_then(|id| image.coordinator_node(id));
         let now = Moment(self.resources.clock.monotonic_ns() / 1_000_000);
         assigned.is_some_and(|assigned| assigned.id == node)
-            && !self.serves(key)
             && (self.resources.lease)().is_some_and(|until| now < until)
     }
 
@@ -182,23 +206,22 @@ impl<T: Tenant, L: Logs> Shards<T, L> {
 
     /// Begins and ends partitions until they are those that the metadata gives to this node.
     pub(crate) fn settle(&self, image: &Image, node: Option<NodeId>) {
-        let topic = image.topic(T::TOPIC);
         let mut wanted = HashMap::new();
-        if let (Some(topic), Some(node)) = (topic, node) {
-            let own = image.coordinated_by(node).filter(|(id, _)| id.topic_id == topic.id);
-            wanted.extend(own.map(|(id, epoch)| (id.partition, (topic.id, node, epoch))));
+        if let Some(node) = node {
+            wanted
+                .extend(Self::assignments(image, node).map(|own| (own.id.partition, (node, own))));
         }
         let mut hosted = self.hosted.write();
         hosted.retain(|partition, shard| {
-            let is_kept = wanted.get(partition) == Some(&(shard.topic, shard.node, shard.epoch));
+            let is_kept = wanted.get(partition) == Some(&(shard.node, shard.assignment));
             if !is_kept {
                 // Waiting calls hold the shell too, so dropping it here would not stop it.
                 shard.shell.stop();
             }
             is_kept
         });
-        for (partition, (topic, node, epoch)) in wanted {
-            hosted.entry(partition).or_insert_with(|| self.begin(partition, topic, node, epoch));
+        for (partition, (node, assignment)) in wanted {
+            hosted.entry(partition).or_insert_with(|| self.begin(node, assignment));
         }
     }
 
@@ -211,35 +234,29 @@ impl<T: Tenant, L: Logs> Shards<T, L> {
                 %partition, topic = T::TOPIC,
                 "coordinator task for the partition panicked, restarting it"
             );
-            *shard = self.begin(*partition, shard.topic, shard.node, shard.epoch);
+            *shard = self.begin(shard.node, shard.assignment);
         }
     }
 
-    fn begin(
-        &self,
-        partition: PartitionIndex,
-        topic: TopicId,
-        node: NodeId,
-        epoch: CoordinatorEpoch,
-    ) -> Shard<T> {
+    fn begin(&self, node: NodeId, assignment: Assignment) -> Shard<T> {
         let name = TopicName::new(T::TOPIC).expect("the topic's name is a valid one");
-        let at = TopicPartition { topic: name, partition };
+        let at = TopicPartition { topic: name, partition: assignment.id.partition };
         let options = ShellOptions {
             name: at.to_string(),
             limits: Limits::default(),
             node,
-            epoch,
+            epoch: assignment.epoch,
             chain_base: self.resources.random.next_u64(),
             clock: Arc::clone(&self.resources.clock),
             lease: Arc::clone(&self.resources.lease),
-            counts: Arc::clone(&self.counts),
+            counts: Arc::clone(&self.resources.counts),
         };
         let figures = Arc::<T::Figures>::default();
         let (tenant, counted) = (Arc::clone(&self.tenant), Arc::clone(&figures));
-        let make = move || tenant.core(Arc::clone(&counted));
-        let orders = self.tenant.orders(partition, epoch);
+        let make = move || tenant.core(assignment, Arc::clone(&counted));
+        let orders = self.tenant.orders(assignment);
         let shell = Arc::new(Shell::start(make, self.resources.logs.open(at), orders, options));
-        Shard { topic, node, epoch, shell, figures }
+        Shard { node, assignment, shell, figures }
     }
 
     /// Partitions that are served, or about to be.
@@ -249,12 +266,18 @@ impl<T: Tenant, L: Logs> Shards<T, L> {
 
     /// One figure, of all partitions together.
     pub(crate) fn sum(&self, figure: impl Fn(&T::Figures) -> &AtomicU64) -> u64 {
-        let hosted = self.hosted.read();
-        hosted.values().map(|shard| figure(&shard.figures).load(Ordering::Relaxed)).sum()
+        self.each(figure).into_iter().sum()
     }
 
+    /// One figure of each partition.
+    pub(crate) fn each(&self, figure: impl Fn(&T::Figures) -> &AtomicU64) -> Vec<u64> {
+        let hosted = self.hosted.read();
+        hosted.values().map(|shard| figure(&shard.figures).load(Ordering::Relaxed)).collect()
+    }
+
+    /// Of all tenants together.
     pub(crate) fn counts(&self) -> &Counts {
-        &self.counts
+        &self.resources.counts
     }
 }
 

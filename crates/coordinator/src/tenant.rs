@@ -3,8 +3,16 @@
 use std::sync::Arc;
 
 use thalweg_coordinator_runtime::{Core, OrderPort};
+use thalweg_metadata_core::Image;
 use thalweg_metadata_feed::Change;
-use thalweg_types::{CoordinatorEpoch, PartitionIndex};
+use thalweg_types::{CoordinatorEpoch, TopicIdPartition};
+
+/// A partition, for as long as this node coordinates it in one epoch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Assignment {
+    pub(crate) id: TopicIdPartition,
+    pub(crate) epoch: CoordinatorEpoch,
+}
 
 /// Everything that `Shards` needs to know about the cores it hosts.
 pub(crate) trait Tenant: Send + Sync + 'static {
@@ -18,11 +26,16 @@ pub(crate) trait Tenant: Send + Sync + 'static {
     /// The metrics of one partition. They survive reloads.
     type Figures: Default + Send + Sync + 'static;
 
+    /// Whether the cluster's feature levels allow its records.
+    fn is_on(_image: &Image) -> bool {
+        true
+    }
+
     /// An empty core, for one load of a partition.
-    fn core(&self, figures: Arc<Self::Figures>) -> Self::Core;
+    fn core(&self, assignment: Assignment, figures: Arc<Self::Figures>) -> Self::Core;
 
     /// The port that carries out the orders of one assignment of a partition.
-    fn orders(&self, partition: PartitionIndex, epoch: CoordinatorEpoch) -> Self::Orders;
+    fn orders(&self, assignment: Assignment) -> Self::Orders;
 
     /// The event that all its cores receive for a change of the metadata, if the change concerns them.
     fn event_for(change: &Change) -> Option<<Self::Core as Core>::Event>;

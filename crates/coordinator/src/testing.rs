@@ -7,17 +7,17 @@ use thalweg_controller_client::{ControllerClient, NodeSession, SessionOptions};
 use thalweg_env::{SeededRandom, SystemClock};
 use thalweg_metadata_core::{
     Image, LeaderRecovery, NodeRole, Partition, Position, Record, Registration, SupportedFeatures,
+    TRANSACTION_VERSION,
 };
 use thalweg_metadata_feed::Feed;
 use thalweg_routes::{RoutedBrokers, RoutedOptions};
 use thalweg_rpc::channel;
 use thalweg_types::{
     BrokerEpoch, CoordinatorEpoch, DirId, Durability, IncarnationId, LeaderEpoch, Moment, NodeId,
-    PartitionEpoch, PartitionIndex, TopicId, TopicName, Uuid,
+    OFFSETS_TOPIC, PartitionEpoch, PartitionIndex, TRANSACTIONS_TOPIC, TopicId, TopicName, Uuid,
 };
 
 use crate::coordinator::{Coordinator, CoordinatorOptions, Parts};
-use crate::groups::OFFSETS_TOPIC;
 
 pub(crate) const NODE: NodeId = NodeId(7);
 
@@ -65,6 +65,23 @@ pub(crate) fn image() -> Image {
     image
 }
 
+/// The same with transactions, which are all in one partition of this node too.
+pub(crate) fn image_with_transactions() -> Image {
+    let mut image = image();
+    let (topic_id, partition) = (TopicId(Uuid::from_bytes([2; 16])), PartitionIndex(0));
+    let state = image.partition(OFFSETS_TOPIC, partition).unwrap().clone();
+    let epoch = CoordinatorEpoch(1);
+    for record in [
+        Record::FeatureSet { name: TRANSACTION_VERSION.to_owned(), level: 2 },
+        Record::TopicCreated { topic_id, name: TopicName::new(TRANSACTIONS_TOPIC).unwrap() },
+        Record::PartitionRegistered { topic_id, partition, state },
+        Record::CoordinatorAssigned { topic_id, partition, node: Some(NODE), epoch },
+    ] {
+        image.apply(Position::START, &record);
+    }
+    image
+}
+
 /// With what the image gives to this node.
 pub(crate) fn coordinator(image: Image) -> Arc<Coordinator> {
     let (feed, _) = Feed::manual(image);
@@ -95,5 +112,6 @@ pub(crate) fn coordinator(image: Image) -> Arc<Coordinator> {
     // It does not follow its session, which never begins.
     coordinator.stop();
     coordinator.groups.settle(&feed.image(), Some(NODE));
+    coordinator.transactions.settle(&feed.image(), Some(NODE));
     coordinator
 }

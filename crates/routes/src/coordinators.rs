@@ -20,7 +20,10 @@ use thalweg_metadata_core::Image;
 use thalweg_metadata_feed::Feed;
 use thalweg_proto::internal::coordinator::v1 as proto;
 use thalweg_rpc::Error;
-use thalweg_types::{CoordinatorKey, ErrorCode, NodeId, TRANSACTIONS_TOPIC};
+use thalweg_types::{
+    CoordinatorKey, ErrorCode, Marker, NodeId, ProducerEpoch, ProducerId, TRANSACTIONS_TOPIC,
+    TopicIdPartition, TopicPartition,
+};
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout};
@@ -29,6 +32,7 @@ use self::connections::{Client, Connections, Pace};
 use self::refusals::{Verdict, verdict};
 use crate::brokers::internal_endpoint;
 use crate::port::{ClientRef, CoordinatorPort};
+use crate::transactions::MarkerAuthor;
 use crate::{errors, wire};
 
 /// How long a call looks for its coordinator. Less than a session timeout of a group's member, which is at least six seconds.
@@ -55,6 +59,27 @@ impl RoutedCoordinators {
     /// Routes by the metadata of `feed`. Must be called within a tokio runtime.
     pub fn new(feed: Feed, controller: ControllerClient) -> Self {
         Self { feed, controller, runtime: Handle::current(), known: Mutex::default() }
+    }
+
+    /// Ends a transaction in a partition of `__consumer_offsets`, at its coordinator. One attempt, with the errors of
+    /// [`BrokerPort::write_marker`](crate::BrokerPort::write_marker).
+    pub async fn write_marker(
+        &self,
+        at: &TopicPartition,
+        marker: Marker,
+        author: MarkerAuthor,
+    ) -> Result<(), Error> {
+        let image = self.feed.image();
+        let topic = image.topic(at.topic.as_str()).ok_or_else(|| errors::unknown_partition(at))?;
+        let id = TopicIdPartition { topic_id: topic.id, partition: at.partition };
+        let nobody = || errors::unavailable(format!("{at} currently has no coordinator"));
+        let node = image.coordinator_node(id).ok_or_else(nobody)?;
+        let (mut client, _place) = self.client(&image, node.id, Pace::Prompt)?;
+        let writing = client.write_marker(wire::transactions::encode_marker(at, marker, author));
+        timeout(ANSWER_TIME_MAX, writing)
+            .await
+            .map_err(|_| Error::timed_out(ANSWER_TIME_MAX))??;
+        Ok(())
     }
 
     /// Makes a call at the coordinator of `key`, and again while that cannot be reached or `verdict` says so.
@@ -200,6 +225,25 @@ impl CoordinatorPort for RoutedCoordinators {
             join_all(asked).await
         }
         .boxed()
+    }
+
+    fn abort_transaction<'a>(
+        &'a self,
+        id: &'a str,
+        seen: Option<(ProducerId, ProducerEpoch)>,
+        client: ClientRef,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        let request = proto::AbortTransactionRequest {
+            transactional_id: id.to_owned(),
+            producer: seen
+                .map(|(id, epoch)| proto::SeenProducer { id: id.0, epoch: epoch.0.into() }),
+            client: Some(wire::client::encode(&client)),
+        };
+        let call = move |mut client: Client| {
+            let request = request.clone();
+            async move { Ok(client.abort_transaction(request).await.map(drop)?) }.boxed()
+        };
+        self.ask(CoordinatorKey::Transaction(id), Pace::Markers, call, |()| Verdict::Final).boxed()
     }
 }
 

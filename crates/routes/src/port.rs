@@ -159,6 +159,13 @@ pub struct ClientRef {
     pub caller: Arc<Caller>,
 }
 
+impl ClientRef {
+    /// A node that calls on its own behalf, under this name.
+    pub fn of_node(name: &str) -> Self {
+        Self { id: name.into(), host: KafkaString::default(), caller: Caller::local().into() }
+    }
+}
+
 /// A cluster without coordinators: there are no groups, and none can be made.
 #[derive(Debug, Clone, Copy)]
 pub struct NoCoordinators;

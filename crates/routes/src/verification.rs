@@ -21,8 +21,8 @@ use thalweg_kafka::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnRespo
 use thalweg_kafka_cluster::TRANSACTIONS_OFF;
 use thalweg_rpc::Error;
 use thalweg_types::{
-    Caller, CoordinatorKey, ErrorCode, ProducerEpoch, ProducerId, TopicPartition,
-    TransactionProtocol, TransactionalId,
+    CoordinatorKey, ErrorCode, ProducerEpoch, ProducerId, TopicPartition, TransactionProtocol,
+    TransactionalId,
 };
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -81,8 +81,7 @@ struct Question {
 
 impl RoutedVerifier {
     pub fn new(coordinators: Arc<dyn CoordinatorPort>) -> Self {
-        let client =
-            ClientRef { id: "verifier".into(), host: "".into(), caller: Caller::local().into() };
+        let client = ClientRef::of_node("verifier");
         Self(Arc::new(Shared { coordinators, client, unsent: Mutex::default() }))
     }
 }

@@ -33,4 +33,5 @@ pub use sections::{
     AdvertisedInternal, AdvertisedKafka, Balance, Broker, Cleaner, Cluster, Controller,
     Coordinator, Edge, EdgeListener, Gateway, GroupAssignor, GroupMigration, Groups, Grpc,
     Internal, Journal, Kafka, Log, LogFormat, Operations, Scrub, Settings, Standalone,
+    Transactions,
 };

@@ -245,7 +245,7 @@ pub struct EdgeListener {
     pub gateways: Vec<HostPort>,
 }
 
-/// The node that keeps groups and their offsets.
+/// The node that keeps groups, their offsets, and transactions.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Coordinator {
@@ -257,6 +257,7 @@ pub struct Coordinator {
     pub kafka: AdvertisedKafka,
     pub internal: AdvertisedInternal,
     pub groups: Groups,
+    pub transactions: Transactions,
 }
 
 /// A Kafka listener of which only the address is set.
@@ -289,6 +290,16 @@ pub struct Groups {
     pub consumer_migration: GroupMigration,
     pub offsets_retention_ms: u64,
     pub offset_metadata_bytes_max: usize,
+}
+
+/// Limits and times of transactions.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Transactions {
+    pub timeout_max_ms: i32,
+    pub id_expiration_ms: u64,
+    /// Of each partition of `__transaction_state`.
+    pub ids_max: usize,
 }
 
 /// The coordinator's rules of assignment.

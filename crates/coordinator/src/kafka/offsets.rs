@@ -249,7 +249,7 @@ fn reference(by_id: bool, name: &KafkaString, id: Uuid) -> TopicRef {
 }
 
 /// Name and id, of which a message has one.
-fn named(topic: TopicRef) -> (KafkaString, Uuid) {
+pub(super) fn named(topic: TopicRef) -> (KafkaString, Uuid) {
     match topic {
         TopicRef::Name(name) => (name.into(), Uuid::ZERO),
         TopicRef::Id(id) => (KafkaString::default(), id.0),

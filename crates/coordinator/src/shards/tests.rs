@@ -15,11 +15,14 @@ use thalweg_group_core as group_core;
 use thalweg_metadata_core::{Position, Record};
 use thalweg_metadata_feed::Change;
 use thalweg_routes::{ClientRef, RoutedOptions};
-use thalweg_types::{BrokerEpoch, Caller, ClusterId, LeaderEpoch, LogIndex, Offset, Uuid};
+use thalweg_types::{
+    BrokerEpoch, Caller, ClusterId, CoordinatorEpoch, LeaderEpoch, LogIndex, OFFSETS_TOPIC, Offset,
+    TopicId, Uuid,
+};
 use tokio::time::sleep;
 
 use super::*;
-use crate::groups::{Ask, GroupTenant, OFFSETS_TOPIC};
+use crate::groups::{Ask, GroupTenant};
 use crate::testing::{self, NODE};
 
 const ELSEWHERE: Unserved = Unserved::Refused(Refusal::NotCoordinator);
@@ -87,12 +90,12 @@ impl Tenant for Diaries {
     type Orders = Fixed;
     type Figures = ();
 
-    fn core(&self, _: Arc<()>) -> Diary {
+    fn core(&self, _: Assignment, _: Arc<()>) -> Diary {
         Diary(Vec::new())
     }
 
-    fn orders(&self, partition: PartitionIndex, epoch: CoordinatorEpoch) -> Fixed {
-        Fixed(Entry::Executed(partition, epoch))
+    fn orders(&self, assignment: Assignment) -> Fixed {
+        Fixed(Entry::Executed(assignment.id.partition, assignment.epoch))
     }
 
     fn event_for(_: &Change) -> Option<Entry> {
@@ -152,6 +155,7 @@ fn resources<L>(feed: &Feed, logs: L, lease: Lease) -> Arc<Resources<L>> {
         clock: Arc::new(SystemClock::new()),
         random: Arc::new(SeededRandom::new(1)),
         lease,
+        counts: Arc::default(),
     })
 }
 

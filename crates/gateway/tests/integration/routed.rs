@@ -12,6 +12,7 @@ mod cluster;
 mod conditional;
 mod coordinators;
 mod kafka;
+mod kafka_calls;
 mod members;
 mod reads;
 mod streams;

@@ -1010,4 +1010,29 @@ pub const KEYS: &[Key] = &[
         "Maximum size of the metadata stored with a committed offset.",
     )
     .sets("offset.metadata.max.bytes"),
+    Key::integer(
+        "coordinator.transactions.timeout_max_ms",
+        900 * SECOND_MS,
+        1,
+        i32::MAX as i64,
+        "Longest transaction timeout that a producer may ask for. An open transaction holds back \
+         `read_committed` consumers for up to this long.",
+    )
+    .sets("transaction.max.timeout.ms"),
+    Key::integer(
+        "coordinator.transactions.id_expiration_ms",
+        7 * DAY_MS,
+        1,
+        i32::MAX as i64,
+        "How long a transactional id is kept after its last transaction.",
+    )
+    .sets("transactional.id.expiration.ms"),
+    Key::integer(
+        "coordinator.transactions.ids_max",
+        20_000,
+        1,
+        10_000_000,
+        "Maximum number of transactional ids in each partition of `__transaction_state`. At the \
+         limit, a new id replaces the one idle longest, if that is at least a minute.",
+    ),
 ];

@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use thalweg_broker as broker;
 use thalweg_controller_client::{ControllerClient, NodeSession, SessionOptions};
 use thalweg_coordinator::{
-    Coordinator, CoordinatorOptions, GROUP_APIS, KafkaBackend, Metrics, Parts,
+    Coordinator, CoordinatorOptions, KafkaBackend, Metrics, Parts, is_coordinated,
 };
 use thalweg_group_core::{Assignor, GroupConfig, Migration};
 use thalweg_kafka::{ApiTable, Backend, Features, Reply, Request, RequestContext, Response};
@@ -15,8 +15,11 @@ use thalweg_metadata_core::{Endpoint, NodeRole, StaticConfigs};
 use thalweg_metadata_feed::Feed;
 use thalweg_routes::{ClientRef, CoordinatorPort, RoutedBrokers};
 use thalweg_rpc::Error;
-use thalweg_settings::{GroupAssignor, GroupMigration, Groups, Settings};
-use thalweg_types::{CoordinatorKey, DirId, ErrorCode, IncarnationId, NodeId, Uuid};
+use thalweg_settings::{GroupAssignor, GroupMigration, Groups, Settings, Transactions};
+use thalweg_txn_core::TransactionConfig;
+use thalweg_types::{
+    CoordinatorKey, DirId, ErrorCode, IncarnationId, NodeId, ProducerEpoch, ProducerId, Uuid,
+};
 
 use super::machine::Machine;
 
@@ -54,6 +57,7 @@ pub(super) fn start(
     let coordinator = Coordinator::start(Parts {
         options: CoordinatorOptions {
             groups: group_config(&own.groups),
+            transactions: transaction_config(&own.transactions),
             auto_create_topics: own.auto_create_topics,
             static_configs: node.configs,
         },
@@ -103,7 +107,16 @@ fn group_config(groups: &Groups) -> GroupConfig {
     }
 }
 
-/// One listener for both: what is about groups goes to the coordinator, everything else to the broker.
+fn transaction_config(transactions: &Transactions) -> TransactionConfig {
+    TransactionConfig {
+        timeout_ms_max: transactions.timeout_max_ms,
+        id_expiration_ms: transactions.id_expiration_ms,
+        ids_max: transactions.ids_max,
+        ..TransactionConfig::default()
+    }
+}
+
+/// One listener for both: what is about groups or transactions goes to the coordinator, everything else to the broker.
 #[derive(Debug)]
 pub(super) struct BothBackends {
     broker: Arc<broker::KafkaBackend>,
@@ -130,7 +143,7 @@ impl Backend for BothBackends {
     }
 
     async fn handle(self: &Arc<Self>, context: RequestContext, request: Request) -> Reply {
-        if GROUP_APIS.contains(&context.api_key) {
+        if is_coordinated(&request) {
             self.coordinator.handle(context, request).await
         } else {
             self.broker.handle(context, request).await
@@ -177,7 +190,7 @@ impl CoordinatorPort for LocalCoordinator {
     ) -> BoxFuture<'a, Result<Response, Error>> {
         Box::pin(async move {
             let coordinator = self.get()?;
-            coordinator.ready(key.id()).await;
+            coordinator.ready(key).await?;
             answer(&coordinator, client, request, version).await
         })
     }
@@ -191,6 +204,19 @@ impl CoordinatorPort for LocalCoordinator {
         Box::pin(async move {
             let Ok(coordinator) = self.get() else { return Vec::new() };
             vec![(coordinator.node_id(), answer(&coordinator, client, request, version).await)]
+        })
+    }
+
+    fn abort_transaction<'a>(
+        &'a self,
+        id: &'a str,
+        seen: Option<(ProducerId, ProducerEpoch)>,
+        client: ClientRef,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let coordinator = self.get()?;
+            coordinator.ready(CoordinatorKey::Transaction(id)).await?;
+            coordinator.abort_transaction(id, seen, &client).await
         })
     }
 }

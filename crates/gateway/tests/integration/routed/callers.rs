@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use thalweg_controller_client::ControllerClient;
 use thalweg_env::SystemClock;
 use thalweg_gateway::{Gateway, GatewayOptions, Parts};
@@ -10,10 +11,7 @@ use thalweg_kafka::messages::{HeartbeatRequest, MetadataRequest};
 use thalweg_kafka::{Reply, Response};
 use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::consumer::v1 as consumer;
-use thalweg_proto::internal::coordinator::v1::coordinator_server::{
-    Coordinator, CoordinatorServer,
-};
-use thalweg_proto::internal::coordinator::v1::{CallRequest, CallResponse};
+use thalweg_proto::internal::coordinator::v1::CallRequest;
 use thalweg_routes::{NoCoordinators, RoutedCoordinators, wire};
 use thalweg_rpc::{Error, Routes, Server, ServerHandle, ServerOptions, channel};
 use thalweg_types::{Caller, Identity};
@@ -24,17 +22,14 @@ use tonic::transport::Channel;
 
 use crate::routed::cluster::{Cluster, PATIENCE};
 use crate::routed::kafka::{ask_as, backend_with};
+use crate::routed::kafka_calls::KafkaCalls;
 
 /// A coordinator that reports the caller of each call and rejects the call.
 struct Recorder(mpsc::UnboundedSender<Arc<Caller>>);
 
-#[tonic::async_trait]
-impl Coordinator for Recorder {
-    async fn call(
-        &self,
-        request: tonic::Request<CallRequest>,
-    ) -> Result<tonic::Response<CallResponse>, tonic::Status> {
-        let _ = self.0.send(wire::client::decode(request.get_ref())?.caller);
+impl KafkaCalls for Recorder {
+    async fn call(&self, call: CallRequest) -> Result<Bytes, tonic::Status> {
+        let _ = self.0.send(wire::client::decode(&call)?.caller);
         Err(Error::invalid_request("recorded").into())
     }
 }
@@ -52,7 +47,7 @@ impl Rig {
     async fn start() -> Self {
         let cluster = Cluster::start(1, "orders").await;
         let (recorder, callers) = mpsc::unbounded_channel();
-        let routes = Routes::new().with(CoordinatorServer::new(Recorder(recorder)));
+        let routes = Routes::new().with(KafkaCalls::into_service(Recorder(recorder)));
         let address = "127.0.0.1:0".parse().unwrap();
         let server = Server::new(ServerOptions::default()).serve(address, routes).unwrap();
         let address = server.local_addr().unwrap();

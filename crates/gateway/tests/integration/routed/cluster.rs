@@ -125,6 +125,17 @@ impl Cluster {
         ]);
     }
 
+    /// The same for all transactions, at the node that coordinates the groups.
+    pub(crate) fn coordinate_transactions(&self, id: i32) {
+        let (topic, partition) = ("__transaction_state", PartitionIndex(0));
+        let (topic_id, node) = (id_of(topic), Some(NodeId(id)));
+        self.create(topic, topic_id);
+        self.publish(vec![
+            Record::FeatureSet { name: "transaction.version".to_owned(), level: 2 },
+            Record::CoordinatorAssigned { topic_id, partition, node, epoch: CoordinatorEpoch(1) },
+        ]);
+    }
+
     /// Registers another gateway, which has only an internal listener.
     pub(crate) fn add_gateway(&self, id: i32) {
         self.publish(vec![

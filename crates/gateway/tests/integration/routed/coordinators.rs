@@ -2,21 +2,25 @@
 
 use std::sync::{Arc, Mutex};
 
+use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, poll_immediate};
 use thalweg_controller_client::ControllerClient;
 use thalweg_kafka::messages::{
-    HeartbeatRequest, OffsetCommitRequest, OffsetCommitResponse, offset_commit,
+    EndTxnRequest, EndTxnResponse, HeartbeatRequest, InitProducerIdRequest, InitProducerIdResponse,
+    OffsetCommitRequest, OffsetCommitResponse, offset_commit,
 };
-use thalweg_kafka::{Request, Response};
+use thalweg_kafka::{ApiKey, Reply, Request, Response};
+use thalweg_proto::internal::coordinator::v1::CallRequest;
 use thalweg_routes::{ClientRef, CoordinatorKey, CoordinatorPort, RoutedCoordinators};
-use thalweg_rpc::{Error, channel};
+use thalweg_rpc::{Error, Routes, Server, ServerOptions, channel};
 use thalweg_types::{Caller, ErrorCode, NodeId, Outcome};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::routed::cluster::{Cluster, PATIENCE};
 use crate::routed::kafka::{ask, backend_with};
+use crate::routed::kafka_calls::{KafkaCalls, body};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_coordinator_that_cannot_be_reached_is_not_looked_for_without_end() {
@@ -35,6 +39,53 @@ async fn a_coordinator_that_cannot_be_reached_is_not_looked_for_without_end() {
         (error.code, error.outcome),
         (ErrorCode::CoordinatorNotAvailable, Outcome::NotApplied)
     );
+}
+
+/// A coordinator that answers with these codes, the last one first.
+struct Scripted(Arc<Mutex<Vec<ErrorCode>>>);
+
+impl KafkaCalls for Scripted {
+    async fn call(&self, call: CallRequest) -> Result<Bytes, tonic::Status> {
+        let error_code = self.0.lock().unwrap().pop().unwrap().code();
+        Ok(match call.api_key == i32::from(ApiKey::EndTxn as i16) {
+            true => body(5, EndTxnResponse { error_code, ..Default::default() }),
+            false => body(5, InitProducerIdResponse { error_code, ..Default::default() }),
+        })
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_call_that_a_replaced_coordinator_may_have_stored_gets_no_definite_refusal() {
+    use ErrorCode::{CoordinatorLoadInProgress, NotCoordinator, ProducerFenced};
+    let script = Arc::new(Mutex::new(Vec::new()));
+    let routes = Routes::new().with(Scripted(Arc::clone(&script)).into_service());
+    let address = "127.0.0.1:0".parse().unwrap();
+    let server = Server::new(ServerOptions::default()).serve(address, routes).unwrap();
+    let cluster = Cluster::start(1, "orders").await;
+    cluster.coordinate(7, server.local_addr().unwrap().port());
+    let controller = ControllerClient::new(channel("127.0.0.1:1").unwrap());
+    let coordinators = Arc::new(RoutedCoordinators::new(cluster.feed(), controller));
+    let backend = backend_with(&cluster, coordinators);
+    let code = async |request: Request, codes: &[ErrorCode]| {
+        *script.lock().unwrap() = codes.iter().rev().copied().collect();
+        let code = match ask(&backend, 5, request).await {
+            Reply::Response(Response::EndTxn(answer)) => answer.error_code,
+            Reply::Response(Response::InitProducerId(answer)) => answer.error_code,
+            other => panic!("{other:?}"),
+        };
+        ErrorCode::from_code(code).unwrap()
+    };
+    let init = || {
+        InitProducerIdRequest { transactional_id: Some("t".into()), ..Default::default() }.into()
+    };
+    let end = EndTxnRequest { transactional_id: "t".into(), ..Default::default() }.into();
+    assert_eq!(code(init(), &[]).await, ErrorCode::TransactionalIdAuthorizationFailed);
+
+    cluster.coordinate_transactions(7);
+    assert_eq!(code(init(), &[CoordinatorLoadInProgress]).await, CoordinatorLoadInProgress);
+    let moved = [NotCoordinator, CoordinatorLoadInProgress, ErrorCode::None];
+    assert_eq!(code(init(), &moved).await, ErrorCode::None);
+    assert_eq!(code(end, &[NotCoordinator, ProducerFenced]).await, NotCoordinator);
 }
 
 /// A coordinator that answers commits when it is told to.

@@ -8,11 +8,8 @@ use thalweg_controller_client::ControllerClient;
 use thalweg_kafka::messages::{
     HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse,
 };
-use thalweg_kafka::{ApiKey, Request, Response, Writer};
+use thalweg_kafka::{ApiKey, Request};
 use thalweg_proto::internal::coordinator::v1 as proto;
-use thalweg_proto::internal::coordinator::v1::coordinator_server::{
-    Coordinator, CoordinatorServer,
-};
 use thalweg_routes::{ClientRef, CoordinatorKey, CoordinatorPort as _, RoutedCoordinators};
 use thalweg_rpc::{Routes, STREAMS_PER_CONNECTION_MAX, Server, ServerOptions, channel};
 use thalweg_types::Caller;
@@ -21,6 +18,7 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use crate::routed::cluster::{Cluster, PATIENCE};
+use crate::routed::kafka_calls::{KafkaCalls, body};
 
 const MEMBERS: usize = STREAMS_PER_CONNECTION_MAX as usize + 10;
 const JOIN: i16 = 9;
@@ -32,35 +30,24 @@ struct Rebalance {
     arrived: Arc<Semaphore>,
 }
 
-#[tonic::async_trait]
-impl Coordinator for Rebalance {
-    async fn call(
-        &self,
-        request: tonic::Request<proto::CallRequest>,
-    ) -> Result<tonic::Response<proto::CallResponse>, Status> {
-        let body = match request.into_inner().api_key {
+impl KafkaCalls for Rebalance {
+    async fn call(&self, call: proto::CallRequest) -> Result<Bytes, Status> {
+        Ok(match call.api_key {
             key if key == i32::from(ApiKey::JoinGroup as i16) => {
                 self.arrived.add_permits(1);
                 self.everybody.wait().await;
                 body(JOIN, JoinGroupResponse::default())
             }
             _ => body(HEARTBEAT, HeartbeatResponse::default()),
-        };
-        Ok(tonic::Response::new(proto::CallResponse { body }))
+        })
     }
-}
-
-fn body(version: i16, response: impl Into<Response>) -> Bytes {
-    let mut writer = Writer::new();
-    response.into().encode(version, &mut writer).unwrap();
-    writer.finish().to_bytes()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_that_wait_for_each_other_keep_nobody_out() {
     let arrived = Arc::new(Semaphore::new(0));
     let rebalance = Rebalance { everybody: Barrier::new(MEMBERS), arrived: Arc::clone(&arrived) };
-    let routes = Routes::new().with(CoordinatorServer::new(rebalance));
+    let routes = Routes::new().with(KafkaCalls::into_service(rebalance));
     let address = "127.0.0.1:0".parse().unwrap();
     let server = Server::new(ServerOptions::default()).serve(address, routes).unwrap();
     let cluster = Cluster::start(1, "orders").await;

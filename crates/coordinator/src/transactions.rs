@@ -1,0 +1,219 @@
+//! The tenant of `__transaction_state`: `txn-core` as the runtime hosts it, and the check that a transaction's partitions exist.
+
+mod figures;
+mod orders;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use thalweg_coordinator_runtime as runtime;
+use thalweg_coordinator_runtime::{Core, CorruptRecord, KeyValue};
+use thalweg_metadata_core::Image;
+use thalweg_metadata_feed::{Change, Feed};
+use thalweg_txn_core as core;
+use thalweg_txn_core::request::AddPartitions;
+use thalweg_txn_core::{Event, Order, Refusal, Request, Response, TransactionConfig, Transactions};
+use thalweg_types::{ErrorCode, Moment, TRANSACTIONS_TOPIC, TopicPartition};
+
+use self::figures::Publisher;
+pub(crate) use self::figures::{Figures, Totals};
+use self::orders::Orders;
+pub(crate) use self::orders::Outside;
+use crate::tenant::{Assignment, Tenant};
+
+pub(crate) struct TransactionTenant {
+    pub(crate) config: TransactionConfig,
+    pub(crate) outside: Arc<Outside>,
+    pub(crate) totals: Arc<Totals>,
+}
+
+pub(crate) struct Hosted {
+    transactions: Transactions,
+    assignment: Assignment,
+    feed: Feed,
+    publisher: Publisher,
+}
+
+type Effects = runtime::Effects<Response, Order>;
+
+impl Tenant for TransactionTenant {
+    const TOPIC: &'static str = TRANSACTIONS_TOPIC;
+
+    type Core = Hosted;
+    type Orders = Orders;
+    type Figures = Figures;
+
+    /// Anybody can create the topic earlier, but nothing is stored in it.
+    fn is_on(image: &Image) -> bool {
+        image.has_transactions()
+    }
+
+    fn core(&self, assignment: Assignment, figures: Arc<Figures>) -> Hosted {
+        Hosted {
+            transactions: Transactions::new(self.config.clone(), assignment.epoch),
+            assignment,
+            feed: self.outside.feed.clone(),
+            publisher: Publisher::new(figures, Arc::clone(&self.totals)),
+        }
+    }
+
+    fn orders(&self, assignment: Assignment) -> Orders {
+        Orders::new(Arc::clone(&self.outside), assignment.id.partition)
+    }
+
+    /// A marker finds out by itself that its topic is gone.
+    fn event_for(_: &Change) -> Option<Event> {
+        None
+    }
+}
+
+impl Hosted {
+    fn effects(&mut self, effects: core::Effects, now: runtime::Now) -> Effects {
+        self.publisher.note_change(&self.transactions, now.moment);
+        let stored = |record: &core::Record| {
+            let (key, value) = core::record::encode(record);
+            KeyValue { key, value }
+        };
+        let answers = effects.answers.into_iter();
+        Effects {
+            records: effects.records.iter().map(stored).collect(),
+            answers: answers.map(|(token, answer)| (runtime::Token(token.0), answer)).collect(),
+            orders: effects.orders,
+        }
+    }
+}
+
+/// Refuses all partitions unless one image shows both that each exists and that `assignment` still holds.
+///
+/// So every topic of a transaction is older than the next assignment, and every later coordinator has heard of it. If a coordinator's image
+/// lacks such a topic, it was deleted, and its markers may be given up (X4).
+fn refuse_unknown(image: &Image, assignment: Assignment, add: &AddPartitions) -> Option<Response> {
+    let exists = |at: &TopicPartition| image.partition(at.topic.as_str(), at.partition).is_some();
+    let holds = image.coordinator_of(assignment.id).is_some_and(|it| it.epoch == assignment.epoch);
+    if holds && add.partitions.iter().all(exists) {
+        return None;
+    }
+    let refusals = add.partitions.iter().map(|at| {
+        let code = match (holds, exists(at)) {
+            (false, _) => ErrorCode::NotCoordinator,
+            (true, false) => ErrorCode::UnknownTopicOrPartition,
+            (true, true) => ErrorCode::OperationNotAttempted,
+        };
+        (at.clone(), Err(Refusal::NotServed(code)))
+    });
+    Some(Response::AddPartitions(refusals.collect()))
+}
+
+impl Core for Hosted {
+    type Request = Request;
+    type Response = Response;
+    type Event = Event;
+    type Order = Order;
+
+    fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord> {
+        let value = value.map(Bytes::copy_from_slice);
+        let record = core::record::decode(&Bytes::copy_from_slice(key), value.as_ref());
+        if let Some(record) = record.map_err(|error| CorruptRecord(error.to_string()))? {
+            self.transactions.replay(record);
+        }
+        Ok(())
+    }
+
+    fn start(&mut self, now: runtime::Now) -> Effects {
+        let effects = self.transactions.start(moment(now));
+        self.effects(effects, now)
+    }
+
+    fn handle(&mut self, token: runtime::Token, request: Request, now: runtime::Now) -> Effects {
+        if let Request::AddPartitions(add) = &request
+            && let Some(refused) = refuse_unknown(&self.feed.image(), self.assignment, add)
+        {
+            return Effects { answers: vec![(token, refused)], ..Effects::default() };
+        }
+        let effects = self.transactions.handle(core::Token(token.0), request, moment(now));
+        self.effects(effects, now)
+    }
+
+    fn handle_event(&mut self, event: Event, now: runtime::Now) -> Effects {
+        let effects = self.transactions.handle_event(event, moment(now));
+        self.effects(effects, now)
+    }
+
+    fn handle_deadline(&mut self, now: runtime::Now) -> Effects {
+        let effects = self.transactions.handle_deadline(moment(now));
+        self.effects(effects, now)
+    }
+
+    fn next_deadline(&self) -> Option<Moment> {
+        self.transactions.next_deadline().into_iter().chain(self.publisher.next_deadline()).min()
+    }
+
+    fn cancel(&mut self, token: runtime::Token) {
+        self.transactions.cancel(core::Token(token.0));
+    }
+
+    fn must_be_current(request: &Request) -> bool {
+        request.must_be_current()
+    }
+}
+
+impl Drop for Hosted {
+    fn drop(&mut self) {
+        // After a panic, the core may be in no state to be counted.
+        if !std::thread::panicking() {
+            self.publisher.withdraw(&self.transactions);
+        }
+    }
+}
+
+fn moment(now: runtime::Now) -> core::Now {
+    core::Now { moment: now.moment, wall: now.wall }
+}
+
+#[cfg(test)]
+mod tests {
+    use thalweg_metadata_core::{Position, Record};
+    use thalweg_txn_core::Producer;
+    use thalweg_types::{
+        CoordinatorEpoch, OFFSETS_TOPIC, PartitionIndex, ProducerEpoch, ProducerId,
+        TransactionProtocol,
+    };
+
+    use super::*;
+    use crate::testing::{self, NODE};
+
+    fn codes(image: &Image, assignment: Assignment, indexes: &[i32]) -> Option<Vec<ErrorCode>> {
+        let at = |index: &i32| TopicPartition {
+            topic: OFFSETS_TOPIC.parse().unwrap(),
+            partition: PartitionIndex(*index),
+        };
+        let add = AddPartitions {
+            id: "t".into(),
+            producer: Producer { id: ProducerId(1), epoch: ProducerEpoch(0) },
+            protocol: TransactionProtocol::V2,
+            verify_only: false,
+            partitions: indexes.iter().map(at).collect(),
+        };
+        let Response::AddPartitions(each) = refuse_unknown(image, assignment, &add)? else {
+            panic!("another response")
+        };
+        Some(each.into_iter().map(|(_, result)| result.unwrap_err().code()).collect())
+    }
+
+    #[test]
+    fn partitions_are_added_only_by_an_image_that_the_next_coordinator_will_have() {
+        let mut image = testing::image();
+        let (id, epoch) = image.coordinated_by(NODE).next().unwrap();
+        let assignment = Assignment { id, epoch };
+        assert_eq!(codes(&image, assignment, &[0]), None);
+        let one_unknown =
+            vec![ErrorCode::OperationNotAttempted, ErrorCode::UnknownTopicOrPartition];
+        assert_eq!(codes(&image, assignment, &[0, 1]), Some(one_unknown));
+
+        // The metadata has moved on, and this core has not been stopped yet.
+        let (topic_id, partition, epoch) = (id.topic_id, id.partition, CoordinatorEpoch(2));
+        let moved = Record::CoordinatorAssigned { topic_id, partition, node: Some(NODE), epoch };
+        image.apply(Position::START, &moved);
+        assert_eq!(codes(&image, assignment, &[0]), Some(vec![ErrorCode::NotCoordinator]));
+    }
+}
