@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::hash::Hash;
 
 use stateright::{Checker, HasDiscoveries, Model};
 use thalweg_invariants::Mutant;
@@ -11,7 +12,7 @@ use crate::scope::Scope;
 
 /// What there is in a scope.
 #[derive(Debug)]
-pub struct Explored {
+pub struct Explored<S = Step> {
     /// Different ones.
     pub states: usize,
     /// Steps that lead to them.
@@ -21,15 +22,24 @@ pub struct Explored {
     /// Everything within the scope was seen, unless an invariant was found broken.
     pub is_complete: bool,
     /// Each invariant that was found broken, and how.
-    pub broken: BTreeMap<&'static str, Vec<Step>>,
-    /// Each property that must hold somewhere and was found to.
-    pub reached: Vec<&'static str>,
+    pub broken: BTreeMap<&'static str, Vec<S>>,
+    /// What must come about in the scope, and did not.
+    pub missed: Vec<&'static str>,
 }
 
 /// Goes through a scope until everything is seen, an invariant is broken, or so many steps were taken.
 pub fn explore(scope: Scope, bug: Option<Mutant>, steps_max: usize) -> Explored {
-    let protocol = Protocol { scope, bug };
-    let checker = protocol
+    search(Protocol { scope, bug }, scope.reaches, steps_max)
+}
+
+/// The same for any model. `reaches`: the properties that must hold somewhere.
+pub(crate) fn search<M>(model: M, reaches: &[&'static str], steps_max: usize) -> Explored<M::Action>
+where
+    M: Model + Send + Sync + 'static,
+    M::State: Hash + Clone + PartialEq + Send + Sync,
+    M::Action: Clone + PartialEq,
+{
+    let checker = model
         .checker()
         .finish_when(HasDiscoveries::AnyFailures)
         .target_state_count(steps_max)
@@ -44,30 +54,24 @@ pub fn explore(scope: Scope, bug: Option<Mutant>, steps_max: usize) -> Explored 
             reached.push(name);
         }
     }
-    reached.sort_unstable();
     Explored {
         states: checker.unique_state_count(),
         steps: checker.state_count(),
         depth: checker.max_depth(),
         is_complete: checker.state_count() < steps_max,
         broken,
-        reached,
+        missed: reaches.iter().copied().filter(|name| !reached.contains(name)).collect(),
     }
 }
 
-impl Explored {
+impl<S> Explored<S> {
     /// All of the scope was seen, no invariant was broken, and what must come about did.
-    pub fn is_sound(&self, scope: &Scope) -> bool {
-        self.is_complete && self.broken.is_empty() && self.missed(scope).is_empty()
-    }
-
-    /// What must come about in the scope, and did not.
-    pub fn missed(&self, scope: &Scope) -> Vec<&'static str> {
-        scope.reaches.iter().copied().filter(|name| !self.reached.contains(name)).collect()
+    pub fn is_sound(&self) -> bool {
+        self.is_complete && self.broken.is_empty() && self.missed.is_empty()
     }
 }
 
-impl fmt::Display for Explored {
+impl<S: fmt::Debug> fmt::Display for Explored<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { states, steps, depth, .. } = self;
         write!(f, "{states} states by {steps} steps, {depth} deep")?;

@@ -17,6 +17,8 @@
 //!
 //! Left out, because the simulator has it: several partitions, retention, producers, controllers that come and go, damage
 //! that is found by a process that has long been running. Flushing takes a whole log at a time, and a follower's streams are told of a crash at once.
+//!
+//! [`transactions`] is a second model, of one producer, its coordinators and two partitions.
 
 mod broker;
 mod controller;
@@ -28,6 +30,7 @@ mod protocol;
 mod scope;
 mod shared;
 mod state;
+pub mod transactions;
 
 pub use explore::{Explored, explore};
 pub use protocol::{Protocol, Step};

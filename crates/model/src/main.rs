@@ -2,17 +2,18 @@
 
 #![expect(clippy::print_stdout, reason = "what was found is the result")]
 
+use std::fmt::Debug;
 use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::Parser;
 use thalweg_invariants::Mutant;
-use thalweg_model::{QUICK, Scope, THOROUGH, explore, named};
+use thalweg_model::{Explored, QUICK, THOROUGH, explore, transactions};
 
-/// Goes through every state that the partition protocol can reach within bounds.
+/// Goes through every state that replication or transactions can reach within bounds.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// One scope; all of them without a name.
+    /// One scope, or several with `*` at the end: 'txn*'. All of them without a name.
     scope: Option<String>,
     /// A bug to plant: M1, M2, ...
     #[arg(long)]
@@ -26,19 +27,25 @@ fn main() -> ExitCode {
     // A broken invariant is reported with the steps that lead to it.
     std::panic::set_hook(Box::new(|_| {}));
     let arguments = Arguments::parse();
-    let scopes: Vec<&Scope> = match &arguments.scope {
-        Some(name) => named(name).into_iter().collect(),
-        None => QUICK.iter().chain(THOROUGH).collect(),
+    let bug = arguments.bug.as_deref().map(bug_named);
+    let is_wanted = |name: &str| match arguments.scope.as_deref() {
+        Some(wanted) => wanted.strip_suffix('*').map_or(wanted == name, |it| name.starts_with(it)),
+        None => true,
     };
-    let bug = arguments.bug.as_ref().map(|name| (name, bug_named(name)));
-    if scopes.is_empty() || matches!(bug, Some((_, None))) {
+    let partitions: Vec<_> = QUICK.iter().chain(THOROUGH).filter(|it| is_wanted(it.name)).collect();
+    let all = transactions::QUICK.iter().chain(transactions::THOROUGH);
+    let transactional: Vec<_> = all.filter(|it| is_wanted(it.name)).collect();
+    if (partitions.is_empty() && transactional.is_empty()) || bug == Some(None) {
         println!("there is no such scope or no such bug");
         return ExitCode::from(2);
     }
-    let bug = bug.and_then(|(_, bug)| bug);
+    let (bug, steps_max) = (bug.flatten(), arguments.steps_max);
     let mut all_sound = true;
-    for scope in scopes {
-        all_sound &= is_sound(scope, bug, arguments.steps_max);
+    for scope in partitions {
+        all_sound &= is_sound(scope.name, || explore(*scope, bug, steps_max));
+    }
+    for scope in transactional {
+        all_sound &= is_sound(scope.name, || transactions::explore(*scope, bug, steps_max));
     }
     if all_sound { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -48,14 +55,14 @@ fn bug_named(name: &str) -> Option<Mutant> {
 }
 
 /// Goes through one scope and says what is in it.
-fn is_sound(scope: &Scope, bug: Option<Mutant>, steps_max: usize) -> bool {
+fn is_sound<S: Debug>(name: &str, explore: impl FnOnce() -> Explored<S>) -> bool {
     #[expect(clippy::disallowed_methods, reason = "how long it takes is real time")]
     let began = Instant::now();
-    let found = explore(*scope, bug, steps_max);
+    let found = explore();
     let seconds = began.elapsed().as_secs_f64();
-    println!("{}: {found}, {seconds:.1} s", scope.name);
-    for missed in found.missed(scope) {
+    println!("{name}: {found}, {seconds:.1} s");
+    for missed in &found.missed {
         println!("    never seen: {missed}");
     }
-    found.is_sound(scope)
+    found.is_sound()
 }

@@ -6,7 +6,7 @@ use std::panic;
 use std::sync::Once;
 
 use thalweg_invariants::Mutant;
-use thalweg_model::{QUICK, explore, named};
+use thalweg_model::{QUICK, explore, named, transactions};
 
 /// Far beyond any of the scopes gone through here.
 const STEPS_MAX: usize = 5_000_000;
@@ -32,13 +32,25 @@ const BUGS: &[(Mutant, &str)] = &[
     (Mutant::M30, "damage-of-two"),
 ];
 
+/// The same for transactions, with the invariant that each bug breaks first.
+const TRANSACTION_BUGS: &[(Mutant, &str, &str)] = &[
+    (Mutant::M13, "txn-election", "I1"),
+    (Mutant::M15, "txn-zombie", "T3"),
+    (Mutant::M16, "txn-failover", "T8"),
+    (Mutant::M22, "txn-failover", "T4"),
+    (Mutant::M27, "txn-failover", "T5"),
+    (Mutant::M37, "txn-first", "T4"),
+    (Mutant::M38, "txn-election", "T4"),
+    (Mutant::M39, "txn-election", "T4"),
+];
+
 #[test]
 fn no_state_within_the_scopes_breaks_an_invariant() {
     let mut states = 0;
     for scope in QUICK {
         let found = explore(*scope, None, STEPS_MAX);
         println!("{}: {found}", scope.name);
-        assert!(found.is_sound(scope), "{}: {found}, not {:?}", scope.name, found.missed(scope));
+        assert!(found.is_sound(), "{}: {found}, not {:?}", scope.name, found.missed);
         states += found.states;
     }
     println!("{states} states");
@@ -66,6 +78,34 @@ fn the_same_scope_is_the_same_states() {
     let (first, second) = (explore(*scope, None, STEPS_MAX), explore(*scope, None, STEPS_MAX));
     assert_eq!((first.states, first.steps), (second.states, second.steps));
     assert!(first.states > 10_000, "{first}");
+}
+
+#[test]
+fn no_order_of_messages_breaks_a_transaction() {
+    for scope in transactions::QUICK {
+        let found = transactions::explore(*scope, None, STEPS_MAX);
+        println!("{}: {found}", scope.name);
+        assert!(found.is_sound(), "{}: {found}, not {:?}", scope.name, found.missed);
+    }
+}
+
+#[test]
+fn planted_bugs_of_transactions_are_found() {
+    for (bug, name, invariant) in TRANSACTION_BUGS {
+        let scope = transactions::named(name).expect("a scope");
+        let found = transactions::explore(*scope, Some(*bug), STEPS_MAX);
+        println!("{} in {name}: {found}", bug.name());
+        assert!(found.broken.contains_key(invariant), "{}: {found}", bug.name());
+    }
+}
+
+/// KAFKA-17754: this is why the first protocol promises less.
+#[test]
+fn a_late_message_of_the_first_protocol_acts_on_the_next_transaction() {
+    let late = transactions::named("txn-first-late").expect("a scope");
+    let found =
+        transactions::explore(transactions::Scope { excused: &[], ..*late }, None, STEPS_MAX);
+    assert!(found.broken.keys().any(|name| late.excused.contains(name)), "{found}");
 }
 
 /// A core that finds an invariant broken says so by a panic, and that is what is looked for here.

@@ -12,10 +12,11 @@ mod metadata;
 mod replicas;
 mod serving;
 mod streams;
+mod transactions;
 
 use std::collections::BTreeMap;
 
-use thalweg_log_core::Chain;
+use thalweg_log_core::{Chain, Guards};
 use thalweg_metadata_core::{Candidate, HoldId, Image};
 use thalweg_replication_core::{ControllerLease, Fitness, Identity, Lease, Replica, Timing};
 use thalweg_types::{
@@ -33,6 +34,7 @@ use crate::rng::Rng;
 pub(crate) use cleaner::Cleaner;
 use cuts::Cut;
 use holds::Holds;
+use transactions::Question;
 
 pub(crate) const TIMING: Timing = Timing { lag_ms_max: 3_000, retry_ms: 100 };
 
@@ -62,6 +64,8 @@ pub(crate) struct Broker {
     /// The newest from each follower.
     newest: BTreeMap<Host, u64>,
     asked: BTreeMap<u64, Asked>,
+    /// To coordinators of transactions.
+    questions: BTreeMap<u64, Question>,
     controller: usize,
     /// Writes that the flush under way covers.
     flushing: Option<u64>,
@@ -115,6 +119,7 @@ pub(crate) struct Part {
     pub(crate) log: Log,
     waiters: Vec<Waiter>,
     chain: Chain,
+    guards: Guards,
     /// Accepted handshakes, by follower and session: on which stream.
     sessions: BTreeMap<(NodeId, u32), u64>,
     /// When it is woken next.
@@ -169,6 +174,7 @@ impl Broker {
             streams: BTreeMap::new(),
             newest: BTreeMap::new(),
             asked: BTreeMap::new(),
+            questions: BTreeMap::new(),
             controller: 0,
             flushing: None,
             is_dirty: false,
@@ -255,8 +261,7 @@ impl Broker {
 
     /// Where a node is, as its registration says.
     fn host_of(&self, node: NodeId) -> Option<Host> {
-        let endpoint = self.image.node(node)?.endpoints.first()?;
-        Some(usize::from(endpoint.port).saturating_sub(1))
+        crate::partition::host_of(&self.image, node)
     }
 
     // ---- Asking controllers ----

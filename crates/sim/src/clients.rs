@@ -14,6 +14,7 @@ use crate::disk::Batch;
 use crate::env::{Env, Event};
 use crate::message::{CLIENTS, Call, CallResult, Host, Message};
 use crate::network::MS;
+use crate::partition;
 use crate::rng::Rng;
 
 const CALL_TIMEOUT: u64 = 1_500 * MS;
@@ -23,6 +24,9 @@ const IN_FLIGHT_MAX: usize = 4;
 
 /// After so many refusals a producer gives a batch up.
 const TRIES_MAX: u32 = 60;
+
+/// A few seconds of records before sequences wrap.
+const BEFORE_WRAP: Sequence = Sequence(i32::MAX - 70);
 
 /// All clients of a run.
 pub(crate) struct Clients {
@@ -73,7 +77,7 @@ struct Consumer {
 
 impl Flight {
     fn records(&self) -> (u64, u64) {
-        (self.batch.value, u64::from(self.batch.header.record_count.cast_unsigned()))
+        self.batch.values()
     }
 
     fn fate(&self) -> Fate {
@@ -133,6 +137,17 @@ impl Clients {
         self.producers.iter().all(|producer| producer.in_flight.is_empty())
     }
 
+    /// Before their first batch.
+    pub(crate) fn begin_before_wrap(&mut self) {
+        let idempotent = self.producers.iter_mut().filter(|producer| producer.acks == Acks::All);
+        idempotent.for_each(|producer| producer.next = BEFORE_WRAP);
+    }
+
+    /// Whether a producer has come past the wrap without giving up its numbering.
+    pub(crate) fn have_wrapped(&self) -> bool {
+        self.producers.iter().any(|it| it.epoch == ProducerEpoch(1) && it.next.0 < BEFORE_WRAP.0)
+    }
+
     pub(crate) fn handle_tick(&mut self, env: &mut Env, brokers: &[Broker], client: usize) {
         let pace = match client.checked_sub(self.producers.len()) {
             None => {
@@ -155,14 +170,17 @@ impl Clients {
         let known = partition_of(view, &self.producers[at].topic);
         let producer = &mut self.producers[at];
         if known.is_some() && known != producer.partition {
+            let first = producer.partition.is_none().then_some(producer.next);
             self.give_up(env, at);
+            let producer = &mut self.producers[at];
+            producer.next = first.unwrap_or(producer.next);
             self.producers[at].partition = known;
         }
         let Some(partition) = self.producers[at].partition else { return };
         if !self.is_stopping && self.producers[at].in_flight.len() < IN_FLIGHT_MAX {
             self.begin_batch(env, at, partition);
         }
-        let Some(leader) = leader_of(view, partition) else { return };
+        let Some(leader) = partition::leader_of(view.image(), partition) else { return };
         let producer = &mut self.producers[at];
         let acks = producer.acks;
         for flight in producer.in_flight.iter_mut().filter(|flight| flight.call.is_none()) {
@@ -268,7 +286,7 @@ impl Clients {
             (consumer.partition, consumer.position, consumer.call) = (known, Offset::ZERO, None);
         }
         let Some(partition) = consumer.partition else { return };
-        let Some(leader) = leader_of(view, partition) else { return };
+        let Some(leader) = partition::leader_of(view.image(), partition) else { return };
         if consumer.call.is_none() {
             let id = env.fresh_id();
             consumer.call = Some(id);
@@ -315,7 +333,9 @@ impl Clients {
             let unread = position..high_watermark;
             for (offset, value) in batch.records().filter(|(offset, _)| unread.contains(offset)) {
                 env.oracle.check_read(partition, offset, value);
-                env.checker.read(partition, offset, value);
+                if batch.control.is_none() {
+                    env.checker.read(partition, offset, value);
+                }
             }
             consumer.position = position.max(batch.end().min(high_watermark));
         }
@@ -369,8 +389,7 @@ impl Clients {
     fn reader_of(&mut self, view: &Broker, partition: TopicIdPartition) -> Option<Host> {
         let replicas = &view.image().partition_by_id(partition)?.replicas;
         let node = self.rng.pick(replicas)?;
-        let endpoint = view.image().node(node)?.endpoints.first()?;
-        Some(usize::from(endpoint.port).saturating_sub(1))
+        partition::host_of(view.image(), node)
     }
 
     /// Some running broker's metadata.
@@ -389,10 +408,4 @@ fn partition_of(view: &Broker, topic: &str) -> Option<TopicIdPartition> {
     let topic = view.image().topic(topic)?;
     let partition = *topic.partitions.keys().next()?;
     Some(TopicIdPartition { topic_id: topic.id, partition })
-}
-
-fn leader_of(view: &Broker, partition: TopicIdPartition) -> Option<Host> {
-    let leader = view.image().partition_by_id(partition)?.leader?;
-    let endpoint = view.image().node(leader)?.endpoints.first()?;
-    Some(usize::from(endpoint.port).saturating_sub(1))
 }

@@ -7,6 +7,9 @@ mod batches;
 mod core;
 mod judge;
 mod ledger;
+mod outside;
+mod session;
+mod transactions;
 
 use std::collections::BTreeMap;
 
@@ -15,25 +18,27 @@ use thalweg_coordinator_runtime::{
     Action, Condition, Limits, LogEnds, Machine, Now, PortError, Refusal, Ticket, Token,
 };
 use thalweg_log_core::Continuation;
-use thalweg_metadata_core::{Endpoint, Image, NodeRole, RegisterNode, SupportedFeatures};
+use thalweg_metadata_core::Image;
 use thalweg_types::{
-    BrokerEpoch, CoordinatorEpoch, DirId, ErrorCode, IncarnationId, LogIndex, Moment, NodeId,
-    Offset, Outcome, PartitionIndex, Timestamp, TopicIdPartition, Uuid,
+    BrokerEpoch, CoordinatorEpoch, DirId, ErrorCode, IncarnationId, Moment, NodeId, Offset,
+    Outcome, PartitionIndex, Timestamp, TopicIdPartition, Uuid,
 };
 
 use crate::env::{Env, Event, ms};
 use crate::message::{
-    Ask, CLIENTS, CONTROLLERS, Call, CallResult, FIRST_CONTROLLER, Host, Message, Told,
+    Ask, CLIENTS, CONTROLLERS, Call, CallResult, FIRST_CONTROLLER, Host, Message,
 };
 use crate::network::{MS, Time};
-use crate::quorum::{RETURN_MS, catch_up};
+use crate::partition;
 use crate::rng::Rng;
+use crate::transactions::{STATE_TOPIC, Setup};
 
 pub(crate) use batches::{Batches, Said};
 use core::Deciding;
 pub(crate) use core::{Asking, Telling};
 pub(crate) use judge::Judge;
 pub(crate) use ledger::Ask as Counting;
+use outside::Outside;
 
 pub(crate) const TOPIC: &str = "__consumer_offsets";
 
@@ -48,7 +53,7 @@ const CALL_TIMEOUT: Time = 1_500 * MS;
 /// Heartbeats, in ticks.
 const BEAT_TICKS: u64 = 6;
 
-type Hosted = Machine<Deciding, fn() -> Deciding>;
+type Hosted = Machine<Deciding, core::Make>;
 
 pub(crate) struct Coordinator {
     host: Host,
@@ -68,6 +73,9 @@ pub(crate) struct Coordinator {
     calls: BTreeMap<u64, (TopicIdPartition, Ticket, Kind)>,
     /// When the last append sent to each broker arrives there.
     lines: BTreeMap<Host, Time>,
+    /// Only in runs with transactions.
+    setup: Option<Setup>,
+    outside: Outside,
     rng: Rng,
 }
 
@@ -81,13 +89,15 @@ enum Kind {
     Locate,
     Read,
     Append,
+    /// An append without records.
+    Check,
 }
 
 /// Answers that leave.
 pub(crate) type Answers = Vec<(TopicIdPartition, Token, Result<Telling, Refusal>)>;
 
 impl Coordinator {
-    pub(crate) fn new(seed: u64, host: Host) -> Self {
+    pub(crate) fn new(seed: u64, host: Host, setup: Option<Setup>) -> Self {
         let mut rng = Rng::new(seed, &format!("coordinator {host}"));
         Self {
             host,
@@ -105,6 +115,8 @@ impl Coordinator {
             hosted: BTreeMap::new(),
             calls: BTreeMap::new(),
             lines: BTreeMap::new(),
+            setup,
+            outside: Outside::default(),
             rng,
         }
     }
@@ -116,6 +128,17 @@ impl Coordinator {
     /// Whether it serves the partition.
     pub(crate) fn serves(&self, id: TopicIdPartition) -> bool {
         self.hosted.get(&id).is_some_and(|(_, machine)| machine.is_serving())
+    }
+
+    /// Whether it waits for this answer about transactions or offsets. Checks, which any question causes, do not count.
+    pub(crate) fn awaits(&self, call: u64) -> bool {
+        let is_one = |id: TopicIdPartition| id.partition == GROUPS || self.is_of_transactions(id);
+        let appended = self.calls.get(&call).filter(|(.., kind)| !matches!(kind, Kind::Check));
+        self.outside.awaits(call) || appended.is_some_and(|(id, ..)| is_one(*id))
+    }
+
+    fn is_of_transactions(&self, id: TopicIdPartition) -> bool {
+        self.image.topic(STATE_TOPIC).is_some_and(|topic| topic.id == id.topic_id)
     }
 
     // ---- Life ----
@@ -158,6 +181,7 @@ impl Coordinator {
         self.asked.clear();
         self.calls.clear();
         self.lines.clear();
+        self.outside = Outside::default();
         self.hosted.clear();
         self.lease_until = Moment(0);
     }
@@ -186,98 +210,6 @@ impl Coordinator {
         self.drain(env)
     }
 
-    // ---- The controller ----
-
-    fn call_controller(&mut self, env: &mut Env) {
-        let (asked, ask) = match self.session {
-            None => (Asked::Register, Ask::Register(Box::new(self.registration()))),
-            Some((node, epoch)) => {
-                let (applied, want_shutdown) = (self.image.position().index, self.wants_to_leave);
-                let sent_at = self.now(env).moment;
-                let ask = Ask::Heartbeat { node, epoch, applied, want_shutdown };
-                (Asked::Heartbeat { sent_at }, ask)
-            }
-        };
-        // Only the latest of each is waited for.
-        self.asked
-            .retain(|_, other| std::mem::discriminant(other) != std::mem::discriminant(&asked));
-        let id = env.fresh_id();
-        self.asked.insert(id, asked);
-        let to = FIRST_CONTROLLER + self.controller;
-        env.send(self.host, to, Message::Ask { life: self.life, id, ask });
-        if self.rng.chance(200) {
-            self.controller = (self.controller + 1) % CONTROLLERS;
-        }
-    }
-
-    fn registration(&self) -> RegisterNode {
-        RegisterNode {
-            role: NodeRole::Coordinator,
-            dir_id: self.identity,
-            incarnation: self.incarnation,
-            cluster_id: None,
-            node_id: None,
-            accept_empty_dir: false,
-            previous_broker_epoch: None,
-            endpoints: vec![Endpoint {
-                listener: Endpoint::INTERNAL.to_owned(),
-                host: "sim".to_owned(),
-                port: u16::try_from(self.host + 1).unwrap_or(u16::MAX),
-            }],
-            rack: None,
-            features: SupportedFeatures::known(),
-            suspect: std::collections::BTreeSet::new(),
-        }
-    }
-
-    pub(crate) fn handle_told(&mut self, env: &mut Env, (life, id): (u64, u64), told: Told) {
-        if !self.is_up || self.life != life {
-            return;
-        }
-        let Some(asked) = self.asked.remove(&id) else { return };
-        match (asked, told) {
-            (Asked::Register, Told::Registered { node, epoch }) => {
-                self.session = Some((node, epoch));
-            }
-            (Asked::Heartbeat { sent_at }, Told::Heartbeat { fenced, may_shut_down }) => {
-                if may_shut_down && self.wants_to_leave {
-                    self.kill(env);
-                } else if !fenced {
-                    self.lease_until = sent_at.saturating_add_ms(RETURN_MS);
-                    for (_, machine) in self.hosted.values_mut() {
-                        machine.handle_lease(self.lease_until);
-                    }
-                }
-            }
-            (_, Told::Refused(ErrorCode::BrokerIdNotRegistered | ErrorCode::StaleBrokerEpoch)) => {
-                self.session = None;
-            }
-            (_, Told::Refused(_)) => self.controller = (self.controller + 1) % CONTROLLERS,
-            _ => {}
-        }
-    }
-
-    pub(crate) fn handle_entries(
-        &mut self,
-        env: &mut Env,
-        log: &[Vec<thalweg_metadata_core::Record>],
-        (from, to): (LogIndex, LogIndex),
-    ) -> Answers {
-        if !self.is_up || self.image.position().index < from {
-            return Vec::new();
-        }
-        catch_up(&mut self.image, log, to.0);
-        self.follow(env)
-    }
-
-    pub(crate) fn handle_snapshot(&mut self, env: &mut Env, image: Image) -> Answers {
-        if !self.is_up || self.image.position() >= image.position() {
-            return Vec::new();
-        }
-        self.image = image;
-        self.follow(env)
-    }
-
     /// Begins what it was given, and ends what is another's.
     fn follow(&mut self, env: &mut Env) -> Answers {
         let Some(node) = self.node() else { return Vec::new() };
@@ -295,7 +227,8 @@ impl Coordinator {
             if self.hosted.contains_key(&id) {
                 continue;
             }
-            let (make, batch_bytes_max) = core::of(id.partition);
+            let setup = self.setup.clone().filter(|_| self.is_of_transactions(id));
+            let (make, batch_bytes_max) = core::of(id.partition, setup, epoch);
             let limits = Limits { appends_max: 4, batch_bytes_max, ..Limits::default() };
             let machine = Machine::new(make, limits, node, epoch, self.rng.next(), now);
             self.hosted.insert(id, (epoch, machine));
@@ -329,6 +262,9 @@ impl Coordinator {
         call: u64,
         result: Option<CallResult>,
     ) -> Answers {
+        if self.outside.awaits(call) {
+            return self.handle_result(env, call, result);
+        }
         let Some((id, ticket, kind)) = self.calls.remove(&call) else { return Vec::new() };
         let now = self.now(env);
         let Some((_, machine)) = self.hosted.get_mut(&id) else { return Vec::new() };
@@ -340,7 +276,7 @@ impl Coordinator {
                 let read = batches.iter().filter_map(|batch| env.batches.read(batch));
                 machine.handle_read(ticket, Ok(read.collect()), now);
             }
-            (Kind::Append, Some(CallResult::Produced(..))) => {
+            (Kind::Append | Kind::Check, Some(CallResult::Produced(..))) => {
                 machine.handle_appended(ticket, Ok(()), now);
             }
             (kind, result) => {
@@ -375,8 +311,15 @@ impl Coordinator {
                         self.ask(env, (id, &mut machine), (ticket, Kind::Read), call);
                     }
                     Action::Append { ticket, condition, batch } => {
+                        let kind = if batch.is_empty() { Kind::Check } else { Kind::Append };
                         let call = append(env, &condition, batch);
-                        self.ask(env, (id, &mut machine), (ticket, Kind::Append), call);
+                        self.ask(env, (id, &mut machine), (ticket, kind), call);
+                    }
+                    Action::Order { ticket, order } => {
+                        self.execute(env, (id, epoch, ticket), order)
+                    }
+                    Action::Answer { token, answer } if self.outside.has_caller(token) => {
+                        self.answer_caller(env, token, answer);
                     }
                     Action::Answer { token, answer } => {
                         answers.push((id, token, answer));
@@ -399,7 +342,7 @@ impl Coordinator {
         (ticket, kind): (Ticket, Kind),
         call: Call,
     ) {
-        let Some(leader) = self.leader(id) else {
+        let Some(leader) = partition::leader_of(&self.image, id) else {
             fail(machine, ticket, kind, PortError::Refused("no leader".to_owned()), self.now(env));
             return;
         };
@@ -411,12 +354,6 @@ impl Coordinator {
         *line = env.send_behind(self.host, leader, *line, message);
         let (host, life) = (self.host, self.life);
         env.after(CALL_TIMEOUT, Event::CoordinatorTimeout { host, life, call: call_id });
-    }
-
-    fn leader(&self, id: TopicIdPartition) -> Option<Host> {
-        let leader = self.image.partition_by_id(id)?.leader?;
-        let endpoint = self.image.node(leader)?.endpoints.first()?;
-        Some(usize::from(endpoint.port).saturating_sub(1))
     }
 
     pub(crate) fn is_living(&self, life: u64) -> bool {
@@ -444,7 +381,7 @@ fn fail(machine: &mut Hosted, ticket: Ticket, kind: Kind, error: PortError, now:
     match kind {
         Kind::Locate => machine.handle_located(ticket, Err(error), now),
         Kind::Read => machine.handle_read(ticket, Err(error), now),
-        Kind::Append => machine.handle_appended(ticket, Err(error), now),
+        Kind::Append | Kind::Check => machine.handle_appended(ticket, Err(error), now),
     }
 }
 

@@ -12,11 +12,14 @@
 use std::ops::Range;
 
 use thalweg_invariants::{Mutant, mutant};
-use thalweg_log_core::compaction;
-use thalweg_record::{Attributes, BatchHeader};
-use thalweg_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use thalweg_log_core::{AbortEntry, compaction};
+use thalweg_record::{Attributes, BatchHeader, ControlRecord, control_batch};
+use thalweg_types::{LeaderEpoch, Marker, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 use crate::rng::Rng;
+
+/// The bit of a header's attributes.
+const TRANSACTIONAL: i16 = 0x10;
 
 /// A batch. Its records' values are numbers in a row, unique over the whole run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,6 +29,8 @@ pub(crate) struct Batch {
     pub(crate) value: u64,
     /// One bit for each record that compaction has removed. Batches of compacted topics have at most eight.
     removed: u8,
+    /// If it is a marker.
+    pub(crate) control: Option<ControlRecord>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,6 +68,8 @@ pub(crate) struct DiskLog {
     /// Producer snapshots with their log ends: caches.
     pub(crate) snapshots: Vec<(Offset, Vec<u8>)>,
     pub(crate) compaction: compaction::State,
+    /// The index of aborted transactions.
+    pub(crate) aborts: Vec<AbortEntry>,
 }
 
 impl Batch {
@@ -90,6 +97,17 @@ impl Batch {
         Self::sealed(header, value, 0)
     }
 
+    pub(crate) fn in_transaction(mut self) -> Self {
+        self.header.attributes = Attributes(TRANSACTIONAL);
+        self
+    }
+
+    pub(crate) fn marker(marker: &Marker, value: u64) -> Self {
+        let header = BatchHeader::parse(&control_batch(marker, Timestamp::NONE));
+        let batch = Self::sealed(header.expect("a batch that was just built"), value, 0);
+        Self { control: Some(marker.into()), ..batch }
+    }
+
     /// A batch without records.
     pub(crate) fn empty(header: BatchHeader) -> Self {
         Self::sealed(header, 0, 0)
@@ -97,7 +115,7 @@ impl Batch {
 
     /// Gives the header its simulated length and checksum.
     pub(crate) fn sealed(header: BatchHeader, value: u64, removed: u8) -> Self {
-        let mut batch = Self { header, value, removed };
+        let mut batch = Self { header, value, removed, control: None };
         batch.header.batch_length = 49 + 20 * header.record_count;
         batch.header.crc = batch.checksum();
         batch
@@ -134,6 +152,11 @@ impl Batch {
         (self.base()..self.end()).contains(&offset)
             && self.header.leader_epoch == epoch
             && (self.header.is_empty() || own == value)
+    }
+
+    /// The first record's value, and how many there are.
+    pub(crate) fn values(&self) -> (u64, u64) {
+        (self.value, u64::from(self.header.record_count.cast_unsigned()))
     }
 
     pub(crate) fn base(&self) -> Offset {
@@ -173,6 +196,7 @@ impl DiskLog {
             segments: vec![start],
             snapshots: Vec::new(),
             compaction: compaction::State::default(),
+            aborts: Vec::new(),
         }
     }
 
@@ -219,10 +243,11 @@ impl DiskLog {
     }
 
     /// What was kept of records that did not survive must not be found again once the log has grown past it, with other records:
-    /// producer snapshots, and segments that were begun.
+    /// producer snapshots, aborts, and segments that were begun.
     pub(crate) fn forget_beyond_end(&mut self) {
         let end = self.end();
         self.snapshots.retain(|(at, _)| *at <= end || mutant!(Mutant::M19));
+        self.aborts.retain(|abort| abort.range.last_offset < end);
         self.segments.retain(|base| *base <= end);
         if self.segments.is_empty() {
             self.segments.push(self.start);

@@ -1,5 +1,7 @@
 //! What all parts of a run share: the time, what is to happen, the network, the counters, the trace, the oracle.
 
+mod late;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
@@ -13,6 +15,8 @@ use crate::network::{MS, Network, Time};
 use crate::oracle::Oracle;
 use crate::rng::Rng;
 use crate::run::CompactionCounts;
+use crate::transactions::{History, Judge, Lateness};
+pub(crate) use late::Trap;
 
 /// Something that happens at a time.
 #[derive(Debug)]
@@ -117,6 +121,10 @@ pub(crate) enum Event {
     },
     /// Something befalls a member of a group.
     MemberFault,
+    /// Transactional clients go on.
+    TransactionTick,
+    /// Something befalls a transactional producer.
+    ProducerFault,
     /// A fault that is aimed at compacted logs.
     CompactionFault,
     Nemesis,
@@ -179,6 +187,10 @@ pub(crate) struct Env {
     pub(crate) oracle: Oracle,
     pub(crate) checker: Checker,
     pub(crate) batches: Batches,
+    /// The checker and the oracle of transactions.
+    pub(crate) history: History,
+    pub(crate) judge: Judge,
+    pub(crate) lateness: Lateness,
     trace_hash: u64,
     pub(crate) is_tracing: bool,
     /// Until when each host stands still.
@@ -186,6 +198,8 @@ pub(crate) struct Env {
     /// On links that are held up.
     held: Vec<(Host, Host, Event)>,
     holds_proposals: bool,
+    trap: Option<Trap>,
+    trapped: Vec<Event>,
 }
 
 impl Env {
@@ -205,11 +219,16 @@ impl Env {
             oracle: Oracle::default(),
             checker: Checker::default(),
             batches: Batches::default(),
+            history: History::default(),
+            judge: Judge::default(),
+            lateness: Lateness::default(),
             trace_hash: 0xcbf2_9ce4_8422_2325,
             is_tracing,
             paused: [0; HOSTS],
             held: Vec::new(),
             holds_proposals: false,
+            trap: None,
+            trapped: Vec::new(),
         }
     }
 
@@ -312,6 +331,7 @@ impl Env {
 
     /// Schedules an arrival, or keeps it while the link is held.
     fn arrive(&mut self, from: Host, to: Host, at: Time, event: Event) {
+        let Some(event) = self.pass_trap(event) else { return };
         let is_proposal = matches!(
             &event,
             Event::Deliver { message: Message::Ask { ask: Ask::Alter { .. }, .. }, .. }

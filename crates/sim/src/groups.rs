@@ -19,7 +19,7 @@ pub(crate) use judge::Judge;
 pub(crate) use members::{Members, Where};
 
 /// The topic that all groups read.
-const TOPIC: &str = "work";
+pub(crate) const TOPIC: &str = "work";
 const PARTITIONS: i32 = 5;
 
 fn topic_id() -> TopicId {

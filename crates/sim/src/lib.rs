@@ -17,6 +17,7 @@
 //! | `clients.rs` | producers and consumers |
 //! | `coordinators.rs` | `coordinator-runtime` on a partition that brokers lead, and who judges what it tells |
 //! | `groups.rs` | consumer groups decided by `group-core` at such a coordinator, their members, and who judges them |
+//! | `transactions.rs` | transactions decided by `txn-core` at such a coordinator, their clients, and who judges them |
 //! | `nemesis.rs`, `script.rs` | faults at random, and named ones |
 //! | `oracle.rs`, `checker.rs` | what must hold of the cluster, and of what clients see |
 //! | `plan.rs`, `run.rs` | from a seed to a run, from runs to figures |
@@ -43,12 +44,15 @@ mod rng;
 mod run;
 mod script;
 mod sim;
+mod transactions;
 
 pub use checker::Counts;
 pub use groups::GroupCounts;
 pub use run::{
     CompactionCounts, Report, Totals, run_compacted_seed, run_coordinated_seed, run_crash,
-    run_early_seed, run_named, run_seed, run_with_bug, seeds_to_find,
+    run_early_seed, run_named, run_seed, run_transactional_crash, run_transactional_seed,
+    run_unjudged, run_with_bug, seeds_to_find,
 };
 pub use script::Named;
 pub use sim::Crash;
+pub use transactions::TransactionCounts;

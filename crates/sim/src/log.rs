@@ -6,14 +6,16 @@
 
 mod cleaning;
 
+use std::ops::Range;
+
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_log_core::compaction::Marks;
 use thalweg_log_core::{
-    AppendDecision, AppendError, EpochIndex, LogConfig, Origin, PartitionLog, ProducerStates,
-    RecoveredLog, SegmentFacts, TruncateError,
+    AbortBlock, AbortEntry, AppendDecision, AppendError, EpochIndex, LogConfig, Origin,
+    PartitionLog, ProducerStates, RecoveredLog, SegmentFacts, TruncateError,
 };
 use thalweg_replication_core::{Fitness, LogView};
-use thalweg_types::{LeaderEpoch, Offset, Timestamp};
+use thalweg_types::{AbortedRange, LeaderEpoch, Marker, Offset, Timestamp};
 
 use crate::disk::{Batch, DiskLog};
 pub(crate) use cleaning::Cleaned;
@@ -21,6 +23,9 @@ use cleaning::Cleaning;
 
 /// Batches between two producer snapshots.
 const SNAPSHOT_BATCHES: usize = 12;
+
+/// Entries in a block of the index of aborts: few, so that searches span blocks.
+const ABORT_BLOCK_ENTRIES: usize = 3;
 
 /// A log in use.
 #[derive(Debug)]
@@ -111,15 +116,42 @@ impl Log {
         self.end() < self.marks().cleaned.end_offset
     }
 
-    pub(crate) fn append_produced(
+    /// The aborted transactions that may have records in `offsets`, in the order of their first offsets.
+    pub(crate) fn aborted(&self, offsets: &Range<Offset>) -> Vec<AbortedRange> {
+        let entries: Vec<_> = self.disk.aborts.chunks(ABORT_BLOCK_ENTRIES).collect();
+        let block = |entries: &&[AbortEntry]| {
+            let mut block = AbortBlock::new(&entries[0]);
+            entries[1..].iter().for_each(|entry| block.push(entry));
+            block
+        };
+        let blocks: Vec<_> = entries.iter().map(block).collect();
+        let found = AbortBlock::search(&blocks, offsets).flat_map(|at| entries[at]);
+        let mut ranges: Vec<_> =
+            found.filter(|it| it.overlaps(offsets)).map(|it| it.range).collect();
+        ranges.sort_by_key(|range| range.first_offset);
+        ranges
+    }
+
+    pub(crate) fn append(
         &mut self,
         batch: Batch,
+        origin: Origin,
+        written: u64,
+        now: Timestamp,
+    ) -> Result<AppendDecision, AppendError> {
+        let decision = self.core.decide_append(&batch.header, origin, now)?;
+        self.apply(batch, decision, written, now);
+        Ok(decision)
+    }
+
+    pub(crate) fn append_marker(
+        &mut self,
+        (marker, batch): (&Marker, Batch),
         leader_epoch: LeaderEpoch,
         written: u64,
         now: Timestamp,
     ) -> Result<AppendDecision, AppendError> {
-        let origin = Origin::Client { leader_epoch, min_timestamp: batch.header.base_timestamp };
-        let decision = self.core.decide_append(&batch.header, origin, now)?;
+        let decision = self.core.decide_marker(marker, &batch.header, leader_epoch, now)?;
         self.apply(batch, decision, written, now);
         Ok(decision)
     }
@@ -141,7 +173,12 @@ impl Log {
         };
         batch.header.base_offset = base_offset;
         batch.header.leader_epoch = leader_epoch;
-        let placement = self.core.apply_append(&batch.header, roll, now);
+        let (placement, aborted) =
+            self.core.apply_append_with(&batch.header, batch.control, roll, now);
+        if let Some(range) = aborted {
+            let stable_end = self.core.producers().first_open().unwrap_or_else(|| batch.end());
+            self.disk.aborts.push(AbortEntry { range, stable_end });
+        }
         if self.disk.segments.last() != Some(&placement.segment_base_offset) {
             self.disk.segments.push(placement.segment_base_offset);
         }
@@ -224,7 +261,7 @@ impl Log {
         (first.base() == Offset::ZERO).then(|| {
             let mut producers = ProducerStates::default();
             for batch in self.disk.batches() {
-                producers.apply(&batch.header, Timestamp(0));
+                producers.apply_with(&batch.header, batch.control, Timestamp(0));
             }
             producers
         })
@@ -268,7 +305,7 @@ fn producers_at(disk: &DiskLog, end: Offset, now: Timestamp) -> ProducerStates {
         return producers;
     }
     for batch in disk.batches_from(from).take_while(|batch| batch.end() <= end) {
-        producers.apply(&batch.header, now);
+        producers.apply_with(&batch.header, batch.control, now);
     }
     producers
 }

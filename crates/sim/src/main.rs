@@ -8,7 +8,8 @@ use clap::{Parser, Subcommand};
 use thalweg_invariants::Mutant;
 use thalweg_sim::{
     Crash, Named, Report, Totals, run_compacted_seed, run_coordinated_seed, run_crash,
-    run_early_seed, run_named, run_seed, run_with_bug, seeds_to_find,
+    run_early_seed, run_named, run_seed, run_transactional_crash, run_transactional_seed,
+    run_with_bug, seeds_to_find,
 };
 
 #[derive(Parser)]
@@ -36,6 +37,9 @@ enum Command {
         /// With compacted topics.
         #[arg(long, conflicts_with = "coordinated")]
         compacted: bool,
+        /// With transactions.
+        #[arg(long, conflicts_with_all = ["coordinated", "compacted"])]
+        transactional: bool,
     },
     /// Run one seed, with everything that happens if asked.
     Replay {
@@ -57,6 +61,9 @@ enum Command {
         /// With compacted topics.
         #[arg(long, conflicts_with = "coordinated")]
         compacted: bool,
+        /// With transactions.
+        #[arg(long, conflicts_with_all = ["coordinated", "compacted"])]
+        transactional: bool,
     },
     /// Play every named script.
     Scripts {
@@ -66,7 +73,7 @@ enum Command {
         #[arg(long)]
         only: Option<String>,
     },
-    /// Let the coordinator of groups fail at every step of what it does.
+    /// Let a coordinator fail at every step of what it does.
     Steps {
         #[arg(long, default_value_t = 1)]
         seed: u64,
@@ -76,6 +83,9 @@ enum Command {
         /// Only this one, with everything that happens.
         #[arg(long)]
         only: Option<u64>,
+        /// Of transactions instead of groups.
+        #[arg(long)]
+        transactional: bool,
     },
     /// Plant every known bug in turn and say how many seeds it takes to find it.
     Mutants {
@@ -91,17 +101,28 @@ fn main() -> ExitCode {
     // What a run finds is reported by the run; the default hook would print a panic of its own for each.
     std::panic::set_hook(Box::new(|_| {}));
     match Arguments::parse().command {
-        Command::Run { seeds, seconds, from, coordinated, compacted } => {
+        Command::Run { seeds, seconds, from, coordinated, compacted, transactional } => {
             let one = if coordinated {
                 run_coordinated_seed
             } else if compacted {
                 run_compacted_seed
+            } else if transactional {
+                run_transactional_seed
             } else {
                 run_seed
             };
             run(seeds, seconds, from, one)
         }
-        Command::Replay { seed, trace, bug, script, early, coordinated, compacted } => {
+        Command::Replay {
+            seed,
+            trace,
+            bug,
+            script,
+            early,
+            coordinated,
+            compacted,
+            transactional,
+        } => {
             let bug = bug.and_then(|name| Mutant::ALL.iter().find(|bug| bug.name() == name));
             let script = script.and_then(|name| Named::ALL.iter().find(|s| s.name() == name));
             let report = match (bug, script) {
@@ -110,13 +131,19 @@ fn main() -> ExitCode {
                 (None, None) if early => run_early_seed(seed, trace),
                 (None, None) if coordinated => run_coordinated_seed(seed, trace),
                 (None, None) if compacted => run_compacted_seed(seed, trace),
+                (None, None) if transactional => run_transactional_seed(seed, trace),
                 (None, None) => run_seed(seed, trace),
             };
             println!("{report:#?}");
             ExitCode::from(u8::from(report.violation.is_some()))
         }
         Command::Scripts { seeds, only } => scripts(seeds, only.as_deref()),
-        Command::Steps { seed, every, only } => steps(seed, every, only),
+        Command::Steps { seed, every, only, transactional } => steps(
+            seed,
+            every,
+            only,
+            if transactional { run_transactional_crash } else { run_crash },
+        ),
         Command::Mutants { seeds, only } => mutants(seeds, only.as_deref()),
     }
 }
@@ -170,13 +197,18 @@ fn scripts(seeds: u64, only: Option<&str>) -> ExitCode {
     ExitCode::from(u8::from(failed > 0))
 }
 
-fn steps(seed: u64, every: usize, only: Option<u64>) -> ExitCode {
-    let count = run_crash(seed, u64::MAX, Crash::Killed, false).steps;
+fn steps(
+    seed: u64,
+    every: usize,
+    only: Option<u64>,
+    run: fn(u64, u64, Crash, bool) -> Report,
+) -> ExitCode {
+    let count = run(seed, u64::MAX, Crash::Killed, false).steps;
     let mut failed = 0_u64;
     for how in Crash::ALL {
         let mut totals = Totals::default();
         for step in (1..=count).step_by(every.max(1)).filter(|at| only.is_none_or(|o| o == *at)) {
-            let report = run_crash(seed, step, *how, only.is_some());
+            let report = run(seed, step, *how, only.is_some());
             totals.add(&report);
             if let Some(violation) = &report.violation {
                 failed += 1;

@@ -2,15 +2,18 @@
 
 use thalweg_coordinator_runtime::{LogEnds, Refusal, Token};
 use thalweg_log_core::Continuation;
-use thalweg_metadata_core::{Candidate, HoldId, Image, Reassign, RegisterNode};
+use thalweg_metadata_core::{Candidate, HoldId, Image, ProducerIdBlock, Reassign, RegisterNode};
 use thalweg_replication_core::{AlterOutcome, Answer, Handshake, Proposal, Report};
 use thalweg_types::{
-    Acks, BrokerEpoch, CoordinatorEpoch, Durability, ErrorCode, LeaderEpoch, LogIndex, NodeId,
-    Offset, Outcome, PartitionEpoch, TopicId, TopicIdPartition,
+    AbortedRange, Acks, BrokerEpoch, CoordinatorEpoch, Durability, ErrorCode, LeaderEpoch,
+    LogIndex, Marker, NodeId, Offset, Outcome, PartitionEpoch, TopicId, TopicIdPartition,
+    TopicPartition,
 };
 
 use crate::coordinators::{Asking, Telling};
 use crate::disk::Batch;
+use crate::partition;
+use crate::transactions::Owner;
 
 /// A host: brokers first, then controllers, then the one all clients are on, then coordinators.
 pub(crate) type Host = usize;
@@ -38,16 +41,48 @@ pub(crate) enum Message {
     Coordinate { partition: TopicIdPartition, token: Token, ask: Asking },
     /// From a coordinator, to a member of a group.
     Coordinated { token: Token, answer: Box<Result<Telling, Refusal>> },
+    /// To a coordinator, from whoever takes part in a transaction.
+    Transact(Box<Transact>),
     /// From a client or a coordinator.
     Call { id: u64, partition: TopicIdPartition, call: Call },
     /// To whoever called.
     Answered { id: u64, result: CallResult },
 }
 
+#[derive(Debug, Clone)]
+pub(crate) struct Transact {
+    pub(crate) id: u64,
+    pub(crate) partition: TopicIdPartition,
+    pub(crate) ask: Asking,
+    /// If a producer writes or ends with it.
+    pub(crate) owner: Option<Owner>,
+}
+
 impl Message {
+    /// A call to the coordinator of a partition, and where that is. `None` if the image names none.
+    pub(crate) fn transact(
+        image: &Image,
+        id: u64,
+        name: &TopicPartition,
+        ask: Asking,
+        owner: Option<Owner>,
+    ) -> Option<(Host, Self)> {
+        let partition = partition::id_of(image, name)?;
+        let call = Transact { id, partition, ask, owner };
+        Some((partition::coordinator_of(image, partition)?, Self::Transact(Box::new(call))))
+    }
+
+    pub(crate) fn is_call_or_answer(&self) -> bool {
+        matches!(self, Self::Transact(_) | Self::Call { .. } | Self::Answered { .. })
+    }
+
     /// Calls that their sender, or a library under it, may repeat. Producers see to it themselves: they must know what they sent.
     pub(crate) fn may_be_repeated(&self) -> bool {
-        let is_produce = matches!(self, Self::Call { call: Call::Produce(..), .. });
+        let is_produce = match self {
+            Self::Call { call, .. } => matches!(call, Call::Produce(..) | Call::Write(..)),
+            Self::Transact(call) => call.owner.is_some(),
+            _ => false,
+        };
         let is_once = matches!(
             self,
             Self::Ask { ask: Ask::Admin(_), .. }
@@ -84,6 +119,10 @@ pub(crate) enum Ask {
     },
     Watch {
         applied: LogIndex,
+    },
+    ProducerIds {
+        node: NodeId,
+        epoch: BrokerEpoch,
     },
     Admin(Admin),
 }
@@ -126,6 +165,7 @@ pub(crate) enum Told {
     Registered { node: NodeId, epoch: BrokerEpoch },
     Heartbeat { fenced: bool, may_shut_down: bool },
     Altered(Box<AlterOutcome>),
+    ProducerIds(ProducerIdBlock),
     Done,
     Refused(ErrorCode),
 }
@@ -138,6 +178,14 @@ pub(crate) enum Call {
         /// A follower may answer as well (KIP-392).
         of_anybody: bool,
     },
+    /// A transactional batch.
+    Write(Batch, Owner),
+    /// With `read_committed`. A follower may answer as well.
+    FetchStable {
+        from: Offset,
+    },
+    /// Of a transaction's coordinator.
+    Mark(Marker),
     /// ListOffsets, latest.
     End,
     /// Of a coordinator: where the log stands.
@@ -167,10 +215,44 @@ pub(crate) enum CallResult {
         epoch: LeaderEpoch,
     },
     Standing(LogEnds),
+    /// Below the last stable offset.
+    Stable {
+        batches: Vec<Batch>,
+        /// In the order of their first offsets.
+        aborted: Vec<AbortedRange>,
+    },
+    /// From a coordinator.
+    Transacted(Result<Telling, Refusal>),
     Error {
         code: ErrorCode,
         outcome: Outcome,
     },
+}
+
+impl CallResult {
+    /// Of a marker, or of partitions that are added or verified.
+    pub(crate) fn verdict(&self) -> ErrorCode {
+        use thalweg_group_core::Response::WriteMarker;
+        use thalweg_txn_core::Response::AddPartitions;
+
+        match self {
+            Self::Produced(..) => ErrorCode::None,
+            Self::Error { code, .. } => *code,
+            Self::Transacted(Err(refusal)) => refusal.code(),
+            Self::Transacted(Ok(Telling::Groups(told))) => match **told {
+                WriteMarker(code) => code,
+                _ => ErrorCode::UnknownServerError,
+            },
+            Self::Transacted(Ok(Telling::Transactions(told))) => match &**told {
+                AddPartitions(results) => {
+                    let refusal = results.iter().find_map(|(_, result)| result.as_ref().err());
+                    refusal.map_or(ErrorCode::None, thalweg_txn_core::Refusal::code)
+                }
+                _ => ErrorCode::UnknownServerError,
+            },
+            _ => ErrorCode::UnknownServerError,
+        }
+    }
 }
 
 /// On a replication stream, in order.

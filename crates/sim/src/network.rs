@@ -22,6 +22,8 @@ pub(crate) struct Network {
     pub(crate) spikes: u64,
     /// Calls sent twice, of 1,000.
     pub(crate) repeats: u64,
+    /// Messages of transactions that come much later, or once more much later, of 1,000. Only the end of a run heals that.
+    pub(crate) strays: u64,
     held: [[bool; HOSTS]; HOSTS],
     rng: Rng,
     repeats_rng: Rng,
@@ -36,6 +38,7 @@ impl Network {
             loss: 0,
             spikes: 5,
             repeats: 0,
+            strays: 0,
             held: none,
             rng: Rng::new(seed, "network"),
             repeats_rng: Rng::new(seed, "repeats"),
@@ -92,6 +95,15 @@ impl Network {
     /// Whether this call is sent twice.
     pub(crate) fn is_repeated(&mut self) -> bool {
         self.repeats > 0 && self.repeats_rng.chance(self.repeats)
+    }
+
+    /// By how much a message of a transaction is late, if it strays. Most of those meet the next few transactions.
+    pub(crate) fn stray_delay(&mut self) -> Option<Time> {
+        let rng = &mut self.repeats_rng;
+        (self.strays > 0 && rng.chance(self.strays)).then(|| {
+            let long = if rng.chance(800) { 80 * MS } else { 3 * SECOND };
+            rng.between(MS, long)
+        })
     }
 
     /// How long a message is under way; `None` when it never arrives.

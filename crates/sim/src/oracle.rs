@@ -8,6 +8,7 @@ mod history;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_log_core::ProducerStates;
 use thalweg_metadata_core::{Image, Record, Registration};
 use thalweg_types::{
     BrokerEpoch, Durability, IncarnationId, LeaderEpoch, LogIndex, NodeId, Offset, TopicIdPartition,
@@ -255,7 +256,7 @@ impl Oracle {
         Offset(i64::try_from(agreed).unwrap_or(i64::MAX))
     }
 
-    /// P3: producer states are those of the log.
+    /// P3, X7: producer states, with their open transactions, are those of the log.
     pub(crate) fn check_producers(&mut self, id: TopicIdPartition, who: Host, log: &Log) {
         let Some(replayed) = log.replayed_producers() else { return };
         let known = log.core.producers();
@@ -267,6 +268,18 @@ impl Oracle {
                 format!(
                     "{id}: broker {who} knows other batches of producer {producer} than its log"
                 )
+            });
+        }
+        let of_transactions = |producers: &ProducerStates| {
+            let open = producers.open_transactions().map(|(id, open)| (id, open.first_offset));
+            let marked =
+                producers.iter().filter_map(|(id, it)| Some((id, it.epoch, it.last_marker?)));
+            (open.collect::<Vec<_>>(), marked.collect::<Vec<_>>())
+        };
+        let (known, replayed) = (of_transactions(known), of_transactions(&replayed));
+        if known != replayed {
+            self.violated("X7", || {
+                format!("{id}: broker {who} has {known:?}, its log {replayed:?}")
             });
         }
     }

@@ -1,9 +1,11 @@
-//! From the image to what replication goes by.
+//! From the image to what replication goes by, and to where things are.
 
 use thalweg_log_core::{CleanupPolicy, LogConfig};
 use thalweg_metadata_core::{Image, LeaderRecovery, Partition};
 use thalweg_replication_core::{self as replication, Peer};
+use thalweg_types::{NodeId, TopicIdPartition, TopicPartition};
 
+use crate::message::Host;
 use crate::plan::Compaction;
 
 /// The registration of a partition.
@@ -55,4 +57,30 @@ pub(crate) fn compacted(config: LogConfig, plan: &Compaction) -> LogConfig {
         compaction: plan.config,
         ..config
     }
+}
+
+// ---- Where things are ----
+
+pub(crate) fn id_of(image: &Image, name: &TopicPartition) -> Option<TopicIdPartition> {
+    let topic_id = image.topic(name.topic.as_str())?.id;
+    Some(TopicIdPartition { topic_id, partition: name.partition })
+}
+
+pub(crate) fn name_of(image: &Image, id: TopicIdPartition) -> Option<TopicPartition> {
+    let topic = image.topic_by_id(id.topic_id)?.name.clone();
+    Some(TopicPartition { topic, partition: id.partition })
+}
+
+/// As the node's registration says.
+pub(crate) fn host_of(image: &Image, node: NodeId) -> Option<Host> {
+    let endpoint = image.node(node)?.endpoints.first()?;
+    Some(usize::from(endpoint.port).saturating_sub(1))
+}
+
+pub(crate) fn leader_of(image: &Image, id: TopicIdPartition) -> Option<Host> {
+    host_of(image, image.partition_by_id(id)?.leader?)
+}
+
+pub(crate) fn coordinator_of(image: &Image, id: TopicIdPartition) -> Option<Host> {
+    host_of(image, image.coordinator_of(id)?.node?)
 }

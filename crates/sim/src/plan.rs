@@ -3,11 +3,13 @@
 use thalweg_invariants::Mutant;
 use thalweg_log_core::CompactionConfig;
 use thalweg_types::Durability;
+use thalweg_types::TransactionProtocol::{V1, V2};
 
 use crate::message::BROKERS_MAX;
 use crate::network::{SECOND, Time};
 use crate::rng::Rng;
 use crate::script::Script;
+use crate::transactions::{self, Setup, Work};
 
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
@@ -29,6 +31,10 @@ pub(crate) struct Plan {
     pub(crate) groups: Groups,
     /// All topics are compacted.
     pub(crate) compaction: Option<Compaction>,
+    /// Coordinators decide about transactions too.
+    pub(crate) transactions: Option<Setup>,
+    /// Messages of transactions that come late, of 1,000.
+    pub(crate) strays: u64,
 }
 
 /// How topics are compacted, and what else happens to them.
@@ -155,6 +161,8 @@ impl Plan {
             coordinators: false,
             groups: Groups::None,
             compaction: None,
+            transactions: None,
+            strays: 0,
         }
     }
 
@@ -169,6 +177,32 @@ impl Plan {
         for topic in &mut plan.topics {
             topic.durability = Durability::Fsync;
         }
+        plan
+    }
+
+    /// With transactions beside the plain producers. Retention takes nothing, so that readers can account for every record.
+    pub(crate) fn transactional(seed: u64) -> Self {
+        let (mut plan, mut rng) = (Self::coordinated(seed), Rng::new(seed, "plan of transactions"));
+        let model = TopicPlan { is_small: false, ..plan.topics[0].clone() };
+        let topic = |at| TopicPlan { name: format!("topic-{at}"), ..model.clone() };
+        plan.topics = (0..transactions::TOPICS).map(topic).collect();
+        (plan.groups, plan.producers) = (Groups::None, 1);
+        plan.faults_until = rng.between(15, 40) * SECOND;
+        plan.pause *= rng.between(1, 3);
+        plan.strays = [0, 20, 150][rng.index(3)];
+        let works = [Work::Bank, Work::Copy, Work::Queue, Work::Bank, Work::Copy];
+        let works = &works[..3 + rng.index(3)];
+        plan.transactions = Some(Setup {
+            producers: works
+                .iter()
+                .map(|it| (if rng.chance(600) { V2 } else { V1 }, *it))
+                .collect(),
+            timeout_ms: [300, 1_500, 4_000][rng.index(3)],
+            id_expiration_ms: if rng.chance(250) { 2_000 } else { 3_600_000 },
+            epochs_left: rng.chance(400).then(|| rng.below(40) as i16),
+            transactions_max: u64::MAX,
+            aborts_at_will: true,
+        });
         plan
     }
 
@@ -220,8 +254,9 @@ impl Plan {
             administration: false,
             storms: false,
         };
-        let stage = script.stage;
-        let topics = (0..stage.topics).map(|at| TopicPlan {
+        let (stage, transactions) = (script.stage, script.transactions.clone());
+        let topics = if transactions.is_some() { transactions::TOPICS } else { stage.topics };
+        let topics = (0..topics).map(|at| TopicPlan {
             name: format!("topic-{at}"),
             replication_factor: 3,
             min_isr: stage.min_isr,
@@ -242,7 +277,9 @@ impl Plan {
                 ..Later::default()
             },
             script: Some(script),
-            coordinators: stage.groups != Groups::None,
+            coordinators: stage.groups != Groups::None || transactions.is_some(),
+            transactions,
+            strays: 0,
             groups: stage.groups,
             compaction: stage.is_compacted.then(|| Compaction {
                 config: CompactionConfig {

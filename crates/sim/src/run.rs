@@ -3,12 +3,14 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use thalweg_invariants::{Mutant, Plant};
+use thalweg_types::TransactionProtocol;
 
 use crate::checker::Counts;
 use crate::groups::GroupCounts;
 use crate::plan::Plan;
-use crate::script::{NOT_PLAYED, Named, steps_of_groups};
+use crate::script::{NOT_PLAYED, Named, steps_of_groups, steps_of_transactions};
 use crate::sim::{Crash, Sim};
+use crate::transactions::TransactionCounts;
 
 /// What came of one run.
 #[derive(Debug, Clone)]
@@ -34,8 +36,9 @@ pub struct Report {
     pub coordinated: u64,
     pub counts: Counts,
     pub groups: GroupCounts,
-    /// Messages that the coordinator of the groups got as such.
+    /// At which a coordinator could have failed.
     pub steps: u64,
+    pub transactions: TransactionCounts,
     pub compaction: CompactionCounts,
 }
 
@@ -72,6 +75,11 @@ pub fn run_compacted_seed(seed: u64, is_tracing: bool) -> Report {
     run_plan(seed, Plan::compacted(seed), is_tracing)
 }
 
+/// Runs a seed with transactions.
+pub fn run_transactional_seed(seed: u64, is_tracing: bool) -> Report {
+    run_plan(seed, Plan::transactional(seed), is_tracing)
+}
+
 /// Runs a seed as it was when it was kept, in the mix of then.
 pub fn run_early_seed(seed: u64, is_tracing: bool) -> Report {
     run_plan(seed, Plan::early(seed), is_tracing)
@@ -81,6 +89,24 @@ pub fn run_early_seed(seed: u64, is_tracing: bool) -> Report {
 pub fn run_crash(seed: u64, step: u64, how: Crash, is_tracing: bool) -> Report {
     let mut sim = Sim::new(seed, Plan::scripted(steps_of_groups()), is_tracing);
     sim.steps.planned = Some((step, how));
+    judged(seed, sim)
+}
+
+/// The same for a few transactions.
+pub fn run_transactional_crash(seed: u64, step: u64, how: Crash, is_tracing: bool) -> Report {
+    let mut sim = Sim::new(seed, Plan::scripted(steps_of_transactions()), is_tracing);
+    sim.steps.planned = Some((step, how));
+    judged(seed, sim)
+}
+
+/// Runs a named script to its end with producers of this protocol, whatever becomes of their transactions. Every late message arrives,
+/// also those that the first protocol cannot survive. The report counts the anomalies that clients saw.
+pub fn run_unjudged(seed: u64, named: Named, protocol: TransactionProtocol) -> Report {
+    let mut plan = Plan::scripted(named.script());
+    let producers = plan.transactions.iter_mut().flat_map(|setup| &mut setup.producers);
+    producers.for_each(|(spoken, _)| *spoken = protocol);
+    let mut sim = Sim::new(seed, plan, false);
+    (sim.env.lateness.is_unlimited, sim.tolerates_anomalies) = (true, true);
     judged(seed, sim)
 }
 
@@ -105,6 +131,12 @@ pub fn run_with_bug(seed: u64, bug: Mutant, is_tracing: bool) -> Report {
         Mutant::M24 => run_named(seed, Named::StoppedThenPowerLoss, is_tracing),
         Mutant::M26 => run_named(seed, Named::LyingLeader, is_tracing),
         Mutant::M14 | Mutant::M21 => run_coordinated_seed(seed, is_tracing),
+        Mutant::M13 => run_named(seed, Named::Retries, is_tracing),
+        Mutant::M15 => run_named(seed, Named::LateEnd, is_tracing),
+        Mutant::M16 => run_named(seed, Named::LateMarker, is_tracing),
+        Mutant::M22 | Mutant::M27 | Mutant::M38 => run_transactional_seed(seed, is_tracing),
+        Mutant::M37 => run_named(seed, Named::LateWrite, is_tracing),
+        Mutant::M39 => run_named(seed, Named::OpenAcrossRestart, is_tracing),
         Mutant::M29 => run_named(seed, Named::StaleSnapshot, is_tracing),
         Mutant::M33 => run_named(seed, Named::LateRegistrations, is_tracing),
         Mutant::M40 => run_named(seed, Named::AwayPastHorizon, is_tracing),
@@ -137,7 +169,8 @@ fn judged(seed: u64, mut sim: Sim) -> Report {
         format!("panic: {}", text.or(literal).unwrap_or_default())
     });
     let violation = panicked.or_else(|| sim.violation().cloned());
-    let stats = sim.env.stats;
+    let (stats, mut transactions) = (sim.env.stats, sim.env.judge.counts);
+    transactions.add(&sim.env.history.counts);
     Report {
         seed,
         violation,
@@ -157,6 +190,7 @@ fn judged(seed: u64, mut sim: Sim) -> Report {
         counts: sim.env.checker.counts,
         groups: sim.group_judge.counts,
         steps: sim.steps.count,
+        transactions,
         compaction: stats.compaction,
     }
 }
@@ -179,6 +213,7 @@ pub struct Totals {
     pub coordinated: u64,
     pub counts: Counts,
     pub groups: GroupCounts,
+    pub transactions: TransactionCounts,
     pub compaction: CompactionCounts,
 }
 
@@ -197,6 +232,7 @@ impl Totals {
         self.follower_reads += report.follower_reads;
         self.held_back += report.held_back;
         self.coordinated += report.coordinated;
+        self.transactions.add(&report.transactions);
         let (sum, more) = (&mut self.groups, report.groups);
         sum.commits += more.commits;
         sum.refused += more.refused;
@@ -266,6 +302,9 @@ impl std::fmt::Display for Totals {
             f,
             "offsets committed {commits}, refused {refused} (late ones {strays_refused}), fetched {fetches}; generations and epochs of members {generations}"
         )?;
+        if self.transactions.commits > 0 {
+            writeln!(f, "{:?}", self.transactions)?;
+        }
         if self.compaction.rounds > 0 {
             writeln!(f, "{:?}", self.compaction)?;
         }

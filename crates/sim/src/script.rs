@@ -11,6 +11,7 @@ mod grouped;
 mod named;
 mod networks;
 mod processes;
+mod transactions;
 
 use thalweg_types::Durability;
 
@@ -19,6 +20,7 @@ use crate::message::Host;
 use crate::network::{MS, SECOND, Time};
 use crate::plan::Groups;
 use crate::sim::Sim;
+use crate::transactions::Setup;
 
 pub use named::Named;
 
@@ -62,6 +64,7 @@ impl Stage {
 #[derive(Debug, Clone)]
 pub(crate) struct Script {
     pub(crate) stage: Stage,
+    pub(crate) transactions: Option<Setup>,
     pub(crate) steps: Vec<Step>,
     pub(crate) until: Time,
 }
@@ -133,7 +136,13 @@ pub(crate) fn steps_of_groups() -> Script {
     let steps = grouped::steps();
     let last = steps.last().map_or(0, |step| step.at);
     let stage = Stage { groups: Groups::Few, ..Stage::USUAL };
-    Script { stage, steps, until: last + 2 * SECOND }
+    Script { stage, transactions: None, steps, until: last + 2 * SECOND }
+}
+
+/// A few transactions, during which a coordinator fails at some step.
+pub(crate) fn steps_of_transactions() -> Script {
+    let transactions = Some(transactions::setup_of_steps());
+    Script { stage: Stage::USUAL, transactions, steps: Vec::new(), until: 9 * SECOND }
 }
 
 /// At this time.

@@ -4,6 +4,7 @@ mod audit;
 mod coordinated;
 mod grouped;
 mod steps;
+mod transactional;
 
 use thalweg_metadata_core::LeaderRecovery;
 use thalweg_replication_core::Role;
@@ -25,6 +26,7 @@ use crate::plan::Plan;
 use crate::quorum::Quorum;
 use crate::rng::Rng;
 use crate::script::Actors;
+use crate::transactions;
 pub use steps::Crash;
 use steps::Steps;
 
@@ -51,6 +53,9 @@ pub(crate) struct Sim {
     pub(crate) members: Members,
     pub(crate) group_judge: groups::Judge,
     pub(crate) steps: Steps,
+    pub(crate) transactional: Option<transactions::Clients>,
+    /// The run goes on to its end whatever becomes of transactions, and counts what clients see.
+    pub(crate) tolerates_anomalies: bool,
 }
 
 impl Sim {
@@ -89,9 +94,12 @@ impl Sim {
             members: Members::none(seed),
             group_judge: groups::Judge::default(),
             steps: Steps::default(),
+            transactional: None,
+            tolerates_anomalies: false,
         };
         sim.start_coordinators(seed);
         sim.start_groups(seed);
+        sim.start_transactions(seed);
         sim.clients.read_anywhere = sim.plan.later.reads_anywhere;
         for broker in &mut sim.brokers {
             broker.faults.rate = sim.nemesis.clock_rate();
@@ -125,7 +133,10 @@ impl Sim {
         // Clients of a leader that lies are lied to; what must hold is that nobody follows it.
         let of_clients = (!self.env.oracle.has_liar).then_some(&self.env.checker.violations);
         let of_clients = of_clients.and_then(|violations| violations.first());
-        self.env.oracle.violations.first().or(of_clients)
+        let (judged, seen) = (&self.env.judge.violations, &self.env.history.violations);
+        let of_transactions =
+            judged.first().or_else(|| seen.first()).filter(|_| !self.tolerates_anomalies);
+        self.env.oracle.violations.first().or(of_clients).or(of_transactions)
     }
 
     // ---- Events ----
@@ -183,6 +194,7 @@ impl Sim {
             Event::StartMember { .. } | Event::MemberTick { .. } | Event::MemberFault => {
                 self.handle_grouped(event);
             }
+            Event::TransactionTick | Event::ProducerFault => self.handle_transactional(&event),
             event => self.handle_own(event),
         }
     }
@@ -219,9 +231,12 @@ impl Sim {
     }
 
     fn deliver(&mut self, from: Host, to: Host, message: Message) {
+        if self.env.is_tracing && self.transactional.is_some() && message.is_call_or_answer() {
+            self.env.note(|| format!("from {from} to {to}: {message:?}"));
+        }
         if to >= FIRST_COORDINATOR {
             if let Some(message) = self.count_step(from, to, message) {
-                self.deliver_to_coordinator(to, message);
+                self.deliver_to_coordinator((from, to), message);
             }
             return;
         }
@@ -249,19 +264,26 @@ impl Sim {
                     broker.handle_snapshot(env, *image);
                 }
             }
+            Message::Call { id, .. } if self.env.is_too_late(id) => {}
             Message::Call { id, partition, call } => {
                 if let Some((broker, env)) = self.running(to) {
                     broker.handle_call(env, (from, id), partition, call);
                 }
             }
+            Message::Answered { id, result } if to != CLIENTS => {
+                if let Some((broker, env)) = self.running(to) {
+                    broker.handle_verdict(env, id, result.verdict());
+                }
+            }
             Message::Answered { id, result } => {
+                self.answer_transactional(id, &result);
                 let image = &self.quorum.image;
                 self.clients.handle_answer(&mut self.env, id, Some(result), |partition| {
                     image.partition_by_id(partition).map(|state| state.leader_epoch)
                 });
             }
             Message::Coordinated { token, answer } => self.deliver_to_member(token, *answer),
-            Message::Ask { .. } | Message::Coordinate { .. } => {}
+            Message::Ask { .. } | Message::Coordinate { .. } | Message::Transact(_) => {}
         }
     }
 
@@ -312,6 +334,7 @@ impl Sim {
     fn check(&mut self) {
         for (host, id, to) in std::mem::take(&mut self.env.oracle.commits) {
             self.check_commit(host, id, to);
+            self.judge_transactions(host, id);
             self.check_candidates(id);
         }
         for id in std::mem::take(&mut self.env.oracle.changed) {

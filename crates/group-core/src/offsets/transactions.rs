@@ -6,6 +6,7 @@
 #[cfg(test)]
 mod tests;
 
+use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::{
     ErrorCode, Marker, ProducerEpoch, ProducerId, TransactionProtocol, TransactionResult,
 };
@@ -93,10 +94,13 @@ impl Offsets {
     ) -> Result<(), ErrorCode> {
         let last_epoch = match marker.protocol {
             TransactionProtocol::V1 => marker.producer_epoch,
+            TransactionProtocol::V2 if mutant!(Mutant::M16) => marker.producer_epoch,
             TransactionProtocol::V2 => ProducerEpoch(marker.producer_epoch.0.saturating_sub(1)),
         };
         // The next transaction's guard stays. Its verification often waits for this very marker.
-        self.guards.remove(marker.producer_id, last_epoch);
+        if !mutant!(Mutant::M37) {
+            self.guards.remove(marker.producer_id, last_epoch);
+        }
         if self.pending.open(marker.producer_id).is_some_and(|open| open.epoch > last_epoch) {
             return Err(ErrorCode::InvalidProducerEpoch);
         }

@@ -32,6 +32,7 @@ impl Broker {
         self.streams.clear();
         self.newest.clear();
         self.asked.clear();
+        self.questions.clear();
         self.flushing = None;
         self.is_dirty = false;
         self.wants_shutdown = false;
@@ -156,6 +157,7 @@ impl Broker {
                 self.hold_session(env, (node, epoch));
             }
         }
+        self.expire_questions(env);
         self.retain(env);
     }
 

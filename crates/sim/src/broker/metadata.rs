@@ -176,9 +176,9 @@ impl Broker {
             replica.handle_shutdown();
         }
         let (waiters, sessions) = (Vec::new(), std::collections::BTreeMap::new());
-        let chain = thalweg_log_core::Chain::default();
+        let (chain, guards) = Default::default();
         let catch_up = BTreeMap::new();
-        Part { replica, log, waiters, chain, sessions, wake_at: None, catch_up, cut: None }
+        Part { replica, log, waiters, chain, guards, sessions, wake_at: None, catch_up, cut: None }
     }
 
     /// A damaged replica is of no use once somebody else leads: it begins anew and catches up.

@@ -2,12 +2,13 @@
 
 use std::cmp::Ordering;
 
-use thalweg_log_core::{AppendDecision, Continuation};
+use thalweg_log_core::{AppendDecision, Continuation, Origin};
 use thalweg_replication_core::{Fitness, Role};
 use thalweg_types::{
     Acks, CoordinatorEpoch, ErrorCode, LeaderEpoch, Offset, Outcome, TopicIdPartition,
 };
 
+use super::transactions::Write;
 use super::{Broker, Part, Waiter};
 use crate::coordinators::standing;
 use crate::disk::Batch;
@@ -15,7 +16,7 @@ use crate::env::Env;
 use crate::message::{Call, CallResult, Host, Message};
 
 /// Batches in one answer to a fetch.
-const FETCH_BATCHES_MAX: usize = 16;
+pub(super) const FETCH_BATCHES_MAX: usize = 16;
 
 impl Broker {
     pub(crate) fn handle_call(
@@ -25,8 +26,7 @@ impl Broker {
         partition: TopicIdPartition,
         call: Call,
     ) {
-        self.refresh_lease(env);
-        let result = self.with(env, partition, |broker, env, part| match call {
+        self.serve(env, (asker, id), partition, |broker, env, part| match call {
             Call::Produce(batch, acks) => {
                 let end = part.log.end();
                 let result = broker.produce(env, (asker, id), part, (batch, acks));
@@ -43,12 +43,29 @@ impl Broker {
                 env.stats.follower_reads += u64::from(following.is_some());
                 Some(fetch(part, from, following))
             }
+            Call::Write(batch, owner) => {
+                broker.write(env, part, Write { asker: (asker, id), partition, batch, owner }, None)
+            }
+            Call::FetchStable { from } => Some(broker.fetch_stable(env, partition, part, from)),
+            Call::Mark(marker) => broker.mark(env, (asker, id), part, marker),
             Call::End => Some(end(part)),
             Call::Locate => Some(locate(part)),
             Call::Append { continuation, epoch, batch } => broker
                 .check_author(partition, epoch)
                 .or_else(|| broker.append(env, (asker, id), part, (continuation, batch))),
         });
+    }
+
+    /// Sends the result of `call`, unless that leaves the answer for later.
+    pub(super) fn serve(
+        &mut self,
+        env: &mut Env,
+        (asker, id): (Host, u64),
+        partition: TopicIdPartition,
+        call: impl FnOnce(&mut Self, &mut Env, &mut Part) -> Option<CallResult>,
+    ) {
+        self.refresh_lease(env);
+        let result = self.with(env, partition, call);
         let unknown = error(ErrorCode::UnknownTopicOrPartition);
         if let Some(result) = result.unwrap_or(Some(unknown)) {
             env.send(self.host, asker, Message::Answered { id, result });
@@ -77,36 +94,44 @@ impl Broker {
     fn produce(
         &mut self,
         env: &mut Env,
-        (asker, id): (Host, u64),
+        asker: (Host, u64),
         part: &mut Part,
         (batch, acks): (Batch, Acks),
     ) -> Option<CallResult> {
-        let epoch = match part.replica.admit_append(acks) {
+        let leader_epoch = match admit(part, acks) {
+            Ok(_) if self.faults.disk_full => return Some(error(ErrorCode::KafkaStorageError)),
             Ok(epoch) => epoch,
-            Err(refusal) => {
-                let (code, outcome) = (refusal.code(), refusal.outcome());
-                return Some(CallResult::Error { code, outcome });
-            }
+            Err(refusal) => return Some(refusal),
         };
-        if self.faults.disk_full {
-            return Some(error(ErrorCode::KafkaStorageError));
-        }
         env.writes += 1;
-        let (written, wall) = (env.writes, self.wall(env));
-        let (base, last) = match part.log.append_produced(batch, epoch, written, wall) {
+        let origin = Origin::Client { leader_epoch, min_timestamp: batch.header.base_timestamp };
+        match part.log.append(batch, origin, env.writes, self.wall(env)) {
+            Ok(decision) => self.answer_when_due(env, asker, part, (decision, &batch), acks),
             Err(refusal) => return Some(error(refusal.code())),
-            Ok(AppendDecision::Duplicate { base_offset, last_offset, .. }) => {
-                (base_offset, last_offset)
-            }
-            Ok(AppendDecision::Append { base_offset, last_offset, .. }) => {
-                self.is_dirty = true;
-                (base_offset, last_offset)
-            }
-        };
-        part.waiters.push(Waiter { asker, id, base, end: Offset(last.0 + 1), acks });
+        }
+        None
+    }
+
+    pub(super) fn answer_when_due(
+        &mut self,
+        env: &mut Env,
+        (asker, id): (Host, u64),
+        part: &mut Part,
+        (decision, batch): (AppendDecision, &Batch),
+        acks: Acks,
+    ) {
+        let (AppendDecision::Append { base_offset: base, .. }
+        | AppendDecision::Duplicate { base_offset: base, .. }) = decision;
+        self.is_dirty |= matches!(decision, AppendDecision::Append { .. });
+        part.waiters.push(Waiter {
+            asker,
+            id,
+            base,
+            end: decision.awaited_end(&batch.header),
+            acks,
+        });
         part.replica.handle_local(part.log.view(), self.moment(env));
         self.answer_waiting(env, part);
-        None
     }
 }
 
@@ -163,6 +188,12 @@ impl Broker {
     }
 }
 
+/// The epoch in which the leader appends.
+pub(super) fn admit(part: &Part, acks: Acks) -> Result<LeaderEpoch, CallResult> {
+    let admitted = part.replica.admit_append(acks);
+    admitted.map_err(|it| CallResult::Error { code: it.code(), outcome: it.outcome() })
+}
+
 fn locate(part: &Part) -> CallResult {
     match part.replica.role() {
         Role::Leader(leader) if part.replica.may_serve_readers() => {
@@ -212,6 +243,6 @@ fn end(part: &Part) -> CallResult {
     }
 }
 
-fn error(code: ErrorCode) -> CallResult {
+pub(super) fn error(code: ErrorCode) -> CallResult {
     CallResult::Error { code, outcome: Outcome::NotApplied }
 }

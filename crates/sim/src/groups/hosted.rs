@@ -97,6 +97,9 @@ impl Core for Hosted {
 
     /// As the service has it.
     fn must_be_current(request: &Request) -> bool {
+        if let Request::CommitInTransaction(commit) = request {
+            return commit.guard.is_some();
+        }
         !matches!(
             request,
             Request::Join(_)

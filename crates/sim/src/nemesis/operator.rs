@@ -8,6 +8,7 @@ use crate::message::Admin;
 use crate::network::SECOND;
 use crate::rng::Rng;
 use crate::sim::Sim;
+use crate::transactions::STATE_TOPIC;
 
 impl Sim {
     /// Creates the topics of the plan that are not there. Says whether all are.
@@ -36,20 +37,26 @@ impl Sim {
                 small: topic.is_small,
             });
         }
-        complete & self.create_coordinated(&live)
+        if self.plan.coordinators {
+            complete &= self.create_internal(coordinators::TOPIC, 2, &live);
+        }
+        if self.plan.transactions.is_some() {
+            complete &= self.create_internal(STATE_TOPIC, 1, &live);
+        }
+        complete
     }
 
-    /// The topic that coordinators write to.
-    fn create_coordinated(&mut self, live: &[NodeId]) -> bool {
-        if !self.plan.coordinators || self.quorum.image.topic(coordinators::TOPIC).is_some() {
+    /// A topic that coordinators write to.
+    fn create_internal(&mut self, topic: &str, partitions: usize, live: &[NodeId]) -> bool {
+        if self.quorum.image.topic(topic).is_some() {
             return true;
         }
         if live.len() >= 3 {
             let id = TopicId(Uuid::from_random_bits(self.nemesis.rng.bits_128()));
             self.administer(Admin::Create {
-                topic: coordinators::TOPIC.to_owned(),
+                topic: topic.to_owned(),
                 id,
-                replicas: vec![live.iter().take(3).copied().collect(); 2],
+                replicas: vec![live.iter().take(3).copied().collect(); partitions],
                 min_isr: 2,
                 durability: Durability::Fsync,
                 small: false,

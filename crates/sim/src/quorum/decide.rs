@@ -128,6 +128,10 @@ fn decide(
             let decision = image.decide_replicas_unfit(*node, *epoch, &replicas)?;
             Ok((decision.records, Told::Done))
         }
+        Ask::ProducerIds { node, epoch } => {
+            let decision = image.decide_allocate_producer_ids(*node, *epoch)?;
+            Ok((decision.records, Told::ProducerIds(decision.response)))
+        }
         Ask::Watch { .. } => Ok((Vec::new(), Told::Done)),
         Ask::Admin(admin) => administer(image, policy, admin),
     }

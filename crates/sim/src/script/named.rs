@@ -1,10 +1,14 @@
 //! The scripts by name. Times are milliseconds; the cluster is up, with its topic, a few seconds after the beginning.
 
 use thalweg_types::Durability;
+use thalweg_types::TransactionProtocol::{V1, V2};
 
-use super::{Script, Stage, compaction, disks, elections, grouped, networks, processes};
+use super::{
+    Script, Stage, compaction, disks, elections, grouped, networks, processes, transactions,
+};
 use crate::network::SECOND;
 use crate::plan::Groups;
+use crate::transactions::{Setup, Work};
 
 macro_rules! catalogue {
     ($($(#[doc = $meaning:literal])+ $name:ident => $steps:path,)+) => {
@@ -28,7 +32,8 @@ macro_rules! catalogue {
                     $(Self::$name => $steps(),)+
                 };
                 let last = steps.last().map_or(0, |step| step.at);
-                Script { stage: self.stage(), steps, until: last + 8 * SECOND }
+                let (stage, transactions) = (self.stage(), self.transactions());
+                Script { stage, transactions, steps, until: last + 8 * SECOND }
             }
         }
     };
@@ -121,9 +126,47 @@ catalogue! {
     ZombieCoordinator => grouped::zombie_coordinator,
     /// F38: members come, go and stand still, and commit late; the coordinator moves in the middle of rebalances.
     GroupChurn => grouped::group_churn,
+    /// F34: batches are repeated at one leader and at the next, inside and outside transactions; sequences wrap.
+    Retries => transactions::retries,
+    /// F35, KAFKA-17754: a copy of a commit arrives in the middle of the next transaction.
+    LateEnd => transactions::late_end,
+    /// F35: copies of a transaction's markers arrive in the next one.
+    LateMarker => transactions::late_marker,
+    /// F35, KAFKA-14884: a batch, and the coordinator's yes to another one, arrive after the abort.
+    LateWrite => transactions::late_write,
+    /// F35: a marker and a verification are late at the group's coordinator.
+    LateOffsets => transactions::late_offsets,
+    /// F35, F36: a replaced coordinator's markers arrive in the next transaction of the same epoch.
+    ReplacedAuthor => transactions::replaced_author,
+    /// F4, X7: all brokers lose their power while a transaction is open.
+    OpenAcrossRestart => transactions::open_across_restart,
+    /// F37: a second process takes a transactional id, and the first one goes on.
+    ZombieProducer => transactions::zombie_producer,
+    /// F37: a transaction times out while its commit is on its way.
+    TimeoutDuringCommit => transactions::timeout_during_commit,
+    /// F37, KAFKA-20090: the coordinator is killed during the last transaction of a producer id.
+    EpochsUsedUp => transactions::epochs_used_up,
+    /// F39: offsets are fetched while their marker is held up, before and after their coordinator is killed.
+    PendingOffsets => transactions::pending_offsets,
 }
 
 impl Named {
+    fn transactions(self) -> Option<Setup> {
+        let bank = |protocol| transactions::setup(&[(protocol, Work::Bank)]);
+        Some(match self {
+            Self::Retries => transactions::setup(&[(V2, Work::Queue), (V1, Work::Queue)]),
+            Self::LateEnd
+            | Self::LateMarker
+            | Self::OpenAcrossRestart
+            | Self::ZombieProducer
+            | Self::TimeoutDuringCommit => bank(V2),
+            Self::LateWrite | Self::ReplacedAuthor => bank(V1),
+            Self::EpochsUsedUp => Setup { epochs_left: Some(5), ..bank(V2) },
+            Self::LateOffsets | Self::PendingOffsets => transactions::setup(&[(V2, Work::Copy)]),
+            _ => return None,
+        })
+    }
+
     fn stage(self) -> Stage {
         let usual = Stage::USUAL;
         let in_memory = Stage { durability: Durability::Replicated, ..usual };

@@ -20,7 +20,9 @@ impl Sim {
         self.healed_at = self.env.now;
         self.env.note(|| "everything is healed".to_owned());
         self.env.network.heal();
+        self.env.network.strays = 0;
         self.env.release_all();
+        self.env.release_trapped();
         self.judge_script();
         // Pauses run out by themselves: ended early, what waits for them would be overtaken on its own stream.
         for at in 0..CONTROLLERS {
@@ -55,11 +57,13 @@ impl Sim {
         }
         self.clients.is_stopping = since > 5 * SECOND;
         self.check_metadata();
-        match self.unwell().or_else(|| self.uncoordinated()) {
+        let untransacted = self.untransacted();
+        match self.unwell().or_else(|| self.uncoordinated()).or(untransacted) {
             None if self.clients.is_stopping && self.clients.is_idle() => {
                 self.drain();
                 self.drain_coordinated();
                 self.drain_groups();
+                self.env.history.drained();
                 self.is_over = true;
             }
             Some(what) if since > RECOVERY => self.env.oracle.violated("V1-V9", || what),
@@ -124,7 +128,8 @@ impl Sim {
                 if Some(host) == leader && is_clients {
                     let log_start = part.log.log_start();
                     let batches = self.env.oracle.uncompacted(id, &part.log);
-                    let records = batches.iter().flat_map(Batch::records);
+                    let records =
+                        batches.iter().filter(|it| it.control.is_none()).flat_map(Batch::records);
                     let records = records.filter(|(offset, _)| *offset >= log_start);
                     self.env.checker.drained(id, log_start, records);
                 }

@@ -17,10 +17,12 @@ impl Sim {
             return;
         }
         for host in FIRST_COORDINATOR..HOSTS {
-            self.coordinators.push(Coordinator::new(seed, host));
+            self.coordinators.push(Coordinator::new(seed, host, self.plan.transactions.clone()));
             self.env.at(SECOND, Event::StartCoordinator { host });
         }
-        self.env.at(5 * SECOND, Event::Coordinated);
+        if self.plan.transactions.is_none() {
+            self.env.at(5 * SECOND, Event::Coordinated);
+        }
         if self.plan.script.is_none() {
             self.env.at(6 * SECOND, Event::CoordinatorFault);
         }
@@ -51,10 +53,13 @@ impl Sim {
         }
     }
 
-    pub(super) fn deliver_to_coordinator(&mut self, to: Host, message: Message) {
+    pub(super) fn deliver_to_coordinator(&mut self, (from, to): (Host, Host), message: Message) {
         let (env, quorum) = (&mut self.env, &self.quorum);
         let Some(coordinator) = self.coordinators.get_mut(to - FIRST_COORDINATOR) else { return };
         let answers = match message {
+            Message::Told { id, told, .. } if coordinator.awaits(id) => {
+                coordinator.handle_allocated(env, id, &told)
+            }
             Message::Told { life, id, told } => {
                 coordinator.handle_told(env, (life, id), told);
                 Vec::new()
@@ -66,6 +71,7 @@ impl Sim {
             Message::Coordinate { partition, token, ask } => {
                 coordinator.handle_call(env, partition, (token, ask))
             }
+            Message::Transact(call) => coordinator.handle_transact(env, from, *call),
             Message::Answered { id, result } => coordinator.handle_answer(env, id, Some(result)),
             Message::Ask { .. } | Message::Call { .. } | Message::Coordinated { .. } => Vec::new(),
         };
@@ -91,7 +97,7 @@ impl Sim {
 
     /// Whether coordinators write to it, and not clients.
     pub(super) fn is_coordinated(&self, id: TopicIdPartition) -> bool {
-        self.coordinated().is_some_and(|other| other.topic_id == id.topic_id)
+        self.quorum.image.topic_by_id(id.topic_id).is_some_and(|topic| topic.name.is_internal())
     }
 
     /// Whom the controllers mean.

@@ -73,7 +73,7 @@ impl Sim {
     pub(super) fn deliver_to_member(&mut self, token: Token, answer: Result<Telling, Refusal>) {
         let answer = match answer {
             Ok(Telling::Groups(told)) => Ok(*told),
-            Ok(Telling::Ledger(_)) => return,
+            Ok(Telling::Ledger(_) | Telling::Transactions(_)) => return,
             Err(refusal) => Err(refusal),
         };
         self.members.handle_answer(&mut self.env, token, answer);

@@ -1,10 +1,13 @@
-//! The coordinator of the groups fails at one step of what it does: each step in a run of its own (F36, F38).
+//! A coordinator fails at one step of what it does: each step in a run of its own (F36, F38).
 //!
-//! A step is a message that it gets as their coordinator: a call of a member, or what a broker says to a read or an append. The run is
-//! always the same up to there; what fails it comes before the step.
+//! For groups, a step is a message that it gets as their coordinator: a call of a member, or what a broker says to a read or an append.
+//! For transactions, it is any message about them to either coordinator, also about markers and offsets. So there is a step before and
+//! after every record. The run is always the same up to there; what fails it comes before the step.
+
+use thalweg_group_core::Request;
 
 use super::Sim;
-use crate::coordinators::GROUPS;
+use crate::coordinators::{Asking, GROUPS};
 use crate::env::Event;
 use crate::message::{FIRST_COORDINATOR, Host, Message};
 use crate::network::{MS, SECOND, Time};
@@ -69,6 +72,17 @@ impl Sim {
         self.env.after(again, Event::StartCoordinator { host });
     }
 
+    /// Readers fetch offsets all the time, which changes nothing.
+    fn is_step_of_transactions(&self, to: Host, message: &Message) -> bool {
+        match message {
+            Message::Transact(call) => {
+                !matches!(&call.ask, Asking::Groups(it) if matches!(**it, Request::FetchOffsets(_)))
+            }
+            Message::Answered { id, .. } => self.coordinators[to - FIRST_COORDINATOR].awaits(*id),
+            _ => false,
+        }
+    }
+
     /// Counts a step, and has the coordinator fail if it is the one. Says whether the message still arrives now.
     pub(super) fn count_step(&mut self, from: Host, to: Host, message: Message) -> Option<Message> {
         let is_one = match &message {
@@ -76,7 +90,13 @@ impl Sim {
             Message::Answered { .. } => true,
             _ => false,
         };
-        if !is_one || self.is_healed || self.coordinator_of_groups() != Some(to) {
+        let is_one = match &self.transactional {
+            None => is_one && self.coordinator_of_groups() == Some(to),
+            Some(clients) => {
+                !clients.lives.is_empty() && self.is_step_of_transactions(to, &message)
+            }
+        };
+        if !is_one || self.is_healed {
             return Some(message);
         }
         self.steps.count += 1;

@@ -4,3 +4,4 @@ mod compaction;
 mod coordinators;
 mod groups;
 mod seeds;
+mod transactions;
