@@ -151,6 +151,12 @@ groups:
         labels: { severity: warning }
         annotations: { summary: "group {{ $labels.group }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}" }
 
+      - alert: ThalwegTransactionBlocksReaders
+        expr: thalweg_broker_oldest_open_transaction_seconds > 300
+        for: 1m
+        labels: { severity: warning }
+        annotations: { summary: "a transaction on broker {{ $labels.instance }} has been open for {{ $value | humanizeDuration }}" }
+
       - alert: ThalwegOpenFilesNearLimit
         expr: process_open_fds{job=~"controller|broker|coordinator|gateway|edge"} > 0.8 * process_max_fds
         for: 5m

@@ -7,7 +7,9 @@ mod describe;
 mod features;
 mod groups;
 mod maintenance;
+mod page;
 mod storage;
+mod transactions;
 mod unclean;
 
 use std::sync::Arc;
@@ -287,5 +289,49 @@ impl<B: BrokerPort> proto::admin_server::Admin for AdminService<B> {
     ) -> Result<Response<proto::DeleteGroupsResponse>, Status> {
         let context = context_of(&request);
         Ok(Response::new(groups::delete(&self.0, request.into_inner(), &context).await?))
+    }
+
+    async fn list_transactions(
+        &self,
+        request: Request<proto::ListTransactionsRequest>,
+    ) -> Result<Response<proto::ListTransactionsResponse>, Status> {
+        let context = context_of(&request);
+        Ok(Response::new(transactions::list(&self.0, request.into_inner(), &context).await?))
+    }
+
+    async fn describe_transactions(
+        &self,
+        request: Request<proto::DescribeTransactionsRequest>,
+    ) -> Result<Response<proto::DescribeTransactionsResponse>, Status> {
+        let context = context_of(&request);
+        Ok(Response::new(transactions::describe(&self.0, request.into_inner(), &context).await?))
+    }
+
+    async fn list_blocking_transactions(
+        &self,
+        request: Request<proto::ListBlockingTransactionsRequest>,
+    ) -> Result<Response<proto::ListBlockingTransactionsResponse>, Status> {
+        let context = context_of(&request);
+        Ok(Response::new(
+            transactions::list_blocking(&self.0, request.into_inner(), &context).await?,
+        ))
+    }
+
+    async fn abort_transaction(
+        &self,
+        request: Request<proto::AbortTransactionRequest>,
+    ) -> Result<Response<proto::AbortTransactionResponse>, Status> {
+        let context = context_of(&request);
+        Ok(Response::new(transactions::abort(&self.0, request.into_inner(), &context).await?))
+    }
+
+    async fn abort_hanging_transaction(
+        &self,
+        request: Request<proto::AbortHangingTransactionRequest>,
+    ) -> Result<Response<proto::AbortHangingTransactionResponse>, Status> {
+        let context = context_of(&request);
+        Ok(Response::new(
+            transactions::abort_hanging(&self.0, request.into_inner(), &context).await?,
+        ))
     }
 }

@@ -19,6 +19,8 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::shared::Shared;
 
+pub(crate) use commit::check_commit;
+
 /// Implements `thalweg.consumer.v1.Consumer`.
 pub(crate) struct ConsumerService<B>(pub(crate) Arc<Shared<B>>);
 

@@ -1,19 +1,23 @@
 //! Decodes stored batches into the form that a reader asked for.
 //!
 //! Payloads of uncompressed batches are handed out as slices of the batch's own bytes. Those of compressed ones are slices of one
-//! buffer per batch.
+//! buffer per batch. [`Hidden`] batches are left out in both forms, and the position moves past them.
+
+mod hidden;
 
 use bytes::{Bytes, BytesMut};
 use thalweg_proto::common::v1::Header;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_record::{BatchError, BatchHeader, Batches, DecompressLimits, Record, records};
 use thalweg_rpc::Error;
-use thalweg_types::{CompressionType, Offset, Timestamp};
+use thalweg_types::{CompressionType, Offset};
 
 use crate::words;
 
+pub(crate) use hidden::Hidden;
+
 /// The size of a record without its key, value and headers: tags, lengths and numbers, rounded up.
-const RECORD_OVERHEAD_BYTES: usize = 32;
+pub(crate) const RECORD_OVERHEAD_BYTES: usize = 32;
 
 /// Up to here decompressing takes less time than handing the work to another thread is worth.
 const DECOMPRESS_INLINE_BYTES_MAX: usize = 64 * 1024;
@@ -34,6 +38,8 @@ pub(crate) struct Decoded {
     pub(crate) bytes: usize,
     /// Where to read on; `None`: where the reading began.
     pub(crate) next_offset: Option<Offset>,
+    /// Where the last of `batches` ends.
+    pub(crate) batches_end: Option<Offset>,
     /// The budget ended before the batches did.
     pub(crate) is_cut: bool,
 }
@@ -48,35 +54,26 @@ impl Form {
     }
 }
 
-/// The time of the first record at or behind `from`; `None` if there is no record, or none with a time.
-pub(crate) async fn first_timestamp(
-    batches: Vec<Bytes>,
-    from: Offset,
-) -> Result<Option<Timestamp>, Error> {
-    // A budget of one byte lets the first record through and nothing else.
-    let decoded = decode(Form::Records, batches, from, 1).await?;
-    let first = decoded.records.first().map(|record| Timestamp(record.timestamp_ms));
-    Ok(first.filter(|timestamp| *timestamp != Timestamp::NONE))
-}
-
 /// Turns batches into the form asked for, from the record at `from` on, until about `budget_bytes` are used up: the first record
 /// (or, as batches, everything) is taken in any case.
 pub(crate) async fn decode(
     form: Form,
     batches: Vec<Bytes>,
+    hidden: &Hidden,
     from: Offset,
     budget_bytes: usize,
 ) -> Result<Decoded, Error> {
     let result = match form {
-        Form::Batches => as_they_are(batches),
+        Form::Batches => as_batches(batches, hidden),
         Form::Records if is_heavy(&batches) => {
-            let work = move || as_records(&batches, from, budget_bytes);
+            let hidden = hidden.clone();
+            let work = move || as_records(&batches, &hidden, from, budget_bytes);
             match tokio::task::spawn_blocking(work).await {
                 Ok(result) => result,
                 Err(_) => return Err(thalweg_types::ErrorCode::UnknownServerError.into()),
             }
         }
-        Form::Records => as_records(&batches, from, budget_bytes),
+        Form::Records => as_records(&batches, hidden, from, budget_bytes),
     };
     result.map_err(|error| {
         Error::new(
@@ -96,21 +93,46 @@ fn is_heavy(batches: &[Bytes]) -> bool {
         && batches.iter().any(is_compressed)
 }
 
-fn as_they_are(batches: Vec<Bytes>) -> Result<Decoded, BatchError> {
+fn as_batches(batches: Vec<Bytes>, hidden: &Hidden) -> Result<Decoded, BatchError> {
     let mut decoded = Decoded::default();
+    let mut has_hidden = false;
     for bytes in batches.iter().filter(|bytes| !bytes.is_empty()) {
         for batch in Batches::new(bytes) {
             let (header, _) = batch?;
             decoded.next_offset = Some(header.next_offset());
+            if hidden.covers(&header) {
+                has_hidden = true;
+            } else {
+                decoded.batches_end = decoded.next_offset;
+                decoded.bytes += header.size_bytes();
+            }
         }
-        decoded.bytes += bytes.len();
     }
-    decoded.batches = batches;
+    decoded.batches = if has_hidden { visible_runs(&batches, hidden)? } else { batches };
     Ok(decoded)
+}
+
+/// The slices between the hidden batches.
+fn visible_runs(batches: &[Bytes], hidden: &Hidden) -> Result<Vec<Bytes>, BatchError> {
+    let mut runs = Vec::new();
+    for bytes in batches {
+        let (mut start, mut end) = (0, 0);
+        for batch in Batches::new(bytes) {
+            let (header, batch) = batch?;
+            if hidden.covers(&header) {
+                runs.extend((start < end).then(|| bytes.slice(start..end)));
+                start = end + batch.len();
+            }
+            end += batch.len();
+        }
+        runs.extend((start < end).then(|| bytes.slice(start..end)));
+    }
+    Ok(runs)
 }
 
 pub(crate) fn as_records(
     batches: &[Bytes],
+    hidden: &Hidden,
     from: Offset,
     budget_bytes: usize,
 ) -> Result<Decoded, BatchError> {
@@ -121,8 +143,7 @@ pub(crate) fn as_records(
             if header.next_offset() <= from {
                 continue;
             }
-            // Markers of transactions are the log's own business.
-            if !header.attributes.is_control() {
+            if !hidden.covers(&header) {
                 take_batch(&mut decoded, &bytes.slice_ref(batch), from, budget_bytes)?;
                 if decoded.is_cut {
                     return Ok(decoded);

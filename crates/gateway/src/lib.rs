@@ -8,7 +8,7 @@
 //!  clients ─► rpc's stack ─► Producer ─► batches, by key ──────► BrokerPort::produce
 //!                            Consumer ─► records or batches ◄─── BrokerPort::fetch
 //!                            Admin ────► controller (changes), image (questions)
-//!                            groups ───► CoordinatorPort::call
+//!                            groups, transactions ─► CoordinatorPort::call
 //!                            health, reflection
 //!  Kafka clients ─► kafka's listener ─► KafkaBackend ─► the same ways
 //! ```
@@ -16,15 +16,18 @@
 mod admin;
 mod cluster_figures;
 mod consumer;
+mod coordinators;
 mod decode;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod groups;
 mod kafka;
 mod metrics;
+mod peek;
 mod producer;
 mod service;
 mod shared;
+mod transactions;
 mod words;
 
 pub use cluster_figures::register_cluster_figures;

@@ -21,6 +21,7 @@ use thalweg_rpc::{CallContext, Error, context_of};
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::shared::Shared;
+use crate::transactions::{calls, check_enabled};
 use batches::Part;
 use order::Order;
 
@@ -60,10 +61,36 @@ impl<B: BrokerPort> proto::producer_server::Producer for ProducerService<B> {
 
     async fn init_producer(
         &self,
-        _: Request<proto::InitProducerRequest>,
+        request: Request<proto::InitProducerRequest>,
     ) -> Result<Response<proto::InitProducerResponse>, Status> {
-        let (producer_id, producer_epoch) = self.0.broker.init_producer().await?;
+        let (context, request) = (context_of(&request), request.into_inner());
+        let (producer_id, producer_epoch) = match request == proto::InitProducerRequest::default() {
+            true => self.0.broker.init_producer().await?,
+            false => calls::init(&self.0, request, &context).await?,
+        };
         Ok(Response::new(proto::InitProducerResponse {
+            producer_id: producer_id.0,
+            producer_epoch: producer_epoch.0.into(),
+        }))
+    }
+
+    async fn add_offsets(
+        &self,
+        request: Request<proto::AddOffsetsRequest>,
+    ) -> Result<Response<proto::AddOffsetsResponse>, Status> {
+        let context = context_of(&request);
+        calls::add_offsets(&self.0, request.into_inner(), &context).await?;
+        Ok(Response::new(proto::AddOffsetsResponse {}))
+    }
+
+    async fn end_transaction(
+        &self,
+        request: Request<proto::EndTransactionRequest>,
+    ) -> Result<Response<proto::EndTransactionResponse>, Status> {
+        let context = context_of(&request);
+        let (producer_id, producer_epoch) =
+            calls::end(&self.0, request.into_inner(), &context).await?;
+        Ok(Response::new(proto::EndTransactionResponse {
             producer_id: producer_id.0,
             producer_epoch: producer_epoch.0.into(),
         }))
@@ -77,6 +104,9 @@ async fn plan<B: BrokerPort>(
     context: &CallContext,
 ) -> Result<Plan, Error> {
     let (order, load) = order::check(request).map_err(Error::not_applied)?;
+    if order.transaction.is_some() {
+        check_enabled(shared)?;
+    }
     let (partition_count, topic_is_new) =
         topics::partition_count(shared, &order, context).await.map_err(Error::not_applied)?;
     let parts =

@@ -4,8 +4,8 @@ use thalweg_proto::common::v1 as common;
 use thalweg_proto::producer::v1 as producer;
 use thalweg_rpc::Error;
 use thalweg_types::{
-    Acks, CompressionType, ErrorCode, IsolationLevel, PartitionIndex, TimestampType, TopicId,
-    TopicName,
+    Acks, CompressionType, ErrorCode, IsolationLevel, PartitionIndex, ProducerEpoch, ProducerId,
+    TimestampType, TopicId, TopicName,
 };
 
 /// Longest piece of a wrong text that is shown back.
@@ -35,6 +35,16 @@ pub(crate) fn partition(index: i32) -> Result<PartitionIndex, Error> {
         return Err(Error::invalid_request(format!("partition must not be negative: {index}")));
     }
     Ok(PartitionIndex(index))
+}
+
+pub(crate) fn producer(id: i64, epoch: i32) -> Result<(ProducerId, ProducerEpoch), Error> {
+    match i16::try_from(epoch) {
+        Ok(epoch) if id >= 0 && epoch >= 0 => Ok((ProducerId(id), ProducerEpoch(epoch))),
+        _ => Err(Error::invalid_request(format!(
+            "producer id {id} and epoch {epoch} must not be negative, and the epoch must be at \
+             most 32767"
+        ))),
+    }
 }
 
 pub(crate) fn acks(value: i32) -> Result<Acks, Error> {

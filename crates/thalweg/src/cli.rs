@@ -13,6 +13,7 @@ pub(crate) mod doctor;
 pub(crate) mod group;
 pub(crate) mod maintenance;
 pub(crate) mod services;
+pub(crate) mod txn;
 pub(crate) mod values;
 
 use values::{Bootstrap, Config, Delimiter, Header, Span, StartAt};
@@ -49,7 +50,7 @@ pub(crate) enum Command {
     Controller(Box<services::Controller>),
     /// Run a broker, which stores partitions and serves Kafka clients.
     Broker(Box<services::Broker>),
-    /// Run a coordinator, which manages consumer groups and their offsets.
+    /// Run a coordinator, which manages consumer groups and transactions.
     Coordinator(Box<services::Coordinator>),
     /// Run a gateway, which routes gRPC and Kafka requests to the cluster.
     Gateway(Box<services::Gateway>),
@@ -65,6 +66,9 @@ pub(crate) enum Command {
     /// Inspect and delete consumer groups, and reset their offsets.
     #[command(subcommand)]
     Group(group::Group),
+    /// Inspect and abort transactions.
+    #[command(subcommand)]
+    Txn(txn::Txn),
     /// Show and change the configs of topics, groups and brokers.
     #[command(subcommand)]
     Config(config::Config),
@@ -265,6 +269,7 @@ pub(crate) enum InputFormat {
   thalweg consume orders --from -10
   thalweg consume orders --from 1h
   thalweg consume orders --group billing
+  thalweg consume orders --isolation read-committed
 
 Without --follow, the command stops at the end offsets that the topic had when
 it started. Records of one partition are in order; partitions are interleaved.
@@ -294,10 +299,14 @@ pub(crate) struct Consume {
     #[arg(long, value_name = "NAME", requires = "group")]
     pub(crate) assignor: Option<String>,
     /// Start position: earliest or beginning, latest or end, an offset, -10 for the last ten
-    /// offsets of each partition, an age (1h), a date or time (UTC by default), or @ followed by
+    /// records of each partition, an age (1h), a date or time (UTC by default), or @ followed by
     /// milliseconds since 1970.
     #[arg(long, default_value = "earliest", value_name = "POSITION", allow_hyphen_values = true)]
     pub(crate) from: StartAt,
+    /// Isolation level. read-committed skips aborted records, and stops at the first open
+    /// transaction.
+    #[arg(long, value_enum, default_value_t = Isolation::ReadUncommitted, value_name = "LEVEL")]
+    pub(crate) isolation: Isolation,
     /// Exit after this many records.
     #[arg(long, value_name = "RECORDS")]
     pub(crate) count: Option<u64>,
@@ -326,6 +335,15 @@ pub(crate) struct Consume {
 pub(crate) enum GroupProtocol {
     Consumer,
     Classic,
+}
+
+/// The aliases are the values of Kafka's `isolation.level`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Isolation {
+    #[value(alias = "read_uncommitted")]
+    ReadUncommitted,
+    #[value(alias = "read_committed")]
+    ReadCommitted,
 }
 
 #[derive(Debug, Subcommand)]

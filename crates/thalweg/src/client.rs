@@ -20,6 +20,7 @@ pub(crate) mod health;
 pub(crate) mod output;
 pub(crate) mod produce;
 pub(crate) mod topic;
+pub(crate) mod txn;
 
 mod failure;
 mod wrong_port;
@@ -50,6 +51,22 @@ pub(crate) fn run(command: impl Future<Output = Result<(), Failure>>) -> ExitCod
             eprintln!("thalweg: {failure}");
             ExitCode::from(failure.exit_code())
         }
+    }
+}
+
+/// Names the coordinators whose `things` are missing from a list, and fails if there are any.
+fn all_coordinators_listed(
+    things: &str,
+    unreached: &[admin::UnreachedCoordinator],
+) -> Result<(), Failure> {
+    for missing in unreached {
+        let error = missing.error.clone().map(thalweg_rpc::Error::from_detail);
+        let error = error.map(|error| error.to_string()).unwrap_or_default();
+        eprintln!("thalweg: cannot list the {things} of coordinator {}: {error}", missing.node_id);
+    }
+    match unreached.len() {
+        0 => Ok(()),
+        count => Err(Failure::Incomplete(format!("{count} coordinators did not respond"))),
     }
 }
 

@@ -59,6 +59,7 @@ fn main() -> ExitCode {
             client::run(client::cluster::run(&cli.bootstrap, command))
         }
         cli::Command::Group(command) => client::run(client::group::run(&cli.bootstrap, command)),
+        cli::Command::Txn(command) => client::run(client::txn::run(&cli.bootstrap, command)),
         cli::Command::Config(command) => client::run(client::config::run(&cli.bootstrap, command)),
         cli::Command::Produce(arguments) => {
             client::run(client::produce::run(&cli.bootstrap, arguments))

@@ -68,6 +68,10 @@ const MESSAGES: &[(u8, Check)] = &[
     (37, round_trip::<broker::DescribeReplicasRequest>),
     (38, round_trip::<controller::UpdateFeaturesRequest>),
     (39, round_trip::<admin::UpdateFeaturesRequest>),
+    (50, round_trip::<producer::AddOffsetsRequest>),
+    (51, round_trip::<producer::EndTransactionRequest>),
+    (52, round_trip::<admin::ListTransactionsRequest>),
+    (53, round_trip::<admin::AbortHangingTransactionRequest>),
 ];
 
 pub(super) fn message(input: &[u8]) {
@@ -154,7 +158,7 @@ fn produce_requests() -> Vec<producer::ProduceRequest> {
         ..Default::default()
     };
     let sequence =
-        producer::ProducerSequence { producer_id: 1, producer_epoch: 0, base_sequence: 7 };
+        producer::ProducerSequence { producer_id: 1, base_sequence: 7, ..Default::default() };
     let idempotent = producer::ProduceRequest {
         partition: Some(3),
         acks: 1,

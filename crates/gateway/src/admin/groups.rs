@@ -7,6 +7,8 @@ use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
 
+use super::page::Page;
+use crate::coordinators::unreached;
 use crate::groups::{
     describe as groups, diagnose as diagnosis, group_id, lag as lags, reset as resets,
 };
@@ -23,23 +25,16 @@ const SCOPE_PARTITIONS_MAX: usize = 10_000;
 /// Coordinators asked at the same time.
 const CALLS_IN_FLIGHT_MAX: usize = 8;
 
-const PAGE_SIZE_DEFAULT: u32 = 1_000;
-const PAGE_SIZE_MAX: u32 = 10_000;
-
 /// Longer than consumers let pass between two commits.
 const WATCH_MS_DEFAULT: u32 = 12_000;
 const WATCH_MS_MAX: u32 = 60_000;
 
-/// A page is named by the last group before it.
 pub(super) async fn list<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::ListGroupsRequest,
     context: &CallContext,
 ) -> Result<proto::ListGroupsResponse, Error> {
-    let page_size = match words::at_most("page_size", request.page_size, PAGE_SIZE_MAX)? {
-        0 => PAGE_SIZE_DEFAULT,
-        size => size,
-    };
+    let page = Page::new(request.page_size, request.page_token)?;
     for state in &request.states {
         known::<proto::GroupState>("states", *state)?;
     }
@@ -48,22 +43,15 @@ pub(super) async fn list<B: BrokerPort>(
     }
     let listed = groups::list(shared, context).await?;
     let passes = |filter: &[i32], value: i32| filter.is_empty() || filter.contains(&value);
-    let mut rest = listed
-        .groups
-        .into_iter()
-        .filter(|group| {
-            passes(&request.states, group.state) && passes(&request.types, group.r#type)
-        })
-        .skip_while(|group| group.group_id <= request.page_token);
-    let groups: Vec<_> = rest.by_ref().take(page_size as usize).collect();
-    let next_page_token = match (rest.next(), groups.last()) {
-        (Some(_), Some(last)) => last.group_id.clone(),
-        _ => String::new(),
-    };
-    let unreached = listed.unreached.into_iter().map(|(node_id, error)| {
-        proto::UnreachedCoordinator { node_id: node_id.0, error: Some(error.to_detail()) }
+    let wanted = listed.groups.into_iter().filter(|group| {
+        passes(&request.states, group.state) && passes(&request.types, group.r#type)
     });
-    Ok(proto::ListGroupsResponse { groups, next_page_token, unreached: unreached.collect() })
+    let (groups, next_page_token) = page.cut(wanted, |group| &group.group_id);
+    Ok(proto::ListGroupsResponse {
+        groups,
+        next_page_token,
+        unreached: unreached(listed.unreached),
+    })
 }
 
 fn known<T: TryFrom<i32>>(field: &str, value: i32) -> Result<(), Error> {
@@ -104,7 +92,7 @@ pub(super) async fn lag<B: BrokerPort>(
     let with_time = !request.records_only;
     let answers = request.group_ids.into_iter().map(|id| async move {
         let lag = match group_id(&id) {
-            Ok(group) => lags::lag(shared, group, with_time, context).await,
+            Ok(group) => lags::lag_with_holders(shared, group, with_time, context).await,
             Err(error) => Err(error),
         };
         lag.unwrap_or_else(|error| proto::GroupLag {

@@ -8,8 +8,9 @@ use thalweg_rpc::{CallContext, Error};
 use thalweg_types::Offset;
 
 use super::fetch::PARTITIONS_MAX;
+use crate::coordinators::non_member;
+use crate::groups::group_id;
 use crate::groups::offsets::{self, Member, Name, Position};
-use crate::groups::{self, group_id};
 use crate::shared::Shared;
 use crate::words;
 
@@ -22,18 +23,10 @@ pub(super) async fn commit<B: BrokerPort>(
     context: &CallContext,
 ) -> Result<proto::CommitResponse, Error> {
     let group = group_id(&request.group_id)?;
-    words::some_but_at_most("offsets", request.offsets.len(), PARTITIONS_MAX)?;
-    let member = request.member.map(member).transpose()?.unwrap_or_default();
-    let mut positions = BTreeMap::new();
-    let mut order = Vec::with_capacity(request.offsets.len());
-    for one in request.offsets {
-        let (name, position) = position(one)?;
-        if positions.insert(name.clone(), position).is_some() {
-            return Err(twice(&name));
-        }
-        order.push(name);
-    }
-    let client = groups::non_member(context);
+    let order: Vec<Name> =
+        request.offsets.iter().map(|one| (one.topic.clone(), one.partition)).collect();
+    let (member, positions) = check_commit(request.member, request.offsets)?;
+    let client = non_member(context);
     let mut results =
         offsets::commit(shared, group, client, member, positions, context.deadline).await?;
     let answer = |name: Name| proto::CommittedPartition {
@@ -42,6 +35,24 @@ pub(super) async fn commit<B: BrokerPort>(
         partition: name.1,
     };
     Ok(proto::CommitResponse { partitions: order.into_iter().map(answer).collect() })
+}
+
+/// Who commits, and what. Also for the offsets of a transaction.
+pub(crate) fn check_commit(
+    committer: Option<proto::GroupMembership>,
+    offsets: Vec<proto::OffsetToCommit>,
+) -> Result<(Member, BTreeMap<Name, Position>), Error> {
+    words::some_but_at_most("offsets", offsets.len(), PARTITIONS_MAX)?;
+    let member = committer.map(member).transpose()?.unwrap_or_default();
+    let mut positions = BTreeMap::new();
+    for one in offsets {
+        let (name, position) = position(one)?;
+        if positions.contains_key(&name) {
+            return Err(twice(&name));
+        }
+        positions.insert(name, position);
+    }
+    Ok((member, positions))
 }
 
 pub(super) async fn committed<B: BrokerPort>(

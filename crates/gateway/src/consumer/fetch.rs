@@ -10,7 +10,7 @@ use thalweg_routes::{
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{LeaderEpoch, Offset};
 
-use crate::decode::{self, Form};
+use crate::decode::{self, Form, Hidden};
 use crate::shared::Shared;
 use crate::words;
 
@@ -95,7 +95,8 @@ async fn answer(
         return answered;
     }
     let bytes_max = budget.left_bytes.min(limit_bytes);
-    match decode::decode(form, fetched.batches, from, bytes_max).await {
+    let hidden = Hidden::new(fetched.aborted);
+    match decode::decode(form, fetched.batches, &hidden, from, bytes_max).await {
         // Decompressed, even its first record is more than what is left, and others are in the answer.
         Ok(decoded) if budget.is_used && decoded.bytes > budget.left_bytes => {
             budget.left_bytes = 0;

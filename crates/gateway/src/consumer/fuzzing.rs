@@ -7,7 +7,7 @@ use thalweg_proto::consumer::v1 as proto;
 use thalweg_types::Offset;
 
 use super::fetch;
-use crate::decode;
+use crate::decode::{self, Hidden};
 
 /// Checks the partitions of a request: each once, nothing negative.
 pub fn check_fetch(request: proto::FetchRequest) {
@@ -22,7 +22,9 @@ pub fn check_fetch(request: proto::FetchRequest) {
 
 /// Decodes batches to records from an offset on: none is below it, they go up, and only the first may exceed the budget.
 pub fn decode_records(batches: &[Bytes], from: Offset, budget_bytes: usize) {
-    let Ok(decoded) = decode::as_records(batches, from, budget_bytes) else { return };
+    let Ok(decoded) = decode::as_records(batches, &Hidden::default(), from, budget_bytes) else {
+        return;
+    };
     assert!(decoded.records.iter().all(|record| record.offset >= from.0));
     assert!(decoded.bytes <= budget_bytes || decoded.records.len() <= 1);
     if let (Some(last), Some(next)) = (decoded.records.last(), decoded.next_offset) {

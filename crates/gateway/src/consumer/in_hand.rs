@@ -10,13 +10,14 @@ use thalweg_rpc::Error;
 use thalweg_types::Offset;
 
 use super::fetch::with_positions;
-use crate::decode::{self, Form};
+use crate::decode::{self, Form, Hidden};
 
 pub(super) struct InHand {
     /// Its offset is where the next piece begins.
     pub(super) partition: FetchPartition,
     form: Form,
     result: Result<Fetched, Error>,
+    hidden: Hidden,
     /// Not yet decoded; for records, one batch each.
     batches: VecDeque<Bytes>,
     /// Of the batch that was decoded last.
@@ -25,17 +26,29 @@ pub(super) struct InHand {
     records_end: Offset,
 }
 
+/// One partition's share of a message.
+pub(super) struct Piece {
+    pub(super) answer: proto::FetchedPartition,
+    /// The size of its records or batches.
+    pub(super) bytes: usize,
+    /// Where they end; `None` if there are none. Only hidden batches and gaps lie between there and the next offset.
+    pub(super) records_end: Option<i64>,
+}
+
 impl InHand {
     pub(super) fn new(
         partition: FetchPartition,
-        result: Result<Fetched, Error>,
+        mut result: Result<Fetched, Error>,
         form: Form,
     ) -> Self {
         let records_end = partition.wanted.offset;
+        let aborted = result.as_mut().map(|fetched| std::mem::take(&mut fetched.aborted));
+        let hidden = Hidden::new(aborted.unwrap_or_default());
         let empty = Self {
             partition,
             form,
             result,
+            hidden,
             batches: VecDeque::new(),
             records: VecDeque::new(),
             records_end,
@@ -56,28 +69,30 @@ impl InHand {
         self.batches.is_empty() && self.records.is_empty()
     }
 
-    /// The next piece, of about `budget_bytes`, and what it costs. At least one batch or record, if there is one.
-    pub(super) async fn answer(&mut self, budget_bytes: usize) -> (proto::FetchedPartition, usize) {
+    /// The next piece, of about `budget_bytes`. At least one batch or record, if there is one.
+    pub(super) async fn answer(&mut self, budget_bytes: usize) -> Piece {
         let mut answer = proto::FetchedPartition {
             topic: self.partition.topic.to_string(),
             partition: self.partition.partition.0,
             ..Default::default()
         };
-        let mut bytes = 0;
+        let (mut bytes, mut records_end) = (0, None);
         if let Ok(fetched) = &self.result {
             answer = with_positions(answer, fetched);
             let filled = match self.form {
-                Form::Records => self.fill_records(&mut answer, budget_bytes).await,
+                Form::Records => self.fill_records(&mut answer, budget_bytes).await.map(|bytes| {
+                    (bytes, answer.records.last().map(|record| record.offset.saturating_add(1)))
+                }),
                 Form::Batches => self.fill_batches(&mut answer).await,
             };
             match filled {
-                Ok(filled) => bytes = filled,
+                Ok(filled) => (bytes, records_end) = filled,
                 Err(error) => self.fail(error),
             }
         }
         answer.error = self.result.as_ref().err().map(Error::to_detail);
         answer.next_offset = self.partition.wanted.offset.0;
-        (answer, bytes)
+        Piece { answer, bytes, records_end }
     }
 
     async fn fill_records(
@@ -100,21 +115,25 @@ impl InHand {
             self.partition.wanted.offset = self.partition.wanted.offset.max(self.records_end);
             let Some(batch) = self.batches.pop_front() else { return Ok(used_bytes) };
             let from = self.partition.wanted.offset;
-            let decoded = decode::decode(Form::Records, vec![batch], from, usize::MAX).await?;
+            let decoded =
+                decode::decode(Form::Records, vec![batch], &self.hidden, from, usize::MAX).await?;
             self.records = decoded.records.into();
             self.records_end = decoded.next_offset.unwrap_or(from);
         }
     }
 
-    /// All of them: the brokers were asked for as many as fit.
-    async fn fill_batches(&mut self, answer: &mut proto::FetchedPartition) -> Result<usize, Error> {
+    /// All of them: the brokers were asked for as many as fit. Returns their size and their end.
+    async fn fill_batches(
+        &mut self,
+        answer: &mut proto::FetchedPartition,
+    ) -> Result<(usize, Option<i64>), Error> {
         let batches = std::mem::take(&mut self.batches).into();
+        let from = self.partition.wanted.offset;
         let decoded =
-            decode::decode(Form::Batches, batches, self.partition.wanted.offset, usize::MAX)
-                .await?;
-        self.partition.wanted.offset = decoded.next_offset.unwrap_or(self.partition.wanted.offset);
+            decode::decode(Form::Batches, batches, &self.hidden, from, usize::MAX).await?;
+        self.partition.wanted.offset = decoded.next_offset.unwrap_or(from);
         answer.batches = decoded.batches;
-        Ok(decoded.bytes)
+        Ok((decoded.bytes, decoded.batches_end.map(|end| end.0)))
     }
 
     fn fail(&mut self, error: Error) {

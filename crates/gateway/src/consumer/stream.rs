@@ -25,8 +25,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::fetch;
-use super::in_hand::InHand;
-use crate::decode::Form;
+use super::in_hand::{InHand, Piece};
+use crate::decode::{Form, RECORD_OVERHEAD_BYTES};
 use crate::shared::{Shared, stopping_error};
 use crate::words;
 use proto::fetch_stream_request::Message;
@@ -258,14 +258,20 @@ impl Reader {
         }
     }
 
-    /// The next message out of what is in hand; `None` if that holds no record at all (only the log's own markers).
+    /// The next message out of what is in hand; `None` if that has nothing to tell.
     async fn next_message(&mut self) -> Option<proto::FetchStreamResponse> {
         let mut message = proto::FetchStreamResponse::default();
         let mut used_bytes = 0;
         while used_bytes < self.max_bytes
             && let Some(hand) = self.in_hand.front_mut()
         {
-            let (answer, bytes) = hand.answer(self.max_bytes - used_bytes).await;
+            let from = hand.partition.wanted.offset;
+            let Piece { answer, mut bytes, .. } = hand.answer(self.max_bytes - used_bytes).await;
+            if bytes == 0 && answer.next_offset > from.0 {
+                // Only hidden batches: a client that reads up to an offset must learn that it is there. It is not free, because clients
+                // grant what they were charged, and a grant of 0 is an error.
+                bytes = RECORD_OVERHEAD_BYTES;
+            }
             if hand.is_empty()
                 && let Some(hand) = self.in_hand.pop_front()
                 && answer.error.is_none()

@@ -1,8 +1,11 @@
 //! Batches to records, and as they are.
 
 use super::*;
-use thalweg_record::{BatchBuilder, stamp};
-use thalweg_types::{LeaderEpoch, Timestamp};
+use thalweg_record::{BatchBuilder, control_batch, stamp};
+use thalweg_types::{
+    AbortedRange, CoordinatorEpoch, LeaderEpoch, Marker, ProducerEpoch, ProducerId, Sequence,
+    Timestamp, TransactionProtocol, TransactionResult,
+};
 
 /// Values `base..base + count` as text, 100 bytes each.
 fn batch(compression: CompressionType, base: i64, count: i64) -> Bytes {
@@ -24,7 +27,8 @@ fn offsets(decoded: &Decoded) -> Vec<i64> {
 async fn records_begin_exactly_where_the_reader_asked() {
     for compression in [CompressionType::None, CompressionType::Lz4, CompressionType::Zstd] {
         let log = vec![batch(compression, 0, 5), batch(compression, 5, 5)];
-        let decoded = decode(Form::Records, log, Offset(3), usize::MAX).await.unwrap();
+        let decoded =
+            decode(Form::Records, log, &Hidden::default(), Offset(3), usize::MAX).await.unwrap();
         assert_eq!(offsets(&decoded), (3..10).collect::<Vec<_>>());
         assert_eq!(decoded.next_offset, Some(Offset(10)));
         assert_eq!(decoded.records[0].value.as_deref(), Some(format!("{:0>100}", 3).as_bytes()));
@@ -35,12 +39,13 @@ async fn records_begin_exactly_where_the_reader_asked() {
 #[tokio::test]
 async fn a_budget_cuts_between_records_but_always_lets_one_through() {
     let log = vec![batch(CompressionType::Zstd, 0, 10)];
-    let decoded = decode(Form::Records, log.clone(), Offset(2), 1).await.unwrap();
+    let decoded =
+        decode(Form::Records, log.clone(), &Hidden::default(), Offset(2), 1).await.unwrap();
     assert_eq!(offsets(&decoded), [2]);
     assert_eq!((decoded.next_offset, decoded.is_cut), (Some(Offset(3)), true));
     assert_eq!(decoded.bytes, 1 + 100 + RECORD_OVERHEAD_BYTES);
 
-    let decoded = decode(Form::Records, log, Offset(0), 3 * 133).await.unwrap();
+    let decoded = decode(Form::Records, log, &Hidden::default(), Offset(0), 3 * 133).await.unwrap();
     assert_eq!(offsets(&decoded), [0, 1, 2]);
 }
 
@@ -48,7 +53,10 @@ async fn a_budget_cuts_between_records_but_always_lets_one_through() {
 async fn payloads_of_uncompressed_batches_are_not_copied() {
     let bytes = batch(CompressionType::None, 0, 1);
     let range = bytes.as_ptr_range();
-    let decoded = decode(Form::Records, vec![bytes.clone()], Offset(0), usize::MAX).await.unwrap();
+    let decoded =
+        decode(Form::Records, vec![bytes.clone()], &Hidden::default(), Offset(0), usize::MAX)
+            .await
+            .unwrap();
     assert!(range.contains(&decoded.records[0].value.as_ref().unwrap().as_ptr()));
 }
 
@@ -56,7 +64,8 @@ async fn payloads_of_uncompressed_batches_are_not_copied() {
 async fn batches_pass_as_they_are_and_tell_where_to_read_on() {
     let both = [batch(CompressionType::Lz4, 0, 5), batch(CompressionType::None, 5, 5)].concat();
     let both = Bytes::from(both);
-    let decoded = decode(Form::Batches, vec![both.clone()], Offset(3), 1).await.unwrap();
+    let decoded =
+        decode(Form::Batches, vec![both.clone()], &Hidden::default(), Offset(3), 1).await.unwrap();
     assert_eq!(decoded.batches, std::slice::from_ref(&both));
     assert_eq!((decoded.bytes, decoded.next_offset), (both.len(), Some(Offset(10))));
 }
@@ -65,6 +74,75 @@ async fn batches_pass_as_they_are_and_tell_where_to_read_on() {
 async fn a_damaged_batch_is_an_error_and_no_panic() {
     let mut bytes = batch(CompressionType::Zstd, 0, 5).to_vec();
     bytes.truncate(bytes.len() - 7);
-    let error = decode(Form::Records, vec![bytes.into()], Offset(0), 1).await.unwrap_err();
+    let error = decode(Form::Records, vec![bytes.into()], &Hidden::default(), Offset(0), 1)
+        .await
+        .unwrap_err();
     assert_eq!(error.code, thalweg_types::ErrorCode::CorruptMessage);
+}
+
+/// One record of a transaction, or with `None` an abort marker.
+fn transactional(producer: i64, offset: i64, value: Option<&str>) -> Bytes {
+    let (producer_id, producer_epoch) = (ProducerId(producer), ProducerEpoch(0));
+    let mut bytes = match value {
+        Some(value) => {
+            let builder = BatchBuilder::new(CompressionType::None);
+            let mut builder =
+                builder.producer(producer_id, producer_epoch, Sequence(0)).transactional();
+            builder.push(Timestamp(0), None, Some(value.as_bytes()), &[]).unwrap();
+            builder.finish().unwrap()
+        }
+        None => {
+            let marker = Marker {
+                producer_id,
+                producer_epoch,
+                coordinator_epoch: CoordinatorEpoch(0),
+                result: TransactionResult::Abort,
+                protocol: TransactionProtocol::V1,
+            };
+            control_batch(&marker, Timestamp(0))
+        }
+    };
+    stamp(&mut bytes, Offset(offset), LeaderEpoch(0));
+    bytes.freeze()
+}
+
+#[tokio::test]
+async fn aborted_batches_and_markers_are_left_out_of_every_piece_in_both_forms() {
+    // Producer 1 aborts, commits and aborts; producer 2 writes in between, and commits later.
+    let log = [
+        transactional(1, 0, Some("aborted")),
+        transactional(2, 1, Some("kept")),
+        transactional(1, 2, None),
+        transactional(1, 3, Some("kept")),
+        batch(CompressionType::Lz4, 4, 1),
+        transactional(1, 5, None),
+        transactional(1, 6, Some("aborted")),
+        transactional(2, 7, Some("kept")),
+        transactional(1, 8, Some("aborted")),
+        transactional(1, 9, None),
+    ];
+    let range = |first, last| AbortedRange {
+        producer_id: ProducerId(1),
+        first_offset: Offset(first),
+        last_offset: Offset(last),
+    };
+    let hidden = Hidden::new(vec![range(0, 2), range(6, 9)]);
+    for (start, end) in (0..10).flat_map(|start| (start + 1..=10).map(move |end| (start, end))) {
+        let piece = vec![Bytes::from(log[start..end].concat())];
+        let kept = [1, 3, 4, 7].into_iter().filter(|offset| (start..end).contains(offset));
+        let kept: Vec<usize> = kept.collect();
+        let (from, next) = (Offset(start as i64), Some(Offset(end as i64)));
+
+        let records =
+            decode(Form::Records, piece.clone(), &hidden, from, usize::MAX).await.unwrap();
+        assert_eq!(offsets(&records), kept.iter().map(|at| *at as i64).collect::<Vec<_>>());
+        assert_eq!(records.next_offset, next);
+
+        let batches = decode(Form::Batches, piece, &hidden, from, usize::MAX).await.unwrap();
+        let expected: Vec<u8> = kept.iter().flat_map(|at| log[*at].to_vec()).collect();
+        assert_eq!((batches.batches.concat(), batches.bytes), (expected.clone(), expected.len()));
+        assert!(batches.batches.iter().all(|run| !run.is_empty()));
+        assert_eq!(batches.batches_end, kept.last().map(|at| Offset(*at as i64 + 1)));
+        assert_eq!(batches.next_offset, next);
+    }
 }

@@ -10,10 +10,10 @@ use thalweg_kafka::messages::{
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
-use thalweg_types::{ErrorCode, NodeId};
-use tokio::time::timeout;
+use thalweg_types::{CoordinatorKey, ErrorCode, NodeId};
 
-use super::{ANSWER_WAIT_MAX, GroupCall, ask, ask_as, by_topic, error_of, non_member, unexpected};
+use super::by_topic;
+use crate::coordinators::{ask, ask_each, error_of, unexpected};
 use crate::shared::Shared;
 
 const CONSUMER_DESCRIBE_VERSION: i16 = 1;
@@ -33,13 +33,7 @@ pub(crate) async fn list<B: BrokerPort>(
     shared: &Shared<B>,
     context: &CallContext,
 ) -> Result<Listed, Error> {
-    let wait_max = ANSWER_WAIT_MAX.min(context.deadline.remaining());
-    let asking = shared.coordinators.call_each(
-        non_member(context),
-        ListGroupsRequest::default().into(),
-        LIST_VERSION,
-    );
-    let answers = timeout(wait_max, asking).await.map_err(|_| Error::timed_out(wait_max))?;
+    let answers = ask_each(shared, ListGroupsRequest::default(), LIST_VERSION, context).await?;
     let mut listed = Listed { groups: Vec::new(), unreached: Vec::new() };
     for (node_id, answer) in answers {
         match answer.and_then(listing) {
@@ -76,7 +70,8 @@ pub(crate) async fn describe<B: BrokerPort>(
 ) -> Result<proto::GroupDescription, Error> {
     let request =
         ConsumerGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
-    let answer = ask(shared, group, request, CONSUMER_DESCRIBE_VERSION, context).await?;
+    let key = CoordinatorKey::Group(group);
+    let answer = ask(shared, key, request, CONSUMER_DESCRIBE_VERSION, context).await?.response;
     let Response::ConsumerGroupDescribe(mut answer) = answer else { return Err(unexpected()) };
     let found = answer.groups.pop().ok_or_else(unexpected)?;
     match error_of(found.error_code, found.error_message.as_deref(), &what(group)) {
@@ -85,7 +80,7 @@ pub(crate) async fn describe<B: BrokerPort>(
         Some(error) => return Err(error),
     }
     let request = DescribeGroupsRequest { groups: vec![group.into()], ..Default::default() };
-    let answer = ask(shared, group, request, DESCRIBE_VERSION, context).await?;
+    let answer = ask(shared, key, request, DESCRIBE_VERSION, context).await?.response;
     let Response::DescribeGroups(mut answer) = answer else { return Err(unexpected()) };
     let found = answer.groups.pop().ok_or_else(unexpected)?;
     match error_of(found.error_code, found.error_message.as_deref(), &what(group)) {
@@ -100,9 +95,9 @@ pub(crate) async fn delete<B: BrokerPort>(
     group: &str,
     context: &CallContext,
 ) -> Result<(), Error> {
-    let request = DeleteGroupsRequest { groups_names: vec![group.into()] }.into();
-    let call = GroupCall { group, client: non_member(context), request, version: DELETE_VERSION };
-    let answer = ask_as(shared, call, ANSWER_WAIT_MAX.min(context.deadline.remaining())).await?;
+    let request = DeleteGroupsRequest { groups_names: vec![group.into()] };
+    let answer =
+        ask(shared, CoordinatorKey::Group(group), request, DELETE_VERSION, context).await?;
     let Response::DeleteGroups(mut response) = answer.response else { return Err(unexpected()) };
     let result = response.results.pop().ok_or_else(unexpected)?;
     match error_of(result.error_code, None, &what(group)) {

@@ -50,7 +50,7 @@ pub(crate) async fn diagnose<B: BrokerPort>(
         changes.see(seen);
         sleep_until(end.min(Instant::now() + LOOK_PAUSE)).await;
     }
-    watched.last = lag::lag(shared, group, true, context).await?;
+    watched.last = lag::lag_with_holders(shared, group, true, context).await?;
     (watched.time, watched.changes) = (start.elapsed(), changes.count);
     let diagnoses = rules::judge(&watched);
     Ok(proto::DiagnoseGroupResponse {

@@ -1,40 +1,66 @@
 //! How far a group is behind, in records and in time.
 //!
 //! ```text
-//!  log start        committed                 log end
-//!      │────── read ──────│─────── lag ──────────│
-//!                         ▲ its timestamp against now is the lag in time
+//!  log start     committed    first unread record    last stable    log end
+//!      │──── read ────│── markers, aborted ──│──── lag ────│─── held ───│
+//!                                            ▲ its timestamp against now is the lag in time
 //! ```
 //!
 //! Records are counted by their offsets: what compaction has removed counts as well. What retention has removed does not.
+//!
+//! A coordinator does not know its members' isolation level. A group is taken to read committed records, and so is not blamed for what an open
+//! transaction holds back, unless it has committed an offset beyond the last stable one.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use thalweg_proto::admin::v1 as proto;
-use thalweg_routes::{Bounds, BrokerPort, FetchCall, FetchPartition, Fetched, OffsetQuery, Wanted};
+use thalweg_routes::{BrokerPort, Fetched, OffsetQuery};
 use thalweg_rpc::{CallContext, Error};
-use thalweg_types::{
-    ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicName,
-};
+use thalweg_types::{ErrorCode, IsolationLevel, Offset, PartitionIndex, TopicName};
 
 use super::offsets::{Kept, Name};
 use super::{describe, offsets};
-use crate::decode::first_timestamp;
+use crate::peek;
 use crate::shared::Shared;
-use crate::words;
+use crate::transactions::blocking;
 
 /// Partitions whose positions are asked for in one call.
 const POSITIONS_PER_CALL: usize = 1_000;
 /// Partitions looked at one by one at the same time.
 const LOOKS_IN_FLIGHT_MAX: usize = 16;
 
+/// Open transactions that are looked up for one group.
+const HOLDERS_MAX: usize = 1_000;
+
 /// Where a partition's log begins and ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Ends {
     pub(crate) start: Offset,
+    stable: Offset,
     pub(crate) end: Offset,
+}
+
+/// The lag of one group, with the transactions that hold back its partitions.
+pub(crate) async fn lag_with_holders<B: BrokerPort>(
+    shared: &Shared<B>,
+    group: &str,
+    with_time: bool,
+    context: &CallContext,
+) -> Result<proto::GroupLag, Error> {
+    let mut lag = lag(shared, group, with_time, context).await?;
+    let held = lag.partitions.iter().filter(|row| row.held_records > 0).take(HOLDERS_MAX);
+    let places = blocking::places(held.map(|row| (row.topic.as_str(), row.partition)));
+    let mut oldest = blocking::open(shared, places).await.transactions;
+    oldest.sort_by_cached_key(|one| (one.topic.clone(), one.partition, one.first_offset));
+    oldest.dedup_by(|one, other| (&one.topic, one.partition) == (&other.topic, other.partition));
+    let holders = blocking::with_owners(shared, oldest, context).await;
+    let mut holders: BTreeMap<Name, _> =
+        holders.into_iter().map(|one| ((one.topic.clone(), one.partition), one)).collect();
+    for row in lag.partitions.iter_mut().filter(|row| row.held_records > 0) {
+        row.held_by = holders.remove(&(row.topic.clone(), row.partition));
+    }
+    Ok(lag)
 }
 
 /// The lag of one group.
@@ -58,7 +84,7 @@ pub(crate) async fn lag<B: BrokerPort>(
         }
     }
     if with_time {
-        add_times(shared, &mut rows).await;
+        add_times(shared, &mut rows, &ends).await;
     }
     Ok(summed_up(description, rows.into_values().collect()))
 }
@@ -106,14 +132,20 @@ fn with_ends(row: &mut proto::PartitionLag, ends: &Result<Ends, Error>) {
         Ok(ends) => {
             row.log_start_offset = Some(ends.start.0);
             row.log_end_offset = Some(ends.end.0);
-            row.lag_records = row.committed_offset.map(|committed| unread(committed, *ends));
+            let (_, end) = view(row.committed_offset.unwrap_or(0), *ends);
+            let unread = |committed: i64| end.0.saturating_sub(committed.max(ends.start.0)).max(0);
+            row.lag_records = row.committed_offset.map(unread);
+            row.held_records = ends.end.0.saturating_sub(end.0).max(0);
         }
     }
 }
 
-/// What is there and not committed.
-fn unread(committed: i64, ends: Ends) -> i64 {
-    ends.end.0.saturating_sub(committed.max(ends.start.0)).max(0)
+/// How the group is taken to read, and up to where it can.
+fn view(committed: i64, ends: Ends) -> (IsolationLevel, Offset) {
+    match committed > ends.stable.0 {
+        true => (IsolationLevel::ReadUncommitted, ends.end),
+        false => (IsolationLevel::ReadCommitted, ends.stable),
+    }
 }
 
 // ------------------------------------------------------------------- Positions
@@ -126,8 +158,8 @@ pub(crate) async fn ends<B: BrokerPort>(
     let mut found = BTreeMap::new();
     let mut wanted = Vec::new();
     for (name, near) in names {
-        match checked(&name) {
-            Ok((topic, partition)) => wanted.push((name, at(&topic, partition, near))),
+        match peek::at(&name, Offset(near), 1) {
+            Ok(position) => wanted.push((name, position)),
             Err(error) => {
                 found.insert(name, Err(error));
             }
@@ -135,7 +167,8 @@ pub(crate) async fn ends<B: BrokerPort>(
     }
     for chunk in wanted.chunks(POSITIONS_PER_CALL) {
         let positions = chunk.iter().map(|(_, position)| position.clone());
-        match shared.broker.fetch(look(positions.collect(), 0)).await {
+        let call = peek::call(positions.collect(), 0, IsolationLevel::ReadUncommitted);
+        match shared.broker.fetch(call).await {
             Ok(answers) => {
                 for ((name, _), answer) in chunk.iter().zip(answers) {
                     found.insert(name.clone(), answer.result.map(|fetched| ends_of(&fetched)));
@@ -166,12 +199,15 @@ async fn listed_ends<B: BrokerPort>(
     topic: TopicName,
     partition: PartitionIndex,
 ) -> Result<Ends, Error> {
-    let ask = |at| {
-        shared.broker.list_offset(topic.clone(), partition, at, IsolationLevel::ReadUncommitted)
-    };
-    let (start, end) = (ask(OffsetQuery::Earliest).await?, ask(OffsetQuery::Latest).await?);
-    match (start, end) {
-        (Some(start), Some(end)) => Ok(Ends { start: start.offset, end: end.offset }),
+    let ask = |at, isolation| shared.broker.list_offset(topic.clone(), partition, at, isolation);
+    let start = ask(OffsetQuery::Earliest, IsolationLevel::ReadUncommitted).await?;
+    // The end first: records that arrive between the two calls must not look held back.
+    let end = ask(OffsetQuery::Latest, IsolationLevel::ReadUncommitted).await?;
+    let stable = ask(OffsetQuery::Latest, IsolationLevel::ReadCommitted).await?;
+    match (start, stable, end) {
+        (Some(start), Some(stable), Some(end)) => {
+            Ok(Ends { start: start.offset, stable: stable.offset.min(end.offset), end: end.offset })
+        }
         _ => Err(Error::new(
             ErrorCode::OffsetNotAvailable,
             "the partition's start and end offsets are not available",
@@ -180,81 +216,43 @@ async fn listed_ends<B: BrokerPort>(
 }
 
 fn ends_of(fetched: &Fetched) -> Ends {
-    Ends { start: fetched.log_start_offset, end: fetched.high_watermark }
-}
-
-fn checked((topic, partition): &Name) -> Result<(TopicName, PartitionIndex), Error> {
-    Ok((words::topic_name(topic)?, words::partition(*partition)?))
-}
-
-fn at(topic: &TopicName, partition: PartitionIndex, offset: i64) -> FetchPartition {
-    FetchPartition {
-        topic: topic.clone(),
-        partition,
-        wanted: Wanted { offset: Offset(offset), max_bytes: 1, reader_epoch: LeaderEpoch::NONE },
+    Ends {
+        start: fetched.log_start_offset,
+        stable: fetched.last_stable_offset,
+        end: fetched.high_watermark,
     }
 }
 
-/// A fetch that does not wait.
-fn look(partitions: Vec<FetchPartition>, max_bytes: usize) -> FetchCall {
-    FetchCall {
-        partitions,
-        bounds: Bounds {
-            min_bytes: 0,
-            max_bytes,
-            max_wait: Duration::ZERO,
-            isolation: IsolationLevel::ReadUncommitted,
-        },
-        rack: String::new(),
-    }
-}
+// ------------------------------------------------------------------- First unread records
 
-// ------------------------------------------------------------------- Times
-
+/// Lets the lag begin at the first unread record, and adds that record's age.
 async fn add_times<B: BrokerPort>(
     shared: &Shared<B>,
     rows: &mut BTreeMap<Name, proto::PartitionLag>,
+    ends: &BTreeMap<Name, Result<Ends, Error>>,
 ) {
-    let now = shared.clock.now();
-    let mut looks = Vec::new();
-    for (name, row) in rows.iter_mut() {
-        match (row.lag_records, row.committed_offset, row.log_start_offset) {
-            (Some(0), ..) => row.lag_ms = Some(0),
-            (Some(_), Some(committed), Some(start)) => {
-                looks.push((name.clone(), committed.max(start)));
+    let looks = rows.iter_mut().filter_map(|(name, row)| {
+        let (committed, ends) = (row.committed_offset?, *ends.get(name)?.as_ref().ok()?);
+        Some(async move {
+            let (isolation, end) = view(committed, ends);
+            let from = Offset(committed).max(ends.start);
+            let first = match from < end {
+                true => peek::first_record(shared, name, from, isolation).await,
+                false => Ok(peek::First { offset: from, age_ms: None }),
+            };
+            match first {
+                Ok(first) if first.offset >= end => {
+                    (row.lag_records, row.lag_ms) = (Some(0), Some(0))
+                }
+                Ok(first) => {
+                    (row.lag_records, row.lag_ms) = (Some(end.0 - first.offset.0), first.age_ms)
+                }
+                Err(error) => row.error = Some(error.to_detail()),
             }
-            _ => {}
-        }
-    }
-    let looks: Vec<_> = looks
-        .into_iter()
-        .map(|(name, offset)| async move {
-            let written = first_unread(shared, &name, offset).await;
-            (name, written)
         })
-        .collect();
-    let written = stream::iter(looks).buffered(LOOKS_IN_FLIGHT_MAX).collect::<Vec<_>>().await;
-    for (name, written) in written {
-        let Some(row) = rows.get_mut(&name) else { continue };
-        match written {
-            Ok(Some(written)) => row.lag_ms = Some(now.0.saturating_sub(written.0).max(0)),
-            Ok(None) => {}
-            Err(error) => row.error = Some(error.to_detail()),
-        }
-    }
-}
-
-/// When the first record at or behind an offset was written, if there is one with a time in the batch found there.
-async fn first_unread<B: BrokerPort>(
-    shared: &Shared<B>,
-    name: &Name,
-    offset: i64,
-) -> Result<Option<Timestamp>, Error> {
-    let (topic, partition) = checked(name)?;
-    let call = look(vec![at(&topic, partition, offset)], 1);
-    let Some(answer) = shared.broker.fetch(call).await?.pop() else { return Ok(None) };
-    let fetched = answer.result?;
-    first_timestamp(fetched.batches, Offset(offset)).await
+    });
+    let looks: Vec<_> = looks.collect();
+    stream::iter(looks).buffer_unordered(LOOKS_IN_FLIGHT_MAX).collect::<()>().await;
 }
 
 // ------------------------------------------------------------------- Sums

@@ -9,9 +9,9 @@ use thalweg_kafka::messages::offset_fetch::{OffsetFetchRequestGroup, OffsetFetch
 use thalweg_kafka::messages::{OffsetCommitRequest, OffsetFetchRequest, Response};
 use thalweg_routes::{BrokerPort, ClientRef};
 use thalweg_rpc::{CallContext, Deadline, Error};
-use thalweg_types::ErrorCode;
+use thalweg_types::{CoordinatorKey, ErrorCode};
 
-use super::{GroupCall, ask, ask_as, error_of, unexpected};
+use crate::coordinators::{ANSWER_WAIT_MAX, Call, ask, ask_as, error_of, unexpected};
 use crate::shared::Shared;
 
 /// The last version in which topics go by name, which is what callers know.
@@ -64,8 +64,13 @@ pub(crate) async fn commit<B: BrokerPort>(
 ) -> Result<BTreeMap<Name, Result<(), Error>>, Error> {
     let names: Vec<Name> = positions.keys().cloned().collect();
     let request = commit_request(group, member, positions);
-    let call = GroupCall { group, client, request: request.into(), version: COMMIT_VERSION };
-    let wait_max = super::ANSWER_WAIT_MAX.min(deadline.remaining());
+    let call = Call {
+        key: CoordinatorKey::Group(group),
+        client,
+        request: request.into(),
+        version: COMMIT_VERSION,
+    };
+    let wait_max = ANSWER_WAIT_MAX.min(deadline.remaining());
     let answer = ask_as(shared, call, wait_max).await?;
     let Response::OffsetCommit(response) = answer.response else { return Err(unexpected()) };
     let mut told: BTreeMap<Name, i16> = BTreeMap::new();
@@ -141,7 +146,8 @@ pub(crate) async fn committed<B: BrokerPort>(
         require_stable,
         ..Default::default()
     };
-    let response = ask(shared, group, request, FETCH_VERSION, context).await?;
+    let response =
+        ask(shared, CoordinatorKey::Group(group), request, FETCH_VERSION, context).await?.response;
     let Response::OffsetFetch(mut response) = response else { return Err(unexpected()) };
     let Some(answer) = response.groups.pop() else { return Err(unexpected()) };
     if let Some(error) = error_of(answer.error_code, None, &format!("offsets of group {group:?}")) {
@@ -156,12 +162,14 @@ pub(crate) async fn committed<B: BrokerPort>(
         for partition in topic.partitions {
             let name = (topic.name.to_string(), partition.partition_index);
             let what = format!("the committed offset of {}-{}", name.0, name.1);
+            let why = (partition.error_code == ErrorCode::UnstableOffsetCommit.code())
+                .then_some("an open transaction may change it");
             let position = Position {
                 offset: partition.committed_offset,
                 leader_epoch: partition.committed_leader_epoch,
                 metadata: partition.metadata.map(|text| text.to_string()).unwrap_or_default(),
             };
-            let found = match error_of(partition.error_code, None, &what) {
+            let found = match error_of(partition.error_code, why, &what) {
                 Some(error) => Err(error),
                 None => Ok((position.offset >= 0).then_some(position)),
             };

@@ -11,9 +11,10 @@ use thalweg_routes::{BrokerPort, OffsetQuery};
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{ErrorCode, IsolationLevel, Offset, Timestamp};
 
+use super::describe;
 use super::lag::{Ends, ends};
 use super::offsets::{self, Member, Name, Position};
-use super::{describe, non_member};
+use crate::coordinators::{non_member, unexpected};
 use crate::shared::{Shared, unknown_topic};
 use crate::words;
 use proto::reset_group_offsets_request::To;
@@ -51,7 +52,7 @@ pub(crate) async fn reset<B: BrokerPort>(
         .map(|name| {
             let (ends, previous) = (ends.get(&name).cloned(), previous(&name));
             async move {
-                let target = match ends.unwrap_or_else(|| Err(super::unexpected())) {
+                let target = match ends.unwrap_or_else(|| Err(unexpected())) {
                     Ok(ends) => target(shared, &name, to, previous, ends).await,
                     Err(error) => Err(error),
                 };

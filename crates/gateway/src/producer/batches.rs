@@ -42,6 +42,7 @@ struct Recipe {
     now: Timestamp,
     compression: CompressionType,
     producer: Option<(ProducerId, ProducerEpoch, Sequence)>,
+    is_transactional: bool,
 }
 
 /// The batches of a request, in order of the partition.
@@ -67,6 +68,7 @@ pub(super) async fn build<B: BrokerPort>(
         now: shared.clock.now(),
         compression: order.compression,
         producer: order.producer,
+        is_transactional: order.transaction.is_some(),
     };
     let bytes: usize = records.iter().map(payload_bytes).sum();
     if recipe.compression == CompressionType::None || bytes <= COMPRESS_INLINE_BYTES_MAX {
@@ -95,6 +97,7 @@ pub(super) fn pack_at(order: &Order, load: Load, partition_count: u32) -> Result
         now: Timestamp(0),
         compression: order.compression,
         producer: order.producer,
+        is_transactional: order.transaction.is_some(),
     };
     pack(&recipe, &records)
 }
@@ -153,6 +156,7 @@ impl Recipe {
 
     fn builder(&self) -> BatchBuilder {
         let builder = BatchBuilder::new(self.compression);
+        let builder = if self.is_transactional { builder.transactional() } else { builder };
         match self.producer {
             Some((id, epoch, sequence)) => builder.producer(id, epoch, sequence),
             None => builder,

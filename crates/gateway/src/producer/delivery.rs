@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use futures_util::future::join_all;
 use thalweg_proto::producer::v1 as proto;
-use thalweg_routes::{BrokerPort, ProduceCall, Produced};
+use thalweg_routes::{BrokerPort, ProduceCall, Produced, Transaction};
 use thalweg_rpc::{Deadline, Error};
 use thalweg_types::{Acks, ErrorCode, Offset, Outcome, PartitionIndex, TopicName};
 use tokio::time::Instant;
@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use super::Plan;
 use super::batches::Part;
 use crate::shared::Shared;
+use crate::transactions::errors;
 
 /// Pause before a partition that is just being set up is tried again.
 const NEW_TOPIC_RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -26,6 +27,7 @@ struct Delivery<B> {
     timeout: Duration,
     topic_is_new: bool,
     expected_offset: Option<Offset>,
+    transaction: Option<Transaction>,
 }
 
 /// Hands every batch over at the first poll; resolves when all have been answered.
@@ -46,6 +48,7 @@ pub(super) async fn deliver<B: BrokerPort>(
         timeout,
         topic_is_new,
         expected_offset: order.expected_offset,
+        transaction: order.transaction,
     };
     let results = join_all(parts.into_iter().map(|part| delivery.deliver_part(part))).await;
     if let Some(error) = common_failure(&results) {
@@ -64,7 +67,10 @@ impl<B: BrokerPort> Delivery<B> {
             false => self.shared.broker.produce(self.call(part.partition, batch)).await,
             true => self.deliver_to_new_partition(part.partition, batch).await,
         };
-        (part, result)
+        match self.transaction {
+            None => (part, result),
+            Some(_) => (part, result.map_err(errors::of_write)),
+        }
     }
 
     /// The partition was created a moment ago: its leader may still be getting ready.
@@ -93,7 +99,7 @@ impl<B: BrokerPort> Delivery<B> {
             acks: self.acks,
             timeout: self.timeout,
             expected_offset: self.expected_offset,
-            transaction: None,
+            transaction: self.transaction.clone(),
         }
     }
 }

@@ -4,11 +4,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_proto::producer::v1 as proto;
+use thalweg_record::BatchHeader;
+use thalweg_routes::Transaction;
 use thalweg_rpc::Error;
 use thalweg_types::{
     Acks, CompressionType, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, TopicName,
+    TransactionProtocol,
 };
 
+use crate::transactions::transactional_id;
 use crate::words;
 use proto::produce_request::Payload;
 
@@ -28,6 +32,7 @@ pub(super) struct Order {
     pub(super) compression: CompressionType,
     pub(super) create_topic: bool,
     pub(super) producer: Option<(ProducerId, ProducerEpoch, Sequence)>,
+    pub(super) transaction: Option<Transaction>,
     pub(super) expected_offset: Option<Offset>,
 }
 
@@ -40,6 +45,7 @@ pub(super) enum Load {
 pub(super) fn check(request: proto::ProduceRequest) -> Result<(Order, Load), Error> {
     let partition = request.partition.map(words::partition).transpose()?;
     words::at_most("timeout_ms", request.timeout_ms, TIMEOUT_MS_MAX)?;
+    let transactional_id = request.producer.as_ref().map(|given| given.transactional_id.as_str());
     let order = Order {
         topic: words::topic_name(&request.topic)?,
         partition,
@@ -50,13 +56,22 @@ pub(super) fn check(request: proto::ProduceRequest) -> Result<(Order, Load), Err
         },
         compression: words::compression(request.compression)?,
         create_topic: request.create_topic,
-        producer: request.producer.map(check_producer).transpose()?,
+        producer: request.producer.as_ref().map(check_producer).transpose()?,
+        transaction: transactional_id
+            .filter(|id| !id.is_empty())
+            .map(check_transaction)
+            .transpose()?,
         expected_offset: request.expected_offset.map(check_offset).transpose()?,
     };
     if order.expected_offset.is_some() && order.partition.is_none() {
         return Err(Error::invalid_request(
             "partition is required with expected_offset: offsets are per partition",
         ));
+    }
+    if order.transaction.is_some() && order.acks != Acks::All {
+        // A commit could otherwise cover records that the next leader lacks (X8).
+        let message = "acks must be ACKS_ALL with transactional_id";
+        return Err(Error::new(thalweg_types::ErrorCode::InvalidRequiredAcks, message));
     }
     if order.topic.is_internal() {
         return Err(Error::new(
@@ -89,10 +104,38 @@ fn check_batch(order: &Order, batch: Bytes) -> Result<Load, Error> {
     if order.compression != CompressionType::None {
         return Err(Error::invalid_request("compression must not be set with batch"));
     }
-    if order.producer.is_some() {
-        return Err(Error::invalid_request("producer must not be set with batch"));
+    if let Some(given) = order.producer {
+        if order.transaction.is_none() {
+            return Err(Error::invalid_request(
+                "producer must not be set with batch, except to give a transactional_id",
+            ));
+        }
+        // A header that cannot be read is refused with the rest of the batch.
+        if let Ok(header) = BatchHeader::parse(&batch) {
+            check_transactional_batch(&header, given)?;
+        }
     }
     Ok(Load::Batch { partition, batch })
+}
+
+fn check_transactional_batch(
+    header: &BatchHeader,
+    given: (ProducerId, ProducerEpoch, Sequence),
+) -> Result<(), Error> {
+    // The log would take it as a plain batch, and no abort would hide it.
+    if !header.attributes.is_transactional() {
+        return Err(Error::invalid_request(
+            "transactional_id is set, but the batch lacks the transactional flag",
+        ));
+    }
+    let (id, epoch, sequence) = (header.producer_id, header.producer_epoch, header.base_sequence);
+    if given != (id, epoch, sequence) && given != (ProducerId(0), ProducerEpoch(0), Sequence(0)) {
+        return Err(Error::invalid_request(format!(
+            "producer differs from the batch, which has producer id {id}, epoch {epoch} and base \
+             sequence {sequence}"
+        )));
+    }
+    Ok(())
 }
 
 fn check_offset(given: i64) -> Result<Offset, Error> {
@@ -106,17 +149,17 @@ fn check_offset(given: i64) -> Result<Offset, Error> {
 }
 
 fn check_producer(
-    given: proto::ProducerSequence,
+    given: &proto::ProducerSequence,
 ) -> Result<(ProducerId, ProducerEpoch, Sequence), Error> {
-    let epoch = i16::try_from(given.producer_epoch).ok().filter(|epoch| *epoch >= 0);
-    match epoch {
-        Some(epoch) if given.producer_id >= 0 && given.base_sequence >= 0 => {
-            Ok((ProducerId(given.producer_id), ProducerEpoch(epoch), Sequence(given.base_sequence)))
+    let (id, epoch) = words::producer(given.producer_id, given.producer_epoch)?;
+    match given.base_sequence {
+        sequence @ 0.. => Ok((id, epoch, Sequence(sequence))),
+        sequence => {
+            Err(Error::invalid_request(format!("base_sequence must not be negative: {sequence}")))
         }
-        _ => Err(Error::invalid_request(format!(
-            "producer id {}, epoch {} and base sequence {} must not be negative, and the epoch \
-             must be at most 32767",
-            given.producer_id, given.producer_epoch, given.base_sequence
-        ))),
     }
+}
+
+fn check_transaction(id: &str) -> Result<Transaction, Error> {
+    Ok(Transaction { id: transactional_id(id)?.into(), protocol: TransactionProtocol::V2 })
 }

@@ -17,3 +17,4 @@ mod rig;
 mod subscribing;
 mod subscribing_classic;
 mod surface;
+mod transactions;

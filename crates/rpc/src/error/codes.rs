@@ -28,7 +28,9 @@ pub(super) fn grpc_code(code: ErrorCode) -> Code {
         E::SaslAuthenticationFailed | E::IllegalSaslState => Code::Unauthenticated,
         E::ThrottlingQuotaExceeded => Code::ResourceExhausted,
         E::UnsupportedVersion => Code::Unimplemented,
-        E::NotEnoughReplicasAfterAppend | E::ConcurrentTransactions => Code::Aborted,
+        E::NotEnoughReplicasAfterAppend | E::ConcurrentTransactions | E::TransactionAbortable => {
+            Code::Aborted
+        }
         E::LeaderNotAvailable
         | E::NotLeaderOrFollower
         | E::BrokerNotAvailable
@@ -51,6 +53,7 @@ pub(super) fn grpc_code(code: ErrorCode) -> Code {
         | E::RecordListTooLarge
         | E::InvalidRequiredAcks
         | E::InvalidTimestamp
+        | E::InvalidTransactionTimeout
         | E::InvalidPartitions
         | E::InvalidReplicationFactor
         | E::InvalidReplicaAssignment

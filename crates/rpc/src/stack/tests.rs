@@ -69,6 +69,20 @@ impl Producer for Probe {
         self.let_go.notified().await;
         Ok(tonic::Response::new(producer::InitProducerResponse::default()))
     }
+
+    async fn add_offsets(
+        &self,
+        _: tonic::Request<producer::AddOffsetsRequest>,
+    ) -> Result<tonic::Response<producer::AddOffsetsResponse>, Status> {
+        Err(Status::unimplemented("not needed"))
+    }
+
+    async fn end_transaction(
+        &self,
+        _: tonic::Request<producer::EndTransactionRequest>,
+    ) -> Result<tonic::Response<producer::EndTransactionResponse>, Status> {
+        Err(Status::unimplemented("not needed"))
+    }
 }
 
 /// Remembers what it is told.
@@ -132,13 +146,15 @@ impl Live {
 async fn a_call_beyond_the_limit_is_refused_at_once_and_a_place_freed_is_given_again() {
     let live = live(ServerOptions { calls_max: 1, ..ServerOptions::default() });
     let mut waiting = live.client();
-    let first =
-        tokio::spawn(async move { waiting.init_producer(producer::InitProducerRequest {}).await });
+    let first = tokio::spawn(async move {
+        waiting.init_producer(producer::InitProducerRequest::default()).await
+    });
     while live.log.started.load(Ordering::SeqCst) == 0 {
         tokio::task::yield_now().await;
     }
 
-    let refused = live.client().init_producer(producer::InitProducerRequest {}).await.unwrap_err();
+    let refused =
+        live.client().init_producer(producer::InitProducerRequest::default()).await.unwrap_err();
     let error = Error::from(refused);
     assert_eq!(error.code, ErrorCode::ThrottlingQuotaExceeded);
     assert_eq!((error.outcome, error.retriable), (Outcome::NotApplied, true));
@@ -147,7 +163,7 @@ async fn a_call_beyond_the_limit_is_refused_at_once_and_a_place_freed_is_given_a
     first.await.unwrap().unwrap();
     live.log.wait_for(2).await;
     live.probe.let_go.notify_one();
-    live.client().init_producer(producer::InitProducerRequest {}).await.unwrap();
+    live.client().init_producer(producer::InitProducerRequest::default()).await.unwrap();
 }
 
 #[tokio::test]
@@ -221,7 +237,8 @@ async fn a_call_without_deadline_ends_at_the_servers_own_limit() {
     let options =
         ServerOptions { call_time_max: Duration::from_millis(50), ..ServerOptions::default() };
     let live = live(options);
-    let failed = live.client().init_producer(producer::InitProducerRequest {}).await.unwrap_err();
+    let failed =
+        live.client().init_producer(producer::InitProducerRequest::default()).await.unwrap_err();
     assert_eq!(failed.code(), Code::DeadlineExceeded);
 }
 
@@ -319,7 +336,7 @@ async fn calls_are_observed_by_method_and_code_and_invented_names_share_one() {
             producer::InitProducerRequest,
             producer::InitProducerResponse,
         >::default();
-        let request = tonic::Request::new(producer::InitProducerRequest {});
+        let request = tonic::Request::new(producer::InitProducerRequest::default());
         let error =
             Error::from(grpc.unary(request, path.parse().unwrap(), codec).await.unwrap_err());
         assert_eq!(error.code, ErrorCode::UnsupportedVersion);
@@ -335,8 +352,9 @@ async fn calls_are_observed_by_method_and_code_and_invented_names_share_one() {
 async fn a_call_whose_caller_goes_away_is_observed_as_cancelled() {
     let live = live(ServerOptions::default());
     let mut client = live.client();
-    let call =
-        tokio::spawn(async move { client.init_producer(producer::InitProducerRequest {}).await });
+    let call = tokio::spawn(async move {
+        client.init_producer(producer::InitProducerRequest::default()).await
+    });
     while live.log.started.load(Ordering::SeqCst) == 0 {
         tokio::task::yield_now().await;
     }

@@ -72,7 +72,7 @@ pub(crate) async fn produce(run: &Run, producer: &Producer, grpc: SocketAddr) {
 
 async fn identity(run: &Run, client: &mut ProducerClient<Channel>) -> Option<(i64, i32)> {
     while !run.is_stopped() {
-        match client.init_producer(proto::InitProducerRequest {}).await {
+        match client.init_producer(proto::InitProducerRequest::default()).await {
             Ok(answer) => {
                 let answer = answer.into_inner();
                 return Some((answer.producer_id, answer.producer_epoch));
@@ -162,7 +162,12 @@ impl Work<'_> {
         let (producer_id, producer_epoch) = self.identity;
         let base_sequence = i32::try_from(group.first).expect("a run is short");
         proto::ProduceRequest {
-            producer: Some(proto::ProducerSequence { producer_id, producer_epoch, base_sequence }),
+            producer: Some(proto::ProducerSequence {
+                producer_id,
+                producer_epoch,
+                base_sequence,
+                ..Default::default()
+            }),
             ..request(self.producer, group.first, GROUP)
         }
     }

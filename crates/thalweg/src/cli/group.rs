@@ -39,7 +39,8 @@ pub(crate) enum Group {
   thalweg group lag billing shipping --output json
 
 BEHIND is the age of the first unread record. A dash means that the value is
-unknown or that no offset was committed.")]
+unknown or that no offset was committed. LAG leaves out the records behind an
+open transaction; a note on standard error names that transaction.")]
     Lag {
         /// Groups to show [default: all].
         #[arg(value_name = "GROUP", value_parser = NonEmptyStringValueParser::new())]

@@ -5,6 +5,7 @@
 //! this process's memory.
 
 mod group;
+mod last;
 mod plan;
 pub(crate) mod render;
 mod writer;
@@ -12,13 +13,14 @@ mod writer;
 use std::thread;
 
 use futures_util::StreamExt as _;
+use thalweg_proto::common::v1::IsolationLevel;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 
-use crate::cli::Consume;
 use crate::cli::values::Bootstrap;
+use crate::cli::{Consume, Isolation};
 use crate::client::{Failure, Server};
 use plan::Plan;
 use render::Renderer;
@@ -45,6 +47,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Consume) -> Result<(),
     }
     let mut start = start(&plan);
     start.rack = arguments.rack.clone().unwrap_or_default();
+    start.isolation_level = isolation_level(arguments.isolation);
     let (grants, granted) = mpsc::unbounded_channel();
     let (messages, to_write) = mpsc::channel(MESSAGES_AHEAD_MAX);
     let writer = Writer::new(plan, renderer, arguments.count, grants);
@@ -90,6 +93,13 @@ async fn receive(
         if messages.send(message).await.is_err() {
             return Ok(());
         }
+    }
+}
+
+fn isolation_level(isolation: Isolation) -> i32 {
+    match isolation {
+        Isolation::ReadUncommitted => IsolationLevel::ReadUncommitted.into(),
+        Isolation::ReadCommitted => IsolationLevel::ReadCommitted.into(),
     }
 }
 

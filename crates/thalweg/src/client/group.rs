@@ -107,19 +107,7 @@ async fn list(
         ]
     });
     output::write(format, &facts, &["group", "type", "state"], rows.collect())?;
-    all_listed(&listed)
-}
-
-fn all_listed(listed: &proto::ListGroupsResponse) -> Result<(), Failure> {
-    for missing in &listed.unreached {
-        let error = missing.error.clone().map(Error::from_detail);
-        let error = error.map(|error| error.to_string()).unwrap_or_default();
-        eprintln!("thalweg: cannot list the groups of coordinator {}: {error}", missing.node_id);
-    }
-    match listed.unreached.len() {
-        0 => Ok(()),
-        count => Err(Failure::Incomplete(format!("{count} coordinators did not respond"))),
-    }
+    super::all_coordinators_listed("groups", &listed.unreached)
 }
 
 // ------------------------------------------------------------------- Describe

@@ -119,7 +119,7 @@ async fn identity(server: &Server, acks: Acks) -> Result<Option<Identity>, Failu
     if acks == Acks::None {
         return Ok(None);
     }
-    let request = proto::InitProducerRequest {};
+    let request = proto::InitProducerRequest::default();
     let response = ProducerClient::new(server.channel())
         .init_producer(request)
         .await

@@ -23,6 +23,8 @@ struct Facts {
     /// This machine's clock when `storage` was answered, and how long that took.
     now_ms: i64,
     asked_for_ms: u64,
+    /// `None`: the gateway is of a release without transactions.
+    blocking: Option<Result<proto::ListBlockingTransactionsResponse, String>>,
     /// Moves that were under way at the first look and at the second.
     moves: Vec<Watched>,
     watched_for: Duration,
@@ -66,6 +68,7 @@ async fn gather(server: &Server, watch: Duration) -> Result<Facts, Failure> {
     let asked_at = tokio::time::Instant::now();
     let storage = storage(server).await?;
     let asked_for_ms = u64::try_from(asked_at.elapsed().as_millis()).unwrap_or(u64::MAX);
+    let now_ms = now_ms();
     let second_moves = if first_moves.is_empty() { Vec::new() } else { moves(server).await? };
     let moves = first_moves.into_iter().filter_map(|first| {
         let same = |second: &&proto::OngoingReassignment| second.partition == first.partition;
@@ -84,7 +87,8 @@ async fn gather(server: &Server, watch: Duration) -> Result<Facts, Failure> {
         },
         features,
         storage,
-        now_ms: now_ms(),
+        now_ms,
+        blocking: blocking(server).await,
         asked_for_ms,
         watched_for: watch,
     })
@@ -105,6 +109,17 @@ async fn storage(server: &Server) -> Result<proto::DescribeStorageResponse, Fail
     let request = proto::DescribeStorageRequest { node_ids: Vec::new(), sizes: true };
     let told = server.admin().describe_storage(request).await;
     Ok(told.map_err(|status| server.failed(status))?.into_inner())
+}
+
+async fn blocking(
+    server: &Server,
+) -> Option<Result<proto::ListBlockingTransactionsResponse, String>> {
+    let request = proto::ListBlockingTransactionsRequest::default();
+    match server.admin().list_blocking_transactions(request).await {
+        Ok(listed) => Some(Ok(listed.into_inner())),
+        Err(status) if status.code() == tonic::Code::Unimplemented => None,
+        Err(status) => Some(Err(thalweg_rpc::Error::from(status).message)),
+    }
 }
 
 /// What the replicas that a move adds hold by now.

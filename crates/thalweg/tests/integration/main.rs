@@ -9,3 +9,4 @@ mod records_commands;
 mod scrub_command;
 mod shell;
 mod standalone;
+mod txn_command;

@@ -22,13 +22,13 @@ use thalweg_kafka::messages::{
 };
 use thalweg_routes::{BrokerPort, ClientRef};
 use thalweg_rpc::Error;
-use thalweg_types::{ErrorCode, TopicId, Uuid};
+use thalweg_types::{CoordinatorKey, ErrorCode, TopicId, Uuid};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::classic;
+use crate::coordinators::{Call, ask_as, error_of, unexpected};
 use crate::groups::offsets::{Member, Name};
-use crate::groups::{self, GroupCall, error_of, unexpected};
 use crate::shared::Shared;
 
 const VERSION: i16 = 1;
@@ -270,13 +270,13 @@ impl<B: BrokerPort> Heart<B> {
         request: ConsumerGroupHeartbeatRequest,
         wait_max: Duration,
     ) -> Result<ConsumerGroupHeartbeatResponse, Error> {
-        let call = GroupCall {
-            group: &self.joining.group,
+        let call = Call {
+            key: CoordinatorKey::Group(&self.joining.group),
             client: self.joining.client.clone(),
             request: request.into(),
             version: VERSION,
         };
-        match groups::ask_as(&self.shared, call, wait_max).await?.response {
+        match ask_as(&self.shared, call, wait_max).await?.response {
             Response::ConsumerGroupHeartbeat(response) => Ok(response),
             _ => Err(unexpected()),
         }

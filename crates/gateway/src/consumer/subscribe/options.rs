@@ -56,6 +56,8 @@ pub(super) struct Options {
     pub(super) isolation: IsolationLevel,
     pub(super) max_bytes: usize,
     pub(super) form: Form,
+    /// The client commits its offsets itself, in transactions.
+    pub(super) transactional_commits: bool,
     pub(super) commit_interval: Duration,
     pub(super) revocation_wait: Duration,
     pub(super) idle_wait: Duration,
@@ -91,6 +93,7 @@ impl Options {
             isolation: words::isolation_level(start.isolation_level)?,
             max_bytes: max_bytes as usize,
             form: Form::from_wire(start.format)?,
+            transactional_commits: start.transactional_commits,
             commit_interval: ms(
                 "commit_interval_ms",
                 start.commit_interval_ms,

@@ -10,7 +10,7 @@ use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use thalweg_routes::{BrokerPort, OffsetQuery};
 use thalweg_rpc::{CallContext, Deadline, Error};
-use thalweg_types::{ErrorCode, IsolationLevel};
+use thalweg_types::ErrorCode;
 use tokio::time::{Instant, sleep_until};
 
 use super::options::{Options, Reset};
@@ -143,7 +143,8 @@ impl<B: BrokerPort> Search<B> {
                 let deadline = Deadline::at(Instant::now() + COMMITTED_WAIT_MAX);
                 let context = CallContext { caller: Arc::clone(&options.client.caller), deadline };
                 let wanted = Some(assigned);
-                kept = offsets::committed(&shared, &options.group, wanted, false, &context).await?;
+                // The previous owner's transaction may be about to commit a later offset: such a partition is looked for again.
+                kept = offsets::committed(&shared, &options.group, wanted, true, &context).await?;
             }
             kept.extend(astray.into_iter().map(|name| (name, Ok(None))));
             let look = move |(name, kept)| {
@@ -180,9 +181,8 @@ async fn find<B: BrokerPort>(
         }
     };
     let (topic, partition) = (words::topic_name(&name.0)?, words::partition(name.1)?);
-    // The end of what is committed, whatever the isolation: a transaction that is open now will be read when it ends.
-    let isolation = IsolationLevel::ReadUncommitted;
-    let listed = shared.broker.list_offset(topic, partition, at, isolation).await?;
+    // With read_committed the end is the last stable offset, so a transaction that is open now will be read whole.
+    let listed = shared.broker.list_offset(topic, partition, at, options.isolation).await?;
     let offset = listed.map_or(0, |listed| listed.offset.0);
     Ok(Found { name, offset, is_end: options.reset == Reset::Latest })
 }

@@ -19,9 +19,8 @@ use super::positions::{Found, Search};
 use super::slots::Slots;
 use super::{Messages, commits};
 use crate::consumer::fetch;
-use crate::consumer::in_hand::InHand;
+use crate::consumer::in_hand::{InHand, Piece};
 use crate::consumer::stream::{CREDIT_BYTES_MAX, is_about_leader, unreadable};
-use crate::decode::Form;
 use crate::groups::offsets::{self, Name};
 use crate::shared::Shared;
 use crate::words;
@@ -45,6 +44,8 @@ pub(super) struct Session<B> {
     shared: Arc<Shared<B>>,
     options: Arc<Options>,
     membership: Membership,
+    /// The member's epoch as the client knows it; `None` while it is not in the group.
+    told_epoch: Option<i32>,
     search: Search<B>,
     slots: Slots,
     /// Below zero when a message took more than was left.
@@ -72,6 +73,7 @@ impl<B: BrokerPort> Session<B> {
             commit_at: now + options.commit_interval,
             options,
             membership,
+            told_epoch: None,
             slots: Slots::default(),
             credit_bytes: 0,
             fetching: None,
@@ -105,6 +107,12 @@ impl<B: BrokerPort> Session<B> {
                 change = self.membership.changes.recv() => match change {
                     Some(change) => self.change(change).await?,
                     None => return Err(ErrorCode::UnknownServerError.into()),
+                },
+                Ok(()) = self.membership.member.changed(), if self.options.transactional_commits => {
+                    let epoch = self.membership.member.borrow().epoch;
+                    if epoch > 0 && self.told_epoch.is_some_and(|told| told != epoch) {
+                        self.tell_member()?;
+                    }
                 },
                 found = self.search.found() => self.begin(found?).await?,
                 request = requests.try_next() => match request.map_err(unreadable)? {
@@ -193,6 +201,9 @@ impl<B: BrokerPort> Session<B> {
                 self.fetching = None;
                 Ok(())
             }
+            Some(Asked::Commit(_)) if self.options.transactional_commits => {
+                Err(Error::invalid_request("with transactional_commits, commit with AddOffsets"))
+            }
             Some(Asked::Commit(proto::CommitNow {})) => self.commit(true).await,
             Some(Asked::CreditBytes(_)) => {
                 Err(Error::invalid_request("credit_bytes must be more than 0"))
@@ -222,16 +233,19 @@ impl<B: BrokerPort> Session<B> {
 
     // ------------------------------------------------------------------- Membership
 
+    fn tell_member(&mut self) -> Result<(), Error> {
+        let member = self.membership.member.borrow().clone();
+        self.told_epoch = Some(member.epoch);
+        self.tell(Told::Joined(proto::GroupMembership {
+            member_id: member.member_id,
+            epoch: member.epoch,
+            instance_id: member.instance_id.unwrap_or_default(),
+        }))
+    }
+
     async fn change(&mut self, change: Change) -> Result<(), Error> {
         match change {
-            Change::Joined => {
-                let member = self.membership.member.borrow().clone();
-                self.tell(Told::Joined(proto::GroupMembership {
-                    member_id: member.member_id,
-                    epoch: member.epoch,
-                    instance_id: member.instance_id.unwrap_or_default(),
-                }))
-            }
+            Change::Joined => self.tell_member(),
             Change::Assigned(names) => {
                 self.search.begin(names);
                 Ok(())
@@ -248,7 +262,7 @@ impl<B: BrokerPort> Session<B> {
                 self.tell(Told::Revoking(proto::PartitionsRevoking { partitions }))
             }
             Change::Lost(member) => {
-                self.membership.member = member;
+                (self.membership.member, self.told_epoch) = (member, None);
                 (self.revocation, self.fetching) = (None, None);
                 self.in_hand.clear();
                 self.search.clear();
@@ -296,7 +310,11 @@ impl<B: BrokerPort> Session<B> {
     /// Commits what is acknowledged; what did not work and may pass is tried again the next time.
     pub(super) async fn commit(&mut self, is_asked: bool) -> Result<(), Error> {
         self.commit_at = Instant::now() + self.options.commit_interval;
-        let positions = self.slots.to_commit();
+        let positions = match self.options.transactional_commits {
+            // A commit of ours could overwrite a later offset that a transaction has committed.
+            true => self.slots.held_up(),
+            false => self.slots.to_commit(),
+        };
         let member = self.membership.member.borrow().clone();
         let mut told = Vec::new();
         if !positions.is_empty() && member.epoch > 0 {
@@ -420,17 +438,12 @@ impl<B: BrokerPort> Session<B> {
                 self.in_hand.pop_front();
                 continue;
             }
-            let (answer, bytes) = hand.answer(self.options.max_bytes - used_bytes).await;
+            let Piece { answer, bytes, records_end } =
+                hand.answer(self.options.max_bytes - used_bytes).await;
             if let Some(error) = answer.error {
                 return Err(Error::from_detail(error));
             }
-            let end = match self.options.form {
-                Form::Records => {
-                    answer.records.last().map(|record| record.offset.saturating_add(1))
-                }
-                Form::Batches => (bytes > 0).then_some(answer.next_offset),
-            };
-            self.slots.sent(&name, end, Offset(answer.next_offset));
+            self.slots.sent(&name, records_end, Offset(answer.next_offset));
             if hand.is_empty() {
                 self.in_hand.pop_front();
             }

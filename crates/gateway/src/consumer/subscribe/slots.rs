@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Never in another order; a seek moves all but the committed one to its place. Only what is acknowledged is committed. What lies between the
-//! last record sent and the next to be read (markers of transactions, records removed by compaction) counts as acknowledged with that record.
+//! last record sent and the next to be read (markers and aborted records of transactions, records removed by compaction) counts as acknowledged with that record.
 
 use std::collections::BTreeMap;
 
@@ -176,6 +176,12 @@ impl Slots {
     /// Something is not read before it is committed.
     pub(super) fn is_held_up(&self) -> bool {
         self.slots.values().any(|slot| slot.committed.is_none())
+    }
+
+    /// The starting positions that must be committed before they are read from.
+    pub(super) fn held_up(&self) -> BTreeMap<Name, Position> {
+        let held = self.slots.iter().filter(|(_, slot)| slot.committed.is_none());
+        held.map(|(name, slot)| (name.clone(), Position::at(slot.acknowledged))).collect()
     }
 
     pub(super) fn committed(&mut self, name: &Name, offset: i64) {

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | nobody is there | records wait, no members |
 //! | rebalance storm | the group changes again and again, or is hardly ever settled |
+//! | open transaction | records wait behind a last stable offset that has not moved |
 //! | stuck member | records wait in its partitions, and it commits nothing for longer than consumers let pass between commits |
 //! | hot partition | one partition has most of what waits |
 //! | unread partition | records wait where nobody reads, or were removed before they were read |
@@ -42,6 +43,7 @@ pub(super) fn judge(watched: &Watched) -> Vec<proto::Diagnosis> {
     }
     let mut found = Vec::new();
     found.extend(storm(watched));
+    found.extend(open_transaction(watched));
     let committed = committed(watched);
     let stuck = stuck_members(watched);
     found.extend(stuck.iter().map(|member| stuck_member(member, committed, watched.time)));
@@ -120,7 +122,8 @@ fn is_too_early(behind: &[&proto::PartitionLag], watched: &Watched) -> bool {
 // ------------------------------------------------------------------- Causes
 
 fn nobody(lag: &proto::GroupLag) -> proto::Diagnosis {
-    match lag.lag_records {
+    let held: i64 = lag.partitions.iter().map(|row| row.held_records).sum();
+    match lag.lag_records + held {
         0 => {
             told(Kind::KeepsUp, "The group has no members and no lag.".to_owned(), "Nothing to do.")
         }
@@ -156,6 +159,57 @@ fn storm(watched: &Watched) -> Option<proto::Diagnosis> {
          To make rebalances rarer and cheaper, lower max.poll.records, use static members \
          (group.instance.id), and use the consumer protocol or the cooperative-sticky assignor.",
     ))
+}
+
+/// The transaction that holds back the most, of those that were open during the whole watch.
+fn open_transaction(watched: &Watched) -> Option<proto::Diagnosis> {
+    let stable = |row: &proto::PartitionLag| {
+        row.log_end_offset.filter(|_| row.held_records > 0).map(|end| end - row.held_records)
+    };
+    let is_held = |row: &&proto::PartitionLag| {
+        stable(row).is_some() && before(row, watched).and_then(stable) == stable(row)
+    };
+    let held: Vec<_> = watched.last.partitions.iter().filter(is_held).collect();
+    let row = held.iter().max_by_key(|row| row.held_records)?;
+    let (who, advice) = match row.held_by.as_ref().map(|one| (one, one.owner())) {
+        Some((one, proto::TransactionOwner::Coordinator)) => (
+            format!("Transaction {:?}", one.transactional_id),
+            format!(
+                "The consumers are not the cause. Check the transaction's producer. Its \
+                 coordinator aborts it after {} s, and `thalweg txn abort` does so now.",
+                one.timeout_ms / 1_000
+            ),
+        ),
+        Some((one, proto::TransactionOwner::None)) => (
+            format!("A transaction of producer {} that no coordinator knows", one.producer_id),
+            format!(
+                "The consumers are not the cause. End it with `thalweg txn abort --topic {} \
+                 --partition {} --producer {}`.",
+                one.topic, one.partition, one.producer_id
+            ),
+        ),
+        _ => (
+            "A transaction".to_owned(),
+            "The consumers are not the cause. Find it with `thalweg txn list --blocking`."
+                .to_owned(),
+        ),
+    };
+    let open_ms = row.held_by.as_ref().and_then(|one| one.open_ms);
+    let open = open_ms.map_or(watched.time, |ms| Duration::from_millis(ms.unsigned_abs()));
+    let others = match held.len() - 1 {
+        0 => String::new(),
+        count => format!(" Open transactions hold back {count} more partitions."),
+    };
+    let finding = format!(
+        "{who} has been open for {}, and keeps read_committed members from the last {} offsets of \
+         {}-{}.{others}",
+        seconds(open),
+        row.held_records,
+        row.topic,
+        row.partition,
+    );
+    let told = told(Kind::OpenTransaction, finding, &advice);
+    Some(proto::Diagnosis { topic: row.topic.clone(), partition: row.partition, ..told })
 }
 
 /// Members with records to read that have committed nothing while they were watched.

@@ -255,3 +255,29 @@ fn a_lag_that_shrinks_is_told_in_words() {
          and 3000007 records were committed."
     );
 }
+
+#[test]
+fn a_transaction_that_stays_open_is_named_and_the_member_is_not_blamed() {
+    let hold = |lag: &mut proto::GroupLag, held_records| {
+        let row = &mut lag.partitions[0];
+        row.log_end_offset = row.committed_offset.map(|stable| stable + held_records);
+        row.held_records = held_records;
+        row.held_by = Some(proto::BlockingTransaction {
+            owner: proto::TransactionOwner::Coordinator.into(),
+            transactional_id: "pay".to_owned(),
+            open_ms: Some(40_000),
+            ..Default::default()
+        });
+    };
+    let staged = |stable_at_last| {
+        let mut watched =
+            watched(&[row(0, "a", (10, 10), (stable_at_last, stable_at_last))], &["a"]);
+        hold(&mut watched.first, 5);
+        hold(&mut watched.last, 90);
+        watched
+    };
+    let found = rules::judge(&staged(10));
+    assert_eq!(kinds(&staged(10)), [Kind::OpenTransaction]);
+    assert!(found[0].finding.contains("\"pay\" has been open for 40 s"), "{found:?}");
+    assert_eq!(kinds(&staged(500)), [Kind::KeepsUp], "one transaction follows another");
+}

@@ -1,18 +1,20 @@
 //! An honest little broker: keeps batches, waits for records, checks what the log checks.
 
+mod transactions;
+
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use thalweg_metadata_core::ConfigTarget;
 use thalweg_metadata_core::config::{
     Entry, StaticConfigs, describe_all_brokers, describe_broker, describe_group, describe_topic,
 };
 use thalweg_metadata_feed::Feed;
 use thalweg_proto::admin::v1::ReplicaStatus;
-use thalweg_record::{BatchHeader, ProduceLimits, check_produced, stamp};
+use thalweg_record::{BatchHeader, ProduceLimits, check_produced, control_batch, stamp};
 use thalweg_routes::maintenance::MaintenanceCall;
 use thalweg_routes::{
     BrokerPort, BrokerStorage, FetchCall, FetchPartition, Fetched, FetchedPartition, ListedOffset,
@@ -27,6 +29,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::edge::controller::BROKER;
+use transactions::Transactions;
 
 /// Batches in order, as they were appended.
 type Log = Vec<(BatchHeader, Bytes)>;
@@ -100,19 +103,27 @@ impl MemoryBroker {
 
     fn append(&self, call: ProduceCall) -> Result<Produced, Error> {
         self.check(&call.topic, call.partition)?;
-        let mut batch = call.batch;
-        check_produced(&batch, &ProduceLimits::default())
+        check_produced(&call.batch, &ProduceLimits::default())
             .map_err(|error| Error::new(error.code(), error.to_string()).not_applied())?;
-        let base_offset = self.end(&call.topic, call.partition);
-        stamp(&mut batch, base_offset, LeaderEpoch(0));
-        let header = BatchHeader::parse(&batch).unwrap();
-        let key = (call.topic, call.partition);
-        self.logs.lock().unwrap().entry(key).or_default().push((header, batch.freeze()));
-        self.appended.send_modify(|count| *count += 1);
-        Ok(Produced { base_offset, log_append_time: None, log_start_offset: Offset::ZERO })
+        Ok(self.store(call.topic, call.partition, call.batch))
     }
 
-    fn read(&self, asked: &FetchPartition, left_bytes: usize) -> Result<Fetched, Error> {
+    fn store(&self, topic: TopicName, partition: PartitionIndex, mut batch: BytesMut) -> Produced {
+        let base_offset = self.end(&topic, partition);
+        stamp(&mut batch, base_offset, LeaderEpoch(0));
+        let header = BatchHeader::parse(&batch).unwrap();
+        let key = (topic, partition);
+        self.logs.lock().unwrap().entry(key).or_default().push((header, batch.freeze()));
+        self.appended.send_modify(|count| *count += 1);
+        Produced { base_offset, log_append_time: None, log_start_offset: Offset::ZERO }
+    }
+
+    fn read(
+        &self,
+        asked: &FetchPartition,
+        left_bytes: usize,
+        isolation: IsolationLevel,
+    ) -> Result<Fetched, Error> {
         self.check(&asked.topic, asked.partition)?;
         let end = self.end(&asked.topic, asked.partition);
         if asked.wanted.offset > end {
@@ -121,10 +132,16 @@ impl MemoryBroker {
         }
         let logs = self.logs.lock().unwrap();
         let log = logs.get(&(asked.topic.clone(), asked.partition));
+        let transactions = Transactions::of(log);
+        let last_stable_offset = transactions.last_stable(end);
+        let (limit, aborted) = match isolation {
+            IsolationLevel::ReadUncommitted => (end, Vec::new()),
+            IsolationLevel::ReadCommitted => (last_stable_offset, transactions.aborted),
+        };
         let mut batches: Vec<Bytes> = Vec::new();
         let mut bytes = 0;
         for (header, batch) in log.into_iter().flatten() {
-            if header.next_offset() <= asked.wanted.offset {
+            if header.next_offset() <= asked.wanted.offset || header.base_offset >= limit {
                 continue;
             }
             bytes += batch.len();
@@ -135,10 +152,10 @@ impl MemoryBroker {
         }
         Ok(Fetched {
             high_watermark: end,
-            last_stable_offset: end,
+            last_stable_offset,
             log_start_offset: Offset::ZERO,
             batches,
-            aborted: Vec::new(),
+            aborted,
             read_at: None,
         })
     }
@@ -148,7 +165,7 @@ impl MemoryBroker {
         let mut answers = Vec::new();
         for asked in &call.partitions {
             let left_bytes = call.bounds.max_bytes.saturating_sub(total_bytes);
-            let mut result = self.read(asked, left_bytes);
+            let mut result = self.read(asked, left_bytes, call.bounds.isolation);
             match &mut result {
                 Ok(fetched) if left_bytes == 0 => fetched.batches.clear(),
                 Ok(fetched) => total_bytes += fetched.batches.iter().map(Bytes::len).sum::<usize>(),
@@ -232,19 +249,32 @@ impl BrokerPort for MemoryBroker {
 
     async fn write_marker(
         &self,
-        _: TopicPartition,
-        _: Marker,
+        at: TopicPartition,
+        marker: Marker,
         _: MarkerAuthor,
     ) -> Result<(), Error> {
-        unreachable!("not asked for here")
+        self.check(&at.topic, at.partition)?;
+        self.store(at.topic, at.partition, control_batch(&marker, Timestamp(0)));
+        Ok(())
     }
 
     async fn describe_producers(
         &self,
-        _: Vec<TopicPartition>,
-        _: ProducerFilter,
+        partitions: Vec<TopicPartition>,
+        filter: ProducerFilter,
     ) -> Vec<Result<PartitionProducers, Error>> {
-        unreachable!("not asked for here")
+        assert_eq!(filter, ProducerFilter::Open);
+        let describe = |at: TopicPartition| {
+            self.check(&at.topic, at.partition)?;
+            let end = self.end(&at.topic, at.partition);
+            let found = Transactions::of(self.logs.lock().unwrap().get(&(at.topic, at.partition)));
+            Ok(PartitionProducers {
+                high_watermark: end,
+                last_stable_offset: found.last_stable(end),
+                producers: found.open_producers(),
+            })
+        };
+        partitions.into_iter().map(describe).collect()
     }
 
     async fn describe_configs(&self, target: ConfigTarget) -> Result<Vec<Entry>, Error> {

@@ -8,9 +8,10 @@ use futures_util::future::BoxFuture;
 use thalweg_kafka::consumer_protocol::{Assignment, Subscription, TopicPartitions};
 use thalweg_kafka::messages::{
     ConsumerGroupDescribeResponse, DeleteGroupsResponse, DescribeGroupsResponse,
-    ListGroupsResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest,
-    OffsetFetchResponse, Request, Response, consumer_group_describe, delete_groups,
-    describe_groups, list_groups, offset_commit, offset_fetch,
+    DescribeTransactionsResponse, ListGroupsResponse, ListTransactionsResponse,
+    OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, Request,
+    Response, consumer_group_describe, delete_groups, describe_groups, describe_transactions,
+    list_groups, list_transactions, offset_commit, offset_fetch,
 };
 use thalweg_routes::{ClientRef, CoordinatorKey, CoordinatorPort};
 use thalweg_rpc::Error;
@@ -37,6 +38,10 @@ pub(crate) struct MemoryCoordinator {
     /// Errors that the next calls end in.
     pub(crate) failures: Mutex<VecDeque<Error>>,
     pub(crate) calls: Mutex<Vec<(String, &'static str)>>,
+    /// Responses that the next calls get, whatever they ask.
+    pub(crate) scripted: Mutex<VecDeque<Response>>,
+    /// All of them are listed, whatever the filters.
+    pub(crate) transactions: Mutex<Vec<describe_transactions::TransactionState>>,
     /// Another coordinator, which does not answer.
     pub(crate) lost: Mutex<Option<NodeId>>,
 }
@@ -50,11 +55,18 @@ impl MemoryCoordinator {
         self.refusals.lock().unwrap().extend(codes);
     }
 
+    pub(crate) fn script(&self, responses: impl IntoIterator<Item = impl Into<Response>>) {
+        self.scripted.lock().unwrap().extend(responses.into_iter().map(Into::into));
+    }
+
     pub(crate) fn call_count(&self, name: &str) -> usize {
         self.calls.lock().unwrap().iter().filter(|(_, called)| *called == name).count()
     }
 
     fn answer(&self, request: Request) -> Response {
+        if let Some(response) = self.scripted.lock().unwrap().pop_front() {
+            return response;
+        }
         let refusal = self.refusals.lock().unwrap().pop_front().map_or(0, ErrorCode::code);
         match request {
             Request::OffsetCommit(request) => self.commit(request, refusal).into(),
@@ -72,6 +84,16 @@ impl MemoryCoordinator {
             Request::DeleteGroups(request) => {
                 let results = request.groups_names.iter().map(|id| self.delete(id, refusal));
                 DeleteGroupsResponse { results: results.collect(), ..Default::default() }.into()
+            }
+            Request::ListTransactions(_) => self.list_transactions().into(),
+            Request::DescribeTransactions(request) => {
+                let states =
+                    request.transactional_ids.iter().map(|id| self.describe_transaction(id));
+                DescribeTransactionsResponse {
+                    transaction_states: states.collect(),
+                    ..Default::default()
+                }
+                .into()
             }
             other => panic!("not asked for here: {other:?}"),
         }
@@ -166,6 +188,25 @@ impl MemoryCoordinator {
             group_type: if group.is_consumer { "consumer" } else { "classic" }.into(),
         });
         ListGroupsResponse { groups: listed.collect(), ..Default::default() }
+    }
+
+    fn list_transactions(&self) -> ListTransactionsResponse {
+        let transactions = self.transactions.lock().unwrap().clone();
+        let listed = transactions.into_iter().map(|one| list_transactions::TransactionState {
+            transactional_id: one.transactional_id,
+            producer_id: one.producer_id,
+            transaction_state: one.transaction_state,
+        });
+        ListTransactionsResponse { transaction_states: listed.collect(), ..Default::default() }
+    }
+
+    fn describe_transaction(&self, id: &str) -> describe_transactions::TransactionState {
+        let transactions = self.transactions.lock().unwrap();
+        let found = transactions.iter().find(|one| one.transactional_id == id).cloned();
+        found.unwrap_or_else(|| describe_transactions::TransactionState {
+            error_code: ErrorCode::TransactionalIdNotFound.code(),
+            ..Default::default()
+        })
     }
 
     fn describe_consumer(&self, id: &str, refusal: i16) -> consumer_group_describe::DescribedGroup {

@@ -91,13 +91,18 @@ async fn a_ready_made_batch_reaches_the_log_byte_for_byte() {
 #[tokio::test]
 async fn a_producer_identity_travels_in_the_batch() {
     let rig = Rig::start(&[("orders", 1)]).await;
-    let given =
-        rig.producer().init_producer(proto::InitProducerRequest {}).await.unwrap().into_inner();
+    let given = rig
+        .producer()
+        .init_producer(proto::InitProducerRequest::default())
+        .await
+        .unwrap()
+        .into_inner();
     let request = proto::ProduceRequest {
         producer: Some(proto::ProducerSequence {
             producer_id: given.producer_id,
             producer_epoch: given.producer_epoch,
             base_sequence: 5,
+            ..Default::default()
         }),
         ..values("orders", &["a"])
     };

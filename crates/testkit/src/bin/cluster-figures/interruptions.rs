@@ -122,7 +122,7 @@ fn wait_served(seen: &[Arc<Seen>], before: &[u64]) {
 async fn produce(grpc: SocketAddr, partition: i32, stop: Arc<AtomicBool>, seen: Arc<Seen>) {
     let channel = channel(&grpc.to_string()).expect("an address of a listener");
     let mut client = ProducerClient::new(channel);
-    let identity = client.init_producer(producer::InitProducerRequest {}).await;
+    let identity = client.init_producer(producer::InitProducerRequest::default()).await;
     let Ok(identity) = identity.map(tonic::Response::into_inner) else { return };
     let mut base_sequence = 0;
     let mut last = Instant::now();
@@ -136,6 +136,7 @@ async fn produce(grpc: SocketAddr, partition: i32, stop: Arc<AtomicBool>, seen: 
                 producer_id: identity.producer_id,
                 producer_epoch: identity.producer_epoch,
                 base_sequence,
+                ..Default::default()
             }),
             ..Default::default()
         };

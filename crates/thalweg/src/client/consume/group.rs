@@ -87,6 +87,7 @@ fn start(arguments: &Consume, group: &str) -> Result<proto::SubscribeStart, Fail
         topics: vec![arguments.topic.to_string()],
         client_id: CLIENT_ID.to_owned(),
         offset_reset: offset_reset.into(),
+        isolation_level: super::isolation_level(arguments.isolation),
         max_bytes: MESSAGE_BYTES,
         credit_bytes: CREDIT_BYTES,
         format: proto::FetchFormat::Batches.into(),
@@ -167,9 +168,6 @@ impl GroupWriter {
             for batch in Batches::new(bytes) {
                 let (header, batch) = batch.map_err(unreadable)?;
                 verify_crc(batch, &header).map_err(unreadable)?;
-                if header.attributes.is_control() {
-                    continue;
-                }
                 let decoded = records(batch, &DecompressLimits::default()).map_err(unreadable)?;
                 for record in &decoded {
                     let record = record.map_err(unreadable)?;

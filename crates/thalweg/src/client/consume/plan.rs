@@ -2,13 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_types::Offset;
 
+use super::last::start_of_last;
 use crate::cli::Consume;
 use crate::cli::values::StartAt;
 use crate::client::{Failure, Server};
+
+/// Partitions whose last records are looked for at the same time.
+const SEARCHES_IN_FLIGHT_MAX: usize = 16;
 
 /// The reading still to be done. Positions only move forward.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,6 +28,13 @@ struct Range {
     next: Offset,
     /// Exclusive; `None` goes on for ever.
     end: Option<Offset>,
+}
+
+/// A topic as a reader with one isolation level sees it.
+pub(super) struct Source<'a> {
+    pub(super) server: &'a Server,
+    pub(super) topic: &'a str,
+    pub(super) isolation_level: i32,
 }
 
 impl Plan {
@@ -40,10 +52,12 @@ impl Plan {
         }) {
             return Err(Failure::Usage(format!("topic {topic} has no partition {absent}")));
         }
-        let starts = offsets(server, &topic, &wanted, arguments.from).await?;
+        let isolation_level = super::isolation_level(arguments.isolation);
+        let source = Source { server, topic: &topic, isolation_level };
+        let starts = offsets(&source, &wanted, arguments.from).await?;
         let ends = match arguments.follow {
             true => BTreeMap::new(),
-            false => offsets(server, &topic, &wanted, StartAt::Latest).await?,
+            false => offsets(&source, &wanted, StartAt::Latest).await?,
         };
         let range = |partition: i32| {
             let next = starts.get(&partition).copied()?;
@@ -92,8 +106,7 @@ impl Range {
 
 /// One offset for each partition.
 async fn offsets(
-    server: &Server,
-    topic: &str,
+    source: &Source<'_>,
     partitions: &[i32],
     at: StartAt,
 ) -> Result<BTreeMap<i32, Offset>, Failure> {
@@ -102,39 +115,40 @@ async fn offsets(
             return Ok(partitions.iter().map(|partition| (*partition, offset)).collect());
         }
         StartAt::BeforeEnd(count) => {
-            let starts = Box::pin(offsets(server, topic, partitions, StartAt::Earliest)).await?;
-            let ends = Box::pin(offsets(server, topic, partitions, StartAt::Latest)).await?;
-            let from = |((partition, start), end): ((i32, Offset), Offset)| {
-                (partition, start.max(Offset(end.0.saturating_sub(count))))
+            let starts = Box::pin(offsets(source, partitions, StartAt::Earliest)).await?;
+            let ends = Box::pin(offsets(source, partitions, StartAt::Latest)).await?;
+            let from = |((partition, start), end): ((i32, Offset), Offset)| async move {
+                Ok((partition, start_of_last(source, partition, start..end, count).await?))
             };
-            return Ok(starts.into_iter().zip(ends.into_values()).map(from).collect());
+            let searches = stream::iter(starts.into_iter().zip(ends.into_values())).map(from);
+            return searches.buffered(SEARCHES_IN_FLIGHT_MAX).try_collect().await;
         }
         StartAt::Earliest => (proto::OffsetSpec::Earliest, 0),
         StartAt::Latest => (proto::OffsetSpec::Latest, 0),
         StartAt::Timestamp(timestamp) => (proto::OffsetSpec::Timestamp, timestamp.0),
     };
-    let mut found = list(server, topic, partitions, spec, timestamp_ms).await?;
+    let mut found = list(source, partitions, spec, timestamp_ms).await?;
     let unmatched: Vec<i32> =
         partitions.iter().filter(|partition| !found.contains_key(partition)).copied().collect();
     if !unmatched.is_empty() && spec == proto::OffsetSpec::Timestamp {
         // No record is that young yet: whatever comes next is.
-        found.extend(list(server, topic, &unmatched, proto::OffsetSpec::Latest, 0).await?);
+        found.extend(list(source, &unmatched, proto::OffsetSpec::Latest, 0).await?);
     }
     match partitions.iter().find(|partition| !found.contains_key(partition)) {
         Some(absent) => {
-            Err(Failure::Protocol(format!("no offset for partition {absent} of {topic}")))
+            Err(Failure::Protocol(format!("no offset for partition {absent} of {}", source.topic)))
         }
         None => Ok(found),
     }
 }
 
 async fn list(
-    server: &Server,
-    topic: &str,
+    source: &Source<'_>,
     partitions: &[i32],
     spec: proto::OffsetSpec,
     timestamp_ms: i64,
 ) -> Result<BTreeMap<i32, Offset>, Failure> {
+    let Source { server, topic, isolation_level } = *source;
     let queries = partitions
         .iter()
         .map(|partition| proto::OffsetQuery {
@@ -144,7 +158,7 @@ async fn list(
             timestamp_ms,
         })
         .collect();
-    let request = proto::ListOffsetsRequest { queries, ..Default::default() };
+    let request = proto::ListOffsetsRequest { queries, isolation_level };
     let mut client = ConsumerClient::new(server.channel())
         .max_decoding_message_size(thalweg_rpc::MESSAGE_BYTES_MAX);
     let response = client.list_offsets(request).await.map_err(|status| server.failed(status))?;

@@ -106,20 +106,17 @@ impl Writer {
         unreadable: impl Fn(thalweg_record::BatchError) -> Failure,
     ) -> Result<(), Failure> {
         verify_crc(batch, header).map_err(&unreadable)?;
-        // Control batches mark the ends of transactions; they are no records of anybody's.
-        if !header.attributes.is_control() {
-            let decoded = records(batch, &DecompressLimits::default()).map_err(&unreadable)?;
-            for record in &decoded {
-                let record = record.map_err(&unreadable)?;
-                if !self.plan.wants(partition, record.offset) {
-                    continue;
-                }
-                self.renderer.record(out, partition, &record)?;
-                if let Some(left) = &mut self.left {
-                    *left -= 1;
-                    if *left == 0 {
-                        return Ok(());
-                    }
+        let decoded = records(batch, &DecompressLimits::default()).map_err(&unreadable)?;
+        for record in &decoded {
+            let record = record.map_err(&unreadable)?;
+            if !self.plan.wants(partition, record.offset) {
+                continue;
+            }
+            self.renderer.record(out, partition, &record)?;
+            if let Some(left) = &mut self.left {
+                *left -= 1;
+                if *left == 0 {
+                    return Ok(());
                 }
             }
         }

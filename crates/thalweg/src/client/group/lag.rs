@@ -6,7 +6,8 @@ use thalweg_rpc::Error;
 
 use super::words;
 use crate::cli::OutputFormat;
-use crate::client::{Failure, Server, output};
+use crate::client::txn::blocking;
+use crate::client::{Failure, Server, all_coordinators_listed, output};
 
 /// The server's limit.
 const GROUPS_PER_CALL: usize = 100;
@@ -25,7 +26,7 @@ pub(super) async fn run(
     // Old clients commit under the empty name, which this call cannot ask for.
     let ids = listed.groups.iter().map(|group| group.group_id.clone()).filter(|id| !id.is_empty());
     show(server, ids.collect(), by_member, format).await?;
-    super::all_listed(&listed)
+    all_coordinators_listed("groups", &listed.unreached)
 }
 
 async fn show(
@@ -59,6 +60,18 @@ async fn show(
     }
     let mut failed = 0;
     for partition in known.iter().flat_map(|group| &group.partitions) {
+        if let Some(held_by) = &partition.held_by
+            && format == OutputFormat::Table
+        {
+            eprintln!(
+                "note: {}-{}: {} behind {}, open for {}",
+                partition.topic,
+                partition.partition,
+                output::counted(partition.held_records, "more offset"),
+                blocking::name(held_by),
+                output::age(held_by.open_ms),
+            );
+        }
         if let Some(error) = partition.error.clone() {
             failed += 1;
             let error = Error::from_detail(error);
@@ -88,6 +101,8 @@ pub(super) fn facts(lag: &proto::GroupLag) -> serde_json::Value {
                 "log_end_offset": row.log_end_offset,
                 "lag_records": row.lag_records,
                 "lag_ms": row.lag_ms,
+                "held_records": row.held_records,
+                "held_by": row.held_by.as_ref().map(blocking::facts),
                 "member": words::absent_if_empty(&row.member_id),
                 "error": row.error.clone().map(|error| Error::from_detail(error).to_string()),
             })

@@ -60,6 +60,7 @@ pub(super) fn diagnosis(kind: proto::DiagnosisKind) -> &'static str {
         Kind::RebalanceStorm => "rebalance-storm",
         Kind::UnreadPartition => "unread-partition",
         Kind::WatchLonger => "watch-longer",
+        Kind::OpenTransaction => "open-transaction",
     }
 }
 

@@ -7,6 +7,7 @@ mod partitions;
 mod quorum;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 use super::Facts;
 use crate::doctor::finding::Finding;
@@ -21,6 +22,7 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
     nodes::judge(facts, &mut findings);
     partitions::judge(facts, &mut findings);
     logs::judge(facts, &mut findings);
+    transactions::judge(facts, &mut findings);
     balance::judge(facts, &mut findings);
     findings
 }

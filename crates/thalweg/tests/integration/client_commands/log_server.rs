@@ -246,6 +246,20 @@ impl Producer for LogServer {
         let producer_id = self.producers.fetch_add(1, Ordering::Relaxed);
         Ok(Response::new(producer::InitProducerResponse { producer_id, producer_epoch: 0 }))
     }
+
+    async fn add_offsets(
+        &self,
+        _: Request<producer::AddOffsetsRequest>,
+    ) -> Result<Response<producer::AddOffsetsResponse>, Status> {
+        Err(Status::unimplemented("not needed"))
+    }
+
+    async fn end_transaction(
+        &self,
+        _: Request<producer::EndTransactionRequest>,
+    ) -> Result<Response<producer::EndTransactionResponse>, Status> {
+        Err(Status::unimplemented("not needed"))
+    }
 }
 
 #[tonic::async_trait]
@@ -657,5 +671,40 @@ impl Admin for LogServer {
         request: Request<admin::DeleteGroupsRequest>,
     ) -> Result<Response<admin::DeleteGroupsResponse>, Status> {
         groups::delete(request.into_inner()).map(Response::new)
+    }
+
+    async fn list_transactions(
+        &self,
+        _: Request<admin::ListTransactionsRequest>,
+    ) -> Result<Response<admin::ListTransactionsResponse>, Status> {
+        Err(Status::unimplemented("not needed"))
+    }
+
+    async fn describe_transactions(
+        &self,
+        _: Request<admin::DescribeTransactionsRequest>,
+    ) -> Result<Response<admin::DescribeTransactionsResponse>, Status> {
+        Err(Status::unimplemented("not needed"))
+    }
+
+    async fn list_blocking_transactions(
+        &self,
+        _: Request<admin::ListBlockingTransactionsRequest>,
+    ) -> Result<Response<admin::ListBlockingTransactionsResponse>, Status> {
+        Err(Status::unimplemented("not needed"))
+    }
+
+    async fn abort_transaction(
+        &self,
+        _: Request<admin::AbortTransactionRequest>,
+    ) -> Result<Response<admin::AbortTransactionResponse>, Status> {
+        Err(Status::unimplemented("not needed"))
+    }
+
+    async fn abort_hanging_transaction(
+        &self,
+        _: Request<admin::AbortHangingTransactionRequest>,
+    ) -> Result<Response<admin::AbortHangingTransactionResponse>, Status> {
+        Err(Status::unimplemented("not needed"))
     }
 }

@@ -12,11 +12,11 @@ use thalweg_kafka::messages::{
 };
 use thalweg_routes::BrokerPort;
 use thalweg_rpc::Error;
-use thalweg_types::{ErrorCode, GenerationId, PartitionIndex, TopicName};
+use thalweg_types::{CoordinatorKey, ErrorCode, GenerationId, PartitionIndex, TopicName};
 
 use super::super::membership::{HEARTBEAT_WAIT_MAX, LEAVE_WAIT_MAX, is_passing};
 use super::{Heart, Stop};
-use crate::groups::{self, GroupCall, error_of, unexpected};
+use crate::coordinators::{Call, ask_as, error_of, unexpected};
 
 const JOIN_VERSION: i16 = 9;
 const SYNC_VERSION: i16 = 5;
@@ -190,8 +190,9 @@ impl<B: BrokerPort> Heart<B> {
         wait_max: std::time::Duration,
     ) -> Result<Response, Refusal> {
         let client = self.joining.client.clone();
-        let call = GroupCall { group: &self.joining.group, client, request, version };
-        let answer = groups::ask_as(&self.shared, call, wait_max).await.map_err(Refusal::of)?;
+        let call =
+            Call { key: CoordinatorKey::Group(&self.joining.group), client, request, version };
+        let answer = ask_as(&self.shared, call, wait_max).await.map_err(Refusal::of)?;
         Ok(answer.response)
     }
 

@@ -77,6 +77,7 @@ fn well() -> Facts {
         },
         now_ms: 10_050,
         asked_for_ms: 60,
+        blocking: Some(Ok(Default::default())),
         moves: Vec::new(),
         watched_for: Duration::from_secs(3),
     }
@@ -273,4 +274,42 @@ fn failed_compaction_is_reported_for_each_replica_and_a_missing_level_once() {
     };
     assert_eq!(everywhere(proto::CompactionState::DiskFull), [(ERROR, "compaction"); 3]);
     assert_eq!(everywhere(proto::CompactionState::NeedsFeatureLevel), [(WARNING, "compaction")]);
+}
+
+#[test]
+fn a_transaction_is_named_once_it_blocks_beyond_its_timeout_or_hangs() {
+    let with = |transactions| Facts {
+        blocking: Some(Ok(proto::ListBlockingTransactionsResponse {
+            transactions,
+            ..Default::default()
+        })),
+        ..well()
+    };
+    let open = |partition, open_ms, owner: proto::TransactionOwner| proto::BlockingTransaction {
+        topic: "orders".to_owned(),
+        partition,
+        producer_id: 7,
+        open_ms: Some(open_ms),
+        owner: owner.into(),
+        transactional_id: "pay".to_owned(),
+        state: proto::TransactionState::PrepareAbort.into(),
+        timeout_ms: 60_000,
+        ..Default::default()
+    };
+    let found = |facts: &Facts| judge(facts).into_iter().find(|it| it.check == "transactions");
+    let owned = proto::TransactionOwner::Coordinator;
+    assert_eq!(troubles(&with(vec![open(0, 65_000, owned)])), []);
+
+    let late = with(vec![open(0, 90_000, owned), open(2, 90_000, owned)]);
+    assert_eq!(troubles(&late), [(ERROR, "transactions")]);
+    let what = found(&late).unwrap().what;
+    assert!(what.contains("\"pay\"") && what.contains("orders-0, orders-2"), "{what}");
+
+    let hanging = with(vec![open(1, 5, proto::TransactionOwner::None)]);
+    assert_eq!(troubles(&hanging), [(ERROR, "transactions")]);
+    assert!(found(&hanging).unwrap().advice.contains("--topic orders --partition 1 --producer 7"));
+
+    let unsure = with(vec![open(1, 90_000, proto::TransactionOwner::Unspecified)]);
+    assert_eq!(found(&unsure).unwrap().severity, Severity::Note);
+    assert_eq!(found(&Facts { blocking: None, ..well() }), None);
 }

@@ -1,0 +1,161 @@
+//! Transactions for operators, by the public protocol: checked, passed on, paged.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use futures_util::{StreamExt as _, stream};
+use thalweg_metadata_core::Image;
+use thalweg_proto::admin::v1 as proto;
+use thalweg_routes::BrokerPort;
+use thalweg_rpc::{CallContext, Error};
+use thalweg_types::{ProducerId, TopicName, TopicPartition};
+
+use super::TOPICS_MAX;
+use super::page::Page;
+use crate::coordinators::unreached;
+use crate::shared::{Shared, unknown_topic};
+use crate::transactions::{abort, blocking, describe, transactional_id};
+use crate::words;
+
+/// Transactional ids in one call.
+const IDS_MAX: usize = 100;
+/// Coordinators asked at the same time.
+const CALLS_IN_FLIGHT_MAX: usize = 8;
+/// Each listed transaction may cost a call to its coordinator.
+const BLOCKING_MAX: usize = 1_000;
+const UNREACHED_MAX: usize = 100;
+
+pub(super) async fn list<B: BrokerPort>(
+    shared: &Shared<B>,
+    request: proto::ListTransactionsRequest,
+    context: &CallContext,
+) -> Result<proto::ListTransactionsResponse, Error> {
+    let page = Page::new(request.page_size, request.page_token)?;
+    let state = |value: i32| match proto::TransactionState::try_from(value) {
+        Ok(proto::TransactionState::Unspecified) | Err(_) => {
+            Err(Error::invalid_request(format!("invalid value {value} for states")))
+        }
+        Ok(state) => Ok(state),
+    };
+    let states = request.states.into_iter().map(state).collect::<Result<BTreeSet<_>, _>>()?;
+    let listed = describe::list(shared, states, Vec::new(), context).await?;
+    let (transactions, next_page_token) =
+        page.cut(listed.transactions.into_iter(), |one| &one.transactional_id);
+    let unreached = unreached(listed.unreached);
+    Ok(proto::ListTransactionsResponse { transactions, next_page_token, unreached })
+}
+
+pub(super) async fn describe<B: BrokerPort>(
+    shared: &Shared<B>,
+    request: proto::DescribeTransactionsRequest,
+    context: &CallContext,
+) -> Result<proto::DescribeTransactionsResponse, Error> {
+    words::some_but_at_most("transactional_ids", request.transactional_ids.len(), IDS_MAX)?;
+    let answers = request.transactional_ids.into_iter().map(|id| async move {
+        let described = match transactional_id(&id) {
+            Ok(id) => describe::describe_with_offsets(shared, id, context).await,
+            Err(error) => Err(error),
+        };
+        described.unwrap_or_else(|error| proto::TransactionDescription {
+            transactional_id: id,
+            error: Some(error.to_detail()),
+            ..Default::default()
+        })
+    });
+    let answers: Vec<_> = answers.collect();
+    let transactions = stream::iter(answers).buffered(CALLS_IN_FLIGHT_MAX).collect().await;
+    Ok(proto::DescribeTransactionsResponse { transactions })
+}
+
+pub(super) async fn list_blocking<B: BrokerPort>(
+    shared: &Shared<B>,
+    request: proto::ListBlockingTransactionsRequest,
+    context: &CallContext,
+) -> Result<proto::ListBlockingTransactionsResponse, Error> {
+    words::at_most("the number of topics", request.topics.len(), TOPICS_MAX)?;
+    let partitions = partitions_of(&shared.feed.image(), &request.topics)?;
+    let blocking::Open { mut transactions, unreached } = blocking::open(shared, partitions).await;
+    transactions.sort_by_key(|one| Reverse(one.held_records));
+    let transactions_left_out = left_out(transactions.len(), BLOCKING_MAX);
+    transactions.truncate(BLOCKING_MAX);
+    let mut transactions = blocking::with_owners(shared, transactions, context).await;
+    transactions.sort_by_cached_key(|one| (one.topic.clone(), one.partition, one.first_offset));
+    let failure = |(at, error): (TopicPartition, Error)| proto::PartitionResult {
+        partition: Some(proto::TopicPartition {
+            topic: at.topic.to_string(),
+            partition: at.partition.0,
+        }),
+        error: Some(error.to_detail()),
+    };
+    Ok(proto::ListBlockingTransactionsResponse {
+        transactions,
+        transactions_left_out,
+        unreached_left_out: left_out(unreached.len(), UNREACHED_MAX),
+        unreached: unreached.into_iter().take(UNREACHED_MAX).map(failure).collect(),
+    })
+}
+
+/// The partitions of the named topics, or of all, that can hold a transaction.
+fn partitions_of(image: &Image, named: &[String]) -> Result<Vec<TopicPartition>, Error> {
+    let known = |name: &String| {
+        let name = words::topic_name(name)?;
+        image.topic(name.as_str()).ok_or_else(|| unknown_topic(&name))?;
+        Ok(name)
+    };
+    let named = named.iter().map(known).collect::<Result<BTreeSet<TopicName>, Error>>()?;
+    // Without the feature nothing is open, and brokers of release 0.1.0 could not be asked.
+    let topics = image.topics().filter(|topic| {
+        image.has_transactions()
+            && !topic.name.is_internal()
+            && (named.is_empty() || named.contains(&topic.name))
+    });
+    let partitions = topics.flat_map(|topic| {
+        let at = |partition| TopicPartition { topic: topic.name.clone(), partition };
+        topic.partitions.keys().copied().map(at)
+    });
+    Ok(partitions.collect())
+}
+
+fn left_out(count: usize, max: usize) -> u32 {
+    u32::try_from(count.saturating_sub(max)).unwrap_or(u32::MAX)
+}
+
+pub(super) async fn abort<B: BrokerPort>(
+    shared: &Shared<B>,
+    request: proto::AbortTransactionRequest,
+    context: &CallContext,
+) -> Result<proto::AbortTransactionResponse, Error> {
+    let id = transactional_id(&request.transactional_id)?;
+    check_consent(request.validate_only, request.accept_data_loss)?;
+    let transaction = abort::find_ongoing(shared, id, context).await.map_err(Error::not_applied)?;
+    if !request.validate_only {
+        abort::abort_ongoing(shared, &transaction, context).await?;
+    }
+    Ok(proto::AbortTransactionResponse { transaction: Some(transaction) })
+}
+
+pub(super) async fn abort_hanging<B: BrokerPort>(
+    shared: &Shared<B>,
+    request: proto::AbortHangingTransactionRequest,
+    context: &CallContext,
+) -> Result<proto::AbortHangingTransactionResponse, Error> {
+    let at = request.partition.ok_or_else(|| Error::invalid_request("partition is required"))?;
+    let (topic, partition) = (words::topic_name(&at.topic)?, words::partition(at.partition)?);
+    let at = TopicPartition { topic, partition };
+    check_consent(request.validate_only, request.accept_data_loss)?;
+    let found = abort::find_hanging(shared, &at, ProducerId(request.producer_id), context).await;
+    let transaction = found.map_err(Error::not_applied)?;
+    if !request.validate_only {
+        abort::abort_hanging(shared, at, &transaction).await?;
+    }
+    Ok(proto::AbortHangingTransactionResponse { transaction: Some(transaction) })
+}
+
+fn check_consent(validate_only: bool, accept_data_loss: bool) -> Result<(), Error> {
+    match validate_only || accept_data_loss {
+        true => Ok(()),
+        false => Err(Error::invalid_request(
+            "an abort loses the transaction's records: set accept_data_loss or validate_only",
+        )),
+    }
+}

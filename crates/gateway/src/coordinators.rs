@@ -1,0 +1,223 @@
+//! Calls to the coordinator of a group or of a transactional id, in the Kafka protocol's messages.
+//!
+//! A coordinator that is being replaced, or still loads, is asked again for a while. It says the same when it does not know what became of its
+//! own write, so that a call that changes something may have been applied by then.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use thalweg_kafka::messages::{Request, Response};
+use thalweg_proto::admin::v1 as proto;
+use thalweg_routes::{BrokerPort, ClientRef};
+use thalweg_rpc::{CallContext, Error};
+use thalweg_types::{CoordinatorKey, ErrorCode, NodeId, Outcome};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use crate::shared::Shared;
+use crate::words;
+
+/// How long another coordinator is waited for: a failed one is replaced when its session has ended, and the next one loads.
+const COORDINATOR_WAIT_MAX: Duration = Duration::from_secs(20);
+const COORDINATOR_PAUSE: Duration = Duration::from_millis(100);
+
+/// Longest wait for an answer that is not a member's: those are answered within a few round trips.
+pub(crate) const ANSWER_WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// What coordinators show of calls that are not a member's.
+const CLIENT_ID: &str = "thalweg-gateway";
+
+/// Asks the coordinator of `key` for a caller that is not a member, and goes on asking while it only says that it is not the one, or not ready yet.
+pub(crate) async fn ask<B: BrokerPort>(
+    shared: &Shared<B>,
+    key: CoordinatorKey<'_>,
+    request: impl Into<Request>,
+    version: i16,
+    context: &CallContext,
+) -> Result<Answer, Error> {
+    let call = Call { key, client: non_member(context), request: request.into(), version };
+    ask_as(shared, call, wait_max(context)).await
+}
+
+/// Asks every live coordinator once.
+pub(crate) async fn ask_each<B: BrokerPort>(
+    shared: &Shared<B>,
+    request: impl Into<Request>,
+    version: i16,
+    context: &CallContext,
+) -> Result<Vec<(NodeId, Result<Response, Error>)>, Error> {
+    let wait_max = wait_max(context);
+    let asking = shared.coordinators.call_each(non_member(context), request.into(), version);
+    timeout(wait_max, asking).await.map_err(|_| Error::timed_out(wait_max))
+}
+
+pub(crate) fn wait_max(context: &CallContext) -> Duration {
+    ANSWER_WAIT_MAX.min(context.deadline.remaining())
+}
+
+/// One call about one group or transactional id.
+pub(crate) struct Call<'a> {
+    pub(crate) key: CoordinatorKey<'a>,
+    pub(crate) client: ClientRef,
+    pub(crate) request: Request,
+    pub(crate) version: i16,
+}
+
+pub(crate) struct Answer {
+    pub(crate) response: Response,
+    /// The call may have been applied when it was made before: an error in the response speaks of the last time alone.
+    pub(crate) may_be_applied: bool,
+}
+
+impl Answer {
+    /// An error of the response, with the outcome of all attempts together.
+    pub(crate) fn with_outcome(&self, error: Error) -> Error {
+        if self.may_be_applied { error.outcome_unknown() } else { error }
+    }
+}
+
+/// Like [`ask`], for any client; an answer may take `answer_wait_max`.
+pub(crate) async fn ask_as<B: BrokerPort>(
+    shared: &Shared<B>,
+    call: Call<'_>,
+    answer_wait_max: Duration,
+) -> Result<Answer, Error> {
+    let Call { key, client, request, version } = call;
+    let mut may_be_applied = false;
+    let start = Instant::now();
+    let answer_by = start + answer_wait_max;
+    let refusals_until = start + answer_wait_max.min(COORDINATOR_WAIT_MAX);
+    let error = loop {
+        let asking = shared.coordinators.call(key, client.clone(), request.clone(), version);
+        let refusal = match timeout_at(answer_by, asking).await {
+            Err(_) => break Error::timed_out(start.elapsed()),
+            Ok(Ok(response)) => match routing_refusal(&response) {
+                None => return Ok(Answer { response, may_be_applied }),
+                Some(code) => {
+                    may_be_applied = changes_something(&request);
+                    refused(key, code)
+                }
+            },
+            Ok(Err(error)) if error.retriable && error.outcome == Outcome::NotApplied => error,
+            Ok(Err(error)) => break error,
+        };
+        if Instant::now() + COORDINATOR_PAUSE >= refusals_until {
+            break refusal;
+        }
+        sleep(COORDINATOR_PAUSE).await;
+    };
+    Err(if may_be_applied { error.outcome_unknown() } else { error })
+}
+
+fn changes_something(request: &Request) -> bool {
+    !matches!(
+        request,
+        Request::OffsetFetch(_)
+            | Request::ConsumerGroupDescribe(_)
+            | Request::DescribeGroups(_)
+            | Request::DescribeTransactions(_)
+    )
+}
+
+pub(crate) fn non_member(context: &CallContext) -> ClientRef {
+    ClientRef { id: CLIENT_ID.into(), host: "".into(), caller: Arc::clone(&context.caller) }
+}
+
+fn refused(key: CoordinatorKey<'_>, code: ErrorCode) -> Error {
+    let what = match code {
+        ErrorCode::CoordinatorLoadInProgress => "is still loading",
+        ErrorCode::ConcurrentTransactions => "is waiting for an earlier transaction to end",
+        _ => "is not available",
+    };
+    Error::new(code, format!("the coordinator of {} {what}", shown(key))).not_applied()
+}
+
+/// The code by which a coordinator says that another one has to be asked, or that it will be ready later.
+fn routing_refusal(response: &Response) -> Option<ErrorCode> {
+    let code = match response {
+        Response::OffsetCommit(response) => response
+            .topics
+            .first()
+            .and_then(|topic| topic.partitions.first())
+            .map_or(0, |partition| partition.error_code),
+        Response::OffsetFetch(response) => {
+            response.groups.first().map_or(response.error_code, |group| group.error_code)
+        }
+        Response::JoinGroup(response) => response.error_code,
+        Response::SyncGroup(response) => response.error_code,
+        Response::Heartbeat(response) => response.error_code,
+        Response::LeaveGroup(response) => response.error_code,
+        Response::ConsumerGroupHeartbeat(response) => response.error_code,
+        Response::ConsumerGroupDescribe(response) => {
+            response.groups.first().map_or(0, |group| group.error_code)
+        }
+        Response::DescribeGroups(response) => {
+            response.groups.first().map_or(0, |group| group.error_code)
+        }
+        Response::DeleteGroups(response) => {
+            response.results.first().map_or(0, |result| result.error_code)
+        }
+        Response::OffsetDelete(response) => response.error_code,
+        Response::InitProducerId(response) => response.error_code,
+        Response::EndTxn(response) => response.error_code,
+        Response::TxnOffsetCommit(response) => response
+            .topics
+            .first()
+            .and_then(|topic| topic.partitions.first())
+            .map_or(0, |partition| partition.error_code),
+        Response::DescribeTransactions(response) => {
+            response.transaction_states.first().map_or(0, |state| state.error_code)
+        }
+        _ => 0,
+    };
+    let code = ErrorCode::from_code(code)?;
+    matches!(
+        code,
+        ErrorCode::CoordinatorLoadInProgress
+            | ErrorCode::CoordinatorNotAvailable
+            | ErrorCode::NotCoordinator
+            | ErrorCode::ConcurrentTransactions
+    )
+    .then_some(code)
+}
+
+// ------------------------------------------------------------------- Words
+
+/// The error of a code on the wire; `None` for 0. Codes this build does not know stay errors.
+pub(crate) fn error_of(code: i16, message: Option<&str>, what: &str) -> Option<Error> {
+    if code == 0 {
+        return None;
+    }
+    let code = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
+    let message = match message {
+        Some(message) if !message.is_empty() => format!("{what}: {message}"),
+        _ => what.to_owned(),
+    };
+    Some(Error::new(code, message))
+}
+
+/// A coordinator answered with another message than was asked for.
+pub(crate) fn unexpected() -> Error {
+    Error::new(
+        ErrorCode::UnknownServerError,
+        "the coordinator returned an unexpected response type",
+    )
+    .outcome_unknown()
+}
+
+/// The coordinators that are missing from a list.
+pub(crate) fn unreached(errors: Vec<(NodeId, Error)>) -> Vec<proto::UnreachedCoordinator> {
+    let one = |(node_id, error): (NodeId, Error)| proto::UnreachedCoordinator {
+        node_id: node_id.0,
+        error: Some(error.to_detail()),
+    };
+    errors.into_iter().map(one).collect()
+}
+
+/// `group "name"` or `transactional id "name"`, with the beginning of a long name.
+pub(crate) fn shown(key: CoordinatorKey<'_>) -> String {
+    let id = words::shown(key.id());
+    match key {
+        CoordinatorKey::Group(_) => CoordinatorKey::Group(&id).to_string(),
+        CoordinatorKey::Transaction(_) => CoordinatorKey::Transaction(&id).to_string(),
+    }
+}

@@ -1,0 +1,39 @@
+//! Transactions over gRPC, for producers and for operators.
+//!
+//! | question | file |
+//! |---|---|
+//! | how does a producer start, add offsets and end? | `calls.rs` |
+//! | must it abort, or stop? | `errors.rs` |
+//! | what do the coordinators know? | `describe.rs` |
+//! | who holds back readers? | `blocking.rs` |
+//! | what may an operator abort? | `abort.rs` |
+
+pub(crate) mod abort;
+pub(crate) mod blocking;
+pub(crate) mod calls;
+pub(crate) mod describe;
+pub(crate) mod errors;
+
+use thalweg_kafka_cluster::{TRANSACTIONS_OFF, TRANSACTIONS_OFF_CODE};
+use thalweg_rpc::Error;
+use thalweg_txn_core::ID_BYTES_MAX;
+
+use crate::shared::Shared;
+use crate::words;
+
+/// `id`, if it can be one.
+pub(crate) fn transactional_id(id: &str) -> Result<&str, Error> {
+    if id.is_empty() {
+        return Err(Error::invalid_request("transactional_id must not be empty"));
+    }
+    words::at_most("the size of transactional_id in bytes", id.len(), ID_BYTES_MAX)?;
+    Ok(id)
+}
+
+/// Refuses while `transaction.version` is 0. Kafka's responses have no room for the reason.
+pub(crate) fn check_enabled<B>(shared: &Shared<B>) -> Result<(), Error> {
+    match shared.feed.image().has_transactions() {
+        true => Ok(()),
+        false => Err(Error::new(TRANSACTIONS_OFF_CODE, TRANSACTIONS_OFF).not_applied()),
+    }
+}

@@ -1,0 +1,229 @@
+//! A transactional producer's calls to its coordinators, always in the second protocol (KIP-890).
+//!
+//! There every end raises the epoch (X1), so a repeated call can never reach the next transaction, and the gateway may repeat each of them.
+
+use std::collections::BTreeMap;
+
+use thalweg_kafka::messages::txn_offset_commit::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use thalweg_kafka::messages::{
+    EndTxnRequest, InitProducerIdRequest, Response, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+};
+use thalweg_proto::producer::v1 as proto;
+use thalweg_routes::BrokerPort;
+use thalweg_rpc::{CallContext, Error};
+use thalweg_types::{CoordinatorKey, ErrorCode, ProducerEpoch, ProducerId, TransactionResult};
+
+use super::{check_enabled, errors, transactional_id};
+use crate::consumer::check_commit;
+use crate::coordinators::{ask, error_of, shown, unexpected};
+use crate::groups::group_id;
+use crate::groups::offsets::{Name, Position};
+use crate::shared::Shared;
+use crate::words;
+
+const INIT_VERSION: i16 = 5;
+/// The first that also adds the group to the transaction.
+const OFFSET_COMMIT_VERSION: i16 = 5;
+/// The first that raises the epoch.
+const END_VERSION: i16 = 5;
+
+/// That of Kafka's clients.
+const TIMEOUT_MS_DEFAULT: i32 = 60_000;
+
+type Producer = (ProducerId, ProducerEpoch);
+
+pub(crate) async fn init<B: BrokerPort>(
+    shared: &Shared<B>,
+    request: proto::InitProducerRequest,
+    context: &CallContext,
+) -> Result<Producer, Error> {
+    let id = transactional_id(&request.transactional_id)?;
+    let (producer_id, producer_epoch) = match (request.producer_id, request.producer_epoch) {
+        (None, None) => (ProducerId::NONE, ProducerEpoch::NONE),
+        (Some(id), Some(epoch)) => words::producer(id, epoch)?,
+        _ => {
+            return Err(Error::invalid_request(
+                "set both producer_id and producer_epoch, or neither",
+            ));
+        }
+    };
+    let timeout_ms = match request.transaction_timeout_ms {
+        0 => TIMEOUT_MS_DEFAULT,
+        ms => i32::try_from(ms).unwrap_or(i32::MAX),
+    };
+    check_enabled(shared)?;
+    let call = InitProducerIdRequest {
+        transactional_id: Some(id.into()),
+        transaction_timeout_ms: timeout_ms,
+        producer_id: producer_id.0,
+        producer_epoch: producer_epoch.0,
+        ..Default::default()
+    };
+    let key = CoordinatorKey::Transaction(id);
+    let answer = ask(shared, key, call, INIT_VERSION, context).await?;
+    let Response::InitProducerId(response) = &answer.response else { return Err(unexpected()) };
+    let why = (response.error_code == ErrorCode::InvalidTransactionTimeout.code()).then(|| {
+        format!("a timeout of {timeout_ms} ms exceeds the cluster's transaction.max.timeout.ms")
+    });
+    match error_of(response.error_code, why.as_deref(), &shown(key)) {
+        None => Ok((ProducerId(response.producer_id), ProducerEpoch(response.producer_epoch))),
+        Some(error) => Err(errors::of_identity(answer.with_outcome(error))),
+    }
+}
+
+// ------------------------------------------------------------------- Offsets
+
+pub(crate) async fn add_offsets<B: BrokerPort>(
+    shared: &Shared<B>,
+    request: proto::AddOffsetsRequest,
+    context: &CallContext,
+) -> Result<(), Error> {
+    let (id, group) = (transactional_id(&request.transactional_id)?, group_id(&request.group_id)?);
+    let (producer_id, producer_epoch) =
+        words::producer(request.producer_id, request.producer_epoch)?;
+    let (member, positions) = check_commit(request.member, request.offsets)?;
+    check_enabled(shared)?;
+    let count = positions.len();
+    let call = TxnOffsetCommitRequest {
+        transactional_id: id.into(),
+        group_id: group.into(),
+        producer_id: producer_id.0,
+        producer_epoch: producer_epoch.0,
+        generation_id: member.epoch,
+        member_id: member.member_id.into(),
+        group_instance_id: member.instance_id.map(Into::into),
+        topics: by_topic(positions),
+    };
+    let key = CoordinatorKey::Group(group);
+    let answer = ask(shared, key, call, OFFSET_COMMIT_VERSION, context).await?;
+    let Response::TxnOffsetCommit(response) = &answer.response else { return Err(unexpected()) };
+    check_added(response, count, key).map_err(|error| errors::of_write(answer.with_outcome(error)))
+}
+
+fn by_topic(positions: BTreeMap<Name, Position>) -> Vec<TxnOffsetCommitRequestTopic> {
+    let mut topics = BTreeMap::<String, Vec<_>>::new();
+    for ((topic, partition), position) in positions {
+        topics.entry(topic).or_default().push(TxnOffsetCommitRequestPartition {
+            partition_index: partition,
+            committed_offset: position.offset,
+            committed_leader_epoch: position.leader_epoch,
+            committed_metadata: Some(position.metadata.into()),
+        });
+    }
+    let topic = |(name, partitions): (String, _)| TxnOffsetCommitRequestTopic {
+        name: name.into(),
+        partitions,
+    };
+    topics.into_iter().map(topic).collect()
+}
+
+/// One error for all offsets, so that a client cannot overlook a missing one and commit. It is retriable only if all are.
+fn check_added(
+    response: &TxnOffsetCommitResponse,
+    count: usize,
+    group: CoordinatorKey<'_>,
+) -> Result<(), Error> {
+    let (mut added, mut refusals) = (0, Vec::new());
+    for topic in &response.topics {
+        for partition in &topic.partitions {
+            match partition.error_code {
+                0 => added += 1,
+                code => refusals.push((&topic.name, partition.partition_index, code)),
+            }
+        }
+    }
+    let errors = refusals.into_iter().filter_map(|(topic, partition, code)| {
+        let what = format!("the offset of {topic}-{partition} was not added for {}", shown(group));
+        error_of(code, None, &what)
+    });
+    match errors.min_by_key(|error| error.retriable) {
+        None if added == count => Ok(()),
+        None => Err(unexpected()),
+        Some(error) if added > 0 => Err(error.outcome_unknown()),
+        Some(error) => Err(error),
+    }
+}
+
+// ------------------------------------------------------------------- End
+
+/// Returns the producer of the next transaction.
+pub(crate) async fn end<B: BrokerPort>(
+    shared: &Shared<B>,
+    request: proto::EndTransactionRequest,
+    context: &CallContext,
+) -> Result<Producer, Error> {
+    let id = transactional_id(&request.transactional_id)?;
+    let producer = words::producer(request.producer_id, request.producer_epoch)?;
+    let result = match proto::TransactionResult::try_from(request.result) {
+        Ok(proto::TransactionResult::Commit) => TransactionResult::Commit,
+        Ok(proto::TransactionResult::Abort) => TransactionResult::Abort,
+        Ok(proto::TransactionResult::Unspecified) => {
+            return Err(Error::invalid_request("result is required"));
+        }
+        Err(_) => {
+            let message = format!("invalid value {} for result", request.result);
+            return Err(Error::invalid_request(message));
+        }
+    };
+    check_enabled(shared)?;
+    match end_as(shared, id, producer, result, context).await {
+        Err(error)
+            if error.code == ErrorCode::ProducerFenced && result == TransactionResult::Commit =>
+        {
+            // The epoch is over, so this abort decides nothing: it is confirmed only if the coordinator has aborted already.
+            match end_as(shared, id, producer, TransactionResult::Abort, context).await {
+                Ok(_) => Err(aborted(id)),
+                Err(second) if second.retriable => Err(Error { outcome: error.outcome, ..second }),
+                Err(_) => Err(errors::of_identity(error)),
+            }
+        }
+        ended => ended.map_err(errors::of_identity),
+    }
+}
+
+async fn end_as<B: BrokerPort>(
+    shared: &Shared<B>,
+    id: &str,
+    (producer_id, producer_epoch): Producer,
+    result: TransactionResult,
+    context: &CallContext,
+) -> Result<Producer, Error> {
+    let call = EndTxnRequest {
+        transactional_id: id.into(),
+        producer_id: producer_id.0,
+        producer_epoch: producer_epoch.0,
+        committed: result == TransactionResult::Commit,
+    };
+    let key = CoordinatorKey::Transaction(id);
+    let answer = ask(shared, key, call, END_VERSION, context).await?;
+    let Response::EndTxn(response) = &answer.response else { return Err(unexpected()) };
+    let what = || format!("cannot {result} the transaction of {}", shown(key));
+    match ErrorCode::from_code(response.error_code) {
+        Some(ErrorCode::None) => {
+            Ok((ProducerId(response.producer_id), ProducerEpoch(response.producer_epoch)))
+        }
+        // The coordinator knows the transaction's state, so this also speaks for earlier attempts (X3).
+        Some(code @ ErrorCode::InvalidTxnState) => {
+            let why = match result {
+                TransactionResult::Commit => "it has no records or offsets, or it was aborted",
+                TransactionResult::Abort => "it was committed",
+            };
+            Err(Error::new(code, format!("{}: {why}", what())).not_applied())
+        }
+        code => {
+            let code = code.unwrap_or(ErrorCode::UnknownServerError);
+            Err(answer.with_outcome(Error::new(code, what())))
+        }
+    }
+}
+
+fn aborted(id: &str) -> Error {
+    let message = format!(
+        "the transaction of {} was aborted, usually by its timeout; abort with EndTransaction to \
+         get the next epoch",
+        shown(CoordinatorKey::Transaction(id))
+    );
+    Error::new(ErrorCode::TransactionAbortable, message).not_applied()
+}

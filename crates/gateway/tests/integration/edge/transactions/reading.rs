@@ -1,0 +1,123 @@
+//! Readers of a log that ends in aborted records and markers.
+
+use std::time::Duration;
+
+use thalweg_proto::admin::v1 as admin;
+use thalweg_proto::common::v1::IsolationLevel;
+use thalweg_proto::consumer::v1 as proto;
+use thalweg_types::TransactionResult::{Abort, Commit};
+use tokio::time::timeout;
+
+use super::{enable, end, in_transaction, rig};
+use crate::edge::rig::{Rig, from, texts};
+use crate::edge::subscribing::{self, Member, committed, start};
+use proto::subscribe_response::Message as Told;
+
+/// `a` at 0 is committed at 1; `x` and `y` at 2 and 3 are aborted at 4.
+async fn fill(rig: &Rig) {
+    rig.produce(in_transaction(1, &["a"])).await;
+    end(rig, 1, Commit).await;
+    rig.produce(in_transaction(2, &["x", "y"])).await;
+    end(rig, 2, Abort).await;
+}
+
+#[tokio::test]
+async fn a_fetch_moves_past_what_it_leaves_out_and_stops_at_an_open_transaction() {
+    let rig = rig().await;
+    fill(&rig).await;
+    rig.produce(in_transaction(3, &["open"])).await;
+    let cases: [(_, _, &[&str], _); 3] = [
+        (IsolationLevel::ReadCommitted, 0, &["a"], 5),
+        (IsolationLevel::ReadCommitted, 3, &[], 5),
+        (IsolationLevel::Unspecified, 0, &["a", "x", "y", "open"], 6),
+    ];
+    for (isolation, offset, expected, next_offset) in cases {
+        let request = proto::FetchRequest {
+            partitions: vec![from("orders", 0, offset)],
+            isolation_level: isolation.into(),
+            ..Default::default()
+        };
+        let fetched = rig.consumer().fetch(request).await.unwrap().into_inner().partitions;
+        assert_eq!(texts(&fetched[0]), expected);
+        assert_eq!(fetched[0].next_offset, next_offset);
+    }
+}
+
+#[tokio::test]
+async fn a_stream_tells_its_position_when_it_has_nothing_else_to_send() {
+    let rig = rig().await;
+    fill(&rig).await;
+    for format in [proto::FetchFormat::Records, proto::FetchFormat::Batches] {
+        let start = proto::FetchStreamStart {
+            partitions: vec![from("orders", 0, 1)],
+            isolation_level: IsolationLevel::ReadCommitted.into(),
+            format: format.into(),
+            credit_bytes: 1 << 20,
+            ..Default::default()
+        };
+        let message = Some(proto::fetch_stream_request::Message::Start(start));
+        let requests = tokio_stream::once(proto::FetchStreamRequest { message });
+        let mut stream = rig.consumer().fetch_stream(requests).await.unwrap().into_inner();
+        let message = timeout(Duration::from_secs(30), stream.message()).await;
+        let message = message.unwrap().unwrap().unwrap();
+        let only = &message.partitions[0];
+        assert_eq!((only.records.len(), only.batches.len(), only.next_offset), (0, 0, 5));
+        assert!(message.charged_bytes > 0, "a client grants this again");
+    }
+}
+
+#[tokio::test]
+async fn acknowledging_the_last_record_commits_the_end_of_the_log() {
+    for format in [proto::FetchFormat::Records, proto::FetchFormat::Batches] {
+        let (rig, _) = subscribing::rig(1).await;
+        enable(&rig);
+        fill(&rig).await;
+        let isolation_level = IsolationLevel::ReadCommitted.into();
+        let start = proto::SubscribeStart { isolation_level, format: format.into(), ..start() };
+        let mut member = Member::enter(&rig, start).await;
+        member.until(|told| matches!(told, Told::Records(_)).then_some(())).await;
+        member.ack(0, 1).await;
+        assert_eq!(member.commit().await, []);
+        assert_eq!(committed(&rig).await, [(0, Some(5))]);
+    }
+}
+
+#[tokio::test]
+async fn a_member_that_commits_in_transactions_learns_each_epoch_and_the_gateway_commits_nothing() {
+    let (rig, _) = subscribing::rig(2).await;
+    subscribing::produce(&rig, 0, &["a"]).await;
+    let start = proto::SubscribeStart { transactional_commits: true, ..start() };
+    let joined = |told| if let Told::Joined(member) = told { Some(member) } else { None };
+    let mut first = Member::enter(&rig, start.clone()).await;
+    let before = first.until(joined).await;
+    first.records(1).await;
+    first.ack(0, 1).await;
+    let second = Member::enter(&rig, start).await;
+    let after = first.until(joined).await;
+    assert!(after.member_id == before.member_id && after.epoch > before.epoch, "{after:?}");
+    first.close().await;
+    second.close().await;
+    assert_eq!(committed(&rig).await, []);
+}
+
+#[tokio::test]
+async fn lag_counts_neither_markers_nor_aborted_nor_held_records() {
+    let rig = rig().await;
+    fill(&rig).await;
+    let lag_at = async |offset| {
+        let kept = (offset, -1, String::new());
+        rig.coordinator.with("g", |group| group.offsets.insert(("orders".to_owned(), 0), kept));
+        let request =
+            admin::GroupLagRequest { group_ids: vec!["g".to_owned()], records_only: false };
+        let lag = rig.admin().group_lag(request).await.unwrap().into_inner();
+        let row = lag.groups[0].partitions[0].clone();
+        (row.lag_records.unwrap(), row.held_records, row.held_by.map(|one| one.producer_id))
+    };
+    assert_eq!(lag_at(1).await, (0, 0, None));
+    rig.produce(in_transaction(3, &["open", "open"])).await;
+    rig.produce(in_transaction(4, &["open"])).await;
+    assert_eq!(lag_at(1).await, (0, 3, Some(3)));
+    assert_eq!(lag_at(6).await, (2, 0, None), "this group reads uncommitted records");
+    end(&rig, 3, Commit).await;
+    assert_eq!(lag_at(1).await, (2, 2, Some(4)));
+}
