@@ -87,8 +87,7 @@ impl Backlog {
 /// The next round of a compacted log. The caller makes its offsets durable in ended segments before it begins (K3).
 pub fn plan(log: &PartitionLog, occasion: &Occasion) -> Result<Plan, Wait> {
     let (config, backlog, now) = (log.config().compaction, Backlog::of(log), occasion.now);
-    // A follower's log start can pass the start of a transaction whose marker it lacks.
-    if log.producers().first_unstable().is_some_and(|first| first < backlog.dirty_start) {
+    if is_start_undecided(log) {
         return Err(Wait::Uncommitted);
     }
     let (end, obstacle) = cleanable_end(log, backlog.dirty_start, now);
@@ -159,6 +158,16 @@ fn tombstone_urgency(log: &PartitionLog, occasion: &Occasion) -> Option<Result<U
     let has_expired = tombstone.horizon <= occasion.now && tombstone.offset < last_record(log);
     let is_replicated = tombstone.offset < erase_below;
     has_expired.then_some(if is_replicated { Ok(Urgency::Tombstones) } else { Err(Wait::Replica) })
+}
+
+/// Every round filters the batch that holds the log start, even if it maps nothing. If that batch is dirty, its segment must be stable.
+fn is_start_undecided(log: &PartitionLog) -> bool {
+    let log_start = log.offsets().log_start();
+    let segment = log.segment_holding(log_start).filter(|it| it.base_offset < log_start);
+    let end = segment
+        .filter(|_| log.compaction().clean_end < log_start)
+        .map_or(log_start, |it| it.next_offset);
+    log.producers().first_unstable().is_some_and(|first| first <= end)
 }
 
 /// Where a round can end at most, and what stops it there.

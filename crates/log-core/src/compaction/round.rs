@@ -164,7 +164,8 @@ impl Mapping {
             state.batches.iter().map(|batch| batch.base_offset).chain(marker)
         });
         // The outcome of a transaction may lie beyond the mapped batches, but it is committed.
-        let cleaned_end = match self.has_transactions || producers.first_open().is_some() {
+        let has_markers = || log.producers().iter().any(|(_, state)| state.last_marker.is_some());
+        let cleaned_end = match self.has_transactions || has_markers() {
             true => log.offsets().high_watermark().max(self.batch_end),
             false => self.batch_end,
         };

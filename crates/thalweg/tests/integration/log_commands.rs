@@ -122,6 +122,24 @@ fn batches_are_shown_and_damage_is_found_beside_a_server_and_on_a_copy() {
 }
 
 #[test]
+fn a_marker_that_kafka_wrote_is_shown_with_its_result() {
+    let scratch = tempfile::tempdir().expect("a directory");
+    let segment = scratch.path().join("00000000000000000000.log");
+    let batches = include_bytes!("../../../record/tests/fixtures/java-transaction.batches");
+    fs::write(&segment, batches).expect("a file");
+    let (code, text) = log("dump", &segment, &["--output", "json"]);
+    let results: Vec<_> = objects(&text).iter().map(|it| it["marker"]["result"].clone()).collect();
+    let (marker, data) = results.split_last().expect("batches");
+    assert!(code == Some(0) && marker == "commit" && data.iter().all(Value::is_null), "{text}");
+    let (_, text) = log("dump", &segment, &["--records"]);
+    let last = text.lines().last().expect("lines");
+    assert!(
+        last.contains("offset 8 ") && last.contains("commit marker  coordinator epoch"),
+        "{text}"
+    );
+}
+
+#[test]
 fn a_path_that_holds_no_log_is_wrong_usage() {
     let scratch = tempfile::tempdir().expect("a directory");
     let other = scratch.path().join("notes.txt");

@@ -145,6 +145,7 @@ pub(super) fn open(
         opening.scan_segment(*base_offset, scan_from.get(at + 1).copied(), checkpoint)?;
     }
     opening.require_checkpointed(checkpoint)?;
+    remove_orphans(shared, path, &names, bases.last().copied())?;
     let missing = opening.missing_first(checkpoint);
     let snapshots = (snapshots, sound_snapshot);
     let begins = Begins::new(created_position, cut);
@@ -227,6 +228,24 @@ fn list_files(shared: &Shared, path: &Path) -> io::Result<Vec<String>> {
         }
     }
     Ok(names)
+}
+
+/// Removes, durably, the indexes of segments after `last`, whose batches a crash has taken. The log will get there again with other batches.
+fn remove_orphans(
+    shared: &Shared,
+    path: &Path,
+    names: &[String],
+    last: Option<Offset>,
+) -> io::Result<()> {
+    let extensions = layout::SEGMENT_EXTENSIONS.into_iter().chain(layout::ABORT_EXTENSIONS);
+    let is_orphan =
+        |name: &&String| extensions.clone().any(|it| layout::parse_file_name(name, it) > last);
+    let mut orphans = names.iter().filter(is_orphan).peekable();
+    if orphans.peek().is_none() {
+        return Ok(());
+    }
+    orphans.try_for_each(|name| shared.fs.remove_file(&path.join(name)))?;
+    shared.fs.sync_dir(path)
 }
 
 /// The partition's identity. A folder has its name since that was durable, so it can only be missing by damage.

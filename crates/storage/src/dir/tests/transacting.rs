@@ -30,6 +30,8 @@ pub(super) enum Written {
 pub(super) struct Transacting {
     pub(super) keyed: Keyed,
     pub(super) model: Vec<Written>,
+    /// Of a producer that the log does not know. A real one never uses an epoch's sequences twice.
+    pub(super) first_epoch: ProducerEpoch,
 }
 
 /// Even producers speak protocol 2.
@@ -39,7 +41,11 @@ fn protocol_of(id: i64) -> TransactionProtocol {
 
 impl Transacting {
     pub(super) fn new(seed: u64) -> Self {
-        Self { keyed: Keyed::new(seed), model: Vec::new() }
+        Self::on(Bench::new(seed))
+    }
+
+    pub(super) fn on(bench: Bench) -> Self {
+        Self { keyed: Keyed::on(bench), model: Vec::new(), first_epoch: ProducerEpoch(0) }
     }
 
     pub(super) fn log(&self) -> &Arc<Log> {
@@ -98,7 +104,7 @@ impl Transacting {
 
     fn position_of(&self, id: i64) -> (ProducerEpoch, Sequence) {
         let state = self.log().inspect(|core| core.producers().get(ProducerId(id)).cloned());
-        state.map_or((ProducerEpoch(0), Sequence::ZERO), |it| (it.epoch, it.next_sequence()))
+        state.map_or((self.first_epoch, Sequence::ZERO), |it| (it.epoch, it.next_sequence()))
     }
 
     fn with_room<T>(&self, append: impl Fn(&Log) -> Result<T, AppendError>) {
@@ -154,14 +160,22 @@ impl Transacting {
 
 // ---- Reading and checking ----
 
+/// One read of a `read_committed` consumer.
+pub(super) fn fetch(
+    log: &Log,
+    from: Offset,
+    bytes_max: usize,
+) -> Result<Vec<bytes::Bytes>, ReadError> {
+    let slice = log.read_records(from, log.offsets().last_stable(), bytes_max, true)?;
+    match slice.chunks.first() {
+        Some(Chunk::File(range)) => log.load_records(range.clone()),
+        _ => slice.load(),
+    }
+}
+
 impl Transacting {
     pub(super) fn fetch(&self, from: Offset, bytes_max: usize) -> Vec<bytes::Bytes> {
-        let end = self.log().offsets().last_stable();
-        let slice = self.log().read_records(from, end, bytes_max, true).unwrap();
-        match slice.chunks.first() {
-            Some(Chunk::File(range)) => self.log().load_records(range.clone()).unwrap(),
-            _ => slice.load().unwrap(),
-        }
+        fetch(self.log(), from, bytes_max).unwrap()
     }
 
     /// The offsets that a `read_committed` consumer delivers. It skips records as Kafka's clients do, without a range's last offset.

@@ -1,5 +1,8 @@
 //! Logs with transactions: against the model, with lost files, and at scale.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::AtomicBool;
+
 use thalweg_env::fs::{Fault, read_whole};
 use thalweg_invariants::{Mutant, Plant};
 use thalweg_log_core::AbortEntry;
@@ -7,7 +10,7 @@ use thalweg_types::TransactionResult::{Abort, Commit};
 
 use super::keyed::DELETE_RETENTION_MS;
 use super::scrubbing::repair;
-use super::transacting::Transacting;
+use super::transacting::{Transacting, fetch};
 use super::*;
 use crate::ReadError;
 use crate::inspect::{DurableMarks, Problem, verify_folder};
@@ -47,6 +50,7 @@ fn live(seed: u64) {
                 it.check();
             }
             38 | 39 => {
+                it.first_epoch.0 += 200;
                 it.keyed.wait(DELETE_RETENTION_MS);
                 it.log().apply_retention(it.keyed.bench.clock.now()).unwrap();
             }
@@ -116,7 +120,7 @@ fn every_history_shows_a_reader_the_committed_records_and_no_others() {
 fn planted_bugs_are_found() {
     for bug in [Mutant::M22, Mutant::M39] {
         let _plant = Plant::new(bug);
-        assert!(std::panic::catch_unwind(|| (0..20).for_each(live)).is_err(), "{bug:?}");
+        assert!(catch_unwind(|| (0..20).for_each(live)).is_err(), "{bug:?}");
     }
 }
 
@@ -304,7 +308,7 @@ fn a_repair_does_not_bring_back_an_aborted_batch_that_this_replica_has_forgotten
 fn markers_may_use_the_reserve_of_a_full_disk() {
     let mut bench = Bench::new(1);
     bench.options.reserve = Reserve::Bytes(4 << 20);
-    let mut it = Transacting { keyed: keyed::Keyed::on(bench), model: Vec::new() };
+    let mut it = Transacting::on(bench);
     it.play("2:a");
     it.keyed.bench.fs.set_capacity_bytes(4 << 20);
     it.log().shared.measure_space();
@@ -320,7 +324,7 @@ fn a_read_among_very_many_aborts_costs_by_what_it_returns() {
     let mut bench = Bench::new(1);
     bench.options.journal_file_bytes = 4 << 20;
     (bench.options.journal_bytes_max, bench.options.tail_bytes_max) = (16 << 20, 8 << 20);
-    let mut it = Transacting { keyed: keyed::Keyed::on(bench), model: Vec::new() };
+    let mut it = Transacting::on(bench);
     it.keyed.config = LogConfig { segment_bytes: 40 * count as u64, ..LogConfig::default() };
     it.keyed.configure();
     it.append(Some(3), "long");
@@ -354,4 +358,52 @@ fn a_read_among_very_many_aborts_costs_by_what_it_returns() {
         lost.iter().for_each(|path| fs.remove_file(path).unwrap());
     });
     assert_eq!(it.consume(1 << 20).unwrap(), [2 * count + 2]);
+}
+
+/// One thread writes, truncates, loses indexes and compacts. Every aborted record has the key `aborted`.
+#[test]
+fn a_reader_beside_every_kind_of_change_gets_no_aborted_record() {
+    let mut it = Transacting::new(1);
+    let (log, is_done) = (Arc::clone(it.log()), AtomicBool::new(false));
+    let read = || {
+        let (mut from, mut skipped_count) = (Offset::ZERO, 0);
+        while !is_done.load(Ordering::Relaxed) {
+            let (fetched, offsets) = (fetch(&log, from, 400).unwrap_or_default(), log.offsets());
+            from = offsets.log_start().max(log.compaction().clean_end);
+            let Ok(ranges) = log.aborted_ranges(&fetched) else { continue };
+            for (header, batch) in Batches::new(&fetched.concat()).map(Result::unwrap) {
+                let is_skipped = ranges.iter().any(|it| {
+                    it.producer_id == header.producer_id
+                        && (it.first_offset..it.last_offset).contains(&header.base_offset)
+                });
+                assert_eq!(is_skipped, batch.windows(7).any(|it| it == b"aborted"), "{header:?}");
+                skipped_count += usize::from(is_skipped);
+                from = header.next_offset();
+            }
+        }
+        skipped_count
+    };
+    let mut change = |round: u32| {
+        it.play("1:aborted|2:kept|1:aborted|2+|1!|1:kept|2:aborted|1+|2!");
+        it.append(Some(1), "cut");
+        it.cool();
+        match round % 8 {
+            1 => {
+                it.paths("txnindex").iter().for_each(|path| _ = it.keyed.bench.fs.remove_file(path))
+            }
+            4 => _ = it.log().delete_records(Offset(it.model.len() as i64 - 30)).unwrap(),
+            5 => _ = it.log().apply_retention(it.keyed.bench.clock.now()).unwrap(),
+            7 => _ = it.keyed.compact(),
+            _ => {}
+        }
+        it.log().truncate(it.log().offsets().high_watermark(), false).unwrap();
+        it.follow_log_end();
+    };
+    std::thread::scope(|scope| {
+        let reader = scope.spawn(read);
+        let changed = catch_unwind(AssertUnwindSafe(|| (0..300).for_each(&mut change)));
+        is_done.store(true, Ordering::Relaxed);
+        assert!(changed.is_ok());
+        println!("{} aborted batches were skipped", reader.join().unwrap());
+    });
 }
