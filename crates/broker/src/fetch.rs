@@ -16,7 +16,7 @@ use std::sync::Arc;
 use futures_util::{StreamExt, stream};
 use thalweg_record::{surely_has_record_from, without_empty_batches};
 use thalweg_routes::{Bounds, Fetched, ListedOffset, OffsetQuery, Wanted};
-use thalweg_storage::{Chunk, FileRange, Log, ReadSlice};
+use thalweg_storage::{Chunk, FileRange, Log, ReadError, ReadSlice};
 use thalweg_types::{IsolationLevel, LeaderEpoch, NodeId, Offset, Timestamp};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
@@ -88,27 +88,7 @@ pub async fn fetch(
     if !look.answers(call) {
         look = wait_for_more(call).await;
     }
-    let mut lease = Lease::default();
-    if let Some(memory) = memory {
-        (look, lease) = fit_into(memory, call, look).await;
-    }
-    let mut on_disk = Vec::new();
-    let load = |(at, found): (usize, Result<Found, FetchError>)| load(at, found?, &mut on_disk);
-    let mut answer: Vec<_> = look.found.into_iter().enumerate().map(load).collect();
-    read(call, on_disk, &mut answer).await;
-    if call.bounds.isolation == IsolationLevel::ReadCommitted {
-        add_aborted(call, &mut answer).await;
-    }
-    let mut last = None;
-    for batches in answer.iter_mut().flatten().flat_map(|one| &mut one.batches) {
-        *batches = lease.tie(std::mem::take(batches));
-        last = Some(batches);
-    }
-    if let Some(last) = last {
-        lease.tie_rest(last);
-    }
-    answer.rotate_right(call.first());
-    answer
+    answer(call, memory, look).await
 }
 
 /// Looks up one offset; `None` when no record matches a timestamp. A look-up by timestamp may read segments, on a blocking thread.
@@ -146,6 +126,49 @@ pub async fn list_offset(
         timestamp: found.timestamp,
         leader_epoch: found.leader_epoch,
     }))
+}
+
+/// Compaction may overtake a read, and then nobody can tell which of its batches were aborted. That is no fault for a reader to hear of.
+async fn answer(
+    call: &FetchCall,
+    memory: Option<&FetchMemory>,
+    found: Look,
+) -> Vec<Result<Fetched, FetchError>> {
+    let first = load_all(call, memory, found).await;
+    if !first.iter().any(|one| matches!(one, Err(FetchError::Log(ReadError::Outdated { .. })))) {
+        return first;
+    }
+    drop(first);
+    // Boxed, so that the future of every other fetch stays small.
+    Box::pin(load_all(call, memory, look(call, call.bounds.max_bytes))).await
+}
+
+async fn load_all(
+    call: &FetchCall,
+    memory: Option<&FetchMemory>,
+    mut look: Look,
+) -> Vec<Result<Fetched, FetchError>> {
+    let mut lease = Lease::default();
+    if let Some(memory) = memory {
+        (look, lease) = fit_into(memory, call, look).await;
+    }
+    let mut on_disk = Vec::new();
+    let load = |(at, found): (usize, Result<Found, FetchError>)| load(at, found?, &mut on_disk);
+    let mut answer: Vec<_> = look.found.into_iter().enumerate().map(load).collect();
+    read(call, on_disk, &mut answer).await;
+    if call.bounds.isolation == IsolationLevel::ReadCommitted {
+        add_aborted(call, &mut answer).await;
+    }
+    let mut last = None;
+    for batches in answer.iter_mut().flatten().flat_map(|one| &mut one.batches) {
+        *batches = lease.tie(std::mem::take(batches));
+        last = Some(batches);
+    }
+    if let Some(last) = last {
+        lease.tie_rest(last);
+    }
+    answer.rotate_right(call.first());
+    answer
 }
 
 /// Cuts what was found down to what memory allows, and takes that memory before anything is read.

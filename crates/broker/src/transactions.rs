@@ -19,10 +19,11 @@ mod verification;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use thalweg_metadata_core::Image;
 use thalweg_record::BatchHeader;
 use thalweg_routes::Transaction;
 use thalweg_storage::Appended;
-use thalweg_types::Acks;
+use thalweg_types::{Acks, TopicName};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
@@ -104,7 +105,7 @@ impl Broker {
         condition: Option<&Condition>,
         transaction: &Transaction,
     ) -> Result<Submitted, AppendError> {
-        self.check_transactions(partition)?;
+        check_transactions(&self.image(), &partition.name().topic)?;
         self.check_author(partition, acks, condition)?;
         check_request(transaction, acks)?;
         let batch = TransactionalBatch {
@@ -122,18 +123,6 @@ impl Broker {
                 Submitted::Waiting(Waiting(result))
             }
         })
-    }
-
-    /// Whether the partition may hold transactions. Coordinators keep theirs as ordinary records, so internal topics have none.
-    fn check_transactions(&self, partition: &Partition) -> Result<(), AppendError> {
-        let topic = &partition.name().topic;
-        if topic.is_internal() {
-            return Err(AppendError::InternalTopic(topic.to_string()));
-        }
-        match self.image().has_transactions() {
-            true => Ok(()),
-            false => Err(TransactionError::Off.into()),
-        }
     }
 }
 
@@ -153,6 +142,17 @@ impl Waiting {
     }
 }
 
+/// Whether the topic may hold transactions. Coordinators keep theirs as ordinary records, so internal topics have none.
+fn check_transactions(image: &Image, topic: &TopicName) -> Result<(), AppendError> {
+    if topic.is_internal() {
+        return Err(AppendError::InternalTopic(topic.to_string()));
+    }
+    match image.has_transactions() {
+        true => Ok(()),
+        false => Err(TransactionError::Off.into()),
+    }
+}
+
 fn is_transactional(batch: &[u8]) -> bool {
     BatchHeader::parse(batch).is_ok_and(|header| header.attributes.is_transactional())
 }
@@ -166,5 +166,19 @@ fn check_request(transaction: &Transaction, acks: Acks) -> Result<(), Transactio
         // X8: otherwise a commit could cover records that the next leader lacks.
         _ if acks != Acks::All => Err(TransactionError::WeakAcks),
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A follower of release 0.1.0 would stop at a transactional batch or a marker.
+    #[test]
+    fn at_level_0_no_topic_holds_transactions() {
+        let image = crate::bench::image(&[("orders", 1)]);
+        let error = check_transactions(&image, &TopicName::new("orders").unwrap()).unwrap_err();
+        assert!(error.to_string().contains("transaction.version=0"), "{error}");
+        assert!(!error.code().is_retriable());
     }
 }

@@ -3,11 +3,16 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use thalweg_record::{Batches, ProduceLimits, check_produced};
-use thalweg_types::{Acks, PartitionIndex};
+use thalweg_log_core::{CleanupPolicy, LogConfig};
+use thalweg_record::{BatchBuilder, Batches, ProduceLimits, check_produced};
+use thalweg_storage::{CleanerConfig, CleanerScope};
+use thalweg_types::{
+    Acks, CompressionType, CoordinatorEpoch, Marker, PartitionIndex, ProducerEpoch, ProducerId,
+    Sequence, TransactionProtocol, TransactionResult,
+};
 
 use super::*;
-use crate::bench::{Bench, batch};
+use crate::bench::{Bench, batch, checked};
 
 fn produce(partition: &Partition, records: usize) {
     let batch = batch(records);
@@ -264,4 +269,42 @@ async fn an_answer_is_no_larger_than_memory_allows_and_holds_its_share_until_it_
     assert!(memory.is_short());
     drop(answer);
     assert!(one_more.await.pop().unwrap().is_ok());
+}
+
+#[tokio::test]
+async fn a_committed_read_that_compaction_overtakes_is_made_again() {
+    let bench = Bench::stepped();
+    let partition = bench.leading();
+    let (log, protocol) = (partition.log(), TransactionProtocol::V1);
+    let cleanup_policy = CleanupPolicy { delete: false, compact: true };
+    log.configure(LogConfig { cleanup_policy, ..log.config() });
+    let cleaner = CleanerConfig { scope: CleanerScope::Everything, ..CleanerConfig::default() };
+    bench.log_dir.configure_cleaner(cleaner);
+    let (producer_id, producer_epoch) = (ProducerId(1), ProducerEpoch(0));
+    let builder = BatchBuilder::new(CompressionType::None);
+    let mut builder = builder.producer(producer_id, producer_epoch, Sequence(0)).transactional();
+    builder.push(Timestamp(1_000), Some(b"aborted"), Some(b"value"), &[]).unwrap();
+    let aborted = builder.finish().unwrap();
+    let produced = checked(&aborted);
+    log.append_in_transaction(aborted, &produced, LeaderEpoch(1), protocol, true).unwrap();
+    let (coordinator_epoch, result) = (CoordinatorEpoch(1), TransactionResult::Abort);
+    let marker = Marker { producer_id, producer_epoch, coordinator_epoch, result, protocol };
+    partition.append_marker(marker).unwrap();
+    produce(&partition, 1);
+    bench.log_dir.step_flush().unwrap();
+    let mut call = call(&partition, 0);
+    call.bounds.isolation = IsolationLevel::ReadCommitted;
+    let [found, found_too] = [(); 2].map(|()| look(&call, call.bounds.max_bytes));
+
+    log.request_compaction();
+    for _ in 0..5 {
+        bench.log_dir.step_flush().unwrap();
+        bench.log_dir.step_write_behind().unwrap();
+        bench.log_dir.step_clean();
+    }
+
+    let overtaken = load_all(&call, None, found_too).await.remove(0);
+    assert!(matches!(overtaken, Err(FetchError::Log(ReadError::Outdated { .. }))), "{overtaken:?}");
+    let fetched = answer(&call, None, found).await.remove(0).unwrap();
+    assert!(base_offsets(&fetched).first().is_some_and(|first| *first > 0), "{fetched:?}");
 }

@@ -9,6 +9,7 @@ use thalweg_types::{
     CoordinatorEpoch, Marker, PartitionIndex, TRANSACTIONS_TOPIC, TopicIdPartition,
 };
 
+use super::check_transactions;
 use crate::append;
 use crate::broker::Broker;
 use crate::error::{AppendError, ConditionError, ProduceError, TransactionError};
@@ -30,7 +31,7 @@ impl Broker {
         author: MarkerAuthor,
     ) -> Result<Pending, AppendError> {
         check_marker(&self.image(), marker, author)?;
-        self.check_transactions(partition)?;
+        check_transactions(&self.image(), &partition.name().topic)?;
         let _permit = self.admission.enter().await?;
         let pending = partition.append_marker(marker)?;
         if !pending.appended.duplicate {
