@@ -18,6 +18,10 @@ pub(crate) enum Error {
     Malformed(&'static str),
     #[error(transparent)]
     Batch(#[from] BatchError),
+    #[error("cannot encode a request: {0}")]
+    Encode(#[from] thalweg_kafka::EncodeError),
+    #[error("cannot decode a response: {0}")]
+    Decode(#[from] thalweg_kafka::DecodeError),
     #[error("there is nothing to send")]
     NothingToSend,
     #[error("{0} was not ready after {1} seconds; see {2}")]
@@ -44,9 +48,16 @@ pub(crate) enum Error {
     NotCompacted(&'static str),
     #[error("the compacted log has {records} records for {keys} keys")]
     WronglyCompacted { records: u64, keys: u64 },
+    #[error("a reader got {records} committed records, expected {expected}")]
+    WronglyCommitted { records: u64, expected: u64 },
 }
 
 impl Error {
+    /// Fails unless a broker's error code means success.
+    pub(crate) fn check(code: i16) -> Result<(), Self> {
+        if code == 0 { Ok(()) } else { Err(Self::Broker(code)) }
+    }
+
     /// Names the step that failed.
     pub(crate) fn during(self, step: &impl ToString) -> Self {
         Self::During(step.to_string(), Box::new(self))

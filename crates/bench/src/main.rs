@@ -2,7 +2,8 @@
 //!
 //! Clients as thin as they can be, so that the server is what is measured. On the Kafka protocol: blocking sockets and a few
 //! hand-written requests of fixed versions that every broker since Kafka 0.11 answers, so that it also tells whether the protocol is
-//! spoken as others expect it. On gRPC: the public streams. `compare` runs whole systems side by side on the same load.
+//! spoken as others expect it. Transactions need newer versions, and use the server's codec for them.
+//! On gRPC: the public streams. `compare` runs whole systems side by side on the same load.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -25,6 +26,7 @@ mod pace;
 mod produce;
 mod recover;
 mod system;
+mod transact;
 mod usage;
 
 /// Measures throughput and latency of a Kafka listener or a gRPC gateway.
@@ -38,7 +40,8 @@ mod usage;
   thalweg-bench fetch --topic lines --output lines.txt
   thalweg-bench compare --thalweg target/release/thalweg --kafka-jars target/kafka/libs --rounds 5
   thalweg-bench compare --cases replicas --baseline old/thalweg --only '16 KiB, 10 MB/s'
-  thalweg-bench compact --kafka-jars target/kafka/libs")]
+  thalweg-bench compact --kafka-jars target/kafka/libs
+  thalweg-bench transact --kafka-jars target/kafka/libs --producers 1,16")]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -54,6 +57,8 @@ enum Command {
     Compare(compare::Compare),
     /// Compact the same log with each system by turns, and print rate, CPU, memory and the latency of a producer meanwhile.
     Compact(compact::Compact),
+    /// Commit transactions with each system by turns, and print rate, latency, CPU and the cost of reading past aborted records.
+    Transact(transact::Transact),
     /// Kill a server under load and print how long it takes to acknowledge again.
     Recover(recover::Recover),
     /// Run a minimal server for `produce` that only writes and flushes, as a baseline for this
@@ -154,6 +159,7 @@ fn main() -> ExitCode {
         Command::Fetch(arguments) => ("fetch", fetch::run(&arguments).map(print("fetch"))),
         Command::Compare(arguments) => ("compare", compare::run(&arguments)),
         Command::Compact(arguments) => ("compact", compact::run(&arguments)),
+        Command::Transact(arguments) => ("transact", transact::run(&arguments)),
         Command::Recover(arguments) => ("recover", recover::run(&arguments)),
         Command::Bare(arguments) => ("bare", bare::run(&arguments)),
     };

@@ -26,7 +26,7 @@ pub(crate) struct System {
 #[derive(Debug)]
 enum Server {
     Thalweg { program: PathBuf },
-    Kafka { jars: PathBuf },
+    Kafka { jars: PathBuf, settings: &'static str },
 }
 
 type TopicConfigs = &'static [(&'static str, &'static str)];
@@ -51,6 +51,20 @@ pub(crate) fn with_defaults(site: &Site) -> Vec<System> {
     systems
 }
 
+/// Ours with every record flushed, and Apache Kafka as it comes. Kafka's broker sleeps 20 ms when a transaction begins before the markers
+/// of the last one are written, so it also runs with that pause cut to 1 ms.
+pub(crate) fn for_transactions(site: &Site) -> Vec<System> {
+    let mut systems =
+        vec![System::ours("Thalweg", &site.thalweg, &[("thalweg.durability", "fsync")])];
+    if let Some(jars) = &site.kafka_jars {
+        systems.push(System::kafka("Kafka", jars, &[]));
+        let settings = "add.partitions.to.txn.retry.backoff.ms=1\n";
+        let server = Server::Kafka { jars: jars.clone(), settings };
+        systems.push(System { name: "Kafka, 1 ms backoff", server, topic_configs: &[] });
+    }
+    systems
+}
+
 /// Another build of Thalweg, with default settings.
 pub(crate) fn baseline(program: &Path) -> System {
     System::ours("Baseline", program, &[])
@@ -62,7 +76,7 @@ impl System {
     }
 
     fn kafka(name: &'static str, jars: &Path, topic_configs: TopicConfigs) -> Self {
-        Self { name, server: Server::Kafka { jars: jars.to_owned() }, topic_configs }
+        Self { name, server: Server::Kafka { jars: jars.to_owned(), settings: "" }, topic_configs }
     }
 
     pub(crate) fn is_ours(&self) -> bool {

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::{Cleaning, Latency};
-use crate::compare::table::{Figure, Spread, mebibytes};
+use crate::compare::table::{Figure, Row, mebibytes, section};
 use crate::figures::Figures;
 use crate::system::System;
 
@@ -24,9 +24,6 @@ const PRODUCING: &[Figure<Figures>] = &[
     Figure { name: "p99 ms", of: |figures| figures.answered_ms(0.99), decimals: 2 },
     Figure { name: "seconds", of: |figures| Some(figures.elapsed.as_secs_f64()), decimals: 1 },
 ];
-
-/// A name, and an outcome for each round.
-type Row<T> = (&'static str, Vec<T>);
 
 pub(super) struct Table {
     cleaners: Vec<Row<Cleaning>>,
@@ -58,25 +55,4 @@ impl fmt::Display for Table {
         writeln!(f)?;
         section(f, "producer to Thalweg", PRODUCING, &self.producers)
     }
-}
-
-fn section<T>(
-    f: &mut fmt::Formatter<'_>,
-    title: &str,
-    figures: &[Figure<T>],
-    rows: &[Row<T>],
-) -> fmt::Result {
-    let names: Vec<_> = figures.iter().map(|figure| figure.name).collect();
-    writeln!(f, "| {title} | {} |\n|---|{}", names.join(" | "), "---|".repeat(names.len()))?;
-    let mut line = |name: &str, cell: &dyn Fn(&Figure<T>) -> Spread| {
-        let cells: Vec<_> = figures.iter().map(|figure| cell(figure).to_string()).collect();
-        writeln!(f, "| {name} | {} |", cells.join(" | "))
-    };
-    for (name, outcomes) in rows {
-        line(name, &|figure| figure.spread(outcomes))?;
-    }
-    if let [(first, dividends), (second, divisors)] = rows {
-        line(&format!("{first} ÷ {second}"), &|figure| figure.ratios(dividends, divisors))?;
-    }
-    Ok(())
 }

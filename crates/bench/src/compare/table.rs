@@ -104,6 +104,32 @@ impl<T> Figure<T> {
     }
 }
 
+/// A name, and an outcome for each round.
+pub(crate) type Row<T> = (&'static str, Vec<T>);
+
+/// A table with a line for each row, and the ratios of the first row to each other one.
+pub(crate) fn section<T>(
+    f: &mut fmt::Formatter<'_>,
+    title: &str,
+    figures: &[Figure<T>],
+    rows: &[Row<T>],
+) -> fmt::Result {
+    let names: Vec<_> = figures.iter().map(|figure| figure.name).collect();
+    writeln!(f, "| {title} | {} |\n|---|{}", names.join(" | "), "---|".repeat(names.len()))?;
+    let mut line = |name: &str, cell: &dyn Fn(&Figure<T>) -> Spread| {
+        let cells: Vec<_> = figures.iter().map(|figure| cell(figure).to_string()).collect();
+        writeln!(f, "| {name} | {} |", cells.join(" | "))
+    };
+    for (name, outcomes) in rows {
+        line(name, &|figure| figure.spread(outcomes))?;
+    }
+    let Some(((first, dividends), others)) = rows.split_first() else { return Ok(()) };
+    for (other, divisors) in others {
+        line(&format!("{first} ÷ {other}"), &|figure| figure.ratios(dividends, divisors))?;
+    }
+    Ok(())
+}
+
 const FIGURES: &[Figure<Outcome>] = &[
     Figure { name: "produce MB/s", of: |o| Some(o.produced.megabytes_per_second()), decimals: 0 },
     Figure { name: "CPU s/GB", of: |o| o.produced.cpu_seconds_per_gigabyte(), decimals: 2 },

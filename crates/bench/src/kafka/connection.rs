@@ -5,6 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use bytes::{BufMut, BytesMut};
+use thalweg_kafka::{Message, Reader, Writer};
 use thalweg_types::ErrorCode;
 
 use super::wire::{self, Api, put_string};
@@ -99,6 +100,35 @@ impl Connection {
     pub(crate) fn call(&mut self, api: Api, body: &[u8]) -> Result<&[u8], Error> {
         self.send(api, body, &[])?;
         self.receive()
+    }
+
+    /// Sends a request in a flexible version, whose header ends with tagged fields.
+    pub(crate) fn send_message<Q: Message>(
+        &mut self,
+        version: i16,
+        request: Q,
+    ) -> Result<(), Error> {
+        let key = Q::API_KEY.expect("a request belongs to an API") as i16;
+        let mut writer = Writer::new();
+        writer.no_tagged_fields();
+        request.encode(version, &mut writer)?;
+        self.send(Api { key, version }, &writer.finish().to_bytes(), &[])
+    }
+
+    /// The next answer, in a flexible version.
+    pub(crate) fn receive_message<A: Message>(&mut self, version: i16) -> Result<A, Error> {
+        let mut reader = Reader::new(self.receive()?.into());
+        reader.skip_tagged_fields()?;
+        Ok(A::decode(version, &mut reader)?)
+    }
+
+    pub(crate) fn ask<Q: Message, A: Message>(
+        &mut self,
+        version: i16,
+        request: Q,
+    ) -> Result<A, Error> {
+        self.send_message(version, request)?;
+        self.receive_message(version)
     }
 }
 

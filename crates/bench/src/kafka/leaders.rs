@@ -27,9 +27,7 @@ impl Leaders {
             if count != broker_count {
                 return Err(Error::NotInSync { topic, partition, count, expected: broker_count });
             }
-            let address = metadata.brokers.get(&replicas.leader);
-            let address = address.ok_or(Error::Malformed("a leader is not among the brokers"))?;
-            leaders.entry(*address).or_default().push(partition);
+            leaders.entry(metadata.leader(partition)?).or_default().push(partition);
         }
         let (count, expected) = (leaders.len(), metadata.partitions.len().clamp(1, broker_count));
         if count != expected {

@@ -58,6 +58,14 @@ pub(crate) enum Resource<'a> {
     Cluster,
 }
 
+impl Metadata {
+    pub(crate) fn leader(&self, partition: i32) -> Result<SocketAddr, Error> {
+        let replicas = self.partitions.get(&partition);
+        let address = replicas.and_then(|replicas| self.brokers.get(&replicas.leader));
+        address.copied().ok_or(Error::Malformed("a leader is not among the brokers"))
+    }
+}
+
 /// Everything of a Produce request before the records, which follow as they are.
 pub(crate) fn produce_head(topic: &str, partition: i32, records_bytes: usize) -> BytesMut {
     let mut body = BytesMut::new();
@@ -274,10 +282,7 @@ impl Fields<'_> {
     }
 
     fn no_error(&mut self) -> Result<(), Error> {
-        match self.i16()? {
-            0 => Ok(()),
-            code => Err(Error::Broker(code)),
-        }
+        Error::check(self.i16()?)
     }
 
     fn i16(&mut self) -> Result<i16, Error> {

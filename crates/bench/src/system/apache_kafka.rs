@@ -31,10 +31,10 @@ pub(super) struct Node<'a> {
 }
 
 impl Node<'_> {
-    /// Writes the settings and formats a new data directory. Returns the command that starts the node.
-    pub(super) fn prepare(&self, jars: &Path, site: &Site) -> Result<Command, Error> {
+    /// Writes the settings, with the lines of `extra`, and formats a new data directory. Returns the command that starts the node.
+    pub(super) fn prepare(&self, jars: &Path, extra: &str, site: &Site) -> Result<Command, Error> {
         let properties = site.file(&format!("kafka-{}.properties", self.id));
-        fs::write(&properties, self.properties())?;
+        fs::write(&properties, self.properties() + extra)?;
         let classes = format!("{}/*", jars.display());
         let mut command = Command::new("java");
         command.args(JAVA_OPTIONS).args(["-cp", &classes, "kafka.Kafka"]).arg(&properties);

@@ -49,7 +49,7 @@ impl Cluster {
         site.renew_data()?;
         let Plan { nodes, brokers } = match &system.server {
             Server::Thalweg { program } => Plan::thalweg(site, program)?,
-            Server::Kafka { jars } => Plan::kafka(site, jars)?,
+            Server::Kafka { jars, settings } => Plan::kafka(site, jars, settings)?,
         };
         let mut cluster = Self { nodes: Vec::new(), brokers, topic_configs: system.topic_configs };
         for (name, command, threads) in nodes {
@@ -82,6 +82,11 @@ impl Cluster {
             ask(*broker)?;
         }
         ask(self.brokers[0])
+    }
+
+    /// Of one of the brokers.
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.brokers[0]
     }
 
     pub(crate) fn check_running(&mut self) -> Result<(), Error> {
@@ -153,7 +158,7 @@ impl Plan {
         Ok(plan)
     }
 
-    fn kafka(site: &Site, jars: &Path) -> Result<Self, Error> {
+    fn kafka(site: &Site, jars: &Path, settings: &str) -> Result<Self, Error> {
         let addresses = free_addresses::<{ 2 * BROKER_COUNT }>()?;
         let (brokers, voters) = addresses.split_at(BROKER_COUNT);
         let mut plan = Self::default();
@@ -161,7 +166,11 @@ impl Plan {
             let name = format!("kafka-{id}");
             let data = site.data().join(&name);
             let node = apache_kafka::Node { id, broker, controller, voters, data };
-            plan.nodes.push((name, node.prepare(jars, site)?, Grouping::Kafka(BTreeMap::new())));
+            plan.nodes.push((
+                name,
+                node.prepare(jars, settings, site)?,
+                Grouping::Kafka(BTreeMap::new()),
+            ));
             plan.brokers.push(broker);
         }
         Ok(plan)

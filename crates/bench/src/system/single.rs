@@ -40,10 +40,10 @@ impl Running {
         let data = site.data();
         let command = match &system.server {
             Server::Thalweg { program } => thalweg::standalone(program, &data, addresses),
-            Server::Kafka { jars } => {
+            Server::Kafka { jars, settings } => {
                 let [broker, controller, _] = addresses;
                 apache_kafka::Node { id: 1, broker, controller, voters: &[controller], data }
-                    .prepare(jars, site)?
+                    .prepare(jars, settings, site)?
             }
         };
         let started = Instant::now();

@@ -25,6 +25,11 @@ pub(crate) struct Site {
 }
 
 impl Site {
+    /// A work directory of its own, for one of several systems that run at the same time.
+    pub(crate) fn part(&self, number: usize) -> Self {
+        Self { work: self.work.join(format!("system-{number}")), ..self.clone() }
+    }
+
     /// Deletes the data of earlier runs, and nothing else that may be there. Before the first run and after the last one, never between:
     /// where many files have just been deleted, ext4 without a journal is slow to make new ones, for minutes.
     pub(crate) fn clear(&self) -> Result<(), Error> {
