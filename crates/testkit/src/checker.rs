@@ -16,12 +16,30 @@
 //! | [`PollBack`](Kind::PollBack), [`PollSkip`](Kind::PollSkip) | a consumer goes back, or jumps over offsets |
 //! | [`CrossTopic`](Kind::CrossTopic) | a value in another place than it was sent to |
 //! | [`Damaged`](Kind::Damaged) | a value that is not as anybody sent it |
+//!
+//! [`check_transactions`] judges readers of committed records. It also finds lost, repeated, displaced and invented ones.
+//!
+//! | check | is broken by |
+//! |---|---|
+//! | [`AbortedRead`](Kind::AbortedRead) (g1a) | a record of an aborted transaction that was read |
+//! | [`PrecommittedRead`](Kind::PrecommittedRead) | a record that was read before its client asked for a commit |
+//! | [`TornTransaction`](Kind::TornTransaction) (torn-txn) | a transaction with only some of its records there in the end |
+//!
+//! The bank of [`transaction_loop`](crate::transaction_loop()) adds its own checks.
+//!
+//! | check | is broken by |
+//! |---|---|
+//! | [`NotOnce`](Kind::NotOnce) | an input with no output or several, as when offsets and records do not commit together |
+//! | [`WrongTotal`](Kind::WrongTotal) | accounts whose total has changed |
+
+mod transactions;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
 use std::time::Duration;
 
 use crate::history::{End, History, Outcome, Place, Reading, Seen, Send, Value};
+pub use transactions::check_transactions;
 
 /// How a test says that something acknowledged or promised did not hold. `scripts/test` never excuses an output with these words.
 pub const BROKEN_PROMISE: &str = "a promise was broken";
@@ -41,6 +59,11 @@ pub enum Kind {
     PollSkip,
     CrossTopic,
     Damaged,
+    AbortedRead,
+    PrecommittedRead,
+    TornTransaction,
+    NotOnce,
+    WrongTotal,
 }
 
 /// One break, in words.
@@ -80,7 +103,7 @@ impl Verdict {
         );
     }
 
-    fn add(&mut self, kind: Kind, what: impl Into<String>) {
+    pub(crate) fn add(&mut self, kind: Kind, what: impl Into<String>) {
         self.violations.push(Violation { kind, what: what.into() });
     }
 }

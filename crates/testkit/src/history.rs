@@ -4,6 +4,8 @@
 //! checksum of its own, so that a reader can tell what it got without asking anybody. Times are those of one clock, taken before a send
 //! is handed over and after its answer has come: what is checked of them holds whatever happened in between.
 
+pub mod transactions;
+
 use std::fmt;
 use std::time::{Duration, Instant};
 

@@ -14,6 +14,7 @@ use crate::load::crowd::{Crowd, Target};
 use crate::network::Party;
 use crate::node::{PATIENCE, program};
 use crate::process::{Finished, finish};
+use crate::wait::wait_until;
 
 const FEATURE: &str = "thalweg.version";
 
@@ -21,7 +22,8 @@ const FEATURE: &str = "thalweg.version";
 /// each. The cluster has three brokers, a coordinator and a gateway.
 ///
 /// # Panics
-/// If a process does not stop cleanly or come back, a replica does not catch up, a client gives up, or a level rises too early.
+/// If a process does not stop cleanly or come back, a replica does not catch up, a client gives up, a level rises too early, or
+/// transactions work before their level or not after it.
 pub fn rolling_upgrade(
     cluster: &mut Cluster,
     client: Client,
@@ -55,8 +57,11 @@ pub fn rolling_upgrade(
         let needs_level_1 = ["topic", "create", "kept", "--config", "cleanup.policy="];
         let refusal = run(cluster, &needs_level_1).expect_failure();
         assert!(refusal.contains(&format!("{FEATURE}=1")), "{refusal}");
+        let refusal = transact(cluster, client).expect_failure();
+        assert!(refusal.contains("transaction.version"), "{refusal}");
         finish_levels(cluster, 1);
         run(cluster, &needs_level_1).expect_success();
+        assert_transactions_work(cluster, client);
         assert_no_way_back(cluster, Party::Broker(1), old, &new);
         assert_no_way_back(cluster, Party::Coordinator(1), old, &new);
 
@@ -83,6 +88,30 @@ fn next_build(build: &Path, folder: &Path) -> PathBuf {
 
 fn run(cluster: &Cluster, arguments: &[&str]) -> Finished {
     finish(&mut cluster.command(arguments), b"")
+}
+
+/// Aborts one record and commits another.
+fn transact(cluster: &Cluster, client: Client) -> Finished {
+    let mut command = client.command(cluster.bootstrap(), "transact", &["upgraded", "kept"]);
+    finish(&mut command, b"send kept 0 no\nabort\nsend kept 0 yes\ncommit\n")
+}
+
+/// Nodes learn of a new level a moment after the command has returned.
+fn assert_transactions_work(cluster: &Cluster, client: Client) {
+    let mut ended = Vec::new();
+    wait_until("transactions are accepted", || {
+        let finished = transact(cluster, client);
+        assert!(
+            finished.status.success() || finished.stderr.contains("transaction.version"),
+            "{finished:?}"
+        );
+        ended = finished.stdout;
+        finished.status.success()
+    });
+    assert_eq!(ended, b"aborted\ncommitted\n");
+    // librdkafka reads committed records unless it is told otherwise.
+    let (_, first) = &client.consume(cluster.bootstrap(), "kept", 0, 0, 1)[0];
+    assert_eq!(first.value.as_deref(), Some(&b"yes"[..]));
 }
 
 fn assert_level_waits_for(cluster: &Cluster, party: Party, level: i16) {

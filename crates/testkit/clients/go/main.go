@@ -41,6 +41,10 @@ func run(ctx context.Context, bootstrap, verb string, args []string) error {
 		return consume(ctx, bootstrap, args[0], int32(number(args[1])), number(args[2]), number(args[3]), fetchBytes)
 	case "group":
 		return group(bootstrap, args[0], args[1], args[2])
+	case "transact":
+		return transact(bootstrap, args[0], args[1])
+	case "follow":
+		return follow(bootstrap, args)
 	}
 	client, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(bootstrap, ",")...))
 	if err != nil {

@@ -8,6 +8,8 @@ import time
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicCollection, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, NewTopic
 
+from transactor import Transactor
+
 # Seconds after which an answer that did not come is an error.
 PATIENCE = 60
 
@@ -165,13 +167,8 @@ def group(bootstrap, topic, name, strategy):
     consumer.close()
 
 
-def transact(bootstrap):
-    try:
-        Producer({"bootstrap.servers": bootstrap, "transactional.id": "t"}).init_transactions(PATIENCE)
-    except KafkaException as failure:
-        if not failure.args[0].fatal():
-            raise
-        print(failure.args[0].str())
+def transact(bootstrap, name, topic):
+    Transactor(bootstrap, name).run(topic)
 
 
 def offsets(bootstrap, topic, partition, timestamp):

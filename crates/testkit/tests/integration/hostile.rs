@@ -11,6 +11,7 @@ mod primitives;
 mod replicas;
 mod sessions;
 mod slow_readers;
+mod transactions;
 pub(crate) mod wire;
 pub(crate) mod witness;
 pub(crate) mod words;
@@ -37,7 +38,9 @@ const PEAK_GROWTH_BYTES_MAX: u64 = 192 * 1024 * 1024;
 
 #[test]
 fn every_bad_input_gets_its_answer_and_harms_nobody() {
-    let Some(mut server) = Server::start("bad input") else { return };
+    let settings =
+        [("broker.offsets_topic_partitions", "2"), ("broker.transactions_topic_partitions", "2")];
+    let Some(mut server) = Server::start_with("bad input", &settings) else { return };
     let mut witness = Witness::begin(server.kafka());
     witness.works();
     let before = server.resident_bytes();
@@ -166,6 +169,7 @@ fn table() -> Vec<Case> {
     cases.extend(calls::cases());
     cases.extend(sessions::cases());
     cases.extend(replicas::cases());
+    cases.extend(transactions::cases());
     // By number, in the order they were written.
     cases.sort_by_key(|case| case.id[1..].parse::<u32>().expect("B and a number"));
     cases

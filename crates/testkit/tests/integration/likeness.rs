@@ -1,7 +1,8 @@
-//! Calls about groups, topics and configs, answered by a server of ours and by Apache Kafka: the same talk with both, word by word.
+//! Calls about groups, transactions, topics and configs, answered by a server of ours and by Apache Kafka: the same talk with both, word by word.
 //!
 //! `apache-kafka.txt` is that talk with the version that `scripts/install-kafka` fetches. To record it again, start a fresh broker with
-//! `node.id=1`, `offsets.topic.num.partitions=1`, `group.initial.rebalance.delay.ms=0`, `group.consumer.assignment.interval.ms=0` and
+//! `node.id=1`, `offsets.topic.num.partitions=1`, `group.initial.rebalance.delay.ms=0`,
+//! `transaction.state.log.replication.factor=1`, `transaction.state.log.min.isr=1`, `group.consumer.assignment.interval.ms=0` and
 //! `group.consumer.assignor.offload.enable=false`, and run `LIKENESS_KAFKA=HOST:PORT scripts/test thalweg-testkit -- likeness`.
 //! `ours.txt` has the lines that differ on purpose, and why.
 
@@ -12,6 +13,7 @@ mod configs;
 mod consumer;
 mod offsets;
 mod talk;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -93,6 +95,7 @@ async fn whole_talk(address: String) -> String {
     administration::talk(&mut talk).await;
     configs::talk(&mut talk).await;
     cluster::talk(&mut talk).await;
+    transactions::talk(&mut talk).await;
     talk.into_text()
 }
 

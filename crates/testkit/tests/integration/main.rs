@@ -11,3 +11,4 @@ mod likeness;
 mod offsets_topic;
 mod releases;
 mod streams;
+mod transactions;

@@ -69,9 +69,13 @@ async fn every_node_answers_like_a_broker() {
             "{refused:?}"
         );
     }
-    if let Some(client) = Client::find(Library::Librdkafka, "transactions are refused") {
-        let refused = client.run(cluster.gateway_bootstrap(), "transact", &[]).expect_success();
-        assert!(refused.contains("does not support transactions"), "{refused:?}");
+    if let Some(client) = Client::find(Library::Librdkafka, "a transaction through a gateway") {
+        let mut transact =
+            client.command(cluster.gateway_bootstrap(), "transact", &["t", "broker"]);
+        assert_eq!(
+            finish(&mut transact, b"send broker 0 a\ncommit\n").expect_success(),
+            "committed\n"
+        );
     }
     cluster.terminate(Party::Broker(1));
     assert_gone_broker_is_named(&cluster, broker.id);

@@ -1,10 +1,7 @@
 //! The command line, and Apache Kafka's tool for segments, on a log full of holes.
 
-use std::path::Path;
-use std::process::Command;
-
 use serde_json::Value;
-use thalweg_testkit::{Operator as _, RecordLine, finish, skip};
+use thalweg_testkit::{KafkaTools, Operator as _, RecordLine, finish};
 
 use super::calls::{Log, TOPIC, assert_same, now_ms};
 use super::holes::Holes;
@@ -44,21 +41,12 @@ fn the_command_line_works_on_a_log_full_of_holes() {
 #[ignore = "needs scripts/install-kafka; part of make soak"]
 fn apache_kafka_dumps_a_log_full_of_holes() {
     let test = "DumpLogSegments on a compacted log";
-    let jars = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/kafka/libs");
-    if !jars.join(".installed").exists() {
-        return skip(test, "no Apache Kafka: run scripts/install-kafka");
-    }
+    let Some(tools) = KafkaTools::find(test) else { return };
     let Some(holes) = Holes::make(test) else { return };
     let files = [".log", ".index", ".timeindex"].map(|suffix| holes.folder.files(suffix)).concat();
     let files: Vec<_> = files.iter().map(|file| file.to_string_lossy()).collect();
-    let mut dump = Command::new("java");
-    dump.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn").arg("-cp").arg(jars.join("*"));
-    dump.args([
-        "org.apache.kafka.tools.DumpLogSegments",
-        "--print-data-log",
-        "--files",
-        &files.join(","),
-    ]);
+    let mut dump = tools.command("DumpLogSegments");
+    dump.args(["--print-data-log", "--files", &files.join(",")]);
 
     let finished = finish(&mut dump, b"");
 

@@ -45,10 +45,11 @@ public class Client {
             case "produce" -> produce(bootstrap, args[0], Integer.parseInt(args[1]), args[2]);
             case "consume" -> consume(bootstrap, partition(args), Long.parseLong(args[2]), Integer.parseInt(args[3]),
                 args.length > 4 ? Integer.parseInt(args[4]) : FETCH_BYTES);
-            case "count-words" -> new WordCount().run(bootstrap, args[0], args[1], args[2]);
+            case "count-words" -> new WordCount().run(bootstrap, args[0], args[1], args[2], args.length > 3 ? args[3] : null);
             case "offsets" -> offsets(bootstrap, partition(args), Long.parseLong(args[2]));
             case "open" -> open(bootstrap);
             case "group" -> new GroupMember(bootstrap, args[1], args[2]).run(args[0]);
+            case "transact" -> new Transactor(bootstrap, args[0]).run(args[1]);
             default -> {
                 try (Admin admin = Admin.create(Map.<String, Object>of("bootstrap.servers", bootstrap))) {
                     administer(admin, verb, args);

@@ -2,6 +2,7 @@ import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.atomic.AtomicLong;
@@ -23,19 +24,27 @@ class WordCount implements StateRestoreListener {
 
     final AtomicLong restored = new AtomicLong();
 
-    void run(String bootstrap, String topic, String application, String stateDirectory) throws IOException {
+    /** With an output topic it counts exactly once, and writes every new count there. */
+    void run(String bootstrap, String topic, String application, String stateDirectory, String output) throws IOException {
         var builder = new StreamsBuilder();
-        builder.<String, String>stream(topic)
+        var table = builder.<String, String>stream(topic)
             .flatMapValues(line -> List.of(line.split(" ")))
             .groupBy((key, word) -> word)
             .count(Materialized.as(STORE));
-        var streams = new KafkaStreams(builder.build(), new StreamsConfig(Map.of(
+        Map<String, Object> settings = new HashMap<>(Map.of(
             "bootstrap.servers", bootstrap, "application.id", application, "state.dir", stateDirectory,
             "default.key.serde", Serdes.StringSerde.class, "default.value.serde", Serdes.StringSerde.class,
             "commit.interval.ms", 200,
             // Without a cache, every update goes to the changelog.
             "statestore.cache.max.bytes", 0,
-            "topic.max.compaction.lag.ms", "500")));
+            "topic.max.compaction.lag.ms", "500"));
+        if (output != null) {
+            table.toStream().mapValues((word, count) -> word + " " + count).to(output);
+            settings.put("processing.guarantee", "exactly_once_v2");
+            // The default of 10 s is short for a failover on a busy machine.
+            settings.put("producer.transaction.timeout.ms", (int) Client.PATIENCE.toMillis());
+        }
+        var streams = new KafkaStreams(builder.build(), new StreamsConfig(settings));
         streams.setGlobalStateRestoreListener(this);
         streams.setUncaughtExceptionHandler(failure -> {
             failure.printStackTrace();

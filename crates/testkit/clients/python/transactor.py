@@ -1,0 +1,97 @@
+"""Runs transactions with librdkafka step by step, as standard input says."""
+
+import sys
+
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+
+# Seconds after which an answer that did not come is an error.
+PATIENCE = 60
+
+
+class Transactor:
+    def __init__(self, bootstrap, name):
+        config = {"bootstrap.servers": bootstrap, "reconnect.backoff.max.ms": 500, "log_level": 2}
+        self.producer = Producer({**config, "transactional.id": name})
+        self.producer.init_transactions(PATIENCE)
+        self.consumer = Consumer({
+            **config,
+            "group.id": name,
+            "group.instance.id": name,
+            "enable.auto.commit": False,
+            "auto.offset.reset": "earliest",
+            "isolation.level": "read_committed",
+        })
+        # Behind the records that this transaction has read.
+        self.positions = {}
+        self.must_abort = False
+
+    def run(self, topic):
+        self.consumer.subscribe([topic], on_revoke=self.revoked)
+        self.producer.begin_transaction()
+        steps = {"send": self.send, "poll": self.poll, "commit": lambda: self.end(True), "abort": lambda: self.end(False)}
+        for line in sys.stdin:
+            step, *arguments = line.rstrip("\n").split(" ", 3)
+            steps[step](*arguments)
+        self.consumer.close()
+
+    def revoked(self, _consumer, _partitions):
+        # What was read before would be read again after the next assignment.
+        self.must_abort |= bool(self.positions)
+
+    def send(self, topic, partition, text):
+        try:
+            self.producer.produce(topic, partition=int(partition), value=text)
+        except KafkaException as failure:
+            self.doom(failure)
+
+    def poll(self):
+        self.producer.flush(PATIENCE)
+        for count in range(100):
+            message = self.consumer.poll(0 if count else 0.05)
+            if message is None:
+                break
+            if message.error():
+                print("fetching:", message.error(), file=sys.stderr)
+                continue
+            print("got", message.topic(), message.partition(), message.offset(), message.value().decode())
+            self.positions[message.topic(), message.partition()] = message.offset() + 1
+        print("polled", flush=True)
+
+    def end(self, commit):
+        # Also before an abort, which must then take back records and offsets that are stored.
+        self.producer.flush(PATIENCE)
+        if self.positions:
+            offsets = [TopicPartition(*place, offset) for place, offset in self.positions.items()]
+            self.attempt(self.producer.send_offsets_to_transaction, offsets, self.consumer.consumer_group_metadata())
+        if commit:
+            self.attempt(self.producer.commit_transaction)
+        if commit and not self.must_abort:
+            print("committed", flush=True)
+        else:
+            self.producer.abort_transaction(PATIENCE)
+            self.rewind()
+            print("aborted", flush=True)
+        self.positions.clear()
+        self.must_abort = False
+        self.producer.begin_transaction()
+
+    def attempt(self, call, *arguments):
+        while not self.must_abort:
+            try:
+                return call(*arguments, PATIENCE)
+            except KafkaException as failure:
+                if failure.args[0].txn_requires_abort():
+                    self.doom(failure)
+                elif not failure.args[0].retriable():
+                    raise
+
+    def doom(self, failure):
+        print("aborting after", failure, file=sys.stderr)
+        self.must_abort = True
+
+    def rewind(self):
+        read = [one for one in self.consumer.assignment() if (one.topic, one.partition) in self.positions]
+        for position in self.consumer.committed(read, PATIENCE) if read else []:
+            if position.error:
+                raise KafkaException(position.error)
+            self.consumer.seek(TopicPartition(position.topic, position.partition, max(position.offset, 0)))

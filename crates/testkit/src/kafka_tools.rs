@@ -1,0 +1,32 @@
+//! Apache Kafka's own tools, from the jars that `scripts/install-kafka` fetches.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::skip::skip;
+
+/// The tools are installed.
+#[derive(Debug)]
+pub struct KafkaTools {
+    jars: PathBuf,
+}
+
+impl KafkaTools {
+    /// The tools, or a recorded skip of the test.
+    pub fn find(test: &str) -> Option<Self> {
+        let jars = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/kafka/libs");
+        if jars.join(".installed").exists() {
+            return Some(Self { jars });
+        }
+        skip(test, "no Apache Kafka: run scripts/install-kafka");
+        None
+    }
+
+    /// Runs a class of `org.apache.kafka.tools`.
+    pub fn command(&self, class: &str) -> Command {
+        let mut command = Command::new("java");
+        command.args(["-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]);
+        command.arg("-cp").arg(self.jars.join("*")).arg(format!("org.apache.kafka.tools.{class}"));
+        command
+    }
+}
