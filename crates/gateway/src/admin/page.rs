@@ -29,7 +29,8 @@ impl Page {
     ) -> (Vec<T>, String) {
         let mut rest = all.skip_while(|item| *id(item) <= self.after);
         let items: Vec<_> = rest.by_ref().take(self.size).collect();
-        let next_token = rest.next().and_then(|_| items.last()).map(&id).cloned().unwrap_or_default();
+        let next_token =
+            rest.next().and_then(|_| items.last()).map(&id).cloned().unwrap_or_default();
         (items, next_token)
     }
 }

@@ -83,7 +83,8 @@ pub(crate) async fn find_hanging<B: BrokerPort>(
     };
     let mut open = blocking::open(shared, vec![at.clone()]).await;
     if let Some((_, error)) = open.unreached.pop() {
-        return Err(error);
+        let message = format!("cannot look for the transaction in {at}: {}", error.message);
+        return Err(Error { message, ..error });
     }
     open.transactions.retain(|one| one.producer_id == producer_id.0);
     if open.transactions.is_empty() {

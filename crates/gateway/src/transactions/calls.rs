@@ -136,7 +136,7 @@ fn check_added(
     }
     let errors = refusals.into_iter().filter_map(|(topic, partition, code)| {
         let what = format!("the offset of {topic}-{partition} was not added for {}", shown(group));
-        error_of(code, None, &what)
+        error_of(code, ErrorCode::from_code(code).and_then(why_refused), &what)
     });
     match errors.min_by_key(|error| error.retriable) {
         None if added == count => Ok(()),
@@ -144,6 +144,20 @@ fn check_added(
         Some(error) if added > 0 => Err(error.outcome_unknown()),
         Some(error) => Err(error),
     }
+}
+
+/// The response has only codes.
+fn why_refused(code: ErrorCode) -> Option<&'static str> {
+    Some(match code {
+        ErrorCode::UnknownMemberId => "the member is not in the group",
+        ErrorCode::IllegalGeneration | ErrorCode::StaleMemberEpoch => {
+            "the group has rebalanced since the member's epoch"
+        }
+        ErrorCode::FencedInstanceId => "another member has taken the instance id",
+        ErrorCode::UnknownTopicOrPartition => "there is no such partition",
+        ErrorCode::OffsetMetadataTooLarge => "its metadata exceeds offset.metadata.max.bytes",
+        _ => return None,
+    })
 }
 
 // ------------------------------------------------------------------- End

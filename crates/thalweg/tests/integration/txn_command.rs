@@ -1,8 +1,9 @@
 //! Transactions against a real server: gRPC producers, `thalweg txn`, and the commands that read around transactions.
 
 mod producer;
+mod streams;
 
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use serde_json::json;
 use thalweg_proto::producer::v1::TransactionResult::{Abort, Commit};
@@ -90,6 +91,41 @@ fn an_open_transaction_is_found_and_aborted_and_its_producer_is_fenced() {
     assert_eq!(code(producer.send("4")), ErrorCode::TransactionAbortable);
     assert_eq!(code(producer.end(Commit)), ErrorCode::ProducerFenced);
     assert_eq!(code(producer.end(Abort)), ErrorCode::ProducerFenced);
+}
+
+#[test]
+fn a_transaction_that_hangs_after_a_restore_is_named_by_doctor_and_aborted_in_its_partition() {
+    let Some((mut server, shell)) = start() else { return };
+    let (data, backup) = (server.data_directory(), tempfile::tempdir().unwrap());
+    let run = |script: &str| {
+        let mut command = Command::new("sh");
+        command.args(["-ec", script, "sh"]).arg(&data).arg(backup.path());
+        finish(&mut command, b"").expect_success();
+    };
+    Producer::start(shell.0, "pay", 0);
+    server.terminate();
+    run(r#"cp -a "$1" "$2/data""#);
+    server.restart();
+    let mut producer = Producer::start(server.grpc(), "pay", 0);
+    producer.send("9").unwrap();
+    finish(&mut server.command(&["produce", "t"]), b"1\n").expect_success();
+    let producer_id = producer.next.producer_id;
+    drop(producer);
+    server.terminate();
+    // Everything but the partition goes back to the time before the transaction.
+    run(
+        r#"rm -r "$2/data/logs/t-0"; mv "$1/logs/t-0" "$2/data/logs"; rm -r "$1"; cp -a "$2/data" "$1""#,
+    );
+    server.restart();
+
+    let shell = Shell(server.grpc());
+    shell.until("txn list --blocking", "hanging");
+    let abort = format!("txn abort --topic t --partition 0 --producer {producer_id}");
+    assert_says(&shell.fails("doctor", 1), &abort);
+    assert_says(&shell.fails(&abort, 2), "from offset 0 on are lost");
+    assert!(shell.values("t --isolation read-committed").is_empty());
+    shell.ok(&format!("{abort} --accept-data-loss"));
+    assert_eq!(shell.values("t --isolation read-committed"), [1]);
 }
 
 #[test]

@@ -12,6 +12,8 @@
 //! | watch longer | the same, but the group has just shared out its partitions, or nobody had the time to commit |
 //! | idle member | has no partition |
 
+mod transactions;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -43,7 +45,7 @@ pub(super) fn judge(watched: &Watched) -> Vec<proto::Diagnosis> {
     }
     let mut found = Vec::new();
     found.extend(storm(watched));
-    found.extend(open_transaction(watched));
+    found.extend(transactions::open_transaction(watched));
     let committed = committed(watched);
     let stuck = stuck_members(watched);
     found.extend(stuck.iter().map(|member| stuck_member(member, committed, watched.time)));
@@ -159,57 +161,6 @@ fn storm(watched: &Watched) -> Option<proto::Diagnosis> {
          To make rebalances rarer and cheaper, lower max.poll.records, use static members \
          (group.instance.id), and use the consumer protocol or the cooperative-sticky assignor.",
     ))
-}
-
-/// The transaction that holds back the most, of those that were open during the whole watch.
-fn open_transaction(watched: &Watched) -> Option<proto::Diagnosis> {
-    let stable = |row: &proto::PartitionLag| {
-        row.log_end_offset.filter(|_| row.held_records > 0).map(|end| end - row.held_records)
-    };
-    let is_held = |row: &&proto::PartitionLag| {
-        stable(row).is_some() && before(row, watched).and_then(stable) == stable(row)
-    };
-    let held: Vec<_> = watched.last.partitions.iter().filter(is_held).collect();
-    let row = held.iter().max_by_key(|row| row.held_records)?;
-    let (who, advice) = match row.held_by.as_ref().map(|one| (one, one.owner())) {
-        Some((one, proto::TransactionOwner::Coordinator)) => (
-            format!("Transaction {:?}", one.transactional_id),
-            format!(
-                "The consumers are not the cause. Check the transaction's producer. Its \
-                 coordinator aborts it after {} s, and `thalweg txn abort` does so now.",
-                one.timeout_ms / 1_000
-            ),
-        ),
-        Some((one, proto::TransactionOwner::None)) => (
-            format!("A transaction of producer {} that no coordinator knows", one.producer_id),
-            format!(
-                "The consumers are not the cause. End it with `thalweg txn abort --topic {} \
-                 --partition {} --producer {}`.",
-                one.topic, one.partition, one.producer_id
-            ),
-        ),
-        _ => (
-            "A transaction".to_owned(),
-            "The consumers are not the cause. Find it with `thalweg txn list --blocking`."
-                .to_owned(),
-        ),
-    };
-    let open_ms = row.held_by.as_ref().and_then(|one| one.open_ms);
-    let open = open_ms.map_or(watched.time, |ms| Duration::from_millis(ms.unsigned_abs()));
-    let others = match held.len() - 1 {
-        0 => String::new(),
-        count => format!(" Open transactions hold back {count} more partitions."),
-    };
-    let finding = format!(
-        "{who} has been open for {}, and keeps read_committed members from the last {} offsets of \
-         {}-{}.{others}",
-        seconds(open),
-        row.held_records,
-        row.topic,
-        row.partition,
-    );
-    let told = told(Kind::OpenTransaction, finding, &advice);
-    Some(proto::Diagnosis { topic: row.topic.clone(), partition: row.partition, ..told })
 }
 
 /// Members with records to read that have committed nothing while they were watched.
