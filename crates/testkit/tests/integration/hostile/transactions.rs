@@ -27,7 +27,7 @@ pub(crate) fn cases() -> Vec<Case> {
 fn a_flood_of_ids_stops_at_the_limit_and_fences_no_working_producer() {
     let settings = [
         ("broker.transactions_topic_partitions", "1"),
-        ("coordinator.transactions.ids_max", "1101"),
+        ("coordinator.transactions.ids_max", "100"),
     ];
     let Some(server) = Server::start_with("a flood of transactional ids", &settings) else {
         return;
@@ -39,7 +39,7 @@ fn a_flood_of_ids_stops_at_the_limit_and_fences_no_working_producer() {
     producer.write("b");
     producer.finish(true);
     producer.read();
-    let expected = "NONE x 1100, COORDINATOR_NOT_AVAILABLE x 1900; 1100 producer ids; reads [a b]";
+    let expected = "NONE, COORDINATOR_NOT_AVAILABLE; holds 100 ids; reads [a b]";
     assert_eq!(producer.into_words(), expected);
 }
 

@@ -10,12 +10,13 @@ use thalweg_testkit::{Client, Cluster, KafkaTools, Library, Operator as _, Shape
 fn kafka_transactions_lists_describes_and_finds_nothing_hanging() {
     let test = "kafka-transactions";
     let Some(tools) = KafkaTools::find(test) else { return };
-    let Some(client) = Client::find(Library::FranzGo, test) else { return };
+    let Some(client) = Client::find(Library::Librdkafka, test) else { return };
     let shape = Shape::new(1, 2, 1).coordinators(2);
     let Some(cluster) = Cluster::start(test, &shape) else { return };
     cluster.ok("topic create orders");
     let transact = |id| client.command(cluster.bootstrap(), "transact", &[id, "orders"]);
-    finish(&mut transact("done"), b"send orders 0 first\ncommit\n").expect_success();
+    let done = finish(&mut transact("done"), b"send orders 0 first\ncommit\n").expect_success();
+    assert_eq!(done, "committed\n");
     // It ends with its input.
     let mut open = transact("open").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     open.stdin.as_mut().unwrap().write_all(b"send orders 0 second\npoll\n").unwrap();

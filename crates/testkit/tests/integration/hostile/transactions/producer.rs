@@ -6,8 +6,9 @@ use std::net::SocketAddr;
 use thalweg_kafka::messages::{
     AddPartitionsToTxnResponse, CreateTopicsRequest, CreateTopicsResponse,
     DescribeTransactionsResponse, EndTxnResponse, FetchResponse, FindCoordinatorRequest,
-    FindCoordinatorResponse, InitProducerIdResponse, OffsetFetchResponse, ProduceRequest,
-    ProduceResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+    FindCoordinatorResponse, InitProducerIdResponse, ListTransactionsRequest,
+    ListTransactionsResponse, OffsetFetchResponse, ProduceRequest, ProduceResponse,
+    TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 use thalweg_record::Batches;
 use thalweg_testkit::wait_until;
@@ -98,17 +99,18 @@ impl Producer {
         self.note([answer.error_code]);
     }
 
-    /// Starts so many new transactional ids. Also notes how many different producer ids they got.
+    /// Starts so many new transactional ids. Notes each different answer once, and how many ids the coordinator holds then.
     pub(super) fn flood(&mut self, count: usize) {
-        let (mut codes, mut ids) = (Vec::new(), BTreeSet::new());
+        let mut codes = BTreeSet::new();
         for number in 0..count {
             let request = Identity::new(&format!("flood-{number}")).init(TIMEOUT_MS);
             let answer: InitProducerIdResponse = self.connection.call(5, request);
-            codes.push(answer.error_code);
-            ids.extend((answer.error_code == 0).then_some(answer.producer_id));
+            codes.insert(answer.error_code);
         }
         self.note(codes);
-        self.say(format!("{} producer ids", ids.len()));
+        let listed: ListTransactionsResponse =
+            self.connection.call(0, ListTransactionsRequest::default());
+        self.say(format!("holds {} ids", listed.transaction_states.len()));
     }
 
     pub(super) fn add(&mut self, who: &Identity, partitions: &[i32]) {
