@@ -7,6 +7,7 @@ mod connections;
 mod refusals;
 
 use std::collections::HashMap;
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -41,6 +42,9 @@ const COORDINATOR_WAIT_MAX: Duration = Duration::from_secs(3);
 /// Wait before a call is made again when the metadata says nothing new; doubled every time.
 const RETRY_PAUSE_FIRST: Duration = Duration::from_millis(10);
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(250);
+
+/// How often a call without an answer looks whether its coordinator still has the key.
+const REPLACEMENT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Longest time for a coordinator to answer what it need not wait for.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
@@ -104,7 +108,7 @@ impl RoutedCoordinators {
             changed.mark_unchanged();
             let image = self.feed.image();
             let answer = match coordinator_of(&image, key) {
-                Ok(node) => match self.call_node(&image, node, pace, &call).await {
+                Ok(node) => match self.call_for(key, &image, node, pace, &call).await {
                     Ok(answer) => answer.ok_or_else(|| not_available(key, "is unreachable")),
                     Err(error) if sent_away.is_some() => return Err(error.outcome_unknown()),
                     Err(error) => return Err(error),
@@ -144,6 +148,31 @@ impl RoutedCoordinators {
         // Somebody else may have been faster.
         if let Some(error) = refused.filter(|error| error.code != ErrorCode::TopicAlreadyExists) {
             tracing::warn!(%error, topic, "failed to create an internal topic");
+        }
+    }
+
+    /// Calls the coordinator of `key`, and stops waiting if it is replaced. One that stands still would hold the call until its connection
+    /// times out, and with it a transaction and that transaction's readers.
+    async fn call_for<T>(
+        &self,
+        key: CoordinatorKey<'_>,
+        image: &Image,
+        node: NodeId,
+        pace: Pace,
+        call: impl Fn(Client) -> BoxFuture<'static, Result<T, Error>>,
+    ) -> Result<Option<T>, Error> {
+        let mut calling = pin!(self.call_node(image, node, pace, call));
+        // Members wait for a long time and by the thousand, so they do not look.
+        if pace == Pace::Rebalance {
+            return calling.await;
+        }
+        loop {
+            if let Ok(answer) = timeout(REPLACEMENT_CHECK_INTERVAL, &mut calling).await {
+                return answer;
+            }
+            if coordinator_of(&self.feed.image(), key) != Ok(node) {
+                return Err(not_available(key, "was replaced before it answered").outcome_unknown());
+            }
         }
     }
 

@@ -10,7 +10,7 @@ use thalweg_txn_core::request::{Abort, AddPartitions, List};
 use thalweg_txn_core::response::{Described, Listed};
 use thalweg_txn_core::{Producer, Refusal, Request, Response};
 use thalweg_types::{
-    CoordinatorKey, ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicPartition,
+    CoordinatorKey, ErrorCode, NodeId, PartitionIndex, ProducerEpoch, ProducerId, TopicPartition,
     TransactionProtocol, TransactionalId,
 };
 
@@ -111,7 +111,12 @@ impl Coordinator {
     /// The ids of all partitions that the metadata gives to this node. Fails unless each of them answers: an operator who looks for an open
     /// transaction must not get a part of the list.
     pub(crate) async fn list_transactions(&self, filter: List) -> Result<Listed, ErrorCode> {
-        let assigned = self.transactions.assigned(self.node_id());
+        let node = self.node_id();
+        if node == NodeId::NONE {
+            // It has lost its session, and the metadata may still show its partitions under its former id.
+            return Err(ErrorCode::CoordinatorLoadInProgress);
+        }
+        let assigned = self.transactions.assigned(node);
         let asked = assigned.into_iter().map(|partition| {
             self.transactions.ask_partition(partition, Request::List(filter.clone()))
         });

@@ -168,7 +168,7 @@ impl Cluster {
         self.brokers.insert(id, Running { broker, server });
     }
 
-    fn publish(&self, facts: Vec<Record>) {
+    pub(crate) fn publish(&self, facts: Vec<Record>) {
         let index = LogIndex(self.publisher.image().position().index.0 + 1);
         let position = Position { index, controller_epoch: ControllerEpoch(1) };
         self.publisher.apply(position, facts);

@@ -11,6 +11,7 @@ use thalweg_kafka::messages::{
     OffsetCommitRequest, OffsetCommitResponse, offset_commit,
 };
 use thalweg_kafka::{ApiKey, Reply, Request, Response};
+use thalweg_metadata_core::Record;
 use thalweg_proto::internal::coordinator::v1::CallRequest;
 use thalweg_routes::{ClientRef, CoordinatorKey, CoordinatorPort, RoutedCoordinators};
 use thalweg_rpc::{Error, Routes, Server, ServerOptions, channel};
@@ -86,6 +87,29 @@ async fn a_call_that_a_replaced_coordinator_may_have_stored_gets_no_definite_ref
     let moved = [NotCoordinator, CoordinatorLoadInProgress, ErrorCode::None];
     assert_eq!(code(init(), &moved).await, ErrorCode::None);
     assert_eq!(code(end, &[NotCoordinator, ProducerFenced]).await, NotCoordinator);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_call_to_a_coordinator_that_stands_still_ends_when_that_is_replaced() {
+    // It accepts connections and says nothing.
+    let still = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let cluster = Cluster::start(1, "orders").await;
+    cluster.coordinate(7, still.local_addr().unwrap().port());
+    cluster.coordinate_transactions(7);
+    let controller = ControllerClient::new(channel("127.0.0.1:1").unwrap());
+    let coordinators = RoutedCoordinators::new(cluster.feed(), controller);
+    let (key, end) = (CoordinatorKey::Transaction("t"), EndTxnRequest::default().into());
+    let replacing = async {
+        let connection = still.accept().await.unwrap();
+        cluster.publish(vec![Record::NodeFenced { node_id: NodeId(7) }]);
+        connection
+    };
+
+    let (answer, _open) =
+        tokio::join!(coordinators.call(key, ClientRef::of_node("c"), end, 5), replacing);
+
+    let error = answer.unwrap_err();
+    assert_eq!((error.code, error.outcome), (ErrorCode::CoordinatorNotAvailable, Outcome::Unknown));
 }
 
 /// A coordinator that answers commits when it is told to.
