@@ -1,5 +1,6 @@
 //! Transactions of real clients and tools on real processes.
 
+mod coordinators;
 pub(crate) mod requests;
 mod tools;
 
