@@ -13,7 +13,7 @@ use super::settle::Entered;
 use super::waiters::AckPosition;
 use super::{Inner, Partition, Pending};
 use crate::append::Checked;
-use crate::error::{AppendError, NotLeading, TransactionError};
+use crate::error::{AppendError, TransactionError};
 use crate::trace::Stage;
 
 /// What became of a transactional batch at first.
@@ -171,13 +171,9 @@ impl Partition {
         })
     }
 
-    /// As the leader, in no particular order.
-    pub(crate) fn producers(
-        &self,
-        filter: ProducerFilter,
-    ) -> Result<PartitionProducers, NotLeading> {
-        self.view(LeaderEpoch::NONE)?;
-        Ok(self.log.inspect(|core| {
+    /// As this replica knows them, in no particular order.
+    pub(crate) fn producers(&self, filter: ProducerFilter) -> PartitionProducers {
+        self.log.inspect(|core| {
             let states = core.producers();
             let producers = match filter {
                 ProducerFilter::All => states.iter().map(status).collect(),
@@ -190,7 +186,7 @@ impl Partition {
             let (high_watermark, last_stable_offset) =
                 (offsets.high_watermark(), offsets.last_stable());
             PartitionProducers { high_watermark, last_stable_offset, producers }
-        }))
+        })
     }
 
     /// `None` unless this broker leads.

@@ -1,13 +1,14 @@
-//! The producers of partitions led here, for operators (KIP-664).
+//! The producers of partitions hosted here, for operators (KIP-664).
 
 use std::cmp::Reverse;
 
 use thalweg_routes::{PartitionProducers, ProducerFilter, ProducerStatus};
 use thalweg_rpc::Error;
-use thalweg_types::TopicPartition;
+use thalweg_types::{LeaderEpoch, TopicPartition};
 
 use crate::broker::{Broker, TopicRef};
 use crate::error::FetchError;
+use crate::partition::Partition;
 
 /// Of one partition in an answer. Each takes about 40 bytes.
 const PARTITION_PRODUCERS_MAX: usize = 100_000;
@@ -23,6 +24,33 @@ impl Broker {
         filter: ProducerFilter,
         listener: &str,
     ) -> Vec<Result<PartitionProducers, Error>> {
+        self.describe_each(partitions, listener, |partition| {
+            partition.view(LeaderEpoch::NONE)?;
+            Ok(partition.producers(filter))
+        })
+    }
+
+    /// The same from followers too, as in Kafka: `kafka-transactions find-hanging --broker-id` asks for every replica of a broker.
+    pub(crate) fn describe_producers_of_replicas(
+        &self,
+        partitions: &[TopicPartition],
+        listener: &str,
+    ) -> Vec<Result<PartitionProducers, Error>> {
+        self.describe_each(partitions, listener, |replica| {
+            Ok(replica.producers(ProducerFilter::All))
+        })
+    }
+
+    fn describe_each(
+        &self,
+        partitions: &[TopicPartition],
+        listener: &str,
+        producers_of: impl Fn(&Partition) -> Result<PartitionProducers, FetchError>,
+    ) -> Vec<Result<PartitionProducers, Error>> {
+        let find = |at: &TopicPartition| {
+            let partition = self.partition(&TopicRef::Name(at.topic.as_str()), at.partition)?;
+            producers_of(&partition)
+        };
         let mut count = 0;
         let describe = |at| {
             if count >= ANSWER_PRODUCERS_MAX {
@@ -31,22 +59,12 @@ impl Broker {
                      partitions"
                 )));
             }
-            let found = self.producers_of(at, filter);
-            let mut found = found.map_err(|error| self.unreadable(&error, at, listener))?;
+            let mut found = find(at).map_err(|error| self.unreadable(&error, at, listener))?;
             keep_most_telling(&mut found.producers, PARTITION_PRODUCERS_MAX);
             count += found.producers.len();
             Ok(found)
         };
         partitions.iter().map(describe).collect()
-    }
-
-    fn producers_of(
-        &self,
-        at: &TopicPartition,
-        filter: ProducerFilter,
-    ) -> Result<PartitionProducers, FetchError> {
-        let partition = self.partition(&TopicRef::Name(at.topic.as_str()), at.partition)?;
-        Ok(partition.producers(filter)?)
     }
 }
 
