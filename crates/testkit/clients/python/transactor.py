@@ -1,11 +1,18 @@
 """Runs transactions with librdkafka step by step, as standard input says."""
 
 import sys
+import time
 
-from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
 # Seconds after which an answer that did not come is an error.
 PATIENCE = 60
+
+# Errors of a question for committed offsets that end by themselves.
+PASSING = {
+    KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError.COORDINATOR_LOAD_IN_PROGRESS,
+    KafkaError.UNSTABLE_OFFSET_COMMIT, KafkaError._TRANSPORT, KafkaError._WAIT_COORD,
+}
 
 
 class Transactor:
@@ -91,7 +98,20 @@ class Transactor:
 
     def rewind(self):
         read = [one for one in self.consumer.assignment() if (one.topic, one.partition) in self.positions]
-        for position in self.consumer.committed(read, PATIENCE) if read else []:
-            if position.error:
-                raise KafkaException(position.error)
+        for position in self.committed(read) if read else []:
             self.consumer.seek(TopicPartition(position.topic, position.partition, max(position.offset, 0)))
+
+    def committed(self, partitions):
+        """librdkafka leaves it to its caller to ask again when the coordinator has moved."""
+        deadline = time.monotonic() + PATIENCE
+        while True:
+            try:
+                positions = self.consumer.committed(partitions, PATIENCE)
+                for position in positions:
+                    if position.error:
+                        raise KafkaException(position.error)
+                return positions
+            except KafkaException as failure:
+                if failure.args[0].code() not in PASSING or time.monotonic() > deadline:
+                    raise
+                time.sleep(0.1)
