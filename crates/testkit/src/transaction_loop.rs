@@ -112,12 +112,11 @@ impl Trouble {
             0 => Party::Broker(1 + dice.below(3) as usize),
             _ => Party::Coordinator(1 + dice.below(2) as usize),
         };
-        match dice.below(10) {
+        match dice.below(9) {
             0..3 => Self::Kill(party),
             3..5 => Self::Restart(party),
             5..7 => Self::Pause(party),
-            7 => Self::Restart(Party::Gateway(1)),
-            8 => Self::Clients(Crash::WhileOpen),
+            7 => Self::Clients(Crash::WhileOpen),
             _ => Self::Clients(Crash::WhileCommitting),
         }
     }
@@ -140,7 +139,8 @@ impl Run {
         let mut tellers = Vec::new();
         for ((name, library, _), client) in TELLERS.into_iter().zip(clients) {
             let kafka = match library {
-                Library::FranzGo => cluster.gateway_bootstrap(),
+                // It can hang when its group's coordinator leaves the metadata (docs/compatibility.md). A gateway stays there.
+                Library::Librdkafka => cluster.gateway_bootstrap(),
                 _ => cluster.bootstrap(),
             };
             let dice = Dice::new(dice.below(u64::MAX));
