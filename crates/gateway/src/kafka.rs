@@ -57,8 +57,8 @@ pub struct KafkaOptions {
 /// Where Kafka clients reach this gateway, as it has registered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Advertised {
-    pub host: String,
-    pub port: u16,
+    /// One for each Kafka listener.
+    pub endpoints: Vec<thalweg_metadata_core::Endpoint>,
     pub rack: Option<String>,
 }
 

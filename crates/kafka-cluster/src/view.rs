@@ -121,7 +121,12 @@ impl<'a> View<'a> {
     ) -> Option<NodeId> {
         let leader = partition.leader.filter(|leader| self.image.is_live(*leader))?;
         if !self.is_gateways {
-            return Some(leader);
+            // A leader without this listener is out of the client's reach.
+            return self
+                .nodes
+                .binary_search_by_key(&leader, |node| node.id)
+                .is_ok()
+                .then_some(leader);
         }
         let (high, low) = halves(topic);
         self.gateway_for(high ^ low.rotate_left(32) ^ u64::from(index.0.unsigned_abs()))

@@ -1,4 +1,4 @@
-//! Serves Kafka clients on one address.
+//! Serves Kafka clients on one or several addresses, which share all threads, limits and budgets.
 //!
 //! ```text
 //!             acceptor (on the first thread) ──round robin──►  thread 0..N: one single-threaded runtime each
@@ -7,7 +7,7 @@
 //!
 //! A connection stays on its thread for life and a request is handled where its bytes arrive, so produce and fetch cross no thread.
 //! Only the response to a produce request may be written by another thread: the one that completes it.
-//! Everything a client can make grow has a limit in [`ListenerOptions`]. Authentication and TLS are not here yet.
+//! Everything a client can make grow has a limit in [`ListenerOptions`].
 //!
 //! [`start_local`] runs the same connections on any [`ByteStream`], as tasks of the caller. Timeouts use tokio's clock, so a simulation
 //! controls them.
@@ -34,6 +34,7 @@ use std::time::Duration;
 
 use futures_util::Stream;
 use socket2::{Domain, Protocol, Socket, Type};
+use thalweg_tls::Acceptor as TlsAcceptor;
 use tokio::runtime::Builder;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -110,6 +111,16 @@ impl ListenerOptions {
     }
 }
 
+/// One of the addresses of [`start_several`].
+#[derive(Debug)]
+pub struct Listener {
+    /// As [`ListenerOptions::name`].
+    pub name: String,
+    pub bound: Bound,
+    /// `None`: plain TCP.
+    pub tls: Option<TlsAcceptor>,
+}
+
 /// The listener could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -131,6 +142,7 @@ pub struct ListenerHandle {
 }
 
 impl ListenerHandle {
+    /// The first, if there are several.
     pub fn local_addr(&self) -> SocketAddr {
         self.local_addr
     }
@@ -161,8 +173,15 @@ struct Shared<B> {
     unsent: Arc<Unsent>,
 }
 
+/// What the connections of one address share.
+struct Entrance {
+    name: String,
+    tls: Option<TlsAcceptor>,
+}
+
 /// A connection on its way to its thread.
 struct Accepted {
+    entrance: Arc<Entrance>,
     wire: UnregisteredWire,
     peer: SocketAddr,
     number: u64,
@@ -188,9 +207,10 @@ pub fn start_local<B: Backend, S: ByteStream>(
     backend: Arc<B>,
     incoming: impl Stream<Item = (S, SocketAddr)> + Send + 'static,
 ) -> ListenerHandle {
+    let entrance = Arc::new(Entrance { name: options.name.clone(), tls: None });
     let (handle, acceptor, event_loops) =
         assemble(options.address, ListenerOptions { runtimes: 1, ..options }, backend);
-    let mut accept = Some(acceptor.accept_streams(incoming));
+    let mut accept = Some(acceptor.accept_streams(entrance, incoming));
     for event_loop in event_loops {
         tokio::spawn(event_loop.serve(accept.take()));
     }
@@ -236,20 +256,26 @@ impl Bound {
         options: ListenerOptions,
         backend: Arc<B>,
     ) -> Result<ListenerHandle, StartError> {
-        start_threads(self, options, backend)
+        let listener = Listener { name: options.name.clone(), bound: self, tls: None };
+        start_several(vec![listener], options, backend)
     }
 }
 
-fn start_threads<B: Backend>(
-    bound: Bound,
+/// Serves all of `listeners` on one set of threads. They replace `options.name` and `options.address`.
+pub fn start_several<B: Backend>(
+    listeners: Vec<Listener>,
     options: ListenerOptions,
     backend: Arc<B>,
 ) -> Result<ListenerHandle, StartError> {
-    // One that listens already goes on as it is.
-    bound.listen()?;
-    let Bound { socket, local_addr } = bound;
+    let local_addr = listeners.first().map_or(options.address, |first| first.bound.local_addr);
+    let mut sockets = Vec::with_capacity(listeners.len());
+    for Listener { name, bound, tls } in listeners {
+        // One that listens already goes on as it is.
+        bound.listen()?;
+        sockets.push((Arc::new(Entrance { name, tls }), bound.socket.into()));
+    }
     let (mut handle, acceptor, event_loops) = assemble(local_addr, options, backend);
-    let mut accept = Some(acceptor.accept_sockets(socket.into()));
+    let mut accept = Some(acceptor.accept_sockets(sockets));
     for (number, event_loop) in event_loops.into_iter().enumerate() {
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(StartError::Threads)?;

@@ -14,11 +14,14 @@ use std::time::Duration;
 
 use futures_util::{Stream, StreamExt as _};
 use parking_lot::Mutex;
+use thalweg_tls::Acceptor;
 use thalweg_types::Caller;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 use tokio::time::Sleep;
 use tonic::transport::server::{Connected, TcpConnectInfo};
+
+use crate::simulation::Io;
 
 /// Pause after a failed accept: long enough not to burn a processor, short enough not to be felt.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -74,6 +77,41 @@ impl Gate {
         I: Stream<Item = io::Result<IO>> + Send + Unpin + 'static,
         IO: Connected + Send + 'static,
     {
+        self.clone().with_places(incoming).map(move |(io, caller, place)| {
+            Ok(Connection::new(io, caller, place, self.closing.clone(), FIRST_BYTE_TIME_MAX))
+        })
+    }
+
+    /// The same after their TLS handshakes. Each has a task of its own, and holds its place meanwhile.
+    pub(crate) fn admit_tls<I, IO>(
+        self,
+        incoming: I,
+        tls: Acceptor,
+    ) -> impl Stream<Item = io::Result<Connection<Box<dyn Io>>>> + Send
+    where
+        I: Stream<Item = io::Result<IO>> + Send + Unpin + 'static,
+        IO: Connected + Io,
+    {
+        let closing = self.closing.clone();
+        let handshakes = self.with_places(incoming).map(move |(io, mut caller, place)| {
+            let (tls, closing) = (tls.clone(), closing.clone());
+            tokio::spawn(async move {
+                let stream = tls.accept(io, caller.peer).await?;
+                caller.identity = stream.identity().clone();
+                let io: Box<dyn Io> = Box::new(stream);
+                Some(Connection::new(io, caller, place, closing, FIRST_BYTE_TIME_MAX))
+            })
+        });
+        handshakes
+            .buffer_unordered(usize::MAX)
+            .filter_map(|ended| std::future::ready(ended.ok().flatten().map(Ok)))
+    }
+
+    fn with_places<I, IO>(self, incoming: I) -> impl Stream<Item = (IO, Caller, Place)> + Send
+    where
+        I: Stream<Item = io::Result<IO>> + Send + Unpin + 'static,
+        IO: Connected + Send + 'static,
+    {
         futures_util::stream::unfold((self, incoming), |(gate, mut incoming)| async move {
             loop {
                 match incoming.next().await? {
@@ -84,14 +122,7 @@ impl Gate {
                         // Dropped without a place, and so closed.
                         let Some(place) = gate.place(ip) else { continue };
                         let caller = Caller::anonymous(&gate.listener, peer);
-                        let connection = Connection::new(
-                            io,
-                            caller,
-                            place,
-                            gate.closing.clone(),
-                            FIRST_BYTE_TIME_MAX,
-                        );
-                        return Some((Ok(connection), (gate, incoming)));
+                        return Some(((io, caller, place), (gate, incoming)));
                     }
                     Err(error) => {
                         tracing::warn!(%error, "cannot accept a gRPC connection");

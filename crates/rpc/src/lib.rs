@@ -4,7 +4,7 @@
 //! meaning of an error are chosen once. What it gives:
 //!
 //! * [`Server`] and [`ServerHandle`]: a tuned server on TCP or in memory, around the [`stack`] of layers every call passes;
-//! * [`channel`] and [`channel_in_memory`]: the same tuning from the calling side;
+//! * [`channel`], [`channel_tls`] and [`channel_in_memory`]: the same tuning from the calling side;
 //! * [`LeaderChannel`]: a channel to several nodes of which one decides;
 //! * [`slices`]: answers whose payload is not copied on its way;
 //! * [`frames`]: a stream of messages in both directions without HTTP/2, on a server's port;
@@ -30,7 +30,7 @@ pub mod simulation;
 pub mod slices;
 pub mod stack;
 
-pub use channel::{InvalidEndpoint, channel, channel_in_memory};
+pub use channel::{InvalidEndpoint, channel, channel_in_memory, channel_tls};
 pub use context::{CallContext, context_of};
 pub use deadline::{Deadline, deadline_of};
 pub use error::{Error, LeaderHint};

@@ -5,20 +5,23 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _};
+use thalweg_tls::Acceptor;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tonic::transport::server::{Connected, TcpIncoming};
 
-use crate::accept::Gate;
+use crate::accept::{Connection, Gate};
 use crate::limits::{
     CONNECTION_WINDOW_BYTES, FRAME_BYTES_MAX, HEADER_LIST_BYTES_MAX, KEEP_ALIVE_INTERVAL,
     KEEP_ALIVE_TIMEOUT, PENDING_RESETS_MAX, STREAM_WINDOW_BYTES, STREAMS_PER_CONNECTION_MAX,
 };
 use crate::memory::{MemoryConnector, memory_listener};
 use crate::routes::Routes;
+use crate::simulation::Io;
 use crate::stack::observe::{CallObserver, NoObserver};
 use crate::stack::{self, StackOptions};
 
@@ -27,6 +30,8 @@ use crate::stack::{self, StackOptions};
 pub struct ServerOptions {
     /// The listener's name in every [`CallContext`](crate::CallContext). The default is that of the listener between nodes.
     pub name: String,
+    /// `None`: connections are plain.
+    pub tls: Option<Acceptor>,
     /// Connections open at a time; further ones are closed at once.
     pub connections_max: usize,
     /// The same for one IP address.
@@ -61,6 +66,7 @@ impl Default for ServerOptions {
     fn default() -> Self {
         Self {
             name: "internal".to_owned(),
+            tls: None,
             connections_max: 10_000,
             connections_per_ip_max: usize::MAX,
             calls_max: 8_192,
@@ -114,16 +120,30 @@ impl Server {
         (self.run(incoming, None, routes), connector)
     }
 
-    fn run<I, IO>(
-        self,
-        incoming: I,
-        local_addr: Option<SocketAddr>,
-        mut routes: Routes,
-    ) -> ServerHandle
+    fn run<I, IO>(self, incoming: I, local_addr: Option<SocketAddr>, routes: Routes) -> ServerHandle
     where
         I: Stream<Item = io::Result<IO>> + Send + Unpin + 'static,
         IO: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
     {
+        let (close, closing) = watch::channel(false);
+        let ServerOptions { name, tls, connections_max, connections_per_ip_max, .. } =
+            self.options.clone();
+        let gate = Gate::new(name, connections_max, connections_per_ip_max, closing);
+        match tls {
+            None => self.spawn(gate.admit(incoming).boxed(), close, local_addr, routes),
+            Some(tls) => {
+                self.spawn(gate.admit_tls(incoming, tls).boxed(), close, local_addr, routes)
+            }
+        }
+    }
+
+    fn spawn<IO: Io>(
+        self,
+        admitted: BoxStream<'static, io::Result<Connection<IO>>>,
+        close: watch::Sender<bool>,
+        local_addr: Option<SocketAddr>,
+        mut routes: Routes,
+    ) -> ServerHandle {
         let stack_options = StackOptions {
             calls_max: self.options.calls_max,
             call_time_max: self.options.call_time_max,
@@ -132,12 +152,9 @@ impl Server {
         let frames = routes.frames.take();
         let service = stack::around(routes, &stack_options, self.observer);
         let (stop, mut stopped) = watch::channel(false);
-        let (close, closing) = watch::channel(false);
-        let ServerOptions { connections_max, connections_per_ip_max, .. } = self.options;
-        let gate = Gate::new(self.options.name, connections_max, connections_per_ip_max, closing);
         let incoming = match frames {
-            Some(frames) => frames.filter(gate.admit(incoming)).boxed(),
-            None => gate.admit(incoming).boxed(),
+            Some(frames) => frames.filter(admitted).boxed(),
+            None => admitted,
         };
         let task = tokio::spawn(async move {
             let signal = async move {

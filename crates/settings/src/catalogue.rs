@@ -55,6 +55,12 @@ pub enum Kind {
     Host,
     /// A path of the file system.
     Path,
+    /// The path of a PEM file; empty for none. A wrong value is never repeated, because it may be a key.
+    PemFile,
+    /// How a listener's connections are secured.
+    Protocol,
+    /// Kafka listeners: `name=PROTOCOL://address@host:port`, comma-separated; empty for none.
+    Listeners,
     /// Where processes are reached: `host:port`, comma-separated.
     Endpoints,
     /// The controllers that vote: `id@host:port`, comma-separated.
@@ -133,6 +139,7 @@ impl Key {
             (Service::Coordinator, "coordinator" | "cluster") => true,
             (Service::Gateway, "gateway" | "cluster") => true,
             (Service::Edge, "edge") => true,
+            (Service::Broker | Service::Coordinator | Service::Gateway, "tls") => true,
             _ => false,
         }
     }

@@ -7,6 +7,7 @@ use config::{Value, ValueKind};
 
 use crate::catalogue::{Key, Kind};
 use crate::endpoint::{Endpoints, Voters, is_host};
+use crate::listeners::{Listeners, Protocol};
 
 /// A value in the one form its key has.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,6 +35,17 @@ pub(crate) fn value(key: &Key, raw: &Value) -> Result<Checked, String> {
         (Kind::Boolean, ValueKind::String(text)) => {
             text.trim().to_lowercase().parse().ok().map(Checked::Boolean)
         }
+        (Kind::Protocol | Kind::Listeners, ValueKind::String(text)) => {
+            let text = text.trim();
+            let problem = match key.kind {
+                Kind::Protocol => text.parse::<Protocol>().err(),
+                _ => text.parse::<Listeners>().err(),
+            };
+            if let Some(problem) = problem {
+                return Err(format!("{} ({problem})", allowed(key.kind)));
+            }
+            Some(Checked::Text(text.to_owned()))
+        }
         (kind, ValueKind::String(text)) => {
             let text = tidied(kind, text);
             text_fits(kind, text).then(|| Checked::Text(text.to_owned()))
@@ -44,8 +56,9 @@ pub(crate) fn value(key: &Key, raw: &Value) -> Result<Checked, String> {
 }
 
 /// The value as error messages show it, bounded.
-pub(crate) fn shown(raw: &Value) -> String {
+pub(crate) fn shown(key: &Key, raw: &Value) -> String {
     let text = match &raw.kind {
+        _ if key.kind == Kind::PemFile => "(hidden)".to_owned(),
         ValueKind::String(text) => format!("{text:?}"),
         ValueKind::Table(_) => "a table".to_owned(),
         ValueKind::Array(_) => "a list".to_owned(),
@@ -74,6 +87,11 @@ pub(crate) fn allowed(kind: Kind) -> String {
             .to_owned(),
         Kind::Name => "letters, digits, '.', '_' and '-'".to_owned(),
         Kind::Path => "a path".to_owned(),
+        Kind::PemFile => "the path of a PEM file".to_owned(),
+        Kind::Protocol => "PLAINTEXT or SSL".to_owned(),
+        Kind::Listeners => {
+            "listeners such as `outside=SSL://0.0.0.0:9094@kafka.example.com:9094`".to_owned()
+        }
         Kind::Filter => "a log filter, such as info or info,thalweg_storage=debug".to_owned(),
     }
 }
@@ -144,6 +162,12 @@ fn text_fits(kind: Kind, text: &str) -> bool {
         }
         Kind::Path => !text.is_empty() && !text.contains('\0'),
         Kind::Filter => !text.is_empty(),
-        Kind::Integer { .. } | Kind::Fraction | Kind::Boolean => false,
+        // The content of a file in place of its path would be printed with the settings (S8).
+        Kind::PemFile => !text.contains(['\0', '\n']) && !text.contains("-----BEGIN"),
+        Kind::Integer { .. }
+        | Kind::Fraction
+        | Kind::Boolean
+        | Kind::Protocol
+        | Kind::Listeners => false,
     }
 }

@@ -23,6 +23,9 @@ pub enum Problem {
          {variable}"
     )]
     Missing { key: &'static str, variable: String },
+    /// Another setting needs a key that is not set.
+    #[error("`{key}` is not set, but {reason}")]
+    Needed { key: &'static str, reason: String },
     /// The environment holds something unreadable.
     #[error("environment: {0}")]
     Environment(String),

@@ -121,10 +121,9 @@ impl Layers {
         match typed(&values) {
             Ok(settings) => {
                 let loaded = Loaded { settings, service, values };
-                match loaded.not_a_voter() {
-                    None => Ok(loaded),
-                    Some(problem) => Err(SettingsError { problems: vec![problem] }),
-                }
+                problems.extend(loaded.not_a_voter());
+                problems.extend(loaded.settings.missing_tls_files(service));
+                if problems.is_empty() { Ok(loaded) } else { Err(SettingsError { problems }) }
             }
             Err(error) => Err(SettingsError { problems: vec![Problem::Typed(error.to_string())] }),
         }
@@ -188,11 +187,6 @@ impl Loaded {
     fn derived_configs(&self) -> impl Iterator<Item = (&'static str, String)> {
         let groups = &self.settings.coordinator.groups;
         let minutes = groups.offsets_retention_ms.div_ceil(60_000).min(i32::MAX as u64);
-        let address = match self.service {
-            Service::Coordinator => self.settings.coordinator.kafka.address,
-            Service::Gateway => self.settings.gateway.kafka.address,
-            _ => self.settings.broker.kafka.address,
-        };
         let derived = [
             (
                 "coordinator.groups.members_max",
@@ -208,7 +202,7 @@ impl Loaded {
         let set =
             derived.into_iter().filter(|(key, ..)| self.source(key) != Some(&Source::Default));
         set.map(|(_, name, value)| (name, value))
-            .chain([("listeners", format!("PLAINTEXT://{address}"))])
+            .chain(self.settings.listener_configs(self.service))
     }
 }
 
@@ -270,7 +264,7 @@ fn check_all(raw: &Raw, problems: &mut Vec<Problem>) -> BTreeMap<&'static str, (
             }
             Err(allowed) => problems.push(Problem::BadValue {
                 key: key.path,
-                value: check::shown(value),
+                value: check::shown(key, value),
                 origin: source.clone(),
                 allowed,
             }),

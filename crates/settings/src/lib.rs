@@ -18,6 +18,7 @@ mod endpoint;
 mod error;
 mod file;
 mod layers;
+mod listeners;
 mod memory;
 mod print;
 mod sections;
@@ -28,6 +29,7 @@ pub use documentation::reference;
 pub use endpoint::{HostPort, InvalidEndpoint, Voter};
 pub use error::{Problem, SettingsError};
 pub use layers::{Layers, Loaded, Source};
+pub use listeners::{KafkaListener, Listeners, Protocol, Tls};
 pub use memory::memory_limit;
 pub use sections::{
     AdvertisedInternal, AdvertisedKafka, Balance, Broker, Cleaner, Cluster, Controller,

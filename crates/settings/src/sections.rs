@@ -12,6 +12,7 @@ use serde::{Deserialize, Deserializer, de};
 use thalweg_types::{Durability, TimestampType};
 
 use crate::endpoint::{Endpoints, HostPort, Voter, Voters};
+use crate::listeners::{Listeners, Protocol, Tls};
 
 /// Everything that can be configured. What must be set, but for another service than the one that was loaded, is empty or 0.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -20,6 +21,7 @@ pub struct Settings {
     pub standalone: Standalone,
     pub cluster: Cluster,
     pub operations: Operations,
+    pub tls: Tls,
     pub controller: Controller,
     pub broker: Broker,
     pub gateway: Gateway,
@@ -129,7 +131,7 @@ pub struct Broker {
     pub journal: Journal,
 }
 
-/// The Kafka listener.
+/// The Kafka listeners, and the limits that they share.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Kafka {
@@ -137,6 +139,8 @@ pub struct Kafka {
     pub advertised_host: String,
     /// 0 = the port listened on.
     pub advertised_port: u16,
+    pub protocol: Protocol,
+    pub listeners: Listeners,
     pub runtimes: usize,
     pub frame_bytes_max: usize,
     pub in_flight_max: usize,
@@ -219,6 +223,7 @@ pub struct Gateway {
 #[serde(deny_unknown_fields)]
 pub struct Grpc {
     pub address: SocketAddr,
+    pub protocol: Protocol,
     pub connections_max: usize,
     pub connections_per_ip_max: usize,
     pub calls_max: usize,
@@ -260,7 +265,7 @@ pub struct Coordinator {
     pub transactions: Transactions,
 }
 
-/// A Kafka listener of which only the address is set.
+/// Kafka listeners whose limits cannot be set.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AdvertisedKafka {
@@ -268,6 +273,8 @@ pub struct AdvertisedKafka {
     pub advertised_host: String,
     /// 0 = the port listened on.
     pub advertised_port: u16,
+    pub protocol: Protocol,
+    pub listeners: Listeners,
 }
 
 /// Limits and times of groups.
@@ -391,7 +398,7 @@ impl fmt::Display for LogFormat {
 }
 
 /// Reads a choice by its config spelling.
-fn from_text<'de, D, T>(deserializer: D) -> Result<T, D::Error>
+pub(crate) fn from_text<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
     T: FromStr<Err: fmt::Display>,

@@ -431,3 +431,52 @@ fn a_fraction_is_a_number_from_0_to_1() {
         assert!(load(wrong).unwrap_err().to_string().contains("from 0 to 1"), "{wrong}");
     }
 }
+
+fn load_variables(pairs: &[(&str, &str)]) -> Result<Loaded, String> {
+    let layers = with_data_dir().environment(variables(pairs));
+    layers.load(Service::Standalone).map_err(|error| error.to_string())
+}
+
+#[test]
+fn further_listeners_follow_the_main_one() {
+    let list = " Outside=ssl://0.0.0.0:9094@kafka.example.com:443, b=PLAINTEXT://[::1]:0,\r";
+    let loaded = load_variables(&[
+        ("THALWEG__BROKER__KAFKA__LISTENERS", list),
+        ("THALWEG__TLS__CERTIFICATE_FILE", "server.pem"),
+    ])
+    .unwrap();
+    let listeners = loaded.settings.kafka_listeners(Service::Standalone);
+    let told = listeners.iter().map(|one| (&*one.name, &*one.advertised_host, one.advertised_port));
+    assert_eq!(
+        told.collect::<Vec<_>>(),
+        [("kafka", "127.0.0.1", 0), ("outside", "kafka.example.com", 443), ("b", "::1", 0)]
+    );
+    let map = "PLAINTEXT:PLAINTEXT,OUTSIDE:SSL,B:PLAINTEXT".to_owned();
+    assert!(loaded.broker_configs().contains(&("listener.security.protocol.map", map)));
+}
+
+#[test]
+fn a_listener_that_cannot_work_is_refused_with_the_cause() {
+    let listeners = "THALWEG__BROKER__KAFKA__LISTENERS";
+    for (variable, value, cause) in [
+        ("THALWEG__BROKER__KAFKA__PROTOCOL", "SASL_SSL", "SASL is not supported yet"),
+        ("THALWEG__GATEWAY__GRPC__PROTOCOL", "tls", "SSL for TLS"),
+        ("THALWEG__GATEWAY__GRPC__PROTOCOL", "ssl", "`tls.certificate_file` is not set"),
+        (listeners, "a=SASL_PLAINTEXT://0.0.0.0:1", "SASL is not supported yet"),
+        (listeners, "SSL://0.0.0.0:1", "begins with its name"),
+        (listeners, "internal=SSL://0.0.0.0:1", "is reserved"),
+        (listeners, "a=SSL://host:1", "an IP address and a port"),
+        (listeners, "a=SSL://0.0.0.0:1@host", "is not HOST:PORT"),
+        (listeners, "a=SSL://0.0.0.0:1,A=SSL://0.0.0.0:2", "listed twice"),
+        ("THALWEG__TLS__KEY_FILE", "-----BEGIN PRIVATE KEY----- secret", "= (hidden)"),
+    ] {
+        let error = load_variables(&[(variable, value)]).unwrap_err();
+        assert!(error.contains(cause) && !error.contains("secret"), "{value}: {error}");
+    }
+    let error = load_variables(&[
+        ("THALWEG__BROKER__KAFKA__PROTOCOL", "SSL"),
+        ("THALWEG__TLS__CERTIFICATE_FILE", "server.pem"),
+        ("THALWEG__TLS__CLIENT_CERTIFICATE", "required"),
+    ]);
+    assert!(error.unwrap_err().contains("`tls.client_ca_file` is not set"));
+}

@@ -471,7 +471,15 @@ impl Cluster {
     /// # Panics
     /// When it has none.
     pub fn kafka_itself(&self, party: Party) -> SocketAddr {
-        self.node(party).address("kafka").expect("it says where it listens")
+        self.listener_itself(party, "kafka")
+    }
+
+    /// The same for a listener of any name.
+    ///
+    /// # Panics
+    /// When it has none.
+    pub fn listener_itself(&self, party: Party, name: &str) -> SocketAddr {
+        self.node(party).address(name).expect("it says where it listens")
     }
 
     /// A process that runs, for whoever looks at it from outside.

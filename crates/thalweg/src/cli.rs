@@ -12,6 +12,7 @@ pub(crate) mod config;
 pub(crate) mod doctor;
 pub(crate) mod group;
 pub(crate) mod maintenance;
+pub(crate) mod security;
 pub(crate) mod services;
 pub(crate) mod txn;
 pub(crate) mod values;
@@ -31,7 +32,7 @@ pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
 
-    /// gRPC address that client commands connect to.
+    /// gRPC address that client commands connect to. Put https:// before it for TLS.
     #[arg(
         long,
         global = true,
@@ -40,6 +41,9 @@ pub(crate) struct Cli {
         default_value = "localhost:50051"
     )]
     pub(crate) bootstrap: Bootstrap,
+
+    #[command(flatten)]
+    pub(crate) certificates: security::Certificates,
 }
 
 #[derive(Debug, Subcommand)]
@@ -79,6 +83,9 @@ pub(crate) enum Command {
     Doctor(doctor::Doctor),
     /// Check whether a local process is ready; exit with 0 if it is.
     Health(Health),
+    /// Make certificates for TLS.
+    #[command(subcommand)]
+    Security(security::Security),
     /// Inspect the files of a data directory, without a server.
     #[command(subcommand)]
     Log(Log),

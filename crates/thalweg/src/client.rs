@@ -7,6 +7,7 @@ use std::time::Duration;
 use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::admin::v1::admin_client::AdminClient;
 use thalweg_rpc::MESSAGE_BYTES_MAX;
+use thalweg_tls::{Application, ClientFiles, Connector};
 use tokio::runtime;
 use tonic::transport::Channel;
 
@@ -80,9 +81,25 @@ pub(crate) struct Server {
 impl Server {
     /// Opens no connection yet; the first call does.
     pub(crate) fn at(bootstrap: &Bootstrap) -> Result<Self, Failure> {
-        let channel = thalweg_rpc::channel(&bootstrap.uri)
-            .map_err(|error| Failure::Usage(error.to_string()))?;
-        Ok(Self { uri: bootstrap.uri.clone(), channel })
+        let Bootstrap { uri, files } = bootstrap;
+        let channel = match uri.strip_prefix("http://") {
+            Some(_) if *files == ClientFiles::default() => thalweg_rpc::channel(uri),
+            // Certificates show that TLS is meant, so nothing is sent without it.
+            Some(address) => {
+                return Err(Failure::Usage(format!(
+                    "--ca and --cert need TLS; use --bootstrap https://{address}"
+                )));
+            }
+            None => {
+                let tls = Connector::load(files, Application::Grpc);
+                thalweg_rpc::channel_tls(
+                    uri,
+                    tls.map_err(|error| Failure::Usage(error.to_string()))?,
+                )
+            }
+        };
+        let channel = channel.map_err(|error| Failure::Usage(error.to_string()))?;
+        Ok(Self { uri: uri.clone(), channel })
     }
 
     pub(crate) fn channel(&self) -> Channel {

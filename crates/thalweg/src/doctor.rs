@@ -27,7 +27,8 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Doctor) -> Result<(), 
     let (of, mut findings) = match is_local {
         true => local::examine(arguments.config, arguments.service).await?,
         false => {
-            let server = Server::at(arguments.to.as_ref().unwrap_or(bootstrap))?;
+            let uri = arguments.to.map_or_else(|| bootstrap.uri.clone(), |to| to.uri);
+            let server = Server::at(&Bootstrap { uri, files: bootstrap.files.clone() })?;
             cluster::examine(&server, arguments.watch.0).await?
         }
     };

@@ -12,6 +12,7 @@ mod client;
 mod doctor;
 mod log;
 mod process;
+mod security;
 
 /// glibc's allocator is several times slower on concurrent large buffers, which is what batches are.
 #[cfg(feature = "jemalloc")]
@@ -39,7 +40,14 @@ pub static ALLOCATOR_OPTIONS: &[u8; 104] =
       dirty_decay_ms:30000,background_thread:true\0";
 
 fn main() -> ExitCode {
-    let cli = cli::Cli::parse();
+    let mut cli = cli::Cli::parse();
+    match cli.certificates.files() {
+        Ok(files) => cli.bootstrap.files = files,
+        Err(reason) => {
+            eprintln!("thalweg: {reason}");
+            return ExitCode::from(2);
+        }
+    }
     match cli.command {
         cli::Command::Standalone(arguments) => process::standalone(&arguments),
         cli::Command::Controller(arguments) => process::controller(&arguments),
@@ -53,6 +61,7 @@ fn main() -> ExitCode {
         }
         cli::Command::Health(arguments) => client::health::run(&arguments),
         cli::Command::Doctor(arguments) => client::run(doctor::run(&cli.bootstrap, arguments)),
+        cli::Command::Security(command) => client::run(security::run(command)),
         cli::Command::Log(command) => log::run(command),
         cli::Command::Topic(command) => client::run(client::topic::run(&cli.bootstrap, command)),
         cli::Command::Cluster(command) => {

@@ -25,6 +25,7 @@ mod log_dir;
 mod machine;
 mod operations;
 mod standalone;
+mod tls;
 
 use std::process::ExitCode;
 

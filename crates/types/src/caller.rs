@@ -13,7 +13,7 @@ pub struct Caller {
     pub identity: Identity,
 }
 
-/// The result of authentication. No listener authenticates yet, so every client is anonymous.
+/// The result of authentication. A client without a TLS certificate is anonymous.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
     /// In Kafka's notation, `Type:name`.
@@ -35,5 +35,9 @@ impl Caller {
 impl Identity {
     pub fn anonymous() -> Self {
         Self { principal: "User:ANONYMOUS".into() }
+    }
+
+    pub fn user(name: &str) -> Self {
+        Self { principal: format!("User:{name}").into() }
     }
 }

@@ -19,11 +19,14 @@ impl Member for KafkaBackend {
     }
 
     fn view<'a>(&'a self, image: &'a Image, listener: &'a str) -> View<'a> {
-        let Advertised { host, port, rack } = &self.parts.advertised;
+        let Advertised { endpoints, rack } = &self.parts.advertised;
+        // Every client has come in on one of them.
+        let own = endpoints.iter().find(|endpoint| endpoint.listener == listener);
+        let (host, port) = own.map_or(("", 0), |own| (own.host.as_str(), own.port));
         let me = Listed {
             id: self.node_id(),
             host: host.into(),
-            port: *port,
+            port,
             rack: rack.as_deref().map(Into::into),
             fenced: false,
         };

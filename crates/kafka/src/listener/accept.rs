@@ -5,17 +5,18 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use futures_util::{Stream, StreamExt as _};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
-use super::Accepted;
 use super::counters::Counters;
 use super::places::{Place, Places};
 use super::wire::{ByteStream, UnregisteredWire, Wire};
+use super::{Accepted, Entrance};
 
 /// What the kernel takes of a connection's answers beyond those that are on the wire.
 const KERNEL_UNSENT_BYTES_MAX: u32 = 512 * 1024;
@@ -28,7 +29,7 @@ pub(super) struct Acceptor {
     queues: Vec<mpsc::Sender<Accepted>>,
     counters: Arc<Counters>,
     places: Places,
-    accepted_count: u64,
+    accepted_count: AtomicU64,
 }
 
 impl Acceptor {
@@ -37,11 +38,19 @@ impl Acceptor {
         counters: Arc<Counters>,
         places: Places,
     ) -> Self {
-        Self { queues, counters, places, accepted_count: 0 }
+        Self { queues, counters, places, accepted_count: AtomicU64::new(0) }
     }
 
     /// Runs until it is dropped.
-    pub(super) async fn accept_sockets(mut self, listener: std::net::TcpListener) {
+    pub(super) async fn accept_sockets(self, sockets: Vec<(Arc<Entrance>, std::net::TcpListener)>) {
+        let mut loops = Vec::with_capacity(sockets.len());
+        for (entrance, socket) in sockets {
+            loops.push(self.accept_at(entrance, socket));
+        }
+        join_all(loops).await;
+    }
+
+    async fn accept_at(&self, entrance: Arc<Entrance>, listener: std::net::TcpListener) {
         let listener = match TcpListener::from_std(listener) {
             Ok(listener) => listener,
             Err(error) => {
@@ -73,30 +82,37 @@ impl Acceptor {
             let Ok(socket) = prepared else {
                 continue;
             };
-            self.hand_over(Wire::Plain(socket), peer, place).await;
+            self.hand_over(&entrance, Wire::Plain(socket), peer, place).await;
         }
     }
 
     /// Runs until it is dropped or `incoming` ends.
     pub(super) async fn accept_streams<S: ByteStream>(
-        mut self,
+        self,
+        entrance: Arc<Entrance>,
         incoming: impl Stream<Item = (S, SocketAddr)>,
     ) {
         let mut incoming = pin!(incoming);
         while let Some((stream, peer)) = incoming.next().await {
             if let Some(place) = self.places.take(peer.ip(), &self.counters) {
-                self.hand_over(Wire::Stream(Box::pin(stream)), peer, place).await;
+                self.hand_over(&entrance, Wire::Stream(Box::pin(stream)), peer, place).await;
             }
         }
     }
 
-    async fn hand_over(&mut self, wire: UnregisteredWire, peer: SocketAddr, place: Place) {
-        let turn =
-            usize::try_from(self.accepted_count).unwrap_or_default() % self.queues.len().max(1);
-        self.accepted_count += 1;
+    async fn hand_over(
+        &self,
+        entrance: &Arc<Entrance>,
+        wire: UnregisteredWire,
+        peer: SocketAddr,
+        place: Place,
+    ) {
+        let earlier = self.accepted_count.fetch_add(1, Ordering::Relaxed);
+        let turn = usize::try_from(earlier).unwrap_or_default() % self.queues.len().max(1);
+        let entrance = Arc::clone(entrance);
         if let Some(queue) = self.queues.get(turn) {
             // A closed queue means that the listener is stopping.
-            let _ = queue.send(Accepted { wire, peer, number: self.accepted_count, place }).await;
+            let _ = queue.send(Accepted { entrance, wire, peer, number: earlier + 1, place }).await;
         }
     }
 }

@@ -134,7 +134,7 @@ pub(super) async fn serve<B: Backend>(
     shared: Arc<Shared<B>>,
     mut stopped: watch::Receiver<bool>,
 ) {
-    let Accepted { wire, peer, number, place: _place } = accepted;
+    let Accepted { entrance, wire, peer, number, place: _place } = accepted;
     let wire = match wire.register() {
         Ok(wire) => wire,
         Err(error) => {
@@ -143,7 +143,20 @@ pub(super) async fn serve<B: Backend>(
         }
     };
     let listener = wire.local_addr().unwrap_or(shared.options.address);
-    let caller = Arc::new(Caller::anonymous(&shared.options.name, Some(peer)));
+    let mut caller = Caller::anonymous(&entrance.name, Some(peer));
+    let wire = match &entrance.tls {
+        None => wire,
+        Some(tls) => {
+            let secured = tokio::select! {
+                secured = Box::pin(wire.secure(tls, peer)) => secured,
+                _ = stopped.wait_for(|stop| *stop) => None,
+            };
+            let Some((wire, identity)) = secured else { return };
+            caller.identity = identity;
+            wire
+        }
+    };
+    let caller = Arc::new(caller);
     let span = tracing::debug_span!(
         "kafka",
         %peer,

@@ -1,4 +1,4 @@
-//! What a connection reads from and writes to: a TCP socket, or any other byte stream.
+//! What a connection reads from and writes to: a TCP socket, or any other byte stream, such as TLS.
 //!
 //! A socket is read straight into the request's buffer. Any other stream has a buffer of its own, which costs one copy.
 
@@ -7,6 +7,8 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use thalweg_tls::Acceptor;
+use thalweg_types::Identity;
 use tokio::io::{AsyncBufRead, AsyncWrite};
 use tokio::net::TcpStream;
 
@@ -37,6 +39,14 @@ impl UnregisteredWire {
 }
 
 impl Wire {
+    /// Runs the TLS handshake, which tells who the client is. `None` if it fails.
+    pub(super) async fn secure(self, tls: &Acceptor, peer: SocketAddr) -> Option<(Self, Identity)> {
+        let Self::Plain(socket) = self else { return None };
+        let stream = tls.accept(socket, Some(peer)).await?;
+        let identity = stream.identity().clone();
+        Some((Self::Stream(Box::pin(stream)), identity))
+    }
+
     pub(super) fn local_addr(&self) -> Option<SocketAddr> {
         match self {
             Self::Plain(socket) => socket.local_addr().ok(),

@@ -1,5 +1,7 @@
 //! The listener over real sockets on loopback: order, overlap, limits, broken clients, shutdown.
 
+mod tls;
+
 use std::future::Future;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, TcpStream};
@@ -85,6 +87,22 @@ impl Backend for Echo {
 }
 
 impl Echo {
+    fn new() -> Arc<Self> {
+        Arc::new(Self {
+            apis: ApiTable::of(&[
+                ApiKey::Produce,
+                ApiKey::Fetch,
+                ApiKey::Metadata,
+                ApiKey::FindCoordinator,
+                ApiKey::DescribeCluster,
+            ]),
+            release: Semaphore::new(0),
+            parked: AtomicUsize::new(0),
+            handled: AtomicUsize::new(0),
+            callers: Mutex::default(),
+        })
+    }
+
     /// In a scope, as a flush does: produce requests then finish on the calling thread where they may.
     fn release(&self, count: usize) {
         thalweg_inline::scope(|| self.release.add_permits(count));
@@ -128,19 +146,7 @@ fn serve(change: impl FnOnce(&mut ListenerOptions)) -> Served {
 fn serve_on(bound: Bound, change: impl FnOnce(&mut ListenerOptions)) -> Served {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().expect("starts");
-    let echo = Arc::new(Echo {
-        apis: ApiTable::of(&[
-            ApiKey::Produce,
-            ApiKey::Fetch,
-            ApiKey::Metadata,
-            ApiKey::FindCoordinator,
-            ApiKey::DescribeCluster,
-        ]),
-        release: Semaphore::new(0),
-        parked: AtomicUsize::new(0),
-        handled: AtomicUsize::new(0),
-        callers: Mutex::default(),
-    });
+    let echo = Echo::new();
     let mut options = ListenerOptions::new(bound.local_addr());
     options.runtimes = 2;
     change(&mut options);

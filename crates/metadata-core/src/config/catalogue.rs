@@ -37,7 +37,7 @@ const KAFKA_TUNING: &str = "No effect: it tunes a thread pool or buffer of Apach
 const NOT_PREALLOCATED: &str = "No effect: segment files grow as they are written.";
 const THROTTLED_UNLISTED: &str =
     "No effect: the throttled rates apply to every replica that is catching up.";
-const WITHOUT_LOGIN: &str = "No effect: brokers do not authenticate.";
+const WITHOUT_LOGIN: &str = "No effect: SASL is not supported.";
 const WITHOUT_TIERS: &str = "No effect: tiered storage is not supported.";
 
 macro_rules! configs {
@@ -137,7 +137,7 @@ pub(super) const GROUP: &[Definition] = configs! {
 
 pub(super) const BROKER: &[Definition] = configs! {
     "advertised.listeners" List None, Allowed::Any, [], ReadOnly,
-        "The address that this node advertises to Kafka clients.";
+        "The addresses that this node advertises to Kafka clients.";
     "authorizer.class.name" String Some(""), Allowed::Any, [], ReadOnly,
         "Empty: authorization is not supported, so all requests are allowed.";
     "auto.create.topics.enable" Boolean Some("true"), Allowed::Any, [], ReadOnly,
@@ -211,7 +211,7 @@ pub(super) const BROKER: &[Definition] = configs! {
     "listener.security.protocol.map" String Some("PLAINTEXT:PLAINTEXT"), Allowed::Any, [], ReadOnly,
         "Security protocol of each listener.";
     "listeners" List None, Allowed::Any, [], ReadOnly,
-        "The address that this node's Kafka listener binds.";
+        "The addresses that this node's Kafka listeners bind.";
     "log.cleaner.backoff.ms" Long Some("15000"), Allowed::Range(0, LONG_MAX), [], Dynamic,
         "How long the cleaner pauses when no log is due, in milliseconds.";
     "log.cleaner.dedupe.buffer.size" Long Some("134217728"), Allowed::Range(0, LONG_MAX), [], Dynamic,

@@ -97,25 +97,32 @@ pub fn describe_broker(
     broker: Option<NodeId>,
     settings: &StaticConfigs,
 ) -> Vec<Entry> {
+    let registered = broker.and_then(|id| image.node(id)).map(|node| registered(node, settings));
     let mut settings = settings.clone();
-    settings
-        .0
-        .extend(broker.and_then(|id| image.node(id)).into_iter().flat_map(|node| registered(node)));
+    settings.0.extend(registered.into_iter().flatten());
     let resolver = Resolver { image, topic: None, broker, settings: &settings };
     broker_configs().iter().map(|definition| resolver.entry(definition)).collect()
 }
 
 /// The configs that a node's registration tells.
-fn registered(node: &Node) -> Vec<(&'static str, String)> {
+fn registered(node: &Node, settings: &StaticConfigs) -> Vec<(&'static str, String)> {
     let mut configs = vec![
         ("node.id", node.id.to_string()),
         ("broker.id", node.id.to_string()),
         ("process.roles", node.role.to_string()),
     ];
     configs.extend(node.rack.clone().map(|rack| ("broker.rack", rack)));
-    if let Some(Endpoint { host, port, .. }) = node.endpoint(Endpoint::KAFKA) {
-        let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
-        configs.push(("advertised.listeners", format!("PLAINTEXT://{host}:{port}")));
+    // Kafka's tools know the main listener by its protocol, as the first of `listeners`.
+    let main = settings.get("listeners").and_then(|listeners| listeners.split_once("://"));
+    let main = main.map_or("PLAINTEXT", |(name, _)| name);
+    let advertised = node.endpoints.iter().filter_map(|endpoint| match &*endpoint.listener {
+        Endpoint::PUBLIC | Endpoint::INTERNAL => None,
+        Endpoint::KAFKA => Some(format!("{main}://{}", endpoint.address())),
+        name => Some(format!("{}://{}", name.to_uppercase(), endpoint.address())),
+    });
+    let advertised: Vec<_> = advertised.collect();
+    if !advertised.is_empty() {
+        configs.push(("advertised.listeners", advertised.join(",")));
     }
     configs
 }

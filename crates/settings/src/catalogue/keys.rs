@@ -18,6 +18,10 @@ const BATCH_BYTES_MAX: i64 = thalweg_types::BATCH_BYTES_MAX as i64;
 /// Limits without a technical bound end here, so that sums of a few of them cannot overflow.
 const UNBOUNDED: i64 = i64::MAX / 16;
 
+const PROTOCOL: &str = "SSL turns on [TLS](security.md) at `address`.";
+const LISTENERS: &str = "Further [listeners](security.md#several-listeners), comma-separated. The \
+                         advertised address follows the `@` and is optional.";
+
 /// All keys, in the order they are printed; keys of one section stand together.
 pub const KEYS: &[Key] = &[
     Key::new(
@@ -58,6 +62,37 @@ pub const KEYS: &[Key] = &[
         SECOND_MS,
         HOUR_MS,
         "Time limit for a clean shutdown. After it, the process exits with an error.",
+    ),
+    Key::new(
+        "tls.certificate_file",
+        Kind::PemFile,
+        Default::Text(""),
+        "Certificate of all SSL listeners, followed by any intermediate certificates.",
+    ),
+    Key::new(
+        "tls.key_file",
+        Kind::PemFile,
+        Default::Text(""),
+        "Its private key, not encrypted. Empty means that the key is in the certificate's file.",
+    ),
+    Key::new(
+        "tls.client_ca_file",
+        Kind::PemFile,
+        Default::Text(""),
+        "Roots that may sign client certificates. Empty means that clients are not asked for one.",
+    ),
+    Key::new(
+        "tls.client_certificate",
+        Kind::Choice(&["optional", "required"]),
+        Default::Text("optional"),
+        "Whether SSL listeners refuse clients without a certificate.",
+    ),
+    Key::integer(
+        "tls.reload_interval_ms",
+        30 * SECOND_MS,
+        100,
+        HOUR_MS,
+        "How often the files are read again. Changes apply to new connections.",
     ),
     Key::new(
         "controller.node_id",
@@ -336,6 +371,8 @@ pub const KEYS: &[Key] = &[
         65_535,
         "Port advertised to clients. 0 means the listener's port.",
     ),
+    Key::new("broker.kafka.protocol", Kind::Protocol, Default::Text("PLAINTEXT"), PROTOCOL),
+    Key::new("broker.kafka.listeners", Kind::Listeners, Default::Text(""), LISTENERS),
     Key::new(
         "broker.kafka.runtimes",
         Kind::Integer { min: 1, max: 1024 },
@@ -661,6 +698,10 @@ pub const KEYS: &[Key] = &[
         "Port advertised to clients. 0 means the listener's port.",
     )
     .in_cluster_only(),
+    Key::new("gateway.kafka.protocol", Kind::Protocol, Default::Text("PLAINTEXT"), PROTOCOL)
+        .in_cluster_only(),
+    Key::new("gateway.kafka.listeners", Kind::Listeners, Default::Text(""), LISTENERS)
+        .in_cluster_only(),
     Key::new(
         "gateway.kafka.runtimes",
         Kind::Integer { min: 1, max: 1024 },
@@ -737,6 +778,7 @@ pub const KEYS: &[Key] = &[
         Default::Text("127.0.0.1:50051"),
         "Address of the public gRPC listener.",
     ),
+    Key::new("gateway.grpc.protocol", Kind::Protocol, Default::Text("PLAINTEXT"), PROTOCOL),
     Key::integer(
         "gateway.grpc.connections_max",
         10_000,
@@ -874,6 +916,10 @@ pub const KEYS: &[Key] = &[
         "Port advertised to clients. 0 means the listener's port.",
     )
     .in_cluster_only(),
+    Key::new("coordinator.kafka.protocol", Kind::Protocol, Default::Text("PLAINTEXT"), PROTOCOL)
+        .in_cluster_only(),
+    Key::new("coordinator.kafka.listeners", Kind::Listeners, Default::Text(""), LISTENERS)
+        .in_cluster_only(),
     Key::new(
         "coordinator.internal.address",
         Kind::Address,

@@ -53,7 +53,7 @@ func group(bootstrap, topic, name, strategy string) error {
 	if strategy != "consumer" {
 		options = append(options, kgo.SessionTimeout(6*time.Second), kgo.HeartbeatInterval(500*time.Millisecond))
 	}
-	client, err := kgo.NewClient(options...)
+	client, err := newClient(options...)
 	if err != nil {
 		return err
 	}

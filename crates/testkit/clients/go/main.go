@@ -46,7 +46,7 @@ func run(ctx context.Context, bootstrap, verb string, args []string) error {
 	case "follow":
 		return follow(bootstrap, args)
 	}
-	client, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(bootstrap, ",")...))
+	client, err := newClient(kgo.SeedBrokers(strings.Split(bootstrap, ",")...))
 	if err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func produce(ctx context.Context, bootstrap, topic string, partition int32, code
 		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(),
 		"lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
 	}
-	client, err := kgo.NewClient(
+	client, err := newClient(
 		kgo.SeedBrokers(strings.Split(bootstrap, ",")...),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerBatchCompression(codecs[codec]),
@@ -105,7 +105,7 @@ func produce(ctx context.Context, bootstrap, topic string, partition int32, code
 }
 
 func consume(ctx context.Context, bootstrap, topic string, partition int32, from, count int64, fetchBytes int32) error {
-	client, err := kgo.NewClient(
+	client, err := newClient(
 		kgo.SeedBrokers(strings.Split(bootstrap, ",")...),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {partition: kgo.NewOffset().At(from)}}),
 		kgo.ConsumeResetOffset(kgo.NoResetOffset()),

@@ -1,5 +1,6 @@
 """librdkafka on the command line; verbs and formats are those of ../README.md."""
 
+import os
 import signal
 import sys
 import threading
@@ -13,9 +14,17 @@ from transactor import Transactor
 # Seconds after which an answer that did not come is an error.
 PATIENCE = 60
 
+TLS = {
+    "security.protocol": "SSL",
+    "ssl.ca.location": os.environ["CLIENT_CA"],
+    "ssl.certificate.location": os.environ["CLIENT_CERTIFICATE"],
+    "ssl.key.location": os.environ["CLIENT_CERTIFICATE"],
+} if "CLIENT_CA" in os.environ else {}
+
 
 def produce(bootstrap, topic, partition, codec):
     producer = Producer({
+        **TLS,
         "bootstrap.servers": bootstrap,
         "compression.type": codec,
         "enable.idempotence": True,
@@ -66,6 +75,7 @@ def produce(bootstrap, topic, partition, codec):
 
 def consume(bootstrap: str, topic: str, partition: str, start: str, count: str, fetch_bytes: str = "1048576") -> None:
     consumer = Consumer({
+        **TLS,
         "bootstrap.servers": bootstrap,
         "group.id": "unused",
         "enable.auto.commit": False,

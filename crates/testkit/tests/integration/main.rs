@@ -10,5 +10,6 @@ mod installation;
 mod likeness;
 mod offsets_topic;
 mod releases;
+mod security;
 mod streams;
 mod transactions;

@@ -53,7 +53,8 @@ fn bootstrap_may_stand_before_or_behind_the_command_and_loopback_is_an_address()
     }
     assert_eq!("node.example:50051".parse::<Bootstrap>().unwrap().uri, "http://node.example:50051");
     assert_eq!("[::1]:50051".parse::<Bootstrap>().unwrap().uri, "http://[::1]:50051");
-    for wrong in ["", "localhost", ":1", "a b:1", "host:0", "host:70000", "https://host:1"] {
+    assert_eq!("https://localhost:1/".parse::<Bootstrap>().unwrap().uri, "https://localhost:1");
+    for wrong in ["", "localhost", ":1", "a b:1", "host:0", "host:70000", "ssl://host:1"] {
         assert!(wrong.parse::<Bootstrap>().is_err(), "{wrong}");
     }
 }

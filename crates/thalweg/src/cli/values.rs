@@ -6,6 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp as Instant;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
+use thalweg_tls::ClientFiles;
 use thalweg_types::{Offset, Timestamp};
 
 /// Units of configs that count milliseconds, and what they are worth.
@@ -38,6 +39,8 @@ const BYTES_UNITS: &[(&str, u64)] = &[
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Bootstrap {
     pub(crate) uri: String,
+    /// For an `https` URI. They come from flags of their own.
+    pub(crate) files: ClientFiles,
 }
 
 /// A config: `name=value`.
@@ -81,12 +84,11 @@ pub(crate) enum StartAt {
 impl FromStr for Bootstrap {
     type Err = String;
 
-    /// `localhost` becomes `127.0.0.1`, which is where a server listens by default; the name may resolve to `::1` first.
+    /// `localhost` becomes `127.0.0.1`, which is where a server listens by default; the name may resolve to `::1` first. With TLS it
+    /// stays, because the certificate must name the host.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        if text.starts_with("https://") {
-            return Err("TLS is not supported yet; use HOST:PORT".to_owned());
-        }
-        let authority = text.strip_prefix("http://").unwrap_or(text).trim_end_matches('/');
+        let scheme = if text.starts_with("https://") { "https://" } else { "http://" };
+        let authority = text.strip_prefix(scheme).unwrap_or(text).trim_end_matches('/');
         let (host, port) = authority
             .rsplit_once(':')
             .ok_or_else(|| format!("{text:?} is not HOST:PORT, such as localhost:50051"))?;
@@ -98,8 +100,8 @@ impl FromStr for Bootstrap {
         if !valid_host || !valid_port {
             return Err(format!("{text:?} is not HOST:PORT, such as localhost:50051"));
         }
-        let host = if host == "localhost" { "127.0.0.1" } else { host };
-        Ok(Self { uri: format!("http://{host}:{port}") })
+        let host = if host == "localhost" && scheme == "http://" { "127.0.0.1" } else { host };
+        Ok(Self { uri: format!("{scheme}{host}:{port}"), files: ClientFiles::default() })
     }
 }
 

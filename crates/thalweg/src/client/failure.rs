@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use thalweg_proto::common::v1::ErrorDetail;
 use thalweg_rpc::Error;
+use thalweg_tls::ConnectError;
 use thalweg_types::ErrorCode;
 
 /// Ends a command. The text is the whole message.
@@ -87,5 +88,24 @@ fn connection_reason(status: &tonic::Status) -> Option<String> {
     while let Some(inner) = cause.source() {
         cause = inner;
     }
-    Some(cause.to_string())
+    Some(match cause.downcast_ref().and_then(advice) {
+        Some(advice) => format!("{cause}; {advice}"),
+        None => cause.to_string(),
+    })
+}
+
+fn advice(error: &ConnectError) -> Option<&'static str> {
+    Some(match error {
+        ConnectError::NotTls => "leave out https://, or set gateway.grpc.protocol to SSL",
+        ConnectError::Closed | ConnectError::OtherApplication => {
+            "check that --bootstrap names the gRPC port, 50051 by default, and that it uses TLS"
+        }
+        ConnectError::Untrusted => "name the file of the server's root with --ca",
+        ConnectError::OtherHost(_) => "use one of the certificate's names in --bootstrap",
+        ConnectError::CertificateRequired => "name one with --cert and --key",
+        ConnectError::CertificateRejected(_) => {
+            "it must be a client certificate from a root in the server's tls.client_ca_file"
+        }
+        ConnectError::Other(_) => return None,
+    })
 }

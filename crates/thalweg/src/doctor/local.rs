@@ -95,7 +95,9 @@ async fn gather(service: Service, settings: &Settings) -> Facts {
         Service::Broker => Some(settings.broker.data_dir.clone()),
         Service::Coordinator | Service::Gateway | Service::Edge => None,
     };
-    let (listeners, hosts) = listeners_of(service, settings);
+    let (mut listeners, hosts) = listeners_of(service, settings);
+    let further = settings.kafka_listeners(service).into_iter().skip(1);
+    listeners.extend(further.map(|listener| ("Kafka", listener.address)));
     let disk = match data_dir {
         // It waits for the disk.
         Some(path) => tokio::task::spawn_blocking(move || Disk::examine(service, &path)).await.ok(),

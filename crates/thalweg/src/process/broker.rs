@@ -46,14 +46,14 @@ impl Composition for Broker {
 
     async fn start(loaded: &Loaded) -> Result<Self, StartError> {
         let settings = &loaded.settings;
-        let machine = Machine::real();
+        let machine = Machine::serving_clients(settings, Self::SERVICE)?;
         let logs = BrokerDir::examine(&*machine.fs, &settings.broker.data_dir)?;
-        let kafka = Bound::new(settings.broker.kafka.address)?;
+        let kafka = kafka::Listeners::bind(settings, Self::SERVICE, Bound::new)?;
         let address = settings.broker.internal.address;
         let listen = |source| StartError::Listen { what: "internal gRPC", address, source };
         let listener = TcpListener::bind(address).await.map_err(listen)?;
         let operations = Operations::serve(settings, &machine).await?;
-        say(&format!("kafka listening on {}", kafka.local_addr()))?;
+        kafka.say_addresses()?;
         say(&format!("internal listening on {}", listener.local_addr()?))?;
         operations.say_address()?;
 
@@ -65,10 +65,8 @@ impl Composition for Broker {
         logs.require_own(&feed).await?;
         let log_dir = log_dir::open(settings, &logs.path, &machine, Arc::clone(&events)).await?;
 
-        let endpoints = vec![
-            kafka::endpoint(&settings.broker.kafka, &kafka),
-            internal_endpoint(settings, listener.local_addr()?.port()),
-        ];
+        let mut endpoints = kafka.endpoints();
+        endpoints.push(internal_endpoint(settings, listener.local_addr()?.port()));
         let controller = ControllerClient::new(controllers);
         let coordinators = Arc::new(RoutedCoordinators::new(feed.clone(), controller.clone()));
         let broker = thalweg_broker::Broker::start(Parts {
@@ -87,7 +85,7 @@ impl Composition for Broker {
         let routes = broker.replication_service().add_to(Routes::new().with(gateways));
         let internal = Server::new(ServerOptions::default()).serve_on(listener, routes)?;
         let backend = kafka::backend(&broker, &machine);
-        let kafka = kafka::serve(&settings.broker.kafka, kafka, backend, &machine)?;
+        let kafka = kafka.serve(kafka::options(&settings.broker.kafka), backend, &machine)?;
         Operations::started(&machine);
         Ok(Self { kafka, streams, internal, broker, operations, slot: logs.slot })
     }

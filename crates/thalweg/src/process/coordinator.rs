@@ -24,7 +24,7 @@ use super::broker::endpoints;
 use super::composition::Composition;
 use super::coordination::{self, Node};
 use super::error::StartError;
-use super::kafka_metrics::KafkaMetrics;
+use super::kafka::Listeners;
 use super::machine::Machine;
 use super::operations::{Operations, say};
 
@@ -43,14 +43,14 @@ impl Composition for Coordinator {
 
     async fn start(loaded: &Loaded) -> Result<Self, StartError> {
         let settings = &loaded.settings;
-        let machine = Machine::real();
+        let machine = Machine::serving_clients(settings, Self::SERVICE)?;
         let own = &settings.coordinator;
-        let kafka = Bound::new(own.kafka.address)?;
+        let kafka = Listeners::bind(settings, Self::SERVICE, Bound::new)?;
         let address = own.internal.address;
         let listen = |source| StartError::Listen { what: "internal gRPC", address, source };
         let listener = TcpListener::bind(address).await.map_err(listen)?;
         let operations = Operations::serve(settings, &machine).await?;
-        say(&format!("kafka listening on {}", kafka.local_addr()))?;
+        kafka.say_addresses()?;
         say(&format!("internal listening on {}", listener.local_addr()?))?;
         operations.say_address()?;
 
@@ -73,7 +73,7 @@ impl Composition for Coordinator {
         let options = ServerOptions { calls_max: CALLS_MAX, ..ServerOptions::default() };
         let internal = Server::new(options).serve_on(listener, routes)?;
         let backend = KafkaBackend::new(Arc::clone(&coordinator));
-        let kafka = serve(kafka, backend, &machine)?;
+        let kafka = kafka.serve(kafka_options(settings), backend, &machine)?;
         session.registered().await.map_err(StartError::Registration)?;
         machine.check_session(&session);
         Operations::started(&machine);
@@ -95,13 +95,8 @@ impl Composition for Coordinator {
     }
 }
 
-fn serve(
-    bound: Bound,
-    backend: KafkaBackend,
-    machine: &Machine,
-) -> Result<ListenerHandle, StartError> {
-    let mut options = ListenerOptions::new(bound.local_addr());
-    options.name = Endpoint::KAFKA.to_owned();
+fn kafka_options(settings: &Settings) -> ListenerOptions {
+    let mut options = ListenerOptions::new(settings.coordinator.kafka.address);
     // It has no settings for these; they follow the memory as a broker's defaults do.
     if let Some(memory_bytes) = thalweg_settings::memory_limit() {
         let share = usize::try_from(memory_bytes / 8).unwrap_or(usize::MAX);
@@ -113,24 +108,17 @@ fn serve(
             *limit = share.min(*limit);
         }
     }
-    let handle = bound.start(options, Arc::new(backend))?;
-    let metrics = KafkaMetrics(handle.counters());
-    machine.registry.register(|registry| registry.register_collector(Box::new(metrics)));
-    Ok(handle)
+    options
 }
 
 /// Where clients and gateways are told to connect to.
-fn advertised(settings: &Settings, kafka: &Bound, internal_port: u16) -> Vec<Endpoint> {
-    let own = &settings.coordinator;
-    let endpoint = |listener: &str, host: &str, port: u16, bound: u16| Endpoint {
-        listener: listener.to_owned(),
-        host: host.to_owned(),
-        port: if port == 0 { bound } else { port },
-    };
-    let (client, other) = (&own.kafka, &own.internal);
-    let kafka_port = kafka.local_addr().port();
-    vec![
-        endpoint(Endpoint::KAFKA, &client.advertised_host, client.advertised_port, kafka_port),
-        endpoint(Endpoint::INTERNAL, &other.advertised_host, other.advertised_port, internal_port),
-    ]
+fn advertised(settings: &Settings, kafka: &Listeners, internal_port: u16) -> Vec<Endpoint> {
+    let internal = &settings.coordinator.internal;
+    let mut endpoints = kafka.endpoints();
+    endpoints.push(Endpoint {
+        listener: Endpoint::INTERNAL.to_owned(),
+        host: internal.advertised_host.clone(),
+        port: if internal.advertised_port == 0 { internal_port } else { internal.advertised_port },
+    });
+    endpoints
 }

@@ -17,6 +17,8 @@ pub(super) enum StartError {
     Listen { what: &'static str, address: SocketAddr, source: io::Error },
     #[error(transparent)]
     Kafka(#[from] listener::StartError),
+    #[error("TLS: {0}")]
+    Tls(#[from] thalweg_tls::FileError),
     #[error("controller: {0}")]
     Controller(#[from] thalweg_controller::StartError),
     #[error("broker: {0}")]

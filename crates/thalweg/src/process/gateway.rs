@@ -23,7 +23,8 @@ use thalweg_routes::{
     BrokerPort, CoordinatorPort, RoutedBrokers, RoutedCoordinators, RoutedOptions,
 };
 use thalweg_rpc::{LeaderChannel, ServerOptions};
-use thalweg_settings::{Loaded, Service, Settings};
+use thalweg_settings::{Loaded, Protocol, Service, Settings};
+use thalweg_tls::Application;
 use thalweg_types::{DirId, IncarnationId, LogIndex, Uuid};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::time::timeout;
@@ -53,11 +54,11 @@ impl Composition for Gateway {
 
     async fn start(loaded: &Loaded) -> Result<Self, StartError> {
         let settings = &loaded.settings;
-        let machine = Machine::real();
-        let kafka = Bound::refusing(settings.gateway.kafka.address)?;
+        let machine = Machine::serving_clients(settings, Self::SERVICE)?;
+        let kafka = kafka::Listeners::bind(settings, Self::SERVICE, Bound::refusing)?;
         let grpc = bind(settings)?;
         let operations = Operations::serve(settings, &machine).await?;
-        say(&format!("kafka listening on {}", kafka.local_addr()))?;
+        kafka.say_addresses()?;
         say(&format!("grpc listening on {}", grpc.local_addr()?))?;
         operations.say_address()?;
 
@@ -70,8 +71,7 @@ impl Composition for Gateway {
         let brokers = Arc::new(RoutedBrokers::new(feed.clone(), RoutedOptions::default()));
         let client = ControllerClient::new(controllers.clone());
         let coordinators = Arc::new(RoutedCoordinators::new(feed.clone(), client.clone()));
-        let endpoint = kafka::endpoint(&settings.gateway.kafka, &kafka);
-        let options = session_options(settings, endpoint.clone(), &machine);
+        let options = session_options(settings, kafka.endpoints(), &machine);
         let session = Arc::new(NodeSession::start(client.clone(), feed.clone(), options));
         session.registered().await.map_err(StartError::Registration)?;
         machine.check_session(&session);
@@ -81,17 +81,13 @@ impl Composition for Gateway {
             feed: feed.clone(),
             controller: client,
             standing: session.standing(),
-            advertised: Advertised {
-                host: endpoint.host,
-                port: endpoint.port,
-                rack: rack(settings),
-            },
+            advertised: Advertised { endpoints: kafka.endpoints(), rack: rack(settings) },
             clock: Arc::clone(&machine.clock),
             random: Arc::clone(&machine.random),
         };
         let configs = StaticConfigs::new(loaded.broker_configs())?;
         let backend = KafkaBackend::new(parts, kafka_options(settings, configs));
-        let kafka = kafka::serve(&settings.gateway.kafka, kafka, backend, &machine)?;
+        let kafka = kafka.serve(kafka::options(&settings.gateway.kafka), backend, &machine)?;
         let grpc = listen(settings, grpc)?;
         let gateway =
             serve(settings, grpc, controllers, feed, brokers, coordinators, &machine).await?;
@@ -112,7 +108,11 @@ impl Composition for Gateway {
     }
 }
 
-fn session_options(settings: &Settings, endpoint: Endpoint, machine: &Machine) -> SessionOptions {
+fn session_options(
+    settings: &Settings,
+    endpoints: Vec<Endpoint>,
+    machine: &Machine,
+) -> SessionOptions {
     let gateway = &settings.gateway;
     let random = || Uuid::from_random_bits(machine.random.next_u128());
     SessionOptions {
@@ -120,7 +120,7 @@ fn session_options(settings: &Settings, endpoint: Endpoint, machine: &Machine) -
         // Nothing is kept under it: every process is a node of its own.
         identity: DirId(random()),
         incarnation: IncarnationId(random()),
-        endpoints: vec![endpoint],
+        endpoints,
         rack: rack(settings),
         heartbeat_interval: Duration::from_millis(gateway.heartbeat_interval_ms),
         session_timeout: Duration::from_millis(gateway.session_timeout_ms),
@@ -178,6 +178,9 @@ pub(super) async fn serve(
     let grpc = &settings.gateway.grpc;
     let server = ServerOptions {
         name: Endpoint::PUBLIC.to_owned(),
+        tls: machine
+            .tls_acceptor(Application::Grpc, grpc.connections_max)
+            .filter(|_| grpc.protocol == Protocol::Ssl),
         connections_max: grpc.connections_max,
         connections_per_ip_max: grpc.connections_per_ip_max,
         calls_max: grpc.calls_max,

@@ -1,31 +1,32 @@
-//! The Kafka listener of a process, whatever is behind it.
+//! The Kafka listeners of a process, whatever is behind them.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_broker::{Broker, KafkaBackend};
 use thalweg_kafka::Backend;
-use thalweg_kafka::listener::{Bound, ListenerHandle, ListenerOptions};
+use thalweg_kafka::listener::{self, Bound, Listener, ListenerHandle, ListenerOptions};
 use thalweg_metadata_core::Endpoint;
-use thalweg_settings::Kafka;
+use thalweg_settings::{Kafka, KafkaListener, Protocol, Service, Settings};
+use thalweg_tls::Application;
 
 use super::error::StartError;
 use super::kafka_metrics::KafkaMetrics;
 use super::machine::Machine;
+use super::operations::say;
+
+/// Addresses that are taken, but not served yet. The listener called `kafka` is the first.
+pub(super) struct Listeners(Vec<(KafkaListener, Bound)>);
 
 /// What the listener of a broker alone is served by.
 pub(super) fn backend(broker: &Arc<Broker>, machine: &Machine) -> KafkaBackend {
     KafkaBackend::new(Arc::clone(broker), Arc::clone(&machine.random))
 }
 
-pub(super) fn serve(
-    kafka: &Kafka,
-    bound: Bound,
-    backend: impl Backend,
-    machine: &Machine,
-) -> Result<ListenerHandle, StartError> {
-    let options = ListenerOptions {
-        name: Endpoint::KAFKA.to_owned(),
+/// The limits that all listeners of a broker or gateway share.
+pub(super) fn options(kafka: &Kafka) -> ListenerOptions {
+    ListenerOptions {
         runtimes: kafka.runtimes,
         frame_bytes_max: kafka.frame_bytes_max,
         in_flight_max: kafka.in_flight_max,
@@ -34,19 +35,56 @@ pub(super) fn serve(
         connections_max: kafka.connections_max,
         connections_per_ip_max: kafka.connections_per_ip_max,
         idle_timeout: Duration::from_millis(kafka.idle_timeout_ms),
-        ..ListenerOptions::new(bound.local_addr())
-    };
-    let handle = bound.start(options, Arc::new(backend))?;
-    let metrics = KafkaMetrics(handle.counters());
-    machine.registry.register(|registry| registry.register_collector(Box::new(metrics)));
-    Ok(handle)
+        ..ListenerOptions::new(kafka.address)
+    }
 }
 
-/// Where clients are told to connect to.
-pub(super) fn endpoint(kafka: &Kafka, bound: &Bound) -> Endpoint {
-    let port = match kafka.advertised_port {
-        0 => bound.local_addr().port(),
-        port => port,
-    };
-    Endpoint { listener: Endpoint::KAFKA.to_owned(), host: kafka.advertised_host.clone(), port }
+impl Listeners {
+    pub(super) fn bind(
+        settings: &Settings,
+        service: Service,
+        bind: fn(SocketAddr) -> Result<Bound, listener::StartError>,
+    ) -> Result<Self, StartError> {
+        let listeners = settings.kafka_listeners(service).into_iter();
+        let bound = listeners.map(|one| bind(one.address).map(|bound| (one, bound)));
+        Ok(Self(bound.collect::<Result<_, _>>()?))
+    }
+
+    pub(super) fn say_addresses(&self) -> Result<(), StartError> {
+        for (listener, bound) in &self.0 {
+            say(&format!("{} listening on {}", listener.name, bound.local_addr()))?;
+        }
+        Ok(())
+    }
+
+    /// Where clients are told to connect to.
+    pub(super) fn endpoints(&self) -> Vec<Endpoint> {
+        let endpoints = self.0.iter().map(|(listener, bound)| Endpoint {
+            listener: listener.name.clone(),
+            host: listener.advertised_host.clone(),
+            port: match listener.advertised_port {
+                0 => bound.local_addr().port(),
+                port => port,
+            },
+        });
+        endpoints.collect()
+    }
+
+    pub(super) fn serve(
+        self,
+        options: ListenerOptions,
+        backend: impl Backend,
+        machine: &Machine,
+    ) -> Result<ListenerHandle, StartError> {
+        let acceptor = machine.tls_acceptor(Application::Kafka, options.connections_max);
+        let listeners = self.0.into_iter().map(|(listener, bound)| Listener {
+            name: listener.name,
+            bound,
+            tls: acceptor.clone().filter(|_| listener.protocol == Protocol::Ssl),
+        });
+        let handle = listener::start_several(listeners.collect(), options, Arc::new(backend))?;
+        let metrics = KafkaMetrics(handle.counters());
+        machine.registry.register(|registry| registry.register_collector(Box::new(metrics)));
+        Ok(handle)
+    }
 }

@@ -9,7 +9,9 @@ use thalweg_controller_client::{NodeSession, Standing as NodeStanding};
 use thalweg_env::fs::{Fs, RealFs};
 use thalweg_env::{Clock, OsRandom, Random, SystemClock};
 use thalweg_metadata_feed::Feed;
+use thalweg_settings::{Service, Settings};
 use thalweg_telemetry::{Readiness, Registry};
+use thalweg_tls::{Acceptor, Application, FileError};
 use thalweg_types::LogIndex;
 
 /// The usual limit of 1,024 is for programs of the time before `poll`: services may raise it to what they are allowed. Returns that.
@@ -30,6 +32,8 @@ pub(super) struct Machine {
     pub(super) readiness: Readiness,
     /// Files and connections that this process may have open; `None`: as many as it likes.
     pub(super) open_files_max: Option<u64>,
+    /// `None`: no listener uses TLS.
+    tls: Option<Arc<thalweg_tls::Server>>,
 }
 
 impl Machine {
@@ -47,7 +51,26 @@ impl Machine {
             registry: Arc::new(registry),
             readiness,
             open_files_max: raise_open_files(),
+            tls: None,
         }
+    }
+
+    /// The real one, with the certificates for the listeners of `service`.
+    pub(super) fn serving_clients(
+        settings: &Settings,
+        service: Service,
+    ) -> Result<Self, FileError> {
+        let machine = Self::real();
+        Ok(Self { tls: super::tls::load(settings, service, &machine.registry)?, ..machine })
+    }
+
+    /// `None` only if no listener uses TLS.
+    pub(super) fn tls_acceptor(
+        &self,
+        application: Application,
+        connections_max: usize,
+    ) -> Option<Acceptor> {
+        self.tls.clone().map(|server| Acceptor::new(server, application, connections_max))
     }
 
     /// Whether the cluster is known and goes on being told.

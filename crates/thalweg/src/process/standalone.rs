@@ -58,7 +58,7 @@ struct Coordination {
 
 /// Addresses taken, nothing served yet.
 struct Addresses {
-    kafka: Bound,
+    kafka: kafka::Listeners,
     grpc: TcpListener,
 }
 
@@ -67,7 +67,7 @@ impl Composition for Standalone {
 
     async fn start(loaded: &Loaded) -> Result<Self, StartError> {
         let settings = &loaded.settings;
-        let machine = Machine::real();
+        let machine = Machine::serving_clients(settings, Self::SERVICE)?;
         let data_dir = StandaloneDir::examine(&*machine.fs, &settings.standalone.data_dir)?;
         let (addresses, operations) = listen(settings, &machine).await?;
 
@@ -112,11 +112,7 @@ impl Composition for Standalone {
                 channel_in_memory(connector),
                 RoutedOptions::default(),
             ),
-            Node {
-                configs,
-                identity,
-                endpoints: vec![kafka::endpoint(&settings.broker.kafka, &addresses.kafka)],
-            },
+            Node { configs, identity, endpoints: addresses.kafka.endpoints() },
         );
         coordinators.connect(&coordinator);
         session.registered().await.map_err(StartError::Registration)?;
@@ -124,7 +120,8 @@ impl Composition for Standalone {
             kafka::backend(&broker, &machine),
             KafkaBackend::new(Arc::clone(&coordinator)),
         );
-        let kafka = kafka::serve(&settings.broker.kafka, addresses.kafka, backend, &machine)?;
+        let kafka =
+            addresses.kafka.serve(kafka::options(&settings.broker.kafka), backend, &machine)?;
         let port = Arc::new(LocalBroker::new(Arc::clone(&broker)));
         let gateway =
             gateway::serve(settings, addresses.grpc, channel, feed, port, coordinators, &machine)
@@ -162,23 +159,23 @@ async fn listen(
     settings: &Settings,
     machine: &Machine,
 ) -> Result<(Addresses, Operations), StartError> {
-    let kafka = Bound::new(settings.broker.kafka.address)?;
+    let kafka = kafka::Listeners::bind(settings, Service::Standalone, Bound::new)?;
     let grpc = gateway::listen(settings, gateway::bind(settings)?)?;
     let operations = Operations::serve(settings, machine).await?;
-    say(&format!("kafka listening on {}", kafka.local_addr()))?;
+    kafka.say_addresses()?;
     say(&format!("grpc listening on {}", grpc.local_addr()?))?;
     operations.say_address()?;
     Ok((Addresses { kafka, grpc }, operations))
 }
 
 fn endpoints(settings: &Settings, addresses: &Addresses) -> Result<Vec<Endpoint>, StartError> {
-    let kafka = kafka::endpoint(&settings.broker.kafka, &addresses.kafka);
-    let public = Endpoint {
+    let mut endpoints = addresses.kafka.endpoints();
+    endpoints.push(Endpoint {
         listener: Endpoint::PUBLIC.to_owned(),
+        host: settings.broker.kafka.advertised_host.clone(),
         port: addresses.grpc.local_addr()?.port(),
-        ..kafka.clone()
-    };
-    Ok(vec![kafka, public])
+    });
+    Ok(endpoints)
 }
 
 /// Controller and log directory. The metadata is asked whose it is before records that may be another cluster's are touched; in a new

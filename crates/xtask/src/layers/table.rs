@@ -245,6 +245,12 @@ pub(super) const CRATES: &[Crate] = &[
         never_named: &[],
     },
     Crate {
+        name: "tls",
+        layer: Layer::Adapters,
+        never: &[Never::Any(Layer::Cores), Never::Crate("kafka"), Never::Crate("rpc")],
+        never_named: &[],
+    },
+    Crate {
         name: "inline",
         layer: Layer::Adapters,
         never: &[Never::Any(Layer::Cores)],

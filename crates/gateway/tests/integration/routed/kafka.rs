@@ -49,7 +49,14 @@ pub(crate) fn backend_with(
         // Nothing here asks it anything.
         controller: ControllerClient::new(channel("127.0.0.1:1").unwrap()),
         standing: watch::channel(Standing::Held(registered)).1,
-        advertised: Advertised { host: "gateway".to_owned(), port: 9092, rack: None },
+        advertised: Advertised {
+            endpoints: vec![thalweg_metadata_core::Endpoint {
+                listener: "kafka".to_owned(),
+                host: "gateway".to_owned(),
+                port: 9092,
+            }],
+            rack: None,
+        },
         clock: Arc::new(SystemClock::new()),
         random: Arc::new(OsRandom),
     };

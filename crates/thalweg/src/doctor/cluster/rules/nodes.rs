@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_metadata_core::Endpoint;
 use thalweg_proto::admin::v1 as proto;
 
 use super::named;
@@ -15,6 +16,7 @@ use crate::doctor::limits::{
 
 pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     presence(facts, findings);
+    listeners(facts, findings);
     for broker in &facts.storage.brokers {
         storage(broker, findings);
     }
@@ -25,6 +27,32 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
 
 fn of_role<'a>(facts: &'a Facts, role: &'a str) -> impl Iterator<Item = &'a proto::Node> {
     facts.cluster.nodes.iter().filter(move |node| node.role == role)
+}
+
+/// A client sees only the nodes that have its listener. It uses either brokers and coordinators, or gateways.
+fn listeners(facts: &Facts, findings: &mut Vec<Finding>) {
+    let live = facts.cluster.nodes.iter().filter(|node| !node.fenced);
+    let (gateways, others): (Vec<_>, Vec<_>) = live.partition(|node| node.role == "gateway");
+    for nodes in [others, gateways] {
+        let endpoints = nodes.iter().flat_map(|node| &node.endpoints);
+        let names = endpoints.map(|endpoint| endpoint.listener.as_str());
+        let names = names.filter(|name| ![Endpoint::INTERNAL, Endpoint::PUBLIC].contains(name));
+        for name in names.collect::<BTreeSet<_>>() {
+            let lacking =
+                nodes.iter().filter(|node| node.endpoints.iter().all(|one| one.listener != name));
+            let lacking: Vec<_> = lacking.map(|node| node.node_id).collect();
+            if !lacking.is_empty() {
+                findings.push(Finding::warning(
+                    "listeners",
+                    format!(
+                        "clients of the listener {name} cannot reach nodes {}",
+                        named(&lacking)
+                    ),
+                    "add the listener to their kafka.listeners setting, and restart them",
+                ));
+            }
+        }
+    }
 }
 
 fn presence(facts: &Facts, findings: &mut Vec<Finding>) {

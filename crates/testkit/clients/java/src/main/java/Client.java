@@ -75,7 +75,7 @@ public class Client {
         Map<String, Object> settings = Map.of(
             "bootstrap.servers", bootstrap, "compression.type", codec,
             "max.request.size", 64 << 20, "buffer.memory", 128L << 20);
-        try (var producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer())) {
+        try (var producer = new KafkaProducer<>(Tls.added(settings), new ByteArraySerializer(), new ByteArraySerializer())) {
             List<Future<RecordMetadata>> sent = new ArrayList<>();
             var lines = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
             for (String line = lines.readLine(); line != null; line = lines.readLine()) {
@@ -165,7 +165,7 @@ public class Client {
     static KafkaConsumer<byte[], byte[]> consumer(String bootstrap, int fetchBytes) {
         Map<String, Object> settings = Map.of(
             "bootstrap.servers", bootstrap, "auto.offset.reset", "none", "max.partition.fetch.bytes", fetchBytes);
-        return new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer());
+        return new KafkaConsumer<>(Tls.added(settings), new ByteArrayDeserializer(), new ByteArrayDeserializer());
     }
 
     static TopicPartition partition(String[] args) {

@@ -1,0 +1,237 @@
+//! The listeners that clients connect to, and what TLS on them needs.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use serde::{Deserialize, Deserializer};
+
+use crate::advertised;
+use crate::catalogue::Service;
+use crate::endpoint::HostPort;
+use crate::error::Problem;
+use crate::sections::{Settings, from_text};
+
+/// The name of the listener at `*.kafka.address`.
+const MAIN: &str = "kafka";
+
+/// Names of the built-in listeners, and those under which Kafka's tools see the main one.
+const RESERVED: [&str; 7] = [MAIN, "grpc", "http", "internal", "public", "plaintext", "ssl"];
+
+/// Every node's listeners are part of the metadata, so both are kept small.
+const LISTENERS_MAX: usize = 16;
+const NAME_BYTES_MAX: usize = 64;
+
+/// How a listener's connections are secured, by Kafka's names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Protocol {
+    Plaintext,
+    Ssl,
+}
+
+/// One Kafka listener.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KafkaListener {
+    /// In lower case.
+    pub name: String,
+    pub protocol: Protocol,
+    pub address: SocketAddr,
+    pub advertised_host: String,
+    /// 0 = the port listened on.
+    pub advertised_port: u16,
+}
+
+/// The value of `*.kafka.listeners`. [`Settings::kafka_listeners`] completes it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Listeners(Vec<KafkaListener>);
+
+/// The certificates of all listeners whose protocol is SSL.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Tls {
+    #[serde(deserialize_with = "file")]
+    pub certificate_file: Option<PathBuf>,
+    #[serde(deserialize_with = "file")]
+    pub key_file: Option<PathBuf>,
+    #[serde(deserialize_with = "file")]
+    pub client_ca_file: Option<PathBuf>,
+    #[serde(rename = "client_certificate", deserialize_with = "is_required")]
+    pub is_client_certificate_required: bool,
+    pub reload_interval_ms: u64,
+}
+
+impl Settings {
+    /// The Kafka listeners of `service`, beginning with the one called `kafka`. Empty for a service that has none of its own.
+    pub fn kafka_listeners(&self, service: Service) -> Vec<KafkaListener> {
+        let (address, host, advertised_port, protocol, Listeners(others)) = match service {
+            Service::Controller | Service::Edge => return Vec::new(),
+            Service::Coordinator => {
+                let own = &self.coordinator.kafka;
+                (
+                    own.address,
+                    &own.advertised_host,
+                    own.advertised_port,
+                    own.protocol,
+                    &own.listeners,
+                )
+            }
+            Service::Standalone | Service::Broker | Service::Gateway => {
+                let own = if service == Service::Gateway {
+                    &self.gateway.kafka
+                } else {
+                    &self.broker.kafka
+                };
+                (
+                    own.address,
+                    &own.advertised_host,
+                    own.advertised_port,
+                    own.protocol,
+                    &own.listeners,
+                )
+            }
+        };
+        let (name, advertised_host) = (MAIN.to_owned(), host.clone());
+        let main = KafkaListener { name, protocol, address, advertised_host, advertised_port };
+        let others = others.iter().cloned().map(|mut other| {
+            if other.advertised_host.is_empty() {
+                other.advertised_host = advertised::host(other.address, service);
+            }
+            other
+        });
+        std::iter::once(main).chain(others).collect()
+    }
+
+    /// The name of each listener of `service` that clients connect to, and its protocol.
+    pub fn client_protocols(&self, service: Service) -> Vec<(String, Protocol)> {
+        let has_grpc = matches!(service, Service::Standalone | Service::Gateway);
+        let grpc = has_grpc.then(|| ("grpc".to_owned(), self.gateway.grpc.protocol));
+        let kafka = self.kafka_listeners(service).into_iter();
+        kafka.map(|listener| (listener.name, listener.protocol)).chain(grpc).collect()
+    }
+
+    /// The files that the TLS listeners of `service` need, but that are not set.
+    pub(crate) fn missing_tls_files(&self, service: Service) -> Vec<Problem> {
+        let protocols = self.client_protocols(service);
+        let Some((name, _)) = protocols.iter().find(|(_, protocol)| *protocol == Protocol::Ssl)
+        else {
+            return Vec::new();
+        };
+        let mut problems = Vec::new();
+        if self.tls.certificate_file.is_none() {
+            let reason = format!(
+                "the listener `{name}` uses SSL; `thalweg security init` makes a certificate"
+            );
+            problems.push(Problem::Needed { key: "tls.certificate_file", reason });
+        }
+        if self.tls.is_client_certificate_required && self.tls.client_ca_file.is_none() {
+            let reason = "`tls.client_certificate` is `required`".to_owned();
+            problems.push(Problem::Needed { key: "tls.client_ca_file", reason });
+        }
+        problems
+    }
+
+    /// Kafka's broker configs about listeners. They call the main listener by its protocol, as Kafka does by default.
+    pub(crate) fn listener_configs(&self, service: Service) -> Vec<(&'static str, String)> {
+        let service = if service == Service::Controller { Service::Broker } else { service };
+        let listeners = self.kafka_listeners(service);
+        let each = |text: fn(String, &KafkaListener) -> String| {
+            let texts = listeners.iter().map(|listener| match listener.name.as_str() {
+                MAIN => text(listener.protocol.to_string(), listener),
+                name => text(name.to_uppercase(), listener),
+            });
+            texts.collect::<Vec<_>>().join(",")
+        };
+        let mut configs = vec![("listeners", each(|name, of| format!("{name}://{}", of.address)))];
+        let protocols = each(|name, of| format!("{name}:{}", of.protocol));
+        if protocols != "PLAINTEXT:PLAINTEXT" {
+            configs.push(("listener.security.protocol.map", protocols));
+        }
+        configs
+    }
+}
+
+impl FromStr for Protocol {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text.to_uppercase().as_str() {
+            "PLAINTEXT" => Ok(Self::Plaintext),
+            "SSL" => Ok(Self::Ssl),
+            "SASL_PLAINTEXT" | "SASL_SSL" => {
+                Err("SASL is not supported yet; SSL can require client certificates".to_owned())
+            }
+            _ => Err("the protocol is PLAINTEXT, or SSL for TLS".to_owned()),
+        }
+    }
+}
+
+impl fmt::Display for Protocol {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Plaintext => "PLAINTEXT",
+            Self::Ssl => "SSL",
+        })
+    }
+}
+
+impl FromStr for Listeners {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let mut listeners: Vec<KafkaListener> = Vec::new();
+        for item in text.split(',').map(str::trim).filter(|item| !item.is_empty()) {
+            let listener = listener(item)?;
+            if listeners.iter().any(|earlier| earlier.name == listener.name) {
+                return Err(format!("`{}` is listed twice", listener.name));
+            }
+            if listeners.len() == LISTENERS_MAX {
+                return Err(format!("the list has more than {LISTENERS_MAX} entries"));
+            }
+            listeners.push(listener);
+        }
+        Ok(Self(listeners))
+    }
+}
+
+/// Without an advertised address, the host is empty.
+fn listener(text: &str) -> Result<KafkaListener, String> {
+    let (name, rest) = text.split_once('=').ok_or("a listener begins with its name and `=`")?;
+    let (protocol, rest) = rest.split_once("://").ok_or("the protocol and `://` are missing")?;
+    let name = name.trim().to_lowercase();
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+    if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_plain) {
+        return Err(format!("a name has 1 to {NAME_BYTES_MAX} letters, digits, '_' and '-'"));
+    }
+    if RESERVED.contains(&name.as_str()) {
+        return Err(format!("the name `{name}` is reserved"));
+    }
+    let protocol = protocol.trim().parse()?;
+    let (address, HostPort { host, port }) = match rest.split_once('@') {
+        Some((address, told)) => (address, told.parse().map_err(|error| format!("{error}"))?),
+        None => (rest, HostPort { host: String::new(), port: 0 }),
+    };
+    let address =
+        address.parse().map_err(|_| format!("`{name}` must listen on an IP address and a port"))?;
+    Ok(KafkaListener { name, protocol, address, advertised_host: host, advertised_port: port })
+}
+
+impl<'de> Deserialize<'de> for Protocol {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        from_text(deserializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Listeners {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        from_text(deserializer)
+    }
+}
+
+fn file<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<PathBuf>, D::Error> {
+    String::deserialize(deserializer).map(|path| (!path.is_empty()).then(|| path.into()))
+}
+
+fn is_required<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
+    String::deserialize(deserializer).map(|word| word == "required")
+}

@@ -1,0 +1,86 @@
+//! `thalweg security`, and the flags with which client commands use TLS.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use thalweg_tls::ClientFiles;
+
+/// The longest common name of a certificate (RFC 5280).
+const NAME_BYTES_MAX: usize = 64;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Security {
+    /// Make a root certificate, a server certificate and client certificates.
+    Init(Init),
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  thalweg security init secrets --host kafka.example.com --host 192.0.2.7
+  thalweg security init secrets --host localhost --client alice
+
+The command needs no server, overwrites nothing, and prints the settings that
+use the new files.")]
+pub(crate) struct Init {
+    /// Directory for the files. Created if missing.
+    pub(crate) directory: PathBuf,
+    /// Host name or IP address that clients connect to; may be repeated. Name every advertised host.
+    #[arg(long = "host", value_name = "NAME", required = true, num_args = 1.., value_parser = host)]
+    pub(crate) hosts: Vec<String>,
+    /// Also make a client certificate with this name; may be repeated.
+    #[arg(long = "client", value_name = "NAME", value_parser = client)]
+    pub(crate) clients: Vec<String>,
+}
+
+// Someone may give a key in place of its path. Neither the help nor an error about an unknown flag may then repeat it (S8).
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Certificates {
+    /// PEM file with the roots to trust for an https:// address [default: the system's].
+    #[arg(long, global = true, env = "THALWEG_CA", value_name = "FILE", hide_env_values = true)]
+    ca: Option<PathBuf>,
+    /// PEM file with a client certificate.
+    #[arg(long, global = true, env = "THALWEG_CERT", value_name = "FILE")]
+    #[arg(hide_env_values = true, allow_hyphen_values = true)]
+    cert: Option<PathBuf>,
+    /// PEM file with the client certificate's key [default: the --cert file].
+    #[arg(long = "key", global = true, env = "THALWEG_KEY", value_name = "FILE")]
+    #[arg(hide_env_values = true, allow_hyphen_values = true)]
+    key_file: Option<PathBuf>,
+}
+
+impl Certificates {
+    pub(crate) fn files(self) -> Result<ClientFiles, &'static str> {
+        let certificate_and_key = match (self.cert, self.key_file) {
+            (None, None) => None,
+            (None, Some(_)) => return Err("--key needs --cert"),
+            (Some(cert), key) => Some((cert.clone(), key.unwrap_or(cert))),
+        };
+        Ok(ClientFiles { roots: self.ca, certificate_and_key })
+    }
+}
+
+fn host(text: &str) -> Result<String, &'static str> {
+    let text = text.trim();
+    let is_label = |label: &str| (1..64).contains(&label.len()) && label.bytes().all(is_plain);
+    let is_name = text.strip_prefix("*.").unwrap_or(text).split('.').all(is_label);
+    match text.trim_matches(['[', ']']).parse::<std::net::IpAddr>() {
+        Ok(address) if address.is_unspecified() => Err("name an address that clients connect to"),
+        Ok(address) => Ok(address.to_string()),
+        Err(_) if is_name => Ok(text.to_lowercase()),
+        Err(_) => Err("expected a host name or an IP address, without a port"),
+    }
+}
+
+fn client(text: &str) -> Result<String, String> {
+    let is_allowed = |byte| is_plain(byte) || matches!(byte, b'.' | b'@');
+    match (1..=NAME_BYTES_MAX).contains(&text.len()) && text.bytes().all(is_allowed) {
+        true => Ok(text.to_owned()),
+        false => {
+            Err(format!("expected 1 to {NAME_BYTES_MAX} letters, digits, '.', '@', '_' and '-'"))
+        }
+    }
+}
+
+fn is_plain(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_')
+}

@@ -1,0 +1,82 @@
+//! The certificates of a process: loaded before it takes any address, reloaded while it runs, and reported as metrics.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
+use thalweg_settings::{Protocol, Service, Settings};
+use thalweg_telemetry::Registry;
+use thalweg_tls::{ClientCertificates, FileError, Server, ServerFiles};
+
+#[derive(Debug)]
+struct TlsMetrics(Arc<Server>);
+
+/// `None` if no listener of `service` uses TLS.
+pub(super) fn load(
+    settings: &Settings,
+    service: Service,
+    registry: &Registry,
+) -> Result<Option<Arc<Server>>, FileError> {
+    let tls = &settings.tls;
+    let (secure, plain): (Vec<_>, Vec<_>) = settings
+        .client_protocols(service)
+        .into_iter()
+        .partition(|(_, protocol)| *protocol == Protocol::Ssl);
+    // The settings have been checked: a TLS listener has a certificate file.
+    let Some(certificate) = tls.certificate_file.clone().filter(|_| !secure.is_empty()) else {
+        let files = [&tls.certificate_file, &tls.key_file, &tls.client_ca_file];
+        if tls.is_client_certificate_required || files.iter().any(|file| file.is_some()) {
+            tracing::warn!("the tls settings have no effect: no listener's protocol is SSL");
+        }
+        return Ok(None);
+    };
+    let is_required = tls.is_client_certificate_required;
+    for (listener, _) in plain.iter().filter(|_| is_required) {
+        tracing::warn!(listener, "this PLAINTEXT listener admits clients without a certificate");
+    }
+    let server = Server::load(ServerFiles {
+        key: tls.key_file.clone().unwrap_or_else(|| certificate.clone()),
+        certificate,
+        clients: tls.client_ca_file.clone().map(|roots| ClientCertificates { roots, is_required }),
+    })?;
+    tokio::spawn(Arc::clone(&server).watch(Duration::from_millis(tls.reload_interval_ms)));
+    let metrics = TlsMetrics(Arc::clone(&server));
+    registry.register(|registry| registry.register_collector(Box::new(metrics)));
+    Ok(Some(server))
+}
+
+impl Collector for TlsMetrics {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let figures = self.0.figures();
+        let metrics: [(&str, &str, &dyn EncodeMetric); 4] = [
+            (
+                "tls_certificate_expiry_time_seconds",
+                "When the TLS certificate in use expires, since the Unix epoch",
+                &ConstGauge::new(figures.expires_at.as_second()),
+            ),
+            (
+                "tls_reload_failing",
+                "1 while the TLS files cannot be used and the previous ones are kept, otherwise 0",
+                &ConstGauge::new(i64::from(figures.is_reload_failing)),
+            ),
+            (
+                "tls_handshakes_failed",
+                "TLS handshakes that failed or took too long",
+                &ConstCounter::new(figures.handshakes_failed),
+            ),
+            (
+                "tls_handshakes_refused",
+                "Connections closed because too many TLS handshakes were unfinished",
+                &ConstCounter::new(figures.handshakes_refused),
+            ),
+        ];
+        for (name, help, metric) in metrics {
+            metric.encode(encoder.encode_descriptor(name, help, None, metric.metric_type())?)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,106 @@
+//! The server's handshake. It runs in the connection's own task, so a slow client delays nobody else.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader};
+use tokio::time::{Instant, timeout};
+use tokio_rustls::TlsAcceptor;
+
+use crate::Application;
+use crate::handshakes::Handshakes;
+use crate::server::Server;
+use crate::stream::ServerStream;
+
+/// For the whole handshake, however steadily its bytes arrive.
+const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// rustls reads 4 KiB at a time. A buffer before it saves most of these system calls.
+const READ_BUFFER_BYTES: usize = 32 * 1024;
+
+/// Failed handshakes are logged this far apart, so that clients cannot fill the log.
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Accepts TLS connections. Clones share the limits on unfinished handshakes.
+#[derive(Debug, Clone)]
+pub struct Acceptor(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    server: Arc<Server>,
+    application: Application,
+    handshakes: Handshakes,
+    /// When the last line was logged, and how many were left out since.
+    logged: Mutex<(Option<Instant>, u64)>,
+}
+
+impl Acceptor {
+    /// A quarter of `connections_max` may be in their handshake, and a quarter of those may come from one address.
+    pub fn new(server: Arc<Server>, application: Application, connections_max: usize) -> Self {
+        let handshakes = Handshakes::new(connections_max);
+        Self(Arc::new(Shared { server, application, handshakes, logged: Mutex::default() }))
+    }
+
+    /// `None` if the handshake fails, takes over 10 s or is one too many. That is counted and logged here.
+    pub async fn accept<IO: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        io: IO,
+        peer: Option<SocketAddr>,
+    ) -> Option<ServerStream<IO>> {
+        let Shared { server, application, handshakes, .. } = &*self.0;
+        let Some(_handshake) = handshakes.begin(peer.map(|peer| peer.ip())) else {
+            server.handshakes_refused.fetch_add(1, Ordering::Relaxed);
+            self.log(peer, "too many handshakes are unfinished");
+            return None;
+        };
+        let io = BufReader::with_capacity(READ_BUFFER_BYTES, io);
+        let handshake = Box::pin(TlsAcceptor::from(server.config(*application)).accept(io));
+        let reason = match timeout(HANDSHAKE_TIME_MAX, handshake).await {
+            Ok(Ok(stream)) => match ServerStream::new(stream) {
+                Some(stream) => return Some(stream),
+                None => "cannot read the subject of the client's certificate".to_owned(),
+            },
+            // Load balancers connect and leave all the time, to see whether the port is open.
+            Ok(Err(error)) => reason(&error)?,
+            Err(_) => format!("not finished within {HANDSHAKE_TIME_MAX:?}"),
+        };
+        server.handshakes_failed.fetch_add(1, Ordering::Relaxed);
+        self.log(peer, &reason);
+        None
+    }
+
+    fn log(&self, peer: Option<SocketAddr>, reason: &str) {
+        let mut logged = self.0.logged.lock();
+        if logged.0.is_some_and(|last| last.elapsed() < LOG_INTERVAL) {
+            logged.1 += 1;
+            return;
+        }
+        let (_, suppressed) = std::mem::replace(&mut *logged, (Some(Instant::now()), 0));
+        drop(logged);
+        let peer = peer.map(tracing::field::display);
+        tracing::warn!(peer, suppressed, reason, "TLS handshake failed");
+    }
+}
+
+/// `None` if the client only went away.
+fn reason(error: &io::Error) -> Option<String> {
+    let reason = match crate::tls_error(error)? {
+        Error::InvalidMessage(
+            InvalidMessage::InvalidContentType | InvalidMessage::UnknownProtocolVersion,
+        ) => "the client does not speak TLS",
+        Error::NoCertificatesPresented => "the client sent no certificate, and one is required",
+        Error::InvalidCertificate(
+            CertificateError::UnknownIssuer | CertificateError::BadSignature,
+        ) => "the client's certificate is not signed by a trusted root",
+        Error::AlertReceived(AlertDescription::UnknownCA) => {
+            "the client does not trust this server's certificate"
+        }
+        other => return Some(other.to_string()),
+    };
+    Some(reason.to_owned())
+}

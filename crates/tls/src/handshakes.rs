@@ -1,0 +1,86 @@
+//! How many handshakes may be unfinished, so that clients that never finish one cannot take all connections.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+
+use parking_lot::Mutex;
+
+/// Unfinished handshakes get this part of all connections, and one address this part of that.
+const SHARE_DIVISOR: usize = 4;
+
+#[derive(Debug)]
+pub(crate) struct Handshakes {
+    total_max: usize,
+    per_ip_max: usize,
+    unfinished: Mutex<Unfinished>,
+}
+
+#[derive(Debug, Default)]
+struct Unfinished {
+    total: usize,
+    /// An address without any is not in it.
+    by_ip: HashMap<Option<IpAddr>, usize>,
+}
+
+/// Counts one handshake for as long as it lives.
+pub(crate) struct Handshake<'a> {
+    all: &'a Handshakes,
+    ip: Option<IpAddr>,
+}
+
+impl Handshakes {
+    pub(crate) fn new(connections_max: usize) -> Self {
+        let total_max = connections_max.div_ceil(SHARE_DIVISOR);
+        Self {
+            total_max,
+            per_ip_max: total_max.div_ceil(SHARE_DIVISOR),
+            unfinished: Mutex::default(),
+        }
+    }
+
+    /// `None` at a limit.
+    pub(crate) fn begin(&self, ip: Option<IpAddr>) -> Option<Handshake<'_>> {
+        // An IPv4 address counts the same when it is mapped to IPv6.
+        let ip = ip.map(|ip| ip.to_canonical());
+        let mut unfinished = self.unfinished.lock();
+        let of_ip = unfinished.by_ip.get(&ip).copied().unwrap_or_default();
+        if unfinished.total >= self.total_max || of_ip >= self.per_ip_max {
+            return None;
+        }
+        unfinished.total += 1;
+        unfinished.by_ip.insert(ip, of_ip + 1);
+        Some(Handshake { all: self, ip })
+    }
+}
+
+impl Drop for Handshake<'_> {
+    fn drop(&mut self) {
+        let mut unfinished = self.all.unfinished.lock();
+        unfinished.total -= 1;
+        if let Some(count) = unfinished.by_ip.get_mut(&self.ip) {
+            *count -= 1;
+            if *count == 0 {
+                unfinished.by_ip.remove(&self.ip);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_get_a_quarter_of_the_connections_and_an_address_a_quarter_of_that() {
+        let handshakes = Handshakes::new(32);
+        let begin = |host: u8| handshakes.begin(Some(IpAddr::from([10, 0, 0, host])));
+        let mut begun: Vec<_> = (0..5).filter_map(|_| begin(0)).collect();
+        assert_eq!(begun.len(), 2);
+        assert!(handshakes.begin("::ffff:10.0.0.0".parse().ok()).is_none());
+        begun.extend((1..20).filter_map(begin));
+        assert_eq!(begun.len(), 8);
+        drop(begun);
+        let unfinished = handshakes.unfinished.lock();
+        assert_eq!((unfinished.total, unfinished.by_ip.len()), (0, 0));
+    }
+}
