@@ -120,12 +120,25 @@ fn cargo() -> PathBuf {
     std::env::var_os("CARGO").map_or_else(|| "cargo".into(), PathBuf::from)
 }
 
+/// `cargo run` describes this package in variables. The build script of `ring` watches those, so passing them on would build it and all
+/// its users a second time.
+fn cargo_as_from_a_shell() -> Command {
+    let mut command = Command::new(cargo());
+    for (name, _) in std::env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            command.env_remove(&name);
+        }
+    }
+    command
+}
+
 /// Package, target and path of each test program, which Cargo builds first.
 fn programs<'a>(
     root: &Path,
     metadata: &'a Metadata,
 ) -> Result<Vec<(&'a Package, Target, PathBuf)>, String> {
-    let mut cargo = Command::new(cargo())
+    let mut cargo = cargo_as_from_a_shell()
         .current_dir(root)
         .args(["test", "--no-run", "--message-format=json-render-diagnostics"])
         .args(EVERYTHING)
