@@ -65,12 +65,13 @@ fn apache_kafka_dumps_a_log_full_of_holes() {
     }
 }
 
-/// Lag counts offsets, and its time is the age of the first record that is left.
+/// Lag counts offsets from the first record that is left, and its time is that record's age.
 fn assert_lag_from(holes: &Holes, committed: i64) {
-    let age_ms = || Some(now_ms() - holes.kept_from(committed)[0].1.timestamp_ms);
+    let (first_offset, first) = &holes.kept_from(committed)[0];
+    let age_ms = || Some(now_ms() - first.timestamp_ms);
     let before = age_ms();
     let lag = &holes.cluster.json("group lag readers")[0]["partitions"][0];
-    assert_eq!(lag["lag_records"], holes.end() - committed);
+    assert_eq!(lag["lag_records"], holes.end() - first_offset);
     assert!((before..=age_ms()).contains(&lag["lag_ms"].as_i64()), "{lag}");
 }
 
