@@ -1,14 +1,8 @@
 //! Which calls, in which versions, a listener answers.
 
-use crate::codec::{DecodeError, EncodeError};
-use crate::messages::ApiKey;
+pub use thalweg_kafka_codec::VersionRange;
 
-/// Versions `min..=max`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct VersionRange {
-    pub min: i16,
-    pub max: i16,
-}
+use crate::messages::ApiKey;
 
 /// One line of the table: a call and the versions of it that are advertised.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,28 +15,6 @@ pub struct ApiRange {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApiTable {
     ranges: Vec<ApiRange>,
-}
-
-impl VersionRange {
-    pub const fn contains(self, version: i16) -> bool {
-        self.min <= version && version <= self.max
-    }
-
-    pub(crate) fn check_decode(self, version: i16) -> Result<(), DecodeError> {
-        let Self { min, max } = self;
-        if self.contains(version) {
-            return Ok(());
-        }
-        Err(DecodeError::UnsupportedVersion { version, min, max })
-    }
-
-    pub(crate) fn check_encode(self, version: i16) -> Result<(), EncodeError> {
-        let Self { min, max } = self;
-        if self.contains(version) {
-            return Ok(());
-        }
-        Err(EncodeError::UnsupportedVersion { version, min, max })
-    }
 }
 
 impl ApiTable {

@@ -3,6 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use crate::{ScramCredential, ScramMechanism, Timestamp};
+
 /// The client of one connection. A listener makes it once, and all requests of the connection share it behind an [`Arc`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Caller {
@@ -13,11 +15,30 @@ pub struct Caller {
     pub identity: Identity,
 }
 
-/// The result of authentication. A client without a TLS certificate is anonymous.
+/// The result of authentication.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
     /// In Kafka's notation, `Type:name`.
     pub principal: Arc<str>,
+    /// Further principals from a token's claims, each `Group:name`.
+    pub groups: Vec<Arc<str>>,
+    pub proof: Proof,
+    /// When the certificate, token or session ends.
+    pub end: Option<Timestamp>,
+}
+
+/// How a client proved its name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Proof {
+    /// The client is anonymous, or another node has checked it and passed on its name (S7).
+    None,
+    Certificate,
+    /// The identity holds only while the user still has this credential (S4).
+    Password {
+        mechanism: ScramMechanism,
+        credential: Arc<ScramCredential>,
+    },
+    Token,
 }
 
 impl Caller {
@@ -34,10 +55,15 @@ impl Caller {
 
 impl Identity {
     pub fn anonymous() -> Self {
-        Self { principal: "User:ANONYMOUS".into() }
+        Self::named("User:ANONYMOUS")
     }
 
     pub fn user(name: &str) -> Self {
-        Self { principal: format!("User:{name}").into() }
+        Self::named(&format!("User:{name}"))
+    }
+
+    /// A principal without groups, proof or end.
+    pub fn named(principal: &str) -> Self {
+        Self { principal: principal.into(), groups: Vec::new(), proof: Proof::None, end: None }
     }
 }

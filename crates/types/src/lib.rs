@@ -6,8 +6,10 @@
 //! Rules that hold for every type: positions are exclusive ends or next positions unless the name says `last`; the wire value
 //! `-1` ("none" in the Kafka protocol) is a named constant, never a bare literal; conversions to raw integers are explicit.
 
+pub mod access;
 mod caller;
 mod coordinator_key;
+mod credential;
 mod epoch;
 mod error_code;
 mod group;
@@ -21,8 +23,9 @@ mod topic;
 mod transaction;
 mod uuid;
 
-pub use caller::{Caller, Identity};
+pub use caller::{Caller, Identity, Proof};
 pub use coordinator_key::{CoordinatorKey, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+pub use credential::{SCRAM_ITERATIONS, ScramCredential, ScramMechanism};
 pub use epoch::{
     AssignmentEpoch, BrokerEpoch, ControllerEpoch, CoordinatorEpoch, GenerationId, GroupEpoch,
     LeaderEpoch, MemberEpoch, PartitionEpoch,

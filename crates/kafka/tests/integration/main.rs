@@ -1,6 +1,4 @@
-//! Messages and listener through their interface.
+//! The listener through its interface.
 
-mod consumer_protocol;
-mod oracle;
 mod sockets;
 mod streams;

@@ -25,7 +25,7 @@ pub(crate) fn encode(client: &ClientRef) -> CallRequest {
 pub fn decode(request: &CallRequest) -> Result<ClientRef, Error> {
     let identity = match request.principal.as_str() {
         "" => Identity::anonymous(),
-        principal => Identity { principal: principal.into() },
+        principal => Identity::named(principal),
     };
     let peer = (!request.peer.is_empty()).then(|| request.peer.parse()).transpose();
     let peer = peer.map_err(|_| Error::invalid_request("peer must be an IP address and a port"))?;
@@ -43,7 +43,7 @@ mod tests {
     #[test]
     fn a_client_survives_the_round_trip() {
         for peer in [None, Some("127.0.0.1:5"), Some("[fe80::1%2]:5")] {
-            let identity = Identity { principal: "User:ada".into() };
+            let identity = Identity::user("ada");
             let peer = peer.map(|peer| peer.parse().unwrap());
             let caller = Arc::new(Caller { listener: "outside".into(), peer, identity });
             let client = ClientRef { id: "c".into(), host: "/h".into(), caller };

@@ -117,6 +117,12 @@ pub(super) const CRATES: &[Crate] = &[
         ],
         never_named: &[],
     },
+    Crate {
+        name: "kafka-codec",
+        layer: Layer::Words,
+        never: &[Never::Crate("proto"), Never::External(WIRES)],
+        never_named: &[],
+    },
     Crate { name: "proto", layer: Layer::Words, never: &[], never_named: &[] },
     Crate { name: "invariants", layer: Layer::Words, never: &[Never::Anything], never_named: &[] },
     Crate {
@@ -235,7 +241,27 @@ pub(super) const CRATES: &[Crate] = &[
     Crate {
         name: "client",
         layer: Layer::Adapters,
-        never: &[Never::Any(Layer::Cores), Never::Crate("storage"), Never::Crate("raft")],
+        never: &[
+            Never::AnyCoreBut("client-core"),
+            Never::Crate("proto"),
+            Never::Crate("env"),
+            Never::Crate("kafka"),
+            Never::Crate("tls"),
+            Never::Crate("auth"),
+            Never::External(&["tonic"]),
+        ],
+        never_named: &[],
+    },
+    Crate {
+        name: "auth",
+        layer: Layer::Adapters,
+        never: &[Never::Any(Layer::Cores), Never::External(&["tokio"])],
+        never_named: &[],
+    },
+    Crate {
+        name: "access",
+        layer: Layer::Adapters,
+        never: &[Never::AnyCoreBut("metadata-core"), Never::Crate("storage"), Never::Crate("raft")],
         never_named: &[],
     },
     Crate {
@@ -292,6 +318,7 @@ pub(super) const CRATES: &[Crate] = &[
         never_named: &[],
     },
     Crate { name: "hosts", layer: Layer::Tools, never: &[], never_named: &[] },
+    Crate { name: "test-broker", layer: Layer::Tools, never: &[], never_named: &[] },
     Crate { name: "testkit", layer: Layer::Tools, never: &[], never_named: &[] },
     Crate { name: "fuzz", layer: Layer::Tools, never: &[], never_named: &[] },
     Crate { name: "bench", layer: Layer::Tools, never: &[], never_named: &[] },

@@ -67,7 +67,7 @@ impl Rig {
 async fn a_kafka_caller_reaches_the_coordinator() {
     let mut rig = Rig::start().await;
     let backend = backend_with(&rig.cluster, Arc::clone(&rig.coordinators) as _);
-    let identity = Identity { principal: "User:ada".into() };
+    let identity = Identity::user("ada");
     let caller = Caller { listener: "outside".into(), peer: "127.0.0.1:5".parse().ok(), identity };
     let request = HeartbeatRequest { group_id: "g".into(), ..Default::default() };
     ask_as(caller.clone(), &backend, 4, request).await;

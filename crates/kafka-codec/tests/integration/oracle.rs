@@ -15,7 +15,7 @@ use bytes::BytesMut;
 use debug_tree::{Tree, tree};
 use kafka_protocol::protocol as theirs;
 use sample::{Sample, Source};
-use thalweg_kafka::{EncodeError, Message, Reader, Writer};
+use thalweg_kafka_codec::{EncodeError, Message, Reader, Writer};
 use thalweg_types::Uuid;
 
 const SEEDS: u64 = 40;
@@ -99,11 +99,12 @@ where
 fn every_message_in_every_version_is_what_the_other_implementation_says() {
     macro_rules! check {
         ($name:ident) => {
-            let versions = thalweg_kafka::messages::$name::VERSIONS;
+            let versions = thalweg_kafka_codec::messages::$name::VERSIONS;
             for version in versions.min..=versions.max {
-                check_version::<thalweg_kafka::messages::$name, kafka_protocol::messages::$name>(
-                    version,
-                );
+                check_version::<
+                    thalweg_kafka_codec::messages::$name,
+                    kafka_protocol::messages::$name,
+                >(version);
             }
         };
     }
@@ -114,10 +115,10 @@ fn every_message_in_every_version_is_what_the_other_implementation_says() {
 fn a_message_of_defaults_is_the_same_bytes_on_both_sides() {
     macro_rules! check {
         ($name:ident) => {
-            let ours = thalweg_kafka::messages::$name::VERSIONS;
+            let ours = thalweg_kafka_codec::messages::$name::VERSIONS;
             let other = <kafka_protocol::messages::$name as theirs::Message>::VERSIONS;
             for version in ours.min.max(other.min)..=ours.max.min(other.max) {
-                let bytes = encode(thalweg_kafka::messages::$name::default(), version);
+                let bytes = encode(thalweg_kafka_codec::messages::$name::default(), version);
                 let mut again = BytesMut::new();
                 theirs::Encodable::encode(
                     &kafka_protocol::messages::$name::default(),
@@ -165,13 +166,14 @@ where
 fn both_sides_agree_on_what_an_older_version_cannot_say() {
     macro_rules! check {
         ($name:ident) => {
-            let ours = thalweg_kafka::messages::$name::VERSIONS;
+            let ours = thalweg_kafka_codec::messages::$name::VERSIONS;
             let other = <kafka_protocol::messages::$name as theirs::Message>::VERSIONS;
             let versions = ours.min.max(other.min)..=ours.max.min(other.max);
             for (from, to) in versions.clone().flat_map(|a| versions.clone().map(move |b| (a, b))) {
-                check_downgrade::<thalweg_kafka::messages::$name, kafka_protocol::messages::$name>(
-                    from, to,
-                );
+                check_downgrade::<
+                    thalweg_kafka_codec::messages::$name,
+                    kafka_protocol::messages::$name,
+                >(from, to);
             }
         };
     }

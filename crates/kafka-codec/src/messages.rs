@@ -8,7 +8,7 @@
     reason = "generated: fields that a version lacks stay at their defaults"
 )]
 
-use crate::api::VersionRange;
+use crate::VersionRange;
 use crate::codec::{DecodeError, EncodeError, Reader, Writer};
 
 /// What every top-level message can do.
@@ -28,7 +28,7 @@ mod prelude {
     pub(super) use thalweg_types::Uuid;
 
     pub(super) use super::{ApiKey, Message};
-    pub(super) use crate::api::VersionRange;
+    pub(super) use crate::VersionRange;
     pub(super) use crate::codec::{
         DecodeError, EncodeError, KafkaString, Reader, TaggedFields, Writer,
     };

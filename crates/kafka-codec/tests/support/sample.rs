@@ -7,7 +7,7 @@
 #![allow(clippy::field_reassign_with_default, reason = "generated, as the messages are")]
 
 use bytes::{Bytes, BytesMut};
-use thalweg_kafka::KafkaString;
+use thalweg_kafka_codec::KafkaString;
 use thalweg_types::Uuid;
 
 /// A deterministic stream of choices (splitmix64).

@@ -3,8 +3,10 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 use kafka_protocol::protocol::{Decodable, Encodable};
-use thalweg_kafka::consumer_protocol::{Assignment, Subscription, TopicPartitions, VERSION_MAX};
-use thalweg_kafka::{DecodeError, EncodeError, KafkaString};
+use thalweg_kafka_codec::consumer_protocol::{
+    Assignment, Subscription, TopicPartitions, VERSION_MAX,
+};
+use thalweg_kafka_codec::{DecodeError, EncodeError, KafkaString};
 
 fn subscription() -> Subscription {
     Subscription {

@@ -29,7 +29,7 @@ pub(crate) fn samples(calls: &[Call]) -> String {
 }
 
 fn sample(out: &mut String, call: &Call, message: &Message, one: &Struct) {
-    let path = format!("thalweg_kafka::messages::{}::{}", call.module(), one.name);
+    let path = format!("thalweg_kafka_codec::messages::{}::{}", call.module(), one.name);
     line!(out, "\nimpl Sample for {path} {{");
     let mut body = String::new();
     fields(&mut body, message, one);

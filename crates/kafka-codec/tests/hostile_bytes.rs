@@ -8,9 +8,9 @@ mod sample;
 
 use bytes::{BufMut, BytesMut};
 use sample::{Sample, Source};
-use thalweg_kafka::messages::MetadataRequest;
-use thalweg_kafka::messages::metadata::MetadataRequestTopic;
-use thalweg_kafka::{ApiKey, DecodeError, Message, Reader, Request, Writer};
+use thalweg_kafka_codec::messages::MetadataRequest;
+use thalweg_kafka_codec::messages::metadata::MetadataRequestTopic;
+use thalweg_kafka_codec::{ApiKey, DecodeError, Message, Reader, Request, Writer};
 
 #[global_allocator]
 static ALLOCATOR: peak::Counting = peak::Counting;
@@ -41,9 +41,9 @@ fn decode<M: Message>(version: i16, input: &[u8]) -> Result<(), DecodeError> {
 
 macro_rules! every_version {
     ($name:ident, $check:ident) => {
-        let versions = thalweg_kafka::messages::$name::VERSIONS;
+        let versions = thalweg_kafka_codec::messages::$name::VERSIONS;
         for version in versions.min..=versions.max {
-            $check::<thalweg_kafka::messages::$name>(version);
+            $check::<thalweg_kafka_codec::messages::$name>(version);
         }
     };
 }
@@ -110,9 +110,9 @@ fn counts_that_the_frame_can_just_hold_are_bounded_in_memory() {
     }
     macro_rules! check {
         ($name:ident) => {
-            let versions = thalweg_kafka::messages::$name::VERSIONS;
-            check_counts::<thalweg_kafka::messages::$name>(versions.min);
-            check_counts::<thalweg_kafka::messages::$name>(versions.max);
+            let versions = thalweg_kafka_codec::messages::$name::VERSIONS;
+            check_counts::<thalweg_kafka_codec::messages::$name>(versions.min);
+            check_counts::<thalweg_kafka_codec::messages::$name>(versions.max);
         };
     }
     every_message!(check);

@@ -5,9 +5,9 @@
     reason = "the generator's modules are the build script's; this test uses a part of them"
 )]
 
-#[path = "../generator/model.rs"]
+#[path = "../../generator/model.rs"]
 mod model;
-#[path = "../generator/parse.rs"]
+#[path = "../../generator/parse.rs"]
 mod parse;
 
 use model::{Kind, Scalar, Versions};

@@ -1,0 +1,1 @@
+//! Applies the security metadata to clients: credentials, rights, quotas and audit.

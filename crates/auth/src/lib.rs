@@ -1,0 +1,1 @@
+//! Authentication: SASL mechanisms, tokens and names from certificates.

@@ -1,0 +1,1 @@
+//! A client for Thalweg and other clusters that speak the Kafka protocol.
