@@ -28,3 +28,12 @@ pub use generated::thalweg::*;
 /// reflection answers from.
 pub const FILE_DESCRIPTOR_SET: &[u8] =
     include_bytes!(concat!(env!("OUT_DIR"), "/thalweg.descriptors.bin"));
+
+impl std::fmt::Debug for security::v1::SetPasswordRequest {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("SetPasswordRequest")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
+    }
+}
