@@ -11,6 +11,7 @@
 use std::fs::File;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_env::fs::is_out_of_space;
@@ -24,6 +25,9 @@ const ENTRY_PREFIX: u8 = 0x01;
 const CACHE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// Entries written at a time by a replacement: bounds sled's batch, which it holds in memory.
 const REPLACE_BATCH_ENTRIES: usize = 1024;
+/// sled's background threads keep its file lock for a moment after the database is dropped. A restart within one process waits for them.
+const LOCK_ATTEMPTS: u32 = 100;
+const LOCK_PAUSE: Duration = Duration::from_millis(20);
 
 /// A sled database in a directory of its own.
 pub struct SledKv {
@@ -35,7 +39,7 @@ impl SledKv {
     /// Opens or creates the database in `path`.
     pub fn open(path: &Path) -> Result<Self, KvError> {
         let config = sled::Config::new().path(path).cache_capacity(CACHE_BYTES_MAX);
-        let db = guard(path, || config.open())?;
+        let db = guard(path, || open_when_unlocked(&config))?;
         Ok(Self { db, path: path.to_owned() })
     }
 
@@ -127,6 +131,16 @@ impl MetaKv for SledKv {
     }
 }
 
+fn open_when_unlocked(config: &sled::Config) -> sled::Result<sled::Db> {
+    for _ in 1..LOCK_ATTEMPTS {
+        match config.open() {
+            Err(sled::Error::Io(error)) if is_locked(&error) => std::thread::sleep(LOCK_PAUSE),
+            opened => return opened,
+        }
+    }
+    config.open()
+}
+
 fn prefixed(key: &[u8]) -> Vec<u8> {
     let mut prefixed = Vec::with_capacity(key.len() + 1);
     prefixed.push(ENTRY_PREFIX);
@@ -155,5 +169,9 @@ fn io_error(path: &Path, error: &std::io::Error) -> KvError {
 fn reports_damage(error: &std::io::Error) -> bool {
     use std::io::ErrorKind::{InvalidData, InvalidInput, NotFound, Other, UnexpectedEof};
     matches!(error.kind(), InvalidData | InvalidInput | NotFound | Other | UnexpectedEof)
-        && !error.to_string().contains("could not acquire lock")
+        && !is_locked(error)
+}
+
+fn is_locked(error: &std::io::Error) -> bool {
+    error.to_string().contains("could not acquire lock")
 }
