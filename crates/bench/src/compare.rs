@@ -182,6 +182,7 @@ fn place(running: &Running, case: &Case, topic: &str) -> Place {
     Place {
         protocol: case.protocol,
         address: Some(running.address(case.protocol)),
+        tls: None,
         topic: topic.to_owned(),
         partition: 0,
         partitions: case.partitions,

@@ -22,6 +22,10 @@ pub(crate) enum Error {
     Encode(#[from] thalweg_kafka::EncodeError),
     #[error("cannot decode a response: {0}")]
     Decode(#[from] thalweg_kafka::DecodeError),
+    #[error("cannot use the root in {0}: {1}")]
+    Root(String, String),
+    #[error("`thalweg {0}` failed: {1}")]
+    Command(String, String),
     #[error("there is nothing to send")]
     NothingToSend,
     #[error("{0} was not ready after {1} seconds; see {2}")]

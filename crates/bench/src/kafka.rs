@@ -2,6 +2,7 @@
 
 mod connection;
 mod leaders;
+mod stream;
 pub(crate) mod wire;
 
 use std::net::SocketAddr;
@@ -15,6 +16,7 @@ use crate::produce::Sender;
 use crate::{Fetch, Place};
 pub(crate) use connection::Connection;
 pub(crate) use leaders::Leaders;
+pub(crate) use stream::Tls;
 
 /// Sends batches over one connection.
 pub(crate) struct Producer {
@@ -25,7 +27,7 @@ pub(crate) struct Producer {
 impl Producer {
     /// Ready once all `partitions` are led.
     pub(crate) fn open(place: &Place, partitions: &[i32]) -> Result<Self, Error> {
-        let mut connection = Connection::open(place.address())?;
+        let mut connection = Connection::open_with(place.address(), place.tls.as_ref())?;
         for partition in partitions {
             connection.end_of(&place.topic, *partition)?;
         }
@@ -52,7 +54,8 @@ pub(crate) fn fetch(
     start: Start<'_>,
 ) -> Result<(), Error> {
     let topic = &arguments.place.topic;
-    let mut connection = Connection::open(arguments.place.address())?;
+    let mut connection =
+        Connection::open_with(arguments.place.address(), arguments.place.tls.as_ref())?;
     let mut ends = Vec::new();
     for partition in partitions {
         let end = connection.end_of(topic, *partition)?;

@@ -25,6 +25,7 @@ mod kafka;
 mod pace;
 mod produce;
 mod recover;
+mod security;
 mod system;
 mod transact;
 mod usage;
@@ -59,6 +60,8 @@ enum Command {
     Compact(compact::Compact),
     /// Commit transactions with each system by turns, and print rate, latency, CPU and the cost of reading past aborted records.
     Transact(transact::Transact),
+    /// Measure what TLS, new TLS connections and authorisation cost, with each system by turns.
+    Security(security::Security),
     /// Kill a server under load and print how long it takes to acknowledge again.
     Recover(recover::Recover),
     /// Run a minimal server for `produce` that only writes and flushes, as a baseline for this
@@ -80,6 +83,9 @@ struct Place {
     /// Address of the partition leader's Kafka listener [default: 127.0.0.1:9092], or of the gateway [default: 127.0.0.1:50051].
     #[arg(long)]
     address: Option<SocketAddr>,
+    /// Connect to the Kafka listener with TLS 1.3 and AES-128-GCM, and trust the root in this PEM file.
+    #[arg(long = "ca", value_name = "FILE", value_parser = kafka::Tls::trusting, conflicts_with = "protocol")]
+    tls: Option<kafka::Tls>,
     #[arg(long)]
     topic: String,
     /// First partition to use.
@@ -160,6 +166,7 @@ fn main() -> ExitCode {
         Command::Compare(arguments) => ("compare", compare::run(&arguments)),
         Command::Compact(arguments) => ("compact", compact::run(&arguments)),
         Command::Transact(arguments) => ("transact", transact::run(&arguments)),
+        Command::Security(arguments) => ("security", security::run(&arguments)),
         Command::Recover(arguments) => ("recover", recover::run(&arguments)),
         Command::Bare(arguments) => ("bare", bare::run(&arguments)),
     };
@@ -184,6 +191,7 @@ mod tests {
         Place {
             protocol: Protocol::Kafka,
             address: None,
+            tls: None,
             topic: "load".to_owned(),
             partition: 0,
             partitions,

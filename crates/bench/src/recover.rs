@@ -83,6 +83,7 @@ fn load(running: &Running, bytes: u64) -> Produce {
         place: Place {
             protocol: Protocol::Kafka,
             address: Some(running.address(Protocol::Kafka)),
+            tls: None,
             topic: TOPIC.to_owned(),
             partition: 0,
             partitions: 1,

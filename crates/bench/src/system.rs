@@ -3,6 +3,7 @@
 mod apache_kafka;
 mod cluster;
 mod process;
+mod secured;
 mod single;
 mod site;
 mod thalweg;
@@ -12,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 use crate::Protocol;
 pub(crate) use cluster::{BROKER_COUNT, Cluster};
+pub(crate) use secured::Secured;
 pub(crate) use single::Running;
 pub(crate) use site::Site;
 

@@ -56,7 +56,7 @@ impl Application {
     deprecated,
     reason = "ring has no post-quantum key exchange, but it is small and quick to build"
 )]
-fn provider() -> Arc<CryptoProvider> {
+pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 

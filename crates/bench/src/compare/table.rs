@@ -107,6 +107,11 @@ impl<T> Figure<T> {
 /// A name, and an outcome for each round.
 pub(crate) type Row<T> = (&'static str, Vec<T>);
 
+/// An empty row for each system.
+pub(crate) fn rows<T>(systems: &[System]) -> Vec<Row<T>> {
+    systems.iter().map(|system| (system.name, Vec::new())).collect()
+}
+
 /// A table with a line for each row, and the ratios of the first row to each other one.
 pub(crate) fn section<T>(
     f: &mut fmt::Formatter<'_>,

@@ -8,6 +8,7 @@ use bytes::{BufMut, BytesMut};
 use thalweg_kafka::{Message, Reader, Writer};
 use thalweg_types::ErrorCode;
 
+use super::stream::{Stream, Tls};
 use super::wire::{self, Api, put_string};
 use crate::error::Error;
 
@@ -23,7 +24,7 @@ const LEADER_PAUSE: Duration = Duration::from_millis(50);
 const FRAME_BYTES_MAX: usize = 1 << 30;
 
 pub(crate) struct Connection {
-    stream: BufReader<TcpStream>,
+    stream: BufReader<Stream>,
     /// Correlation ids count up from 0; answers must come in the same order.
     sent: i32,
     received: i32,
@@ -32,10 +33,14 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub(crate) fn open(address: SocketAddr) -> Result<Self, Error> {
+        Self::open_with(address, None)
+    }
+
+    pub(crate) fn open_with(address: SocketAddr, tls: Option<&Tls>) -> Result<Self, Error> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(SILENCE_MAX))?;
-        let stream = BufReader::with_capacity(64 * 1024, stream);
+        let stream = BufReader::with_capacity(64 * 1024, Stream::new(stream, tls)?);
         Ok(Self { stream, sent: 0, received: 0, answer: Vec::new() })
     }
 
@@ -137,7 +142,7 @@ fn may_pass(code: i16) -> bool {
 }
 
 /// Writes all parts, as few system calls as the socket allows.
-fn write_all(stream: &mut TcpStream, parts: [&[u8]; 3]) -> Result<(), Error> {
+fn write_all(stream: &mut impl Write, parts: [&[u8]; 3]) -> Result<(), Error> {
     let mut slices = parts.map(IoSlice::new);
     let mut rest = &mut slices[..];
     // Empty parts at the front would make a complete write look like none.
@@ -149,7 +154,7 @@ fn write_all(stream: &mut TcpStream, parts: [&[u8]; 3]) -> Result<(), Error> {
         }
         IoSlice::advance_slices(&mut rest, written);
     }
-    Ok(())
+    Ok(stream.flush()?)
 }
 
 #[cfg(test)]

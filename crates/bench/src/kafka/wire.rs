@@ -21,6 +21,7 @@ pub(crate) const PRODUCE: Api = Api { key: 0, version: 3 };
 pub(crate) const FETCH: Api = Api { key: 1, version: 4 };
 pub(crate) const LIST_OFFSETS: Api = Api { key: 2, version: 1 };
 pub(crate) const METADATA: Api = Api { key: 3, version: 4 };
+pub(crate) const API_VERSIONS: Api = Api { key: 18, version: 0 };
 pub(crate) const CREATE_TOPICS: Api = Api { key: 19, version: 2 };
 pub(crate) const INCREMENTAL_ALTER_CONFIGS: Api = Api { key: 44, version: 0 };
 

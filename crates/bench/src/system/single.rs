@@ -26,24 +26,36 @@ impl Running {
     /// On an empty directory.
     pub(crate) fn start(site: &Site, system: &System) -> Result<Self, Error> {
         site.renew_data()?;
-        Self::start_on(site, system, free_addresses()?)
+        Self::start_on(site, system, free_addresses()?, &[])
     }
 
     /// Kills the server and starts it on what it left, at the same addresses. Returns once the new process runs.
     pub(crate) fn kill_and_restart(self, site: &Site, system: &System) -> Result<Self, Error> {
         let addresses = self.addresses;
         self.stop()?;
-        Self::start_on(site, system, addresses)
+        Self::start_on(site, system, addresses, &[])
     }
 
-    fn start_on(site: &Site, system: &System, addresses: [SocketAddr; 3]) -> Result<Self, Error> {
+    /// `extra` are further settings, by the names that the system has for them.
+    pub(super) fn start_on(
+        site: &Site,
+        system: &System,
+        addresses: [SocketAddr; 3],
+        extra: &[(&str, String)],
+    ) -> Result<Self, Error> {
         let data = site.data();
         let command = match &system.server {
-            Server::Thalweg { program } => thalweg::standalone(program, &data, addresses),
+            Server::Thalweg { program } => {
+                let mut command = thalweg::standalone(program, &data, addresses);
+                command.envs(extra.iter().map(|(key, value)| (thalweg::variable(key), value)));
+                command
+            }
             Server::Kafka { jars, settings } => {
                 let [broker, controller, _] = addresses;
+                let lines = extra.iter().map(|(key, value)| format!("{key}={value}\n"));
+                let settings = lines.fold((*settings).to_owned(), |all, line| all + &line);
                 apache_kafka::Node { id: 1, broker, controller, voters: &[controller], data }
-                    .prepare(jars, settings, site)?
+                    .prepare(jars, &settings, site)?
             }
         };
         let started = Instant::now();
@@ -91,6 +103,7 @@ impl Running {
         Place {
             protocol: Protocol::Kafka,
             address: Some(self.address(Protocol::Kafka)),
+            tls: None,
             topic: topic.to_owned(),
             partition: 0,
             partitions: 1,

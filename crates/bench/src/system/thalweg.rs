@@ -24,6 +24,11 @@ pub(super) fn standalone(program: &Path, data: &Path, [kafka, grpc, http]: Liste
     command
 }
 
+/// The environment variable of a setting.
+pub(super) fn variable(key: &str) -> String {
+    format!("THALWEG__{}", key.replace('.', "__").to_uppercase())
+}
+
 impl Services<'_> {
     pub(super) fn controller(&self, id: usize, data: &Path, listeners: Listeners) -> Command {
         let mut command = self.service("controller", listeners);

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::{Commits, Reads};
-use crate::compare::table::{Figure, Row, section};
+use crate::compare::table::{Figure, Row, rows, section};
 use crate::system::System;
 
 const COMMITTING: &[Figure<Commits>] = &[
@@ -57,10 +57,6 @@ impl fmt::Display for Table {
         }
         section(f, "read_committed", READING, &self.readers)
     }
-}
-
-fn rows<T>(systems: &[System]) -> Vec<Row<T>> {
-    systems.iter().map(|system| (system.name, Vec::new())).collect()
 }
 
 fn milliseconds(time: Duration) -> Option<f64> {

@@ -62,6 +62,7 @@ impl Load {
             place: Place {
                 protocol: Protocol::Kafka,
                 address: None,
+                tls: None,
                 topic: self.topic(),
                 partition: 0,
                 partitions: self.partitions,
