@@ -103,9 +103,12 @@ fn api_key(out: &mut String, calls: &[&Call]) {
     }
     line!(out, "}}");
     line!(out, "\nimpl ApiKey {{");
-    line!(out, "    /// Every call this crate knows, by number.");
+    line!(
+        out,
+        "    /// Every call that the servers answer, by number. The calls of share groups are not among them."
+    );
     line!(out, "    pub const ALL: &[Self] = &[");
-    for call in calls {
+    for call in calls.iter().filter(|call| call.is_served) {
         line!(out, "        Self::{},", call.name);
     }
     line!(out, "    ];");

@@ -12,6 +12,8 @@ pub(crate) struct Versions {
 pub(crate) struct Call {
     pub(crate) key: Option<i16>,
     pub(crate) name: String,
+    /// False for a call that only the client makes, to other clusters.
+    pub(crate) is_served: bool,
     pub(crate) doc: Vec<String>,
     pub(crate) messages: [Message; 2],
 }

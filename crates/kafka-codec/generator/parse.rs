@@ -28,7 +28,7 @@ pub(crate) fn parse(text: &str) -> Result<Call, ParseError> {
     let first = parser.take()?;
     let (key, name) = match first.words.as_slice() {
         ["headers"] => (None, "Header".to_owned()),
-        ["api", key, name] => {
+        ["api", key, name] | ["api", key, name, "unserved"] => {
             let key =
                 key.parse().map_err(|_| format!("{}: {key:?} is no api key", first.number))?;
             (Some(key), (*name).to_owned())
@@ -40,7 +40,8 @@ pub(crate) fn parse(text: &str) -> Result<Call, ParseError> {
     if let Some(line) = parser.lines.get(parser.next) {
         return Err(format!("{}: nothing may follow the response", line.number));
     }
-    let call = Call { key, name, doc, messages: [request, response] };
+    let is_served = first.words.last() != Some(&"unserved");
+    let call = Call { key, name, is_served, doc, messages: [request, response] };
     // Both messages share a module, so their structures share its names.
     let names: Vec<_> =
         call.messages.iter().flat_map(|message| &message.structs).map(|one| &one.name).collect();

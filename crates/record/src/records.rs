@@ -240,6 +240,18 @@ fn take_nullable<'a>(body: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
 
 // ---------------------------------------------------------------- Headers
 
+impl<'a> Headers<'a> {
+    /// The `count` headers that [`encoded`](Self::encoded) returned. Iteration ends early at bytes that are no header.
+    pub fn from_encoded(encoded: &'a [u8], count: usize) -> Self {
+        Self { rest: encoded, count }
+    }
+
+    /// The remaining headers as they are in the record, without their count.
+    pub fn encoded(&self) -> &'a [u8] {
+        self.rest
+    }
+}
+
 impl<'a> Iterator for Headers<'a> {
     type Item = RecordHeader<'a>;
 

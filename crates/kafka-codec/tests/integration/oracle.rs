@@ -36,6 +36,12 @@ fn decode<M: Message>(bytes: BytesMut, version: i16) -> M {
     message
 }
 
+/// The other side keeps a field of ShareFetch's version 0, which was withdrawn.
+fn is_on_the_wire(parent: &str, field: &str) -> bool {
+    let is_withdrawn = parent.starts_with("ShareFetchRequest") && field == "partition_max_bytes";
+    field != "unknown_tagged_fields" && !is_withdrawn
+}
+
 fn compare(name: &str, ours: &Tree, other: &Tree) {
     match (ours, other) {
         (Tree::Fields(ours), Tree::Fields(other)) => {
@@ -44,7 +50,7 @@ fn compare(name: &str, ours: &Tree, other: &Tree) {
                 let (_, other) = found.unwrap_or_else(|| panic!("they lack {name}.{field}"));
                 compare(&format!("{name}.{field}"), value, other);
             }
-            for (field, _) in other.iter().filter(|(field, _)| field != "unknown_tagged_fields") {
+            for (field, _) in other.iter().filter(|(field, _)| is_on_the_wire(name, field)) {
                 assert!(ours.iter().any(|(known, _)| known == field), "we lack {name}.{field}");
             }
         }
