@@ -7,6 +7,8 @@
 //!           header count varint, then per header: key length varint, key, value length varint (-1 = null), value
 //! ```
 
+mod cursor;
+
 use std::borrow::Cow;
 
 use thalweg_types::{CompressionType, Offset, Timestamp, TimestampType};
@@ -15,6 +17,7 @@ use crate::compression::{self, DecompressLimits};
 use crate::error::BatchError;
 use crate::header::{BatchHeader, HEADER_BYTES};
 use crate::varint;
+pub use cursor::RecordsCursor;
 
 /// Decompressed records of one batch: iterate with [`iter`](Self::iter) or `for record in &records`.
 #[derive(Debug, Clone)]
