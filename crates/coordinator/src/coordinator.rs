@@ -24,7 +24,6 @@ use thalweg_types::{
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-pub(crate) use self::transactions::ANOTHER_RESPONSE;
 use crate::groups::{Ask, GroupTenant};
 use crate::kafka::refusal_of;
 use crate::shards::{LOAD_CHECK_INTERVAL, Resources, Shards, Unserved};
@@ -226,9 +225,6 @@ impl Coordinator {
         request: Request,
     ) -> Response {
         let refused = |error| Response::refused(&request, error);
-        if group.is_empty() && needs_name(&request) {
-            return refused(ErrorCode::InvalidGroupId);
-        }
         if is_first_call(&request) {
             self.groups.hold_while_loading(group, || self.node_id()).await;
         }
@@ -323,9 +319,4 @@ fn is_first_call(request: &Request) -> bool {
         Request::ConsumerHeartbeat(heartbeat) => heartbeat.member_epoch.0 == 0,
         _ => false,
     }
-}
-
-/// Consumers that assign their partitions themselves may commit and fetch under the empty name, which older clients do.
-fn needs_name(request: &Request) -> bool {
-    !matches!(request, Request::CommitOffsets(_) | Request::FetchOffsets(_))
 }

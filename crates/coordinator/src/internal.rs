@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use thalweg_kafka::{ApiKey, Reader, Request as KafkaRequest, Writer};
 use thalweg_kafka_cluster::TRANSACTION_APIS;
+use thalweg_kafka_coordination::GROUP_APIS;
 use thalweg_proto::internal::broker::v1::MarkerWrite;
 use thalweg_proto::internal::coordinator::v1 as proto;
 use thalweg_proto::internal::coordinator::v1::coordinator_server::CoordinatorServer;
@@ -16,7 +17,7 @@ use tonic::{Request, Response, Status};
 
 use crate::coordinator::Coordinator;
 use crate::group_markers;
-use crate::kafka::{GROUP_APIS, answer};
+use crate::kafka::answer;
 
 /// Calls at a time that the listener this is mounted on should take. Every member that waits for others behind a gateway is one.
 pub const CALLS_MAX: usize = 48 * 1024;

@@ -1,14 +1,6 @@
-//! The Kafka calls about groups and transactions, translated: what clients send to what the cores decide on, and back.
-//!
-//! Versions differ in form only where this module can even it out; where they differ in meaning, the request says so to the core.
+//! The coordinator behind a Kafka listener. `kafka-coordination` translates its calls about groups and transactions.
 
-mod administration;
-mod dialect;
-mod members;
-mod offsets;
-mod pending_offsets;
-mod transaction_reports;
-mod transactions;
+mod cores;
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -19,33 +11,19 @@ use std::sync::Arc;
 use thalweg_coordinator_runtime::Refusal;
 use thalweg_group_core as group_core;
 use thalweg_kafka::{
-    ApiKey, ApiTable, Backend, Features, KafkaString, Reply, Request, RequestContext, Response,
+    ApiKey, ApiTable, Backend, Features, Reply, Request, RequestContext, Response,
 };
 use thalweg_kafka_cluster as kafka_cluster;
+use thalweg_kafka_coordination::{GROUP_APIS, answer_group_call, answer_transaction_call};
 use thalweg_routes::ClientRef;
 use thalweg_types::ErrorCode;
 
+use self::cores::Called;
 use crate::coordinator::Coordinator;
 use crate::shards::Unserved;
 
 /// Of each thread; a few hundred KiB.
 const KNOWN_HOSTS_MAX: usize = 4_096;
-
-/// The calls about groups, each in every version the protocol crate knows.
-pub(crate) const GROUP_APIS: &[ApiKey] = &[
-    ApiKey::OffsetCommit,
-    ApiKey::OffsetFetch,
-    ApiKey::JoinGroup,
-    ApiKey::Heartbeat,
-    ApiKey::LeaveGroup,
-    ApiKey::SyncGroup,
-    ApiKey::DescribeGroups,
-    ApiKey::ListGroups,
-    ApiKey::DeleteGroups,
-    ApiKey::OffsetDelete,
-    ApiKey::ConsumerGroupHeartbeat,
-    ApiKey::ConsumerGroupDescribe,
-];
 
 /// A [`Coordinator`] as the Kafka listener sees it.
 pub struct KafkaBackend {
@@ -103,50 +81,17 @@ pub(crate) async fn answer(
     version: i16,
     request: Request,
 ) -> Option<Response> {
-    let to = To { coordinator, client, version };
-    Some(match request {
-        Request::JoinGroup(request) => to.join(request).await.into(),
-        Request::SyncGroup(request) => to.sync(request).await.into(),
-        Request::Heartbeat(request) => to.heartbeat(request).await.into(),
-        Request::LeaveGroup(request) => to.leave(request).await.into(),
-        Request::ConsumerGroupHeartbeat(request) => to.consumer_heartbeat(request).await.into(),
-        Request::OffsetCommit(request) => to.commit(request).await.into(),
-        Request::OffsetFetch(request) => to.fetch(request).await.into(),
-        Request::OffsetDelete(request) => to.delete_offsets(request).await.into(),
-        Request::ListGroups(request) => to.list(request).await.into(),
-        Request::DescribeGroups(request) => to.describe(request).await.into(),
-        Request::ConsumerGroupDescribe(request) => to.describe_consumer(request).await.into(),
-        Request::DeleteGroups(request) => to.delete(request).await.into(),
-        // Boxed, so that the calls about groups do not carry its size.
-        request if kafka_cluster::is_transaction_call(&request) => {
-            return Box::pin(answer_transaction_call(to, request)).await;
-        }
-        _ => return None,
-    })
-}
-
-async fn answer_transaction_call(to: To<'_>, request: Request) -> Option<Response> {
-    Some(match request {
-        Request::ListTransactions(request) => to.list_transactions(request).await.into(),
-        request if !to.coordinator.feed.image().has_transactions() => {
-            kafka_cluster::refuse_transaction_call(&request, kafka_cluster::TRANSACTIONS_OFF_CODE)?
-        }
-        Request::InitProducerId(request) => to.init_producer(request).await.into(),
-        Request::AddPartitionsToTxn(request) => to.add_partitions(request).await.into(),
-        Request::AddOffsetsToTxn(request) => to.add_offsets(request).await.into(),
-        Request::TxnOffsetCommit(request) => to.commit_in_transaction(request).await.into(),
-        Request::EndTxn(request) => to.end(request).await.into(),
-        Request::DescribeTransactions(request) => to.describe_transactions(request).await.into(),
-        _ => return None,
-    })
-}
-
-/// To whom a call goes, from whom, in which version.
-#[derive(Clone, Copy)]
-struct To<'a> {
-    coordinator: &'a Coordinator,
-    client: &'a ClientRef,
-    version: i16,
+    let called = Called { coordinator, client };
+    if !kafka_cluster::is_transaction_call(&request) {
+        return answer_group_call(&called, version, request).await;
+    }
+    let is_off = !coordinator.feed.image().has_transactions();
+    if is_off && !matches!(request, Request::ListTransactions(_)) {
+        let code = kafka_cluster::TRANSACTIONS_OFF_CODE;
+        return kafka_cluster::refuse_transaction_call(&request, code);
+    }
+    // Boxed, so that the calls about groups do not carry its size.
+    Box::pin(answer_transaction_call(&called, version, request)).await
 }
 
 /// The code by which clients know that they may ask again: not every one of them is known to be an answer to every call.
@@ -192,11 +137,6 @@ fn host_of(address: IpAddr) -> Arc<str> {
         let written = || format!("/{}", address.to_canonical()).into();
         Arc::clone(known.entry(address).or_insert_with(written))
     })
-}
-
-/// Text that outlives the message.
-fn text(text: &KafkaString) -> Arc<str> {
-    text.as_str().into()
 }
 
 #[cfg(test)]

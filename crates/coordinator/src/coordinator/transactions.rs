@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use thalweg_kafka_cluster::{TRANSACTIONS_OFF, TRANSACTIONS_OFF_CODE};
+use thalweg_kafka_coordination::{ANOTHER_RESPONSE, added_one};
 use thalweg_routes::{ClientRef, Verifier as _};
 use thalweg_rpc::Error;
 use thalweg_txn_core::request::{Abort, AddPartitions, List};
@@ -74,16 +75,7 @@ impl Coordinator {
         }
         let verify_only = protocol == TransactionProtocol::V1;
         let add = AddPartitions { id, producer, protocol, verify_only, partitions: vec![at] };
-        self.add_one(add).await
-    }
-
-    /// For a request with one partition.
-    pub(crate) async fn add_one(&self, add: AddPartitions) -> Result<(), ErrorCode> {
-        let result = match self.ask_transaction(Request::AddPartitions(add)).await {
-            Response::AddPartitions(mut each) => each.pop().map(|(_, result)| result),
-            _ => None,
-        };
-        result.unwrap_or(Err(ANOTHER_RESPONSE)).map_err(|refusal| refusal.code())
+        added_one(self.ask_transaction(Request::AddPartitions(add)).await)
     }
 
     /// Describes each id once, in no particular order.
@@ -133,6 +125,3 @@ impl Coordinator {
         Ok(listed)
     }
 }
-
-/// The core answered with the response of another call.
-pub(crate) const ANOTHER_RESPONSE: Refusal = Refusal::NotServed(ErrorCode::UnknownServerError);

@@ -217,6 +217,12 @@ pub(super) const CRATES: &[Crate] = &[
         never_named: &[],
     },
     Crate {
+        name: "kafka-coordination",
+        layer: Layer::Adapters,
+        never: &[Never::Crate("proto"), Never::Crate("env"), Never::External(&["tokio"])],
+        never_named: &[],
+    },
+    Crate {
         name: "routes",
         layer: Layer::Adapters,
         never: &[

@@ -7,31 +7,30 @@ use thalweg_group_core::response::{
     DescribedConsumerGroup, DescribedConsumerMember, DescribedPartitions,
 };
 use thalweg_group_core::{Request, Response};
-use thalweg_kafka::KafkaString;
-use thalweg_kafka::messages::consumer_group_describe as consumer;
-use thalweg_kafka::messages::delete_groups::DeletableGroupResult;
-use thalweg_kafka::messages::describe_groups::{DescribedGroup, DescribedGroupMember};
-use thalweg_kafka::messages::list_groups::ListedGroup;
-use thalweg_kafka::messages::{
+use thalweg_kafka_codec::KafkaString;
+use thalweg_kafka_codec::messages::consumer_group_describe as consumer;
+use thalweg_kafka_codec::messages::delete_groups::DeletableGroupResult;
+use thalweg_kafka_codec::messages::describe_groups::{DescribedGroup, DescribedGroupMember};
+use thalweg_kafka_codec::messages::list_groups::ListedGroup;
+use thalweg_kafka_codec::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DeleteGroupsRequest,
     DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse, ListGroupsRequest,
     ListGroupsResponse,
 };
-use thalweg_kafka_cluster::Resource;
 use thalweg_types::{ErrorCode, GroupId};
 
-use super::{To, text};
+use crate::{Cores, To, text};
 
 /// First version of DescribeGroups in which a group that is not there is an error (KIP-1043); before, it is a dead group.
 const NOT_FOUND_SINCE: i16 = 6;
 
-impl To<'_> {
-    pub(super) async fn list(self, request: ListGroupsRequest) -> ListGroupsResponse {
+impl<C: Cores> To<'_, C> {
+    pub(crate) async fn list(self, request: ListGroupsRequest) -> ListGroupsResponse {
         let filter = ListGroups {
             states: request.states_filter.iter().map(text).collect(),
             types: request.types_filter.iter().map(text).collect(),
         };
-        let listed = self.coordinator.list_groups(self.client, filter).await;
+        let listed = self.cores.list_groups(filter).await;
         let groups = listed.groups.into_iter().map(|group| ListedGroup {
             group_id: group.group.shared().into(),
             protocol_type: group.protocol_type.into(),
@@ -45,10 +44,9 @@ impl To<'_> {
         }
     }
 
-    pub(super) async fn describe(self, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
+    pub(crate) async fn describe(self, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
         let asked = groups(&request.groups);
-        let answers =
-            self.coordinator.ask_groups(self.client, asked, Request::DescribeGroups).await;
+        let answers = self.cores.ask_groups(asked, Request::DescribeGroups).await;
         let described = answers.into_iter().filter_map(|answer| match answer {
             Response::DescribeGroups(groups) => Some(groups),
             _ => None,
@@ -74,34 +72,34 @@ impl To<'_> {
                 protocol_type: group.protocol_type.into(),
                 protocol_data: group.protocol.into(),
                 members: members.collect(),
-                authorized_operations: operations(request.include_authorized_operations, error),
+                authorized_operations: self
+                    .operations(request.include_authorized_operations, error),
             }
         });
         let groups = in_order(&request.groups, described, |group| &group.group_id);
         DescribeGroupsResponse { groups, ..Default::default() }
     }
 
-    pub(super) async fn describe_consumer(
+    pub(crate) async fn describe_consumer(
         self,
         request: ConsumerGroupDescribeRequest,
     ) -> ConsumerGroupDescribeResponse {
         let asked = groups(&request.group_ids);
-        let answers =
-            self.coordinator.ask_groups(self.client, asked, Request::ConsumerDescribe).await;
+        let answers = self.cores.ask_groups(asked, Request::ConsumerDescribe).await;
         let described = answers.into_iter().filter_map(|answer| match answer {
             Response::ConsumerDescribe(groups) => Some(groups),
             _ => None,
         });
-        let described = described
-            .flatten()
-            .map(|group| consumer_group(group, request.include_authorized_operations));
+        let is_asked = request.include_authorized_operations;
+        let operations = |error| self.operations(is_asked, error);
+        let described = described.flatten().map(|group| consumer_group(group, operations));
         let groups = in_order(&request.group_ids, described, |group| &group.group_id);
         ConsumerGroupDescribeResponse { groups, ..Default::default() }
     }
 
-    pub(super) async fn delete(self, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
+    pub(crate) async fn delete(self, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
         let asked = groups(&request.groups_names);
-        let answers = self.coordinator.ask_groups(self.client, asked, Request::DeleteGroups).await;
+        let answers = self.cores.ask_groups(asked, Request::DeleteGroups).await;
         let deleted = answers.into_iter().filter_map(|answer| match answer {
             Response::DeleteGroups(groups) => Some(groups),
             _ => None,
@@ -113,15 +111,15 @@ impl To<'_> {
         let results = in_order(&request.groups_names, results, |result| &result.group_id);
         DeleteGroupsResponse { results, ..Default::default() }
     }
-}
 
-fn operations(is_asked: bool, error: ErrorCode) -> i32 {
-    Resource::Group.authorized_operations(is_asked && error == ErrorCode::None)
+    fn operations(self, is_asked: bool, error: ErrorCode) -> i32 {
+        self.cores.group_operations(is_asked && error == ErrorCode::None)
+    }
 }
 
 fn consumer_group(
     group: DescribedConsumerGroup,
-    with_operations: bool,
+    operations: impl Fn(ErrorCode) -> i32,
 ) -> consumer::DescribedGroup {
     // Offsets alone may be kept under the empty name.
     let (error, message) = match group.group.is_empty() {
@@ -137,7 +135,7 @@ fn consumer_group(
         assignment_epoch: group.assignment_epoch.0,
         assignor_name: group.assignor.into(),
         members: group.members.into_iter().map(consumer_member).collect(),
-        authorized_operations: operations(with_operations, error),
+        authorized_operations: operations(error),
     }
 }
 

@@ -11,16 +11,16 @@ use thalweg_group_core::request::{
 };
 use thalweg_group_core::response::{CommittedInTransaction, TopicErrors};
 use thalweg_group_core::{Request, Response};
-use thalweg_kafka::ApiKey;
-use thalweg_kafka::messages::txn_offset_commit::{
+use thalweg_kafka_codec::ApiKey;
+use thalweg_kafka_codec::messages::txn_offset_commit::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
-use thalweg_kafka::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+use thalweg_kafka_codec::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TransactionalId};
 
-use super::offsets::named;
-use super::transactions::producer;
-use super::{To, dialect, text};
+use crate::offsets::named;
+use crate::transactions::producer;
+use crate::{Cores, To, dialect, text};
 
 /// A repeated marker or a reload can remove a guard. A third loss is left to the producer's retry.
 const VERIFICATIONS_MAX: usize = 3;
@@ -28,8 +28,8 @@ const VERIFICATIONS_MAX: usize = 3;
 /// Nothing is stored, and producers repeat the call at the same node.
 const TRY_AGAIN: ErrorCode = ErrorCode::CoordinatorLoadInProgress;
 
-impl To<'_> {
-    pub(super) async fn commit_in_transaction(
+impl<C: Cores> To<'_, C> {
+    pub(crate) async fn commit_in_transaction(
         self,
         request: TxnOffsetCommitRequest,
     ) -> TxnOffsetCommitResponse {
@@ -68,13 +68,13 @@ impl To<'_> {
                 }
                 _ => break ErrorCode::UnknownServerError,
             };
-            let at = self.coordinator.offsets_partition(group.as_str());
+            let at = self.cores.offsets_partition(group.as_str());
             let Some(at) = at.filter(|_| verifications < VERIFICATIONS_MAX) else {
                 break TRY_AGAIN;
             };
             verifications += 1;
             let protocol = dialect::protocol(self.version);
-            match self.coordinator.verify(id.clone(), producer, at, protocol).await {
+            match self.cores.verify(id.clone(), producer, at, protocol).await {
                 Ok(()) => {}
                 // NOT_COORDINATOR, for one, would send the producer to look for the group's coordinator.
                 Err(code) if code.is_retriable() => break TRY_AGAIN,

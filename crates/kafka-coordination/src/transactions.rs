@@ -3,40 +3,42 @@
 use std::collections::HashMap;
 
 use futures_util::future::join_all;
-use thalweg_kafka::ApiKey;
-use thalweg_kafka::messages::add_partitions_to_txn::{
+use thalweg_kafka_codec::ApiKey;
+use thalweg_kafka_codec::messages::add_partitions_to_txn::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopic,
     AddPartitionsToTxnTopicResult, AddPartitionsToTxnTransaction,
 };
-use thalweg_kafka::messages::{
+use thalweg_kafka_codec::messages::{
     AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, AddPartitionsToTxnRequest,
     AddPartitionsToTxnResponse, EndTxnRequest, EndTxnResponse, InitProducerIdRequest,
     InitProducerIdResponse,
 };
 use thalweg_txn_core::request::{AddPartitions, End, InitProducer};
-use thalweg_txn_core::{Producer, Request, Response};
+use thalweg_txn_core::{Producer, Refusal, Request, Response};
 use thalweg_types::{
     ErrorCode, OFFSETS_TOPIC, PartitionIndex, ProducerEpoch, ProducerId, TopicName, TopicPartition,
     TransactionProtocol, TransactionResult,
 };
 
-use super::{To, dialect, text};
-use crate::coordinator::ANOTHER_RESPONSE;
+use crate::{Cores, To, dialect, text};
 
 /// First version of AddPartitionsToTxn that is sent by nodes. No Kafka listener offers it.
 const FROM_NODES_SINCE: i16 = 4;
 
+/// The core answered with the response of another call.
+pub const ANOTHER_RESPONSE: Refusal = Refusal::NotServed(ErrorCode::UnknownServerError);
+
 /// Where a response has no producer.
 const NOBODY: Producer = Producer { id: ProducerId::NONE, epoch: ProducerEpoch::NONE };
 
-impl To<'_> {
-    pub(super) async fn init_producer(
+impl<C: Cores> To<'_, C> {
+    pub(crate) async fn init_producer(
         self,
         request: InitProducerIdRequest,
     ) -> InitProducerIdResponse {
         let given = async {
             let request = Request::InitProducer(init_request(request)?);
-            match self.coordinator.ask_transaction(request).await {
+            match self.cores.ask_transaction(request).await {
                 Response::InitProducer(given) => given.map_err(|refusal| refusal.code()),
                 _ => Err(ANOTHER_RESPONSE.code()),
             }
@@ -50,7 +52,7 @@ impl To<'_> {
         }
     }
 
-    pub(super) async fn end(self, request: EndTxnRequest) -> EndTxnResponse {
+    pub(crate) async fn end(self, request: EndTxnRequest) -> EndTxnResponse {
         let end = End {
             id: text(&request.transactional_id).into(),
             producer: producer(request.producer_id, request.producer_epoch),
@@ -60,7 +62,7 @@ impl To<'_> {
                 false => TransactionResult::Abort,
             },
         };
-        let next = match self.coordinator.ask_transaction(Request::End(end)).await {
+        let next = match self.cores.ask_transaction(Request::End(end)).await {
             Response::End(next) => next.map_err(|refusal| refusal.code()),
             _ => Err(ANOTHER_RESPONSE.code()),
         };
@@ -73,29 +75,30 @@ impl To<'_> {
         }
     }
 
-    pub(super) async fn add_offsets(
+    pub(crate) async fn add_offsets(
         self,
         request: AddOffsetsToTxnRequest,
     ) -> AddOffsetsToTxnResponse {
         // Producers look for the group's coordinator only after this call.
-        self.coordinator.make_topic(OFFSETS_TOPIC).await;
-        let partitions =
-            self.coordinator.feed.image().topic(OFFSETS_TOPIC).map(|it| it.partition_count());
+        let partitions = self.cores.make_offsets_topic().await;
         let add = AddPartitions::of_group(
             text(&request.transactional_id).into(),
             producer(request.producer_id, request.producer_epoch),
             &text(&request.group_id).into(),
-            partitions.unwrap_or(0),
+            partitions,
         );
         let code = match add {
-            Some(add) => self.coordinator.add_one(add).await.err().unwrap_or(ErrorCode::None),
+            Some(add) => {
+                let response = self.cores.ask_transaction(Request::AddPartitions(add)).await;
+                added_one(response).err().unwrap_or(ErrorCode::None)
+            }
             None => ErrorCode::CoordinatorLoadInProgress,
         };
         let error_code = dialect::code(ApiKey::AddOffsetsToTxn, self.version, code);
         AddOffsetsToTxnResponse { error_code, ..Default::default() }
     }
 
-    pub(super) async fn add_partitions(
+    pub(crate) async fn add_partitions(
         self,
         request: AddPartitionsToTxnRequest,
     ) -> AddPartitionsToTxnResponse {
@@ -139,7 +142,7 @@ impl To<'_> {
                 verify_only: *verify_only,
                 partitions: partitions.collect(),
             };
-            let response = self.coordinator.ask_transaction(Request::AddPartitions(add)).await;
+            let response = self.cores.ask_transaction(Request::AddPartitions(add)).await;
             if let Response::AddPartitions(each) = response {
                 refusals.extend(each.into_iter().map(|(at, result)| (at, result.err())));
             }
@@ -186,6 +189,15 @@ impl To<'_> {
     }
 }
 
+/// The result of a request that adds or verifies one partition.
+pub fn added_one(response: Response) -> Result<(), ErrorCode> {
+    let result = match response {
+        Response::AddPartitions(mut each) => each.pop().map(|(_, result)| result),
+        _ => None,
+    };
+    result.unwrap_or(Err(ANOTHER_RESPONSE)).map_err(|refusal| refusal.code())
+}
+
 fn init_request(request: InitProducerIdRequest) -> Result<InitProducer, ErrorCode> {
     // The codes of a Kafka broker that has two-phase commit (KIP-939) switched off.
     if request.enable_2_pc {
@@ -206,7 +218,7 @@ fn init_request(request: InitProducerIdRequest) -> Result<InitProducer, ErrorCod
     })
 }
 
-pub(super) fn producer(id: i64, epoch: i16) -> Producer {
+pub(crate) fn producer(id: i64, epoch: i16) -> Producer {
     Producer { id: ProducerId(id), epoch: ProducerEpoch(epoch) }
 }
 

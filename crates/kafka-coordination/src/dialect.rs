@@ -1,6 +1,6 @@
 //! What the version of a call about transactions says: which protocol its producer speaks, and which error codes it knows.
 
-use thalweg_kafka::ApiKey;
+use thalweg_kafka_codec::ApiKey;
 use thalweg_types::{ErrorCode, TransactionProtocol};
 
 /// First version of EndTxn and TxnOffsetCommit in the protocol of KIP-890.
@@ -10,7 +10,7 @@ const SECOND_PROTOCOL_SINCE: i16 = 5;
 const COMMIT_KNOWS_LOADING_SINCE: i16 = 2;
 
 /// For EndTxn and TxnOffsetCommit.
-pub(super) fn protocol(version: i16) -> TransactionProtocol {
+pub(crate) fn protocol(version: i16) -> TransactionProtocol {
     match version {
         ..SECOND_PROTOCOL_SINCE => TransactionProtocol::V1,
         _ => TransactionProtocol::V2,
@@ -18,7 +18,7 @@ pub(super) fn protocol(version: i16) -> TransactionProtocol {
 }
 
 /// The code that means the same to a client of this version.
-pub(super) fn code(api: ApiKey, version: i16, code: ErrorCode) -> i16 {
+pub(crate) fn code(api: ApiKey, version: i16, code: ErrorCode) -> i16 {
     // First versions that know PRODUCER_FENCED (KIP-588) and TRANSACTION_ABORTABLE (KIP-890).
     let (fenced_since, abortable_since) = match api {
         ApiKey::InitProducerId => (4, 5),

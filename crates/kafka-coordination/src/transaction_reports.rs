@@ -1,7 +1,7 @@
 //! DescribeTransactions and ListTransactions (KIP-664).
 
-use thalweg_kafka::KafkaString;
-use thalweg_kafka::messages::{
+use thalweg_kafka_codec::KafkaString;
+use thalweg_kafka_codec::messages::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, ListTransactionsRequest,
     ListTransactionsResponse, describe_transactions, list_transactions,
 };
@@ -9,15 +9,15 @@ use thalweg_txn_core::request::List;
 use thalweg_txn_core::response::{Described, ListedTransaction};
 use thalweg_types::{ProducerId, TopicPartition};
 
-use super::{To, text};
+use crate::{Cores, To, text};
 
-impl To<'_> {
-    pub(super) async fn describe_transactions(
+impl<C: Cores> To<'_, C> {
+    pub(crate) async fn describe_transactions(
         self,
         request: DescribeTransactionsRequest,
     ) -> DescribeTransactionsResponse {
-        let ids = request.transactional_ids.iter().map(|id| text(id).into());
-        let found = self.coordinator.describe_transactions(ids).await;
+        let ids = request.transactional_ids.iter().map(|id| text(id).into()).collect();
+        let found = self.cores.describe_transactions(ids).await;
         let states = found.into_iter().map(|(id, found)| describe_transactions::TransactionState {
             transactional_id: id.shared().into(),
             ..match found {
@@ -31,7 +31,7 @@ impl To<'_> {
         DescribeTransactionsResponse { transaction_states: states.collect(), ..Default::default() }
     }
 
-    pub(super) async fn list_transactions(
+    pub(crate) async fn list_transactions(
         self,
         request: ListTransactionsRequest,
     ) -> ListTransactionsResponse {
@@ -41,7 +41,7 @@ impl To<'_> {
             duration_ms: u64::try_from(request.duration_filter).ok(),
             pattern: request.transactional_id_pattern.filter(|it| !it.is_empty()).map(Into::into),
         };
-        let listed = match self.coordinator.list_transactions(filter).await {
+        let listed = match self.cores.list_transactions(filter).await {
             Ok(listed) => listed,
             Err(code) => {
                 return ListTransactionsResponse { error_code: code.code(), ..Default::default() };

@@ -9,18 +9,18 @@ use thalweg_group_core::request::{
 };
 use thalweg_group_core::response::{FetchedOffset, FetchedOffsets, FetchedTopic, TopicErrors};
 use thalweg_group_core::{Request, Response};
-use thalweg_kafka::KafkaString;
-use thalweg_kafka::messages::offset_commit::{
+use thalweg_kafka_codec::KafkaString;
+use thalweg_kafka_codec::messages::offset_commit::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
-use thalweg_kafka::messages::offset_delete::{
+use thalweg_kafka_codec::messages::offset_delete::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
-use thalweg_kafka::messages::offset_fetch::{
+use thalweg_kafka_codec::messages::offset_fetch::{
     OffsetFetchRequestGroup, OffsetFetchResponseGroup, OffsetFetchResponsePartition,
     OffsetFetchResponsePartitions, OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
-use thalweg_kafka::messages::{
+use thalweg_kafka_codec::messages::{
     OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
     OffsetFetchRequest, OffsetFetchResponse,
 };
@@ -29,7 +29,7 @@ use thalweg_types::{
     TopicId, Uuid,
 };
 
-use super::{To, text};
+use crate::{Cores, To, text};
 
 /// First versions of OffsetCommit and OffsetFetch that name topics by id (KIP-848), and in which clients know the consumer protocol's errors.
 const BY_ID_SINCE: i16 = 10;
@@ -38,8 +38,8 @@ const CONSUMER_PROTOCOL_SINCE: i16 = 9;
 const MANY_GROUPS_SINCE: i16 = 8;
 const GROUP_ERROR_SINCE: i16 = 2;
 
-impl To<'_> {
-    pub(super) async fn commit(self, request: OffsetCommitRequest) -> OffsetCommitResponse {
+impl<C: Cores> To<'_, C> {
+    pub(crate) async fn commit(self, request: OffsetCommitRequest) -> OffsetCommitResponse {
         let group = request.group_id.clone();
         let response = self.ask(&group, Request::CommitOffsets(self.commit_request(request))).await;
         let Response::CommitOffsets(topics) = response else {
@@ -89,7 +89,7 @@ impl To<'_> {
         }
     }
 
-    pub(super) async fn fetch(self, request: OffsetFetchRequest) -> OffsetFetchResponse {
+    pub(crate) async fn fetch(self, request: OffsetFetchRequest) -> OffsetFetchResponse {
         let require_stable = request.require_stable;
         if self.version >= MANY_GROUPS_SINCE {
             let groups = request.groups.into_iter();
@@ -165,7 +165,7 @@ impl To<'_> {
             let (name, topic_id) = match topic.topic {
                 // Everything was asked for: what has been deleted meanwhile has no id to be named by.
                 TopicRef::Name(name) if by_id => {
-                    (KafkaString::default(), self.coordinator.topic_id(&name)?.0)
+                    (KafkaString::default(), self.cores.topic_id(&name)?.0)
                 }
                 topic => named(topic),
             };
@@ -187,7 +187,7 @@ impl To<'_> {
         }
     }
 
-    pub(super) async fn delete_offsets(self, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
+    pub(crate) async fn delete_offsets(self, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
         let group = request.group_id;
         let topics = request.topics.into_iter().map(|topic| TopicPartitions {
             topic: TopicRef::Name(text(&topic.name)),
@@ -249,7 +249,7 @@ fn reference(by_id: bool, name: &KafkaString, id: Uuid) -> TopicRef {
 }
 
 /// Name and id, of which a message has one.
-pub(super) fn named(topic: TopicRef) -> (KafkaString, Uuid) {
+pub(crate) fn named(topic: TopicRef) -> (KafkaString, Uuid) {
     match topic {
         TopicRef::Name(name) => (name.into(), Uuid::ZERO),
         TopicRef::Id(id) => (KafkaString::default(), id.0),

@@ -4,11 +4,13 @@ use thalweg_group_core::request::{
     ConsumerHeartbeat, Heartbeat, Join, Leave, LeavingMember, Protocol, Sync,
 };
 use thalweg_group_core::{Request, Response};
-use thalweg_kafka::KafkaString;
-use thalweg_kafka::messages::consumer_group_heartbeat::{AssignedTopicPartitions, Assignment};
-use thalweg_kafka::messages::join_group::JoinGroupResponseMember;
-use thalweg_kafka::messages::leave_group::MemberResponse;
-use thalweg_kafka::messages::{
+use thalweg_kafka_codec::KafkaString;
+use thalweg_kafka_codec::messages::consumer_group_heartbeat::{
+    AssignedTopicPartitions, Assignment,
+};
+use thalweg_kafka_codec::messages::join_group::JoinGroupResponseMember;
+use thalweg_kafka_codec::messages::leave_group::MemberResponse;
+use thalweg_kafka_codec::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest,
     HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
     SyncGroupRequest, SyncGroupResponse,
@@ -18,7 +20,7 @@ use thalweg_types::{
     TopicName,
 };
 
-use super::{To, text};
+use crate::{Cores, To, text};
 
 /// First version of JoinGroup in which a new member joins in two steps (KIP-394).
 const TWO_STEPS_SINCE: i16 = 4;
@@ -33,8 +35,8 @@ const MANY_LEAVE_SINCE: i16 = 3;
 /// First version of ConsumerGroupHeartbeat in which clients make their ids (KIP-1082).
 const CLIENT_MADE_ID_SINCE: i16 = 1;
 
-impl To<'_> {
-    pub(super) async fn join(self, request: JoinGroupRequest) -> JoinGroupResponse {
+impl<C: Cores> To<'_, C> {
+    pub(crate) async fn join(self, request: JoinGroupRequest) -> JoinGroupResponse {
         let group = request.group_id.clone();
         let response = self.ask(&group, Request::Join(self.join_request(request))).await;
         let Response::Join(joined) = response else { return JoinGroupResponse::default() };
@@ -86,7 +88,7 @@ impl To<'_> {
         }
     }
 
-    pub(super) async fn sync(self, request: SyncGroupRequest) -> SyncGroupResponse {
+    pub(crate) async fn sync(self, request: SyncGroupRequest) -> SyncGroupResponse {
         let group = request.group_id;
         if self.version >= SYNC_NAMES_PROTOCOL_SINCE
             && !group.is_empty()
@@ -119,7 +121,7 @@ impl To<'_> {
         }
     }
 
-    pub(super) async fn heartbeat(self, request: HeartbeatRequest) -> HeartbeatResponse {
+    pub(crate) async fn heartbeat(self, request: HeartbeatRequest) -> HeartbeatResponse {
         let group = request.group_id;
         let heartbeat = Heartbeat {
             group: group_id(&group),
@@ -134,7 +136,7 @@ impl To<'_> {
         HeartbeatResponse { error_code: error.code(), ..Default::default() }
     }
 
-    pub(super) async fn leave(self, request: LeaveGroupRequest) -> LeaveGroupResponse {
+    pub(crate) async fn leave(self, request: LeaveGroupRequest) -> LeaveGroupResponse {
         let group = request.group_id;
         let members = match self.version >= MANY_LEAVE_SINCE {
             true => {
@@ -173,7 +175,7 @@ impl To<'_> {
         }
     }
 
-    pub(super) async fn consumer_heartbeat(
+    pub(crate) async fn consumer_heartbeat(
         self,
         request: ConsumerGroupHeartbeatRequest,
     ) -> ConsumerGroupHeartbeatResponse {
@@ -242,9 +244,17 @@ impl To<'_> {
         })
     }
 
-    pub(super) async fn ask(self, group: &str, request: Request) -> Response {
-        self.coordinator.ask_group(self.client, group, request).await
+    pub(crate) async fn ask(self, group: &str, request: Request) -> Response {
+        if group.is_empty() && needs_name(&request) {
+            return Response::refused(&request, ErrorCode::InvalidGroupId);
+        }
+        self.cores.ask_group(group, request).await
     }
+}
+
+/// Consumers that assign their partitions themselves may commit and fetch under the empty name, which older clients do.
+fn needs_name(request: &Request) -> bool {
+    !matches!(request, Request::CommitOffsets(_) | Request::FetchOffsets(_))
 }
 
 fn group_id(id: &KafkaString) -> GroupId {

@@ -1,0 +1,99 @@
+//! The Kafka calls about groups and transactions, translated: what clients send to what the cores decide on, and back.
+//!
+//! Versions differ in form only where this crate can even it out; where they differ in meaning, the request says so to the core. The crate
+//! does not know where the cores run or what stores their records. The coordinator and the test broker each implement [`Cores`].
+
+mod administration;
+mod cores;
+mod dialect;
+mod members;
+mod offsets;
+mod pending_offsets;
+mod transaction_reports;
+mod transactions;
+
+use std::sync::Arc;
+
+use thalweg_kafka_codec::{ApiKey, KafkaString, Request, Response};
+
+pub use cores::Cores;
+pub use transactions::{ANOTHER_RESPONSE, added_one};
+
+/// The calls about groups, each in every version the protocol crate knows.
+pub const GROUP_APIS: &[ApiKey] = &[
+    ApiKey::OffsetCommit,
+    ApiKey::OffsetFetch,
+    ApiKey::JoinGroup,
+    ApiKey::Heartbeat,
+    ApiKey::LeaveGroup,
+    ApiKey::SyncGroup,
+    ApiKey::DescribeGroups,
+    ApiKey::ListGroups,
+    ApiKey::DeleteGroups,
+    ApiKey::OffsetDelete,
+    ApiKey::ConsumerGroupHeartbeat,
+    ApiKey::ConsumerGroupDescribe,
+];
+
+/// Answers one of [`GROUP_APIS`]; `None` for every other request.
+pub async fn answer_group_call(
+    cores: &impl Cores,
+    version: i16,
+    request: Request,
+) -> Option<Response> {
+    let to = To { cores, version };
+    Some(match request {
+        Request::JoinGroup(request) => to.join(request).await.into(),
+        Request::SyncGroup(request) => to.sync(request).await.into(),
+        Request::Heartbeat(request) => to.heartbeat(request).await.into(),
+        Request::LeaveGroup(request) => to.leave(request).await.into(),
+        Request::ConsumerGroupHeartbeat(request) => to.consumer_heartbeat(request).await.into(),
+        Request::OffsetCommit(request) => to.commit(request).await.into(),
+        Request::OffsetFetch(request) => to.fetch(request).await.into(),
+        Request::OffsetDelete(request) => to.delete_offsets(request).await.into(),
+        Request::ListGroups(request) => to.list(request).await.into(),
+        Request::DescribeGroups(request) => to.describe(request).await.into(),
+        Request::ConsumerGroupDescribe(request) => to.describe_consumer(request).await.into(),
+        Request::DeleteGroups(request) => to.delete(request).await.into(),
+        _ => return None,
+    })
+}
+
+/// Answers a call about transactions; `None` for every other request. InitProducerId without a transactional id is not such a call.
+pub async fn answer_transaction_call(
+    cores: &impl Cores,
+    version: i16,
+    request: Request,
+) -> Option<Response> {
+    let to = To { cores, version };
+    Some(match request {
+        Request::InitProducerId(request) => to.init_producer(request).await.into(),
+        Request::AddPartitionsToTxn(request) => to.add_partitions(request).await.into(),
+        Request::AddOffsetsToTxn(request) => to.add_offsets(request).await.into(),
+        Request::TxnOffsetCommit(request) => to.commit_in_transaction(request).await.into(),
+        Request::EndTxn(request) => to.end(request).await.into(),
+        Request::DescribeTransactions(request) => to.describe_transactions(request).await.into(),
+        Request::ListTransactions(request) => to.list_transactions(request).await.into(),
+        _ => return None,
+    })
+}
+
+/// To whom a call goes, in which version.
+struct To<'a, C> {
+    cores: &'a C,
+    version: i16,
+}
+
+// Not derived: that would ask `C` to be `Copy`.
+impl<C> Clone for To<'_, C> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<C> Copy for To<'_, C> {}
+
+/// Text that outlives the message.
+fn text(text: &KafkaString) -> Arc<str> {
+    text.as_str().into()
+}
