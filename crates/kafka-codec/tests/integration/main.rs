@@ -3,3 +3,6 @@
 mod consumer_protocol;
 mod notation;
 mod oracle;
+
+// The generator finds its model at the root of its crate.
+use notation::model;

@@ -6,7 +6,7 @@
 )]
 
 #[path = "../../generator/model.rs"]
-mod model;
+pub(crate) mod model;
 #[path = "../../generator/parse.rs"]
 mod parse;
 
