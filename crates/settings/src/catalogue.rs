@@ -49,6 +49,8 @@ pub enum Kind {
     Boolean,
     /// Exactly one of these words.
     Choice(&'static [&'static str]),
+    /// One or more of these words, comma-separated.
+    Choices(&'static [&'static str]),
     /// IP address and port to listen on; port 0 lets the system choose.
     Address,
     /// A host name or IP address that clients are told to connect to.
@@ -57,6 +59,14 @@ pub enum Kind {
     Path,
     /// The path of a PEM file; empty for none. A wrong value is never repeated, because it may be a key.
     PemFile,
+    /// Where a secret is kept, `file:PATH` or `env:NAME`; empty for none. A wrong value is never repeated.
+    Secret,
+    /// A path or an https address; empty for none. A wrong value is never repeated, because it may hold a password.
+    Location,
+    /// IP addresses or networks, comma-separated; empty for none.
+    Networks,
+    /// Any one line.
+    Text,
     /// How a listener's connections are secured.
     Protocol,
     /// Kafka listeners: `name=PROTOCOL://address@host:port`, comma-separated; empty for none.
@@ -128,7 +138,9 @@ impl Key {
     pub fn is_read_by(&self, service: Service) -> bool {
         let section = self.path.split('.').next().unwrap_or_default();
         match (service, section) {
-            (_, "operations") => true,
+            // Every process has the HTTP listener, which may use TLS.
+            (_, "operations" | "tls") => true,
+            (_, "sasl") => service != Service::Edge,
             (Service::Standalone, _) => !self.in_cluster_only,
             (Service::Controller, "controller") => true,
             // The defaults and bounds of configs that the controller decides by.
@@ -139,7 +151,6 @@ impl Key {
             (Service::Coordinator, "coordinator" | "cluster") => true,
             (Service::Gateway, "gateway" | "cluster") => true,
             (Service::Edge, "edge") => true,
-            (Service::Broker | Service::Coordinator | Service::Gateway, "tls") => true,
             _ => false,
         }
     }

@@ -7,7 +7,10 @@ use config::{Value, ValueKind};
 
 use crate::catalogue::{Key, Kind};
 use crate::endpoint::{Endpoints, Voters, is_host};
-use crate::listeners::{Listeners, Protocol};
+use crate::listeners::{Listeners, Protocol, network};
+use crate::sasl::is_location;
+use crate::secret::SecretSource;
+use crate::sections::items;
 
 /// A value in the one form its key has.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,6 +49,12 @@ pub(crate) fn value(key: &Key, raw: &Value) -> Result<Checked, String> {
             }
             Some(Checked::Text(text.to_owned()))
         }
+        (Kind::Choices(words), ValueKind::String(text)) => {
+            let chosen: Vec<_> =
+                items(text).map(|item| tidied(Kind::Choice(words), item)).collect();
+            let fits = !chosen.is_empty() && chosen.iter().all(|word| words.contains(word));
+            fits.then(|| Checked::Text(chosen.join(",")))
+        }
         (kind, ValueKind::String(text)) => {
             let text = tidied(kind, text);
             text_fits(kind, text).then(|| Checked::Text(text.to_owned()))
@@ -58,7 +67,9 @@ pub(crate) fn value(key: &Key, raw: &Value) -> Result<Checked, String> {
 /// The value as error messages show it, bounded.
 pub(crate) fn shown(key: &Key, raw: &Value) -> String {
     let text = match &raw.kind {
-        _ if key.kind == Kind::PemFile => "(hidden)".to_owned(),
+        _ if matches!(key.kind, Kind::PemFile | Kind::Secret | Kind::Location) => {
+            "(hidden)".to_owned()
+        }
         ValueKind::String(text) => format!("{text:?}"),
         ValueKind::Table(_) => "a table".to_owned(),
         ValueKind::Array(_) => "a list".to_owned(),
@@ -77,6 +88,7 @@ pub(crate) fn allowed(kind: Kind) -> String {
         Kind::Fraction => "a number from 0 to 1".to_owned(),
         Kind::Boolean => "true or false".to_owned(),
         Kind::Choice(words) => format!("one of: {}", words.join(", ")),
+        Kind::Choices(words) => format!("one or more of: {}", words.join(", ")),
         Kind::Address => "an IP address and a port, such as 127.0.0.1:9092".to_owned(),
         Kind::Host => "a host name or an IP address, without a port".to_owned(),
         Kind::Endpoints => {
@@ -88,7 +100,11 @@ pub(crate) fn allowed(kind: Kind) -> String {
         Kind::Name => "letters, digits, '.', '_' and '-'".to_owned(),
         Kind::Path => "a path".to_owned(),
         Kind::PemFile => "the path of a PEM file".to_owned(),
-        Kind::Protocol => "PLAINTEXT or SSL".to_owned(),
+        Kind::Secret => "`file:PATH` or `env:NAME`, never the secret itself".to_owned(),
+        Kind::Location => "a path, or an https address without a password".to_owned(),
+        Kind::Networks => "IP addresses or networks, such as 10.0.0.7,172.18.0.0/16".to_owned(),
+        Kind::Text => "one line of text".to_owned(),
+        Kind::Protocol => "PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL".to_owned(),
         Kind::Listeners => {
             "listeners such as `outside=SSL://0.0.0.0:9094@kafka.example.com:9094`".to_owned()
         }
@@ -164,7 +180,12 @@ fn text_fits(kind: Kind, text: &str) -> bool {
         Kind::Filter => !text.is_empty(),
         // The content of a file in place of its path would be printed with the settings (S8).
         Kind::PemFile => !text.contains(['\0', '\n']) && !text.contains("-----BEGIN"),
+        Kind::Secret => text.is_empty() || text.parse::<SecretSource>().is_ok(),
+        Kind::Location => is_location(text),
+        Kind::Networks => items(text).all(|item| network(item).is_some()),
+        Kind::Text => !text.contains(char::is_control),
         Kind::Integer { .. }
+        | Kind::Choices(_)
         | Kind::Fraction
         | Kind::Boolean
         | Kind::Protocol

@@ -21,6 +21,8 @@ mod layers;
 mod listeners;
 mod memory;
 mod print;
+mod sasl;
+mod secret;
 mod sections;
 mod spelling;
 
@@ -31,6 +33,8 @@ pub use error::{Problem, SettingsError};
 pub use layers::{Layers, Loaded, Source};
 pub use listeners::{KafkaListener, Listeners, Protocol, Tls};
 pub use memory::memory_limit;
+pub use sasl::{KeysLocation, Sasl, Tokens};
+pub use secret::{Secret, SecretError, SecretProblem, SecretSource};
 pub use sections::{
     AdvertisedInternal, AdvertisedKafka, Balance, Broker, Cleaner, Cluster, Controller,
     Coordinator, Edge, EdgeListener, Gateway, GroupAssignor, GroupMigration, Groups, Grpc,

@@ -1,23 +1,25 @@
 //! The listeners that clients connect to, and what TLS on them needs.
 
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use ipnet::IpNet;
 use serde::{Deserialize, Deserializer};
 
 use crate::advertised;
 use crate::catalogue::Service;
 use crate::endpoint::HostPort;
 use crate::error::Problem;
-use crate::sections::{Settings, from_text};
+use crate::sections::{Settings, from_text, items};
 
 /// The name of the listener at `*.kafka.address`.
 const MAIN: &str = "kafka";
 
 /// Names of the built-in listeners, and those under which Kafka's tools see the main one.
-const RESERVED: [&str; 7] = [MAIN, "grpc", "http", "internal", "public", "plaintext", "ssl"];
+const RESERVED: [&str; 9] =
+    [MAIN, "grpc", "http", "internal", "public", "plaintext", "ssl", "sasl_plaintext", "sasl_ssl"];
 
 /// Every node's listeners are part of the metadata, so both are kept small.
 const LISTENERS_MAX: usize = 16;
@@ -28,6 +30,8 @@ const NAME_BYTES_MAX: usize = 64;
 pub enum Protocol {
     Plaintext,
     Ssl,
+    SaslPlaintext,
+    SaslSsl,
 }
 
 /// One Kafka listener.
@@ -46,7 +50,7 @@ pub struct KafkaListener {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listeners(Vec<KafkaListener>);
 
-/// The certificates of all listeners whose protocol is SSL.
+/// The certificates of all listeners that use TLS.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tls {
@@ -59,6 +63,18 @@ pub struct Tls {
     #[serde(rename = "client_certificate", deserialize_with = "is_required")]
     pub is_client_certificate_required: bool,
     pub reload_interval_ms: u64,
+    pub principal_mapping_rules: String,
+}
+
+impl Protocol {
+    pub fn has_tls(self) -> bool {
+        matches!(self, Self::Ssl | Self::SaslSsl)
+    }
+
+    /// Whether clients must log in.
+    pub fn has_sasl(self) -> bool {
+        matches!(self, Self::SaslPlaintext | Self::SaslSsl)
+    }
 }
 
 impl Settings {
@@ -110,17 +126,23 @@ impl Settings {
         kafka.map(|listener| (listener.name, listener.protocol)).chain(grpc).collect()
     }
 
+    /// The same, and the HTTP listener.
+    pub fn protocols(&self, service: Service) -> Vec<(String, Protocol)> {
+        let mut protocols = self.client_protocols(service);
+        protocols.push(("http".to_owned(), self.operations.protocol));
+        protocols
+    }
+
     /// The files that the TLS listeners of `service` need, but that are not set.
     pub(crate) fn missing_tls_files(&self, service: Service) -> Vec<Problem> {
-        let protocols = self.client_protocols(service);
-        let Some((name, _)) = protocols.iter().find(|(_, protocol)| *protocol == Protocol::Ssl)
-        else {
+        let protocols = self.protocols(service);
+        let Some((name, _)) = protocols.iter().find(|(_, protocol)| protocol.has_tls()) else {
             return Vec::new();
         };
         let mut problems = Vec::new();
         if self.tls.certificate_file.is_none() {
             let reason = format!(
-                "the listener `{name}` uses SSL; `thalweg security init` makes a certificate"
+                "the listener `{name}` uses TLS; `thalweg security init` makes a certificate"
             );
             problems.push(Problem::Needed { key: "tls.certificate_file", reason });
         }
@@ -158,10 +180,9 @@ impl FromStr for Protocol {
         match text.to_uppercase().as_str() {
             "PLAINTEXT" => Ok(Self::Plaintext),
             "SSL" => Ok(Self::Ssl),
-            "SASL_PLAINTEXT" | "SASL_SSL" => {
-                Err("SASL is not supported yet; SSL can require client certificates".to_owned())
-            }
-            _ => Err("the protocol is PLAINTEXT, or SSL for TLS".to_owned()),
+            "SASL_PLAINTEXT" => Ok(Self::SaslPlaintext),
+            "SASL_SSL" => Ok(Self::SaslSsl),
+            _ => Err("the protocol is PLAINTEXT, SSL for TLS, or either after SASL_".to_owned()),
         }
     }
 }
@@ -171,6 +192,8 @@ impl fmt::Display for Protocol {
         f.write_str(match self {
             Self::Plaintext => "PLAINTEXT",
             Self::Ssl => "SSL",
+            Self::SaslPlaintext => "SASL_PLAINTEXT",
+            Self::SaslSsl => "SASL_SSL",
         })
     }
 }
@@ -180,7 +203,7 @@ impl FromStr for Listeners {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let mut listeners: Vec<KafkaListener> = Vec::new();
-        for item in text.split(',').map(str::trim).filter(|item| !item.is_empty()) {
+        for item in items(text) {
             let listener = listener(item)?;
             if listeners.iter().any(|earlier| earlier.name == listener.name) {
                 return Err(format!("`{}` is listed twice", listener.name));
@@ -228,7 +251,18 @@ impl<'de> Deserialize<'de> for Listeners {
     }
 }
 
-fn file<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<PathBuf>, D::Error> {
+/// An address stands for the network that has only it.
+pub(crate) fn network(text: &str) -> Option<IpNet> {
+    text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)).ok()
+}
+
+pub(crate) fn networks<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<IpNet>, D::Error> {
+    String::deserialize(deserializer).map(|text| items(&text).filter_map(network).collect())
+}
+
+pub(crate) fn file<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<PathBuf>, D::Error> {
     String::deserialize(deserializer).map(|path| (!path.is_empty()).then(|| path.into()))
 }
 

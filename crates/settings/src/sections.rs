@@ -8,11 +8,13 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use ipnet::IpNet;
 use serde::{Deserialize, Deserializer, de};
 use thalweg_types::{Durability, TimestampType};
 
 use crate::endpoint::{Endpoints, HostPort, Voter, Voters};
-use crate::listeners::{Listeners, Protocol, Tls};
+use crate::listeners::{Listeners, Protocol, Tls, networks};
+use crate::sasl::Sasl;
 
 /// Everything that can be configured. What must be set, but for another service than the one that was loaded, is empty or 0.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -22,6 +24,7 @@ pub struct Settings {
     pub cluster: Cluster,
     pub operations: Operations,
     pub tls: Tls,
+    pub sasl: Sasl,
     pub controller: Controller,
     pub broker: Broker,
     pub gateway: Gateway,
@@ -49,6 +52,7 @@ pub struct Cluster {
 #[serde(deny_unknown_fields)]
 pub struct Operations {
     pub address: SocketAddr,
+    pub protocol: Protocol,
     #[serde(deserialize_with = "from_text")]
     pub log_format: LogFormat,
     pub log_filter: String,
@@ -214,6 +218,8 @@ pub struct Gateway {
     pub fetch_sessions_max: usize,
     /// 0 = never.
     pub group_lag_interval_ms: u64,
+    #[serde(deserialize_with = "networks")]
+    pub proxy_from: Vec<IpNet>,
     pub kafka: Kafka,
     pub grpc: Grpc,
 }
@@ -239,6 +245,7 @@ pub struct Edge {
     pub http: EdgeListener,
     /// Of each listener.
     pub connections_max: usize,
+    pub proxy_header: bool,
 }
 
 /// Where connections come in, and which gateways they are passed on to.
@@ -404,6 +411,15 @@ where
     T: FromStr<Err: fmt::Display>,
 {
     String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
+}
+
+/// The entries of a comma-separated list.
+pub(crate) fn items(text: &str) -> impl Iterator<Item = &str> {
+    text.split(',').map(str::trim).filter(|item| !item.is_empty())
+}
+
+pub(crate) fn list<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
+    String::deserialize(deserializer).map(|text| items(&text).map(str::to_owned).collect())
 }
 
 fn endpoints<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<HostPort>, D::Error> {

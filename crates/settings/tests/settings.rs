@@ -459,10 +459,15 @@ fn further_listeners_follow_the_main_one() {
 fn a_listener_that_cannot_work_is_refused_with_the_cause() {
     let listeners = "THALWEG__BROKER__KAFKA__LISTENERS";
     for (variable, value, cause) in [
-        ("THALWEG__BROKER__KAFKA__PROTOCOL", "SASL_SSL", "SASL is not supported yet"),
+        ("THALWEG__BROKER__KAFKA__PROTOCOL", "SASL_SSL", "`tls.certificate_file` is not set"),
         ("THALWEG__GATEWAY__GRPC__PROTOCOL", "tls", "SSL for TLS"),
         ("THALWEG__GATEWAY__GRPC__PROTOCOL", "ssl", "`tls.certificate_file` is not set"),
-        (listeners, "a=SASL_PLAINTEXT://0.0.0.0:1", "SASL is not supported yet"),
+        ("THALWEG__OPERATIONS__PROTOCOL", "SSL", "the listener `http` uses TLS"),
+        ("THALWEG__SASL__MECHANISMS", "plain,GSSAPI", "one or more of"),
+        ("THALWEG__SASL__TOKEN__KEYS", "keys.json", "`sasl.token.audience` is not set"),
+        ("THALWEG__SASL__TOKEN__KEYS", "http://id.example.com/keys", "https address"),
+        ("THALWEG__SASL__TOKEN__KEYS", "https://al:secret@id.example.com", "= (hidden)"),
+        ("THALWEG__GATEWAY__PROXY_FROM", "10.0.0.1,edge", "addresses or networks"),
         (listeners, "SSL://0.0.0.0:1", "begins with its name"),
         (listeners, "internal=SSL://0.0.0.0:1", "is reserved"),
         (listeners, "a=SSL://host:1", "an IP address and a port"),

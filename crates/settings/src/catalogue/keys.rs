@@ -18,7 +18,8 @@ const BATCH_BYTES_MAX: i64 = thalweg_types::BATCH_BYTES_MAX as i64;
 /// Limits without a technical bound end here, so that sums of a few of them cannot overflow.
 const UNBOUNDED: i64 = i64::MAX / 16;
 
-const PROTOCOL: &str = "SSL turns on [TLS](security.md) at `address`.";
+const PROTOCOL: &str =
+    "[Security](security.md) at `address`: SSL turns on TLS, and SASL makes clients log in.";
 const LISTENERS: &str = "Further [listeners](security.md#several-listeners), comma-separated. The \
                          advertised address follows the `@` and is optional.";
 
@@ -44,6 +45,7 @@ pub const KEYS: &[Key] = &[
         Default::Text("127.0.0.1:8080"),
         "Address of the HTTP listener with `/metrics`, `/healthz` and `/readyz`.",
     ),
+    Key::new("operations.protocol", Kind::Protocol, Default::Text("PLAINTEXT"), PROTOCOL),
     Key::new(
         "operations.log_format",
         Kind::Choice(LogFormat::NAMES),
@@ -93,6 +95,87 @@ pub const KEYS: &[Key] = &[
         100,
         HOUR_MS,
         "How often the files are read again. Changes apply to new connections.",
+    ),
+    Key::new(
+        "tls.principal_mapping_rules",
+        Kind::Text,
+        Default::Text("DEFAULT"),
+        "Rules that turn a client certificate's subject into a user name, as in Kafka's \
+         `ssl.principal.mapping.rules`. `DEFAULT` keeps the whole subject.",
+    ),
+    Key::new(
+        "sasl.mechanisms",
+        Kind::Choices(&["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTHBEARER"]),
+        Default::Text("SCRAM-SHA-256,SCRAM-SHA-512,PLAIN,OAUTHBEARER"),
+        "How clients may log in. PLAIN includes `Basic` over gRPC and HTTP. OAUTHBEARER includes \
+         `Bearer`, and needs `sasl.token.keys`.",
+    ),
+    Key::integer(
+        "sasl.session_ms",
+        0,
+        0,
+        365 * DAY_MS,
+        "Time after which a Kafka connection must log in again. 0 means only when its token or \
+         certificate expires.",
+    ),
+    Key::new(
+        "sasl.allow_cleartext",
+        Kind::Boolean,
+        Default::Boolean(false),
+        "Accept passwords and tokens from other machines without TLS. SCRAM logins send neither.",
+    ),
+    Key::new(
+        "sasl.token.keys",
+        Kind::Location,
+        Default::Text(""),
+        "The token issuer's public keys, as a JSON Web Key Set. Empty means that no token is \
+         accepted.",
+    ),
+    Key::new(
+        "sasl.token.ca_file",
+        Kind::PemFile,
+        Default::Text(""),
+        "Roots that may sign the certificate of the keys' https server. Empty means the system's.",
+    ),
+    Key::integer(
+        "sasl.token.refresh_interval_ms",
+        HOUR_MS,
+        100,
+        DAY_MS,
+        "How often the keys are read again. A token with an unknown key also causes a read, at \
+         most every 10 seconds.",
+    ),
+    Key::new(
+        "sasl.token.issuer",
+        Kind::Text,
+        Default::Text(""),
+        "The `iss` that a token must have.",
+    ),
+    Key::new(
+        "sasl.token.audience",
+        Kind::Text,
+        Default::Text(""),
+        "Comma-separated names, of which a token's `aud` must have one.",
+    ),
+    Key::new(
+        "sasl.token.name_claim",
+        Kind::Text,
+        Default::Text("sub"),
+        "The claim that holds the user's name. Dots lead into nested objects.",
+    ),
+    Key::new(
+        "sasl.token.groups_claim",
+        Kind::Text,
+        Default::Text(""),
+        "The claim that lists the user's groups, such as `groups` or `realm_access.roles`. Empty \
+         means none.",
+    ),
+    Key::integer(
+        "sasl.token.clock_skew_ms",
+        30 * SECOND_MS,
+        0,
+        HOUR_MS,
+        "How long before its `nbf` and after its `exp` a token is still accepted.",
     ),
     Key::new(
         "controller.node_id",
@@ -677,6 +760,13 @@ pub const KEYS: &[Key] = &[
          groups. 0 disables them.",
     ),
     Key::new(
+        "gateway.proxy_from",
+        Kind::Networks,
+        Default::Text(""),
+        "Proxies that may begin a Kafka or gRPC connection with a PROXY v2 header, which gives the \
+         client's address.",
+    ),
+    Key::new(
         "gateway.kafka.address",
         Kind::Address,
         Default::Text("127.0.0.1:9092"),
@@ -862,6 +952,14 @@ pub const KEYS: &[Key] = &[
         1,
         1_000_000,
         "Maximum open connections per edge listener. Further connections wait to be accepted.",
+    )
+    .in_cluster_only(),
+    Key::new(
+        "edge.proxy_header",
+        Kind::Boolean,
+        Default::Boolean(false),
+        "Send each Kafka and gRPC client's address to the gateway in a PROXY v2 header. The \
+         gateways must list the edge in `gateway.proxy_from`.",
     )
     .in_cluster_only(),
     Key::new(
