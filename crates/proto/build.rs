@@ -27,8 +27,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     tonic_prost_build::configure()
         // Payload fields are slices of the received frame, not copies of it.
         .bytes(".")
-        // `src/lib.rs` gives it a `Debug` that hides the password (S8).
-        .skip_debug([".thalweg.security.v1.SetPasswordRequest"])
+        // `src/lib.rs` gives each a `Debug` that hides the secret (S8).
+        .skip_debug([
+            ".thalweg.security.v1.SetPasswordRequest",
+            ".thalweg.internal.metadata.v1.Secret",
+        ])
         .build_client(env::var_os("CARGO_FEATURE_CLIENT").is_some())
         .build_server(env::var_os("CARGO_FEATURE_SERVER").is_some())
         .include_file("thalweg.modules.rs")

@@ -239,6 +239,7 @@ impl Reconciler {
                 | Record::CoordinatorAssigned { .. }
                 | Record::FeatureSet { .. }
                 | Record::VoterRetired { .. }
+                | Record::Security(_)
                 | Record::TopicDeleted { .. }
                 | Record::ProducerIdsAllocated { .. } => {}
             }

@@ -7,6 +7,7 @@ mod administration;
 mod heartbeat_log;
 mod hold;
 mod replicas;
+mod security;
 mod session;
 
 use std::collections::BTreeSet;

@@ -7,6 +7,7 @@ mod hold;
 mod peers;
 mod quorum;
 mod replicas;
+mod security;
 mod translate;
 mod unclean;
 mod watch;
@@ -399,6 +400,13 @@ impl Controller for Server {
             .map(|result| proto::AlteredResource { error: result.err().to_detail() })
             .collect();
         Ok(Response::new(proto::AlterConfigsResponse { resources, index: index.0 }))
+    }
+
+    async fn alter_security(
+        &self,
+        request: Request<proto::AlterSecurityRequest>,
+    ) -> Result<Response<proto::AlterSecurityResponse>, Status> {
+        security::alter(self, request.into_inner()).await.map(Response::new)
     }
 
     async fn update_features(

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use thalweg_env::fs::Fs;
 use thalweg_env::{Clock, Random, SystemClock};
+use thalweg_metadata_core::access::{CredentialPolicy, FirstUser, SaltSecret, SecurityRefusal};
 use thalweg_metadata_core::{Image, Policy, SessionTiming, StaticConfigs, SupportedFeatures};
 use thalweg_metadata_feed::{Feed, own_features};
 use thalweg_proto::internal::controller::v1::controller_server::ControllerServer;
@@ -64,6 +65,10 @@ pub struct ControllerOptions {
     pub balancing: Option<Balancing>,
     /// The feature levels that this controller supports.
     pub features: SupportedFeatures,
+    /// Whether only nodes can reach this controller. Otherwise it stores no credentials, because any caller could read them.
+    pub accepts_credentials: bool,
+    /// The admin that is added if no user has its name. Needs `accepts_credentials`.
+    pub first_user: Option<FirstUser>,
 }
 
 impl ControllerOptions {
@@ -81,6 +86,8 @@ impl ControllerOptions {
             voters: Vec::new(),
             balancing: None,
             features: own_features(),
+            accepts_credentials: false,
+            first_user: None,
         }
     }
 
@@ -91,6 +98,19 @@ impl ControllerOptions {
         self.quorum.endpoint = endpoint;
         self.voters = voters;
         self
+    }
+
+    fn credential_policy(&self) -> Result<Option<CredentialPolicy>, SecurityRefusal> {
+        let first_user = self.first_user.clone();
+        first_user.as_ref().map(FirstUser::validate).transpose()?;
+        if !self.accepts_credentials {
+            return first_user.map_or(Ok(None), |_| Err(SecurityRefusal::UnprotectedNetwork));
+        }
+        let mut secret = [0; 32];
+        secret
+            .chunks_mut(8)
+            .for_each(|it| it.copy_from_slice(&self.random.next_u64().to_be_bytes()));
+        Ok(Some(CredentialPolicy { new_salt_secret: SaltSecret(secret), first_user }))
     }
 }
 
@@ -103,6 +123,8 @@ pub enum StartError {
     Activation(String),
     #[error(transparent)]
     Incompatible(thalweg_metadata_core::Error),
+    #[error("security.first_user cannot be used: {0}")]
+    FirstUser(SecurityRefusal),
 }
 
 /// A running controller. Dropping it stops it without waiting.
@@ -157,6 +179,7 @@ impl Controller {
     /// Starts the controller. A quorum of one takes up work, a new directory as a new cluster, and calls can be served on return. One of
     /// several returns at once: it must be served for the others to find it, and takes part when [`Handle::join`] has ended.
     pub async fn start(options: ControllerOptions) -> Result<Handle, StartError> {
+        let credentials = options.credential_policy().map_err(StartError::FirstUser)?;
         let (machine, state) = Machine::new(options.features);
         let is_alone = options.voters.is_empty();
         let quorum = match is_alone {
@@ -169,7 +192,8 @@ impl Controller {
             return Err(StartError::Incompatible(error));
         }
         let quorum = Arc::new(quorum);
-        let policy = Arc::new(Policy { settings: options.configs, ..Policy::default() });
+        let policy =
+            Arc::new(Policy { settings: options.configs, credentials, ..Policy::default() });
         let (calls, active) = Active::new(
             Arc::clone(&quorum),
             state.clone(),

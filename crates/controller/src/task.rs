@@ -203,6 +203,7 @@ impl Active {
         for facts in proposals(decision.records.iter().map(encode_record)) {
             self.quorum.propose(facts).await?;
         }
+        log_security_changes(&decision.records);
         if let Err(error) = self.quorum.announce_endpoint().await {
             tracing::warn!(%error, "cannot announce this controller's address to the quorum");
         }
@@ -278,7 +279,17 @@ impl Active {
         // Decisions check this for each item. One that forgets must not stop the nodes that cannot read its facts.
         self.state.feed.image().check_levels(records)?;
         let facts = records.iter().map(encode_record).collect();
-        Ok(self.quorum.propose(facts).await?)
+        let index = self.quorum.propose(facts).await?;
+        log_security_changes(records);
+        Ok(index)
+    }
+}
+
+fn log_security_changes(records: &[Record]) {
+    for record in records {
+        if let Record::Security(fact) = record {
+            tracing::info!("{fact}");
+        }
     }
 }
 

@@ -13,6 +13,7 @@ mod leaders;
 mod nodes;
 mod producer_ids;
 mod reassignment;
+mod security;
 mod topics;
 
 pub use alter_partition::AlterPartition;
@@ -28,6 +29,7 @@ pub use topics::{
     PARTITIONS_PER_TOPIC_MAX, RemovedTopic, TopicReference,
 };
 
+use crate::access::CredentialPolicy;
 use crate::config::StaticConfigs;
 use crate::error::Error;
 use crate::image::Image;
@@ -51,6 +53,8 @@ pub struct Policy {
     pub settings: StaticConfigs,
     /// Brokers that live but whose log directory has failed: new partitions are not placed there.
     pub failed_brokers: Vec<thalweg_types::NodeId>,
+    /// `None` unless only nodes can read the metadata. Then no credential is stored.
+    pub credentials: Option<CredentialPolicy>,
 }
 
 impl Image {

@@ -5,6 +5,7 @@ use thalweg_types::{
     PartitionIndex, TopicId, TopicName,
 };
 
+use crate::access::SecurityRefusal;
 use crate::config::InvalidConfig;
 use crate::decide::{ConfigTarget, LostDisk};
 use crate::features::RequiredLevel;
@@ -145,6 +146,10 @@ pub enum Error {
     )]
     LevelTooLow(RequiredLevel),
 
+    // Security
+    #[error(transparent)]
+    Security(#[from] SecurityRefusal),
+
     // Configs
     #[error(transparent)]
     InvalidConfig(#[from] InvalidConfig),
@@ -247,6 +252,7 @@ impl Error {
             Self::InvalidAssignment { .. } | Self::AssignedPartitionsNotDense { .. } => {
                 ErrorCode::InvalidReplicaAssignment
             }
+            Self::Security(refusal) => refusal.code(),
             Self::VoterRetired(_) => ErrorCode::InvalidVoterKey,
             Self::InvalidFeature { reason: FeatureRefusal::Repeated, .. } => {
                 ErrorCode::InvalidRequest

@@ -26,6 +26,15 @@ pub struct Feature {
 /// The consumer group protocol of KIP-848.
 pub const GROUP_VERSION: &str = "group.version";
 
+/// Users, rules, roles and quotas. Release 0.1.0 cannot read their facts, and would enforce nothing.
+pub const SECURITY_VERSION: &str = "security.version";
+
+pub(crate) const SECURITY_LEVEL: RequiredLevel = RequiredLevel {
+    feature: SECURITY_VERSION,
+    level: 1,
+    subject: "changing users, rules, roles or quotas",
+};
+
 /// Facts and messages between nodes that belong to no other feature.
 ///
 /// | level | allows |
@@ -55,6 +64,13 @@ pub const FEATURES: &[Feature] = &[
         level_max: 1,
         level_default: 1,
         is_reversible: true,
+    },
+    Feature {
+        name: SECURITY_VERSION,
+        level_min: 0,
+        level_max: 1,
+        level_default: 1,
+        is_reversible: false,
     },
     Feature {
         name: THALWEG_VERSION,
@@ -141,6 +157,7 @@ impl Record {
                     subject: "an empty cleanup policy",
                 })
             }
+            Self::Security(_) => Some(SECURITY_LEVEL),
             Self::ClusterCreated { .. }
             | Self::NodeIdAllocated { .. }
             | Self::NodeRegistered(_)

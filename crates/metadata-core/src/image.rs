@@ -6,6 +6,7 @@
 mod coordinators;
 mod features;
 mod parts;
+mod security;
 mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +21,7 @@ use thalweg_types::{
 use crate::features::SupportedFeatures;
 use crate::key::Key;
 use crate::record::{ConfigResource, Endpoint, LeaderRecovery, NodeRole, Record};
+use security::Security;
 
 /// First node id: 0 is left out, so that a field nobody filled in is no node.
 const FIRST_NODE_ID: NodeId = NodeId(1);
@@ -42,6 +44,7 @@ pub struct Image {
     features: Arc<BTreeMap<String, i16>>,
     /// In the quorum's own id space.
     retired_voters: Arc<BTreeSet<u64>>,
+    security: Security,
 }
 
 /// Where in the metadata log an image or fact stands.
@@ -141,6 +144,7 @@ impl Default for Image {
             configs: Arc::default(),
             features: Arc::default(),
             retired_voters: Arc::default(),
+            security: Security::default(),
         }
     }
 }
@@ -201,6 +205,7 @@ impl Image {
             }
             Record::ConfigRemoved { resource, name } => self.remove_config(resource, name),
             Record::FeatureSet { name, level } => self.set_feature(name, *level),
+            Record::Security(fact) => self.security.apply(fact),
             Record::VoterRetired { voter_id } => self.retire_voter(*voter_id),
             Record::ProducerIdsAllocated { next_producer_id } => {
                 self.next_producer_id = *next_producer_id;
@@ -283,6 +288,7 @@ impl Image {
                 .retired_voters
                 .contains(voter_id)
                 .then_some(Record::VoterRetired { voter_id: *voter_id }),
+            Key::Security(key) => self.security.fact_at(key).map(Record::Security),
             Key::Coordinator(id) => self.coordinators.get(id).map(|c| c.to_record(*id)),
             Key::ProducerIds => {
                 (self.next_producer_id > ProducerId(0)).then_some(Record::ProducerIdsAllocated {
@@ -316,6 +322,7 @@ impl Image {
             .chain(self.coordinators.keys().copied().map(Key::Coordinator))
             .chain(self.features.keys().cloned().map(Key::Feature))
             .chain(self.retired_voters.iter().copied().map(Key::RetiredVoter))
+            .chain(self.security.keys().map(Key::Security))
             .collect()
     }
 

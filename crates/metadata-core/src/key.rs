@@ -14,10 +14,12 @@
 //!  8 topic_id[16] partition[4]    the coordinator of a partition of an internal topic
 //!  9 name                         the level of a feature
 //! 10 voter_id[8]                  a controller's id that is not used again
+//! 11 ...                          security: see `access/fact.rs`
 //! ```
 
 use thalweg_types::{DirId, NodeId, TopicId, TopicIdPartition};
 
+use crate::access::SecurityKey;
 use crate::record::ConfigResource;
 
 /// One entity of the metadata.
@@ -33,6 +35,7 @@ pub enum Key {
     Coordinator(TopicIdPartition),
     Feature(String),
     RetiredVoter(u64),
+    Security(SecurityKey),
 }
 
 impl Key {
@@ -73,6 +76,10 @@ impl Key {
             Self::Feature(name) => {
                 bytes.push(9);
                 bytes.extend(name.as_bytes());
+            }
+            Self::Security(key) => {
+                bytes.push(11);
+                key.push_to(&mut bytes);
             }
         }
         bytes

@@ -24,10 +24,12 @@
 //! | | which coordinator has which partition of an internal topic | `decide/coordinators.rs` |
 //! | | features: what the whole cluster can do | `features.rs`, `decide/features.rs` |
 //! | R15 | reassignment; plans for brokers that come or go | `decide/reassignment.rs`, `placement/moves.rs`, `placement/balance.rs` |
+//! | S5 | who may do what | `access.rs`, `decide/security.rs` |
 //! | | balancing by itself | `decide/balancing.rs` |
 //!
 //! Who is alive is not a fact until somebody is fenced: [`Sessions`] keeps it beside the image, for the active controller only.
 
+pub mod access;
 pub mod config;
 mod decide;
 mod error;
@@ -37,6 +39,7 @@ mod key;
 mod placement;
 mod record;
 mod sessions;
+mod shared_map;
 
 pub use config::{StaticConfigs, TopicConfig};
 pub use decide::{
@@ -50,8 +53,8 @@ pub use decide::{
 };
 pub use error::{Error, FeatureRefusal, Holdout};
 pub use features::{
-    COMPACTION_LEVEL, FEATURES, Feature, GROUP_VERSION, RequiredLevel, SupportedFeatures,
-    THALWEG_VERSION, TRANSACTION_VERSION,
+    COMPACTION_LEVEL, FEATURES, Feature, GROUP_VERSION, RequiredLevel, SECURITY_VERSION,
+    SupportedFeatures, THALWEG_VERSION, TRANSACTION_VERSION,
 };
 pub use image::{Coordinator, Image, Node, Partition, Position, Topic};
 pub use key::Key;

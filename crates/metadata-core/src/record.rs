@@ -11,6 +11,7 @@ use thalweg_types::{
     PartitionIndex, ProducerId, TopicId, TopicIdPartition, TopicName,
 };
 
+use crate::access::SecurityFact;
 use crate::features::SupportedFeatures;
 use crate::image::Partition;
 use crate::key::Key;
@@ -97,6 +98,7 @@ pub enum Record {
     ProducerIdsAllocated {
         next_producer_id: ProducerId,
     },
+    Security(SecurityFact),
 }
 
 /// One uptime session of a node.
@@ -185,6 +187,7 @@ impl Record {
             Self::FeatureSet { name, .. } => Key::Feature(name.clone()),
             Self::VoterRetired { voter_id } => Key::RetiredVoter(*voter_id),
             Self::ProducerIdsAllocated { .. } => Key::ProducerIds,
+            Self::Security(fact) => Key::Security(fact.key()),
         }
     }
 

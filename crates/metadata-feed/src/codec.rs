@@ -5,6 +5,8 @@
 
 mod decode;
 mod encode;
+mod security;
+mod security_change;
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -19,6 +21,8 @@ pub use decode::{
 pub use encode::{
     endpoint_to_proto, features_to_proto, node_role_to_proto, partition_to_proto, record_to_proto,
 };
+pub use security::{rule_from_proto, rule_to_proto};
+pub use security_change::{security_request_from_proto, security_request_to_proto};
 
 /// The bytes or message are not a fact that this build knows.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -37,3 +37,9 @@ impl std::fmt::Debug for security::v1::SetPasswordRequest {
             .finish_non_exhaustive()
     }
 }
+
+impl std::fmt::Debug for internal::metadata::v1::Secret {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Secret").finish_non_exhaustive()
+    }
+}

@@ -29,7 +29,7 @@ pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, u64, Peer>;
 pub(crate) type Snapshot = openraft::Snapshot<LeaderId, u64, Peer, crate::snapshot::SnapshotFile>;
 
 /// Facts that commit and apply together.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Facts(pub(crate) Vec<Bytes>);
 
 impl Facts {
@@ -43,6 +43,13 @@ pub(crate) fn facts_bytes(entry: &Entry) -> usize {
     match &entry.payload {
         Payload::Normal(facts) => facts.size_bytes(),
         Payload::Blank | Payload::Membership(_) => 0,
+    }
+}
+
+/// Facts may hold credentials, and openraft logs entries (S8).
+impl fmt::Debug for Facts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
     }
 }
 

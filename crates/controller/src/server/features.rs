@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use thalweg_metadata_core::{Decision, Image, QuorumSupport, SupportedFeatures};
+use thalweg_metadata_core::{
+    Decision, Image, Key, QuorumSupport, SECURITY_VERSION, SupportedFeatures,
+};
 use thalweg_metadata_feed::codec::features_from_proto;
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_raft::{ChangeError, Member, Quorum, Transport as _, TransportError};
@@ -28,11 +30,20 @@ pub(super) async fn update(
     let _exclusive = server.compatibility.lock().await;
     let mut reported = ask_members(&server.quorum).await;
     let (quorum, active) = (Arc::clone(&server.quorum), server.state.features.clone());
-    let wanted = updates.clone();
+    let (wanted, policy) = (updates.clone(), Arc::clone(&server.policy));
     let decide = move |image: &Image| {
         // Listed again, because another leader may have added a member meanwhile.
         let others = others(&quorum).map(|it| (it.node_id, reported.remove(&it.node_id))).collect();
-        image.decide_update_features(&wanted, validate_only, &QuorumSupport { active, others })
+        let support = QuorumSupport { active, others };
+        let mut decision = image.decide_update_features(&wanted, validate_only, &support)?;
+        if decision
+            .records
+            .iter()
+            .any(|record| record.key() == Key::Feature(SECURITY_VERSION.into()))
+        {
+            decision.records.extend(image.first_user_after(&decision.records, &policy));
+        }
+        Ok(decision)
     };
     let (index, ()) = server.calls.decide(decide).await.map_err(|error| server.status(error))?;
     for update in updates.iter().filter(|_| !validate_only) {

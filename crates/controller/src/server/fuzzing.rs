@@ -4,7 +4,7 @@
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_types::{TopicId, Uuid};
 
-use super::{replicas, translate, unclean};
+use super::{replicas, security, translate, unclean};
 
 pub fn register_node(request: proto::RegisterNodeRequest) {
     let _ = translate::register_node(request);
@@ -41,6 +41,12 @@ pub fn update_features(request: proto::UpdateFeaturesRequest) {
     let asked = request.updates.len();
     let updates = translate::feature_updates(request.updates);
     assert!(updates.is_err() || updates.is_ok_and(|all| all.len() == asked));
+}
+
+pub fn alter_security(request: proto::AlterSecurityRequest) {
+    let asked = request.changes.len();
+    let read = security::read(request);
+    assert!(read.is_err() || read.is_ok_and(|(_, changes)| changes.len() == asked));
 }
 
 pub fn alter_partitions(request: proto::AlterPartitionsRequest) {

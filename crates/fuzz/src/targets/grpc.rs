@@ -130,6 +130,7 @@ pub(super) fn controller(input: &[u8]) {
         9 => with(bytes, fuzzing::elect_preferred_leaders),
         10 => with(bytes, fuzzing::elect_unclean_leaders),
         11 => with(bytes, fuzzing::update_features),
+        12 => with(bytes, fuzzing::alter_security),
         _ => {}
     });
 }

@@ -109,8 +109,8 @@ fn an_unknown_name_gets_the_name_meant_or_the_reason() {
     }
     assert_eq!(
         InvalidConfig::unknown_of_brokers("ssl.client.auth").to_string(),
-        "config ssl.client.auth is not supported: Thalweg has no TLS, authentication or \
-         authorization"
+        "config ssl.client.auth is not supported: TLS and SASL are set in each node's \
+         settings, and super users are the members of the role admin"
     );
 }
 

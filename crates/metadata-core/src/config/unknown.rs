@@ -19,7 +19,7 @@ const UNSUPPORTED: &[(&[&str], &str)] = &[
             "delegation.",
             "super.users",
         ],
-        "Thalweg has no TLS, authentication or authorization",
+        "TLS and SASL are set in each node's settings, and super users are the members of the role admin",
     ),
     (&["remote.", "follower.fetch.last.tiered."], NO_TIERS),
     (&["transaction.two.phase."], "Thalweg has no two-phase commit (KIP-939)"),

@@ -23,6 +23,7 @@ mod moves;
 mod nodes;
 mod properties;
 mod reassignment;
+mod security;
 mod topics;
 
 fn uuid(number: u32) -> Uuid {

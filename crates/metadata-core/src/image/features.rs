@@ -36,11 +36,20 @@ impl Image {
         Ok(())
     }
 
-    /// Refuses facts that need a level which the cluster has not reached.
+    /// Refuses facts that need a level which the cluster has not reached. A level that an earlier one of the facts sets counts.
     pub fn check_levels(&self, records: &[Record]) -> Result<(), Error> {
-        let mut required = records.iter().filter_map(Record::required_level);
-        let missing = required.find(|it| self.feature_level(it.feature) < it.level);
-        missing.map_or(Ok(()), |required| Err(Error::LevelTooLow(required)))
+        let mut image = self.clone();
+        for record in records {
+            if let Record::FeatureSet { name, level } = record {
+                image.set_feature(name, *level);
+            }
+            let required = record.required_level();
+            if let Some(missing) = required.filter(|it| image.feature_level(it.feature) < it.level)
+            {
+                return Err(Error::LevelTooLow(missing));
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn set_feature(&mut self, name: &str, level: i16) {

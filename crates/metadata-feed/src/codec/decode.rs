@@ -10,7 +10,7 @@ use thalweg_types::{
     LogIndex, NodeId, PartitionEpoch, PartitionIndex, ProducerId, TopicId, TopicName,
 };
 
-use super::{DecodeError, uuid_from_proto};
+use super::{DecodeError, security, uuid_from_proto};
 
 pub fn record_from_proto(record: proto::Record) -> Result<Record, DecodeError> {
     let fact = record.fact.ok_or(DecodeError::Missing { field: "fact" })?;
@@ -56,6 +56,7 @@ pub fn record_from_proto(record: proto::Record) -> Result<Record, DecodeError> {
         Fact::ConfigRemoved(fact) => {
             Record::ConfigRemoved { resource: config_resource(fact.resource)?, name: fact.name }
         }
+        Fact::Security(fact) => Record::Security(security::fact_from_proto(fact)?),
         Fact::VoterRetired(fact) => Record::VoterRetired { voter_id: fact.voter_id },
         Fact::FeatureSet(fact) => {
             let level = i16::try_from(fact.level).ok().filter(|level| *level >= 0);
@@ -164,6 +165,6 @@ fn partition_index(index: i32) -> Result<PartitionIndex, DecodeError> {
     if index < 0 { Err(invalid("partition", index)) } else { Ok(PartitionIndex(index)) }
 }
 
-fn invalid(field: &'static str, value: impl ToString) -> DecodeError {
+pub(super) fn invalid(field: &'static str, value: impl ToString) -> DecodeError {
     DecodeError::Invalid { field, value: value.to_string() }
 }

@@ -7,7 +7,7 @@ use thalweg_metadata_core::{
 use thalweg_proto::internal::metadata::v1::{self as proto, record::Fact};
 use thalweg_types::{Durability, NodeId};
 
-use super::uuid_to_proto;
+use super::{security, uuid_to_proto};
 
 pub fn record_to_proto(record: &Record) -> proto::Record {
     let fact = match record {
@@ -69,6 +69,7 @@ pub fn record_to_proto(record: &Record) -> proto::Record {
             resource: Some(config_resource(resource)),
             name: name.clone(),
         }),
+        Record::Security(fact) => Fact::Security(security::fact_to_proto(fact)),
         Record::VoterRetired { voter_id } => {
             Fact::VoterRetired(proto::VoterRetired { voter_id: *voter_id })
         }

@@ -321,6 +321,13 @@ impl proto::controller_server::Controller for MemoryController {
         Err(Status::unimplemented("there are no replicas here"))
     }
 
+    async fn alter_security(
+        &self,
+        _: Request<proto::AlterSecurityRequest>,
+    ) -> Result<Response<proto::AlterSecurityResponse>, Status> {
+        Err(Status::unimplemented("not asked for here"))
+    }
+
     async fn update_features(
         &self,
         _: Request<proto::UpdateFeaturesRequest>,

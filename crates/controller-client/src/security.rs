@@ -1,0 +1,34 @@
+//! Changes of users, rules, roles, quotas and the authorization mode.
+
+use thalweg_metadata_core::access::{Altered, Requester, SecurityChange};
+use thalweg_metadata_feed::codec::{rule_from_proto, security_request_to_proto};
+use thalweg_proto::internal::controller::v1 as proto;
+use thalweg_rpc::Error;
+use thalweg_types::{Caller, ErrorCode, LogIndex};
+
+use crate::{Answer, ControllerClient};
+
+impl ControllerClient {
+    /// Makes the changes in order, for a client whose right on the cluster this node has checked (S7). The controller checks what only
+    /// an admin may do.
+    pub async fn alter_security(
+        &self,
+        caller: &Caller,
+        changes: Vec<SecurityChange>,
+    ) -> Result<Answer<Altered>, Error> {
+        let request = security_request_to_proto(&Requester::from(caller), changes);
+        let answer = self.client.clone().alter_security(request).await?.into_inner();
+        let items = answer.results.into_iter().map(altered).collect();
+        Ok(Answer { index: LogIndex(answer.index), items })
+    }
+}
+
+fn altered(result: proto::SecurityResult) -> Result<Altered, Error> {
+    if let Some(error) = result.error {
+        return Err(Error::from_detail(error));
+    }
+    let rules: Result<_, _> = result.removed_rules.into_iter().map(rule_from_proto).collect();
+    let removed_rules =
+        rules.map_err(|error| Error::new(ErrorCode::UnknownServerError, error.to_string()))?;
+    Ok(Altered { is_changed: result.changed, removed_rules })
+}

@@ -1,0 +1,150 @@
+//! The facts of security, and the keys that they are stored under.
+//!
+//! A key follows the byte 11. Numbers are Kafka's, or those of [`QuotaKind`]. A text is its length in 4 bytes and its UTF-8.
+//!
+//! ```text
+//!  0                                                                         the mode, unless it is off
+//!  1                                                                         the salt secret
+//!  2 resource[1] pattern[1] operation[1] permission[1] name principal host   a rule
+//!  3 member role                                                             a membership
+//!  4 mechanism[1] user                                                       a credential
+//!  5 kind[1] (type name)+                                                    a quota; a default's name is empty
+//! ```
+
+use std::fmt;
+use std::sync::Arc;
+
+use thalweg_types::{ScramCredential, ScramMechanism};
+
+use super::{Membership, Mode, QuotaEntity, QuotaKind, Rate, Rule};
+
+/// A fact that needs level 1 of `security.version`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SecurityFact {
+    ModeSet(Mode),
+    /// Written once, with the cluster's first credential.
+    SaltSecretSet(SaltSecret),
+    RuleAdded(Rule),
+    RuleRemoved(Rule),
+    MemberAdded(Membership),
+    MemberRemoved(Membership),
+    CredentialSet {
+        user: String,
+        mechanism: ScramMechanism,
+        credential: Arc<ScramCredential>,
+    },
+    CredentialRemoved {
+        user: String,
+        mechanism: ScramMechanism,
+    },
+    /// `None` removes the quota.
+    QuotaSet {
+        entity: QuotaEntity,
+        kind: QuotaKind,
+        rate: Option<Rate>,
+    },
+}
+
+/// The entity that a [`SecurityFact`] is about.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SecurityKey {
+    Mode,
+    SaltSecret,
+    Rule(Box<Rule>),
+    Membership(Membership),
+    Credential(String, ScramMechanism),
+    Quota(QuotaEntity, QuotaKind),
+}
+
+/// Lets every node invent the same salt for an unknown user, so that a login does not show who exists. `Debug` hides it (S8).
+#[derive(Clone, PartialEq, Eq)]
+pub struct SaltSecret(pub [u8; 32]);
+
+impl SecurityFact {
+    pub fn key(&self) -> SecurityKey {
+        match self {
+            Self::ModeSet(_) => SecurityKey::Mode,
+            Self::SaltSecretSet(_) => SecurityKey::SaltSecret,
+            Self::RuleAdded(rule) | Self::RuleRemoved(rule) => {
+                SecurityKey::Rule(Box::new(rule.clone()))
+            }
+            Self::MemberAdded(membership) | Self::MemberRemoved(membership) => {
+                SecurityKey::Membership(membership.clone())
+            }
+            Self::CredentialSet { user, mechanism, .. }
+            | Self::CredentialRemoved { user, mechanism } => {
+                SecurityKey::Credential(user.clone(), *mechanism)
+            }
+            Self::QuotaSet { entity, kind, .. } => SecurityKey::Quota(entity.clone(), *kind),
+        }
+    }
+}
+
+impl SecurityKey {
+    pub(crate) fn push_to(&self, bytes: &mut Vec<u8>) {
+        match self {
+            Self::Mode => bytes.push(0),
+            Self::SaltSecret => bytes.push(1),
+            Self::Rule(rule) => {
+                let Rule { resource, pattern, name, principal, host, operation, permission } =
+                    &**rule;
+                let codes = [resource.code(), pattern.code(), operation.code(), permission.code()];
+                bytes.push(2);
+                bytes.extend(codes.map(i8::unsigned_abs));
+                push_texts(bytes, &[name, principal, host.as_str()]);
+            }
+            Self::Membership(Membership { member, role }) => {
+                bytes.push(3);
+                push_texts(bytes, &[member, role]);
+            }
+            Self::Credential(user, mechanism) => {
+                bytes.extend([4, mechanism.code().unsigned_abs()]);
+                push_texts(bytes, &[user]);
+            }
+            Self::Quota(entity, kind) => {
+                bytes.extend([5, *kind as u8]);
+                for (part, name) in entity.parts() {
+                    push_texts(bytes, &[part, name.as_deref().unwrap_or_default()]);
+                }
+            }
+        }
+    }
+}
+
+fn push_texts(bytes: &mut Vec<u8>, texts: &[&str]) {
+    for text in texts {
+        bytes.extend(u32::try_from(text.len()).unwrap_or(u32::MAX).to_be_bytes());
+        bytes.extend(text.as_bytes());
+    }
+}
+
+/// For the controller's log. It shows no secret.
+impl fmt::Display for SecurityFact {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let text = match self {
+            Self::ModeSet(mode) => format!("authorization set to {mode}"),
+            Self::SaltSecretSet(_) => "salt secret created".to_owned(),
+            Self::RuleAdded(rule) => format!("rule added: {rule}"),
+            Self::RuleRemoved(rule) => format!("rule removed: {rule}"),
+            Self::MemberAdded(it) => format!("{} added to role {}", it.member, it.role),
+            Self::MemberRemoved(it) => format!("{} removed from role {}", it.member, it.role),
+            Self::CredentialSet { user, mechanism, .. } => {
+                format!("{mechanism} credential of user {user:?} set")
+            }
+            Self::CredentialRemoved { user, mechanism } => {
+                format!("{mechanism} credential of user {user:?} deleted")
+            }
+            Self::QuotaSet { entity, kind, rate: Some(rate) } => {
+                format!("{kind} of {entity} set to {}", rate.get())
+            }
+            Self::QuotaSet { entity, kind, rate: None } => format!("{kind} of {entity} removed"),
+        };
+        formatter.write_str(&text)
+    }
+}
+
+impl fmt::Debug for SaltSecret {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_tuple("SaltSecret").finish_non_exhaustive()
+    }
+}

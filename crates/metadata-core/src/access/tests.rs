@@ -1,0 +1,1 @@
+//! Decisions, compared with a model that goes through all rules.

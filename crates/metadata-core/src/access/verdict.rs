@@ -1,0 +1,47 @@
+//! The result of a decision, with its reason.
+
+use std::sync::Arc;
+
+use thalweg_types::Identity;
+use thalweg_types::access::Right;
+
+use super::{ADMIN_ROLE, Rule};
+
+/// What [`Access::decide`](super::Access::decide) returns.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Verdict {
+    /// The client has the role `admin`, so no rule counts.
+    Admin,
+    Allowed(Arc<Rule>),
+    Denied(Arc<Rule>),
+    /// Refused, because no rule matches.
+    NoRule,
+}
+
+impl Verdict {
+    pub fn is_allowed(&self) -> bool {
+        matches!(self, Self::Admin | Self::Allowed(_))
+    }
+
+    /// The rule that decided, if one did.
+    pub fn rule(&self) -> Option<&Rule> {
+        match self {
+            Self::Allowed(rule) | Self::Denied(rule) => Some(rule),
+            Self::Admin | Self::NoRule => None,
+        }
+    }
+
+    /// One sentence that names the deciding rule, or the rule that would allow the request.
+    pub fn explain(&self, identity: &Identity, right: Right<'_>) -> String {
+        let principal = &identity.principal;
+        match self {
+            Self::Admin => format!("{principal} may {right}: it has the role {ADMIN_ROLE}"),
+            Self::Allowed(rule) => format!("{principal} may {right}, by the rule: {rule}"),
+            Self::Denied(rule) => format!("{principal} may not {right}, by the rule: {rule}"),
+            Self::NoRule => {
+                let missing = Rule::allowing(principal, right);
+                format!("{principal} may not {right}: no rule allows it, such as: {missing}")
+            }
+        }
+    }
+}

@@ -1,0 +1,1 @@
+//! Changes of users, rules, roles, quotas and the mode.
