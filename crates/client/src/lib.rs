@@ -1,1 +1,20 @@
 //! A client for Thalweg and other clusters that speak the Kafka protocol.
+//!
+//! A [`Client`] stands for one cluster. Producers, consumers and the admin interface are made from it and share its metadata.
+//! Settings have the names and defaults of the Java client. Every [`Error`] says whether the call may have taken effect.
+
+#![deny(missing_docs)]
+
+mod client;
+mod cluster;
+mod error;
+mod security;
+mod settings;
+
+pub use bytes::{Bytes, BytesMut};
+pub use client::{Client, ClientBuilder};
+pub use error::{Error, ErrorKind, Operation};
+pub use security::Token;
+pub use thalweg_types::{
+    ErrorCode, Offset, Outcome, PartitionIndex, Timestamp, TopicName, TopicPartition,
+};

@@ -1,0 +1,113 @@
+//! TLS by rustls. The server's certificate and host name are always verified.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use rustls::pki_types::ServerName;
+use rustls::{AlertDescription, CertificateError, ClientConfig, RootCertStore};
+use tokio_rustls::TlsConnector;
+
+use super::pem::Pem;
+use crate::cluster::{Address, Stream};
+use crate::settings::{ClientSettings, invalid};
+use crate::{Error, ErrorKind, Operation};
+
+/// Where systems keep their trusted roots: Debian, Red Hat, SUSE, and the others.
+const SYSTEM_ROOTS: [&str; 4] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+];
+
+pub(super) struct Tls(TlsConnector);
+
+impl Tls {
+    pub(super) fn new(settings: &ClientSettings) -> Result<Option<Self>, Error> {
+        let pem = |name, path: &Option<String>, text: &Option<_>| {
+            Pem::of_setting(name, path.as_deref(), text.as_ref())
+        };
+        let roots = pem("ssl.ca", &settings.roots_file, &settings.roots_pem)?;
+        let own = pem("ssl.certificate", &settings.certificate_file, &settings.certificate_pem)?;
+        let key = pem("ssl.key", &settings.key_file, &settings.key_pem)?;
+        if !settings.protocol.has_tls() {
+            let advice = "has no TLS: set security.protocol to SSL or SASL_SSL";
+            return match roots.or(own).or(key) {
+                Some(pem) => Err(pem.problem(format!("is set, but {} {advice}", settings.protocol))),
+                None => Ok(None),
+            };
+        }
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let builder = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .expect("ring supports TLS 1.2 and 1.3")
+            .with_root_certificates(root_store(&roots.map_or_else(system_roots, Ok)?)?);
+        let config = match (own, key) {
+            (None, None) => builder.with_no_client_auth(),
+            (None, Some(key)) => return Err(key.problem("is set, but no ssl.certificate is")),
+            // One file may hold both.
+            (Some(own), key) => builder
+                .with_client_auth_cert(own.certificates()?, key.as_ref().unwrap_or(&own).key()?)
+                .map_err(|error| own.problem("cannot be used with its key").caused_by(error))?,
+        };
+        Ok(Some(Self(TlsConnector::from(Arc::new(config)))))
+    }
+
+    pub(super) async fn connect(
+        &self,
+        address: &Address,
+        stream: Box<dyn Stream>,
+    ) -> Result<Box<dyn Stream>, Error> {
+        let name = ServerName::try_from(address.host.to_string()).map_err(|_| {
+            let message = format!("{:?} is not a valid host name for TLS", address.host);
+            Error::new(Operation::Connect, ErrorKind::Tls, message)
+        })?;
+        match self.0.connect(name, stream).await {
+            Ok(stream) => Ok(Box::new(stream)),
+            Err(error) => Err(tls_error(address, &error).unwrap_or_else(|| {
+                let message = format!("{address} ended the TLS handshake; check that it speaks TLS");
+                Error::new(Operation::Connect, ErrorKind::Network, message).caused_by(error)
+            })),
+        }
+    }
+}
+
+/// The error in plain words, if it comes from TLS.
+pub(crate) fn tls_error(address: &Address, error: &io::Error) -> Option<Error> {
+    use rustls::Error::{AlertReceived, InvalidCertificate, InvalidMessage};
+    let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
+    let what = match error {
+        InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
+            "has a certificate that no trusted root signed: set ssl.ca.location".into()
+        }
+        InvalidCertificate(problem) => format!("has an unacceptable certificate: {problem}"),
+        AlertReceived(AlertDescription::CertificateRequired) => {
+            "requires a client certificate: set ssl.certificate.location".into()
+        }
+        AlertReceived(alert) => format!("refused the TLS connection: {alert:?}"),
+        InvalidMessage(_) => "does not speak TLS".into(),
+        other => format!("failed in TLS: {other}"),
+    };
+    Some(Error::new(Operation::Connect, ErrorKind::Tls, format!("{address} {what}")))
+}
+
+fn system_roots() -> Result<Pem, Error> {
+    if let Some(path) = std::env::var("SSL_CERT_FILE").ok().filter(|path| !path.is_empty()) {
+        return Pem::read("SSL_CERT_FILE", &path);
+    }
+    match SYSTEM_ROOTS.iter().find(|path| Path::new(path).exists()) {
+        Some(path) => Pem::read("the system's roots", path),
+        None => Err(invalid("the system has no file of trusted roots: set ssl.ca.location")),
+    }
+}
+
+fn root_store(roots: &Pem) -> Result<RootCertStore, Error> {
+    let mut store = RootCertStore::empty();
+    // System bundles hold some roots that rustls cannot read.
+    let (usable, _) = store.add_parsable_certificates(roots.certificates()?);
+    if usable == 0 {
+        return Err(roots.problem("has no usable certificate"));
+    }
+    Ok(store)
+}
