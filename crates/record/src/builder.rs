@@ -18,6 +18,7 @@ use crate::varint;
 #[derive(Debug, Clone)]
 pub struct BatchBuilder {
     compression: CompressionType,
+    level: compression::Level,
     attributes: Attributes,
     producer_id: ProducerId,
     producer_epoch: ProducerEpoch,
@@ -31,10 +32,16 @@ pub struct BatchBuilder {
 
 impl BatchBuilder {
     pub fn new(compression: CompressionType) -> Self {
-        let mut bytes = BytesMut::new();
+        Self::in_buffer(compression, BytesMut::new())
+    }
+
+    /// Builds in `bytes`, whose content is dropped. Nothing is allocated while the records fit its capacity.
+    pub fn in_buffer(compression: CompressionType, mut bytes: BytesMut) -> Self {
+        bytes.clear();
         bytes.put_bytes(0, HEADER_BYTES);
         Self {
             compression,
+            level: compression::Level::default(),
             attributes: Attributes::default().with_compression(compression),
             producer_id: ProducerId::NONE,
             producer_epoch: ProducerEpoch::NONE,
@@ -44,6 +51,13 @@ impl BatchBuilder {
             record_count: 0,
             bytes,
         }
+    }
+
+    /// Sets the effort of gzip or zstd, on the codec's own scale. `None` is its default.
+    #[must_use]
+    pub fn level(mut self, level: Option<i32>) -> Self {
+        self.level = compression::Level(level);
+        self
     }
 
     /// Makes the batch an idempotent producer's (KIP-98).
@@ -70,6 +84,7 @@ impl BatchBuilder {
 
     /// Appends a record. Fails, and leaves the batch as it was, when the batch would outgrow its 31-bit length or record count, or when
     /// the timestamp is further from the first record's than 64 bits hold.
+    #[inline]
     pub fn push(
         &mut self,
         timestamp: Timestamp,
@@ -95,7 +110,7 @@ impl BatchBuilder {
 
         self.bytes.reserve(body_bytes + 5);
         varint::put_i32(&mut self.bytes, body_length);
-        self.bytes.put_u8(0);
+        self.bytes.extend_from_slice(&[0]);
         varint::put_i64(&mut self.bytes, timestamp_delta);
         varint::put_i32(&mut self.bytes, self.record_count);
         put_field(&mut self.bytes, key);
@@ -109,6 +124,13 @@ impl BatchBuilder {
         self.max_timestamp = self.max_timestamp.max(timestamp);
         self.record_count = next_count;
         Ok(())
+    }
+
+    /// Goes on in `buffer`, whose content is dropped. For a caller that decides itself how the batch grows.
+    pub fn move_to(&mut self, mut buffer: BytesMut) {
+        buffer.clear();
+        buffer.extend_from_slice(&self.bytes);
+        self.bytes = buffer;
     }
 
     pub fn record_count(&self) -> i32 {
@@ -126,13 +148,28 @@ impl BatchBuilder {
 
     /// Compresses, computes the CRC and returns the whole batch. Fails with [`BatchError::Empty`] when nothing was pushed.
     pub fn finish(mut self) -> Result<BytesMut, BatchError> {
-        if self.record_count == 0 {
-            return Err(BatchError::Empty);
-        }
         if self.compression != CompressionType::None {
             let records = self.bytes.split_off(HEADER_BYTES);
-            let level = compression::Level::default();
-            compression::compress(self.compression, level, &records, &mut self.bytes)?;
+            compression::compress(self.compression, self.level, &records, &mut self.bytes)?;
+        }
+        self.seal()
+    }
+
+    /// As [`Self::finish`], but the batch stays in its buffer, so that the buffer can be used again. Compresses by way of `scratch`.
+    pub fn finish_in_place(mut self, scratch: &mut BytesMut) -> Result<BytesMut, BatchError> {
+        if self.compression != CompressionType::None {
+            scratch.clear();
+            let records = self.bytes.get(HEADER_BYTES..).unwrap_or_default();
+            compression::compress(self.compression, self.level, records, scratch)?;
+            self.bytes.truncate(HEADER_BYTES);
+            self.bytes.extend_from_slice(scratch);
+        }
+        self.seal()
+    }
+
+    fn seal(mut self) -> Result<BytesMut, BatchError> {
+        if self.record_count == 0 {
+            return Err(BatchError::Empty);
         }
         let header = BatchHeader {
             base_offset: Offset::ZERO,
@@ -163,10 +200,12 @@ fn put(batch: &mut [u8], position: usize, field: &[u8]) {
         .copy_from_slice(field);
 }
 
+#[inline]
 fn length(bytes: usize) -> Result<i32, BatchError> {
     i32::try_from(bytes).map_err(|_| BatchError::Full("2^31 - 1 bytes"))
 }
 
+#[inline]
 fn field_bytes(field: Option<&[u8]>) -> usize {
     match field {
         None => 1,
@@ -174,17 +213,19 @@ fn field_bytes(field: Option<&[u8]>) -> usize {
     }
 }
 
+#[inline]
 fn headers_bytes(headers: &[RecordHeader<'_>]) -> usize {
     let fields = headers.iter().map(|h| field_bytes(Some(h.key)) + field_bytes(h.value));
     varint::size_bytes(headers.len() as i64) + fields.sum::<usize>()
 }
 
+#[inline]
 fn put_field(target: &mut BytesMut, field: Option<&[u8]>) {
     match field {
         None => varint::put_i32(target, -1),
         Some(bytes) => {
             varint::put_i64(target, bytes.len() as i64);
-            target.put_slice(bytes);
+            target.extend_from_slice(bytes);
         }
     }
 }

@@ -26,6 +26,9 @@ pub(crate) mod at {
     pub(crate) const CRC: usize = 17;
     pub(crate) const ATTRIBUTES: usize = 21;
     pub(crate) const MAX_TIMESTAMP: usize = 35;
+    pub(crate) const PRODUCER_ID: usize = 43;
+    pub(crate) const PRODUCER_EPOCH: usize = 51;
+    pub(crate) const BASE_SEQUENCE: usize = 53;
 }
 
 /// A batch's header, every field as stored. [`parse`](Self::parse) has checked the relations between length, counts and offsets

@@ -1,6 +1,6 @@
-//! What the log writes into a received batch, in place.
+//! What is written into a finished batch, in place: by the log, or by a producer that numbers it again.
 
-use thalweg_types::{LeaderEpoch, Offset, Timestamp};
+use thalweg_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 use crate::checksum;
 use crate::header::{Attributes, HEADER_BYTES, at};
@@ -40,6 +40,18 @@ pub fn stamp_settled(batch: &mut [u8]) {
     let stored = batch.first_chunk::<HEADER_BYTES>().expect("a parsed batch holds a whole header");
     let attributes = i16::from_be_bytes([stored[at::ATTRIBUTES], stored[at::ATTRIBUTES + 1]]);
     put(batch, at::ATTRIBUTES, &(attributes & !Attributes::TRANSACTIONAL).to_be_bytes());
+    let crc = checksum::compute(batch);
+    put(batch, at::CRC, &crc.to_be_bytes());
+}
+
+/// Gives a batch another producer identity and sequence. `batch` is one whole batch.
+///
+/// # Panics
+/// As [`stamp`].
+pub fn stamp_producer(batch: &mut [u8], id: ProducerId, epoch: ProducerEpoch, sequence: Sequence) {
+    put(batch, at::PRODUCER_ID, &id.0.to_be_bytes());
+    put(batch, at::PRODUCER_EPOCH, &epoch.0.to_be_bytes());
+    put(batch, at::BASE_SEQUENCE, &sequence.0.to_be_bytes());
     let crc = checksum::compute(batch);
     put(batch, at::CRC, &crc.to_be_bytes());
 }
@@ -84,6 +96,24 @@ mod tests {
         assert_eq!((header.base_offset, header.leader_epoch), (Offset(911), LeaderEpoch(3)));
         assert_eq!(verify_crc(&after, &header), Ok(()));
         assert_eq!(before[16..], after[16..]);
+    }
+
+    #[test]
+    fn a_batch_built_in_place_and_numbered_again_equals_one_built_with_these_numbers() {
+        let (id, epoch, sequence) = (ProducerId(7), ProducerEpoch(2), Sequence(40));
+        for codec in (0..5).filter_map(CompressionType::from_code) {
+            let mut direct = BatchBuilder::new(codec).producer(id, epoch, sequence);
+            let mut moved = BatchBuilder::in_buffer(codec, b"old content"[..].into());
+            for builder in [&mut direct, &mut moved] {
+                builder.push(Timestamp(7), Some(b"key"), Some(&[1; 300]), &[]).unwrap();
+            }
+            moved.move_to(bytes::BytesMut::with_capacity(1000));
+
+            let mut batch = moved.finish_in_place(&mut b"old content"[..].into()).unwrap();
+            stamp_producer(&mut batch, id, epoch, sequence);
+
+            assert_eq!((batch.capacity(), &batch), (1000, &direct.finish().unwrap()));
+        }
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! Bounded both ways: at most 5 bytes for 32 bits and 10 for 64, and bits beyond the type's width are refused.
 
-use bytes::{BufMut, BytesMut};
+use bytes::BytesMut;
 
 const MORE: u8 = 0x80;
 
@@ -42,26 +42,30 @@ fn take(bytes: &[u8], width_bits: u32) -> Option<(u64, &[u8])> {
     None
 }
 
+#[inline]
 pub(crate) fn put_i64(target: &mut BytesMut, number: i64) {
     let mut raw = zigzag(number);
     while raw >= u64::from(MORE) {
-        target.put_u8((raw & 0x7f) as u8 | MORE);
+        target.extend_from_slice(&[(raw & 0x7f) as u8 | MORE]);
         raw >>= 7;
     }
-    target.put_u8(raw as u8);
+    target.extend_from_slice(&[raw as u8]);
 }
 
 /// Zigzag of a 32-bit number and of the same number in 64 bits are the same bytes.
+#[inline]
 pub(crate) fn put_i32(target: &mut BytesMut, number: i32) {
     put_i64(target, i64::from(number));
 }
 
 /// Bytes that [`put_i64`] writes for `number`.
+#[inline]
 pub(crate) fn size_bytes(number: i64) -> usize {
     let significant = u64::BITS - zigzag(number).leading_zeros();
     significant.div_ceil(7).max(1) as usize
 }
 
+#[inline]
 fn zigzag(number: i64) -> u64 {
     ((number << 1) ^ (number >> 63)).cast_unsigned()
 }
