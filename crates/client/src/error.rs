@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use thalweg_types::{ErrorCode, Outcome, TopicPartition};
+use thalweg_types::{ErrorCode, InvalidTopicName, Outcome, TopicPartition};
 
 /// Why a call failed, and whether it may have taken effect. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -123,7 +123,11 @@ impl Error {
     }
 
     /// Turns the error code and message of a response into a result.
-    pub(crate) fn check(operation: Operation, code: i16, message: Option<&str>) -> Result<(), Self> {
+    pub(crate) fn check(
+        operation: Operation,
+        code: i16,
+        message: Option<&str>,
+    ) -> Result<(), Self> {
         let error = match ErrorCode::from_code(code) {
             Some(ErrorCode::None) => return Ok(()),
             Some(code) => Self::refused(operation, code),
@@ -190,6 +194,12 @@ impl ErrorKind {
             | Code::TransactionalIdAuthorizationFailed => Self::Authorization,
             _ => Self::Refused,
         }
+    }
+}
+
+impl From<InvalidTopicName> for Error {
+    fn from(error: InvalidTopicName) -> Self {
+        Self::new(Operation::Configure, ErrorKind::InvalidArgument, error.to_string())
     }
 }
 

@@ -7,14 +7,24 @@
 
 mod client;
 mod cluster;
+pub mod codec;
 mod error;
+mod outgoing;
+mod progress;
+mod record;
 mod security;
 mod settings;
+mod topic;
 
 pub use bytes::{Bytes, BytesMut};
 pub use client::{Client, ClientBuilder};
+pub use codec::{Codec, CodecError};
 pub use error::{Error, ErrorKind, Operation};
+pub use outgoing::Outgoing;
+pub use progress::Progress;
+pub use record::{Header, Headers, Part, Record, Undecodable};
 pub use security::Token;
 pub use thalweg_types::{
     ErrorCode, Offset, Outcome, PartitionIndex, Timestamp, TopicName, TopicPartition,
 };
+pub use topic::Topic;

@@ -45,6 +45,9 @@ calls! {
     FindCoordinatorRequest => FindCoordinatorResponse, Metadata, throttle_time_ms;
     MetadataRequest => MetadataResponse, Metadata, throttle_time_ms;
     FetchRequest => FetchResponse, Fetch, throttle_time_ms;
+    ShareFetchRequest => ShareFetchResponse, Fetch, throttle_time_ms;
+    ShareAcknowledgeRequest => ShareAcknowledgeResponse, Commit, throttle_time_ms;
+    ShareGroupHeartbeatRequest => ShareGroupHeartbeatResponse, Group, throttle_time_ms;
     ListOffsetsRequest => ListOffsetsResponse, Offsets, throttle_time_ms;
     OffsetFetchRequest => OffsetFetchResponse, Offsets, throttle_time_ms;
     OffsetForLeaderEpochRequest => OffsetForLeaderEpochResponse, Offsets, throttle_time_ms;
@@ -92,11 +95,12 @@ calls! {
     UpdateFeaturesRequest => UpdateFeaturesResponse, Admin, throttle_time_ms;
 }
 
+/// A frame with the header of `R` and what `body` writes.
 pub(super) fn encode<R: Call>(
-    request: R,
     version: i16,
     correlation_id: i32,
     client_id: &KafkaString,
+    body: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
 ) -> Result<Segments, Error> {
     let header = RequestHeader {
         request_api_key: R::KEY as i16,
@@ -108,7 +112,7 @@ pub(super) fn encode<R: Call>(
     let mut writer = Writer::frame();
     header
         .encode(header_version, &mut writer)
-        .and_then(|()| Message::encode(request, version, &mut writer))
+        .and_then(|()| body(&mut writer))
         .and_then(|()| writer.finish_frame())
         .map_err(|error| {
             let kind = match error {

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use parking_lot::Mutex;
-use thalweg_kafka_codec::KafkaString;
 use thalweg_kafka_codec::messages::ApiVersionsResponse;
+use thalweg_kafka_codec::{EncodeError, KafkaString, Writer};
 use thalweg_types::Outcome;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -62,7 +62,8 @@ impl Connection {
         request: R,
     ) -> impl Future<Output = Result<R::Response, Error>> + Send + use<R> {
         let queued = self.version::<R>().and_then(|version| {
-            Ok((version, self.queue(version, request, Duration::ZERO, true)?))
+            let body = |to: &mut Writer| request.encode(version, to);
+            Ok((version, self.queue::<R>(version, Some(Duration::ZERO), body)?))
         });
         self.clone().response::<R>(queued)
     }
@@ -74,19 +75,26 @@ impl Connection {
         request: R,
         extra_wait: Duration,
     ) -> impl Future<Output = Result<R::Response, Error>> + Send + use<R> {
-        let queued = self.queue(version, request, extra_wait, true).map(|reply| (version, reply));
-        self.clone().response::<R>(queued)
+        let queued = self.queue::<R>(version, Some(extra_wait), |to| request.encode(version, to));
+        self.clone().response::<R>(queued.map(|reply| (version, reply)))
     }
 
-    /// Queues a request that the server does not answer. The future ends when it is written.
-    pub(crate) fn tell<R: Call>(
+    /// As [`Self::call_at`], with a body that the caller writes. If the server does not answer such a request, the future gives `None`
+    /// once it is written.
+    pub(crate) fn call_written<R: Call>(
         &self,
         version: i16,
-        request: R,
-    ) -> impl Future<Output = Result<(), Error>> + Send + use<R> {
-        let (connection, queued) =
-            (self.clone(), self.queue(version, request, Duration::ZERO, false));
-        async move { connection.frame(queued?, R::OPERATION).await.map(drop) }
+        is_answered: bool,
+        body: &mut dyn FnMut(&mut Writer) -> Result<(), EncodeError>,
+    ) -> impl Future<Output = Result<Option<R::Response>, Error>> + Send + use<R> {
+        let queued = self.queue::<R>(version, is_answered.then_some(Duration::ZERO), body);
+        let connection = self.clone();
+        async move {
+            if is_answered {
+                return connection.response::<R>(Ok((version, queued?))).await.map(Some);
+            }
+            connection.frame(queued?, R::OPERATION).await.map(|_| None)
+        }
     }
 
     pub(crate) fn is_closed(&self) -> bool {
@@ -97,19 +105,19 @@ impl Connection {
         &self.peer.address
     }
 
+    /// `extra_wait` is `None` if there will be no response.
     fn queue<R: Call>(
         &self,
         version: i16,
-        request: R,
-        extra_wait: Duration,
-        is_answered: bool,
+        extra_wait: Option<Duration>,
+        body: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
     ) -> Result<Reply, Error> {
         let peer = &self.peer;
         let correlation_id = peer.next_correlation_id.fetch_add(1, Ordering::Relaxed) & i32::MAX;
-        let frame = call::encode(request, version, correlation_id, &peer.client_id)?;
+        let frame = call::encode::<R>(version, correlation_id, &peer.client_id, body)?;
         let (reply, replied) = oneshot::channel();
-        let timeout = peer.request_timeout + extra_wait;
-        let correlation_id = is_answered.then_some(correlation_id);
+        let timeout = peer.request_timeout + extra_wait.unwrap_or_default();
+        let correlation_id = extra_wait.map(|_| correlation_id);
         match self.jobs.send(Job { frame, correlation_id, timeout, reply }) {
             Ok(()) => Ok(replied),
             Err(_) => Err(peer.closed().during(R::OPERATION)),
@@ -131,7 +139,8 @@ impl Connection {
 
     async fn frame(&self, reply: Reply, operation: Operation) -> Result<BytesMut, Error> {
         let result = reply.await;
-        let result = result.unwrap_or_else(|_| Err(self.peer.closed().with_outcome(Outcome::Unknown)));
+        let result =
+            result.unwrap_or_else(|_| Err(self.peer.closed().with_outcome(Outcome::Unknown)));
         result.map_err(|error| error.during(operation))
     }
 }

@@ -135,7 +135,9 @@ async fn exchange<R: Call>(
     version: i16,
     request: R,
 ) -> Result<BytesMut, Error> {
-    wire.queue(call::encode(request, version, HANDSHAKE_ID, client_id)?);
+    wire.queue(call::encode::<R>(version, HANDSHAKE_ID, client_id, |to| {
+        request.encode(version, to)
+    })?);
     let written = poll_fn(|cx| wire.poll_flush(cx)).await;
     // After a failed write, the server's last words may still say why.
     let frame = poll_fn(|cx| wire.poll_frame(cx)).await?;

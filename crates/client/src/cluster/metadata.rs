@@ -79,7 +79,8 @@ impl Metadata {
         leader: NodeId,
         leader_epoch: LeaderEpoch,
     ) -> Option<Self> {
-        if !self.nodes.contains_key(&leader) || self.partition(partition)?.leader_epoch >= leader_epoch
+        if !self.nodes.contains_key(&leader)
+            || self.partition(partition)?.leader_epoch >= leader_epoch
         {
             return None;
         }
@@ -134,14 +135,15 @@ mod tests {
     use super::*;
 
     fn response(id: u8, leaders_and_epochs: &[(i32, i32)]) -> MetadataResponse {
-        let partitions = (0..).zip(leaders_and_epochs).map(|(index, &(leader_id, leader_epoch))| {
-            MetadataResponsePartition {
-                partition_index: index,
-                leader_id,
-                leader_epoch,
-                ..Default::default()
-            }
-        });
+        let partitions =
+            (0..).zip(leaders_and_epochs).map(|(index, &(leader_id, leader_epoch))| {
+                MetadataResponsePartition {
+                    partition_index: index,
+                    leader_id,
+                    leader_epoch,
+                    ..Default::default()
+                }
+            });
         let topic = MetadataResponseTopic {
             name: Some("t".into()),
             topic_id: Uuid::from_bytes([id; 16]),

@@ -124,7 +124,8 @@ impl Cluster {
     fn explain_missing_login(&self, error: Error) -> Error {
         let is_first = self.metadata().nodes.is_empty();
         if is_first && error.kind == ErrorKind::Network && !self.settings().protocol.has_sasl() {
-            return error.because("if it requires a login, set security.protocol and sasl.username");
+            return error
+                .because("if it requires a login, set security.protocol and sasl.username");
         }
         error
     }

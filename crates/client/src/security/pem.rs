@@ -29,12 +29,16 @@ impl Pem {
     ) -> Result<Option<Self>, Error> {
         match (path, text) {
             (None, None) => Ok(None),
-            (Some(_), Some(_)) => Err(invalid(format!("set {name}.location or {name}.pem, not both"))),
+            (Some(_), Some(_)) => {
+                Err(invalid(format!("set {name}.location or {name}.pem, not both")))
+            }
             (Some(path), None) if path.contains("-----") => {
                 Err(invalid(format!("{name}.location takes a path: set {name}.pem instead")))
             }
             (Some(path), None) => Self::read(&format!("{name}.location"), path).map(Some),
-            (None, Some(text)) => Ok(Some(Self::new(format!("{name}.pem"), text.expose().as_bytes()))),
+            (None, Some(text)) => {
+                Ok(Some(Self::new(format!("{name}.pem"), text.expose().as_bytes())))
+            }
         }
     }
 

@@ -205,7 +205,8 @@ mod tests {
 
     #[test]
     fn a_token_cannot_break_out_of_its_message() {
-        for token in [Token::new(""), Token::new("a\x01b"), Token::new("a").extension("auth", "x")] {
+        for token in [Token::new(""), Token::new("a\x01b"), Token::new("a").extension("auth", "x")]
+        {
             assert_eq!(token.message().unwrap_err().kind, ErrorKind::Authentication);
         }
     }

@@ -60,7 +60,8 @@ impl Scram {
         let malformed = || refusal("the server's SCRAM challenge is malformed");
         let challenge = str::from_utf8(challenge).map_err(|_| malformed())?;
         let mut fields = challenge.split(',');
-        let mut field = |name| fields.next().and_then(|it| it.strip_prefix(name)).ok_or_else(malformed);
+        let mut field =
+            |name| fields.next().and_then(|it| it.strip_prefix(name)).ok_or_else(malformed);
         let (nonce, salt, iterations) = (field("r=")?, field("s=")?, field("i=")?);
         let salt = STANDARD.decode(salt).map_err(|_| malformed())?;
         let iterations: NonZeroU32 = iterations.parse().map_err(|_| malformed())?;

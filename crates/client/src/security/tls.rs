@@ -34,10 +34,13 @@ impl Tls {
         if !settings.protocol.has_tls() {
             let advice = "has no TLS: set security.protocol to SSL or SASL_SSL";
             return match roots.or(own).or(key) {
-                Some(pem) => Err(pem.problem(format!("is set, but {} {advice}", settings.protocol))),
+                Some(pem) => {
+                    Err(pem.problem(format!("is set, but {} {advice}", settings.protocol)))
+                }
                 None => Ok(None),
             };
         }
+        #[expect(deprecated, reason = "ring has no post-quantum key exchange, but needs no CMake")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
@@ -66,7 +69,8 @@ impl Tls {
         match self.0.connect(name, stream).await {
             Ok(stream) => Ok(Box::new(stream)),
             Err(error) => Err(tls_error(address, &error).unwrap_or_else(|| {
-                let message = format!("{address} ended the TLS handshake; check that it speaks TLS");
+                let message =
+                    format!("{address} ended the TLS handshake; check that it speaks TLS");
                 Error::new(Operation::Connect, ErrorKind::Network, message).caused_by(error)
             })),
         }
