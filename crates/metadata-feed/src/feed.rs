@@ -131,6 +131,11 @@ impl Feed {
         self.shared.image.load_full()
     }
 
+    /// A short look at the image. Unlike [`Self::image`], it does not write to a counter that all threads share.
+    pub fn with_image<T>(&self, look: impl FnOnce(&Image) -> T) -> T {
+        look(&self.shared.image.load())
+    }
+
     /// The last applied log index, now and at every change. [`Self::image`] is at least as new.
     pub fn changed(&self) -> watch::Receiver<LogIndex> {
         self.shared.applied.clone()

@@ -1,0 +1,109 @@
+//! The commands that a refusal suggests.
+//!
+//! An operator pastes them into a shell, and the client chose the names in them. So every word is quoted, and there is no command for a
+//! name that would mean more than it says, or that a terminal would not show as it is.
+
+use std::borrow::Cow;
+
+use thalweg_metadata_core::access::{Pattern, Rule, WILDCARD};
+use thalweg_types::access::{Operation, ResourceType, Right};
+
+/// A longer name would not leave the command whole within the message of a gRPC error.
+const NAME_BYTES_MAX: usize = 255;
+
+/// The command that grants `right` to `principal` and nothing more; `None` if there is no such command.
+pub fn allow_command(principal: &str, right: Right<'_>) -> Option<String> {
+    // In a rule, these stand for all names.
+    if right.name == WILDCARD || principal.ends_with(":*") {
+        return None;
+    }
+    command("allow", principal, right.operation, right.resource, right.name)
+}
+
+/// The command that removes a rule that denies.
+pub(super) fn remove_command(deny: &Rule) -> Option<String> {
+    let mut words = command("remove", &deny.principal, deny.operation, deny.resource, &deny.name)?;
+    if deny.pattern == Pattern::Prefix {
+        words.push_str(" --prefix");
+    }
+    if !deny.host.is_any() {
+        words = format!("{words} --host {}", quoted(deny.host.as_str())?);
+    }
+    Some(words + " --deny")
+}
+
+fn command(
+    verb: &str,
+    principal: &str,
+    operation: Operation,
+    resource: ResourceType,
+    name: &str,
+) -> Option<String> {
+    let start = format!("thalweg acl {verb} {} {operation}", quoted(principal)?);
+    let flag = match resource {
+        ResourceType::Cluster => return Some(start + " --cluster"),
+        ResourceType::Topic => "--topic",
+        ResourceType::Group => "--group",
+        ResourceType::TransactionalId => "--transactional-id",
+        ResourceType::DelegationToken => "--delegation-token",
+        ResourceType::User => "--on-user",
+    };
+    // As a word of its own, such a name would be read as a flag.
+    let between = if name.starts_with('-') { '=' } else { ' ' };
+    Some(format!("{start} {flag}{between}{}", quoted(name)?))
+}
+
+/// One word of a POSIX shell.
+fn quoted(word: &str) -> Option<Cow<'_, str>> {
+    let is_shown = |one: char| one.is_alphanumeric() || one.is_ascii_graphic() || one == ' ';
+    // Some shells read a backslash within single quotes as an escape.
+    if word.is_empty()
+        || word.len() > NAME_BYTES_MAX
+        || word.contains('\\')
+        || !word.chars().all(is_shown)
+    {
+        return None;
+    }
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._:@-".contains(&byte);
+    Some(match word.bytes().all(is_plain) {
+        true => word.into(),
+        false => format!("'{}'", word.replace('\'', r"'\''")).into(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn a_shell_passes_every_name_on_as_it_is() {
+        let names = ["a b", "it's", "$(echo x)", "`echo x`", "a;b|c&d", "\"", "~", "a*", "größe"];
+        let principal = "User:CN=a b,O='c'";
+        for name in names {
+            let command = allow_command(principal, Operation::Read.on_group(name)).unwrap();
+            let script = format!("thalweg() {{ printf '%s\\n' \"$@\"; }}; {command}");
+            let printed = Command::new("sh").args(["-c", &script]).output().unwrap().stdout;
+            let expected = format!("acl\nallow\n{principal}\nRead\n--group\n{name}\n");
+            assert_eq!(String::from_utf8(printed).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn usual_names_need_no_quotes() {
+        let command = |right| allow_command("User:alice", right).unwrap();
+        let start = "thalweg acl allow User:alice";
+        assert_eq!(command(Operation::Write.on_topic("a.b")), format!("{start} Write --topic a.b"));
+        assert_eq!(command(Operation::Read.on_group("-g")), format!("{start} Read --group=-g"));
+        assert_eq!(command(Operation::Alter.on_cluster()), format!("{start} Alter --cluster"));
+    }
+
+    #[test]
+    fn there_is_no_command_that_grants_more_than_it_shows() {
+        for name in ["*", "", "a\nb", "a\u{1b}[2K", "a\u{202e}b", "a\\", &"x".repeat(256)] {
+            assert_eq!(allow_command("User:a", Operation::Read.on_group(name)), None, "{name:?}");
+        }
+        assert_eq!(allow_command("User:*", Operation::Read.on_group("g")), None);
+    }
+}
