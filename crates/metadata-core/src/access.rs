@@ -143,7 +143,8 @@ impl Access {
 
     /// The matching rules, in order of resource.
     pub fn rules(&self, filter: &RuleFilter) -> Vec<&Rule> {
-        let mut rules: Vec<_> = self.searched_by(filter).filter(|it| filter.matches(it)).collect();
+        let searched = self.searched_by(filter).map(|rule| &**rule);
+        let mut rules: Vec<_> = searched.filter(|rule| filter.matches(rule)).collect();
         rules.sort_unstable();
         rules
     }
@@ -181,17 +182,27 @@ impl Access {
     /// How many rules [`Self::rules`] looks at.
     pub(crate) fn search_cost(&self, filter: &RuleFilter) -> usize {
         match &filter.principal {
-            Some(principal) => self.rules.get(principal.as_str()).map_or(0, |rules| rules.len()),
+            Some(_) => self.searched_by(filter).count(),
             None => self.rule_count,
         }
     }
 
-    fn searched_by(&self, filter: &RuleFilter) -> impl Iterator<Item = &Rule> + use<'_> {
-        let sets: Vec<_> = match &filter.principal {
-            Some(principal) => self.rules.get(principal.as_str()).into_iter().collect(),
-            None => self.rules.iter().map(|(_, rules)| rules).collect(),
+    /// Some rules that include all that match. Tools remove rules one by one, and such a filter must not cost a search of all.
+    fn searched_by<'a: 'f, 'f>(
+        &'a self,
+        filter: &'f RuleFilter,
+    ) -> Box<dyn Iterator<Item = &'a Arc<Rule>> + 'f> {
+        let all = |rules: &'a Arc<Rules>| rules.iter().map(|(rule, ())| rule);
+        let Some(principal) = &filter.principal else {
+            return Box::new(self.rules.iter().flat_map(move |(_, rules)| all(rules)));
         };
-        sets.into_iter().flat_map(|rules| rules.iter()).map(|(rule, ())| &**rule)
+        let own = self.rules.get(principal.as_str()).into_iter();
+        match (filter.resource, filter.pattern, &filter.name) {
+            (Some(resource), PatternFilter::Is(pattern), Some(name)) => Box::new(
+                own.flat_map(move |it| targeting(it, (resource, pattern, name.as_bytes()))),
+            ),
+            _ => Box::new(own.flat_map(all)),
+        }
     }
 
     fn memberships_of<'a>(
@@ -260,11 +271,7 @@ fn naming<'a>(
     resource: ResourceType,
     name: &'a str,
 ) -> impl Iterator<Item = &'a Arc<Rule>> {
-    let with = move |pattern, name: &'a [u8]| {
-        let target = (resource, pattern, name);
-        let following = rules.seek(move |rule| rule.target() < target).map(|(rule, ())| rule);
-        following.take_while(move |rule| rule.target() == target)
-    };
+    let with = move |pattern, name: &'a [u8]| targeting(rules, (resource, pattern, name));
     let longest = longest_prefix(rules, resource, name.as_bytes());
     let prefixes = std::iter::successors(longest, move |longer| {
         longest_prefix(rules, resource, longer.split_last()?.1)
@@ -272,6 +279,15 @@ fn naming<'a>(
     with(Pattern::Literal, name.as_bytes())
         .chain(prefixes.flat_map(move |prefix| with(Pattern::Prefix, prefix)))
         .chain(with(Pattern::Literal, WILDCARD.as_bytes()))
+}
+
+/// The rules with exactly this resource type, pattern and name.
+fn targeting<'a>(
+    rules: &'a Rules,
+    target: (ResourceType, Pattern, &[u8]),
+) -> impl Iterator<Item = &'a Arc<Rule>> {
+    let following = rules.seek(move |rule| rule.target() < target).map(|(rule, ())| rule);
+    following.take_while(move |rule| rule.target() == target)
 }
 
 /// The longest beginning of `name` that a rule has as its prefix.

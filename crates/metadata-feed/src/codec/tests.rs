@@ -10,6 +10,8 @@ use thalweg_types::{
 
 use super::*;
 
+mod security;
+
 fn uuid(byte: u8) -> Uuid {
     Uuid::from_bytes([byte; 16])
 }
@@ -61,7 +63,7 @@ fn one_of_each() -> Vec<Record> {
         ..registration()
     };
     let leaderless = Partition { leader: None, unclean_epoch: None, ..partition() };
-    vec![
+    [
         Record::ClusterCreated { cluster_id: ClusterId(uuid(9)) },
         Record::NodeIdAllocated { dir_id: DirId(uuid(1)), node_id: NodeId(7) },
         Record::NodeRegistered(registration()),
@@ -102,6 +104,9 @@ fn one_of_each() -> Vec<Record> {
         Record::FeatureSet { name: "group.version".to_owned(), level: 0 },
         Record::ProducerIdsAllocated { next_producer_id: ProducerId(2000) },
     ]
+    .into_iter()
+    .chain(security::one_of_each())
+    .collect()
 }
 
 #[test]
