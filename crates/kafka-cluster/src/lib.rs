@@ -5,8 +5,10 @@
 //!
 //! An answer that reports a change is sent when the node that sends it goes by the change, so that the client's next request finds it.
 
+mod acls;
 mod alter_configs;
 mod broker_configs;
+mod client_quotas;
 mod config_resources;
 mod configs;
 mod coordinators;
@@ -22,9 +24,11 @@ mod refused;
 #[cfg(test)]
 mod sample;
 mod security;
+mod security_changes;
 mod topic_partitions;
 mod topics;
 mod transactions;
+mod users;
 mod view;
 
 use std::sync::Arc;
@@ -150,9 +154,21 @@ pub async fn answer<M: Member>(member: &M, context: &RequestContext, request: Re
             log_dirs::alter_replica_log_dirs(call, request).await.into()
         }
         Request::SaslHandshake(_) => security::sasl_handshake().into(),
-        Request::DescribeAcls(_) => security::describe_acls().into(),
-        Request::CreateAcls(request) => security::create_acls(&request).into(),
-        Request::DeleteAcls(request) => security::delete_acls(&request).into(),
+        Request::DescribeAcls(request) => acls::describe_acls(&member.image(), request).into(),
+        Request::CreateAcls(request) => acls::create_acls(call, request).await.into(),
+        Request::DeleteAcls(request) => acls::delete_acls(call, request).await.into(),
+        Request::DescribeUserScramCredentials(request) => {
+            users::describe_credentials(&member.image(), request).into()
+        }
+        Request::AlterUserScramCredentials(request) => {
+            users::alter_credentials(call, request).await.into()
+        }
+        Request::DescribeClientQuotas(request) => {
+            client_quotas::describe_client_quotas(&member.image(), &request).into()
+        }
+        Request::AlterClientQuotas(request) => {
+            client_quotas::alter_client_quotas(call, request).await.into()
+        }
         Request::DescribeLogDirs(_) => DescribeLogDirsResponse::default().into(),
         Request::ListGroups(_) => ListGroupsResponse::default().into(),
         Request::ListTransactions(_) => ListTransactionsResponse::default().into(),

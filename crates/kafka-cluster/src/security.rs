@@ -1,11 +1,6 @@
 //! What a cluster without authentication and authorization answers when it is asked about them.
 
-use thalweg_kafka::messages::create_acls::AclCreationResult;
-use thalweg_kafka::messages::delete_acls::DeleteAclsFilterResult;
-use thalweg_kafka::messages::{
-    CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse,
-    DescribeAclsResponse, SaslHandshakeResponse,
-};
+use thalweg_kafka::messages::SaslHandshakeResponse;
 use thalweg_types::ErrorCode;
 
 // One bit for each operation, at Kafka's number of it (KIP-430).
@@ -20,9 +15,6 @@ const DESCRIBE_CONFIGS: i32 = 1 << 10;
 const ALTER_CONFIGS: i32 = 1 << 11;
 const IDEMPOTENT_WRITE: i32 = 1 << 12;
 const NOT_ASKED: i32 = i32::MIN;
-
-const DISABLED: i16 = ErrorCode::SecurityDisabled as i16;
-const NO_AUTHORIZER: &str = "Thalweg has no authorizer: all requests are allowed";
 
 /// The kinds of things that a client has rights on.
 #[derive(Debug, Clone, Copy)]
@@ -42,29 +34,6 @@ impl Resource {
         };
         if is_asked { own | DESCRIBE | DESCRIBE_CONFIGS | ALTER_CONFIGS } else { NOT_ASKED }
     }
-}
-
-pub(crate) fn describe_acls() -> DescribeAclsResponse {
-    DescribeAclsResponse {
-        error_code: DISABLED,
-        error_message: Some(NO_AUTHORIZER.into()),
-        ..Default::default()
-    }
-}
-
-pub(crate) fn create_acls(request: &CreateAclsRequest) -> CreateAclsResponse {
-    let result =
-        AclCreationResult { error_code: DISABLED, error_message: Some(NO_AUTHORIZER.into()) };
-    CreateAclsResponse { results: vec![result; request.creations.len()], ..Default::default() }
-}
-
-pub(crate) fn delete_acls(request: &DeleteAclsRequest) -> DeleteAclsResponse {
-    let result = DeleteAclsFilterResult {
-        error_code: DISABLED,
-        error_message: Some(NO_AUTHORIZER.into()),
-        ..Default::default()
-    };
-    DeleteAclsResponse { filter_results: vec![result; request.filters.len()], ..Default::default() }
 }
 
 /// As on a plaintext listener of Kafka. Clients report it as a failed authentication; after a closed connection they would try for ever.

@@ -1,5 +1,6 @@
 //! Quotas: whom they limit, and which one counts for a client (KIP-546, KIP-612).
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -66,6 +67,14 @@ impl Quotas {
     /// In order of kind, then of entity.
     pub fn iter(&self) -> impl Iterator<Item = (&QuotaEntity, QuotaKind, Rate)> {
         self.0.iter().map(|((kind, entity), rate)| (entity, *kind, *rate))
+    }
+
+    pub fn by_entity(&self) -> BTreeMap<&QuotaEntity, Vec<(QuotaKind, Rate)>> {
+        let mut entities = BTreeMap::<_, Vec<_>>::new();
+        for (entity, kind, rate) in self.iter() {
+            entities.entry(entity).or_default().push((kind, rate));
+        }
+        entities
     }
 
     /// The rate that is set for exactly this entity.

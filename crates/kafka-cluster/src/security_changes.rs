@@ -1,0 +1,41 @@
+//! Sends the changes of a request about rules, users or quotas to the controller.
+
+use thalweg_kafka::KafkaString;
+use thalweg_metadata_core::access::{Altered, SecurityChange, SecurityRefusal};
+use thalweg_rpc::Error;
+use thalweg_types::ErrorCode;
+
+use crate::{Call, Member};
+
+/// One result for each item, in order. An item that is an error already keeps it.
+pub(crate) async fn alter<M: Member>(
+    call: &Call<'_, M>,
+    items: Vec<Result<SecurityChange, Error>>,
+) -> Vec<Result<Altered, Error>> {
+    let changes: Vec<_> = items.iter().flatten().cloned().collect();
+    let mut results = Vec::new().into_iter();
+    let mut failure = Error::new(ErrorCode::UnknownServerError, "the controller gave no result");
+    if !changes.is_empty() {
+        match call.member.controller().alter_security(&call.context.caller, changes).await {
+            Ok(answer) => {
+                call.member.served(answer.index).await;
+                results = answer.items.into_iter();
+            }
+            Err(error) => failure = error,
+        }
+    }
+    let mut next = || results.next().unwrap_or_else(|| Err(failure.clone()));
+    items.into_iter().map(|item| item.and_then(|_| next())).collect()
+}
+
+/// The error code and message of a response.
+pub(crate) fn told<T>(result: &Result<T, Error>) -> (i16, Option<KafkaString>) {
+    match result {
+        Ok(_) => (ErrorCode::None.code(), None),
+        Err(error) => (error.code.code(), Some(error.message.as_str().into())),
+    }
+}
+
+pub(crate) fn refused(refusal: &SecurityRefusal) -> Error {
+    Error::new(refusal.code(), refusal.to_string())
+}
