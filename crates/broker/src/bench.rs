@@ -207,6 +207,7 @@ pub(crate) fn image(topics: &[(&str, i32)]) -> Image {
         endpoints: Vec::new(),
         rack: None,
         features: thalweg_metadata_core::SupportedFeatures::known(),
+        fingerprint: None,
         fenced: false,
         shutting_down_at: None,
     };

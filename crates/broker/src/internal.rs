@@ -23,6 +23,7 @@ use thalweg_metadata_core::Endpoint;
 use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_proto::internal::broker::v1::broker_server::BrokerServer;
 use thalweg_routes::wire;
+use thalweg_rpc::nodes::role_of;
 use thalweg_rpc::{MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, slices};
 use thalweg_types::LogIndex;
 use tokio::sync::watch;
@@ -117,7 +118,8 @@ impl proto::broker_server::Broker for Calls {
         request: Request<Streaming<proto::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
         let broker = Arc::clone(&self.broker);
-        let answers = append::answers(broker, request.into_inner(), self.closing.clone());
+        let role = role_of(&request);
+        let answers = append::answers(broker, role, request.into_inner(), self.closing.clone());
         Ok(Response::new(answers.boxed()))
     }
 
@@ -139,7 +141,8 @@ impl proto::broker_server::Broker for Calls {
         request: Request<Streaming<proto::WriteMarkersRequest>>,
     ) -> Result<Response<Self::WriteMarkersStream>, Status> {
         let broker = Arc::clone(&self.broker);
-        let answers = markers::answers(broker, request.into_inner(), self.closing.clone());
+        let role = role_of(&request);
+        let answers = markers::answers(broker, role, request.into_inner(), self.closing.clone());
         Ok(Response::new(answers.boxed()))
     }
 

@@ -141,6 +141,7 @@ impl Tasks {
             session.node_id,
             Arc::clone(&hosted),
             session.feed.clone(),
+            session.controller.dialer().clone(),
             Arc::clone(&log_dir),
             metrics.clone(),
         ));
@@ -190,6 +191,7 @@ fn replicate(
         hub: Arc::clone(hub),
         hosted: Arc::clone(hosted),
         feed: session.feed.clone(),
+        dialer: controller.dialer().clone(),
         admission: Arc::clone(admission),
     });
     let watching =

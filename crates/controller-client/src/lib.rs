@@ -17,7 +17,7 @@ use thalweg_metadata_core::{ConfigTarget, Endpoint, NodeRole};
 use thalweg_metadata_feed::codec;
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_proto::internal::controller::v1::controller_client;
-use thalweg_rpc::{Error, LeaderChannel, MESSAGE_BYTES_MAX};
+use thalweg_rpc::{Dialer, Error, LeaderChannel, MESSAGE_BYTES_MAX};
 use thalweg_types::{
     BrokerEpoch, ClusterId, DirId, ErrorCode, IncarnationId, LogIndex, NodeId, PartitionIndex,
     TopicId, TopicIdPartition, Uuid,
@@ -30,6 +30,7 @@ pub use session::{NodeSession, SessionOptions, Standing};
 #[derive(Debug, Clone)]
 pub struct ControllerClient {
     client: controller_client::ControllerClient<LeaderChannel>,
+    dialer: Dialer,
 }
 
 /// Who registers.
@@ -167,9 +168,16 @@ impl NewTopic {
 impl ControllerClient {
     /// Over a channel to the only controller, or to whichever of several is the active one.
     pub fn new(channel: impl Into<LeaderChannel>) -> Self {
-        let client = controller_client::ControllerClient::new(channel.into());
+        let channel: LeaderChannel = channel.into();
+        let dialer = channel.dialer();
+        let client = controller_client::ControllerClient::new(channel);
         // New topics are answered with all of their configs, and one call may make thousands.
-        Self { client: client.max_decoding_message_size(MESSAGE_BYTES_MAX) }
+        Self { client: client.max_decoding_message_size(MESSAGE_BYTES_MAX), dialer }
+    }
+
+    /// A node reaches all other nodes as it reaches the controllers.
+    pub fn dialer(&self) -> &Dialer {
+        &self.dialer
     }
 
     pub async fn register(&self, node: Registering) -> Result<Registered, Error> {

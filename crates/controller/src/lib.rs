@@ -14,6 +14,7 @@
 mod balancing;
 mod contact;
 mod error;
+mod fingerprints;
 mod history;
 mod machine;
 mod server;

@@ -18,13 +18,16 @@ use std::sync::atomic::AtomicU64;
 
 use parking_lot::Mutex;
 use thalweg_env::{Clock, Random};
-use thalweg_metadata_core::{Decision, Error as Refusal, Heartbeat, Image, LostDisk, Policy};
+use thalweg_metadata_core::{
+    Decision, Error as Refusal, Heartbeat, Image, LostDisk, Policy, RegisterNode, Sender,
+};
 use thalweg_metadata_feed::Feed;
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_proto::internal::controller::v1::controller_server::Controller;
 use thalweg_raft::{ChangeError, Leadership, Quorum};
 use thalweg_rpc::Error as RpcError;
-use thalweg_rpc::LeaderHint;
+use thalweg_rpc::nodes::node_of;
+use thalweg_rpc::{Dialer, LeaderHint};
 use thalweg_types::{
     BrokerEpoch, ErrorCode, LeaderEpoch, LogIndex, NodeId, PartitionIndex, TopicId, TopicName,
     TopicPartition, Uuid,
@@ -48,6 +51,7 @@ pub struct Server {
     state: State,
     random: Arc<dyn Random>,
     clock: Arc<dyn Clock>,
+    dialer: Dialer,
     policy: Arc<Policy>,
     /// Brokers that said with their last heartbeat that their disk is full. Kept in memory: a broker says it again every few seconds.
     full: Arc<Mutex<BTreeSet<NodeId>>>,
@@ -70,7 +74,7 @@ impl Server {
         calls: Calls,
         quorum: Arc<Quorum>,
         state: State,
-        (random, clock): (Arc<dyn Random>, Arc<dyn Clock>),
+        (random, clock, dialer): (Arc<dyn Random>, Arc<dyn Clock>, Dialer),
         policy: Arc<Policy>,
         in_touch: stop::Receiver<bool>,
         stop: stop::Receiver<bool>,
@@ -81,6 +85,7 @@ impl Server {
             state,
             random,
             clock,
+            dialer,
             policy,
             full: Arc::default(),
             failed: Arc::default(),
@@ -157,7 +162,8 @@ impl Controller for Server {
         &self,
         request: Request<proto::RegisterNodeRequest>,
     ) -> Result<Response<proto::RegisterNodeResponse>, Status> {
-        let request = translate::register_node(request.into_inner())?;
+        let sender = sender_of(&request);
+        let request = RegisterNode { sender, ..translate::register_node(request.into_inner())? };
         let role = request.role;
         let decided = self.calls.decide_in_session(move |image, sessions, now| {
             sessions.check_registration(image, &request, now)?;
@@ -189,11 +195,12 @@ impl Controller for Server {
         &self,
         request: Request<proto::HeartbeatRequest>,
     ) -> Result<Response<proto::HeartbeatResponse>, Status> {
-        let request = request.into_inner();
+        let (sender, request) = (sender_of(&request), request.into_inner());
         let node_id = NodeId(request.node_id);
         let broker_epoch = BrokerEpoch(request.broker_epoch);
         let heartbeat = translate::heartbeat(&request);
         let decided = self.calls.decide_in_session(move |image, sessions, now| {
+            image.check_certificate(node_id, sender)?;
             let others_applied = sessions.others_applied(image, heartbeat.node_id);
             let heartbeat = Heartbeat { others_applied, ..heartbeat };
             let mut decision = image.decide_heartbeat(&heartbeat)?;
@@ -228,7 +235,7 @@ impl Controller for Server {
         &self,
         request: Request<proto::HoldSessionRequest>,
     ) -> Result<Response<hold::Hold>, Status> {
-        hold::start(self, &request.into_inner()).await.map(Response::new)
+        hold::start(self, sender_of(&request), request.get_ref()).await.map(Response::new)
     }
 
     async fn request_shutdown(
@@ -348,14 +355,16 @@ impl Controller for Server {
         &self,
         request: Request<proto::AlterPartitionsRequest>,
     ) -> Result<Response<proto::AlterPartitionsResponse>, Status> {
-        replicas::alter_partitions(self, request.into_inner()).await.map(Response::new)
+        let sender = sender_of(&request);
+        replicas::alter_partitions(self, sender, request.into_inner()).await.map(Response::new)
     }
 
     async fn report_unfit_replicas(
         &self,
         request: Request<proto::ReportUnfitReplicasRequest>,
     ) -> Result<Response<proto::ReportUnfitReplicasResponse>, Status> {
-        replicas::report_unfit(self, request.into_inner()).await.map(Response::new)
+        let sender = sender_of(&request);
+        replicas::report_unfit(self, sender, request.into_inner()).await.map(Response::new)
     }
 
     async fn reassign(
@@ -420,11 +429,14 @@ impl Controller for Server {
         &self,
         request: Request<proto::AllocateProducerIdsRequest>,
     ) -> Result<Response<proto::AllocateProducerIdsResponse>, Status> {
-        let request = request.into_inner();
+        let (sender, request) = (sender_of(&request), request.into_inner());
         let (node_id, epoch) = (NodeId(request.node_id), BrokerEpoch(request.broker_epoch));
         let decided = self
             .calls
-            .decide(move |image| image.decide_allocate_producer_ids(node_id, epoch))
+            .decide(move |image| {
+                image.check_certificate(node_id, sender)?;
+                image.decide_allocate_producer_ids(node_id, epoch)
+            })
             .await;
         let (_, block) = decided.map_err(|error| self.status(error))?;
         Ok(Response::new(proto::AllocateProducerIdsResponse {
@@ -493,6 +505,11 @@ impl Controller for Server {
         transferred.map_err(|error| self.with_hint(quorum::refused(error)))?;
         Ok(Response::new(proto::TransferLeadershipResponse {}))
     }
+}
+
+/// A decision about a node's own session checks this first (S6).
+fn sender_of<T>(request: &Request<T>) -> Option<Sender> {
+    node_of(request).map(thalweg_metadata_feed::sender)
 }
 
 /// Carries a change through although its caller may go away: half a change of the quorum is nothing anybody asked for.

@@ -12,6 +12,7 @@ use thalweg_metadata_feed::{Feed, own_features};
 use thalweg_proto::internal::controller::v1::controller_server::ControllerServer;
 use thalweg_proto::internal::raft::v1::raft_server::RaftServer;
 use thalweg_raft::{Leadership, Quorum, QuorumOptions, Voter};
+use thalweg_rpc::Dialer;
 use thalweg_types::{ClusterId, DirId, NodeId, Uuid};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -19,6 +20,7 @@ use tokio::task::JoinHandle;
 use crate::balancing::{self, Balancing};
 use crate::contact;
 use crate::error::CallError;
+use crate::fingerprints;
 use crate::machine::Machine;
 use crate::server::Server;
 use crate::task::{Active, Calls};
@@ -65,6 +67,8 @@ pub struct ControllerOptions {
     pub balancing: Option<Balancing>,
     /// The feature levels that this controller supports.
     pub features: SupportedFeatures,
+    /// For the other voters, and for brokers before an unclean election.
+    pub dialer: Dialer,
     /// Whether only nodes can reach this controller. Otherwise it stores no credentials, because any caller could read them.
     pub accepts_credentials: bool,
     /// The admin that is added if no user has its name. Needs `accepts_credentials`.
@@ -86,6 +90,7 @@ impl ControllerOptions {
             voters: Vec::new(),
             balancing: None,
             features: own_features(),
+            dialer: Dialer::default(),
             accepts_credentials: false,
             first_user: None,
         }
@@ -182,9 +187,10 @@ impl Controller {
         let credentials = options.credential_policy().map_err(StartError::FirstUser)?;
         let (machine, state) = Machine::new(options.features);
         let is_alone = options.voters.is_empty();
+        let transport = GrpcTransport::new(options.dialer.clone());
         let quorum = match is_alone {
             true => Quorum::start(options.quorum, machine).await?,
-            false => Quorum::open(options.quorum, machine, GrpcTransport::default()).await?,
+            false => Quorum::open(options.quorum, machine, transport).await?,
         };
         let compatible = state.feed.image().check_build(&state.features);
         if let Err(error) = compatible {
@@ -214,13 +220,16 @@ impl Controller {
         }
         let (touch, in_touch) = watch::channel(true);
         tokio::spawn(contact::observe(Arc::downgrade(&quorum), touch));
+        if quorum.own().peer.fingerprint.is_some() {
+            tokio::spawn(fingerprints::learn(Arc::downgrade(&quorum)));
+        }
         let quorum_of_server = Arc::clone(&quorum);
         if let Some(balancing) = options.balancing {
             let (calls, random) = (calls.clone(), Arc::clone(&options.random));
             let (policy, stop) = (Arc::clone(&policy), stop.clone());
             tokio::spawn(balancing::run(balancing, calls, random, policy, stop));
         }
-        let machine = (options.random, options.clock);
+        let machine = (options.random, options.clock, options.dialer);
         let server = Server::new(calls, quorum_of_server, state, machine, policy, in_touch, stop);
         Ok(Handle { server, quorum, voters: options.voters, stopping, task })
     }

@@ -14,7 +14,7 @@ use thalweg_proto::internal::raft::v1 as proto;
 use thalweg_proto::internal::raft::v1::install_snapshot_request::{Message, Start};
 use thalweg_proto::internal::raft::v1::raft_client::RaftClient;
 use thalweg_raft::{Member, SnapshotFile, Transport, TransportError};
-use thalweg_rpc::Error as RpcError;
+use thalweg_rpc::{Dialer, Error as RpcError, Role};
 use thalweg_types::ErrorCode;
 use tokio::sync::mpsc;
 use tonic::transport::Channel;
@@ -30,19 +30,26 @@ const PIECE_BYTES: usize = 256 * 1024;
 const PIECES_READY_MAX: usize = 4;
 
 /// Channels to all voters. Cheap to clone; clones share the connections.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub(crate) struct GrpcTransport {
+    dialer: Dialer,
     /// By endpoint. Voters are few, and their addresses change rarely.
     channels: Arc<Mutex<HashMap<String, Channel>>>,
 }
 
 impl GrpcTransport {
+    pub(crate) fn new(dialer: Dialer) -> Self {
+        Self { dialer, channels: Arc::default() }
+    }
+
     fn client(&self, endpoint: &str) -> Result<RaftClient<Channel>, TransportError> {
         let mut channels = self.channels.lock();
         let channel = match channels.get(endpoint) {
             Some(channel) => channel.clone(),
             None => {
-                let channel = thalweg_rpc::channel(endpoint)
+                let channel = self
+                    .dialer
+                    .channel(endpoint, Role::Controller)
                     .map_err(|error| TransportError::Unreachable(error.to_string()))?;
                 channels.insert(endpoint.to_owned(), channel.clone());
                 channel

@@ -10,7 +10,8 @@ use thalweg_proto::internal::broker::v1::MarkerWrite;
 use thalweg_proto::internal::coordinator::v1 as proto;
 use thalweg_proto::internal::coordinator::v1::coordinator_server::CoordinatorServer;
 use thalweg_routes::wire;
-use thalweg_rpc::{Error, MESSAGE_BYTES_MAX};
+use thalweg_rpc::nodes::{permissions, role_of};
+use thalweg_rpc::{Error, MESSAGE_BYTES_MAX, Role};
 use thalweg_types::{ErrorCode, ProducerEpoch, ProducerId};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tonic::{Request, Response, Status};
@@ -75,9 +76,12 @@ impl proto::coordinator_server::Coordinator for InternalService {
         &self,
         request: Request<proto::CallRequest>,
     ) -> Result<Response<proto::CallResponse>, Status> {
-        let client = wire::client::decode(request.get_ref())?;
+        let (role, client) = (role_of(&request), wire::client::decode(request.get_ref())?);
         let proto::CallRequest { api_key, api_version, body, .. } = request.into_inner();
         let (version, request) = decode(api_key, api_version, body)?;
+        if request.api_key() != ApiKey::AddPartitionsToTxn {
+            permissions::require(role, &[Role::Gateway], "pass on a client's request")?;
+        }
         let _place = self.place_for(&request)?;
         let response =
             answer(&self.coordinator, &client, version, request).await.ok_or_else(|| {

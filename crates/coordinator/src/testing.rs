@@ -48,6 +48,7 @@ pub(crate) fn image() -> Image {
         endpoints: Vec::new(),
         rack: None,
         features: SupportedFeatures::known(),
+        fingerprint: None,
         fenced: false,
         shutting_down_at: None,
     };

@@ -72,6 +72,7 @@ fn node(id: i32, role: NodeRole, fenced: bool) -> Node {
         endpoints: vec![endpoint],
         rack: None,
         features: SupportedFeatures::known(),
+        fingerprint: None,
         fenced,
         shutting_down_at: None,
     }

@@ -35,6 +35,11 @@ pub enum Error {
     StaleBrokerEpoch { node_id: NodeId, given: BrokerEpoch, current: BrokerEpoch },
     #[error("another process has an active session as node {0}")]
     SessionHeld(NodeId),
+    #[error(
+        "node {0} is registered with another certificate. If it has lost its key or changed its \
+         certificate's names, run `thalweg cluster unregister-broker {0}` and start it again"
+    )]
+    AnotherSender(NodeId),
     #[error("node {0} is live: shut it down before unregistering it")]
     NodeIsLive(NodeId),
     #[error(
@@ -215,6 +220,7 @@ impl Error {
             Self::UnknownNode(_) => ErrorCode::BrokerIdNotRegistered,
             Self::StaleBrokerEpoch { .. } => ErrorCode::StaleBrokerEpoch,
             Self::NodeIdsExhausted => ErrorCode::InvalidRegistration,
+            Self::AnotherSender(_) => ErrorCode::ClusterAuthorizationFailed,
             Self::SessionHeld(_) => ErrorCode::DuplicateBrokerRegistration,
             Self::NodeIsLive(_) | Self::InvalidProposal(_) => ErrorCode::InvalidRequest,
             Self::UnknownPartition { .. } => ErrorCode::UnknownTopicOrPartition,

@@ -21,6 +21,7 @@ use thalweg_types::{
 use crate::features::SupportedFeatures;
 use crate::key::Key;
 use crate::record::{ConfigResource, Endpoint, LeaderRecovery, NodeRole, Record};
+use crate::sender::Fingerprint;
 use security::Security;
 
 /// First node id: 0 is left out, so that a field nobody filled in is no node.
@@ -68,6 +69,8 @@ pub struct Node {
     pub endpoints: Vec<Endpoint>,
     pub rack: Option<String>,
     pub features: SupportedFeatures,
+    /// Of the certificate that it registered with, if any.
+    pub fingerprint: Option<Fingerprint>,
     /// Neither leads nor is in sync.
     pub fenced: bool,
     /// It has asked to stop, and neither leads nor is in sync: the log index at which others were told (R12).

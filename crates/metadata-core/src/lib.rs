@@ -38,6 +38,7 @@ mod image;
 mod key;
 mod placement;
 mod record;
+mod sender;
 mod sessions;
 mod shared_map;
 
@@ -60,4 +61,5 @@ pub use image::{Coordinator, Image, Node, Partition, Position, Topic};
 pub use key::Key;
 pub use placement::{StayReason, Staying};
 pub use record::{ConfigResource, Endpoint, LeaderRecovery, NodeRole, Record, Registration};
+pub use sender::{Fingerprint, Sender};
 pub use sessions::{HoldId, SessionTiming, Sessions};

@@ -15,6 +15,7 @@ use crate::access::SecurityFact;
 use crate::features::SupportedFeatures;
 use crate::image::Partition;
 use crate::key::Key;
+use crate::sender::Fingerprint;
 
 /// One fact.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -115,6 +116,8 @@ pub struct Registration {
     pub endpoints: Vec<Endpoint>,
     pub rack: Option<String>,
     pub features: SupportedFeatures,
+    /// Of the certificate that it registered with, if any.
+    pub fingerprint: Option<Fingerprint>,
     pub fenced: bool,
     /// Log index at which it began to shut down; only in snapshots.
     pub shutting_down_at: Option<LogIndex>,

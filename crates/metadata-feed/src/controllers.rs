@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use thalweg_rpc::{InvalidEndpoints, LeaderChannel, LeaderOptions};
+use thalweg_rpc::{Dialer, InvalidEndpoints, LeaderChannel, LeaderOptions};
 
 /// Calls that change nothing, or that a node may make again without harm: an unheard answer costs a new session, or ids that nobody uses.
 const REPEATABLE: &[&str] = &[
@@ -20,13 +20,21 @@ const REPEATABLE: &[&str] = &[
 /// A channel for `thalweg.internal.controller.v1.Controller` that goes to the active one of several controllers, given by the addresses of
 /// some of them (`host:port`). A call that ends without an answer is made again elsewhere if that does no harm; otherwise its outcome is
 /// unknown, and the error says so. Must be called within a tokio runtime.
-pub fn controllers(endpoints: Vec<String>) -> Result<LeaderChannel, InvalidEndpoints> {
+pub fn controllers_through(
+    dialer: Dialer,
+    endpoints: Vec<String>,
+) -> Result<LeaderChannel, InvalidEndpoints> {
     let options = LeaderOptions {
         repeatable,
         try_time_max: Duration::from_secs(2),
         ..LeaderOptions::default()
     };
-    LeaderChannel::new(endpoints, options)
+    LeaderChannel::new(dialer, endpoints, options)
+}
+
+/// The same over plain connections.
+pub fn controllers(endpoints: Vec<String>) -> Result<LeaderChannel, InvalidEndpoints> {
+    controllers_through(Dialer::default(), endpoints)
 }
 
 fn repeatable(path: &str) -> bool {

@@ -13,10 +13,12 @@ pub mod codec;
 mod controllers;
 mod features;
 mod feed;
+mod sender;
 
 pub use codec::{DecodeError, decode_record, encode_record};
-pub use controllers::controllers;
+pub use controllers::{controllers, controllers_through};
 pub use features::own_features;
 pub use feed::{
     Change, Feed, FeedOptions, FeedStopped, MESSAGE_BYTES_MAX, Publisher, Subscription,
 };
+pub use sender::sender;

@@ -164,6 +164,7 @@ impl Controller {
             }],
             rack: None,
             features: SupportedFeatures::known(),
+            sender: None,
             suspect: is_damaged.then(partition_id).into_iter().collect(),
         };
         let decision = self.image.decide_register_node(&request).expect("a good registration");

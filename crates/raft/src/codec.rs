@@ -76,6 +76,7 @@ pub(crate) fn peer_to_proto(node_id: u64, peer: &Peer) -> proto::Peer {
         node_id,
         dir_id: Bytes::copy_from_slice(peer.dir_id.0.as_bytes()),
         endpoint: peer.endpoint.clone(),
+        fingerprint: peer.fingerprint.map(|it| Bytes::copy_from_slice(&it)).unwrap_or_default(),
     }
 }
 
@@ -88,7 +89,12 @@ pub(crate) fn peer_from_proto(peer: &proto::Peer) -> Result<(u64, Peer), CodecEr
             return Err(CodecError::Invalid { what: "directory id of a peer", cause });
         }
     };
-    Ok((peer.node_id, Peer { dir_id, endpoint: peer.endpoint.clone() }))
+    let fingerprint = <[u8; 32]>::try_from(peer.fingerprint.as_ref()).ok();
+    if fingerprint.is_none() && !peer.fingerprint.is_empty() {
+        let cause = format!("{} bytes, expected 32", peer.fingerprint.len());
+        return Err(CodecError::Invalid { what: "fingerprint of a peer", cause });
+    }
+    Ok((peer.node_id, Peer { dir_id, endpoint: peer.endpoint.clone(), fingerprint }))
 }
 
 pub(crate) fn membership_to_proto(membership: &Membership) -> proto::Membership {

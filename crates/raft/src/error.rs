@@ -175,6 +175,13 @@ pub enum PeerError {
     )]
     AnotherDisk { node_id: u64, known: DirId, found: DirId },
 
+    /// The sender is a member, but not with this certificate (S6).
+    #[error(
+        "node {node_id} is a member with another certificate. If it has lost its key or changed its \
+         certificate's names, add it as a voter again"
+    )]
+    AnotherCertificate { node_id: u64 },
+
     /// The message breaks a rule of the protocol.
     #[error("{0}")]
     Unreadable(String),

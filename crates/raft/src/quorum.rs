@@ -80,6 +80,8 @@ pub struct QuorumOptions {
     pub new_dir_id: DirId,
     /// Where other members reach this one; empty for a quorum of one.
     pub endpoint: String,
+    /// Of this member's certificate; `None` without TLS.
+    pub fingerprint: Option<[u8; 32]>,
     pub kv: KvKind,
     /// A file of the log is closed at this size and another begun.
     pub log_file_bytes_max: u64,
@@ -108,6 +110,7 @@ impl QuorumOptions {
             node_id,
             new_dir_id: DirId::ZERO,
             endpoint: String::new(),
+            fingerprint: None,
             kv: KvKind::Sled,
             log_file_bytes_max: 16 * 1024 * 1024,
             ballast_bytes: 0,
@@ -212,7 +215,8 @@ impl Quorum {
                 .await
                 .map_err(|error| engine_error(&error))??,
         };
-        let peer = Peer { dir_id: opened.dir_id, endpoint: options.endpoint };
+        let (endpoint, fingerprint) = (options.endpoint, options.fingerprint);
+        let peer = Peer { dir_id: opened.dir_id, endpoint, fingerprint };
         let own = Member { node_id, peer };
         let network = Network::new(transport.clone(), own.clone());
         let progress = opened.applier.progress();

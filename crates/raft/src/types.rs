@@ -66,4 +66,6 @@ pub struct Peer {
     pub dir_id: DirId,
     /// Where its Raft service listens; empty when no other node needs to reach it.
     pub endpoint: String,
+    /// Of its certificate; `None` while none is known.
+    pub fingerprint: Option<[u8; 32]>,
 }

@@ -29,7 +29,7 @@ use thalweg_metadata_core::ConfigTarget;
 use thalweg_metadata_core::config::{Entry, describe_all_brokers};
 use thalweg_metadata_feed::Feed;
 use thalweg_proto::admin::v1::ReplicaStatus;
-use thalweg_rpc::Error;
+use thalweg_rpc::{Dialer, Error};
 use thalweg_types::{
     IsolationLevel, LeaderEpoch, LogIndex, Marker, NodeId, Offset, PartitionIndex, ProducerEpoch,
     ProducerId, TopicId, TopicName, TopicPartition,
@@ -54,9 +54,10 @@ use reads::Reads;
 /// Longest wait for brokers to apply new metadata.
 const SERVED_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Limits of calls to brokers.
+/// How brokers are called.
 #[derive(Debug, Clone)]
 pub struct RoutedOptions {
+    pub dialer: Dialer,
     /// Batches without an answer, of all producers together. Those for one broker may take half of what the others leave.
     pub append_bytes_max: usize,
     /// How long a broker that does not lead a partition any more may take to say what became of the batches it was sent. Then they end
@@ -69,6 +70,7 @@ pub struct RoutedOptions {
 impl Default for RoutedOptions {
     fn default() -> Self {
         Self {
+            dialer: Dialer::default(),
             append_bytes_max: 256 * 1024 * 1024,
             drain_time_max: Duration::from_secs(1),
             leader_wait_max: Duration::from_secs(10),
@@ -88,12 +90,12 @@ pub struct RoutedBrokers {
 impl RoutedBrokers {
     /// Routes by the metadata of `feed`. Must be called within a tokio runtime.
     pub fn new(feed: Feed, options: RoutedOptions) -> Self {
-        Self::with_nodes(feed, Nodes::new(None), &options)
+        Self::with_nodes(feed, Nodes::new(options.dialer.clone(), None), &options)
     }
 
     /// For a cluster whose only broker is behind `channel`, whatever address it has registered.
     pub fn local(feed: Feed, channel: Channel, options: RoutedOptions) -> Self {
-        Self::with_nodes(feed, Nodes::new(Some(channel)), &options)
+        Self::with_nodes(feed, Nodes::new(options.dialer.clone(), Some(channel)), &options)
     }
 
     fn with_nodes(feed: Feed, nodes: Nodes, options: &RoutedOptions) -> Self {

@@ -205,7 +205,8 @@ impl RoutedCoordinators {
             false => image.node(*id).is_some(),
         });
         let _connections_live_there = self.runtime.enter();
-        known.entry(node).or_insert_with(|| Connections::new(endpoint)).take(pace)
+        let connections = known.entry(node).or_insert_with(|| Connections::new(endpoint));
+        connections.take(self.controller.dialer(), pace)
     }
 }
 

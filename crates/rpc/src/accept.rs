@@ -14,20 +14,21 @@ use std::time::Duration;
 
 use futures_util::{Stream, StreamExt as _};
 use parking_lot::Mutex;
-use thalweg_tls::Acceptor;
+use thalweg_tls::{Acceptor, NodeIdentity};
 use thalweg_types::Caller;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 use tokio::time::Sleep;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
+use crate::nodes::NodeTls;
 use crate::simulation::Io;
 
 /// Pause after a failed accept: long enough not to burn a processor, short enough not to be felt.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// How long a connection may be open without a single byte of it: whoever connects has something to say.
-const FIRST_BYTE_TIME_MAX: Duration = Duration::from_secs(10);
+pub(crate) const FIRST_BYTE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// What the connections of one server share.
 #[derive(Debug, Clone)]
@@ -107,6 +108,30 @@ impl Gate {
             .filter_map(|ended| std::future::ready(ended.ok().flatten().map(Ok)))
     }
 
+    /// The same for a listener between nodes.
+    pub(crate) fn admit_nodes<I, IO>(
+        self,
+        incoming: I,
+        nodes: NodeTls,
+    ) -> impl Stream<Item = io::Result<Connection<Box<dyn Io>>>> + Send
+    where
+        I: Stream<Item = io::Result<IO>> + Send + Unpin + 'static,
+        IO: Connected + Io,
+    {
+        let (closing, acceptor) = (self.closing.clone(), nodes.acceptor(self.total_max));
+        let handshakes = self.with_places(incoming).map(move |(io, caller, place)| {
+            let (acceptor, closing) = (acceptor.clone(), closing.clone());
+            tokio::spawn(async move {
+                let (io, node) = acceptor.accept(io, caller.peer).await?;
+                let connection = Connection::new(io, caller, place, closing, FIRST_BYTE_TIME_MAX);
+                Some(Connection { node, ..connection })
+            })
+        });
+        handshakes
+            .buffer_unordered(usize::MAX)
+            .filter_map(|ended| std::future::ready(ended.ok().flatten().map(Ok)))
+    }
+
     fn with_places<I, IO>(self, incoming: I) -> impl Stream<Item = (IO, Caller, Place)> + Send
     where
         I: Stream<Item = io::Result<IO>> + Send + Unpin + 'static,
@@ -175,6 +200,7 @@ impl Drop for Place {
 pub(crate) struct Connection<IO> {
     io: IO,
     caller: Arc<Caller>,
+    node: Option<NodeIdentity>,
     closing: Pin<Box<dyn Future<Output = ()> + Send>>,
     /// Until when something must have come; `None` once it has.
     first_byte_due: Option<Pin<Box<Sleep>>>,
@@ -197,7 +223,13 @@ impl<IO> Connection<IO> {
             let _ = closing.wait_for(|closing| *closing).await;
         });
         let first_byte_due = Some(Box::pin(tokio::time::sleep(first_byte_time_max)));
-        Self { io, caller: Arc::new(caller), closing, first_byte_due, peeked: None, _place: place }
+        let caller = Arc::new(caller);
+        Self { io, caller, node: None, closing, first_byte_due, peeked: None, _place: place }
+    }
+
+    /// The node that has proved itself on it.
+    pub(crate) fn node(&self) -> Option<NodeIdentity> {
+        self.node
     }
 }
 
@@ -266,12 +298,32 @@ impl<IO: AsyncWrite + Unpin> AsyncWrite for Connection<IO> {
     }
 }
 
-/// The gRPC library puts the caller into the extensions of every request of the connection.
-impl<IO> Connected for Connection<IO> {
-    type ConnectInfo = Arc<Caller>;
+/// The gRPC library puts this into the extensions of every request of the connection.
+#[derive(Clone)]
+pub(crate) struct Arrival {
+    caller: Arc<Caller>,
+    node: Option<NodeIdentity>,
+}
 
-    fn connect_info(&self) -> Arc<Caller> {
-        Arc::clone(&self.caller)
+impl Arrival {
+    /// Makes each part an extension of its own, as layers and services read them.
+    pub(crate) fn unpack<B>(mut request: http::Request<B>) -> http::Request<B> {
+        let extensions = request.extensions_mut();
+        if let Some(Self { caller, node }) = extensions.remove() {
+            extensions.insert(caller);
+            if let Some(node) = node {
+                extensions.insert(node);
+            }
+        }
+        request
+    }
+}
+
+impl<IO> Connected for Connection<IO> {
+    type ConnectInfo = Arrival;
+
+    fn connect_info(&self) -> Arrival {
+        Arrival { caller: Arc::clone(&self.caller), node: self.node }
     }
 }
 

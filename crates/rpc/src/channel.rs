@@ -1,17 +1,19 @@
 //! Channels: the calling side, with the same tuning as the server's.
 
+use futures_util::TryFutureExt as _;
+use http::uri::Authority;
 use hyper_util::rt::TokioIo;
 use thalweg_tls::Connector;
-use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::{BoxError, service_fn};
 
+use crate::dialer::plain;
 use crate::limits::{
     CONNECT_TIMEOUT, CONNECTION_WINDOW_BYTES, FRAME_BYTES_MAX, HEADER_LIST_BYTES_MAX,
     KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
 };
 use crate::memory::MemoryConnector;
-use crate::simulation;
+use crate::simulation::{self, Io};
 
 /// The address is not one a channel can be opened to.
 #[derive(Debug, thiserror::Error)]
@@ -25,28 +27,25 @@ pub struct InvalidEndpoint {
 /// tokio runtime.
 pub fn channel(endpoint: &str) -> Result<Channel, InvalidEndpoint> {
     let endpoint = tuned(Endpoint::from(uri(endpoint, "http")?));
-    let Some(dial) = simulation::dial() else { return Ok(endpoint.connect_lazy()) };
-    let connect = service_fn(move |uri: Uri| {
-        let dialing = dial(uri.authority().map(ToString::to_string).unwrap_or_default());
-        async move { dialing.await.map(TokioIo::new) }
-    });
-    Ok(endpoint.connect_with_connector_lazy(connect))
+    match simulation::dial() {
+        None => Ok(endpoint.connect_lazy()),
+        Some(_) => {
+            Ok(connected_by(&endpoint, |uri| async move { Ok(plain(address_of(&uri)).await?) }))
+        }
+    }
 }
 
 /// The same over TLS, to `host:port` or `https://host:port`. A failed handshake is a [`thalweg_tls::ConnectError`] among the sources
 /// of the call's status.
 pub fn channel_tls(endpoint: &str, tls: Connector) -> Result<Channel, InvalidEndpoint> {
     let endpoint = tuned(Endpoint::from(uri(endpoint, "https")?));
-    let connect = service_fn(move |uri: Uri| {
+    Ok(connected_by(&endpoint, move |uri| {
         let tls = tls.clone();
-        Box::pin(async move {
+        async move {
             let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-            let socket = TcpStream::connect((host, uri.port_u16().unwrap_or_default())).await?;
-            socket.set_nodelay(true)?;
-            Ok::<_, BoxError>(TokioIo::new(tls.connect(host, socket).await?))
-        })
-    });
-    Ok(endpoint.connect_with_connector_lazy(connect))
+            Ok(Box::new(tls.connect(host, plain(address_of(&uri)).await?).await?) as _)
+        }
+    }))
 }
 
 /// A channel to a server in this process. Must be called within a tokio runtime.
@@ -59,7 +58,20 @@ pub fn channel_in_memory(connector: MemoryConnector) -> Channel {
     tuned(Endpoint::from_static("http://memory")).connect_with_connector_lazy(connect)
 }
 
-fn uri(endpoint: &str, scheme: &str) -> Result<Uri, InvalidEndpoint> {
+/// A channel whose connections `connect` opens.
+pub(crate) fn connected_by<F: Future<Output = Result<Box<dyn Io>, BoxError>> + Send + 'static>(
+    endpoint: &Endpoint,
+    connect: impl Fn(Uri) -> F + Send + 'static,
+) -> Channel {
+    let connect = service_fn(move |uri| Box::pin(connect(uri)).map_ok(TokioIo::new));
+    endpoint.connect_with_connector_lazy(connect)
+}
+
+pub(crate) fn address_of(uri: &Uri) -> &str {
+    uri.authority().map_or("", Authority::as_str)
+}
+
+pub(crate) fn uri(endpoint: &str, scheme: &str) -> Result<Uri, InvalidEndpoint> {
     let invalid = |reason: String| InvalidEndpoint { endpoint: endpoint.to_owned(), reason };
     let text = match endpoint.contains("://") {
         true => endpoint.to_owned(),
@@ -75,7 +87,7 @@ fn uri(endpoint: &str, scheme: &str) -> Result<Uri, InvalidEndpoint> {
     Ok(uri)
 }
 
-fn tuned(endpoint: Endpoint) -> Endpoint {
+pub(crate) fn tuned(endpoint: Endpoint) -> Endpoint {
     endpoint
         .tcp_nodelay(true)
         .connect_timeout(CONNECT_TIMEOUT)

@@ -15,6 +15,7 @@
 //! ```
 //!
 //! There is no flow control besides TCP's. Connections count towards the server's limits, but do not pass the [`stack`](crate::stack).
+//! Between nodes with TLS, all of this is inside it, and only a node that may replicate is served.
 
 mod receiving;
 mod sending;
@@ -25,15 +26,16 @@ use std::time::Duration;
 
 use futures_util::stream::BoxStream;
 use prost::Message;
+use thalweg_tls::{NodeIdentity, Role};
 use thalweg_types::ErrorCode;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
+use crate::dialer::Dialer;
 use crate::error::Error;
 use crate::limits::CONNECT_TIMEOUT;
-use crate::simulation::{self, Io};
+use crate::simulation::Io;
 pub use sending::Sender;
 pub(crate) use serving::Acceptor;
 
@@ -50,48 +52,48 @@ const TICK: Duration = Duration::from_secs(3);
 const SILENT_TICKS_MAX: u32 = 5;
 
 /// A connection on which both ends have sent the preface.
-pub struct Connection(Box<dyn Io>);
+pub struct Connection {
+    io: Box<dyn Io>,
+    caller: Option<NodeIdentity>,
+}
 
 /// The peer's messages. The stream ends when the peer closes the connection, and after an error.
 pub type Messages<M> = BoxStream<'static, Result<M, Error>>;
 
-/// Connects to `host:port`. `None` if the server there does not accept frames: use gRPC instead.
+/// Connects to the broker at `host:port`. `None` if the server there does not accept frames: use gRPC instead.
 ///
 /// # Errors
 ///
 /// The server cannot be reached or does not respond.
-pub async fn connect(address: &str) -> Result<Option<Connection>, Error> {
+pub async fn connect(dialer: &Dialer, address: &str) -> Result<Option<Connection>, Error> {
     let connecting = async {
-        let mut io = dial(address).await.map_err(|error| broken(&error).not_applied())?;
+        let dialed = dialer.connect(address, Role::Broker).await;
+        let mut io = dialed.map_err(|error| broken(&error).not_applied())?;
         let is_accepted = write_preface(&mut io).await.is_ok() && reads_preface(&mut io).await;
-        Ok(is_accepted.then(|| Connection(io)))
+        Ok(is_accepted.then(|| Connection { io, caller: None }))
     };
     let connected = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await;
     connected.map_err(|_| Error::timed_out(CONNECT_TIMEOUT))?
 }
 
 impl Connection {
+    /// The node that opened it. `None` at the calling end, and on a plain connection.
+    pub fn caller(&self) -> Option<NodeIdentity> {
+        self.caller
+    }
+
     /// The two directions. Dropping the messages ends the sender too, after a moment for its last frames.
     pub fn split<M: Message + Default + 'static>(
         self,
         message_bytes_max: usize,
     ) -> (Messages<M>, Sender) {
-        let (reading, writing) = tokio::io::split(self.0);
+        let (reading, writing) = tokio::io::split(self.io);
         let (receiving, received_all) = oneshot::channel();
         (
             receiving::messages(reading, message_bytes_max, receiving),
             Sender::new(writing, received_all),
         )
     }
-}
-
-async fn dial(address: &str) -> io::Result<Box<dyn Io>> {
-    if let Some(dial) = simulation::dial() {
-        return dial(address.to_owned()).await;
-    }
-    let socket = TcpStream::connect(address).await?;
-    socket.set_nodelay(true)?;
-    Ok(Box::new(socket))
 }
 
 async fn write_preface(io: &mut impl Io) -> io::Result<()> {

@@ -25,6 +25,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Request, Response};
 use parking_lot::Mutex;
+use thalweg_tls::Role;
 use thalweg_types::{ErrorCode, Outcome};
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::Status;
@@ -34,7 +35,8 @@ use tower::{Service, ServiceExt as _};
 
 pub(crate) use self::body::Whole;
 use self::body::collect;
-use crate::channel::{InvalidEndpoint, channel};
+use crate::channel::InvalidEndpoint;
+use crate::dialer::Dialer;
 use crate::error::Error;
 use crate::stack::deadline::grpc_timeout;
 
@@ -83,6 +85,7 @@ enum Kind {
 
 #[derive(Debug)]
 struct Several {
+    dialer: Dialer,
     options: LeaderOptions,
     endpoints: Vec<String>,
     known: Mutex<Known>,
@@ -118,15 +121,27 @@ enum Tried {
 }
 
 impl LeaderChannel {
-    /// Calls whichever of the endpoints (`host:port`) answers. Must be called within a tokio runtime.
-    pub fn new(endpoints: Vec<String>, options: LeaderOptions) -> Result<Self, InvalidEndpoints> {
+    /// Calls whichever of the controllers at `endpoints` (`host:port`) answers. Must be called within a tokio runtime.
+    pub fn new(
+        dialer: Dialer,
+        endpoints: Vec<String>,
+        options: LeaderOptions,
+    ) -> Result<Self, InvalidEndpoints> {
         let current = endpoints.first().cloned().ok_or(InvalidEndpoints::Empty)?;
         let mut channels = HashMap::new();
         for endpoint in &endpoints {
-            channels.insert(endpoint.clone(), channel(endpoint)?);
+            channels.insert(endpoint.clone(), dialer.channel(endpoint, Role::Controller)?);
         }
         let known = Mutex::new(Known { current, next: 0, channels });
-        Ok(Self(Kind::Several(Arc::new(Several { options, endpoints, known }))))
+        Ok(Self(Kind::Several(Arc::new(Several { dialer, options, endpoints, known }))))
+    }
+
+    /// How this node reaches the controllers, and so how it reaches all other nodes.
+    pub fn dialer(&self) -> Dialer {
+        match &self.0 {
+            Kind::Fixed(_) => Dialer::default(),
+            Kind::Several(several) => several.dialer.clone(),
+        }
     }
 }
 
@@ -251,7 +266,7 @@ impl Several {
         if known.channels.len() >= CHANNELS_MAX {
             known.channels.retain(|kept, _| self.endpoints.contains(kept));
         }
-        let channel = channel(endpoint)?;
+        let channel = self.dialer.channel(endpoint, Role::Controller)?;
         known.channels.insert(endpoint.to_owned(), channel.clone());
         Ok(channel)
     }

@@ -20,6 +20,7 @@ use crate::limits::{
     KEEP_ALIVE_TIMEOUT, PENDING_RESETS_MAX, STREAM_WINDOW_BYTES, STREAMS_PER_CONNECTION_MAX,
 };
 use crate::memory::{MemoryConnector, memory_listener};
+use crate::nodes::NodeTls;
 use crate::routes::Routes;
 use crate::simulation::Io;
 use crate::stack::observe::{CallObserver, NoObserver};
@@ -32,6 +33,8 @@ pub struct ServerOptions {
     pub name: String,
     /// `None`: connections are plain.
     pub tls: Option<Acceptor>,
+    /// For a listener between nodes, in place of `tls`.
+    pub nodes: Option<NodeTls>,
     /// Connections open at a time; further ones are closed at once.
     pub connections_max: usize,
     /// The same for one IP address.
@@ -67,6 +70,7 @@ impl Default for ServerOptions {
         Self {
             name: "internal".to_owned(),
             tls: None,
+            nodes: None,
             connections_max: 10_000,
             connections_per_ip_max: usize::MAX,
             calls_max: 8_192,
@@ -129,6 +133,10 @@ impl Server {
         let ServerOptions { name, tls, connections_max, connections_per_ip_max, .. } =
             self.options.clone();
         let gate = Gate::new(name, connections_max, connections_per_ip_max, closing);
+        if let Some(nodes) = self.options.nodes.clone() {
+            let admitted = gate.admit_nodes(incoming, nodes).boxed();
+            return self.spawn(admitted, close, local_addr, routes);
+        }
         match tls {
             None => self.spawn(gate.admit(incoming).boxed(), close, local_addr, routes),
             Some(tls) => {

@@ -1,7 +1,8 @@
 //! What every call passes on its way to a service, from the outside in:
 //!
 //! 1. [`observe`]: a span around everything below, so that refusals are seen and counted like answers;
-//! 2. [`detail`]: errors the gRPC library makes itself get our typed detail;
+//! 2. [`detail`]: errors the gRPC library makes itself get our typed detail. Inside it, [`roles`] refuses a node whose role may not
+//!    make the call;
 //! 3. [`admission`]: at most so many calls at a time; the next one is refused at once instead of queueing (load shedding). A stream
 //!    counts until its last message. Services may be counted apart;
 //! 4. [`deadline`]: the caller's `grpc-timeout`, capped. Inside admission, so that a refused call costs no timer;
@@ -19,6 +20,7 @@ mod inflate;
 pub mod intake;
 pub mod mirror;
 pub mod observe;
+pub mod roles;
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -30,6 +32,7 @@ use http::{HeaderValue, Request, Response};
 use tonic::body::Body;
 use tower::{Service, ServiceBuilder};
 
+use crate::accept::Arrival;
 use crate::error::Error;
 use crate::routes::Routes;
 use crate::simulation;
@@ -39,6 +42,7 @@ use detail::DetailLayer;
 use intake::IntakeLayer;
 use mirror::MirrorLayer;
 use observe::{CallObserver, ObserveLayer};
+use roles::RolesLayer;
 
 /// Health checks are answered even by a server that refuses everything else, or it would be restarted for being busy.
 const HEALTH_PATH: &str = "/grpc.health.v1.Health/";
@@ -97,8 +101,10 @@ pub(crate) fn around(
             }
             response
         })
+        .map_request(Arrival::unpack::<Body>)
         .layer(ObserveLayer::new(observer))
         .layer(DetailLayer)
+        .layer(RolesLayer)
         .layer(AdmissionLayer::new(options.calls_max, routes.apart()))
         .layer(DeadlineLayer::new(options.call_time_max))
         .layer(IntakeLayer::new(options.request_bytes_max))

@@ -142,6 +142,7 @@ impl Key {
             (_, "operations" | "tls") => true,
             (_, "sasl") => service != Service::Edge,
             (Service::Standalone, _) => !self.in_cluster_only,
+            (_, "security") => service != Service::Edge,
             (Service::Controller, "controller") => true,
             // The defaults and bounds of configs that the controller decides by.
             (Service::Controller, "broker" | "coordinator") => self.broker_config.is_some(),

@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use crate::layers::Source;
+use crate::security::OpenListener;
 
 /// One thing that is wrong.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -26,6 +27,9 @@ pub enum Problem {
     /// Another setting needs a key that is not set.
     #[error("`{key}` is not set, but {reason}")]
     Needed { key: &'static str, reason: String },
+    /// A listener is open, and that is not allowed.
+    #[error("`security.open` is `refuse`, but {0}; {remedy}", remedy = .0.remedy)]
+    Open(OpenListener),
     /// The environment holds something unreadable.
     #[error("environment: {0}")]
     Environment(String),

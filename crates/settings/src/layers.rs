@@ -123,6 +123,7 @@ impl Layers {
                 let loaded = Loaded { settings, service, values };
                 problems.extend(loaded.not_a_voter());
                 problems.extend(loaded.settings.missing_tls_files(service));
+                problems.extend(loaded.settings.security_problems(service));
                 problems.extend(loaded.settings.sasl.token.missing());
                 if problems.is_empty() { Ok(loaded) } else { Err(SettingsError { problems }) }
             }

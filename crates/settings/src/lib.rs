@@ -24,6 +24,7 @@ mod print;
 mod sasl;
 mod secret;
 mod sections;
+mod security;
 mod spelling;
 
 pub use catalogue::Service;
@@ -41,3 +42,4 @@ pub use sections::{
     Internal, Journal, Kafka, Log, LogFormat, Operations, Scrub, Settings, Standalone,
     Transactions,
 };
+pub use security::{InternalTls, OpenListener, OpenListeners, Security};

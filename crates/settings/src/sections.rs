@@ -15,6 +15,7 @@ use thalweg_types::{Durability, TimestampType};
 use crate::endpoint::{Endpoints, HostPort, Voter, Voters};
 use crate::listeners::{Listeners, Protocol, Tls, networks};
 use crate::sasl::Sasl;
+use crate::security::Security;
 
 /// Everything that can be configured. What must be set, but for another service than the one that was loaded, is empty or 0.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -25,6 +26,7 @@ pub struct Settings {
     pub operations: Operations,
     pub tls: Tls,
     pub sasl: Sasl,
+    pub security: Security,
     pub controller: Controller,
     pub broker: Broker,
     pub gateway: Gateway,

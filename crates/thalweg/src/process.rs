@@ -23,6 +23,7 @@ mod kafka;
 mod kafka_metrics;
 mod log_dir;
 mod machine;
+pub(crate) mod nodes;
 mod operations;
 mod standalone;
 mod tls;

@@ -3,14 +3,15 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
+use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, ServerConfig};
 use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
 
 use crate::Application;
 use crate::handshakes::Handshakes;
@@ -21,7 +22,7 @@ use crate::stream::ServerStream;
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// rustls reads 4 KiB at a time. A buffer before it saves most of these system calls.
-const READ_BUFFER_BYTES: usize = 32 * 1024;
+pub(crate) const READ_BUFFER_BYTES: usize = 32 * 1024;
 
 /// Failed handshakes are logged this far apart, so that clients cannot fill the log.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
@@ -34,16 +35,28 @@ pub struct Acceptor(Arc<Shared>);
 struct Shared {
     server: Arc<Server>,
     application: Application,
+    limits: Limits,
+}
+
+/// Keeps the handshakes of one listener within their limits, and logs those that fail.
+#[derive(Debug)]
+pub(crate) struct Limits {
     handshakes: Handshakes,
     /// When the last line was logged, and how many were left out since.
     logged: Mutex<(Option<Instant>, u64)>,
 }
 
+/// Handshakes that did not succeed, of all listeners that share a certificate.
+#[derive(Debug, Default)]
+pub(crate) struct Failures {
+    pub(crate) failed: AtomicU64,
+    pub(crate) refused: AtomicU64,
+}
+
 impl Acceptor {
     /// A quarter of `connections_max` may be in their handshake, and a quarter of those may come from one address.
     pub fn new(server: Arc<Server>, application: Application, connections_max: usize) -> Self {
-        let handshakes = Handshakes::new(connections_max);
-        Self(Arc::new(Shared { server, application, handshakes, logged: Mutex::default() }))
+        Self(Arc::new(Shared { server, application, limits: Limits::new(connections_max) }))
     }
 
     /// `None` if the handshake fails, takes over 10 s or is one too many. That is counted and logged here.
@@ -52,16 +65,35 @@ impl Acceptor {
         io: IO,
         peer: Option<SocketAddr>,
     ) -> Option<ServerStream<IO>> {
-        let Shared { server, application, handshakes, .. } = &*self.0;
-        let Some(_handshake) = handshakes.begin(peer.map(|peer| peer.ip())) else {
-            server.handshakes_refused.fetch_add(1, Ordering::Relaxed);
+        let Shared { server, application, limits } = &*self.0;
+        let config = server.config(*application);
+        limits.accept(config, io, peer, &server.failures, ServerStream::new).await
+    }
+}
+
+impl Limits {
+    pub(crate) fn new(connections_max: usize) -> Self {
+        Self { handshakes: Handshakes::new(connections_max), logged: Mutex::default() }
+    }
+
+    /// Runs a handshake. `identify` reads the client's certificate, and gives `None` if it cannot.
+    pub(crate) async fn accept<IO: AsyncRead + AsyncWrite + Unpin, T>(
+        &self,
+        config: Arc<ServerConfig>,
+        io: IO,
+        peer: Option<SocketAddr>,
+        failures: &Failures,
+        identify: impl FnOnce(TlsStream<BufReader<IO>>) -> Option<T>,
+    ) -> Option<T> {
+        let Some(_handshake) = self.handshakes.begin(peer.map(|peer| peer.ip())) else {
+            failures.refused.fetch_add(1, Ordering::Relaxed);
             self.log(peer, "too many handshakes are unfinished");
             return None;
         };
         let io = BufReader::with_capacity(READ_BUFFER_BYTES, io);
-        let handshake = Box::pin(TlsAcceptor::from(server.config(*application)).accept(io));
+        let handshake = Box::pin(TlsAcceptor::from(config).accept(io));
         let reason = match timeout(HANDSHAKE_TIME_MAX, handshake).await {
-            Ok(Ok(stream)) => match ServerStream::new(stream) {
+            Ok(Ok(stream)) => match identify(stream) {
                 Some(stream) => return Some(stream),
                 None => "cannot read the subject of the client's certificate".to_owned(),
             },
@@ -69,13 +101,13 @@ impl Acceptor {
             Ok(Err(error)) => reason(&error)?,
             Err(_) => format!("not finished within {HANDSHAKE_TIME_MAX:?}"),
         };
-        server.handshakes_failed.fetch_add(1, Ordering::Relaxed);
+        failures.failed.fetch_add(1, Ordering::Relaxed);
         self.log(peer, &reason);
         None
     }
 
     fn log(&self, peer: Option<SocketAddr>, reason: &str) {
-        let mut logged = self.0.logged.lock();
+        let mut logged = self.logged.lock();
         if logged.0.is_some_and(|last| last.elapsed() < LOG_INTERVAL) {
             logged.1 += 1;
             return;

@@ -1,4 +1,4 @@
-//! What is read from a certificate: its subject and its period of validity.
+//! What is read from a certificate: its subject, its period of validity, and whether it is a root.
 
 use std::fmt::Write as _;
 
@@ -26,6 +26,8 @@ pub(crate) struct Summary {
     pub(crate) subject: String,
     pub(crate) not_before: Timestamp,
     pub(crate) not_after: Timestamp,
+    /// It may sign other certificates.
+    pub(crate) is_root: bool,
 }
 
 impl Summary {
@@ -39,6 +41,7 @@ impl Summary {
             subject: name(certificate.subject())?,
             not_before: time(certificate.validity().not_before),
             not_after: time(certificate.validity().not_after),
+            is_root: certificate.is_ca(),
         })
     }
 }

@@ -14,8 +14,8 @@ use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::Application;
 use crate::pem::{FileError, Pem};
+use crate::{Application, Role};
 
 /// Where systems keep their trusted roots: Debian, Red Hat, SUSE, and the others.
 const SYSTEM_ROOTS: [&str; 4] = [
@@ -61,6 +61,8 @@ pub enum ConnectError {
     CertificateRequired,
     #[error("the server rejected the client certificate ({0})")]
     CertificateRejected(String),
+    #[error("the node at this address is a {found}, not a {wanted}")]
+    OtherRole { wanted: Role, found: Role },
     #[error("TLS handshake failed: {0}")]
     Other(String),
 }

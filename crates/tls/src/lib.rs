@@ -1,4 +1,4 @@
-//! TLS 1.2 and 1.3 for listeners and clients, from PEM files.
+//! TLS 1.2 and 1.3 for listeners, clients and nodes, from PEM files.
 //!
 //! | type | job |
 //! |---|---|
@@ -6,6 +6,7 @@
 //! | [`Acceptor`] | the server's handshake, limited in time and number |
 //! | [`ServerStream`] | an accepted connection and its client's identity; ends when the client's certificate expires |
 //! | [`Connector`] | the client's handshake, with errors that name the cause |
+//! | [`Node`] | mutual TLS between nodes: one root for each [`Role`], and a certificate that the node renews itself |
 //! | [`Authority`] | a new root, and the certificates that it signs |
 //!
 //! No error, log line or `Debug` text of this crate repeats the content of a file (S8). It knows no application protocol beyond its name.
@@ -15,7 +16,9 @@ mod authority;
 mod certificate;
 mod connect;
 mod handshakes;
+mod node;
 mod pem;
+mod reloads;
 mod server;
 mod stream;
 
@@ -26,8 +29,10 @@ use rustls::crypto::CryptoProvider;
 pub use accept::Acceptor;
 pub use authority::{Authority, IssueError, Issued, Usage};
 pub use connect::{ClientFiles, ConnectError, Connector};
+pub use node::{Node, NodeAcceptor, NodeFiles, NodeIdentity, NodeStream, Role, labelled_root};
 pub use pem::{FileError, FileProblem};
-pub use server::{ClientCertificates, Figures, Server, ServerFiles};
+pub use reloads::Figures;
+pub use server::{ClientCertificates, Server, ServerFiles};
 pub use stream::ServerStream;
 
 /// What is spoken inside TLS.

@@ -15,6 +15,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 
 use crate::certificate::Summary;
+use crate::{IssueError, Role};
 
 /// A system's bundle of all public roots has about 250 KiB.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
@@ -77,6 +78,25 @@ pub enum FileProblem {
     Expired(Timestamp),
     #[error("the certificate is not valid before {0}; check this machine's clock")]
     NotYetValid(Timestamp),
+    #[error("a key that signs certificates must be PKCS #8; convert it with `openssl pkey`")]
+    KeyNotPkcs8,
+    #[error("cannot write the file: {0}")]
+    Unwritable(io::Error),
+    #[error(
+        "certificate {0} has no line before it that names its role: `role: controller`, `role: broker`, \
+         `role: coordinator` or `role: gateway`"
+    )]
+    RootWithoutRole(usize),
+    #[error("the certificate is not a root, so it cannot sign others")]
+    NotARoot,
+    #[error("the certificate is for a {found}, but this node is a {wanted}")]
+    OtherRole { wanted: Role, found: Role },
+    #[error("the roots in {} do not accept this certificate: {reason}", roots.display())]
+    NotAccepted { roots: PathBuf, reason: String },
+    #[error("the certificate has other names than the one in use, so it would be another node")]
+    OtherNode,
+    #[error(transparent)]
+    Issue(IssueError),
 }
 
 impl Pem {
@@ -130,14 +150,22 @@ impl Pem {
         if roots.is_empty() { Err(self.error(FileProblem::BadCertificate)) } else { Ok(roots) }
     }
 
-    fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, FileError> {
+    /// Each certificate, with the last line of text before it.
+    pub(crate) fn labelled(&self) -> Result<Vec<(&str, CertificateDer<'static>)>, FileError> {
+        let certificates = self.certificates()?;
+        let before = self.text.split("-----BEGIN CERTIFICATE-----");
+        let labels = before.map(|text| text.trim_end().rsplit(['\r', '\n']).next().unwrap_or(""));
+        Ok(labels.zip(certificates).collect())
+    }
+
+    pub(crate) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, FileError> {
         let sections = self.sections()?.into_iter().filter(|(label, _)| *label == "CERTIFICATE");
         let chain = sections.map(|(_, body)| self.decode(body).map(CertificateDer::from));
         let chain = chain.collect::<Result<Vec<_>, _>>()?;
         if chain.is_empty() { Err(self.error(FileProblem::NoCertificate)) } else { Ok(chain) }
     }
 
-    fn key(&self) -> Result<PrivateKeyDer<'static>, FileError> {
+    pub(crate) fn key(&self) -> Result<PrivateKeyDer<'static>, FileError> {
         let key = self.sections()?.into_iter().find(|(label, _)| label.ends_with("PRIVATE KEY"));
         let (label, body) = key.ok_or_else(|| self.error(FileProblem::NoKey))?;
         if label.starts_with("ENCRYPTED") || body.contains("Proc-Type:") {
@@ -169,7 +197,7 @@ impl Pem {
         STANDARD.decode(body).map_err(|_| self.error(FileProblem::NotBase64))
     }
 
-    fn error(&self, problem: FileProblem) -> FileError {
+    pub(crate) fn error(&self, problem: FileProblem) -> FileError {
         FileError { path: self.path.clone(), problem }
     }
 }

@@ -6,21 +6,19 @@
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
 
 use crate::Application;
+use crate::accept::Failures;
 use crate::certificate::Summary;
 use crate::pem::{FileError, Pem};
-
-/// A warning is logged when the certificate has less than each of these left. The last one is its expiry.
-const WARNING_DAYS: [i64; 3] = [30, 7, 0];
+use crate::reloads::{Figures, Reloads};
 
 /// Where a server's certificates are.
 #[derive(Debug, Clone)]
@@ -45,28 +43,12 @@ pub struct ClientCertificates {
 pub struct Server {
     files: ServerFiles,
     state: Mutex<State>,
-    pub(crate) handshakes_failed: AtomicU64,
-    pub(crate) handshakes_refused: AtomicU64,
-}
-
-/// What a server reports as metrics.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Figures {
-    /// When the certificate in use expires.
-    pub expires_at: Timestamp,
-    /// The files cannot be used as they are now.
-    pub is_reload_failing: bool,
-    pub handshakes_failed: u64,
-    /// Connections closed because too many handshakes were unfinished.
-    pub handshakes_refused: u64,
+    pub(crate) failures: Failures,
 }
 
 struct State {
     loaded: Loaded,
-    /// Why the last reload failed. The same reason is logged once.
-    failure: Option<String>,
-    /// How many of [`WARNING_DAYS`] were reported for this certificate.
-    warnings: usize,
+    reloads: Reloads,
 }
 
 struct Loaded {
@@ -89,14 +71,9 @@ impl Server {
     pub fn load(files: ServerFiles) -> Result<Arc<Self>, FileError> {
         let now = Timestamp::now();
         let loaded = Loaded::new(&files, Contents::read(&files)?, now)?;
-        let mut state = State { loaded, failure: None, warnings: 0 };
-        state.warn_of_expiry(now);
-        Ok(Arc::new(Self {
-            files,
-            state: Mutex::new(state),
-            handshakes_failed: AtomicU64::new(0),
-            handshakes_refused: AtomicU64::new(0),
-        }))
+        let reloads = Reloads::new("TLS", &loaded.summary, now);
+        let state = Mutex::new(State { loaded, reloads });
+        Ok(Arc::new(Self { files, state, failures: Failures::default() }))
     }
 
     /// Reloads after every `interval`, until it is dropped.
@@ -117,32 +94,13 @@ impl Server {
             (!is_same).then(|| Loaded::new(&self.files, contents, now)).transpose()
         });
         let mut state = self.state.lock();
-        match changed {
-            Ok(None) => state.failure = None,
-            Ok(Some(loaded)) => {
-                let Summary { subject, not_after, .. } = &loaded.summary;
-                tracing::info!(subject, expires_at = %not_after, "TLS files reloaded");
-                *state = State { loaded, failure: None, warnings: 0 };
-            }
-            Err(error) => {
-                let failure = Some(error.to_string());
-                if state.failure != failure {
-                    tracing::error!(%error, "cannot reload the TLS files; keeping the previous ones");
-                }
-                state.failure = failure;
-            }
+        if let Some(loaded) = state.reloads.note(changed, |loaded| &loaded.summary, now) {
+            state.loaded = loaded;
         }
-        state.warn_of_expiry(now);
     }
 
     pub fn figures(&self) -> Figures {
-        let state = self.state.lock();
-        Figures {
-            expires_at: state.loaded.summary.not_after,
-            is_reload_failing: state.failure.is_some(),
-            handshakes_failed: self.handshakes_failed.load(Ordering::Relaxed),
-            handshakes_refused: self.handshakes_refused.load(Ordering::Relaxed),
-        }
+        self.state.lock().reloads.figures(&self.failures)
     }
 
     pub(crate) fn config(&self, application: Application) -> Arc<ServerConfig> {
@@ -158,28 +116,6 @@ impl fmt::Debug for Server {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Server").field("files", &self.files).finish_non_exhaustive()
     }
-}
-
-impl State {
-    fn warn_of_expiry(&mut self, now: Timestamp) {
-        let expires_at = self.loaded.summary.not_after;
-        let left = expires_at.duration_since(now);
-        let due = warnings_due(left);
-        if due <= self.warnings {
-            return;
-        }
-        self.warnings = due;
-        if left.is_negative() {
-            tracing::error!(%expires_at, "the TLS certificate has expired; clients reject it");
-        } else {
-            let days_left = left.as_hours() / 24;
-            tracing::warn!(%expires_at, days_left, "the TLS certificate expires soon; replace it");
-        }
-    }
-}
-
-fn warnings_due(left: SignedDuration) -> usize {
-    WARNING_DAYS.iter().filter(|days| left < SignedDuration::from_hours(24 * **days)).count()
 }
 
 impl Contents {
@@ -220,16 +156,5 @@ impl Loaded {
         };
         let (kafka, grpc) = (speaking(Application::Kafka), speaking(Application::Grpc));
         Ok(Self { contents, summary, kafka, grpc })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn warnings_are_due_at_30_days_at_7_days_and_at_expiry() {
-        let due = |hours| warnings_due(SignedDuration::from_hours(hours));
-        assert_eq!([721, 719, 169, 167, 1, -1].map(due), [0, 1, 1, 2, 2, 3]);
     }
 }

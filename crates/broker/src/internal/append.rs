@@ -25,7 +25,8 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, Stream, StreamExt as _, stream};
 use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_routes::{Target, Transaction, wire};
-use thalweg_rpc::Error;
+use thalweg_rpc::nodes::permissions;
+use thalweg_rpc::{Error, Role};
 use thalweg_types::{Acks, ErrorCode, Offset, Outcome, TopicPartition};
 use tokio::sync::watch;
 use tonic::{Status, Streaming};
@@ -50,11 +51,13 @@ const REFUSED_PARTITIONS_MAX: usize = 100_000;
 
 pub(super) fn answers(
     broker: Arc<Broker>,
+    role: Option<Role>,
     requests: Streaming<proto::AppendRequest>,
     closing: watch::Receiver<bool>,
 ) -> impl Stream<Item = Result<proto::AppendResponse, Status>> + Send {
     let appends = Appends {
         broker,
+        role,
         requests: Some(requests),
         closing: Some(closing),
         read_count: 0,
@@ -76,6 +79,8 @@ pub(super) fn answers(
 
 struct Appends {
     broker: Arc<Broker>,
+    /// Of the sender; `None` without TLS.
+    role: Option<Role>,
     /// `None`: the gateway has closed its side.
     requests: Option<Streaming<proto::AppendRequest>>,
     /// `None`: the gateway has been told.
@@ -192,7 +197,7 @@ impl Appends {
     fn begin(&mut self, request: proto::AppendRequest) -> Option<proto::AppendResult> {
         let number = self.read_count;
         self.read_count += 1;
-        let order = match check(request) {
+        let order = match check(self.role, request) {
             Ok(order) => order,
             Err(error) => return Some(refused(number, &error)),
         };
@@ -307,7 +312,10 @@ fn is_sent_again(error: &Error) -> bool {
     is_about_place && error.outcome == Outcome::NotApplied
 }
 
-fn check(request: proto::AppendRequest) -> Result<Order, Error> {
+fn check(role: Option<Role>, request: proto::AppendRequest) -> Result<Order, Error> {
+    if let Some(proto::append_request::Condition::Coordinator(_)) = request.condition {
+        permissions::require(role, &[Role::Coordinator], "append as a coordinator")?;
+    }
     Ok(Order {
         target: wire::decode_target(&request.topic, request.partition, &request.topic_id)?,
         acks: wire::decode_acks(request.acks)?,

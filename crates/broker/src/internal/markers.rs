@@ -11,7 +11,8 @@ use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_routes::wire::transactions::{
     MARKERS_AT_ONCE_MAX, decode_marker, encode_marker_result,
 };
-use thalweg_rpc::Error;
+use thalweg_rpc::nodes::permissions;
+use thalweg_rpc::{Error, Role};
 use tokio::sync::watch;
 use tonic::{Status, Streaming};
 
@@ -26,11 +27,12 @@ type Answer = BoxFuture<'static, proto::MarkerResult>;
 
 pub(super) fn answers(
     broker: Arc<Broker>,
+    role: Option<Role>,
     requests: Streaming<proto::WriteMarkersRequest>,
     closing: watch::Receiver<bool>,
 ) -> impl Stream<Item = Result<proto::WriteMarkersResponse, Status>> + Send {
     let markers =
-        Markers { broker, requests, closing, is_reading: true, pending: Default::default() };
+        Markers { broker, role, requests, closing, is_reading: true, pending: Default::default() };
     stream::try_unfold(markers, |mut markers| async move {
         Ok(markers.next().await?.map(|answer| (answer, markers)))
     })
@@ -38,6 +40,8 @@ pub(super) fn answers(
 
 struct Markers {
     broker: Arc<Broker>,
+    /// Of the sender; `None` without TLS.
+    role: Option<Role>,
     requests: Streaming<proto::WriteMarkersRequest>,
     closing: watch::Receiver<bool>,
     /// False once the sender has closed its side.
@@ -85,7 +89,7 @@ impl Markers {
         }
         for write in markers {
             let refused = |error| ready(encode_marker_result(write.number, Err(error))).boxed();
-            let answer = begin(&self.broker, &write).await.unwrap_or_else(refused);
+            let answer = begin(&self.broker, self.role, &write).await.unwrap_or_else(refused);
             self.pending.push(answer);
         }
         Ok(())
@@ -93,7 +97,14 @@ impl Markers {
 }
 
 /// Appends a marker; the answer waits for its commit.
-async fn begin(broker: &Arc<Broker>, write: &proto::MarkerWrite) -> Result<Answer, Error> {
+async fn begin(
+    broker: &Arc<Broker>,
+    role: Option<Role>,
+    write: &proto::MarkerWrite,
+) -> Result<Answer, Error> {
+    if write.coordinator_partition.is_some() {
+        permissions::require(role, &[Role::Coordinator], "write a coordinator's marker")?;
+    }
     let (at, marker, author) = decode_marker(write)?;
     let appended = match broker.partition(&TopicRef::Name(at.topic.as_str()), at.partition) {
         Ok(partition) => broker.append_marker(&partition, marker, author).await,

@@ -16,6 +16,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thalweg_metadata_core::{COMPACTION_LEVEL, Image, THALWEG_VERSION};
 use thalweg_metadata_feed::Feed;
+use thalweg_rpc::Dialer;
 use thalweg_rpc::Error;
 use thalweg_storage::{DamagedRange, LogDir, Repair, RewriteError};
 use thalweg_types::{ErrorCode, NodeId, Offset, TopicIdPartition};
@@ -38,6 +39,7 @@ pub(crate) struct Repairs {
     node_id: NodeId,
     hosted: Arc<Hosted>,
     feed: Feed,
+    dialer: Dialer,
     log_dir: Arc<LogDir>,
     metrics: Metrics,
     cases: Mutex<BTreeMap<TopicIdPartition, Case>>,
@@ -79,6 +81,7 @@ impl Repairs {
         node_id: NodeId,
         hosted: Arc<Hosted>,
         feed: Feed,
+        dialer: Dialer,
         log_dir: Arc<LogDir>,
         metrics: Metrics,
     ) -> Self {
@@ -86,6 +89,7 @@ impl Repairs {
             node_id,
             hosted,
             feed,
+            dialer,
             log_dir,
             metrics,
             cases: Mutex::default(),
@@ -240,7 +244,7 @@ impl Repairs {
         for node in self.other_replicas(&image, id).into_iter().chain([self.node_id]) {
             let offer = match node == self.node_id {
                 true => peers::recall(&self.hosted, id, offset).await,
-                false => peers::fetch(&image, node, id, offset).await,
+                false => peers::fetch(&self.dialer, &image, node, id, offset).await,
             };
             let (reason, is_whole) = match (offer, steps) {
                 (Ok(offer), None) => return Ok(offer),

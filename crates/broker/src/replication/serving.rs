@@ -1,7 +1,7 @@
 //! The leader's side of replication streams: who may open one, and what comes in on it.
 //!
 //! ```text
-//!  hello ─► checked: for us, of this cluster, of the follower's newest session and stream ─► older stream closed
+//!  hello ─► checked: for us, of this cluster, of the follower's certificate, newest session and stream ─► older stream closed
 //!  handshakes ─► partitions ─► answers ┐
 //!  reports ────► partitions            ├─► FollowerStream ─► responses, as fast as the follower takes them
 //!  taken ──────────────────────────────┘
@@ -30,7 +30,8 @@ use thalweg_proto::internal::replication::v1::replication_server::{
 };
 use thalweg_replication_core::{Answer, Handshake, HandshakeRefusal, Verdict};
 use thalweg_rpc::frames::{Connection, Messages};
-use thalweg_rpc::{Error, Routes};
+use thalweg_rpc::nodes::node_of;
+use thalweg_rpc::{Error, NodeIdentity, Routes};
 use thalweg_types::{BrokerEpoch, ErrorCode, NodeId, TopicIdPartition};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -105,7 +106,8 @@ impl Replication for ReplicationService {
         &self,
         request: Request<Streaming<proto::ReplicateRequest>>,
     ) -> Result<Response<Self::ReplicateStream>, Status> {
-        let responses = self.0.begin(request.into_inner().err_into().boxed()).await?;
+        let caller = node_of(&request);
+        let responses = self.0.begin(caller, request.into_inner().err_into().boxed()).await?;
         Ok(Response::new(responses.err_into().boxed()))
     }
 
@@ -119,8 +121,9 @@ impl Replication for ReplicationService {
 
 impl Serving {
     async fn serve_frames(self: Arc<Self>, connection: Connection) {
+        let caller = connection.caller();
         let (requests, sender) = connection.split(REQUEST_BYTES_MAX);
-        let begun = self.begin(requests).await;
+        let begun = self.begin(caller, requests).await;
         let responses =
             begun.unwrap_or_else(|error| futures_util::stream::iter([Err(error)]).boxed());
         sender.send_all(responses.map_ok(wire::response_to_slices)).await;
@@ -129,6 +132,7 @@ impl Serving {
     /// Waits for the hello, and leaves the other requests to a task.
     async fn begin(
         self: &Arc<Self>,
+        caller: Option<NodeIdentity>,
         mut requests: Messages<proto::ReplicateRequest>,
     ) -> Result<Messages<proto::ReplicateResponse>, Error> {
         let first = tokio::time::timeout(HELLO_PATIENCE, requests.try_next())
@@ -137,7 +141,7 @@ impl Serving {
             .ok_or_else(|| {
                 Error::invalid_request("the replication stream ended before its hello message")
             })?;
-        let stream = self.open(first.hello.as_ref())?;
+        let stream = self.open(caller, first.hello.as_ref())?;
         let (serving, reader) = (Arc::clone(self), Arc::clone(&stream));
         let first = proto::ReplicateRequest { hello: None, ..first };
         // Ends with the requests, or with the responses: their stream is dropped when the follower is gone.
@@ -146,7 +150,11 @@ impl Serving {
     }
 
     /// Checks who speaks, and closes its older stream.
-    fn open(&self, hello: Option<&proto::Hello>) -> Result<Arc<FollowerStream>, Error> {
+    fn open(
+        &self,
+        caller: Option<NodeIdentity>,
+        hello: Option<&proto::Hello>,
+    ) -> Result<Arc<FollowerStream>, Error> {
         let hello = hello.ok_or_else(|| {
             Error::invalid_request("the first message of a replication stream must be hello")
         })?;
@@ -165,6 +173,9 @@ impl Serving {
         if node == me.node {
             return Err(Error::invalid_request("a broker cannot replicate from itself"));
         }
+        image
+            .check_certificate(node, caller.map(thalweg_metadata_feed::sender))
+            .map_err(|refusal| Error::new(refusal.code(), refusal.to_string()))?;
         let registered = image.node(node).map_or(BrokerEpoch::NONE, |node| node.broker_epoch);
         if epoch < registered {
             let message = format!(

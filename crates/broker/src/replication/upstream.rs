@@ -20,7 +20,7 @@ use thalweg_proto::internal::replication::v1 as proto;
 use thalweg_proto::internal::replication::v1::replication_client::ReplicationClient;
 use thalweg_rpc::frames::{self, Messages};
 use thalweg_rpc::slices::Slices;
-use thalweg_rpc::{Error, MESSAGE_BYTES_MAX};
+use thalweg_rpc::{Dialer, Error, MESSAGE_BYTES_MAX, Role};
 use thalweg_types::{ErrorCode, NodeId};
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
@@ -42,6 +42,7 @@ pub(crate) struct Following {
     pub(crate) hub: Arc<Hub>,
     pub(crate) hosted: Arc<Hosted>,
     pub(crate) feed: Feed,
+    pub(crate) dialer: Dialer,
     pub(crate) admission: Arc<Admission>,
 }
 
@@ -84,12 +85,13 @@ async fn follow_leader(following: Arc<Following>, upstream: Arc<Upstream>) {
 
 /// Opens a stream to a leader: over frames if it accepts them, and otherwise over gRPC, which is all that release 0.1.0 has.
 async fn open(
+    dialer: &Dialer,
     image: &Image,
     leader: NodeId,
     requests: impl Stream<Item = proto::ReplicateRequest> + Send + 'static,
 ) -> Result<Messages<proto::ReplicateResponse>, Error> {
-    let Some(connection) = frames::connect(&address(image, leader)?).await? else {
-        let responses = client(image, leader)?.replicate(requests).await?.into_inner();
+    let Some(connection) = frames::connect(dialer, &address(image, leader)?).await? else {
+        let responses = client(dialer, image, leader)?.replicate(requests).await?.into_inner();
         tracing::info!(%leader, "leader does not accept frames; replicating over gRPC");
         return Ok(responses.err_into().boxed());
     };
@@ -99,8 +101,13 @@ async fn open(
 }
 
 /// A client for the internal listener of another broker.
-pub(super) fn client(image: &Image, node: NodeId) -> Result<ReplicationClient<Channel>, Error> {
-    let channel = thalweg_rpc::channel(&address(image, node)?)
+pub(super) fn client(
+    dialer: &Dialer,
+    image: &Image,
+    node: NodeId,
+) -> Result<ReplicationClient<Channel>, Error> {
+    let channel = dialer
+        .channel(&address(image, node)?, Role::Broker)
         .map_err(|error| Error::new(ErrorCode::BrokerNotAvailable, error.to_string()))?;
     Ok(ReplicationClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX))
 }

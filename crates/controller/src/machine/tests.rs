@@ -25,6 +25,7 @@ fn registered() -> Record {
         }],
         rack: None,
         features: SupportedFeatures::known(),
+        fingerprint: None,
         fenced: true,
         shutting_down_at: None,
     })

@@ -28,7 +28,7 @@ pub(super) async fn update(
     let updates = translate::feature_updates(request.updates)?;
     require_active(server).await?;
     let _exclusive = server.compatibility.lock().await;
-    let mut reported = ask_members(&server.quorum).await;
+    let mut reported = ask_members(server).await;
     let (quorum, active) = (Arc::clone(&server.quorum), server.state.features.clone());
     let (wanted, policy) = (updates.clone(), Arc::clone(&server.policy));
     let decide = move |image: &Image| {
@@ -55,7 +55,7 @@ pub(super) async fn update(
 /// Refuses a controller that cannot work at the cluster's levels.
 pub(super) async fn check_new_voter(server: &Server, endpoint: &str) -> Result<(), Status> {
     require_active(server).await?;
-    let (_, build) = identify(endpoint).await.map_err(|error| {
+    let (_, build) = identify(server, endpoint).await.map_err(|error| {
         let (endpoint, cause) = (endpoint.to_owned(), error.to_string());
         quorum::refused(ChangeError::Unreachable { endpoint, cause })
     })?;
@@ -75,13 +75,18 @@ fn others(quorum: &Quorum) -> impl Iterator<Item = Member> {
 }
 
 /// The levels of the members that respond, by the id that each gives.
-async fn ask_members(quorum: &Quorum) -> BTreeMap<u64, SupportedFeatures> {
-    let asked = others(quorum).map(|member| async move { identify(&member.peer.endpoint).await });
+async fn ask_members(server: &Server) -> BTreeMap<u64, SupportedFeatures> {
+    let asked = others(&server.quorum)
+        .map(|member| async move { identify(server, &member.peer.endpoint).await });
     join_all(asked).await.into_iter().flatten().collect()
 }
 
-async fn identify(endpoint: &str) -> Result<(u64, SupportedFeatures), TransportError> {
-    let response = GrpcTransport::default().identify(endpoint, IDENTIFY_TIME_MAX).await?;
+async fn identify(
+    server: &Server,
+    endpoint: &str,
+) -> Result<(u64, SupportedFeatures), TransportError> {
+    let transport = GrpcTransport::new(server.dialer.clone());
+    let response = transport.identify(endpoint, IDENTIFY_TIME_MAX).await?;
     let features = features_from_proto(&response.features);
     Ok((response.node_id, features.map_err(|error| TransportError::Failed(error.to_string()))?))
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 use futures_util::Stream;
-use thalweg_metadata_core::{Decision, HoldId};
+use thalweg_metadata_core::{Decision, HoldId, Sender};
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_raft::Leadership;
 use thalweg_types::{BrokerEpoch, NodeId};
@@ -42,6 +42,7 @@ struct Held {
 /// Refuses who has no session here.
 pub(super) async fn start(
     server: &Server,
+    sender: Option<Sender>,
     request: &proto::HoldSessionRequest,
 ) -> Result<Hold, Status> {
     let hold = HoldId(server.holds.fetch_add(1, Ordering::Relaxed));
@@ -49,6 +50,7 @@ pub(super) async fn start(
     let held = Held { node_id, broker_epoch, hold };
     let ended = no_longer_leading(server.quorum.leadership());
     let begun = server.calls.decide_in_session(move |image, sessions, _| {
+        image.check_certificate(node_id, sender)?;
         image.check_session(node_id, broker_epoch)?;
         sessions.held(node_id, broker_epoch, hold);
         Ok(Decision { records: Vec::new(), response: () })

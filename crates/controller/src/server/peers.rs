@@ -7,7 +7,8 @@ use thalweg_proto::internal::raft::v1 as proto;
 use thalweg_proto::internal::raft::v1::install_snapshot_request::Message;
 use thalweg_proto::internal::raft::v1::raft_server::Raft;
 use thalweg_raft::PeerError;
-use thalweg_rpc::Error as RpcError;
+use thalweg_rpc::nodes::node_of;
+use thalweg_rpc::{Error as RpcError, NodeIdentity};
 use thalweg_types::ErrorCode;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
@@ -23,38 +24,47 @@ impl Raft for Server {
         &self,
         request: Request<proto::AppendEntriesRequest>,
     ) -> Result<Response<proto::AppendEntriesResponse>, Status> {
-        answer(self.quorum.serve_append_entries(request.into_inner()).await)
+        let (node, mut request) = (node_of(&request), request.into_inner());
+        stamp(&mut request.envelope, node);
+        answer(self.quorum.serve_append_entries(request).await)
     }
 
     async fn vote(
         &self,
         request: Request<proto::VoteRequest>,
     ) -> Result<Response<proto::VoteResponse>, Status> {
-        answer(self.quorum.serve_vote(request.into_inner()).await)
+        let (node, mut request) = (node_of(&request), request.into_inner());
+        stamp(&mut request.envelope, node);
+        answer(self.quorum.serve_vote(request).await)
     }
 
     async fn pre_vote(
         &self,
         request: Request<proto::VoteRequest>,
     ) -> Result<Response<proto::VoteResponse>, Status> {
-        answer(self.quorum.serve_pre_vote(request.into_inner()).await)
+        let (node, mut request) = (node_of(&request), request.into_inner());
+        stamp(&mut request.envelope, node);
+        answer(self.quorum.serve_pre_vote(request).await)
     }
 
     async fn transfer_leader(
         &self,
         request: Request<proto::TransferLeaderRequest>,
     ) -> Result<Response<proto::TransferLeaderResponse>, Status> {
-        answer(self.quorum.serve_transfer_leader(request.into_inner()).await)
+        let (node, mut request) = (node_of(&request), request.into_inner());
+        stamp(&mut request.envelope, node);
+        answer(self.quorum.serve_transfer_leader(request).await)
     }
 
     async fn install_snapshot(
         &self,
         request: Request<Streaming<proto::InstallSnapshotRequest>>,
     ) -> Result<Response<proto::InstallSnapshotResponse>, Status> {
-        let mut pieces = request.into_inner();
-        let Some(Message::Start(start)) = next(&mut pieces).await? else {
+        let (node, mut pieces) = (node_of(&request), request.into_inner());
+        let Some(Message::Start(mut start)) = next(&mut pieces).await? else {
             return Err(unreadable("the first message of a snapshot stream must be start"));
         };
+        stamp(&mut start.envelope, node);
         let mut receiver = self.quorum.receive_snapshot(&start).map_err(status)?;
         while let Some(message) = next(&mut pieces).await? {
             let Message::Piece(piece) = message else {
@@ -77,6 +87,13 @@ impl Raft for Server {
             features: features_to_proto(&self.state.features),
             ..who
         }))
+    }
+}
+
+/// The sender's fingerprint is what its connection has proved, whatever the message says (S6).
+fn stamp(envelope: &mut Option<proto::Envelope>, node: Option<NodeIdentity>) {
+    if let Some(source) = envelope.as_mut().and_then(|envelope| envelope.source.as_mut()) {
+        source.fingerprint = node.map(|node| node.fingerprint.to_vec().into()).unwrap_or_default();
     }
 }
 
@@ -106,7 +123,9 @@ fn answer<T>(result: Result<T, PeerError>) -> Result<Response<T>, Status> {
 fn status(error: PeerError) -> Status {
     let message = error.to_string();
     match error {
-        PeerError::NotTheTarget { .. } | PeerError::AnotherDisk { .. } => {
+        PeerError::NotTheTarget { .. }
+        | PeerError::AnotherDisk { .. }
+        | PeerError::AnotherCertificate { .. } => {
             RpcError::new(ErrorCode::InvalidVoterKey, message).not_applied()
         }
         PeerError::Unreadable(_) => RpcError::invalid_request(message).not_applied(),

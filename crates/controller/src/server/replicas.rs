@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use thalweg_metadata_core::{
     AlterPartition, Decision, Error as Refusal, Image, ItemResult, Partition, PartitionReference,
-    Reassign, Record, Staying,
+    Reassign, Record, Sender, Staying,
 };
 use thalweg_metadata_feed::codec::{partition_to_proto, uuid_from_proto};
 use thalweg_proto::internal::controller::v1 as proto;
@@ -27,13 +27,18 @@ const STAYING_MAX: usize = 1_000;
 
 pub(super) async fn alter_partitions(
     server: &Server,
+    sender: Option<Sender>,
     request: proto::AlterPartitionsRequest,
 ) -> Result<proto::AlterPartitionsResponse, Status> {
+    let leader = NodeId(request.node_id);
     let proposals = read_proposals(request)?;
     let policy = server.policy.clone();
     let decided = server
         .calls
-        .decide(move |image| Ok(image.decide_alter_partitions(&proposals, &policy)))
+        .decide(move |image| {
+            image.check_certificate(leader, sender)?;
+            Ok(image.decide_alter_partitions(&proposals, &policy))
+        })
         .await;
     let (index, results) = decided.map_err(|error| server.status(error))?;
     let partitions = results.into_iter().map(altered).collect();
@@ -76,6 +81,7 @@ fn altered(result: ItemResult<Partition>) -> proto::AlteredPartition {
 
 pub(super) async fn report_unfit(
     server: &Server,
+    sender: Option<Sender>,
     request: proto::ReportUnfitReplicasRequest,
 ) -> Result<proto::ReportUnfitReplicasResponse, Status> {
     let node_id = NodeId(request.node_id);
@@ -86,8 +92,13 @@ pub(super) async fn report_unfit(
     };
     let replicas = read_unfit(request)?;
     let count = replicas.len();
-    let decided =
-        server.calls.decide(move |image| decide(image, node_id, broker_epoch, &replicas)).await;
+    let decided = server
+        .calls
+        .decide(move |image| {
+            image.check_certificate(node_id, sender)?;
+            decide(image, node_id, broker_epoch, &replicas)
+        })
+        .await;
     let (index, ()) = decided.map_err(|error| server.status(error))?;
     tracing::warn!(%node_id, count, "broker reported incomplete replicas");
     Ok(proto::ReportUnfitReplicasResponse { index: index.0 })

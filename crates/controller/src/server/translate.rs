@@ -52,6 +52,7 @@ pub(super) fn register_node(request: proto::RegisterNodeRequest) -> Result<Regis
                 .collect::<Result<_, _>>()?,
             rack: request.rack.clone(),
             features: features_from_proto(&request.features)?,
+            sender: None,
             suspect: suspect.collect::<Result<_, _>>()?,
         })
     };

@@ -19,7 +19,7 @@ use thalweg_metadata_feed::codec::uuid_to_proto;
 use thalweg_proto::internal::broker::v1 as broker;
 use thalweg_proto::internal::broker::v1::broker_client::BrokerClient;
 use thalweg_proto::internal::controller::v1 as proto;
-use thalweg_rpc::Error as RpcError;
+use thalweg_rpc::{Dialer, Error as RpcError, Role};
 use thalweg_types::{
     BrokerEpoch, ErrorCode, LeaderEpoch, LogIndex, NodeId, Offset, PartitionEpoch, TopicIdPartition,
 };
@@ -72,7 +72,7 @@ pub(super) async fn elect(
     let look =
         move |image: &Image| Ok(Decision { records: Vec::new(), response: survey(image, &asked) });
     let (_, survey) = server.calls.decide(look).await.map_err(|error| server.status(error))?;
-    let replies = ask(&survey).await;
+    let replies = ask(&server.dialer, &survey).await;
     let wanted: Vec<_> = references
         .iter()
         .zip(&survey.partitions)
@@ -138,12 +138,12 @@ fn address(image: &Image, id: NodeId) -> Result<String, RpcError> {
 
 // ---- Asking ---------------------------------------------------------------------------------------------------------------------
 
-async fn ask(survey: &Survey) -> Replies {
+async fn ask(dialer: &Dialer, survey: &Survey) -> Replies {
     let each = survey.brokers.iter().map(|(node, address)| async move {
         let here = survey.partitions.iter().flatten().filter(|it| it.replicas.contains(node));
         let ids: Vec<_> = here.map(|leaderless| leaderless.id).collect();
         let answer = match address {
-            Ok(address) => ask_one(address, *node, &ids, survey.index).await,
+            Ok(address) => ask_one(dialer, address, *node, &ids, survey.index).await,
             Err(error) => Err(error.clone()),
         };
         let found = answer.unwrap_or_else(|error| vec![Err(error); ids.len()]);
@@ -153,6 +153,7 @@ async fn ask(survey: &Survey) -> Replies {
 }
 
 async fn ask_one(
+    dialer: &Dialer,
     address: &str,
     node: NodeId,
     ids: &[TopicIdPartition],
@@ -160,7 +161,8 @@ async fn ask_one(
 ) -> Result<Vec<Result<Found, RpcError>>, RpcError> {
     let unreachable =
         |error: String| RpcError::new(ErrorCode::BrokerNotAvailable, error).not_applied();
-    let channel = thalweg_rpc::channel(address).map_err(|error| unreachable(error.to_string()))?;
+    let channel =
+        dialer.channel(address, Role::Broker).map_err(|error| unreachable(error.to_string()))?;
     let name = |id: &TopicIdPartition| broker::ReplicaName {
         topic_id: uuid_to_proto(id.topic_id.0),
         partition: id.partition.0,

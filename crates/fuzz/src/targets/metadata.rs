@@ -52,6 +52,7 @@ pub(super) fn fact_seeds() -> Seeds {
         endpoints: vec![endpoint],
         rack: Some("r1".to_owned()),
         features: SupportedFeatures::known(),
+        fingerprint: None,
         fenced: true,
         shutting_down_at: Some(LogIndex(12)),
     };

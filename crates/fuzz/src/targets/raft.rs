@@ -57,6 +57,7 @@ fn membership() -> proto::Membership {
         node_id,
         dir_id: vec![1; 16].into(),
         endpoint: "127.0.0.1:9093".to_owned(),
+        fingerprint: Default::default(),
     };
     proto::Membership {
         voter_sets: vec![proto::VoterSet { node_ids: vec![1, 2] }],

@@ -12,6 +12,7 @@ use crate::error::Error;
 use crate::features::SupportedFeatures;
 use crate::image::{Image, Node};
 use crate::record::{Endpoint, NodeRole, Record, Registration};
+use crate::sender::Sender;
 
 /// Longest host name or rack that is accepted, in bytes.
 const NAME_BYTES_MAX: usize = 255;
@@ -35,6 +36,8 @@ pub struct RegisterNode {
     pub endpoints: Vec<Endpoint>,
     pub rack: Option<String>,
     pub features: SupportedFeatures,
+    /// `None` without TLS.
+    pub sender: Option<Sender>,
     /// Replicas whose data on this disk cannot be trusted to be complete.
     pub suspect: BTreeSet<TopicIdPartition>,
 }
@@ -161,6 +164,7 @@ impl Image {
             endpoints: request.endpoints.clone(),
             rack: request.rack.clone(),
             features: request.features.clone(),
+            fingerprint: request.sender.map(|sender| sender.fingerprint),
             fenced: true,
             shutting_down_at: None,
         }));
@@ -302,7 +306,9 @@ impl Image {
                 "node {node_id} is registered as {}, not as {}",
                 node.role, request.role
             )),
-            _ => Ok(()),
+            Some(_) => self.check_certificate(node_id, request.sender),
+            // An operator has unregistered it, so it may come with a new key.
+            None => Ok(()),
         }
     }
 
@@ -351,6 +357,9 @@ impl RegisterNode {
         let named = |text: &str| !text.is_empty() && text.len() <= NAME_BYTES_MAX;
         if self.dir_id.is_zero() || self.incarnation.is_zero() {
             return refuse("directory id and incarnation id are required");
+        }
+        if self.sender.is_some_and(|sender| sender.role != Some(self.role)) {
+            return refuse("the node's certificate is for another role");
         }
         if self.endpoints.iter().any(|e| !named(&e.host) || !named(&e.listener) || e.port == 0) {
             return refuse("an endpoint needs a listener name, a host and a port");

@@ -203,6 +203,7 @@ fn broker(disk: u32) -> RegisterNode {
         }],
         rack: None,
         features: SupportedFeatures::known(),
+        sender: None,
         suspect: BTreeSet::new(),
     }
 }

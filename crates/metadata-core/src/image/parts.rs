@@ -24,6 +24,7 @@ impl Node {
             endpoints: registration.endpoints.clone(),
             rack: registration.rack.clone(),
             features: registration.features.clone(),
+            fingerprint: registration.fingerprint,
             fenced: registration.fenced,
             shutting_down_at: registration.shutting_down_at,
         }
@@ -39,6 +40,7 @@ impl Node {
             endpoints: self.endpoints.clone(),
             rack: self.rack.clone(),
             features: self.features.clone(),
+            fingerprint: self.fingerprint,
             fenced: self.fenced,
             shutting_down_at: self.shutting_down_at,
         }

@@ -33,6 +33,7 @@ fn registration(disk: u8, process: u8) -> RegisterNode {
         }],
         rack: None,
         features: SupportedFeatures::known(),
+        sender: None,
         suspect: BTreeSet::new(),
     }
 }

@@ -1,8 +1,8 @@
 //! From messages to facts.
 
 use thalweg_metadata_core::{
-    ConfigResource, Endpoint, LeaderRecovery, NodeRole, Partition, Record, Registration,
-    SupportedFeatures,
+    ConfigResource, Endpoint, Fingerprint, LeaderRecovery, NodeRole, Partition, Record,
+    Registration, SupportedFeatures,
 };
 use thalweg_proto::internal::metadata::v1::{self as proto, record::Fact};
 use thalweg_types::{
@@ -79,9 +79,18 @@ fn registered(fact: proto::NodeRegistered) -> Result<Registration, DecodeError> 
         endpoints: fact.endpoints.into_iter().map(endpoint_from_proto).collect::<Result<_, _>>()?,
         rack: fact.rack,
         features: features_from_proto(&fact.features)?,
+        fingerprint: fingerprint(&fact.fingerprint)?,
         fenced: fact.fenced,
         shutting_down_at: fact.shutting_down_at.map(LogIndex),
     })
+}
+
+fn fingerprint(bytes: &[u8]) -> Result<Option<Fingerprint>, DecodeError> {
+    match bytes.try_into() {
+        Ok(bytes) => Ok(Some(Fingerprint(bytes))),
+        Err(_) if bytes.is_empty() => Ok(None),
+        Err(_) => Err(invalid("fingerprint", format!("{} bytes", bytes.len()))),
+    }
 }
 
 pub fn features_from_proto(

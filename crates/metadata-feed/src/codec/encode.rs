@@ -95,6 +95,7 @@ fn registered(registration: &Registration) -> proto::NodeRegistered {
         endpoints: registration.endpoints.iter().map(endpoint_to_proto).collect(),
         rack: registration.rack.clone(),
         features: features_to_proto(&registration.features),
+        fingerprint: registration.fingerprint.map(|it| it.0.to_vec().into()).unwrap_or_default(),
         fenced: registration.fenced,
         shutting_down_at: registration.shutting_down_at.map(|index| index.0),
     }

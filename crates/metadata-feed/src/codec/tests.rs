@@ -48,6 +48,7 @@ fn registration() -> Registration {
         }],
         rack: Some("r1".to_owned()),
         features: SupportedFeatures::known(),
+        fingerprint: None,
         fenced: true,
         shutting_down_at: None,
     }
@@ -59,6 +60,7 @@ fn one_of_each() -> Vec<Record> {
     let registered_before = Registration {
         broker_epoch: Some(BrokerEpoch(0)),
         rack: None,
+        fingerprint: Some(thalweg_metadata_core::Fingerprint([5; 32])),
         shutting_down_at: Some(LogIndex(8)),
         ..registration()
     };

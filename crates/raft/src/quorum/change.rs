@@ -128,13 +128,21 @@ impl Quorum {
     }
 
     /// Makes the node at `endpoint` a voter, once it has caught up. It must be `node_id`.
+    ///
+    /// For a voter that has another certificate than it is known by, this records the new one.
     pub async fn add_voter(&self, node_id: u64, endpoint: &str) -> Result<(), ChangeError> {
         let _alone = self.begin_change()?;
-        let asked = self.engine.identify(endpoint, IDENTIFY_TIME_MAX).await;
-        let answer = asked.and_then(|answer| Answer::read(endpoint, answer)).map_err(|error| {
-            ChangeError::Unreachable { endpoint: endpoint.to_owned(), cause: error.to_string() }
-        })?;
+        let answer = self.ask(endpoint).await?;
         let state = self.describe();
+        let known = state.members.iter().find(|known| known.member.node_id == node_id);
+        if let Some(known) = known
+            && let Some(member) = with_new_fingerprint(&known.member, &answer)
+        {
+            self.engine.change(Change::Move(member)).await?;
+            if known.is_voter {
+                return Ok(());
+            }
+        }
         check_new_voter(&state, node_id, &answer)?;
         self.check_majority(&state, |voters| voters.push(true))?;
         if !state.members.iter().any(|known| known.member.node_id == node_id) {
@@ -188,7 +196,27 @@ impl Quorum {
         }
     }
 
-    /// Tells the quorum where this leader is reached, if it knows it by another address.
+    /// If this member leads, records the certificates of the members that are known by none: those that began without TLS.
+    pub async fn learn_fingerprints(&self) -> Result<(), ChangeError> {
+        if !matches!(*self.leadership.borrow(), Leadership::Leading { .. }) {
+            return Ok(());
+        }
+        for MemberState { member, .. } in self.describe().members {
+            if member.peer.fingerprint.is_none()
+                && let Ok(answer) = self.ask(&member.peer.endpoint).await
+                && let Some(learnt) = with_new_fingerprint(&member, &answer)
+            {
+                let _alone = self.begin_change()?;
+                // It may have been removed while it was asked, and the change would add it again.
+                if self.describe().members.iter().any(|known| known.member == member) {
+                    self.engine.change(Change::Move(learnt)).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Tells the quorum where this leader is reached and by which certificate, if it knows otherwise.
     pub async fn announce_endpoint(&self) -> Result<(), ChangeError> {
         let own = &self.own;
         let known = self.describe().members.into_iter().map(|known| known.member);
@@ -198,6 +226,13 @@ impl Quorum {
             }
             _ => Ok(()),
         }
+    }
+
+    async fn ask(&self, endpoint: &str) -> Result<Answer, ChangeError> {
+        let asked = self.engine.identify(endpoint, IDENTIFY_TIME_MAX).await;
+        asked.and_then(|answer| Answer::read(endpoint, answer)).map_err(|error| {
+            ChangeError::Unreachable { endpoint: endpoint.to_owned(), cause: error.to_string() }
+        })
     }
 
     fn begin_change(&self) -> Result<tokio::sync::SemaphorePermit<'_>, ChangeError> {
@@ -253,6 +288,13 @@ impl Quorum {
         let waited = tokio::time::timeout(CATCH_UP_TIME_MAX, near).await;
         waited.unwrap_or(Err(ChangeError::NotCaughtUp { node_id }))
     }
+}
+
+/// `None` unless the answer is that member's, from its own address, and names another fingerprint.
+fn with_new_fingerprint(known: &Member, answer: &Answer) -> Option<Member> {
+    let mut member = known.clone();
+    member.peer.fingerprint = answer.member.peer.fingerprint;
+    (member != *known && member == answer.member).then_some(member)
 }
 
 /// Whether whoever answered may become a voter.

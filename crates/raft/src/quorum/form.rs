@@ -143,6 +143,7 @@ impl Answer {
             node_id: answer.node_id,
             dir_id: answer.dir_id,
             endpoint: endpoint.to_owned(),
+            fingerprint: answer.fingerprint,
         };
         let members = answer.membership.unwrap_or_default().peers;
         Ok(Self {

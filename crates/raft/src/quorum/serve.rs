@@ -1,7 +1,8 @@
 //! What other members ask of this one.
 //!
 //! Every call is checked before the library sees it (C2): it must be meant for this very member, by node id and disk, and a sender that
-//! the membership knows must come with the disk it is known by. A sender that is not known is let through: a member that was away while
+//! the membership knows must come with the disk and, over TLS, the certificate it is known by.
+//! A sender that is not known is let through: a member that was away while
 //! the membership changed learns of the change from exactly such a sender, which knows this disk's identity because the quorum told it.
 //!
 //! ```text
@@ -18,7 +19,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::Quorum;
-use crate::codec::{CodecError, membership_to_proto, peer_from_proto};
+use crate::codec::{CodecError, membership_to_proto, peer_from_proto, peer_to_proto};
 use crate::error::{PeerError, StartError};
 use crate::network::{Member, convert};
 use crate::snapshot::{Incoming, SnapshotError};
@@ -47,9 +48,12 @@ impl Quorum {
     pub async fn identify(&self) -> Result<proto::IdentifyResponse, StartError> {
         let initialised = self.engine.is_initialised().await?;
         let metrics = self.metrics.borrow_watched();
+        let proto::Peer { node_id, dir_id, fingerprint, .. } =
+            peer_to_proto(self.own.node_id, &self.own.peer);
         Ok(proto::IdentifyResponse {
-            node_id: self.own.node_id,
-            dir_id: Bytes::copy_from_slice(self.own.peer.dir_id.0.as_bytes()),
+            node_id,
+            dir_id,
+            fingerprint,
             cluster_id: Bytes::new(),
             features: Vec::new(),
             initialised,
@@ -202,6 +206,11 @@ impl Quorum {
         let metrics = self.metrics.borrow_watched();
         match metrics.membership_config.membership().get_node(&source.node_id) {
             Some(known) if known.dir_id != source.peer.dir_id => Err(other_disk(known.dir_id)),
+            Some(known)
+                if known.fingerprint.zip(source.peer.fingerprint).is_some_and(|(a, b)| a != b) =>
+            {
+                Err(PeerError::AnotherCertificate { node_id: source.node_id })
+            }
             _ => Ok(()),
         }
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thalweg_metadata_core::{Endpoint, Image};
 use thalweg_proto::internal::broker::v1::broker_client::BrokerClient;
-use thalweg_rpc::{Error, MESSAGE_BYTES_MAX, channel};
+use thalweg_rpc::{Dialer, Error, MESSAGE_BYTES_MAX, Role};
 use thalweg_types::NodeId;
 use tokio::runtime::{self, Handle, RuntimeFlavor};
 use tokio::time::Instant;
@@ -30,6 +30,7 @@ const READ_CONNECTIONS: usize = 4;
 pub(super) struct Nodes {
     /// The runtime of all shared connections. A caller's own runtime may end earlier.
     pub(super) runtime: Handle,
+    dialer: Dialer,
     /// Leads to the only broker, in this process. It replaces every connection.
     local: Option<Channel>,
     known: Mutex<HashMap<NodeId, Known>>,
@@ -55,8 +56,8 @@ struct Turns {
 
 impl Nodes {
     /// Must be called within a tokio runtime.
-    pub(super) fn new(local: Option<Channel>) -> Self {
-        Self { runtime: Handle::current(), local, known: Mutex::default() }
+    pub(super) fn new(dialer: Dialer, local: Option<Channel>) -> Self {
+        Self { runtime: Handle::current(), dialer, local, known: Mutex::default() }
     }
 
     /// To append at a broker, and the address behind it.
@@ -73,7 +74,9 @@ impl Nodes {
     pub(super) fn fetches(&self, image: &Image, id: NodeId) -> Result<Channel, Error> {
         let here = Handle::current();
         self.with(image, id, |known| match here.runtime_flavor() {
-            RuntimeFlavor::CurrentThread if self.local.is_none() => known.own(here.id()),
+            RuntimeFlavor::CurrentThread if self.local.is_none() => {
+                known.own(&self.dialer, here.id())
+            }
             _ => Ok(known.reads.next()),
         })?
     }
@@ -119,7 +122,7 @@ impl Nodes {
             return Ok(take(known));
         }
         let _connections_live_there = self.runtime.enter();
-        let mut made = Known::new(endpoint, self.local.as_ref())?;
+        let mut made = Known::new(&self.dialer, endpoint, self.local.as_ref())?;
         let taken = take(&mut made);
         known.insert(id, made);
         Ok(taken)
@@ -127,22 +130,22 @@ impl Nodes {
 }
 
 impl Known {
-    fn new(endpoint: String, local: Option<&Channel>) -> Result<Self, Error> {
+    fn new(dialer: &Dialer, endpoint: String, local: Option<&Channel>) -> Result<Self, Error> {
         let (appends, reads) = match local {
             Some(local) => {
                 (client(local.clone()), Turns { channels: vec![local.clone()], turn: 0 })
             }
-            None => (client(connection(&endpoint)?), Turns::new(&endpoint)?),
+            None => (client(connection(dialer, &endpoint)?), Turns::new(dialer, &endpoint)?),
         };
         Ok(Self { appends, reads, own: HashMap::new(), endpoint, silent_until: None })
     }
 
     /// The next connection of the runtime within which this is called.
-    fn own(&mut self, here: runtime::Id) -> Result<Channel, Error> {
+    fn own(&mut self, dialer: &Dialer, here: runtime::Id) -> Result<Channel, Error> {
         if let Some(own) = self.own.get_mut(&here) {
             return Ok(own.next());
         }
-        let mut own = Turns::new(&self.endpoint)?;
+        let mut own = Turns::new(dialer, &self.endpoint)?;
         let next = own.next();
         self.own.insert(here, own);
         Ok(next)
@@ -150,8 +153,8 @@ impl Known {
 }
 
 impl Turns {
-    fn new(endpoint: &str) -> Result<Self, Error> {
-        let channels = (0..READ_CONNECTIONS).map(|_| connection(endpoint));
+    fn new(dialer: &Dialer, endpoint: &str) -> Result<Self, Error> {
+        let channels = (0..READ_CONNECTIONS).map(|_| connection(dialer, endpoint));
         Ok(Self { channels: channels.collect::<Result<_, _>>()?, turn: 0 })
     }
 
@@ -161,8 +164,10 @@ impl Turns {
     }
 }
 
-fn connection(endpoint: &str) -> Result<Channel, Error> {
-    channel(endpoint).map_err(|invalid| errors::unavailable(invalid.to_string()))
+fn connection(dialer: &Dialer, endpoint: &str) -> Result<Channel, Error> {
+    dialer
+        .channel(endpoint, Role::Broker)
+        .map_err(|invalid| errors::unavailable(invalid.to_string()))
 }
 
 fn client(channel: Channel) -> Client {

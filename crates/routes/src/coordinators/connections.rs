@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use thalweg_kafka::ApiKey;
 use thalweg_proto::internal::coordinator::v1::coordinator_client::CoordinatorClient;
-use thalweg_rpc::{Error, MESSAGE_BYTES_MAX, STREAMS_PER_CONNECTION_MAX, channel};
+use thalweg_rpc::{Dialer, Error, MESSAGE_BYTES_MAX, Role, STREAMS_PER_CONNECTION_MAX};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::transport::Channel;
 
@@ -67,7 +67,11 @@ impl Connections {
     }
 
     /// A connection for one call, and the place on it, to be kept until the call has ended. Must be called within a tokio runtime.
-    pub(super) fn take(&mut self, pace: Pace) -> Result<(Client, OwnedSemaphorePermit), Error> {
+    pub(super) fn take(
+        &mut self,
+        dialer: &Dialer,
+        pace: Pace,
+    ) -> Result<(Client, OwnedSemaphorePermit), Error> {
         let connections = match pace {
             Pace::Prompt => &mut self.prompt,
             Pace::Rebalance => &mut self.rebalance,
@@ -79,7 +83,7 @@ impl Connections {
         if connections.len() >= CONNECTIONS_MAX {
             return Err(errors::unavailable("too many requests are waiting for the coordinator"));
         }
-        let connection = Connection::new(&self.endpoint)?;
+        let connection = Connection::new(dialer, &self.endpoint)?;
         let taken = connection.take().expect("nobody else has a place on it yet");
         connections.push(connection);
         Ok(taken)
@@ -87,8 +91,9 @@ impl Connections {
 }
 
 impl Connection {
-    fn new(endpoint: &str) -> Result<Self, Error> {
-        let channel = channel(endpoint).map_err(|error| errors::unavailable(error.to_string()))?;
+    fn new(dialer: &Dialer, endpoint: &str) -> Result<Self, Error> {
+        let channel = dialer.channel(endpoint, Role::Coordinator);
+        let channel = channel.map_err(|error| errors::unavailable(error.to_string()))?;
         let client = CoordinatorClient::new(channel)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);

@@ -11,7 +11,11 @@ use tokio::sync::Semaphore;
 use super::{Connection, PREFACE, reads_preface, write_preface};
 use crate::accept::Connection as Admitted;
 use crate::limits::CONNECT_TIMEOUT;
+use crate::nodes::permissions;
 use crate::simulation::Io;
+
+/// The gRPC method whose job frames do, and whose permissions they have.
+const REPLICATE: &str = "/thalweg.internal.replication.v1.Replication/Replicate";
 
 /// Bounds the memory for unfinished messages, one on each connection. Further peers fall back to gRPC.
 pub(super) const CONNECTIONS_MAX: usize = 128;
@@ -46,16 +50,27 @@ impl Acceptor {
         if connection.peek().await.ok()? != PREFACE[0] {
             return Some(connection);
         }
-        tokio::spawn(self.accept(Box::new(connection)));
+        let caller = connection.node();
+        tokio::spawn(self.accept(Connection { io: Box::new(connection), caller }));
         None
     }
 
-    async fn accept(self, mut io: Box<dyn Io>) {
-        if tokio::time::timeout(CONNECT_TIMEOUT, reads_preface(&mut io)).await == Ok(true)
-            && let Ok(_place) = self.places.try_acquire()
-            && write_preface(&mut io).await.is_ok()
-        {
-            (self.serve)(Connection(io)).await;
+    async fn accept(self, mut connection: Connection) {
+        let Connection { io, caller } = &mut connection;
+        if tokio::time::timeout(CONNECT_TIMEOUT, reads_preface(io)).await != Ok(true) {
+            return;
+        }
+        let permitted = caller.map_or(Ok(()), |node| permissions::check(node.role, REPLICATE));
+        let Ok(_place) = self.places.try_acquire() else { return };
+        if write_preface(io).await.is_err() {
+            return;
+        }
+        match permitted {
+            Ok(()) => (self.serve)(connection).await,
+            Err(refusal) => {
+                let (_, sender) = connection.split::<()>(0);
+                sender.send_all(futures_util::stream::iter([Err(refusal)])).await;
+            }
         }
     }
 }

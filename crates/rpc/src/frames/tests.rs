@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use tokio::io::DuplexStream;
+use tokio::net::TcpStream;
 
 use super::*;
 use crate::slices::Slices;
@@ -17,7 +18,11 @@ fn message(payload: Bytes) -> Slices {
 }
 
 fn split(io: DuplexStream) -> (Messages<Bytes>, Sender) {
-    Connection(Box::new(io)).split(BYTES_MAX)
+    over(io).split(BYTES_MAX)
+}
+
+fn over(pipe: DuplexStream) -> Connection {
+    Connection { io: Box::new(pipe), caller: None }
 }
 
 async fn echo(connection: Connection) {
@@ -44,8 +49,8 @@ async fn assert_echoes(connection: Connection, sizes: &[usize]) {
 async fn messages_arrive_whole_however_the_bytes_are_cut() {
     for pipe_bytes in [1, 7, 9_000] {
         let (client, server) = tokio::io::duplex(pipe_bytes);
-        tokio::spawn(echo(Connection(Box::new(server))));
-        assert_echoes(Connection(Box::new(client)), &[0, 1, 10_000, 3]).await;
+        tokio::spawn(echo(over(server)));
+        assert_echoes(over(client), &[0, 1, 10_000, 3]).await;
     }
 }
 
@@ -53,7 +58,11 @@ async fn messages_arrive_whole_however_the_bytes_are_cut() {
 async fn frames_and_grpc_share_a_port_and_a_silent_peer_delays_neither() {
     let (_server, address) = serve(Routes::new().with_frames(echo));
     let _silent = TcpStream::connect(&address).await.unwrap();
-    assert_echoes(connect(&address).await.unwrap().unwrap(), &[5, 3 << 20, 0, 1 << 20, 9]).await;
+    assert_echoes(
+        connect(&Dialer::default(), &address).await.unwrap().unwrap(),
+        &[5, 3 << 20, 0, 1 << 20, 9],
+    )
+    .await;
     let call =
         crate::slices::call::<Bytes>(crate::channel(&address).unwrap(), "/no.Such/Method", &());
     assert_eq!(Error::from(call.await.unwrap_err()).code, ErrorCode::UnsupportedVersion);
@@ -62,7 +71,7 @@ async fn frames_and_grpc_share_a_port_and_a_silent_peer_delays_neither() {
 #[tokio::test]
 async fn a_server_without_frames_declines() {
     let (_server, address) = serve(Routes::new());
-    assert!(connect(&address).await.unwrap().is_none());
+    assert!(connect(&Dialer::default(), &address).await.unwrap().is_none());
 }
 
 #[tokio::test]
@@ -70,9 +79,9 @@ async fn connections_are_limited_and_end_with_the_server() {
     let (server, address) = serve(Routes::new().with_frames(echo));
     let mut open = Vec::new();
     for _ in 0..serving::CONNECTIONS_MAX {
-        open.push(connect(&address).await.unwrap().unwrap());
+        open.push(connect(&Dialer::default(), &address).await.unwrap().unwrap());
     }
-    assert!(connect(&address).await.unwrap().is_none());
+    assert!(connect(&Dialer::default(), &address).await.unwrap().is_none());
     drop(server);
     let (mut messages, _sender) = open.remove(0).split::<Bytes>(BYTES_MAX);
     assert_eq!(messages.try_next().await.unwrap_err().message, "connection aborted");
@@ -91,7 +100,7 @@ async fn a_bad_frame_is_answered_with_its_cause() {
         let (mut client, server) = tokio::io::duplex(1_000);
         client.write_all(bytes).await.unwrap();
         client.shutdown().await.unwrap();
-        echo(Connection(Box::new(server))).await;
+        echo(over(server)).await;
         let error = split(client).0.try_next().await.unwrap_err();
         assert!(error.message.starts_with(cause), "{error}");
     }
@@ -100,7 +109,7 @@ async fn a_bad_frame_is_answered_with_its_cause() {
 #[tokio::test(start_paused = true)]
 async fn an_idle_connection_stays_open() {
     let (client, server) = tokio::io::duplex(1_000);
-    tokio::spawn(echo(Connection(Box::new(server))));
+    tokio::spawn(echo(over(server)));
     let (mut messages, sender) = split(client);
     let late = tokio::time::sleep(100 * TICK).map(|()| Ok(message("late".into())));
     tokio::spawn(sender.send_all(late.into_stream()));

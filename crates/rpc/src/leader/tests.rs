@@ -85,7 +85,12 @@ fn channel_to(endpoints: &[&str]) -> LeaderChannel {
         wait_max: Duration::from_millis(20),
         ..LeaderOptions::default()
     };
-    LeaderChannel::new(endpoints.iter().map(|it| (*it).to_owned()).collect(), options).unwrap()
+    LeaderChannel::new(
+        Dialer::default(),
+        endpoints.iter().map(|it| (*it).to_owned()).collect(),
+        options,
+    )
+    .unwrap()
 }
 
 async fn call(channel: &LeaderChannel, method: &str, timeout: &str) -> Result<(), Error> {
@@ -161,9 +166,15 @@ async fn other_errors_are_answers() {
 #[tokio::test]
 async fn addresses_are_checked_first() {
     let options = LeaderOptions::default();
-    assert!(matches!(LeaderChannel::new(Vec::new(), options), Err(InvalidEndpoints::Empty)));
+    assert!(matches!(
+        LeaderChannel::new(Dialer::default(), Vec::new(), options),
+        Err(InvalidEndpoints::Empty)
+    ));
     let wrong = vec!["no port".to_owned()];
-    assert!(matches!(LeaderChannel::new(wrong, options), Err(InvalidEndpoints::Invalid(_))));
+    assert!(matches!(
+        LeaderChannel::new(Dialer::default(), wrong, options),
+        Err(InvalidEndpoints::Invalid(_))
+    ));
 }
 
 /// It takes connections and says nothing, as one that was stopped in its tracks.

@@ -178,6 +178,43 @@ pub const KEYS: &[Key] = &[
         "How long before its `nbf` and after its `exp` a token is still accepted.",
     ),
     Key::new(
+        "security.internal",
+        Kind::Choice(&["off", "migrate", "require"]),
+        Default::Text("off"),
+        "[Mutual TLS between nodes](security.md#secure-the-nodes). `migrate` also works with \
+         nodes that have none.",
+    )
+    .in_cluster_only(),
+    Key::new(
+        "security.nodes_file",
+        Kind::PemFile,
+        Default::Text(""),
+        "Roots of all roles, each after a line such as `role: broker`.",
+    )
+    .in_cluster_only(),
+    Key::new(
+        "security.certificate_file",
+        Kind::PemFile,
+        Default::Text(""),
+        "The root of this node's role, or a certificate for this node alone. Empty means \
+         `ROLE.pem` beside `nodes_file`.",
+    )
+    .in_cluster_only(),
+    Key::new(
+        "security.key_file",
+        Kind::PemFile,
+        Default::Text(""),
+        "Its private key, not encrypted. Empty means that the key is in the certificate's file.",
+    )
+    .in_cluster_only(),
+    Key::new(
+        "security.open",
+        Kind::Choice(&["warn", "refuse", "accept"]),
+        Default::Text("warn"),
+        "What the start does about a listener beyond loopback that \
+         [strangers can use](security.md#open-listeners).",
+    ),
+    Key::new(
         "controller.node_id",
         Kind::Integer { min: 1, max: i32::MAX as i64 },
         Default::Required,

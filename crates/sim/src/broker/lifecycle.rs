@@ -187,6 +187,7 @@ impl Broker {
             }],
             rack: None,
             features: SupportedFeatures::known(),
+            sender: None,
             suspect: suspect.map(|(id, _)| *id).collect(),
         };
         self.asked.retain(|_, asked| !matches!(asked, Asked::Register));

@@ -47,6 +47,7 @@ impl Coordinator {
             }],
             rack: None,
             features: SupportedFeatures::known(),
+            sender: None,
             suspect: std::collections::BTreeSet::new(),
         }
     }

@@ -3,17 +3,20 @@
 mod controllers;
 mod disk;
 mod rules;
+mod security;
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 
 use rustix::process::{Resource, getrlimit};
+use thalweg_rpc::Dialer;
 use thalweg_settings::{HostPort, Layers, Loaded, Service, Settings};
 
 use super::finding::Finding;
 use crate::cli::doctor as arguments;
 use crate::client::Failure;
+use crate::process::nodes;
 use controllers::{Controllers, Own};
 use disk::Disk;
 
@@ -63,8 +66,12 @@ pub(super) async fn examine(
     layers.warnings().iter().for_each(|warning| eprintln!("thalweg: {warning}"));
     let loaded = load(layers, service.map(Service::from))?;
     let (service, settings) = loaded;
-    let facts = gather(service, &settings.settings).await;
-    Ok((format!("{service}"), rules::judge(&facts)))
+    // With a key that is not kept: the calls that are made here need only the role.
+    let tls = nodes::load(&settings.settings, service, None);
+    let dialer = Dialer::new(tls.as_ref().ok().cloned().flatten());
+    let mut findings = rules::judge(&gather(service, &settings.settings, &dialer).await);
+    findings.extend(security::judge(&settings.settings, service, &tls));
+    Ok((format!("{service}"), findings))
 }
 
 fn load(layers: Layers, service: Option<Service>) -> Result<(Service, Loaded), Failure> {
@@ -88,7 +95,7 @@ fn load(layers: Layers, service: Option<Service>) -> Result<(Service, Loaded), F
     )))
 }
 
-async fn gather(service: Service, settings: &Settings) -> Facts {
+async fn gather(service: Service, settings: &Settings, dialer: &Dialer) -> Facts {
     let data_dir = match service {
         Service::Standalone => Some(settings.standalone.data_dir.clone()),
         Service::Controller => Some(settings.controller.data_dir.clone()),
@@ -108,7 +115,7 @@ async fn gather(service: Service, settings: &Settings) -> Facts {
         true => None,
         false => {
             let own = Own::of(service, settings);
-            Some(controllers::ask(endpoints, own).await)
+            Some(controllers::ask(dialer, endpoints, own).await)
         }
     };
     Facts {

@@ -13,9 +13,9 @@ use thalweg_broker::{BrokerOptions, InternalService, InternalStreams, LogEvents,
 use thalweg_controller_client::ControllerClient;
 use thalweg_kafka::listener::{Bound, ListenerHandle};
 use thalweg_metadata_core::{Endpoint, StaticConfigs};
-use thalweg_metadata_feed::{Feed, FeedOptions, controllers};
+use thalweg_metadata_feed::{Feed, FeedOptions, controllers_through};
 use thalweg_routes::{RoutedCoordinators, RoutedVerifier};
-use thalweg_rpc::{Routes, Server, ServerHandle, ServerOptions};
+use thalweg_rpc::{Dialer, Routes, Server, ServerHandle, ServerOptions};
 use thalweg_settings::{Loaded, Service, Settings};
 use thalweg_types::{IncarnationId, Uuid};
 use tokio::net::TcpListener;
@@ -25,7 +25,7 @@ use super::data_dir::{BrokerDir, Slot};
 use super::error::StartError;
 use super::machine::Machine;
 use super::operations::{Operations, say};
-use super::{kafka, log_dir};
+use super::{kafka, log_dir, nodes};
 
 /// How long a broker that stops waits for others to take over what it leads.
 const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(20);
@@ -47,7 +47,9 @@ impl Composition for Broker {
     async fn start(loaded: &Loaded) -> Result<Self, StartError> {
         let settings = &loaded.settings;
         let machine = Machine::serving_clients(settings, Self::SERVICE)?;
+        nodes::report_open_listeners(settings, Self::SERVICE, &machine.registry);
         let logs = BrokerDir::examine(&*machine.fs, &settings.broker.data_dir)?;
+        let nodes = nodes::start(settings, Self::SERVICE, Some(&logs.path), &machine.registry)?;
         let kafka = kafka::Listeners::bind(settings, Self::SERVICE, Bound::new)?;
         let address = settings.broker.internal.address;
         let listen = |source| StartError::Listen { what: "internal gRPC", address, source };
@@ -59,7 +61,7 @@ impl Composition for Broker {
 
         let configs = StaticConfigs::new(loaded.broker_configs())?;
         let events = LogEvents::new();
-        let controllers = controllers(endpoints(settings))?;
+        let controllers = controllers_through(Dialer::new(nodes.clone()), endpoints(settings))?;
         let feed = Feed::start(controllers.clone(), FeedOptions::default());
         machine.check_metadata(&feed);
         logs.require_own(&feed).await?;
@@ -83,7 +85,8 @@ impl Composition for Broker {
         machine.check_broker(&broker);
         let (gateways, streams) = InternalService::new(Arc::clone(&broker));
         let routes = broker.replication_service().add_to(Routes::new().with(gateways));
-        let internal = Server::new(ServerOptions::default()).serve_on(listener, routes)?;
+        let internal = Server::new(ServerOptions { nodes, ..ServerOptions::default() })
+            .serve_on(listener, routes)?;
         let backend = kafka::backend(&broker, &machine);
         let kafka = kafka.serve(kafka::options(&settings.broker.kafka), backend, &machine)?;
         Operations::started(&machine);

@@ -14,7 +14,7 @@ use std::time::Duration;
 use thalweg_controller::{Balancing, ControllerOptions, Handle, Voter};
 use thalweg_env::fs::Ballast;
 use thalweg_metadata_core::{BalanceLimits, StaticConfigs};
-use thalweg_rpc::{Routes, Server, ServerHandle, ServerOptions};
+use thalweg_rpc::{Dialer, Routes, Server, ServerHandle, ServerOptions};
 use thalweg_settings::{Loaded, Service, Settings};
 use thalweg_types::NodeId;
 use tokio::net::TcpListener;
@@ -23,6 +23,7 @@ use super::composition::Composition;
 use super::data_dir;
 use super::error::StartError;
 use super::machine::Machine;
+use super::nodes;
 use super::operations::{Operations, say};
 
 /// Streams of watchers end with the controller; what else is under way is short.
@@ -40,7 +41,9 @@ impl Composition for Controller {
     async fn start(loaded: &Loaded) -> Result<Self, StartError> {
         let settings = &loaded.settings;
         let machine = Machine::real();
+        nodes::report_open_listeners(settings, Self::SERVICE, &machine.registry);
         let metadata = data_dir::of_controller(&settings.controller.data_dir)?;
+        let nodes = nodes::start(settings, Self::SERVICE, Some(&metadata), &machine.registry)?;
         let address = settings.controller.internal.address;
         let listen = |source| StartError::Listen { what: "internal gRPC", address, source };
         let listener = TcpListener::bind(address).await.map_err(listen)?;
@@ -49,11 +52,15 @@ impl Composition for Controller {
         operations.say_address()?;
 
         let configs = StaticConfigs::new(loaded.broker_configs())?;
-        let options = one_of_the_voters(settings, options(settings, metadata, &machine, configs));
+        let mut options =
+            one_of_the_voters(settings, options(settings, metadata, &machine, configs));
+        options.quorum.fingerprint = nodes.as_ref().map(|tls| tls.node().identity().fingerprint);
+        options.dialer = Dialer::new(nodes.clone());
         let controller = thalweg_controller::Controller::start(options).await?;
         machine.check_quorum(controller.standing());
         let routes = Routes::new().with(controller.service()).with(controller.peer_service());
         let internal = Server::new(ServerOptions {
+            nodes,
             drain_time_max: DRAIN_TIME_MAX,
             ..ServerOptions::default()
         })

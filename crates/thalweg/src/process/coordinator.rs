@@ -13,9 +13,9 @@ use thalweg_controller_client::ControllerClient;
 use thalweg_coordinator::{CALLS_MAX, InternalService, KafkaBackend};
 use thalweg_kafka::listener::{Bound, ListenerHandle, ListenerOptions};
 use thalweg_metadata_core::{Endpoint, StaticConfigs};
-use thalweg_metadata_feed::{Feed, FeedOptions, controllers};
+use thalweg_metadata_feed::{Feed, FeedOptions, controllers_through};
 use thalweg_routes::{RoutedBrokers, RoutedOptions};
-use thalweg_rpc::{Routes, Server, ServerHandle, ServerOptions};
+use thalweg_rpc::{Dialer, Routes, Server, ServerHandle, ServerOptions};
 use thalweg_settings::{Loaded, Service, Settings};
 use thalweg_types::{DirId, LogIndex, Uuid};
 use tokio::net::TcpListener;
@@ -26,6 +26,7 @@ use super::coordination::{self, Node};
 use super::error::StartError;
 use super::kafka::Listeners;
 use super::machine::Machine;
+use super::nodes;
 use super::operations::{Operations, say};
 
 /// How long a coordinator that stops waits for others to take over what it has.
@@ -44,6 +45,8 @@ impl Composition for Coordinator {
     async fn start(loaded: &Loaded) -> Result<Self, StartError> {
         let settings = &loaded.settings;
         let machine = Machine::serving_clients(settings, Self::SERVICE)?;
+        nodes::report_open_listeners(settings, Self::SERVICE, &machine.registry);
+        let nodes = nodes::start(settings, Self::SERVICE, None, &machine.registry)?;
         let own = &settings.coordinator;
         let kafka = Listeners::bind(settings, Self::SERVICE, Bound::new)?;
         let address = own.internal.address;
@@ -54,7 +57,8 @@ impl Composition for Coordinator {
         say(&format!("internal listening on {}", listener.local_addr()?))?;
         operations.say_address()?;
 
-        let controllers = controllers(self::endpoints(settings))?;
+        let controllers =
+            controllers_through(Dialer::new(nodes.clone()), self::endpoints(settings))?;
         let feed = Feed::start(controllers.clone(), FeedOptions::default());
         machine.check_metadata(&feed);
         // The feed goes on for as long as it is held here.
@@ -65,12 +69,14 @@ impl Composition for Coordinator {
             endpoints: advertised(settings, &kafka, listener.local_addr()?.port()),
         };
         let controller = ControllerClient::new(controllers);
-        let brokers = RoutedBrokers::new(feed.clone(), RoutedOptions::default());
+        let routed =
+            RoutedOptions { dialer: controller.dialer().clone(), ..RoutedOptions::default() };
+        let brokers = RoutedBrokers::new(feed.clone(), routed);
         let (coordinator, session) =
             coordination::start(settings, &machine, &feed, &controller, brokers, node);
         // Nobody comes before the metadata names this node, and the others are told about then.
         let routes = Routes::new().with(InternalService::new(Arc::clone(&coordinator)));
-        let options = ServerOptions { calls_max: CALLS_MAX, ..ServerOptions::default() };
+        let options = ServerOptions { nodes, calls_max: CALLS_MAX, ..ServerOptions::default() };
         let internal = Server::new(options).serve_on(listener, routes)?;
         let backend = KafkaBackend::new(Arc::clone(&coordinator));
         let kafka = kafka.serve(kafka_options(settings), backend, &machine)?;

@@ -18,11 +18,11 @@ use thalweg_gateway::{
 };
 use thalweg_kafka::listener::{Bound, ListenerHandle};
 use thalweg_metadata_core::{Endpoint, NodeRole, StaticConfigs};
-use thalweg_metadata_feed::{Feed, FeedOptions, controllers};
+use thalweg_metadata_feed::{Feed, FeedOptions, controllers_through};
 use thalweg_routes::{
     BrokerPort, CoordinatorPort, RoutedBrokers, RoutedCoordinators, RoutedOptions,
 };
-use thalweg_rpc::{LeaderChannel, ServerOptions};
+use thalweg_rpc::{Dialer, LeaderChannel, ServerOptions};
 use thalweg_settings::{Loaded, Protocol, Service, Settings};
 use thalweg_tls::Application;
 use thalweg_types::{DirId, IncarnationId, LogIndex, Uuid};
@@ -34,6 +34,7 @@ use super::composition::Composition;
 use super::error::StartError;
 use super::kafka;
 use super::machine::Machine;
+use super::nodes;
 use super::operations::{Operations, say};
 
 /// How long a gateway that stops waits for the controllers to forget it. Its session ends by itself otherwise.
@@ -55,6 +56,8 @@ impl Composition for Gateway {
     async fn start(loaded: &Loaded) -> Result<Self, StartError> {
         let settings = &loaded.settings;
         let machine = Machine::serving_clients(settings, Self::SERVICE)?;
+        nodes::report_open_listeners(settings, Self::SERVICE, &machine.registry);
+        let nodes = nodes::start(settings, Self::SERVICE, None, &machine.registry)?;
         let kafka = kafka::Listeners::bind(settings, Self::SERVICE, Bound::refusing)?;
         let grpc = bind(settings)?;
         let operations = Operations::serve(settings, &machine).await?;
@@ -62,13 +65,14 @@ impl Composition for Gateway {
         say(&format!("grpc listening on {}", grpc.local_addr()?))?;
         operations.say_address()?;
 
-        let controllers = controllers(endpoints(settings))?;
+        let controllers = controllers_through(Dialer::new(nodes), endpoints(settings))?;
         let feed = Feed::start(controllers.clone(), FeedOptions::default());
         machine.check_metadata(&feed);
         // The feed goes on for as long as it is held here.
         let _ = feed.wait_for(LogIndex(1)).await;
 
-        let brokers = Arc::new(RoutedBrokers::new(feed.clone(), RoutedOptions::default()));
+        let routed = RoutedOptions { dialer: controllers.dialer(), ..RoutedOptions::default() };
+        let brokers = Arc::new(RoutedBrokers::new(feed.clone(), routed));
         let client = ControllerClient::new(controllers.clone());
         let coordinators = Arc::new(RoutedCoordinators::new(feed.clone(), client.clone()));
         let options = session_options(settings, kafka.endpoints(), &machine);

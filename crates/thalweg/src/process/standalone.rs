@@ -35,7 +35,7 @@ use super::data_dir::StandaloneDir;
 use super::error::StartError;
 use super::machine::Machine;
 use super::operations::{Operations, say};
-use super::{broker, controller, gateway, kafka, log_dir};
+use super::{broker, controller, gateway, kafka, log_dir, nodes};
 
 /// Everything that runs.
 pub(super) struct Standalone {
@@ -68,6 +68,7 @@ impl Composition for Standalone {
     async fn start(loaded: &Loaded) -> Result<Self, StartError> {
         let settings = &loaded.settings;
         let machine = Machine::serving_clients(settings, Self::SERVICE)?;
+        nodes::report_open_listeners(settings, Self::SERVICE, &machine.registry);
         let data_dir = StandaloneDir::examine(&*machine.fs, &settings.standalone.data_dir)?;
         let (addresses, operations) = listen(settings, &machine).await?;
 

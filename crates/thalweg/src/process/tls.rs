@@ -10,10 +10,10 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use thalweg_settings::{Protocol, Service, Settings};
 use thalweg_telemetry::Registry;
-use thalweg_tls::{ClientCertificates, FileError, Server, ServerFiles};
+use thalweg_tls::{ClientCertificates, Figures, FileError, Server, ServerFiles};
 
-#[derive(Debug)]
-struct TlsMetrics(Arc<Server>);
+/// The first word of each name, and the source of the figures.
+struct TlsMetrics<F>(&'static str, F);
 
 /// `None` if no listener of `service` uses TLS.
 pub(super) fn load(
@@ -44,38 +44,55 @@ pub(super) fn load(
         clients: tls.client_ca_file.clone().map(|roots| ClientCertificates { roots, is_required }),
     })?;
     tokio::spawn(Arc::clone(&server).watch(Duration::from_millis(tls.reload_interval_ms)));
-    let metrics = TlsMetrics(Arc::clone(&server));
-    registry.register(|registry| registry.register_collector(Box::new(metrics)));
+    let reported = Arc::clone(&server);
+    report(registry, "tls", move || reported.figures());
     Ok(Some(server))
 }
 
-impl Collector for TlsMetrics {
+/// Exports the figures of one set of files as metrics whose names begin with `prefix`.
+pub(super) fn report(
+    registry: &Registry,
+    prefix: &'static str,
+    figures: impl Fn() -> Figures + Send + Sync + 'static,
+) {
+    registry
+        .register(|registry| registry.register_collector(Box::new(TlsMetrics(prefix, figures))));
+}
+
+impl<F> fmt::Debug for TlsMetrics<F> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("TlsMetrics").field(&self.0).finish()
+    }
+}
+
+impl<F: Fn() -> Figures + Send + Sync + 'static> Collector for TlsMetrics<F> {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let figures = self.0.figures();
+        let (prefix, figures) = (self.0, self.1());
         let metrics: [(&str, &str, &dyn EncodeMetric); 4] = [
             (
-                "tls_certificate_expiry_time_seconds",
+                "certificate_expiry_time_seconds",
                 "When the TLS certificate in use expires, since the Unix epoch",
                 &ConstGauge::new(figures.expires_at.as_second()),
             ),
             (
-                "tls_reload_failing",
+                "reload_failing",
                 "1 while the TLS files cannot be used and the previous ones are kept, otherwise 0",
                 &ConstGauge::new(i64::from(figures.is_reload_failing)),
             ),
             (
-                "tls_handshakes_failed",
+                "handshakes_failed",
                 "TLS handshakes that failed or took too long",
                 &ConstCounter::new(figures.handshakes_failed),
             ),
             (
-                "tls_handshakes_refused",
+                "handshakes_refused",
                 "Connections closed because too many TLS handshakes were unfinished",
                 &ConstCounter::new(figures.handshakes_refused),
             ),
         ];
         for (name, help, metric) in metrics {
-            metric.encode(encoder.encode_descriptor(name, help, None, metric.metric_type())?)?;
+            let name = format!("{prefix}_{name}");
+            metric.encode(encoder.encode_descriptor(&name, help, None, metric.metric_type())?)?;
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 mod files;
 mod handshakes;
+mod nodes;
 
 use std::ops::Range;
 use std::path::PathBuf;

@@ -8,7 +8,7 @@ use thalweg_log_core::compaction::State;
 use thalweg_metadata_core::Image;
 use thalweg_proto::internal::replication::v1 as proto;
 use thalweg_record::Batches;
-use thalweg_rpc::Error;
+use thalweg_rpc::{Dialer, Error};
 use thalweg_storage::{Log, ReadError};
 use thalweg_types::{ErrorCode, NodeId, Offset, TopicIdPartition};
 
@@ -59,12 +59,13 @@ impl Offer {
 }
 
 pub(super) async fn fetch(
+    dialer: &Dialer,
     image: &Image,
     node: NodeId,
     id: TopicIdPartition,
     offset: Offset,
 ) -> Result<Offer, NoOffer> {
-    let mut client = client(image, node)?;
+    let mut client = client(dialer, image, node)?;
     let response = tokio::time::timeout(PATIENCE, client.read_replica(request(id, offset))).await;
     offer(response.map_err(|_| Error::timed_out(PATIENCE))?.map_err(Error::from)?.into_inner())
 }

@@ -83,8 +83,9 @@ impl Following {
             hello: Some(self.hello(upstream.leader)),
             left: Vec::new(),
         };
-        let opening =
-            async { super::open(&self.feed.image(), upstream.leader, requests(sending)).await };
+        let opening = async {
+            super::open(&self.dialer, &self.feed.image(), upstream.leader, requests(sending)).await
+        };
         let opened = tokio::time::timeout(OPEN_PATIENCE, opening).await;
         let mut responses = opened.map_err(|_| Error::timed_out(OPEN_PATIENCE))??;
         while let Some(response) = responses.try_next().await? {

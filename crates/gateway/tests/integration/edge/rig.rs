@@ -174,6 +174,7 @@ fn cluster() -> Vec<Record> {
             }],
             rack: None,
             features: SupportedFeatures::known(),
+            fingerprint: None,
             fenced: false,
             shutting_down_at: None,
         }),

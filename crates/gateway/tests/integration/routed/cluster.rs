@@ -240,6 +240,7 @@ fn registered(id: i32, port: u16, role: NodeRole) -> Record {
         }],
         rack: Some(format!("rack-{id}")),
         features: SupportedFeatures::known(),
+        fingerprint: None,
         fenced: true,
         shutting_down_at: None,
     })

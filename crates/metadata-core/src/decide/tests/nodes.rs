@@ -245,3 +245,41 @@ fn a_cluster_is_made_once() {
     let refused = Image::default().decide_register_node(&broker(1)).unwrap_err();
     assert_eq!(refused, Error::NoCluster);
 }
+
+fn sender(role: NodeRole, key: u8) -> Option<crate::Sender> {
+    Some(crate::Sender { role: Some(role), fingerprint: crate::Fingerprint([key; 32]) })
+}
+
+#[test]
+fn a_node_id_belongs_to_its_certificate_until_it_is_unregistered() {
+    let mut cluster = Cluster::new();
+    let with_key = |key| RegisterNode { sender: sender(NodeRole::Broker, key), ..broker(1) };
+    let id = cluster.register(&with_key(1)).unwrap().node_id;
+    assert_eq!(cluster.image.check_certificate(id, sender(NodeRole::Broker, 1)), Ok(()));
+    for other in [sender(NodeRole::Broker, 2), sender(NodeRole::Gateway, 1)] {
+        assert_eq!(cluster.image.check_certificate(id, other), Err(Error::AnotherSender(id)));
+    }
+    assert!(cluster.image.check_certificate(NodeId(9), sender(NodeRole::Broker, 1)).is_err());
+    assert_eq!(cluster.register(&with_key(2)), Err(Error::AnotherSender(id)));
+    assert_eq!(cluster.register(&with_key(1)).unwrap().node_id, id);
+
+    let unregistered = cluster.image.decide_unregister_node(id).unwrap();
+    cluster.commit(&unregistered.records);
+    assert_eq!(cluster.register(&with_key(2)).unwrap().node_id, id);
+    assert_eq!(cluster.register(&with_key(1)), Err(Error::AnotherSender(id)));
+}
+
+#[test]
+fn a_node_moves_to_tls_and_back_by_registering_but_only_in_its_role() {
+    let mut cluster = Cluster::new();
+    let id = cluster.register(&broker(1)).unwrap().node_id;
+    assert_eq!(cluster.image.check_certificate(id, sender(NodeRole::Broker, 7)), Ok(()));
+    for disk in [1, 2] {
+        let posing = RegisterNode { sender: sender(NodeRole::Gateway, 1), ..broker(disk) };
+        assert!(matches!(cluster.register(&posing), Err(Error::InvalidRegistration(_))));
+    }
+    cluster.register(&RegisterNode { sender: sender(NodeRole::Broker, 1), ..broker(1) }).unwrap();
+    assert!(cluster.image.check_certificate(id, sender(NodeRole::Broker, 7)).is_err());
+    cluster.register(&broker(1)).unwrap();
+    assert_eq!(cluster.image.node(id).unwrap().fingerprint, None);
+}

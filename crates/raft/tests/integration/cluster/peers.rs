@@ -11,6 +11,7 @@ fn peer(member: &Member) -> proto::Peer {
         node_id: member.node_id,
         dir_id: Bytes::copy_from_slice(member.peer.dir_id.0.as_bytes()),
         endpoint: member.peer.endpoint.clone(),
+        fingerprint: Bytes::new(),
     }
 }
 

@@ -97,6 +97,7 @@ impl Controller {
             }],
             rack: None,
             features: SupportedFeatures::known(),
+            sender: None,
             suspect: suspect.then(partition_id).into_iter().collect(),
         };
         let decision = self.image.decide_register_node(&request).expect("a good registration");

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use thalweg_metadata_core::{Endpoint, Image, NodeRole};
-use thalweg_metadata_feed::{Feed, FeedOptions, controllers};
+use thalweg_metadata_feed::{Feed, FeedOptions, controllers_through};
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_proto::internal::controller::v1::controller_client::ControllerClient;
-use thalweg_rpc::channel;
+use thalweg_rpc::{Dialer, Role};
 use thalweg_settings::{HostPort, Service, Settings};
 use thalweg_types::LogIndex;
 use tokio::time::{Instant, timeout};
@@ -87,27 +87,28 @@ fn port(advertised: u16, own: u16) -> u16 {
     if advertised == 0 { own } else { advertised }
 }
 
-pub(super) async fn ask(endpoints: Vec<HostPort>, own: Own) -> Controllers {
-    let asked = futures_util::future::join_all(endpoints.iter().cloned().map(ask_one)).await;
+pub(super) async fn ask(dialer: &Dialer, endpoints: Vec<HostPort>, own: Own) -> Controllers {
+    let asking = endpoints.iter().map(|endpoint| ask_one(dialer, endpoint.clone()));
+    let asked = futures_util::future::join_all(asking).await;
     let answers = asked.iter().filter_map(|asked| asked.answer.as_ref().ok());
     let applied = answers.map(|answer| answer.quorum.applied_index).max();
     let image = match applied {
-        Some(applied) => image(&endpoints, LogIndex(applied)).await,
+        Some(applied) => image(dialer, &endpoints, LogIndex(applied)).await,
         None => None,
     };
     Controllers { asked, image, own }
 }
 
-async fn ask_one(endpoint: HostPort) -> Asked {
-    let answer = match timeout(ANSWER_TIME_MAX, answer(&endpoint.to_string())).await {
+async fn ask_one(dialer: &Dialer, endpoint: HostPort) -> Asked {
+    let answer = match timeout(ANSWER_TIME_MAX, answer(dialer, &endpoint.to_string())).await {
         Ok(answer) => answer,
         Err(_) => Err(format!("no response within {} s", ANSWER_TIME_MAX.as_secs())),
     };
     Asked { endpoint, answer }
 }
 
-async fn answer(endpoint: &str) -> Result<Answer, String> {
-    let channel = channel(endpoint).map_err(|error| error.to_string())?;
+async fn answer(dialer: &Dialer, endpoint: &str) -> Result<Answer, String> {
+    let channel = dialer.channel(endpoint, Role::Controller).map_err(|error| error.to_string())?;
     let mut client = ControllerClient::new(channel);
     // The first call may have to wait for the connection; the second tells the time.
     let asked = client.describe_quorum(proto::DescribeQuorumRequest {}).await;
@@ -134,8 +135,9 @@ fn reason(status: &tonic::Status) -> String {
 }
 
 /// The whole of the cluster's metadata, as a node that starts is told it, up to what a controller had applied.
-async fn image(endpoints: &[HostPort], applied: LogIndex) -> Option<Arc<Image>> {
-    let channel = controllers(endpoints.iter().map(ToString::to_string).collect()).ok()?;
+async fn image(dialer: &Dialer, endpoints: &[HostPort], applied: LogIndex) -> Option<Arc<Image>> {
+    let endpoints = endpoints.iter().map(ToString::to_string).collect();
+    let channel = controllers_through(dialer.clone(), endpoints).ok()?;
     let feed = Feed::start(channel, FeedOptions::default());
     timeout(IMAGE_TIME_MAX, feed.wait_for(LogIndex(1))).await.ok()?.ok()?;
     let _ = timeout(REST_TIME_MAX, feed.wait_for(applied)).await;

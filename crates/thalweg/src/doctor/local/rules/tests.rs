@@ -173,6 +173,7 @@ fn cluster(fenced: bool) -> Arc<Image> {
         endpoints: vec![endpoint()],
         rack: None,
         features: SupportedFeatures::known(),
+        fingerprint: None,
         fenced,
         shutting_down_at: None,
     };

@@ -1,0 +1,20 @@
+//! Records the certificates of voters that joined the quorum without TLS (S6). A new voter's is recorded when it joins.
+
+use std::sync::Weak;
+use std::time::Duration;
+
+use thalweg_raft::Quorum;
+
+/// Nothing is sent once all are known.
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// Ends with the quorum.
+pub(crate) async fn learn(quorum: Weak<Quorum>) {
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        let Some(quorum) = quorum.upgrade() else { return };
+        if let Err(error) = quorum.learn_fingerprints().await {
+            tracing::debug!(%error, "cannot record a voter's certificate; retrying");
+        }
+    }
+}

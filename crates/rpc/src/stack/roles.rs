@@ -1,0 +1,49 @@
+//! Refuses a node whose role may not make the call, by the table in [`permissions`]. It does nothing where the caller is no proven node:
+//! a listener that requires one lets no other connection in.
+
+use std::convert::Infallible;
+use std::task::{Context, Poll};
+
+use futures_util::future::{Either, Ready, ready};
+use http::{Request, Response};
+use thalweg_tls::NodeIdentity;
+use tonic::body::Body;
+use tower::{Layer, Service};
+
+use super::{CallService, refusal};
+use crate::nodes::permissions;
+
+#[derive(Debug, Clone, Copy)]
+pub struct RolesLayer;
+
+/// Passes permitted calls to the service below.
+#[derive(Debug, Clone)]
+pub struct Permitted<S> {
+    inner: S,
+}
+
+impl<S> Layer<S> for RolesLayer {
+    type Service = Permitted<S>;
+
+    fn layer(&self, inner: S) -> Permitted<S> {
+        Permitted { inner }
+    }
+}
+
+impl<S: CallService> Service<Request<Body>> for Permitted<S> {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = Either<S::Future, Ready<Result<Response<Body>, Infallible>>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        self.inner.poll_ready(context)
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let node = request.extensions().get::<NodeIdentity>();
+        match node.map_or(Ok(()), |node| permissions::check(node.role, request.uri().path())) {
+            Ok(()) => Either::Left(self.inner.call(request)),
+            Err(error) => Either::Right(ready(Ok(refusal(error)))),
+        }
+    }
+}
