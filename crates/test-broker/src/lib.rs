@@ -1,1 +1,26 @@
-//! A Kafka broker inside the test process, with logs in memory and faults on demand.
+//! A Kafka cluster inside the test process, with logs in memory and faults on demand.
+//!
+//! ```text
+//!   client ── pipe or socket ──► node 1..n: Thalweg's Kafka listener ─► faults ─► one state: logs, groups, transactions
+//! ```
+//!
+//! Thalweg's own cores decide about sequences, groups and transactions. Nothing is replicated: a record is committed when it is appended.
+//! A pipe needs no socket and every timer is tokio's, so a test with `start_paused = true` passes through timeouts at once.
+//!
+//! There is no retention, compaction, TLS, SASL or fetch session.
+
+#![deny(missing_docs)]
+
+mod broker;
+mod calls;
+mod faults;
+mod network;
+mod node;
+mod options;
+mod shared;
+mod state;
+
+pub use broker::TestBroker;
+pub use faults::{Call, Fault};
+pub use options::Options;
+pub use state::StoredRecord;

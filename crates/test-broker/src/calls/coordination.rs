@@ -1,0 +1,154 @@
+//! The calls about groups and transactions. They are translated as for Thalweg's coordinators.
+
+use thalweg_group_core as groups;
+use thalweg_group_core::request::ListGroups;
+use thalweg_group_core::response::ListedGroups;
+use thalweg_group_core::{Client, Token, Topics as _};
+use thalweg_kafka::messages::InitProducerIdResponse;
+use thalweg_kafka::{Request, Response};
+use thalweg_kafka_coordination::{Cores, GROUP_APIS, answer_group_call, answer_transaction_call};
+use thalweg_txn_core as transactions;
+use thalweg_txn_core::request::List;
+use thalweg_txn_core::response::{Described, Listed};
+use thalweg_txn_core::{Producer, Refusal};
+use thalweg_types::{
+    ErrorCode, GroupId, OFFSETS_TOPIC, PartitionIndex, TopicId, TopicName, TopicPartition,
+    TransactionProtocol, TransactionalId,
+};
+
+use super::Asked;
+use crate::shared::Shared;
+
+/// `authorized_operations` when a cluster does not report them.
+const OPERATIONS_OMITTED: i32 = i32::MIN;
+
+/// Tells the core when the connection of a waiting member has closed.
+struct Waiting<'a>(&'a Shared, Token);
+
+impl Asked<'_> {
+    pub(super) async fn coordinate(self, request: Request) -> Option<Response> {
+        let version = self.context.api_version;
+        match request {
+            Request::InitProducerId(request) if request.transactional_id.is_none() => {
+                Some(self.init_idempotent_producer().into())
+            }
+            request if GROUP_APIS.contains(&request.api_key()) => {
+                answer_group_call(&self, version, request).await
+            }
+            request => answer_transaction_call(&self, version, request).await,
+        }
+    }
+
+    fn init_idempotent_producer(self) -> InitProducerIdResponse {
+        let (error_code, producer_id, producer_epoch) = match self.refusal {
+            Some(code) => (code.code(), -1, -1),
+            None => (0, self.node.shared.state().take_producer_ids(1).0, 0),
+        };
+        InitProducerIdResponse { error_code, producer_id, producer_epoch, ..Default::default() }
+    }
+
+    fn coordinating(self) -> Result<(), ErrorCode> {
+        self.allowed()?;
+        match self.node.shared.state().coordinator == self.node.id {
+            true => Ok(()),
+            false => Err(ErrorCode::NotCoordinator),
+        }
+    }
+}
+
+impl Cores for Asked<'_> {
+    async fn ask_group(&self, _: &str, request: groups::Request) -> groups::Response {
+        if let Err(code) = self.coordinating() {
+            return groups::Response::refused(&request, code);
+        }
+        let id = self.context.client_id.clone().unwrap_or_default().into();
+        let client = Client { id, host: format!("/{}", self.context.peer.ip()).into() };
+        let shared = &self.node.shared;
+        let (token, answer) = shared.change(|state| state.ask_groups(client, request));
+        let _waiting = Waiting(shared, token);
+        answer.await.expect("a call is answered unless its caller has gone")
+    }
+
+    async fn ask_groups(
+        &self,
+        groups: Vec<GroupId>,
+        make: fn(Vec<GroupId>) -> groups::Request,
+    ) -> Vec<groups::Response> {
+        vec![self.ask_group("", make(groups)).await]
+    }
+
+    async fn list_groups(&self, filter: ListGroups) -> ListedGroups {
+        match self.ask_group("", groups::Request::ListGroups(filter)).await {
+            groups::Response::ListGroups(listed) if listed.error != ErrorCode::NotCoordinator => {
+                listed
+            }
+            // The other nodes have no groups.
+            _ => ListedGroups { error: ErrorCode::None, groups: Vec::new() },
+        }
+    }
+
+    fn group_operations(&self, _: bool) -> i32 {
+        OPERATIONS_OMITTED
+    }
+
+    fn topic_id(&self, name: &str) -> Option<TopicId> {
+        self.node.shared.state().topics.topic(name).map(|topic| topic.id)
+    }
+
+    async fn make_offsets_topic(&self) -> i32 {
+        1
+    }
+
+    fn offsets_partition(&self, _: &str) -> Option<TopicPartition> {
+        Some(TopicPartition {
+            topic: TopicName::new(OFFSETS_TOPIC).ok()?,
+            partition: PartitionIndex(0),
+        })
+    }
+
+    async fn ask_transaction(&self, request: transactions::Request) -> transactions::Response {
+        match self.coordinating() {
+            Ok(()) => self.node.shared.change(|state| state.ask_transactions(request)),
+            Err(code) => transactions::Response::refused(&request, code),
+        }
+    }
+
+    async fn verify(
+        &self,
+        id: TransactionalId,
+        producer: Producer,
+        at: TopicPartition,
+        protocol: TransactionProtocol,
+    ) -> Result<(), ErrorCode> {
+        self.node.shared.change(|state| state.verify(id, producer, at, protocol))
+    }
+
+    async fn describe_transactions(
+        &self,
+        ids: Vec<TransactionalId>,
+    ) -> Vec<(TransactionalId, Result<Described, Refusal>)> {
+        match self.ask_transaction(transactions::Request::Describe(ids)).await {
+            transactions::Response::Describe(described) => described,
+            _ => Vec::new(),
+        }
+    }
+
+    async fn list_transactions(&self, filter: List) -> Result<Listed, ErrorCode> {
+        match self.ask_transaction(transactions::Request::List(filter)).await {
+            transactions::Response::List(Ok(listed)) => Ok(listed),
+            transactions::Response::List(Err(refusal))
+                if refusal.code() != ErrorCode::NotCoordinator =>
+            {
+                Err(refusal.code())
+            }
+            // The other nodes have no transactions.
+            _ => Ok(Listed::default()),
+        }
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.change(|state| state.cancel_group_call(self.1));
+    }
+}

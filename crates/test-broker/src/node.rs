@@ -1,0 +1,84 @@
+//! One node behind Thalweg's Kafka listener. Every call passes the faults here.
+
+use std::future::pending;
+use std::sync::Arc;
+
+use thalweg_kafka::{ApiKey, ApiTable, Backend, Features, Reply, Request, RequestContext};
+use thalweg_types::NodeId;
+
+use crate::calls::Asked;
+use crate::faults::{Call, Fault};
+use crate::network::Way;
+use crate::shared::Shared;
+
+const GROUP_VERSION: &str = "group.version";
+const TRANSACTION_VERSION: &str = "transaction.version";
+
+pub(crate) struct Node {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) id: NodeId,
+    /// How its clients reach it, and so all other nodes.
+    pub(crate) way: Way,
+    apis: ApiTable,
+}
+
+impl Node {
+    pub(crate) fn new(shared: Arc<Shared>, id: NodeId, way: Way) -> Arc<Self> {
+        let mut keys = Call::KEYS.to_vec();
+        if !shared.options.has_consumer_protocol {
+            keys.retain(|key| {
+                !matches!(key, ApiKey::ConsumerGroupHeartbeat | ApiKey::ConsumerGroupDescribe)
+            });
+        }
+        Arc::new(Self { shared, id, way, apis: ApiTable::of(&keys) })
+    }
+}
+
+impl Backend for Node {
+    fn apis(&self) -> &ApiTable {
+        &self.apis
+    }
+
+    fn features(&self) -> Features {
+        let options = &self.shared.options;
+        let levels = [
+            (GROUP_VERSION, i16::from(options.has_consumer_protocol)),
+            (TRANSACTION_VERSION, options.transaction_version),
+        ];
+        let finalized = levels.into_iter().filter(|(_, level)| *level > 0);
+        Features {
+            supported: vec![(GROUP_VERSION, 0, 1), (TRANSACTION_VERSION, 0, 2)],
+            epoch: 0,
+            finalized: finalized.map(|(name, level)| (name.to_owned(), level)).collect(),
+        }
+    }
+
+    async fn handle(self: &Arc<Self>, context: RequestContext, request: Request) -> Reply {
+        let fault = self.shared.faults.lock().receive(context.api_key);
+        let asked = |refusal| Asked { node: self, context: &context, refusal };
+        let apply = |request| asked(None).answer(request);
+        match fault {
+            None => apply(request).await,
+            Some(Fault::Silent) => pending().await,
+            Some(Fault::SilentAfterApplying) => {
+                apply(request).await;
+                pending().await
+            }
+            Some(Fault::Error(code)) => asked(Some(code)).answer(request).await,
+            Some(Fault::ErrorAfterApplying(code)) => {
+                apply(request.clone()).await;
+                asked(Some(code)).answer(request).await
+            }
+            Some(Fault::Close) => Reply::Close,
+            Some(Fault::CloseAfterApplying) => {
+                apply(request).await;
+                Reply::Close
+            }
+            Some(Fault::Delay(delay)) => {
+                let reply = apply(request).await;
+                tokio::time::sleep(delay).await;
+                reply
+            }
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! `group-core`, whose records are dropped: nothing is ever loaded again.
+
+use std::collections::BTreeMap;
+
+use thalweg_group_core::{
+    Call, Client, Effects, GroupConfig, Groups, Now, Request, Response, Token,
+};
+use thalweg_types::{Moment, Uuid};
+use tokio::sync::oneshot;
+
+use super::State;
+use crate::options::Options;
+
+pub(super) struct HostedGroups {
+    core: Groups,
+    waiting: BTreeMap<Token, oneshot::Sender<Response>>,
+}
+
+impl HostedGroups {
+    pub(super) fn new(options: &Options) -> Self {
+        // Tests on a real clock should not wait for what protects a large cluster.
+        let config = GroupConfig {
+            initial_rebalance_delay_ms: 0,
+            session_timeout_min_ms: 1,
+            consumer_heartbeat_interval_ms: options.heartbeat_interval.as_millis() as u64,
+            ..GroupConfig::default()
+        };
+        Self { core: Groups::new(config), waiting: BTreeMap::new() }
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Moment> {
+        self.core.next_deadline()
+    }
+
+    fn answer(&mut self, effects: Effects) {
+        for (token, response) in effects.answers {
+            if let Some(caller) = self.waiting.remove(&token) {
+                // A caller that has gone needs no answer.
+                let _ = caller.send(response);
+            }
+        }
+    }
+}
+
+impl State {
+    /// Only JoinGroup and SyncGroup may be answered later.
+    pub(crate) fn ask_groups(
+        &mut self,
+        client: Client,
+        request: Request,
+    ) -> (Token, oneshot::Receiver<Response>) {
+        let token = Token(self.next_number());
+        let (caller, answer) = oneshot::channel();
+        self.groups.waiting.insert(token, caller);
+        let call = Call { token, client, fresh: Uuid::from_random_bits(token.0.into()), request };
+        let now = self.group_now();
+        let effects = self.groups.core.handle(call, &self.topics, now);
+        self.groups.answer(effects);
+        (token, answer)
+    }
+
+    /// For the broker's own calls, which never wait.
+    pub(crate) fn ask_groups_now(&mut self, request: Request) -> Response {
+        let client = Client { id: "test-broker".into(), host: "/127.0.0.1".into() };
+        self.ask_groups(client, request).1.try_recv().expect("only members wait for an answer")
+    }
+
+    pub(crate) fn cancel_group_call(&mut self, token: Token) {
+        if self.groups.waiting.remove(&token).is_some() {
+            self.groups.core.cancel(token);
+        }
+    }
+
+    pub(super) fn start_groups(&mut self) {
+        let now = self.group_now();
+        let effects = self.groups.core.start(&self.topics, now);
+        self.groups.answer(effects);
+    }
+
+    pub(super) fn show_topics_to_groups(&mut self) {
+        let now = self.group_now();
+        let effects = self.groups.core.handle_metadata(&self.topics, now);
+        self.groups.answer(effects);
+    }
+
+    pub(super) fn handle_group_deadline(&mut self) {
+        let now = self.group_now();
+        let effects = self.groups.core.handle_deadline(&self.topics, now);
+        self.groups.answer(effects);
+    }
+
+    fn group_now(&self) -> Now {
+        Now { moment: self.clock.moment(), wall: self.clock.wall() }
+    }
+}
