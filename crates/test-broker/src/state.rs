@@ -83,7 +83,7 @@ impl State {
     /// The next running node in a circle. It is `node` itself if no other one runs.
     pub(crate) fn node_after(&self, node: NodeId) -> NodeId {
         let running = self.running_nodes();
-        running.iter().find(|id| **id > node).or(running.first()).copied().unwrap_or(node)
+        running.iter().find(|id| **id > node).or_else(|| running.first()).copied().unwrap_or(node)
     }
 
     /// Gives the partitions and the coordination of stopped nodes to running ones.
