@@ -5,6 +5,7 @@
 
 #![deny(missing_docs)]
 
+pub mod admin;
 mod client;
 mod cluster;
 pub mod codec;
@@ -16,6 +17,7 @@ mod security;
 mod settings;
 mod topic;
 
+pub use admin::Admin;
 pub use bytes::{Bytes, BytesMut};
 pub use client::{Client, ClientBuilder};
 pub use codec::{Codec, CodecError};

@@ -11,6 +11,8 @@ mod sasl;
 mod scram;
 mod tls;
 
+pub(crate) use scram::salted_password;
+
 pub use sasl::Token;
 pub(crate) use sasl::TokenProvider;
 pub(crate) use tls::tls_error;

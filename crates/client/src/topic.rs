@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use thalweg_types::{InvalidTopicName, TopicName};
+use thalweg_types::{InvalidTopicName, PartitionIndex, TopicName, TopicPartition};
 
 use crate::codec::{Codec, CodecError, Raw};
 use crate::outgoing::{Field, Outgoing};
@@ -45,6 +45,11 @@ impl<K, V> Topic<K, V> {
     /// The topic's name.
     pub fn name(&self) -> &TopicName {
         &self.name
+    }
+
+    /// One of the topic's partitions.
+    pub fn partition(&self, index: i32) -> TopicPartition {
+        TopicPartition { topic: self.name.clone(), partition: PartitionIndex(index) }
     }
 
     /// A record to send. Records with equal keys go to the same partition.

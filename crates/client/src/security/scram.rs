@@ -96,16 +96,15 @@ impl Scram {
     }
 
     fn salted_key(&self, salt: Vec<u8>, iterations: NonZeroU32) -> hmac::Key {
-        let (derivation, algorithm) = match self.mechanism {
-            ScramMechanism::Sha256 => (pbkdf2::PBKDF2_HMAC_SHA256, hmac::HMAC_SHA256),
-            ScramMechanism::Sha512 => (pbkdf2::PBKDF2_HMAC_SHA512, hmac::HMAC_SHA512),
+        let algorithm = match self.mechanism {
+            ScramMechanism::Sha256 => hmac::HMAC_SHA256,
+            ScramMechanism::Sha512 => hmac::HMAC_SHA512,
         };
         let mut kept = self.salted.lock();
         kept.take_if(|kept| kept.salt != salt || kept.iterations != iterations);
         let salted = kept.get_or_insert_with(|| {
-            let mut password = Zeroizing::new(vec![0; self.mechanism.key_bytes()]);
-            let plain = self.password.expose().as_bytes();
-            pbkdf2::derive(derivation, iterations, &salt, plain, &mut password);
+            let password =
+                salted_password(self.mechanism, self.password.expose(), &salt, iterations);
             Salted { salt, iterations, password }
         });
         hmac::Key::new(algorithm, &salted.password)
@@ -134,6 +133,21 @@ impl Final {
         hmac::verify(&self.server_key, self.transcript.as_bytes(), &signature.unwrap_or_default())
             .map_err(|_| refusal("the server's SCRAM signature is wrong: it may be an impostor"))
     }
+}
+
+pub(crate) fn salted_password(
+    mechanism: ScramMechanism,
+    password: &str,
+    salt: &[u8],
+    iterations: NonZeroU32,
+) -> Zeroizing<Vec<u8>> {
+    let derivation = match mechanism {
+        ScramMechanism::Sha256 => pbkdf2::PBKDF2_HMAC_SHA256,
+        ScramMechanism::Sha512 => pbkdf2::PBKDF2_HMAC_SHA512,
+    };
+    let mut salted = Zeroizing::new(vec![0; mechanism.key_bytes()]);
+    pbkdf2::derive(derivation, iterations, salt, password.as_bytes(), &mut salted);
+    salted
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use bytes::BytesMut;
 use thalweg_record::{BatchBuilder, DecompressLimits};
-use thalweg_types::{CompressionType, PartitionIndex, Timestamp, TopicPartition};
+use thalweg_types::{CompressionType, Timestamp};
 
 use super::*;
 use crate::codec::{Json, Protobuf, Utf8};
