@@ -106,6 +106,6 @@ fn advice(error: &ConnectError) -> Option<&'static str> {
         ConnectError::CertificateRejected(_) => {
             "it must be a client certificate from a root in the server's tls.client_ca_file"
         }
-        ConnectError::Other(_) => return None,
+        ConnectError::OtherRole { .. } | ConnectError::Other(_) => return None,
     })
 }
