@@ -1,4 +1,4 @@
-//! The `security` section: TLS between nodes, and listeners that strangers can use.
+//! The `security` section: TLS between nodes, the first user, and listeners that strangers can use.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -9,6 +9,7 @@ use serde::Deserialize;
 use crate::catalogue::Service;
 use crate::error::Problem;
 use crate::listeners::{Protocol, file};
+use crate::secret::SecretSource;
 use crate::sections::Settings;
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -22,6 +23,8 @@ pub struct Security {
     #[serde(deserialize_with = "file")]
     pub key_file: Option<PathBuf>,
     pub open: OpenListeners,
+    #[serde(deserialize_with = "SecretSource::optional")]
+    pub first_user: Option<SecretSource>,
 }
 
 /// Whether connections between nodes use mutual TLS.

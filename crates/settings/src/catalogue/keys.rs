@@ -215,6 +215,13 @@ pub const KEYS: &[Key] = &[
          [strangers can use](security.md#open-listeners).",
     ),
     Key::new(
+        "security.first_user",
+        Kind::Secret,
+        Default::Text(""),
+        "Where a controller finds `NAME:PASSWORD` of an admin. It [adds that user](security.md#the-first-user) \
+         if none has this name.",
+    ),
+    Key::new(
         "controller.node_id",
         Kind::Integer { min: 1, max: i32::MAX as i64 },
         Default::Required,

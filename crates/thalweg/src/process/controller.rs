@@ -11,12 +11,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_auth::scram::{ITERATIONS_DEFAULT, credential_from_password};
 use thalweg_controller::{Balancing, ControllerOptions, Handle, Voter};
 use thalweg_env::fs::Ballast;
+use thalweg_metadata_core::access::FirstUser;
 use thalweg_metadata_core::{BalanceLimits, StaticConfigs};
 use thalweg_rpc::{Dialer, Routes, Server, ServerHandle, ServerOptions};
-use thalweg_settings::{Loaded, Service, Settings};
-use thalweg_types::NodeId;
+use thalweg_settings::{InternalTls, Loaded, SecretError, SecretSource, Service, Settings};
+use thalweg_types::{NodeId, ScramMechanism};
 use tokio::net::TcpListener;
 
 use super::composition::Composition;
@@ -53,7 +55,9 @@ impl Composition for Controller {
 
         let configs = StaticConfigs::new(loaded.broker_configs())?;
         let mut options =
-            one_of_the_voters(settings, options(settings, metadata, &machine, configs));
+            one_of_the_voters(settings, options(settings, metadata, &machine, configs)?);
+        options.accepts_credentials = settings.security.internal == InternalTls::Require
+            || address.ip().to_canonical().is_loopback();
         options.quorum.fingerprint = nodes.as_ref().map(|tls| tls.node().identity().fingerprint);
         options.dialer = Dialer::new(nodes.clone());
         let controller = thalweg_controller::Controller::start(options).await?;
@@ -88,7 +92,7 @@ pub(super) fn options(
     metadata: PathBuf,
     machine: &Machine,
     configs: StaticConfigs,
-) -> ControllerOptions {
+) -> Result<ControllerOptions, StartError> {
     let mut options =
         ControllerOptions::new(metadata, Arc::clone(&machine.fs), Arc::clone(&machine.random));
     options.configs = configs;
@@ -98,7 +102,20 @@ pub(super) fn options(
     options.balancing = balancing(&settings.controller.balance);
     options.quorum.ballast_bytes = Ballast::USUAL_BYTES;
     options.quorum.snapshot_after_entries = settings.controller.snapshot_after_entries;
-    options
+    let source = settings.security.first_user.as_ref();
+    options.first_user = source.map(first_user).transpose().map_err(StartError::FirstUser)?;
+    Ok(options)
+}
+
+/// With a credential for each mechanism. The password itself is not kept.
+fn first_user(source: &SecretSource) -> Result<FirstUser, SecretError> {
+    let login = source.read()?.name_and_password();
+    let (name, password) =
+        login.map_err(|problem| SecretError { origin: source.clone(), problem })?;
+    let credentials = ScramMechanism::ALL.map(|mechanism| {
+        (mechanism, credential_from_password(mechanism, password.expose(), ITERATIONS_DEFAULT))
+    });
+    Ok(FirstUser { name, credentials: credentials.into() })
 }
 
 fn balancing(settings: &thalweg_settings::Balance) -> Option<Balancing> {

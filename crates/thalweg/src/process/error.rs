@@ -21,6 +21,8 @@ pub(super) enum StartError {
     Tls(#[from] thalweg_tls::FileError),
     #[error("controller: {0}")]
     Controller(#[from] thalweg_controller::StartError),
+    #[error("security.first_user: {0}")]
+    FirstUser(thalweg_settings::SecretError),
     #[error("broker: {0}")]
     Broker(#[from] thalweg_broker::StartError),
     #[error("gateway: {0}")]

@@ -188,8 +188,10 @@ async fn open_data_dir(
     configs: &StaticConfigs,
     events: &Arc<LogEvents>,
 ) -> Result<(thalweg_controller::Handle, Arc<LogDir>), StartError> {
-    let options: ControllerOptions =
-        controller::options(settings, data_dir.metadata.clone(), machine, configs.clone());
+    let options =
+        controller::options(settings, data_dir.metadata.clone(), machine, configs.clone())?;
+    // The controller is reached only in memory.
+    let options = ControllerOptions { accepts_credentials: true, ..options };
     let open_logs = || log_dir::open(settings, &data_dir.logs, machine, Arc::clone(events));
     if !data_dir.is_adopted() {
         let log_dir = open_logs().await?;
