@@ -3,7 +3,7 @@
 use thalweg_metadata_core::{FeatureUpdate, PartitionReference, Reassign};
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_rpc::Error;
-use thalweg_types::{LogIndex, NodeId};
+use thalweg_types::{Caller, LogIndex, NodeId};
 
 use crate::{Answer, ControllerClient};
 
@@ -46,18 +46,38 @@ impl ControllerClient {
     /// Makes those replicas of these partitions lead that have most of their logs; each partition may be named once.
     pub async fn elect_unclean_leaders(
         &self,
+        caller: &Caller,
         partitions: &[PartitionReference],
     ) -> Result<Answer<()>, Error> {
         let request = proto::ElectUncleanLeadersRequest {
             partitions: partitions.iter().map(partition_name).collect(),
             validate_only: false,
         };
-        let answer = self.client.clone().elect_unclean_leaders(request).await?.into_inner();
+        let answer = self.call_unclean_election(caller, tonic::Request::new(request)).await?;
         let items = answer.partitions.into_iter().map(|election| match election.error {
             Some(error) => Err(Error::from_detail(error)),
             None => Ok(()),
         });
         Ok(Answer { index: LogIndex(answer.index), items: items.collect() })
+    }
+
+    /// Like [`Self::elect_unclean_leaders`], with everything that the controller reports.
+    pub async fn call_unclean_election(
+        &self,
+        caller: &Caller,
+        request: tonic::Request<proto::ElectUncleanLeadersRequest>,
+    ) -> Result<proto::ElectUncleanLeadersResponse, Error> {
+        let observer = self.observer.clone().filter(|_| !request.get_ref().validate_only);
+        let (mut client, caller) = (self.client.clone(), caller.clone());
+        crate::observer::to_the_end(async move {
+            let answer = client.elect_unclean_leaders(request).await?.into_inner();
+            if let Some(observer) = observer {
+                let held = answer.partitions.iter().filter(|election| election.error.is_none());
+                held.for_each(|election| observer.elected_unclean(&caller, election));
+            }
+            Ok(answer)
+        })
+        .await
     }
 
     /// Raises or lowers the levels of features, all or none; returns the metadata log index at which they hold.

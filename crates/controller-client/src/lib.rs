@@ -6,12 +6,14 @@
 mod administration;
 mod heartbeat_log;
 mod hold;
+mod observer;
 mod replicas;
 mod security;
 mod session;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::sync::Arc;
 
 use thalweg_metadata_core::{ConfigTarget, Endpoint, NodeRole};
 use thalweg_metadata_feed::codec;
@@ -24,6 +26,7 @@ use thalweg_types::{
 };
 
 pub use heartbeat_log::HeartbeatLog;
+pub use observer::ChangeObserver;
 pub use session::{NodeSession, SessionOptions, Standing};
 
 /// Cheap to clone: clones share one connection.
@@ -31,6 +34,7 @@ pub use session::{NodeSession, SessionOptions, Standing};
 pub struct ControllerClient {
     client: controller_client::ControllerClient<LeaderChannel>,
     dialer: Dialer,
+    observer: Option<Arc<dyn ChangeObserver>>,
 }
 
 /// Who registers.
@@ -172,12 +176,17 @@ impl ControllerClient {
         let dialer = channel.dialer();
         let client = controller_client::ControllerClient::new(channel);
         // New topics are answered with all of their configs, and one call may make thousands.
-        Self { client: client.max_decoding_message_size(MESSAGE_BYTES_MAX), dialer }
+        Self { client: client.max_decoding_message_size(MESSAGE_BYTES_MAX), dialer, observer: None }
     }
 
     /// A node reaches all other nodes as it reaches the controllers.
     pub fn dialer(&self) -> &Dialer {
         &self.dialer
+    }
+
+    #[must_use]
+    pub fn observed_by(self, observer: Arc<dyn ChangeObserver>) -> Self {
+        Self { observer: Some(observer), ..self }
     }
 
     pub async fn register(&self, node: Registering) -> Result<Registered, Error> {

@@ -16,6 +16,29 @@ impl ControllerClient {
         caller: &Caller,
         changes: Vec<SecurityChange>,
     ) -> Result<Answer<Altered>, Error> {
+        let Some(observer) = self.observer.clone() else {
+            return self.send_security(caller, changes).await;
+        };
+        let (client, caller) = (self.clone(), caller.clone());
+        crate::observer::to_the_end(async move {
+            let answer = client.send_security(&caller, changes.clone()).await;
+            for (index, change) in changes.iter().enumerate() {
+                match answer.as_ref().map(|answer| answer.items.get(index)) {
+                    Ok(Some(result)) => observer.altered(&caller, change, result.as_ref()),
+                    Ok(None) => {}
+                    Err(error) => observer.altered(&caller, change, Err(error)),
+                }
+            }
+            answer
+        })
+        .await
+    }
+
+    async fn send_security(
+        &self,
+        caller: &Caller,
+        changes: Vec<SecurityChange>,
+    ) -> Result<Answer<Altered>, Error> {
         let request = security_request_to_proto(&Requester::from(caller), changes);
         let answer = self.client.clone().alter_security(request).await?.into_inner();
         let items = answer.results.into_iter().map(altered).collect();

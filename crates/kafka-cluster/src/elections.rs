@@ -97,7 +97,8 @@ async fn elect_unclean<M: Member>(
     let mut elected = Vec::with_capacity(wanted.len());
     let mut index = LogIndex::ZERO;
     for some in wanted.chunks(UNCLEAN_PER_CALL) {
-        let answer = call.member.controller().elect_unclean_leaders(some).await?;
+        let answer =
+            call.member.controller().elect_unclean_leaders(&call.context.caller, some).await?;
         index = index.max(answer.index);
         elected.extend(some.iter().cloned().zip(answer.items));
     }

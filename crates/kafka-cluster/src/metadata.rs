@@ -114,7 +114,7 @@ async fn create_missing<M: Member>(call: &Call<'_, M>, wanted: &[MetadataRequest
         .iter()
         .filter(|topic| topic.topic_id.is_zero())
         .filter_map(|topic| TopicName::new(topic.name.as_deref()?).ok())
-        .filter(|name| !name.is_internal() && image.topic(name.as_str()).is_none())
+        .filter(|name| !image.is_internal_topic(name) && image.topic(name.as_str()).is_none())
         .collect();
     if missing.is_empty() {
         return;
@@ -170,7 +170,7 @@ fn describe(view: &View<'_>, topic: &Arc<Topic>) -> MetadataResponseTopic {
         error_code: ErrorCode::None.code(),
         name: Some(KafkaString::from(&topic.name)),
         topic_id: topic.id.0,
-        is_internal: topic.name.is_internal(),
+        is_internal: view.image().is_internal_topic(&topic.name),
         partitions: topic.partitions.iter().map(partition).collect(),
         ..Default::default()
     }

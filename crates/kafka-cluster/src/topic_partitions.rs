@@ -84,7 +84,7 @@ impl<'a> Page<'a> {
             error_code: ErrorCode::None.code(),
             name: Some(KafkaString::from(&topic.name)),
             topic_id: topic.id.0,
-            is_internal: topic.name.is_internal(),
+            is_internal: self.view.image().is_internal_topic(&topic.name),
             partitions,
             topic_authorized_operations: Resource::Topic.authorized_operations(true),
         });

@@ -49,6 +49,9 @@ pub const EVERYONE: &str = "User:*";
 /// As a literal name in a rule: every resource of its type.
 pub const WILDCARD: &str = "*";
 
+/// Stores the audit log. See [`Image::is_audit_topic`](crate::Image::is_audit_topic).
+pub const AUDIT_TOPIC: &str = "__audit";
+
 /// The rules, roles and mode of a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Access {

@@ -91,6 +91,8 @@ pub enum Error {
          group"
     )]
     FixedPartitionCount(TopicName),
+    #[error("{0} is the audit log: it cannot be deleted or get more partitions")]
+    AuditTopic(TopicName),
     #[error("too many partitions in one request: {given}, the limit is {max}")]
     TooManyPartitions { given: usize, max: usize },
     #[error("invalid replication factor {0}: it must be at least 1, or -1 for the default")]
@@ -169,6 +171,8 @@ pub enum Error {
 /// What is wrong with the level wanted for a feature.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FeatureRefusal {
+    #[error("it reserves the name of the topic {0}; copy and delete that topic first")]
+    ReservesTopic(&'static str),
     #[error("this cluster has no such feature")]
     Unknown,
     #[error("level {level} is outside the supported range {min} to {max}")]
@@ -247,7 +251,7 @@ impl Error {
             Self::UnknownTopicName(_) => ErrorCode::UnknownTopicOrPartition,
             Self::UnknownTopicId(_) => ErrorCode::UnknownTopicId,
             Self::TopicDeletionDisabled => ErrorCode::TopicDeletionDisabled,
-            Self::FixedPartitionCount(_) => ErrorCode::InvalidTopicException,
+            Self::FixedPartitionCount(_) | Self::AuditTopic(_) => ErrorCode::InvalidTopicException,
             Self::InvalidPartitionCount { .. } | Self::PartitionCountNotIncreased { .. } => {
                 ErrorCode::InvalidPartitions
             }

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Decision;
+use crate::access::AUDIT_TOPIC;
 use crate::error::{Error, FeatureRefusal, Holdout};
-use crate::features::{FEATURES, Feature, SupportedFeatures};
+use crate::features::{FEATURES, Feature, SECURITY_VERSION, SupportedFeatures};
 use crate::image::Image;
 use crate::record::Record;
 
@@ -85,6 +86,9 @@ impl Image {
         }
         if *level > current && *may_lower {
             return Err(FeatureRefusal::Higher { level: *level, current });
+        }
+        if name == SECURITY_VERSION && current == 0 && self.topic(AUDIT_TOPIC).is_some() {
+            return Err(FeatureRefusal::ReservesTopic(AUDIT_TOPIC));
         }
         let holdouts = self.holdouts(update, quorum);
         if !holdouts.is_empty() {

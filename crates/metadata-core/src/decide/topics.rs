@@ -126,6 +126,9 @@ impl Image {
                 if disabled {
                     return Err(Error::TopicDeletionDisabled);
                 }
+                if self.is_audit_topic(topic.name.as_str()) {
+                    return Err(Error::AuditTopic(topic.name.clone()));
+                }
                 if ids.get(&topic.id) != Some(&1) {
                     return Err(Error::DuplicateTopic(topic.name.to_string()));
                 }

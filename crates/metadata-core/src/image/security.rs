@@ -2,10 +2,13 @@
 
 use std::sync::Arc;
 
-use thalweg_types::{ScramCredential, ScramMechanism};
+use thalweg_types::{ScramCredential, ScramMechanism, TopicName};
 
 use super::Image;
-use crate::access::{Access, Mode, Quotas, RuleFilter, SaltSecret, SecurityFact, SecurityKey};
+use crate::access::{
+    AUDIT_TOPIC, Access, Mode, Quotas, RuleFilter, SaltSecret, SecurityFact, SecurityKey,
+};
+use crate::features::SECURITY_VERSION;
 use crate::shared_map::SharedMap;
 
 /// The part of an image that [`SecurityFact`]s build.
@@ -59,6 +62,17 @@ impl Image {
     /// `None` until the cluster has had a credential.
     pub fn salt_secret(&self) -> Option<&[u8]> {
         self.security.salt_secret.as_ref().map(|secret| &secret.0[..])
+    }
+
+    /// Whether the name is that of the audit log, which only nodes write and nobody deletes. Release 0.1.0 let clients use the name, so it
+    /// is reserved only with the feature (S9).
+    pub fn is_audit_topic(&self, name: &str) -> bool {
+        name == AUDIT_TOPIC && self.feature_level(SECURITY_VERSION) > 0
+    }
+
+    /// Whether the system writes the topic: a coordinator's, or the audit log.
+    pub fn is_internal_topic(&self, name: &TopicName) -> bool {
+        name.is_internal() || self.is_audit_topic(name.as_str())
     }
 
     pub(crate) fn credential_count(&self) -> usize {

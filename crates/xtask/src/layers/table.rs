@@ -234,6 +234,12 @@ pub(super) const CRATES: &[Crate] = &[
         never_named: &[],
     },
     Crate {
+        name: "audit",
+        layer: Layer::Adapters,
+        never: &[Never::AnyCoreBut("metadata-core"), Never::Crate("storage"), Never::Crate("raft")],
+        never_named: &[],
+    },
+    Crate {
         name: "rpc",
         layer: Layer::Adapters,
         never: &[

@@ -165,3 +165,17 @@ fn a_new_cluster_has_the_default_levels_and_only_what_is_asked_for_moves_them() 
     let image = &cluster.image;
     assert_eq!(Image::restore(image.position(), &image.to_records()), *image);
 }
+
+#[test]
+fn an_old_topic_with_the_name_of_the_audit_log_stays_its_owners() {
+    let mut cluster = Cluster::upgraded();
+    cluster.commit(&[Record::FeatureSet { name: crate::SECURITY_VERSION.to_owned(), level: 0 }]);
+    let topic_id = cluster.create_on("__audit", &[1], &[]);
+    assert!(!cluster.image.is_audit_topic("__audit"));
+    let raise = [to(crate::SECURITY_VERSION, 1, false)];
+    let refused = cluster.image.decide_update_features(&raise, false, &quorum(&[])).unwrap_err();
+    assert!(refused.to_string().contains("delete that topic first"), "{refused}");
+
+    cluster.commit(&[Record::TopicDeleted { topic_id }]);
+    assert!(cluster.image.decide_update_features(&raise, false, &quorum(&[])).is_ok());
+}

@@ -326,3 +326,24 @@ fn of_three_replicas_two_must_be_in_sync_unless_something_else_is_said() {
     let grown = cluster.alter_partition(&cluster.proposal("two", &[3, 4, 1])).unwrap();
     assert_eq!((grown.replicas.len(), grown.min_isr), (3, 2));
 }
+
+#[test]
+fn a_client_can_neither_shape_nor_delete_the_audit_log() {
+    let mut cluster = Cluster::of_brokers(4);
+    let configs = vec![("retention.ms".to_owned(), Some("1".to_owned()))];
+    let asked = cluster.topic("__audit");
+    let asked = CreateTopic { partition_count: 5, replication_factor: 1, configs, ..asked };
+    let created = cluster.create_one(asked).unwrap();
+    assert_eq!((created.partition_count, created.replication_factor), (1, 3));
+    let retention = created.configs.iter().find(|entry| entry.name == "retention.ms").unwrap();
+    assert_eq!(retention.value.as_deref(), Some("7776000000"));
+
+    let (image, policy) = (&cluster.image, &cluster.policy);
+    let deleted = image.decide_delete_topics(&[TopicReference::Id(created.topic_id)], policy);
+    assert!(matches!(deleted.response[..], [Err(Error::AuditTopic(_))]));
+    let more =
+        GrowTopic { name: "__audit".to_owned(), partition_count: 2, assignments: Vec::new() };
+    let more = CreatePartitions { topics: vec![more], validate_only: false };
+    let grown = image.decide_create_partitions(&more, 0, policy);
+    assert!(matches!(grown.response[..], [Err(Error::AuditTopic(_))]));
+}

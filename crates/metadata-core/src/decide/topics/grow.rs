@@ -41,6 +41,9 @@ impl<'a> Growth<'a> {
         if topic.name.is_internal() {
             return Err(Error::FixedPartitionCount(topic.name.clone()));
         }
+        if self.image.is_audit_topic(&request.name) {
+            return Err(Error::AuditTopic(topic.name.clone()));
+        }
         let added = added_count(topic, request.partition_count)?;
         let total = self.records.len() + added;
         if total > PARTITIONS_PER_REQUEST_MAX {

@@ -3,6 +3,7 @@
 //! They are created on first use, by whichever node is asked first; what they look like is decided here, for all of them alike.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use thalweg_types::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 
@@ -23,12 +24,27 @@ const CONFIGS: [(&str, &str); 4] = [
     ("thalweg.durability", "fsync"),
 ];
 
+/// The audit log is bounded by age and by size. Whole segments are deleted, so they are small beside both.
+const AUDIT_CONFIGS: [(&str, &str); 8] = [
+    ("cleanup.policy", "delete"),
+    ("compression.type", "producer"),
+    ("max.message.bytes", "1048588"),
+    ("retention.bytes", "268435456"),
+    ("retention.ms", "7776000000"),
+    ("segment.bytes", "16777216"),
+    ("segment.ms", "604800000"),
+    ("thalweg.durability", "fsync"),
+];
+
 /// The request, with what it leaves open filled in if its topic is an internal one.
 pub(super) fn completed<'a>(
     image: &Image,
     request: &'a CreateTopic,
     policy: &Policy,
 ) -> Cow<'a, CreateTopic> {
+    if image.is_audit_topic(&request.name) {
+        return Cow::Owned(audit_topic(image, request));
+    }
     let Some((partition_count, replication_factor)) = dimensions(&request.name, policy) else {
         return Cow::Borrowed(request);
     };
@@ -38,8 +54,7 @@ pub(super) fn completed<'a>(
             request.partition_count = partition_count;
         }
         if request.replication_factor == -1 {
-            let live = i16::try_from(image.placeable_brokers().count()).unwrap_or(i16::MAX);
-            request.replication_factor = replication_factor.min(live).max(1);
+            request.replication_factor = within_live_brokers(image, replication_factor);
         }
     }
     for (name, value) in CONFIGS {
@@ -48,6 +63,23 @@ pub(super) fn completed<'a>(
         }
     }
     Cow::Owned(request)
+}
+
+/// The request decides nothing: a client that came first could otherwise choose how little is kept.
+fn audit_topic(image: &Image, request: &CreateTopic) -> CreateTopic {
+    CreateTopic {
+        name: request.name.clone(),
+        partition_count: 1,
+        replication_factor: within_live_brokers(image, REPLICATION_FACTOR),
+        assignments: BTreeMap::new(),
+        configs: AUDIT_CONFIGS.map(|(name, value)| (name.into(), Some(value.into()))).into(),
+        new_topic_id: request.new_topic_id,
+    }
+}
+
+fn within_live_brokers(image: &Image, replication_factor: i16) -> i16 {
+    let live = i16::try_from(image.placeable_brokers().count()).unwrap_or(i16::MAX);
+    replication_factor.min(live).max(1)
 }
 
 /// `None`: not an internal topic.

@@ -1,0 +1,212 @@
+//! The events that are not written yet. No I/O, and time is an argument.
+//!
+//! The first of several equal events is queued at once. The others of the same window are counted, and queued as one when the window ends.
+//! A flood of different events fills the window or the queue; further ones are dropped and counted. Changes have room of their own, so
+//! that a stranger's failed logins cannot push them out.
+
+use std::collections::{HashMap, VecDeque};
+
+use thalweg_types::Timestamp;
+
+use crate::event::{Event, Kind};
+use crate::record::Counted;
+
+pub(crate) const WINDOW_NS: u64 = 10_000_000_000;
+
+/// Of the different events in one window. This also limits how fast clients can make retention delete older records.
+const WINDOW_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+const QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// The part of the queue that only changes may use.
+const CHANGES_RESERVE_BYTES: usize = 512 * 1024;
+
+#[derive(Debug, Default)]
+pub(crate) struct Backlog {
+    queue: VecDeque<Counted>,
+    queue_bytes: usize,
+    window: Option<Window>,
+    /// Dropped since the last record that says so.
+    unreported: Tally,
+    lost_count: u64,
+    is_in_use: bool,
+}
+
+#[derive(Debug)]
+struct Window {
+    end_ns: u64,
+    /// The repeats of each event that was queued.
+    repeats: HashMap<Event, Tally>,
+    bytes: usize,
+}
+
+/// How often something happened, and when first.
+#[derive(Debug, Default)]
+struct Tally(Option<(Timestamp, u64)>);
+
+impl Backlog {
+    /// Returns false if the event was only counted, so that there is nothing new to write.
+    pub(crate) fn merge(&mut self, event: Event, time: Timestamp, now_ns: u64) -> bool {
+        let has_ended = self.end_window(now_ns);
+        let window = self.window.get_or_insert_with(|| Window {
+            end_ns: now_ns.saturating_add(WINDOW_NS),
+            repeats: HashMap::new(),
+            bytes: 0,
+        });
+        if let Some(repeats) = window.repeats.get_mut(&event) {
+            repeats.add(time, 1);
+            return has_ended;
+        }
+        if window.bytes + event.size_bytes() <= WINDOW_BYTES_MAX {
+            window.bytes += event.size_bytes();
+            window.repeats.insert(event.clone(), Tally::default());
+        } else if !event.is(Kind::Change) {
+            self.lose(time, 1);
+            return has_ended;
+        }
+        self.push(Counted { time, count: 1, event });
+        true
+    }
+
+    /// Queues without merging.
+    pub(crate) fn push(&mut self, counted: Counted) {
+        self.is_in_use = true;
+        let reserve = if counted.event.is(Kind::Change) { 0 } else { CHANGES_RESERVE_BYTES };
+        let bytes = self.queue_bytes + counted.event.size_bytes();
+        if bytes + reserve > QUEUE_BYTES_MAX {
+            return self.lose(counted.time, counted.count);
+        }
+        self.queue_bytes = bytes;
+        self.queue.push_back(counted);
+    }
+
+    /// Queues the repeats of a window that is over by `now_ns`, and says whether there was one.
+    pub(crate) fn end_window(&mut self, now_ns: u64) -> bool {
+        let Some(window) = self.window.take_if(|window| window.end_ns <= now_ns) else {
+            return false;
+        };
+        let repeats = window.repeats.into_iter().filter_map(|(event, tally)| tally.of(event));
+        let mut repeats: Vec<_> = repeats.collect();
+        repeats.sort_by_key(|counted| counted.time);
+        repeats.into_iter().for_each(|counted| self.push(counted));
+        true
+    }
+
+    /// The next record. Losses are reported once the queue is empty.
+    pub(crate) fn pop(&mut self) -> Option<Counted> {
+        match self.queue.pop_front() {
+            Some(counted) => {
+                self.queue_bytes -= counted.event.size_bytes();
+                Some(counted)
+            }
+            None => std::mem::take(&mut self.unreported).of(Event::new(Kind::Lost)),
+        }
+    }
+
+    pub(crate) fn window_end_ns(&self) -> Option<u64> {
+        self.window.as_ref().map(|window| window.end_ns)
+    }
+
+    /// Whether there has been any event.
+    pub(crate) fn is_in_use(&self) -> bool {
+        self.is_in_use
+    }
+
+    pub(crate) fn queue_bytes(&self) -> usize {
+        self.queue_bytes
+    }
+
+    /// Since the process started.
+    pub(crate) fn lost_count(&self) -> u64 {
+        self.lost_count
+    }
+
+    fn lose(&mut self, time: Timestamp, count: u64) {
+        self.unreported.add(time, count);
+        self.lost_count += count;
+    }
+}
+
+impl Tally {
+    fn add(&mut self, time: Timestamp, count: u64) {
+        self.0.get_or_insert((time, 0)).1 += count;
+    }
+
+    fn of(self, event: Event) -> Option<Counted> {
+        self.0.map(|(time, count)| Counted { time, count, event })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::iter::from_fn;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn event(kind: Kind, number: usize) -> Event {
+        Event::new(kind).doing(&number.to_string()).with_detail(&"x".repeat(1000))
+    }
+
+    fn drain(backlog: &mut Backlog) -> Vec<Counted> {
+        from_fn(|| backlog.pop()).collect()
+    }
+
+    #[test]
+    fn the_first_event_is_written_at_once_and_its_repeats_as_one() {
+        let mut backlog = Backlog::default();
+        let news = (0..1000).filter(|n| backlog.merge(event(Kind::Login, 0), Timestamp(*n), 5));
+        assert_eq!(news.count(), 1);
+        let counts = |backlog: &mut Backlog| -> Vec<_> {
+            drain(backlog).iter().map(|one| (one.time.0, one.count)).collect()
+        };
+        assert!(!backlog.end_window(WINDOW_NS + 4));
+        assert_eq!(counts(&mut backlog), [(0, 1)]);
+        assert!(backlog.end_window(WINDOW_NS + 5));
+        assert_eq!(counts(&mut backlog), [(1, 999)]);
+        assert_eq!(backlog.window_end_ns(), None);
+    }
+
+    #[test]
+    fn a_flood_is_bounded_and_counted_and_leaves_room_for_changes() {
+        let mut backlog = Backlog::default();
+        for number in 0..20_000 {
+            backlog.merge(event(Kind::LoginFailed, number), Timestamp(0), 0);
+        }
+        backlog.merge(event(Kind::Change, 0), Timestamp(0), 0);
+        let remembered = backlog.window.as_ref().unwrap().repeats.len();
+        assert!(remembered * 1000 < WINDOW_BYTES_MAX, "{remembered}");
+
+        let records = drain(&mut backlog);
+        let [logins @ .., change, lost] = records.as_slice() else { panic!() };
+        assert!((2_000..4_000).contains(&logins.len()), "{}", logins.len());
+        assert!(change.event.is(Kind::Change) && lost.event.is(Kind::Lost));
+        assert_eq!([lost.count, backlog.lost_count()], [20_000 - logins.len() as u64; 2]);
+        assert_eq!(backlog.queue_bytes(), 0);
+    }
+
+    proptest! {
+        #[test]
+        fn every_event_is_counted_once_in_at_most_two_records_a_window(
+            steps in prop::collection::vec((0..4_usize, 0..WINDOW_NS / 4, any::<bool>()), 0..100),
+        ) {
+            let (mut backlog, mut now_ns, mut records) = (Backlog::default(), 0, Vec::new());
+            let mut expected = BTreeMap::new();
+            for (number, pause_ns, is_writing) in steps {
+                now_ns += pause_ns;
+                backlog.merge(event(Kind::Refused, number), Timestamp(0), now_ns);
+                *expected.entry(number.to_string()).or_insert(0) += 1;
+                records.extend(is_writing.then(|| backlog.pop()).flatten());
+            }
+            backlog.end_window(u64::MAX);
+            records.extend(drain(&mut backlog));
+            for (action, count) in expected {
+                let own = || records.iter().filter(|one| one.event.action == action);
+                prop_assert_eq!(own().map(|one| one.count).sum::<u64>(), count);
+                prop_assert!(own().count() as u64 <= 2 * (now_ns / WINDOW_NS + 1));
+            }
+        }
+    }
+}

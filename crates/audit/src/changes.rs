@@ -1,0 +1,64 @@
+//! Changes of users, rules, roles, quotas and the mode, and unclean elections, in words. No part of a credential is recorded (S8).
+
+use thalweg_controller_client::ChangeObserver;
+use thalweg_metadata_core::access::{Altered, Membership, SecurityChange};
+use thalweg_proto::internal::controller::v1::UncleanElection;
+use thalweg_rpc::Error;
+use thalweg_types::{Caller, Outcome};
+
+use crate::recorder::Recorder;
+
+impl ChangeObserver for Recorder {
+    fn altered(&self, caller: &Caller, change: &SecurityChange, result: Result<&Altered, &Error>) {
+        let (action, detail) = describe(change);
+        match result {
+            Ok(Altered { is_changed: false, .. }) => {}
+            Ok(Altered { removed_rules, .. }) if !removed_rules.is_empty() => {
+                for rule in removed_rules {
+                    self.record_change(caller, action, &rule.to_string());
+                }
+            }
+            Ok(_) => self.record_change(caller, action, &detail),
+            Err(error) if error.outcome == Outcome::Unknown => {
+                self.record_change(caller, action, &format!("outcome unknown: {detail}"));
+            }
+            Err(error) => self.record_refusal(caller, action, &error.message),
+        }
+    }
+
+    /// An election alone does not start an audit log. In a secured cluster, its client's login or right was recorded before it.
+    fn elected_unclean(&self, caller: &Caller, election: &UncleanElection) {
+        let UncleanElection { partition, leader, leader_epoch, log_end, .. } = election;
+        let Some(name) = partition.as_ref().filter(|_| self.is_in_use()) else { return };
+        let detail = format!(
+            "{}-{}: broker {leader} leads in epoch {leader_epoch}; records from offset {log_end} \
+             on are lost",
+            name.topic, name.partition
+        );
+        self.record_change(caller, "unclean-election", &detail);
+    }
+}
+
+/// The actions are stored, so they keep their names.
+fn describe(change: &SecurityChange) -> (&'static str, String) {
+    let membership = |Membership { member, role }: &Membership| format!("{member} in role {role}");
+    match change {
+        SecurityChange::AddRule(rule) => ("add-rule", rule.to_string()),
+        SecurityChange::RemoveRules(filter) => ("remove-rule", format!("{filter:?}")),
+        SecurityChange::SetCredentials { user, .. } => ("set-password", format!("User:{user}")),
+        SecurityChange::DeleteCredential { user, mechanism } => {
+            ("delete-password", format!("User:{user} for {mechanism}"))
+        }
+        SecurityChange::DeleteUser { user } => ("delete-user", format!("User:{user}")),
+        SecurityChange::AddMember(added) => ("add-member", membership(added)),
+        SecurityChange::RemoveMember(removed) => ("remove-member", membership(removed)),
+        SecurityChange::SetMode(mode) => ("set-mode", mode.to_string()),
+        SecurityChange::AlterQuotas { entity, rates, .. } => {
+            let rates = rates.iter().map(|(kind, rate)| match rate {
+                Some(rate) => format!("{kind}={rate}"),
+                None => format!("{kind} removed"),
+            });
+            ("alter-quotas", format!("{entity}: {}", rates.collect::<Vec<_>>().join(", ")))
+        }
+    }
+}

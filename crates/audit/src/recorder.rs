@@ -1,0 +1,123 @@
+//! Where a node's events come in. Every call takes a short lock and never waits for the disk.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
+use prometheus_client::metrics::counter::ConstCounter;
+use thalweg_access::{Decision, Outcome};
+use thalweg_env::Clock;
+use thalweg_metadata_core::access::{ADMIN_ROLE, Verdict};
+use thalweg_telemetry::Registry;
+use thalweg_types::{Caller, Timestamp};
+use tokio::sync::Notify;
+
+use crate::backlog::Backlog;
+use crate::event::{Event, Kind};
+use crate::record::Counted;
+
+/// One for each process. Cheap to clone. Events wait here until a [`Writer`](crate::Writer) takes them.
+#[derive(Debug, Clone)]
+pub struct Recorder(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    clock: Arc<dyn Clock>,
+    backlog: Mutex<Backlog>,
+    news: Notify,
+}
+
+impl Recorder {
+    pub fn new(clock: Arc<dyn Clock>) -> Self {
+        Self(Arc::new(Shared { clock, backlog: Mutex::default(), news: Notify::new() }))
+    }
+
+    pub fn register_metrics(&self, registry: &Registry) {
+        registry.register(|registry| registry.register_collector(Box::new(self.clone())));
+        let shared = Arc::clone(&self.0);
+        registry.register_asked(move || {
+            let bytes = i64::try_from(shared.backlog.lock().queue_bytes()).unwrap_or(i64::MAX);
+            [("audit_waiting_bytes", "Audit events that are not written yet", bytes)]
+        });
+    }
+
+    /// A change that was applied, or may have been. Changes are never merged, because their order matters.
+    pub fn record_change(&self, caller: &Caller, action: &str, detail: &str) {
+        let event = Event::by(Kind::Change, caller).doing(action).with_detail(detail);
+        let counted = Counted { time: self.now(), count: 1, event };
+        self.0.backlog.lock().push(counted);
+        self.0.news.notify_one();
+    }
+
+    /// A change that the controller refused.
+    pub(crate) fn record_refusal(&self, caller: &Caller, action: &str, reason: &str) {
+        self.record(Event::by(Kind::Refused, caller).doing(action).with_detail(reason));
+    }
+
+    pub(crate) fn record(&self, event: Event) {
+        let (time, now_ns) = (self.now(), self.0.clock.monotonic_ns());
+        if self.0.backlog.lock().merge(event, time, now_ns) {
+            self.0.news.notify_one();
+        }
+    }
+
+    /// Resolves when there may be something to write.
+    pub(crate) async fn changed(&self) {
+        let Some(end_ns) = self.0.backlog.lock().window_end_ns() else {
+            return self.0.news.notified().await;
+        };
+        let left = Duration::from_nanos(end_ns.saturating_sub(self.0.clock.monotonic_ns()));
+        if tokio::time::timeout(left, self.0.news.notified()).await.is_err() {
+            self.0.backlog.lock().end_window(end_ns);
+        }
+    }
+
+    /// Queues the repeats that were counted so far.
+    pub(crate) fn end_window(&self) {
+        self.0.backlog.lock().end_window(u64::MAX);
+    }
+
+    pub(crate) fn is_in_use(&self) -> bool {
+        self.0.backlog.lock().is_in_use()
+    }
+
+    pub(crate) fn pop(&self) -> Option<Counted> {
+        self.0.backlog.lock().pop()
+    }
+
+    pub(crate) fn now(&self) -> Timestamp {
+        self.0.clock.now()
+    }
+}
+
+impl thalweg_access::Observer for Recorder {
+    fn decided(&self, decision: &Decision<'_>) {
+        let kind = match decision.outcome {
+            Outcome::Allowed => Kind::Change,
+            Outcome::Rehearsed => Kind::Rehearsed,
+            Outcome::Refused => Kind::Refused,
+        };
+        let detail = match decision.verdict {
+            Verdict::Admin => format!("role {ADMIN_ROLE}"),
+            Verdict::Allowed(rule) | Verdict::Denied(rule) => format!("rule: {rule}"),
+            Verdict::NoRule => "no rule allows it".to_owned(),
+        };
+        self.record(Event::by(kind, decision.caller).needing(decision.right).with_detail(&detail));
+    }
+}
+
+impl Collector for Recorder {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let lost = ConstCounter::new(self.0.backlog.lock().lost_count());
+        let help = "Audit events that were dropped, because too many came or waited";
+        lost.encode(encoder.encode_descriptor(
+            "audit_events_lost",
+            help,
+            None,
+            lost.metric_type(),
+        )?)
+    }
+}
