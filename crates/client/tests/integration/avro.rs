@@ -1,0 +1,1 @@
+//! Avro against a mock of the schema registry.

@@ -1,0 +1,3 @@
+//! The client through its public interface, against the test broker and against real servers.
+
+mod avro;
