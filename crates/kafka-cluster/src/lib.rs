@@ -153,7 +153,6 @@ pub async fn answer<M: Member>(member: &M, context: &RequestContext, request: Re
         Request::AlterReplicaLogDirs(request) => {
             log_dirs::alter_replica_log_dirs(call, request).await.into()
         }
-        Request::SaslHandshake(_) => security::sasl_handshake().into(),
         Request::DescribeAcls(request) => acls::describe_acls(&member.image(), request).into(),
         Request::CreateAcls(request) => acls::create_acls(call, request).await.into(),
         Request::DeleteAcls(request) => acls::delete_acls(call, request).await.into(),

@@ -1,8 +1,5 @@
 //! What a cluster without authentication and authorization answers when it is asked about them.
 
-use thalweg_kafka::messages::SaslHandshakeResponse;
-use thalweg_types::ErrorCode;
-
 // One bit for each operation, at Kafka's number of it (KIP-430).
 const READ: i32 = 1 << 3;
 const WRITE: i32 = 1 << 4;
@@ -34,9 +31,4 @@ impl Resource {
         };
         if is_asked { own | DESCRIBE | DESCRIBE_CONFIGS | ALTER_CONFIGS } else { NOT_ASKED }
     }
-}
-
-/// As on a plaintext listener of Kafka. Clients report it as a failed authentication; after a closed connection they would try for ever.
-pub(crate) fn sasl_handshake() -> SaslHandshakeResponse {
-    SaslHandshakeResponse { error_code: ErrorCode::IllegalSaslState.code(), mechanisms: Vec::new() }
 }

@@ -18,10 +18,11 @@ mod counters;
 mod frames;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
-mod log_limit;
 mod memory;
+mod opening;
 mod places;
 mod requests;
+mod session;
 mod unsent;
 mod wire;
 mod write_queue;
@@ -34,6 +35,7 @@ use std::time::Duration;
 
 use futures_util::Stream;
 use socket2::{Domain, Protocol, Socket, Type};
+use thalweg_login::{LogLimit, Policy};
 use thalweg_tls::Acceptor as TlsAcceptor;
 use tokio::runtime::Builder;
 use tokio::sync::{mpsc, watch};
@@ -44,7 +46,6 @@ pub use wire::ByteStream;
 
 use crate::backend::Backend;
 use accept::Acceptor;
-use log_limit::LogLimit;
 use memory::RequestMemory;
 use places::Places;
 use unsent::Unsent;
@@ -119,6 +120,8 @@ pub struct Listener {
     pub bound: Bound,
     /// `None`: plain TCP.
     pub tls: Option<TlsAcceptor>,
+    /// `None`: no SASL and no proxies, and a certificate's whole subject is its name.
+    pub policy: Option<Policy>,
 }
 
 /// The listener could not start.
@@ -177,6 +180,7 @@ struct Shared<B> {
 struct Entrance {
     name: String,
     tls: Option<TlsAcceptor>,
+    policy: Option<Policy>,
 }
 
 /// A connection on its way to its thread.
@@ -207,7 +211,7 @@ pub fn start_local<B: Backend, S: ByteStream>(
     backend: Arc<B>,
     incoming: impl Stream<Item = (S, SocketAddr)> + Send + 'static,
 ) -> ListenerHandle {
-    let entrance = Arc::new(Entrance { name: options.name.clone(), tls: None });
+    let entrance = Arc::new(Entrance { name: options.name.clone(), tls: None, policy: None });
     let (handle, acceptor, event_loops) =
         assemble(options.address, ListenerOptions { runtimes: 1, ..options }, backend);
     let mut accept = Some(acceptor.accept_streams(entrance, incoming));
@@ -256,7 +260,8 @@ impl Bound {
         options: ListenerOptions,
         backend: Arc<B>,
     ) -> Result<ListenerHandle, StartError> {
-        let listener = Listener { name: options.name.clone(), bound: self, tls: None };
+        let listener =
+            Listener { name: options.name.clone(), bound: self, tls: None, policy: None };
         start_several(vec![listener], options, backend)
     }
 }
@@ -269,10 +274,10 @@ pub fn start_several<B: Backend>(
 ) -> Result<ListenerHandle, StartError> {
     let local_addr = listeners.first().map_or(options.address, |first| first.bound.local_addr);
     let mut sockets = Vec::with_capacity(listeners.len());
-    for Listener { name, bound, tls } in listeners {
+    for Listener { name, bound, tls, policy } in listeners {
         // One that listens already goes on as it is.
         bound.listen()?;
-        sockets.push((Arc::new(Entrance { name, tls }), bound.socket.into()));
+        sockets.push((Arc::new(Entrance { name, tls, policy }), bound.socket.into()));
     }
     let (mut handle, acceptor, event_loops) = assemble(local_addr, options, backend);
     let mut accept = Some(acceptor.accept_sockets(sockets));

@@ -7,15 +7,17 @@ use std::any::Any;
 use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::future::select;
 use futures_util::{Stream, StreamExt as _};
 use parking_lot::Mutex;
+use thalweg_login::{HttpSession, Policy};
 use thalweg_tls::{Acceptor, NodeIdentity};
-use thalweg_types::Caller;
+use thalweg_types::{Caller, Proof};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 use tokio::time::Sleep;
@@ -37,6 +39,7 @@ pub(crate) struct Gate {
     total_max: usize,
     per_ip_max: usize,
     open: Arc<Mutex<Open>>,
+    policy: Option<Policy>,
     /// True once connections that are still open shall break off.
     closing: watch::Receiver<bool>,
 }
@@ -54,6 +57,8 @@ struct Open {
 struct Place {
     open: Arc<Mutex<Open>>,
     ip: Option<IpAddr>,
+    /// Counts it among the strangers until it has logged in. `None` without a policy.
+    session: Option<Arc<HttpSession>>,
 }
 
 impl Gate {
@@ -66,7 +71,11 @@ impl Gate {
         closing: watch::Receiver<bool>,
     ) -> Self {
         let (total_max, per_ip_max) = (total_max.max(1), per_ip_max.max(1));
-        Self { listener, total_max, per_ip_max, open: Arc::default(), closing }
+        Self { listener, total_max, per_ip_max, open: Arc::default(), policy: None, closing }
+    }
+
+    pub(crate) fn with_policy(self, policy: Option<Policy>) -> Self {
+        Self { policy, ..self }
     }
 
     /// The connections of `incoming` that are let in.
@@ -145,7 +154,11 @@ impl Gate {
                         // An IPv4 address counts the same when it is mapped to IPv6.
                         let ip = peer.map(|peer| peer.ip().to_canonical());
                         // Dropped without a place, and so closed.
-                        let Some(place) = gate.place(ip) else { continue };
+                        let Some(mut place) = gate.place(ip) else { continue };
+                        if let Some(policy) = &gate.policy {
+                            let Ok(stranger) = policy.admit(peer) else { continue };
+                            place.session = Some(Arc::new(HttpSession::new(policy, stranger)));
+                        }
                         let caller = Caller::anonymous(&gate.listener, peer);
                         return Some(((io, caller, place), (gate, incoming)));
                     }
@@ -171,7 +184,7 @@ impl Gate {
             open.by_ip.insert(ip, of_ip + 1);
         }
         open.total += 1;
-        Some(Place { open: Arc::clone(&self.open), ip })
+        Some(Place { open: Arc::clone(&self.open), ip, session: None })
     }
 }
 
@@ -206,7 +219,7 @@ pub(crate) struct Connection<IO> {
     first_byte_due: Option<Pin<Box<Sleep>>>,
     /// Was read from `io`, and is the next byte to be read from here.
     peeked: Option<u8>,
-    _place: Place,
+    place: Place,
 }
 
 impl<IO> Connection<IO> {
@@ -218,13 +231,18 @@ impl<IO> Connection<IO> {
         mut closing: watch::Receiver<bool>,
         first_byte_time_max: Duration,
     ) -> Self {
+        let stranger = place.session.clone().filter(|session| session.is_stranger());
         let closing = Box::pin(async move {
             // A server that is gone without a word (its sender dropped) ends its connections as well.
-            let _ = closing.wait_for(|closing| *closing).await;
+            let closed = closing.wait_for(|closing| *closing);
+            match stranger {
+                Some(stranger) => drop(select(pin!(closed), pin!(stranger.overdue())).await),
+                None => drop(closed.await),
+            }
         });
         let first_byte_due = Some(Box::pin(tokio::time::sleep(first_byte_time_max)));
         let caller = Arc::new(caller);
-        Self { io, caller, node: None, closing, first_byte_due, peeked: None, _place: place }
+        Self { io, caller, node: None, closing, first_byte_due, peeked: None, place }
     }
 
     /// The node that has proved itself on it.
@@ -303,16 +321,20 @@ impl<IO: AsyncWrite + Unpin> AsyncWrite for Connection<IO> {
 pub(crate) struct Arrival {
     caller: Arc<Caller>,
     node: Option<NodeIdentity>,
+    session: Option<Arc<HttpSession>>,
 }
 
 impl Arrival {
     /// Makes each part an extension of its own, as layers and services read them.
     pub(crate) fn unpack<B>(mut request: http::Request<B>) -> http::Request<B> {
         let extensions = request.extensions_mut();
-        if let Some(Self { caller, node }) = extensions.remove() {
+        if let Some(Self { caller, node, session }) = extensions.remove() {
             extensions.insert(caller);
             if let Some(node) = node {
                 extensions.insert(node);
+            }
+            if let Some(session) = session {
+                extensions.insert(session);
             }
         }
         request
@@ -323,7 +345,10 @@ impl<IO> Connected for Connection<IO> {
     type ConnectInfo = Arrival;
 
     fn connect_info(&self) -> Arrival {
-        Arrival { caller: Arc::clone(&self.caller), node: self.node }
+        // Most connections have nothing to find out, and their calls need not pay for it.
+        let has_certificate = self.caller.identity.proof == Proof::Certificate;
+        let session = self.place.session.clone().filter(|it| has_certificate || it.is_stranger());
+        Arrival { caller: Arc::clone(&self.caller), node: self.node, session }
     }
 }
 

@@ -9,7 +9,7 @@ use crate::deadline::{Deadline, deadline_of};
 /// Who calls, and how long it waits. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct CallContext {
-    /// Made when the connection was accepted.
+    /// The connection's, or that of this call's own login.
     pub caller: Arc<Caller>,
     pub deadline: Deadline,
 }

@@ -27,6 +27,7 @@ mod leader;
 mod limits;
 mod memory;
 pub mod nodes;
+mod proxied;
 mod routes;
 mod server;
 pub mod simulation;

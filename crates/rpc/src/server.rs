@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _};
+use thalweg_login::Policy;
 use thalweg_tls::Acceptor;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
@@ -21,6 +22,7 @@ use crate::limits::{
 };
 use crate::memory::{MemoryConnector, memory_listener};
 use crate::nodes::NodeTls;
+use crate::proxied;
 use crate::routes::Routes;
 use crate::simulation::Io;
 use crate::stack::observe::{CallObserver, NoObserver};
@@ -35,6 +37,8 @@ pub struct ServerOptions {
     pub tls: Option<Acceptor>,
     /// For a listener between nodes, in place of `tls`.
     pub nodes: Option<NodeTls>,
+    /// `None`: no logins and no proxies, and a certificate's whole subject is its name.
+    pub policy: Option<Policy>,
     /// Connections open at a time; further ones are closed at once.
     pub connections_max: usize,
     /// The same for one IP address.
@@ -71,6 +75,7 @@ impl Default for ServerOptions {
             name: "internal".to_owned(),
             tls: None,
             nodes: None,
+            policy: None,
             connections_max: 10_000,
             connections_per_ip_max: usize::MAX,
             calls_max: 8_192,
@@ -106,6 +111,8 @@ impl Server {
         let local_addr = listener.local_addr()?;
         // The builder's own switch for this is ignored with a listener of ours.
         let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
+        let (policy, waiting_max) = (self.options.policy.clone(), self.options.connections_max);
+        let incoming = proxied::with_clients(incoming, policy, waiting_max);
         Ok(self.run(incoming, Some(local_addr), routes))
     }
 
@@ -132,7 +139,8 @@ impl Server {
         let (close, closing) = watch::channel(false);
         let ServerOptions { name, tls, connections_max, connections_per_ip_max, .. } =
             self.options.clone();
-        let gate = Gate::new(name, connections_max, connections_per_ip_max, closing);
+        let gate = Gate::new(name, connections_max, connections_per_ip_max, closing)
+            .with_policy(self.options.policy.clone());
         if let Some(nodes) = self.options.nodes.clone() {
             let admitted = gate.admit_nodes(incoming, nodes).boxed();
             return self.spawn(admitted, close, local_addr, routes);

@@ -2,7 +2,7 @@
 //!
 //! 1. [`observe`]: a span around everything below, so that refusals are seen and counted like answers;
 //! 2. [`detail`]: errors the gRPC library makes itself get our typed detail. Inside it, [`roles`] refuses a node whose role may not
-//!    make the call;
+//!    make the call, and [`identify`] a client that has not logged in;
 //! 3. [`admission`]: at most so many calls at a time; the next one is refused at once instead of queueing (load shedding). A stream
 //!    counts until its last message. Services may be counted apart;
 //! 4. [`deadline`]: the caller's `grpc-timeout`, capped. Inside admission, so that a refused call costs no timer;
@@ -16,6 +16,7 @@ pub mod admission;
 mod body;
 pub mod deadline;
 pub mod detail;
+pub mod identify;
 mod inflate;
 pub mod intake;
 pub mod mirror;
@@ -39,6 +40,7 @@ use crate::simulation;
 use admission::AdmissionLayer;
 use deadline::DeadlineLayer;
 use detail::DetailLayer;
+use identify::IdentifyLayer;
 use intake::IntakeLayer;
 use mirror::MirrorLayer;
 use observe::{CallObserver, ObserveLayer};
@@ -105,6 +107,7 @@ pub(crate) fn around(
         .layer(ObserveLayer::new(observer))
         .layer(DetailLayer)
         .layer(RolesLayer)
+        .layer(IdentifyLayer)
         .layer(AdmissionLayer::new(options.calls_max, routes.apart()))
         .layer(DeadlineLayer::new(options.call_time_max))
         .layer(IntakeLayer::new(options.request_bytes_max))

@@ -1,10 +1,14 @@
-//! The operations listener: plain HTTP for Prometheus, load balancers and people.
+//! The operations listener: HTTP for Prometheus, load balancers and people.
 //!
 //! | path | answers |
 //! |---|---|
 //! | `/metrics` | every figure, in the OpenMetrics text format, or in Prometheus's own if `Accept` prefers `text/plain` |
 //! | `/healthz` | 200 while the process runs at all |
 //! | `/readyz` | 200 when every condition of readiness holds, else 503; one line per condition with its reason |
+//!
+//! With [`Security`], the figures and the reasons are only for clients that it admits.
+
+mod security;
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{ConnectInfo, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -23,6 +27,8 @@ use tokio::task::JoinHandle;
 use crate::exposition::Format;
 use crate::readiness::Readiness;
 use crate::registry::Registry;
+use security::Connections;
+pub use security::{Client, MayWatch, Security};
 
 /// How long open requests may take after a shutdown was asked for; none of ours takes longer than a moment.
 const DRAIN: Duration = Duration::from_secs(1);
@@ -39,6 +45,7 @@ pub struct OpsHandle {
 struct Shared {
     registry: Arc<Registry>,
     readiness: Readiness,
+    security: Option<Security>,
 }
 
 /// Listens on `address` (port 0: any free one).
@@ -49,14 +56,17 @@ pub async fn serve(
     address: SocketAddr,
     registry: Arc<Registry>,
     readiness: Readiness,
+    security: Option<Security>,
 ) -> io::Result<OpsHandle> {
     let listener = TcpListener::bind(address).await?;
     let local_address = listener.local_addr()?;
+    let listener = Connections::new(listener, security.clone());
     let router = Router::new()
         .route("/metrics", get(metrics))
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(readyz))
-        .with_state(Shared { registry, readiness });
+        .with_state(Shared { registry, readiness, security })
+        .into_make_service_with_connect_info::<Client>();
     let (stop, mut stopped) = watch::channel(false);
     let until_stopped = async move {
         // An error means that the handle is gone, which stops us too.
@@ -82,7 +92,16 @@ impl OpsHandle {
     }
 }
 
-async fn metrics(State(shared): State<Shared>, headers: HeaderMap) -> Response {
+async fn metrics(
+    State(shared): State<Shared>,
+    ConnectInfo(client): ConnectInfo<Client>,
+    headers: HeaderMap,
+) -> Response {
+    if let Some(security) = &shared.security
+        && let Err(refusal) = security.admit(&client, &headers).await
+    {
+        return refusal.into_response();
+    }
     let accept: Vec<_> =
         headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok()).collect();
     let format = Format::accepted(&accept.join(","));
@@ -96,12 +115,20 @@ async fn metrics(State(shared): State<Shared>, headers: HeaderMap) -> Response {
     }
 }
 
-async fn readyz(State(shared): State<Shared>) -> Response {
+async fn readyz(
+    State(shared): State<Shared>,
+    ConnectInfo(client): ConnectInfo<Client>,
+    headers: HeaderMap,
+) -> Response {
+    let tells_reasons = match &shared.security {
+        Some(security) => security.tells_reasons(&client, &headers).await,
+        None => true,
+    };
     let report = shared.readiness.report();
     let ready = report.iter().all(|(_, outcome)| outcome.is_ok());
     let status = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let mut body = String::from(if ready { "ready\n" } else { "not ready\n" });
-    for (name, outcome) in report {
+    for (name, outcome) in report.into_iter().filter(|_| tells_reasons) {
         match outcome {
             Ok(()) => body.extend(["ok      ", name, "\n"]),
             Err(reason) => body.extend(["waiting ", name, ": ", &reason, "\n"]),

@@ -2,17 +2,19 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 
 /// Unfinished handshakes get this part of all connections, and one address this part of that.
 const SHARE_DIVISOR: usize = 4;
 
-#[derive(Debug)]
-pub(crate) struct Handshakes {
+/// Clones share the count.
+#[derive(Debug, Clone)]
+pub struct Handshakes {
     total_max: usize,
     per_ip_max: usize,
-    unfinished: Mutex<Unfinished>,
+    unfinished: Arc<Mutex<Unfinished>>,
 }
 
 #[derive(Debug, Default)]
@@ -23,23 +25,29 @@ struct Unfinished {
 }
 
 /// Counts one handshake for as long as it lives.
-pub(crate) struct Handshake<'a> {
-    all: &'a Handshakes,
+#[derive(Debug)]
+pub struct Handshake {
+    all: Handshakes,
     ip: Option<IpAddr>,
 }
 
 impl Handshakes {
-    pub(crate) fn new(connections_max: usize) -> Self {
-        let total_max = connections_max.div_ceil(SHARE_DIVISOR);
+    /// A quarter of `connections_max` may be unfinished.
+    pub fn new(connections_max: usize) -> Self {
+        Self::at_most(connections_max.div_ceil(SHARE_DIVISOR))
+    }
+
+    /// One address may have a quarter of `total_max`.
+    pub fn at_most(total_max: usize) -> Self {
         Self {
             total_max,
             per_ip_max: total_max.div_ceil(SHARE_DIVISOR),
-            unfinished: Mutex::default(),
+            unfinished: Arc::default(),
         }
     }
 
     /// `None` at a limit.
-    pub(crate) fn begin(&self, ip: Option<IpAddr>) -> Option<Handshake<'_>> {
+    pub fn begin(&self, ip: Option<IpAddr>) -> Option<Handshake> {
         // An IPv4 address counts the same when it is mapped to IPv6.
         let ip = ip.map(|ip| ip.to_canonical());
         let mut unfinished = self.unfinished.lock();
@@ -49,11 +57,11 @@ impl Handshakes {
         }
         unfinished.total += 1;
         unfinished.by_ip.insert(ip, of_ip + 1);
-        Some(Handshake { all: self, ip })
+        Some(Handshake { all: self.clone(), ip })
     }
 }
 
-impl Drop for Handshake<'_> {
+impl Drop for Handshake {
     fn drop(&mut self) {
         let mut unfinished = self.all.unfinished.lock();
         unfinished.total -= 1;

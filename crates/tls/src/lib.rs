@@ -29,6 +29,7 @@ use rustls::crypto::CryptoProvider;
 pub use accept::Acceptor;
 pub use authority::{Authority, IssueError, Issued, Usage};
 pub use connect::{ClientFiles, ConnectError, Connector};
+pub use handshakes::{Handshake, Handshakes};
 pub use node::{Node, NodeAcceptor, NodeFiles, NodeIdentity, NodeStream, Role, labelled_root};
 pub use pem::{FileError, FileProblem};
 pub use reloads::Figures;
@@ -40,13 +41,15 @@ pub use stream::ServerStream;
 pub enum Application {
     Kafka,
     Grpc,
+    /// HTTP/1.1.
+    Http,
 }
 
 impl Application {
-    /// Its name in the handshake (ALPN). Kafka's protocol has none.
+    /// Its name in the handshake (ALPN). Kafka's protocol has none, and HTTP/1.1 needs none.
     fn name(self) -> Option<&'static [u8]> {
         match self {
-            Self::Kafka => None,
+            Self::Kafka | Self::Http => None,
             Self::Grpc => Some(b"h2"),
         }
     }

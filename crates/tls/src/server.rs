@@ -106,7 +106,7 @@ impl Server {
     pub(crate) fn config(&self, application: Application) -> Arc<ServerConfig> {
         let loaded = &self.state.lock().loaded;
         Arc::clone(match application {
-            Application::Kafka => &loaded.kafka,
+            Application::Kafka | Application::Http => &loaded.kafka,
             Application::Grpc => &loaded.grpc,
         })
     }

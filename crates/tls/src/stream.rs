@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker, ready};
 
 use jiff::Timestamp;
-use thalweg_types::Identity;
+use thalweg_types::{Identity, Proof};
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, BufReader, ReadBuf};
 use tokio::time::Sleep;
 use tokio_rustls::server::TlsStream;
@@ -29,7 +29,11 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> ServerStream<IO> {
                 let Summary { subject, not_after, .. } = Summary::of(certificate)?;
                 let left = not_after.duration_since(Timestamp::now()).try_into();
                 let expiry = Box::pin(tokio::time::sleep(left.unwrap_or_default()));
-                (Identity::user(&subject), Some(expiry))
+                let end = Some(thalweg_types::Timestamp(not_after.as_millisecond()));
+                (
+                    Identity { proof: Proof::Certificate, end, ..Identity::user(&subject) },
+                    Some(expiry),
+                )
             }
             _ => (Identity::anonymous(), None),
         };

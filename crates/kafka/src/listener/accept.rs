@@ -72,9 +72,12 @@ impl Acceptor {
                 }
             };
             back_off = BACK_OFF_MIN;
-            let Some(place) = self.places.take(peer.ip(), &self.counters) else {
-                continue;
+            // A proxy's connection counts for its client, whose address comes later.
+            let place = match entrance.policy.as_ref().is_some_and(|policy| policy.is_proxy(peer)) {
+                true => self.places.take_unassigned(&self.counters),
+                false => self.places.take(peer.ip(), &self.counters),
             };
+            let Some(place) = place else { continue };
             // Only a wish: without it, the kernel keeps megabytes for every slow reader, at this process's expense.
             let _ = socket2::SockRef::from(&socket).set_tcp_notsent_lowat(KERNEL_UNSENT_BYTES_MAX);
             // Answers are small and awaited; waiting to fill a packet would delay them.

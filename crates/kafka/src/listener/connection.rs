@@ -11,6 +11,8 @@
 //! not take ([`Unsent`](super::unsent::Unsent)). A client that holds some of these while others wait and that sends or takes
 //! nothing for `stall_timeout` is closed.
 
+mod sasl;
+
 use std::collections::VecDeque;
 use std::io;
 use std::pin::Pin;
@@ -21,14 +23,14 @@ use std::task::{Context, Poll, ready};
 use bytes::BytesMut;
 use futures_util::future::BoxFuture;
 use thalweg_inline::{Task, Wakers};
-use thalweg_types::Caller;
 use tokio::sync::watch;
 use tokio::time::{Instant, Sleep};
 
 use super::frames::Frames;
-use super::log_limit::escaped;
 use super::memory::{Granted, Share, UNCOUNTED_BYTES_MAX};
-use super::requests::{self, Client, Parsed, Question, Refused};
+use super::opening::{Opened, open};
+use super::requests::{self, Client, Parsed, Question, Refused, escaped};
+use super::session::Session;
 use super::unsent::{UnsentShare, has_small_answer};
 use super::wire::Wire;
 use super::write_queue::WriteQueue;
@@ -52,6 +54,8 @@ struct Connection<B> {
     shared: Arc<Shared<B>>,
     wire: Wire,
     client: Client,
+    /// `None` on a listener without SASL.
+    session: Option<Box<Session>>,
     frames: Frames,
     slots: VecDeque<Slot>,
     /// Bytes of the requests in `slots`.
@@ -134,7 +138,7 @@ pub(super) async fn serve<B: Backend>(
     shared: Arc<Shared<B>>,
     mut stopped: watch::Receiver<bool>,
 ) {
-    let Accepted { entrance, wire, peer, number, place: _place } = accepted;
+    let Accepted { entrance, wire, peer, number, mut place } = accepted;
     let wire = match wire.register() {
         Ok(wire) => wire,
         Err(error) => {
@@ -143,20 +147,14 @@ pub(super) async fn serve<B: Backend>(
         }
     };
     let listener = wire.local_addr().unwrap_or(shared.options.address);
-    let mut caller = Caller::anonymous(&entrance.name, Some(peer));
-    let wire = match &entrance.tls {
-        None => wire,
-        Some(tls) => {
-            let secured = tokio::select! {
-                secured = Box::pin(wire.secure(tls, peer)) => secured,
-                _ = stopped.wait_for(|stop| *stop) => None,
-            };
-            let Some((wire, identity)) = secured else { return };
-            caller.identity = identity;
-            wire
-        }
+    let opened = tokio::select! {
+        biased;
+        opened = Box::pin(open(&entrance, wire, peer, &mut place, &shared.counters)) => opened,
+        _ = stopped.wait_for(|stop| *stop) => None,
     };
-    let caller = Arc::new(caller);
+    let Some(Opened { wire, peer, caller, session }) = opened else { return };
+    let idle_at = Instant::now() + shared.options.idle_timeout;
+    let login_by = session.as_deref().and_then(Session::deadline);
     let span = tracing::debug_span!(
         "kafka",
         %peer,
@@ -184,11 +182,13 @@ pub(super) async fn serve<B: Backend>(
         client_ended: None,
         last_progress: Instant::now(),
         unfinished_bytes: 0,
-        idle: Box::pin(tokio::time::sleep(shared.options.idle_timeout)),
+        idle: Box::pin(tokio::time::sleep_until(login_by.map_or(idle_at, |by| by.min(idle_at)))),
         is_watched: false,
+        session,
         wire,
         shared,
     };
+    connection.limit_frames();
     let mut stop = Box::pin(async move {
         // A dropped sender means the same as a stop.
         let _ = stopped.wait_for(|stop| *stop).await;
@@ -219,6 +219,7 @@ impl<B: Backend> Connection<B> {
         loop {
             let had_unsent = !self.queue.is_empty();
             let was_held = thalweg_inline::scope(|| self.poll_read(wakers))?;
+            self.poll_login(wakers);
             self.poll_waiting(wakers);
             self.collect_answers();
             if let Poll::Ready(written) = self.queue.poll_write(&mut self.wire, context)
@@ -278,6 +279,9 @@ impl<B: Backend> Connection<B> {
             && self.slots.len() < options.in_flight_max
             && self.slots_bytes < options.in_flight_bytes_max
             && self.queue.bytes() < UNSENT_BYTES_MAX
+            && self.session.as_ref().is_none_or(|session| {
+                session.may_read(self.slots.is_empty() && self.queue.is_empty())
+            })
     }
 
     /// Reads and starts requests. True when a limit, not a lack of bytes, ended it.
@@ -353,7 +357,8 @@ impl<B: Backend> Connection<B> {
         let Some((declared, arrived)) = self.frames.unfinished() else {
             return Poll::Ready(usize::MAX);
         };
-        if declared <= UNCOUNTED_BYTES_MAX {
+        // Strangers have a limit of their own, and must not make known clients wait.
+        if declared <= UNCOUNTED_BYTES_MAX || self.login_deadline().is_some() {
             return Poll::Ready(usize::MAX);
         }
         while self.share.bytes() <= arrived {
@@ -378,6 +383,7 @@ impl<B: Backend> Connection<B> {
         self.unfinished_bytes = 0;
         let request_bytes = frame.len();
         let share = std::mem::take(&mut self.share);
+        let Some(frame) = self.screen(frame, received_at) else { return };
         let apis = self.shared.backend.apis();
         let parsed = match requests::parse(frame, apis) {
             Ok(parsed) => parsed,
@@ -393,7 +399,22 @@ impl<B: Backend> Connection<B> {
             }
         };
         self.shared.counters.request(parsed.question.key);
+        if matches!(parsed.question.key, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate) {
+            return self.start_sasl(parsed.question, parsed.request, wakers);
+        }
         let (question, answer) = self.answer_to(parsed, received_at);
+        self.add_slot(question, answer, request_bytes, share, wakers);
+    }
+
+    #[inline]
+    fn add_slot(
+        &mut self,
+        question: Question,
+        answer: Answer,
+        request_bytes: usize,
+        share: Share,
+        wakers: Wakers<'_>,
+    ) {
         let state = match self.slots.iter().all(|earlier| earlier.admits(question.key)) {
             true => SlotState::begin(answer, question.key, wakers),
             false => SlotState::Deferred(answer),
@@ -607,6 +628,6 @@ impl<B: Backend> Connection<B> {
             let since = if self.queue.is_empty() { ended } else { ended.max(self.last_progress) };
             deadline = deadline.min(since + options.drain_timeout);
         }
-        deadline
+        self.login_deadline().map_or(deadline, |login_by| login_by.min(deadline))
     }
 }

@@ -5,6 +5,7 @@
 //! buffer grows with the bytes that really arrive.
 
 use std::io;
+use std::ops::RangeInclusive;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
@@ -27,7 +28,7 @@ const GROWTH_BYTES_MIN: usize = 64 * 1024;
 const LENGTH_BYTES: usize = 4;
 
 /// Api key, version and correlation id: no request is shorter.
-const FRAME_BYTES_MIN: usize = 8;
+pub(super) const FRAME_BYTES_MIN: usize = 8;
 
 #[derive(Debug)]
 pub(super) struct Frames {
@@ -37,7 +38,8 @@ pub(super) struct Frames {
     body: BytesMut,
     /// Its whole length; `None` between frames.
     body_bytes: Option<usize>,
-    frame_bytes_max: usize,
+    /// The lengths that a frame may have.
+    allowed_bytes: RangeInclusive<usize>,
 }
 
 /// The length in front of a frame is not one.
@@ -57,6 +59,9 @@ impl ForbiddenLength {
             }
             [b'P', b'R', b'I', b' '] => " (the client speaks HTTP/2)",
             [b'P', b'R', b'O', b'X'] => " (the client sends a PROXY header)",
+            [b'\r', b'\n', b'\r', b'\n'] => {
+                " (a PROXY header, but the peer is not in gateway.proxy_from)"
+            }
             _ => "",
         }
     }
@@ -68,8 +73,13 @@ impl Frames {
             ahead: Vec::with_capacity(READ_AHEAD_BYTES),
             body: BytesMut::new(),
             body_bytes: None,
-            frame_bytes_max,
+            allowed_bytes: FRAME_BYTES_MIN..=frame_bytes_max,
         }
+    }
+
+    /// Applies from the next frame on.
+    pub(super) fn limit(&mut self, allowed_bytes: RangeInclusive<usize>) {
+        self.allowed_bytes = allowed_bytes;
     }
 
     /// The next frame, without its length, if all of it has arrived.
@@ -95,7 +105,7 @@ impl Frames {
     fn begin(&mut self, declared: i32) -> Result<usize, ForbiddenLength> {
         let bytes = usize::try_from(declared)
             .ok()
-            .filter(|bytes| (FRAME_BYTES_MIN..=self.frame_bytes_max).contains(bytes))
+            .filter(|bytes| self.allowed_bytes.contains(bytes))
             .ok_or(ForbiddenLength { declared })?;
         let capacity = if bytes <= EXACT_BYTES_MAX { bytes } else { GROWTH_BYTES_MIN };
         self.body = BytesMut::with_capacity(capacity);

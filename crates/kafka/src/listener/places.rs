@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::counters::{Counters, OpenConnection};
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Places {
     total_max: usize,
     per_ip_max: usize,
@@ -20,8 +20,8 @@ pub(super) struct Places {
 #[derive(Debug)]
 pub(super) struct Place {
     _open: OpenConnection,
-    ip: IpAddr,
-    by_ip: Arc<Mutex<HashMap<IpAddr, usize>>>,
+    ip: Option<IpAddr>,
+    all: Places,
 }
 
 impl Places {
@@ -31,28 +31,42 @@ impl Places {
 
     /// A place for a connection from `ip`; `None`, counted, when all that it may have are taken.
     pub(super) fn take(&self, ip: IpAddr, counters: &Arc<Counters>) -> Option<Place> {
+        let mut place = self.take_unassigned(counters)?;
+        place.assign(ip, counters).map(|()| place)
+    }
+
+    /// The same before the client's address is known.
+    pub(super) fn take_unassigned(&self, counters: &Arc<Counters>) -> Option<Place> {
+        let open = counters.open_connection(self.total_max)?;
+        Some(Place { _open: open, ip: None, all: self.clone() })
+    }
+}
+
+impl Place {
+    /// Counts an unassigned place for `ip`; `None`, counted, when that has all its places.
+    pub(super) fn assign(&mut self, ip: IpAddr, counters: &Counters) -> Option<()> {
         // The same machine, whichever way it is written.
         let ip = ip.to_canonical();
-        let open = counters.open_connection(self.total_max)?;
-        let mut by_ip = self.by_ip.lock();
+        let mut by_ip = self.all.by_ip.lock();
         let of_ip = by_ip.entry(ip).or_insert(0);
-        if *of_ip >= self.per_ip_max {
-            counters.refused(open);
+        if *of_ip >= self.all.per_ip_max {
+            counters.refused();
             return None;
         }
         *of_ip += 1;
-        drop(by_ip);
-        Some(Place { _open: open, ip, by_ip: Arc::clone(&self.by_ip) })
+        self.ip = Some(ip);
+        Some(())
     }
 }
 
 impl Drop for Place {
     fn drop(&mut self) {
-        let mut by_ip = self.by_ip.lock();
-        if let Some(count) = by_ip.get_mut(&self.ip) {
+        let Some(ip) = self.ip else { return };
+        let mut by_ip = self.all.by_ip.lock();
+        if let Some(count) = by_ip.get_mut(&ip) {
             *count -= 1;
             if *count == 0 {
-                by_ip.remove(&self.ip);
+                by_ip.remove(&ip);
             }
         }
     }

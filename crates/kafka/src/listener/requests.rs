@@ -21,6 +21,9 @@ use crate::messages::{
 /// First version of ApiVersions whose readers understand features that may be at level 0.
 const LEVEL_0_SINCE: i16 = 4;
 
+/// Longest piece of a client's text that is logged, in characters.
+const TEXT_CHARS_MAX: usize = 64;
+
 /// A request that nobody can be given. Kafka closes the connection, since it could not word an answer that the client understands.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Refused {
@@ -198,9 +201,20 @@ fn is_software_word(word: &str) -> bool {
         && ends_well(bytes.last())
 }
 
+/// A client's text, safe to log: escaped, and not long.
+pub(super) fn escaped(text: &str) -> String {
+    text.chars().take(TEXT_CHARS_MAX).flat_map(char::escape_debug).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn control_characters_never_reach_the_log() {
+        assert_eq!(escaped("a\n\u{1b}[31mb"), "a\\n\\u{1b}[31mb");
+        assert_eq!(escaped(&"x".repeat(1000)).len(), 64);
+    }
 
     #[test]
     fn software_words_follow_kip_511() {

@@ -12,10 +12,12 @@ use tokio::sync::Notify;
 use crate::messages::ApiKey;
 
 /// Calls whose answers are about as small as their requests: they need not wait for other clients.
-const SMALL_ANSWERS: [ApiKey; 9] = [
+const SMALL_ANSWERS: [ApiKey; 11] = [
     ApiKey::Produce,
     ApiKey::InitProducerId,
     ApiKey::ApiVersions,
+    ApiKey::SaslHandshake,
+    ApiKey::SaslAuthenticate,
     ApiKey::ListOffsets,
     ApiKey::FindCoordinator,
     ApiKey::OffsetCommit,

@@ -1,5 +1,6 @@
 //! The listener over real sockets on loopback: order, overlap, limits, broken clients, shutdown.
 
+mod sasl;
 mod tls;
 
 use std::future::Future;
@@ -95,6 +96,8 @@ impl Echo {
                 ApiKey::Metadata,
                 ApiKey::FindCoordinator,
                 ApiKey::DescribeCluster,
+                ApiKey::SaslHandshake,
+                ApiKey::SaslAuthenticate,
             ]),
             release: Semaphore::new(0),
             parked: AtomicUsize::new(0),
@@ -707,7 +710,7 @@ fn api_versions_lists_produce_from_version_0_and_survives_unknown_versions() {
         reader.finish().expect("nothing more");
         assert_eq!(response.error_code, 0);
         let keys: Vec<_> = response.api_keys.iter().map(|range| range.api_key).collect();
-        assert_eq!(keys, [0, 1, 3, 10, 18, 60]);
+        assert_eq!(keys, [0, 1, 3, 10, 17, 18, 36, 60]);
         assert_eq!((response.api_keys[0].min_version, response.api_keys[0].max_version), (0, 13));
     }
     socket.write_all(&metadata(6)).expect("writes");

@@ -271,6 +271,12 @@ pub(super) const CRATES: &[Crate] = &[
         never_named: &[],
     },
     Crate {
+        name: "login",
+        layer: Layer::Adapters,
+        never: &[Never::Any(Layer::Cores), Never::Crate("kafka"), Never::Crate("rpc")],
+        never_named: &[],
+    },
+    Crate {
         name: "access",
         layer: Layer::Adapters,
         never: &[Never::AnyCoreBut("metadata-core"), Never::Crate("storage"), Never::Crate("raft")],

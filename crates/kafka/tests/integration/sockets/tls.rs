@@ -49,8 +49,8 @@ async fn listeners_share_their_limits_and_tell_who_came_in_where() {
     let [plain, secure] = [(); 2].map(|()| Bound::new(LOOPBACK).unwrap());
     let (plain_address, secure_address) = (plain.local_addr(), secure.local_addr());
     let listeners = vec![
-        Listener { name: "inside".to_owned(), bound: plain, tls: None },
-        Listener { name: "outside".to_owned(), bound: secure, tls: Some(acceptor) },
+        Listener { name: "inside".to_owned(), bound: plain, tls: None, policy: None },
+        Listener { name: "outside".to_owned(), bound: secure, tls: Some(acceptor), policy: None },
     ];
     let options = ListenerOptions { connections_per_ip_max: 2, ..ListenerOptions::new(LOOPBACK) };
     let echo = Echo::new();

@@ -7,11 +7,8 @@ use parking_lot::Mutex;
 const WINDOW: Duration = Duration::from_secs(1);
 const LINES_PER_WINDOW: u32 = 10;
 
-/// Longest piece of a client's text that is logged, in characters.
-const TEXT_CHARS_MAX: usize = 64;
-
 #[derive(Debug, Default)]
-pub(super) struct LogLimit {
+pub struct LogLimit {
     state: Mutex<State>,
 }
 
@@ -24,7 +21,7 @@ struct State {
 
 impl LogLimit {
     /// Whether a line may be logged at `now`; if so, how many were left out before it.
-    pub(super) fn admit(&self, now: Instant) -> Option<u64> {
+    pub fn admit(&self, now: Instant) -> Option<u64> {
         let mut state = self.state.lock();
         if state.window_began.is_none_or(|began| now.saturating_duration_since(began) >= WINDOW) {
             state.window_began = Some(now);
@@ -39,11 +36,6 @@ impl LogLimit {
     }
 }
 
-/// A client's text, safe to log: escaped, and not long.
-pub(super) fn escaped(text: &str) -> String {
-    text.chars().take(TEXT_CHARS_MAX).flat_map(char::escape_debug).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -56,11 +48,5 @@ mod tests {
         assert_eq!(admitted, 10);
         assert_eq!(limit.admit(start + WINDOW), Some(90));
         assert_eq!(limit.admit(start + WINDOW), Some(0));
-    }
-
-    #[test]
-    fn control_characters_never_reach_the_log() {
-        assert_eq!(escaped("a\n\u{1b}[31mb"), "a\\n\\u{1b}[31mb");
-        assert_eq!(escaped(&"x".repeat(1000)).len(), 64);
     }
 }

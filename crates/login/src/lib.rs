@@ -1,0 +1,32 @@
+//! Logins on any listener: exchanges, their limits, and the records of them.
+//!
+//! | type | job |
+//! |---|---|
+//! | [`Authenticator`] | one for each process: its users, mechanisms and token keys; reports every [`Attempt`] |
+//! | [`Policy`] | one for each listener: whether clients must log in, and which proxies are believed |
+//! | [`Stranger`] | a connection that has not logged in yet, limited in number and time (S1) |
+//! | [`Exchange`] | the steps of one SASL login |
+//! | [`HttpSession`] | the `authorization` headers of one gRPC or HTTP connection |
+//! | [`Tokens`] | the issuer's keys, read again when they may have changed |
+//!
+//! The rules are in `auth`. This crate adds time and threads, and knows neither Kafka's framing nor HTTP's.
+
+mod attempts;
+mod authenticator;
+mod exchange;
+mod http;
+mod log_limit;
+mod passwords;
+mod policy;
+#[cfg(test)]
+mod tests;
+mod tokens;
+
+pub use attempts::{Attempt, Figures, Observer};
+pub use authenticator::{Authenticator, Options};
+pub use exchange::{Exchange, Login, MESSAGE_BYTES_MAX, Step};
+pub use http::HttpSession;
+pub use log_limit::LogLimit;
+pub use policy::{Policy, Stranger, TooManyStrangers};
+pub use thalweg_auth::{Failure, Mechanism, Users};
+pub use tokens::Tokens;

@@ -1,0 +1,83 @@
+//! Checks passwords away from the threads that serve clients, a few at a time.
+//!
+//! Equal checks that overlap run once, and a right password is remembered for a minute. Both go by a fingerprint that covers the
+//! user's credentials, so neither outlives a change of the password.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use thalweg_auth::Failure;
+use thalweg_auth::password::{Check, Fingerprint};
+use thalweg_tls::Handshakes;
+use thalweg_types::Identity;
+use tokio::sync::{OnceCell, Semaphore};
+use tokio::time::Instant;
+
+pub(crate) const REMEMBERED_TIME: Duration = Duration::from_mins(1);
+
+/// Checks that may wait or run, for each thread. At a few milliseconds each, the last one waits under a second.
+const QUEUED_PER_THREAD: usize = 128;
+
+const BUSY: Failure = Failure::Unavailable("too many passwords are being checked");
+
+type Verdict = Result<Identity, Failure>;
+
+pub(crate) struct Passwords {
+    threads: Arc<Semaphore>,
+    /// One address gets a quarter of it.
+    queue: Handshakes,
+    running: Mutex<HashMap<Fingerprint, Weak<OnceCell<Verdict>>>>,
+    /// With the time of the check. Only right passwords get in, so the users bound its size.
+    right: Mutex<HashMap<Fingerprint, (Instant, Identity)>>,
+}
+
+impl Passwords {
+    pub(crate) fn new(threads: usize) -> Self {
+        let threads = threads.max(1);
+        Self {
+            threads: Arc::new(Semaphore::new(threads)),
+            queue: Handshakes::at_most(threads * QUEUED_PER_THREAD),
+            running: Mutex::default(),
+            right: Mutex::default(),
+        }
+    }
+
+    pub(crate) async fn check(&self, check: Check, ip: Option<IpAddr>) -> Verdict {
+        let fingerprint = check.fingerprint();
+        if let Some((at, identity)) = self.right.lock().get(&fingerprint)
+            && at.elapsed() < REMEMBERED_TIME
+        {
+            return Ok(identity.clone());
+        }
+        self.verdict_of(fingerprint).get_or_init(|| self.run(check, ip)).await.clone()
+    }
+
+    fn verdict_of(&self, fingerprint: Fingerprint) -> Arc<OnceCell<Verdict>> {
+        let mut running = self.running.lock();
+        running.retain(|_, verdict| verdict.strong_count() > 0);
+        running.get(&fingerprint).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let verdict = Arc::default();
+            running.insert(fingerprint, Arc::downgrade(&verdict));
+            verdict
+        })
+    }
+
+    async fn run(&self, check: Check, ip: Option<IpAddr>) -> Verdict {
+        let fingerprint = check.fingerprint();
+        let queued = self.queue.begin(ip).ok_or(BUSY)?;
+        let thread = Arc::clone(&self.threads).acquire_owned().await.map_err(|_| BUSY)?;
+        let run = tokio::task::spawn_blocking(move || {
+            // The work goes on if the client leaves, so its places must stay taken.
+            let _places = (queued, thread);
+            check.run()
+        });
+        let identity = run.await.map_err(|_| BUSY)??;
+        let mut right = self.right.lock();
+        right.retain(|_, (at, _)| at.elapsed() < REMEMBERED_TIME);
+        right.insert(fingerprint, (Instant::now(), identity.clone()));
+        Ok(identity)
+    }
+}

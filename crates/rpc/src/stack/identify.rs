@@ -1,0 +1,131 @@
+//! Finds out who makes a call, and refuses it if the listener requires a login and there is none (S1).
+//!
+//! Services get the result as their [`Caller`], and never see the `authorization` header. A stream ends when its identity does.
+
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use futures_util::future::Either;
+use http::header::AUTHORIZATION;
+use http::{Request, Response};
+use http_body::{Frame, SizeHint};
+use thalweg_login::{Authenticator, Failure, HttpSession};
+use thalweg_types::{Caller, ErrorCode, Proof};
+use tokio::time::Sleep;
+use tonic::body::Body;
+use tonic::{Code, Status};
+use tower::{Layer, Service, ServiceExt as _};
+
+use super::{Answer, CallService, HEALTH_PATH, refusal};
+use crate::error::Error;
+
+#[derive(Debug, Clone, Copy)]
+pub struct IdentifyLayer;
+
+/// Passes the calls of known clients to the service below.
+#[derive(Debug, Clone)]
+pub struct Identified<S> {
+    inner: S,
+}
+
+/// An answer that is broken off when the caller's identity ends.
+struct Expiring {
+    inner: Body,
+    /// `None` once it has been broken off.
+    end: Option<Pin<Box<Sleep>>>,
+    authenticator: Authenticator,
+}
+
+impl<S> Layer<S> for IdentifyLayer {
+    type Service = Identified<S>;
+
+    fn layer(&self, inner: S) -> Identified<S> {
+        Identified { inner }
+    }
+}
+
+impl<S: CallService> Service<Request<Body>> for Identified<S> {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = Either<S::Future, Answer>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        self.inner.poll_ready(context)
+    }
+
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        let header = request.headers_mut().remove(AUTHORIZATION);
+        let session = request.extensions_mut().remove::<Arc<HttpSession>>();
+        let session = session.filter(|_| !request.uri().path().starts_with(HEALTH_PATH));
+        let Some((session, connected)) = session.zip(request.extensions().get().cloned()) else {
+            return Either::Left(self.inner.call(request));
+        };
+        let inner = self.inner.clone();
+        Either::Right(Box::pin(async move {
+            let header = header.as_ref().map(http::HeaderValue::as_bytes);
+            let caller = match session.caller(&connected, header).await {
+                Ok(caller) => caller,
+                Err(failure) => return Ok(refusal(refused(&failure))),
+            };
+            tracing::Span::current().record("principal", &*caller.identity.principal);
+            request.extensions_mut().insert(Arc::clone(&caller));
+            Ok(expiring(inner.oneshot(request).await?, &caller, session.authenticator()))
+        }))
+    }
+}
+
+fn refused(failure: &Failure) -> Error {
+    let error = Error::new(ErrorCode::SaslAuthenticationFailed, failure.to_string()).not_applied();
+    match failure {
+        Failure::Unavailable(_) => {
+            Error { retriable: true, status: Some(Code::Unavailable), ..error }
+        }
+        _ => error,
+    }
+}
+
+/// A certificate needs no timer here: its connection ends with it.
+fn expiring(
+    response: Response<Body>,
+    Caller { identity, .. }: &Caller,
+    authenticator: &Authenticator,
+) -> Response<Body> {
+    let left = (identity.proof == Proof::Token).then(|| authenticator.time_left(identity));
+    let Some(left) = left.flatten() else { return response };
+    let (end, authenticator) = (Some(Box::pin(tokio::time::sleep(left))), authenticator.clone());
+    response.map(|inner| Body::new(Expiring { inner, end, authenticator }))
+}
+
+impl http_body::Body for Expiring {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let Some(end) = &mut self.end else { return Poll::Ready(None) };
+        if end.as_mut().poll(context).is_pending() {
+            return Pin::new(&mut self.inner).poll_frame(context);
+        }
+        (self.end, self.inner) = (None, Body::empty());
+        self.authenticator.count_expired_session();
+        // The service may have applied what it had already received.
+        let error = Error::new(ErrorCode::SaslAuthenticationFailed, "the token has expired");
+        let error = Error { outcome: thalweg_types::Outcome::Unknown, ..error };
+        let mut trailers = http::HeaderMap::new();
+        let added = Status::from(error).add_header(&mut trailers);
+        Poll::Ready(Some(added.map(|()| Frame::trailers(trailers))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.inner.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.inner.size_hint()
+    }
+}

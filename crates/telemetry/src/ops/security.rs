@@ -1,0 +1,193 @@
+//! TLS and logins on the operations listener.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::connect_info::Connected;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::serve::{IncomingStream, Listener};
+use thalweg_login::{Failure, HttpSession, Policy};
+use thalweg_tls::Acceptor;
+use thalweg_types::{Caller, Proof};
+use tokio::io::{AsyncRead, AsyncWrite, copy_bidirectional, duplex};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+/// The listener's name in every [`Caller`].
+const NAME: &str = "http";
+
+/// The first byte of a TLS handshake. No HTTP method begins with it.
+const TLS_HANDSHAKE: u8 = 0x16;
+
+const FIRST_BYTE_TIME_MAX: Duration = Duration::from_secs(10);
+
+const PIPE_BYTES: usize = 16 * 1024;
+
+/// `Err` gives the reason why a caller may not see metrics.
+pub type MayWatch = dyn Fn(&Caller) -> Result<(), String> + Send + Sync;
+
+/// Who may use the listener.
+#[derive(Clone)]
+pub struct Security {
+    /// With it, only this machine may use plain HTTP, and only for health checks.
+    pub tls: Option<Acceptor>,
+    pub policy: Policy,
+    pub may_watch: Arc<MayWatch>,
+}
+
+/// The other end of a connection. Handlers get it as axum's `ConnectInfo`.
+#[derive(Debug, Clone)]
+pub struct Client {
+    /// Anonymous, or the subject of its certificate.
+    pub connected: Arc<Caller>,
+    pub is_encrypted: bool,
+    /// `None` on a listener without [`Security`].
+    pub session: Option<Arc<HttpSession>>,
+}
+
+/// Why a client may not see metrics.
+pub(super) enum Refusal {
+    Cleartext,
+    Login(Failure),
+    Forbidden(String),
+}
+
+pub(super) trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
+
+/// Accepts connections. Each handshake has a task of its own, so a slow one delays no other.
+pub(super) struct Connections {
+    socket: TcpListener,
+    security: Option<Security>,
+    opening: JoinSet<Option<(Box<dyn Io>, Client)>>,
+}
+
+impl Security {
+    pub(super) async fn admit(&self, client: &Client, headers: &HeaderMap) -> Result<(), Refusal> {
+        let (Some(session), false) = (&client.session, self.tls.is_some() && !client.is_encrypted)
+        else {
+            return Err(Refusal::Cleartext);
+        };
+        let header = headers.get(header::AUTHORIZATION).map(|value| value.as_bytes());
+        let caller = session.caller(&client.connected, header).await.map_err(Refusal::Login)?;
+        (self.may_watch)(&caller).map_err(Refusal::Forbidden)
+    }
+
+    /// Whether the client may know why the process is not ready. A probe without credentials is not a failed login.
+    pub(super) async fn tells_reasons(&self, client: &Client, headers: &HeaderMap) -> bool {
+        let has_credentials = headers.contains_key(header::AUTHORIZATION)
+            || client.connected.identity.proof == Proof::Certificate;
+        match self.policy.is_login_required() {
+            true => has_credentials && self.admit(client, headers).await.is_ok(),
+            false => (self.may_watch)(&client.connected).is_ok(),
+        }
+    }
+
+    async fn open(self, socket: TcpStream, peer: SocketAddr) -> Option<(Box<dyn Io>, Client)> {
+        let stranger = self.policy.admit(Some(peer)).ok()?;
+        let session = Arc::new(HttpSession::new(&self.policy, stranger));
+        let mut connected = Caller::anonymous(NAME, Some(peer));
+        let tls = match self.tls {
+            Some(_) if is_plain_from_loopback(&socket, peer).await? => None,
+            tls => tls,
+        };
+        let mut stream: Box<dyn Io> = match &tls {
+            Some(tls) => {
+                let stream = tls.accept(socket, Some(peer)).await?;
+                connected.identity = stream.identity().clone();
+                Box::new(stream)
+            }
+            None => Box::new(socket),
+        };
+        // axum cannot close a connection at a deadline, so it gets a pipe, and this task keeps the stream.
+        let ((served, mut kept), watched) = (duplex(PIPE_BYTES), Arc::clone(&session));
+        tokio::spawn(async move {
+            tokio::select! {
+                _ = copy_bidirectional(&mut stream, &mut kept) => {}
+                () = watched.overdue() => {}
+            }
+        });
+        let (connected, session) = (Arc::new(connected), Some(session));
+        Some((Box::new(served), Client { connected, is_encrypted: tls.is_some(), session }))
+    }
+}
+
+/// `None` if a client on this machine sends nothing.
+async fn is_plain_from_loopback(socket: &TcpStream, peer: SocketAddr) -> Option<bool> {
+    let mut first = [TLS_HANDSHAKE];
+    if peer.ip().to_canonical().is_loopback() {
+        timeout(FIRST_BYTE_TIME_MAX, socket.peek(&mut first)).await.ok()?.ok()?;
+    }
+    Some(first != [TLS_HANDSHAKE])
+}
+
+impl Connections {
+    pub(super) fn new(socket: TcpListener, security: Option<Security>) -> Self {
+        Self { socket, security, opening: JoinSet::new() }
+    }
+}
+
+impl Listener for Connections {
+    type Io = Box<dyn Io>;
+    type Addr = Client;
+
+    async fn accept(&mut self) -> (Self::Io, Client) {
+        loop {
+            tokio::select! {
+                (socket, peer) = Listener::accept(&mut self.socket) => match self.security.clone() {
+                    Some(security) => drop(self.opening.spawn(security.open(socket, peer))),
+                    None => return (Box::new(socket), Client::plain(peer)),
+                },
+                Some(opened) = self.opening.join_next() => {
+                    if let Ok(Some(opened)) = opened {
+                        return opened;
+                    }
+                }
+            }
+        }
+    }
+
+    fn local_addr(&self) -> std::io::Result<Client> {
+        self.socket.local_addr().map(Client::plain)
+    }
+}
+
+impl Client {
+    fn plain(peer: SocketAddr) -> Self {
+        let connected = Arc::new(Caller::anonymous(NAME, Some(peer)));
+        Self { connected, is_encrypted: false, session: None }
+    }
+}
+
+impl Connected<IncomingStream<'_, Connections>> for Client {
+    fn connect_info(stream: IncomingStream<'_, Connections>) -> Self {
+        stream.remote_addr().clone()
+    }
+}
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
+        let (status, reason) = match self {
+            Self::Cleartext => (StatusCode::FORBIDDEN, "use https".to_owned()),
+            Self::Forbidden(reason) => (StatusCode::FORBIDDEN, reason),
+            Self::Login(failure @ Failure::Unavailable(_)) => {
+                (StatusCode::SERVICE_UNAVAILABLE, failure.to_string())
+            }
+            Self::Login(failure) => (StatusCode::UNAUTHORIZED, failure.to_string()),
+        };
+        let challenge = [(header::WWW_AUTHENTICATE, r#"Basic realm="thalweg", charset="UTF-8""#)];
+        let challenge = (status == StatusCode::UNAUTHORIZED).then_some(challenge);
+        (status, challenge, reason + "\n").into_response()
+    }
+}
+
+impl fmt::Debug for Security {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Security").field("tls", &self.tls).finish_non_exhaustive()
+    }
+}
