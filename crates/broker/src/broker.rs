@@ -14,13 +14,14 @@ use std::time::Duration;
 use bytes::BytesMut;
 use thalweg_env::Clock;
 use thalweg_metadata_core::Image;
+use thalweg_metadata_core::access::AUDIT_TOPIC;
 use thalweg_metadata_feed::Feed;
 use thalweg_routes::{Fetched, Verifier};
 use thalweg_rpc::Error;
 use thalweg_storage::{Appended, DirFailed, LogDir};
 use thalweg_types::{
     Acks, BrokerEpoch, CoordinatorEpoch, ErrorCode, LogIndex, NodeId, PartitionIndex, ProducerId,
-    TopicId, TopicIdPartition,
+    TopicId, TopicIdPartition, TopicName,
 };
 
 use crate::admission::Admission;
@@ -261,6 +262,11 @@ impl Broker {
         let of_coordinator = Condition::Coordinator(condition);
         self.check_author(partition, Acks::All, Some(&of_coordinator))?;
         partition.check(&condition)
+    }
+
+    /// Nodes append to the audit log like producers, so its clients are refused where they come in.
+    pub(crate) fn is_audit_topic(&self, name: &TopicName) -> bool {
+        name.as_str() == AUDIT_TOPIC && self.image().is_audit_topic(AUDIT_TOPIC)
     }
 
     /// Coordinators write to internal topics and nobody else does. That the assignment is in force is only the second line of defence: the

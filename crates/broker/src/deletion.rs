@@ -7,15 +7,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_storage::LogDir;
-use thalweg_types::Offset;
+use thalweg_types::{Offset, PartitionIndex};
 use tokio::time::{Instant, timeout_at};
 
 use crate::blocking::blocking;
-use crate::error::{DeleteRecordsError, Unknown};
+use crate::error::DeleteRecordsError;
 use crate::partition::Partition;
+use crate::{Broker, TopicRef};
 
 /// What was found of a partition, and the first offset in it that is to stay; [`Offset::NONE`] asks for everything committed to go.
-pub(crate) type Wanted = (Offset, Result<Arc<Partition>, Unknown>);
+pub(crate) type Wanted = (Offset, Result<Arc<Partition>, DeleteRecordsError>);
+
+/// The partition, unless it belongs to the audit log.
+pub(crate) fn find(
+    broker: &Broker,
+    topic: &str,
+    index: PartitionIndex,
+) -> Result<Arc<Partition>, DeleteRecordsError> {
+    let partition = broker.partition(&TopicRef::Name(topic), index)?;
+    match broker.is_audit_topic(&partition.name().topic) {
+        true => Err(DeleteRecordsError::InternalTopic(topic.to_owned())),
+        false => Ok(partition),
+    }
+}
 
 /// The log start of each partition, in their order, once it is durable on all live replicas. The others are waited for no longer than `wait`.
 pub(crate) async fn delete_records(

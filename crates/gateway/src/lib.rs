@@ -8,6 +8,7 @@
 //!  clients ─► rpc's stack ─► Producer ─► batches, by key ──────► BrokerPort::produce
 //!                            Consumer ─► records or batches ◄─── BrokerPort::fetch
 //!                            Admin ────► controller (changes), image (questions)
+//!                            Security ─► controller (changes), image and audit log (questions)
 //!                            groups, transactions ─► CoordinatorPort::call
 //!                            health, reflection
 //!  Kafka clients ─► kafka's listener ─► KafkaBackend ─► the same ways
@@ -25,6 +26,7 @@ mod kafka;
 mod metrics;
 mod peek;
 mod producer;
+mod security;
 mod service;
 mod shared;
 mod transactions;

@@ -9,6 +9,7 @@ use thalweg_metadata_core::Endpoint;
 use thalweg_proto::admin::v1::admin_server::AdminServer;
 use thalweg_proto::consumer::v1::consumer_server::ConsumerServer;
 use thalweg_proto::producer::v1::producer_server::ProducerServer;
+use thalweg_proto::security::v1::security_server::SecurityServer;
 use thalweg_routes::BrokerPort;
 use thalweg_rpc::{
     MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, Routes, Server, ServerHandle, ServerOptions,
@@ -23,6 +24,7 @@ use crate::admin::AdminService;
 use crate::consumer::ConsumerService;
 use crate::groups::figures;
 use crate::producer::ProducerService;
+use crate::security::SecurityService;
 use crate::shared::{Parts, Shared};
 
 /// Reflection shows itself, too.
@@ -93,7 +95,7 @@ impl Gateway {
         if !options.lag_interval.is_zero() {
             tokio::spawn(figures::keep(Arc::clone(&shared), options.lag_interval));
         }
-        let routes = services(shared);
+        let routes = services(shared, options.server.tls.is_some());
         let service_names = routes.names();
         let (health, health_service) = tonic_health::server::health_reporter();
         let routes = with_reflection(routes.with(health_service))?;
@@ -124,7 +126,7 @@ impl GatewayHandle {
 }
 
 /// The public services, each with the limits and compressions of the edge.
-fn services<B: BrokerPort>(shared: Arc<Shared<B>>) -> Routes {
+fn services<B: BrokerPort>(shared: Arc<Shared<B>>, is_encrypted: bool) -> Routes {
     let producer = ProducerServer::new(ProducerService(Arc::clone(&shared)))
         .max_decoding_message_size(REQUEST_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
@@ -138,12 +140,18 @@ fn services<B: BrokerPort>(shared: Arc<Shared<B>>) -> Routes {
         .accept_compressed(Zstd)
         .send_compressed(Zstd)
         .send_compressed(Gzip);
+    let security =
+        SecurityServer::new(SecurityService { shared: Arc::clone(&shared), is_encrypted })
+            .accept_compressed(Gzip)
+            .accept_compressed(Zstd)
+            .send_compressed(Zstd)
+            .send_compressed(Gzip);
     let admin = AdminServer::new(AdminService(shared))
         .accept_compressed(Gzip)
         .accept_compressed(Zstd)
         .send_compressed(Zstd)
         .send_compressed(Gzip);
-    Routes::new().with(producer).with(consumer).with(admin)
+    Routes::new().with(producer).with(consumer).with(admin).with(security)
 }
 
 /// Lets clients such as grpcurl ask which services there are and how they are called. Both versions of the protocol: the older one is

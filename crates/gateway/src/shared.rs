@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_audit::Recorder;
 use thalweg_client_core::partitioner::Rotation;
 use thalweg_env::Clock;
 use thalweg_metadata_feed::Feed;
@@ -29,6 +30,8 @@ pub struct Parts<B> {
     /// Gives a time to records that come without one.
     pub clock: Arc<dyn Clock>,
     pub metrics: Arc<Metrics>,
+    /// Hears of the changes that clients make.
+    pub audit: Recorder,
 }
 
 pub(crate) struct Shared<B> {
@@ -36,6 +39,8 @@ pub(crate) struct Shared<B> {
     pub(crate) coordinators: Arc<dyn CoordinatorPort>,
     pub(crate) feed: Feed,
     pub(crate) controller: ControllerClient<LeaderChannel>,
+    /// For the changes that the audit log records.
+    pub(crate) audited: thalweg_controller_client::ControllerClient,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: Arc<Metrics>,
     /// How long a stream of records waits for a partition's next leader.
@@ -52,6 +57,7 @@ impl<B: BrokerPort> Shared<B> {
         leader_wait_max: Duration,
         stopping: watch::Receiver<bool>,
     ) -> Self {
+        let audited = thalweg_controller_client::ControllerClient::new(parts.controller.clone());
         let controller = ControllerClient::new(parts.controller)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
@@ -60,6 +66,7 @@ impl<B: BrokerPort> Shared<B> {
             coordinators: parts.coordinators,
             feed: parts.feed,
             controller,
+            audited: audited.observed_by(Arc::new(parts.audit)),
             clock: parts.clock,
             metrics: parts.metrics,
             leader_wait_max,

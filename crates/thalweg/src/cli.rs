@@ -3,12 +3,14 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use clap::{Args, CommandFactory as _, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 use thalweg_types::{Acks, CompressionType, TopicName};
 
+pub(crate) mod access;
 pub(crate) mod cluster;
 pub(crate) mod config;
+pub(crate) mod connection;
 pub(crate) mod doctor;
 pub(crate) mod group;
 pub(crate) mod maintenance;
@@ -38,12 +40,13 @@ pub(crate) struct Cli {
         global = true,
         env = "THALWEG_BOOTSTRAP",
         value_name = "HOST:PORT",
-        default_value = "localhost:50051"
+        default_value = "localhost:50051",
+        help_heading = "Connection"
     )]
     pub(crate) bootstrap: Bootstrap,
 
     #[command(flatten)]
-    pub(crate) certificates: security::Certificates,
+    connection: connection::Connection,
 }
 
 #[derive(Debug, Subcommand)]
@@ -79,6 +82,22 @@ pub(crate) enum Command {
     /// Inspect nodes, reassign partitions, elect leaders and stop brokers.
     #[command(subcommand)]
     Cluster(cluster::Cluster),
+    /// Add, delete and list users, and change their passwords.
+    #[command(subcommand)]
+    User(access::User),
+    /// Allow and deny operations, and explain what the rules decide.
+    #[command(subcommand)]
+    Acl(access::Acl),
+    /// Give roles to users and groups.
+    #[command(subcommand)]
+    Role(access::Role),
+    /// Show and verify the audit log.
+    #[command(subcommand)]
+    Audit(access::Audit),
+    /// Show who you are to the cluster, and your roles.
+    #[command(after_help = "Example:
+  thalweg whoami --user alice")]
+    Whoami(Output),
     /// Check a running cluster for problems, or check this machine before starting a node.
     Doctor(doctor::Doctor),
     /// Check whether a local process is ready; exit with 0 if it is.
@@ -408,6 +427,32 @@ pub(crate) enum RecordFormat {
     Raw,
     Json,
     Table,
+}
+
+impl Cli {
+    /// Parses the process's arguments; exits on a usage error. For a command that connects, it completes `bootstrap`.
+    pub(crate) fn read() -> Result<Self, String> {
+        let matches = Self::command().get_matches();
+        let mut cli = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+        let to = match &cli.command {
+            Command::Doctor(doctor) if !doctor.is_local() => doctor.to.as_ref(),
+            // These must not fail on a client's settings, nor ask for a password.
+            Command::Standalone(_)
+            | Command::Controller(_)
+            | Command::Broker(_)
+            | Command::Coordinator(_)
+            | Command::Gateway(_)
+            | Command::Edge(_)
+            | Command::Doctor(_)
+            | Command::Health(_)
+            | Command::Security(_)
+            | Command::Log(_)
+            | Command::Completions { .. } => return Ok(cli),
+            _ => None,
+        };
+        cli.bootstrap = cli.connection.resolve(&cli.bootstrap, to, &matches)?;
+        Ok(cli)
+    }
 }
 
 /// Writes the completion script of `shell` to standard output.

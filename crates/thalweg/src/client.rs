@@ -6,13 +6,16 @@ use std::time::Duration;
 
 use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::admin::v1::admin_client::AdminClient;
+use thalweg_proto::security::v1::security_client::SecurityClient;
 use thalweg_rpc::MESSAGE_BYTES_MAX;
 use thalweg_tls::{Application, ClientFiles, Connector};
+use thalweg_types::ErrorCode;
 use tokio::runtime;
-use tonic::transport::Channel;
 
 use crate::cli::values::Bootstrap;
 
+pub(crate) mod acl;
+pub(crate) mod audit;
 pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod consume;
@@ -20,12 +23,16 @@ pub(crate) mod group;
 pub(crate) mod health;
 pub(crate) mod output;
 pub(crate) mod produce;
+pub(crate) mod role;
 pub(crate) mod topic;
 pub(crate) mod txn;
+pub(crate) mod user;
 
+mod authorization;
 mod failure;
 mod wrong_port;
 
+use authorization::{Authorization, Channel};
 pub(crate) use failure::Failure;
 
 /// How long a topic just made may be without leaders before a command gives up on it.
@@ -76,12 +83,13 @@ fn all_coordinators_listed(
 pub(crate) struct Server {
     uri: String,
     channel: Channel,
+    is_anonymous: bool,
 }
 
 impl Server {
     /// Opens no connection yet; the first call does.
     pub(crate) fn at(bootstrap: &Bootstrap) -> Result<Self, Failure> {
-        let Bootstrap { uri, files } = bootstrap;
+        let Bootstrap { uri, files, login } = bootstrap;
         let channel = match uri.strip_prefix("http://") {
             Some(_) if *files == ClientFiles::default() => thalweg_rpc::channel(uri),
             // Certificates show that TLS is meant, so nothing is sent without it.
@@ -99,7 +107,12 @@ impl Server {
             }
         };
         let channel = channel.map_err(|error| Failure::Usage(error.to_string()))?;
-        Ok(Self { uri: uri.clone(), channel })
+        let channel = Channel::new(channel, Authorization::of(login.as_ref())?);
+        Ok(Self {
+            uri: uri.clone(),
+            channel,
+            is_anonymous: login.is_none() && files.certificate_and_key.is_none(),
+        })
     }
 
     pub(crate) fn channel(&self) -> Channel {
@@ -110,9 +123,28 @@ impl Server {
         AdminClient::new(self.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
+    pub(crate) fn security(&self) -> SecurityClient<Channel> {
+        SecurityClient::new(self.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
     /// A failed call, told with the address it went to.
     pub(crate) fn failed(&self, status: tonic::Status) -> Failure {
-        Failure::from_status(&self.uri, status)
+        match Failure::from_status(&self.uri, status) {
+            Failure::Refused { what, mut error }
+                if self.is_anonymous && error.code == ErrorCode::SaslAuthenticationFailed =>
+            {
+                error.message.push_str("; log in with --user, --token-file or --profile");
+                Failure::Refused { what, error }
+            }
+            failure => failure,
+        }
+    }
+
+    pub(crate) fn answer<T>(
+        &self,
+        result: tonic::Result<tonic::Response<T>>,
+    ) -> Result<T, Failure> {
+        result.map(tonic::Response::into_inner).map_err(|status| self.failed(status))
     }
 
     /// The log directory of every live broker, with the size of each replica.

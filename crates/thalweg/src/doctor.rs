@@ -23,12 +23,10 @@ use finding::{Finding, Severity};
 
 pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Doctor) -> Result<(), Failure> {
     let format = if arguments.json { OutputFormat::Json } else { arguments.format };
-    let is_local = arguments.config.is_some() || arguments.service.is_some();
-    let (of, mut findings) = match is_local {
+    let (of, mut findings) = match arguments.is_local() {
         true => local::examine(arguments.config, arguments.service).await?,
         false => {
-            let uri = arguments.to.map_or_else(|| bootstrap.uri.clone(), |to| to.uri);
-            let server = Server::at(&Bootstrap { uri, files: bootstrap.files.clone() })?;
+            let server = Server::at(bootstrap)?;
             cluster::examine(&server, arguments.watch.0).await?
         }
     };

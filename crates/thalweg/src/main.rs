@@ -5,8 +5,6 @@
 
 use std::process::ExitCode;
 
-use clap::Parser as _;
-
 mod cli;
 mod client;
 mod doctor;
@@ -40,14 +38,13 @@ pub static ALLOCATOR_OPTIONS: &[u8; 104] =
       dirty_decay_ms:30000,background_thread:true\0";
 
 fn main() -> ExitCode {
-    let mut cli = cli::Cli::parse();
-    match cli.certificates.files() {
-        Ok(files) => cli.bootstrap.files = files,
+    let cli = match cli::Cli::read() {
+        Ok(cli) => cli,
         Err(reason) => {
             eprintln!("thalweg: {reason}");
             return ExitCode::from(2);
         }
-    }
+    };
     match cli.command {
         cli::Command::Standalone(arguments) => process::standalone(&arguments),
         cli::Command::Controller(arguments) => process::controller(&arguments),
@@ -70,6 +67,13 @@ fn main() -> ExitCode {
         cli::Command::Group(command) => client::run(client::group::run(&cli.bootstrap, command)),
         cli::Command::Txn(command) => client::run(client::txn::run(&cli.bootstrap, command)),
         cli::Command::Config(command) => client::run(client::config::run(&cli.bootstrap, command)),
+        cli::Command::User(command) => client::run(client::user::run(&cli.bootstrap, command)),
+        cli::Command::Acl(command) => client::run(client::acl::run(&cli.bootstrap, command)),
+        cli::Command::Role(command) => client::run(client::role::run(&cli.bootstrap, command)),
+        cli::Command::Audit(command) => client::run(client::audit::run(&cli.bootstrap, command)),
+        cli::Command::Whoami(output) => {
+            client::run(client::user::whoami(&cli.bootstrap, output.format))
+        }
         cli::Command::Produce(arguments) => {
             client::run(client::produce::run(&cli.bootstrap, arguments))
         }

@@ -9,6 +9,7 @@
 //! Standard output carries one line for each listener and `ready`, for scripts that start it; everything else is log lines on
 //! standard error.
 
+mod audit;
 mod broker;
 mod broker_port;
 mod composition;
@@ -22,6 +23,7 @@ mod gateway;
 mod kafka;
 mod kafka_metrics;
 mod log_dir;
+mod logins;
 mod machine;
 pub(crate) mod nodes;
 mod operations;

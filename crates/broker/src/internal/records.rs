@@ -63,7 +63,7 @@ pub(super) async fn delete(
     let mut wanted = Vec::with_capacity(request.partitions.len());
     for deletion in request.partitions {
         let at = wire::decode_partition(&deletion.topic, deletion.partition)?;
-        let found = broker.partition(&TopicRef::Name(at.topic.as_str()), at.partition);
+        let found = crate::deletion::find(broker, at.topic.as_str(), at.partition);
         wanted.push((Offset(deletion.before_offset), found));
     }
     let wait = Duration::from_millis(request.timeout_ms.into());

@@ -8,7 +8,7 @@ use thalweg_kafka::messages::delete_records::{
 use thalweg_kafka::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use thalweg_types::{ErrorCode, Offset, PartitionIndex};
 
-use crate::broker::{Broker, TopicRef};
+use crate::broker::Broker;
 use crate::deletion;
 use crate::error::DeleteRecordsError;
 
@@ -21,9 +21,9 @@ pub(super) async fn delete_records(
 ) -> DeleteRecordsResponse {
     let mut wanted = Vec::new();
     for topic in &request.topics {
-        let name = TopicRef::Name(&topic.name);
         wanted.extend(topic.partitions.iter().map(|partition| {
-            let found = broker.partition(&name, PartitionIndex(partition.partition_index));
+            let found =
+                deletion::find(broker, &topic.name, PartitionIndex(partition.partition_index));
             (Offset(partition.offset), found)
         }));
     }

@@ -92,6 +92,10 @@ async fn store(
         .await_partition(topic, PartitionIndex(data.index))
         .await
         .map_err(AppendError::from)?;
+    let name = &awaited.partition.name().topic;
+    if broker.is_audit_topic(name) {
+        return Err(AppendError::InternalTopic(name.to_string()).into());
+    }
     let batch: BytesMut = data.records.unwrap_or_default();
     if version < ZSTD_SINCE && is_zstd(&batch) {
         return Err(AppendError::CompressionNotCarried(CompressionType::Zstd).into());

@@ -34,10 +34,10 @@ pub(super) fn list_topics(
     };
     let mut rest = image
         .topics()
-        .filter(|topic| request.include_internal || !topic.name.is_internal())
+        .filter(|topic| request.include_internal || !image.is_internal_topic(&topic.name))
         .skip_while(|topic| topic.name.as_str() <= request.page_token.as_str());
     let topics: Vec<_> =
-        rest.by_ref().take(page_size as usize).map(|topic| listing(topic)).collect();
+        rest.by_ref().take(page_size as usize).map(|topic| listing(image, topic)).collect();
     let next_page_token = match (rest.next(), topics.last()) {
         (Some(_), Some(last)) => last.name.clone(),
         _ => String::new(),
@@ -128,13 +128,13 @@ fn topic_by_id<'a>(image: &'a Image, text: &str) -> Result<&'a Arc<Topic>, Error
         .ok_or_else(|| Error::new(ErrorCode::UnknownTopicId, format!("there is no topic {id}")))
 }
 
-fn listing(topic: &Topic) -> proto::TopicListing {
+fn listing(image: &Image, topic: &Topic) -> proto::TopicListing {
     proto::TopicListing {
         name: topic.name.to_string(),
         topic_id: topic.id.to_string(),
         partition_count: topic.partition_count().unsigned_abs(),
         replication_factor: topic.replication_factor().unsigned_abs().into(),
-        internal: topic.name.is_internal(),
+        internal: image.is_internal_topic(&topic.name),
     }
 }
 
@@ -144,7 +144,7 @@ fn description(image: &Image, topic: &Topic) -> proto::TopicDescription {
     proto::TopicDescription {
         name: topic.name.to_string(),
         topic_id: topic.id.to_string(),
-        internal: topic.name.is_internal(),
+        internal: image.is_internal_topic(&topic.name),
         partitions: topic
             .partitions
             .iter()

@@ -38,7 +38,7 @@ pub(super) async fn elect<B: BrokerPort>(
     let partitions = partitions.into_iter().map(name).collect::<Result<_, _>>()?;
     let message = controller::ElectUncleanLeadersRequest { partitions, validate_only };
     let call = on_behalf(message, context.deadline, ELECTION_TIME_MAX);
-    let answer = shared.controller.clone().elect_unclean_leaders(call).await?.into_inner();
+    let answer = shared.audited.call_unclean_election(&context.caller, call).await?;
     shared.see(answer.index, context.deadline).await;
     let elections = answer.partitions.into_iter().map(election).collect();
     Ok(proto::ElectUncleanLeadersResponse { elections })

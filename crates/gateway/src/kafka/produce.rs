@@ -94,6 +94,11 @@ fn check(
         Ok(topic) => topic.clone(),
         Err(code) => return refused(*code),
     };
+    // Brokers take this topic's batches from gateways, which write their own events to it.
+    if image.is_audit_topic(topic.as_str()) {
+        let message = format!("clients cannot write to the internal topic {topic}");
+        return Err(Error::new(ErrorCode::InvalidTopicException, message).not_applied());
+    }
     let partition = PartitionIndex(data.index);
     if image.partition(topic.as_str(), partition).is_none() {
         return refused(ErrorCode::UnknownTopicOrPartition);

@@ -74,10 +74,7 @@ pub(super) fn check(request: proto::ProduceRequest) -> Result<(Order, Load), Err
         return Err(Error::new(thalweg_types::ErrorCode::InvalidRequiredAcks, message));
     }
     if order.topic.is_internal() {
-        return Err(Error::new(
-            thalweg_types::ErrorCode::TopicAuthorizationFailed,
-            format!("cannot produce to internal topic {}", order.topic),
-        ));
+        return Err(internal_topic(&order.topic));
     }
     let load = match request.payload {
         None => return Err(Error::invalid_request("records or batch is required")),
@@ -85,6 +82,11 @@ pub(super) fn check(request: proto::ProduceRequest) -> Result<(Order, Load), Err
         Some(Payload::Batch(batch)) => check_batch(&order, batch)?,
     };
     Ok((order, load))
+}
+
+pub(super) fn internal_topic(topic: &TopicName) -> Error {
+    let message = format!("cannot produce to internal topic {topic}");
+    Error::new(thalweg_types::ErrorCode::TopicAuthorizationFailed, message)
 }
 
 fn check_records(order: &Order, records: Vec<proto::Record>) -> Result<Load, Error> {

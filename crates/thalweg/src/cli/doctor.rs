@@ -56,6 +56,13 @@ pub(crate) enum Service {
     Gateway,
 }
 
+impl Doctor {
+    /// Whether it checks this machine, and not a running cluster.
+    pub(crate) fn is_local(&self) -> bool {
+        self.config.is_some() || self.service.is_some()
+    }
+}
+
 impl From<Service> for settings::Service {
     fn from(service: Service) -> Self {
         match service {

@@ -1,9 +1,8 @@
-//! `thalweg security`, and the flags with which client commands use TLS.
+//! `thalweg security`.
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use thalweg_tls::ClientFiles;
 
 /// The longest common name of a certificate (RFC 5280).
 const NAME_BYTES_MAX: usize = 64;
@@ -30,33 +29,6 @@ pub(crate) struct Init {
     /// Also make a client certificate with this name; may be repeated.
     #[arg(long = "client", value_name = "NAME", value_parser = client)]
     pub(crate) clients: Vec<String>,
-}
-
-// Someone may give a key in place of its path. Neither the help nor an error about an unknown flag may then repeat it (S8).
-#[derive(Debug, Clone, Args)]
-pub(crate) struct Certificates {
-    /// PEM file with the roots to trust for an https:// address [default: the system's].
-    #[arg(long, global = true, env = "THALWEG_CA", value_name = "FILE", hide_env_values = true)]
-    ca: Option<PathBuf>,
-    /// PEM file with a client certificate.
-    #[arg(long, global = true, env = "THALWEG_CERT", value_name = "FILE")]
-    #[arg(hide_env_values = true, allow_hyphen_values = true)]
-    cert: Option<PathBuf>,
-    /// PEM file with the client certificate's key [default: the --cert file].
-    #[arg(long = "key", global = true, env = "THALWEG_KEY", value_name = "FILE")]
-    #[arg(hide_env_values = true, allow_hyphen_values = true)]
-    key_file: Option<PathBuf>,
-}
-
-impl Certificates {
-    pub(crate) fn files(self) -> Result<ClientFiles, &'static str> {
-        let certificate_and_key = match (self.cert, self.key_file) {
-            (None, None) => None,
-            (None, Some(_)) => return Err("--key needs --cert"),
-            (Some(cert), key) => Some((cert.clone(), key.unwrap_or(cert))),
-        };
-        Ok(ClientFiles { roots: self.ca, certificate_and_key })
-    }
 }
 
 fn host(text: &str) -> Result<String, &'static str> {

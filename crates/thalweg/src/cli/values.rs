@@ -35,13 +35,20 @@ const BYTES_UNITS: &[(&str, u64)] = &[
     ("TiB", 1 << 40),
 ];
 
-/// Where the gRPC listener is, as a URI that a channel can be made from.
+/// How a client command connects. Only the address is parsed; `connection.rs` adds the rest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Bootstrap {
+    /// `http://HOST:PORT` or `https://HOST:PORT`.
     pub(crate) uri: String,
-    /// For an `https` URI. They come from flags of their own.
+    /// For an `https` URI.
     pub(crate) files: ClientFiles,
+    /// Only with `https` or a loopback address.
+    pub(crate) login: Option<super::connection::Login>,
 }
+
+/// A moment in the past: an age, a date or a time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Since(pub(crate) Timestamp);
 
 /// A config: `name=value`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,7 +108,11 @@ impl FromStr for Bootstrap {
             return Err(format!("{text:?} is not HOST:PORT, such as localhost:50051"));
         }
         let host = if host == "localhost" && scheme == "http://" { "127.0.0.1" } else { host };
-        Ok(Self { uri: format!("{scheme}{host}:{port}"), files: ClientFiles::default() })
+        Ok(Self {
+            uri: format!("{scheme}{host}:{port}"),
+            files: ClientFiles::default(),
+            login: None,
+        })
     }
 }
 
@@ -269,6 +280,17 @@ fn time(text: &str) -> Option<Timestamp> {
         Err(_) => TimeZone::UTC.to_timestamp(text.parse::<DateTime>().ok()?).ok()?,
     };
     Some(Timestamp(instant.as_millisecond())).filter(|time| time.0 >= 0)
+}
+
+impl FromStr for Since {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text.parse() {
+            Ok(StartAt::Timestamp(time)) => Ok(Self(time)),
+            _ => Err("expected an age such as 1h, 2026-01-31 or 2026-01-31T12:00:00Z"),
+        }
+    }
 }
 
 impl FromStr for Header {

@@ -40,6 +40,11 @@ pub(crate) fn known(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
+/// Names separated by commas, or a dash if there are none.
+pub(crate) fn listed(names: &[String]) -> String {
+    known((!names.is_empty()).then(|| names.join(",")))
+}
+
 /// Bytes with a decimal unit: `1.25 GB`.
 pub(crate) fn bytes(count: u64) -> String {
     scaled(count, &["B", "kB", "MB", "GB", "TB", "PB"])

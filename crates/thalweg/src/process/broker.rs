@@ -9,8 +9,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_audit::Writer;
 use thalweg_broker::{BrokerOptions, InternalService, InternalStreams, LogEvents, Parts};
-use thalweg_controller_client::ControllerClient;
 use thalweg_kafka::listener::{Bound, ListenerHandle};
 use thalweg_metadata_core::{Endpoint, StaticConfigs};
 use thalweg_metadata_feed::{Feed, FeedOptions, controllers_through};
@@ -20,6 +20,7 @@ use thalweg_settings::{Loaded, Service, Settings};
 use thalweg_types::{IncarnationId, Uuid};
 use tokio::net::TcpListener;
 
+use super::audit;
 use super::composition::Composition;
 use super::data_dir::{BrokerDir, Slot};
 use super::error::StartError;
@@ -36,6 +37,7 @@ pub(super) struct Broker {
     streams: InternalStreams,
     internal: ServerHandle,
     broker: Arc<thalweg_broker::Broker>,
+    audit: Writer,
     operations: Operations,
     /// Where its data directory is one of several: held until the broker is closed.
     slot: Slot,
@@ -64,19 +66,20 @@ impl Composition for Broker {
         let controllers = controllers_through(Dialer::new(nodes.clone()), endpoints(settings))?;
         let feed = Feed::start(controllers.clone(), FeedOptions::default());
         machine.check_metadata(&feed);
+        machine.know_users(&feed);
         logs.require_own(&feed).await?;
         let log_dir = log_dir::open(settings, &logs.path, &machine, Arc::clone(&events)).await?;
 
         let mut endpoints = kafka.endpoints();
         endpoints.push(internal_endpoint(settings, listener.local_addr()?.port()));
-        let controller = ControllerClient::new(controllers);
+        let controller = audit::controller(&machine, controllers);
         let coordinators = Arc::new(RoutedCoordinators::new(feed.clone(), controller.clone()));
         let broker = thalweg_broker::Broker::start(Parts {
             options: options(settings, configs, endpoints, &machine),
             log_dir,
             events,
-            feed,
-            controller,
+            feed: feed.clone(),
+            controller: controller.clone(),
             verifier: Arc::new(RoutedVerifier::new(coordinators)),
             metrics: machine.registry.register(thalweg_broker::Metrics::register),
             clock: Arc::clone(&machine.clock),
@@ -89,8 +92,10 @@ impl Composition for Broker {
             .serve_on(listener, routes)?;
         let backend = kafka::backend(&broker, &machine);
         let kafka = kafka.serve(kafka::options(&settings.broker.kafka), backend, &machine)?;
+        let node = format!("broker-{}", broker.node_id());
+        let audit = audit::start_routed(&machine, node, &feed, &controller);
         Operations::started(&machine);
-        Ok(Self { kafka, streams, internal, broker, operations, slot: logs.slot })
+        Ok(Self { kafka, streams, internal, broker, audit, operations, slot: logs.slot })
     }
 
     async fn stop_requested(&self) -> &'static str {
@@ -103,6 +108,8 @@ impl Composition for Broker {
         // Clients are still told who leads instead.
         self.broker.hand_over(HAND_OVER_TIME_MAX).await;
         tracing::debug!("leadership handover ended");
+        // While this broker can still take its own events.
+        self.audit.close().await;
         // Ends the streams that the server would otherwise wait for.
         self.streams.close();
         self.internal.shutdown().await;

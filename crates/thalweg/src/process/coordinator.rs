@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_controller_client::ControllerClient;
+use thalweg_audit::Writer;
 use thalweg_coordinator::{CALLS_MAX, InternalService, KafkaBackend};
 use thalweg_kafka::listener::{Bound, ListenerHandle, ListenerOptions};
 use thalweg_metadata_core::{Endpoint, StaticConfigs};
@@ -20,6 +20,7 @@ use thalweg_settings::{Loaded, Service, Settings};
 use thalweg_types::{DirId, LogIndex, Uuid};
 use tokio::net::TcpListener;
 
+use super::audit;
 use super::broker::endpoints;
 use super::composition::Composition;
 use super::coordination::{self, Node};
@@ -36,6 +37,7 @@ pub(super) struct Coordinator {
     kafka: ListenerHandle,
     internal: ServerHandle,
     coordinator: Arc<thalweg_coordinator::Coordinator>,
+    audit: Writer,
     operations: Operations,
 }
 
@@ -61,6 +63,7 @@ impl Composition for Coordinator {
             controllers_through(Dialer::new(nodes.clone()), self::endpoints(settings))?;
         let feed = Feed::start(controllers.clone(), FeedOptions::default());
         machine.check_metadata(&feed);
+        machine.know_users(&feed);
         // The feed goes on for as long as it is held here.
         let _ = feed.wait_for(LogIndex(1)).await;
         let node = Node {
@@ -68,7 +71,7 @@ impl Composition for Coordinator {
             identity: DirId(Uuid::from_random_bits(machine.random.next_u128())),
             endpoints: advertised(settings, &kafka, listener.local_addr()?.port()),
         };
-        let controller = ControllerClient::new(controllers);
+        let controller = audit::controller(&machine, controllers);
         let routed =
             RoutedOptions { dialer: controller.dialer().clone(), ..RoutedOptions::default() };
         let brokers = RoutedBrokers::new(feed.clone(), routed);
@@ -80,10 +83,12 @@ impl Composition for Coordinator {
         let internal = Server::new(options).serve_on(listener, routes)?;
         let backend = KafkaBackend::new(Arc::clone(&coordinator));
         let kafka = kafka.serve(kafka_options(settings), backend, &machine)?;
-        session.registered().await.map_err(StartError::Registration)?;
+        let registered = session.registered().await.map_err(StartError::Registration)?;
         machine.check_session(&session);
+        let node = format!("coordinator-{}", registered.node_id);
+        let audit = audit::start_routed(&machine, node, &feed, &controller);
         Operations::started(&machine);
-        Ok(Self { kafka, internal, coordinator, operations })
+        Ok(Self { kafka, internal, coordinator, audit, operations })
     }
 
     async fn shutdown(self) {
@@ -97,6 +102,7 @@ impl Composition for Coordinator {
         self.internal.shutdown().await;
         self.kafka.shutdown().await;
         tracing::debug!("coordinator listeners stopped");
+        self.audit.close().await;
         self.operations.shutdown().await;
     }
 }

@@ -11,7 +11,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_controller_client::{ControllerClient, NodeSession, SessionOptions};
+use thalweg_audit::Writer;
+use thalweg_controller_client::{NodeSession, SessionOptions};
 use thalweg_gateway::{
     Advertised, GatewayHandle, GatewayOptions, KafkaBackend, KafkaOptions, KafkaParts, Metrics,
     Parts, register_cluster_figures,
@@ -23,12 +24,13 @@ use thalweg_routes::{
     BrokerPort, CoordinatorPort, RoutedBrokers, RoutedCoordinators, RoutedOptions,
 };
 use thalweg_rpc::{Dialer, LeaderChannel, ServerOptions};
-use thalweg_settings::{Loaded, Protocol, Service, Settings};
+use thalweg_settings::{Loaded, Service, Settings};
 use thalweg_tls::Application;
 use thalweg_types::{DirId, IncarnationId, LogIndex, Uuid};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::time::timeout;
 
+use super::audit;
 use super::broker::endpoints;
 use super::composition::Composition;
 use super::error::StartError;
@@ -47,6 +49,7 @@ pub(super) struct Gateway {
     session: Arc<NodeSession>,
     kafka: ListenerHandle,
     gateway: GatewayHandle,
+    audit: Writer,
     operations: Operations,
 }
 
@@ -68,16 +71,19 @@ impl Composition for Gateway {
         let controllers = controllers_through(Dialer::new(nodes), endpoints(settings))?;
         let feed = Feed::start(controllers.clone(), FeedOptions::default());
         machine.check_metadata(&feed);
+        machine.know_users(&feed);
         // The feed goes on for as long as it is held here.
         let _ = feed.wait_for(LogIndex(1)).await;
 
         let routed = RoutedOptions { dialer: controllers.dialer(), ..RoutedOptions::default() };
         let brokers = Arc::new(RoutedBrokers::new(feed.clone(), routed));
-        let client = ControllerClient::new(controllers.clone());
+        let client = audit::controller(&machine, controllers.clone());
         let coordinators = Arc::new(RoutedCoordinators::new(feed.clone(), client.clone()));
         let options = session_options(settings, kafka.endpoints(), &machine);
         let session = Arc::new(NodeSession::start(client.clone(), feed.clone(), options));
-        session.registered().await.map_err(StartError::Registration)?;
+        let registered = session.registered().await.map_err(StartError::Registration)?;
+        let node = format!("gateway-{}", registered.node_id);
+        let audit = audit::start(&machine, node, &feed, &client, Arc::clone(&brokers));
         machine.check_session(&session);
         let parts = KafkaParts {
             brokers: Arc::clone(&brokers),
@@ -96,7 +102,7 @@ impl Composition for Gateway {
         let gateway =
             serve(settings, grpc, controllers, feed, brokers, coordinators, &machine).await?;
         Operations::started(&machine);
-        Ok(Self { session, kafka, gateway, operations })
+        Ok(Self { session, kafka, gateway, audit, operations })
     }
 
     async fn shutdown(self) {
@@ -108,6 +114,7 @@ impl Composition for Gateway {
         self.kafka.shutdown().await;
         tracing::debug!("Kafka listener stopped");
         self.gateway.shutdown().await;
+        self.audit.close().await;
         self.operations.shutdown().await;
     }
 }
@@ -184,7 +191,11 @@ pub(super) async fn serve(
         name: Endpoint::PUBLIC.to_owned(),
         tls: machine
             .tls_acceptor(Application::Grpc, grpc.connections_max)
-            .filter(|_| grpc.protocol == Protocol::Ssl),
+            .filter(|_| grpc.protocol.has_tls()),
+        policy: Some(match grpc.protocol.has_sasl() {
+            true => machine.policy.clone().with_login(grpc.connections_max),
+            false => machine.policy.clone(),
+        }),
         connections_max: grpc.connections_max,
         connections_per_ip_max: grpc.connections_per_ip_max,
         calls_max: grpc.calls_max,
@@ -198,6 +209,7 @@ pub(super) async fn serve(
         feed,
         controller: controller.into(),
         clock: Arc::clone(&machine.clock),
+        audit: machine.audit.clone(),
         metrics: Arc::new(Metrics::register(&machine.registry)),
     };
     let options = GatewayOptions {

@@ -1,18 +1,24 @@
 //! What all services of a process share, and what its readiness says of them.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use thalweg_access::{Authorizer, ClusterUsers};
+use thalweg_audit::Recorder;
 use thalweg_broker::Broker;
 use thalweg_controller::{Standing, StandingWatch};
 use thalweg_controller_client::{NodeSession, Standing as NodeStanding};
 use thalweg_env::fs::{Fs, RealFs};
 use thalweg_env::{Clock, OsRandom, Random, SystemClock};
+use thalweg_login::{Authenticator, Policy};
 use thalweg_metadata_feed::Feed;
 use thalweg_settings::{Service, Settings};
 use thalweg_telemetry::{Readiness, Registry};
-use thalweg_tls::{Acceptor, Application, FileError};
+use thalweg_tls::{Acceptor, Application};
 use thalweg_types::LogIndex;
+
+use super::error::StartError;
+use super::logins;
 
 /// The usual limit of 1,024 is for programs of the time before `poll`: services may raise it to what they are allowed. Returns that.
 fn raise_open_files() -> Option<u64> {
@@ -25,43 +31,61 @@ fn raise_open_files() -> Option<u64> {
 
 /// The real one: disks, clock, dice.
 pub(super) struct Machine {
+    pub(super) service: Service,
     pub(super) fs: Arc<dyn Fs>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) random: Arc<dyn Random>,
     pub(super) registry: Arc<Registry>,
     pub(super) readiness: Readiness,
+    pub(super) audit: Recorder,
     /// Files and connections that this process may have open; `None`: as many as it likes.
     pub(super) open_files_max: Option<u64>,
+    pub(super) authenticator: Authenticator,
+    /// For the Kafka and gRPC listeners.
+    pub(super) policy: Policy,
+    /// Decides who may see metrics. Empty until [`Self::know_users`].
+    pub(super) watchers: Arc<OnceLock<(Feed, Authorizer)>>,
     /// `None`: no listener uses TLS.
     tls: Option<Arc<thalweg_tls::Server>>,
 }
 
 impl Machine {
-    pub(super) fn real() -> Self {
+    /// With the certificates and the logins for the listeners of `service`.
+    pub(super) fn serving_clients(
+        settings: &Settings,
+        service: Service,
+    ) -> Result<Self, StartError> {
         let (registry, readiness) = (Registry::new(), Readiness::new());
         let asked = readiness.clone();
         registry.register_asked(move || {
             let is_ready = asked.report().iter().all(|(_, outcome)| outcome.is_ok());
             [("ready", "1 if /readyz reports this process as ready, otherwise 0", is_ready.into())]
         });
-        Self {
+        let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
+        let authenticator = logins::authenticator(settings, service, &clock, &registry)?;
+        let audit = Recorder::new(Arc::clone(&clock));
+        audit.register_metrics(&registry);
+        Ok(Self {
+            audit,
+            service,
             fs: Arc::new(RealFs),
-            clock: Arc::new(SystemClock::new()),
+            clock,
             random: Arc::new(OsRandom),
+            tls: super::tls::load(settings, service, &registry)?,
             registry: Arc::new(registry),
             readiness,
             open_files_max: raise_open_files(),
-            tls: None,
-        }
+            policy: logins::policy(settings, service, &authenticator),
+            authenticator,
+            watchers: Arc::default(),
+        })
     }
 
-    /// The real one, with the certificates for the listeners of `service`.
-    pub(super) fn serving_clients(
-        settings: &Settings,
-        service: Service,
-    ) -> Result<Self, FileError> {
-        let machine = Self::real();
-        Ok(Self { tls: super::tls::load(settings, service, &machine.registry)?, ..machine })
+    /// Clients can log in with the passwords in `feed` from now on.
+    pub(super) fn know_users(&self, feed: &Feed) {
+        self.authenticator.set_users(Arc::new(ClusterUsers(feed.clone())));
+        let authorizer = Authorizer::new(feed.clone(), Arc::clone(&self.clock));
+        self.watchers.get_or_init(|| (feed.clone(), authorizer));
     }
 
     /// `None` only if no listener uses TLS.

@@ -14,9 +14,9 @@
 
 use std::sync::Arc;
 
+use thalweg_audit::Writer;
 use thalweg_broker::{Broker, InternalService, InternalStreams, LogEvents, Parts};
 use thalweg_controller::{Controller, ControllerOptions};
-use thalweg_controller_client::ControllerClient;
 use thalweg_coordinator::{Coordinator, KafkaBackend};
 use thalweg_gateway::GatewayHandle;
 use thalweg_kafka::listener::{Bound, ListenerHandle};
@@ -28,6 +28,7 @@ use thalweg_settings::{Loaded, Service, Settings};
 use thalweg_storage::LogDir;
 use tokio::net::TcpListener;
 
+use super::audit;
 use super::broker_port::LocalBroker;
 use super::composition::Composition;
 use super::coordination::{self, BothBackends, LocalCoordinator, Node};
@@ -46,6 +47,7 @@ pub(super) struct Standalone {
     /// Serves the controller's calls in memory.
     internal: ServerHandle,
     controller: thalweg_controller::Handle,
+    audit: Writer,
     operations: Operations,
 }
 
@@ -82,6 +84,8 @@ impl Composition for Standalone {
         let channel = channel_in_memory(connector);
         let feed = Feed::start(channel.clone(), FeedOptions::default());
         machine.check_metadata(&feed);
+        machine.know_users(&feed);
+        let client = audit::controller(&machine, channel.clone());
 
         let endpoints = endpoints(settings, &addresses)?;
         let identity = coordination::identity_beside(log_dir.meta().dir_id);
@@ -91,7 +95,7 @@ impl Composition for Standalone {
             log_dir,
             events,
             feed: feed.clone(),
-            controller: ControllerClient::new(channel.clone()),
+            controller: client.clone(),
             verifier: Arc::new(RoutedVerifier::new(Arc::clone(&coordinators) as _)),
             metrics: machine.registry.register(thalweg_broker::Metrics::register),
             clock: Arc::clone(&machine.clock),
@@ -107,7 +111,7 @@ impl Composition for Standalone {
             settings,
             &machine,
             &feed,
-            &ControllerClient::new(channel.clone()),
+            &client,
             RoutedBrokers::local(
                 feed.clone(),
                 channel_in_memory(connector),
@@ -124,12 +128,13 @@ impl Composition for Standalone {
         let kafka =
             addresses.kafka.serve(kafka::options(&settings.broker.kafka), backend, &machine)?;
         let port = Arc::new(LocalBroker::new(Arc::clone(&broker)));
+        let audit = audit::start(&machine, "standalone".into(), &feed, &client, Arc::clone(&port));
         let gateway =
             gateway::serve(settings, addresses.grpc, channel, feed, port, coordinators, &machine)
                 .await?;
         Operations::started(&machine);
         let coordination = Coordination { coordinator, streams, between };
-        Ok(Self { gateway, kafka, coordination, broker, internal, controller, operations })
+        Ok(Self { gateway, kafka, coordination, broker, internal, controller, audit, operations })
     }
 
     async fn shutdown(self) {
@@ -138,6 +143,7 @@ impl Composition for Standalone {
         tracing::debug!("gateway stopped");
         self.kafka.shutdown().await;
         tracing::debug!("Kafka listener stopped");
+        self.audit.close().await;
         let Coordination { coordinator, streams, between } = self.coordination;
         coordinator.stop();
         drop(coordinator);

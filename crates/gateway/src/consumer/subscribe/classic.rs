@@ -322,7 +322,7 @@ impl<B: BrokerPort> Heart<B> {
             let matching = image
                 .topics()
                 .map(|topic| &topic.name)
-                .filter(|name| !name.is_internal() && pattern.matches(name));
+                .filter(|name| !image.is_internal_topic(name) && pattern.matches(name));
             topics.extend(matching.cloned());
         }
         topics.into_iter().collect()

@@ -265,6 +265,7 @@ impl Client {
         let name = TopicName::new("orders").unwrap();
         publisher.apply(position, vec![Record::TopicCreated { topic_id: TOPIC_ID, name }]);
         let parts = Parts {
+            audit: thalweg_audit::Recorder::new(Arc::new(thalweg_env::SystemClock::new())),
             broker: Arc::clone(&logs),
             coordinators: Arc::clone(&coordinator) as _,
             feed,

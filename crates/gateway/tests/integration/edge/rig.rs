@@ -90,6 +90,7 @@ impl Rig {
         let registry = Registry::new();
         let coordinator = Arc::new(MemoryCoordinator::default());
         let parts = Parts {
+            audit: thalweg_audit::Recorder::new(Arc::new(thalweg_env::SystemClock::new())),
             broker: Arc::clone(&broker),
             coordinators: coordinators(&feed, &coordinator),
             feed: feed.clone(),

@@ -1,0 +1,191 @@
+//! The Security service: changes go to the controller, questions are answered from the image and the audit log.
+//!
+//! The caller's rights were checked before a method is reached (`rights.rs`).
+
+mod audit;
+mod roles;
+mod rules;
+mod users;
+mod wire;
+
+use std::sync::Arc;
+
+use thalweg_metadata_core::access::{Altered, Rule, SecurityChange};
+use thalweg_proto::security::v1 as proto;
+use thalweg_routes::BrokerPort;
+use thalweg_rpc::{CallContext, Error, context_of};
+use thalweg_types::ErrorCode;
+use tonic::{Request, Response, Status};
+
+use crate::shared::Shared;
+
+/// Rules or members in one call.
+const CHANGES_MAX: usize = 1_000;
+
+/// Implements `thalweg.security.v1.Security`.
+pub(crate) struct SecurityService<B> {
+    pub(crate) shared: Arc<Shared<B>>,
+    /// Whether the listener has TLS.
+    pub(crate) is_encrypted: bool,
+}
+
+type Answer<T> = Result<Response<T>, Status>;
+
+#[tonic::async_trait]
+impl<B: BrokerPort> proto::security_server::Security for SecurityService<B> {
+    async fn who_am_i(
+        &self,
+        request: Request<proto::WhoAmIRequest>,
+    ) -> Answer<proto::WhoAmIResponse> {
+        Ok(Response::new(users::who_is(&self.shared.feed.image(), &context_of(&request).caller)))
+    }
+
+    async fn list_users(
+        &self,
+        _: Request<proto::ListUsersRequest>,
+    ) -> Answer<proto::ListUsersResponse> {
+        Ok(Response::new(users::list(&self.shared.feed.image())))
+    }
+
+    async fn set_password(
+        &self,
+        request: Request<proto::SetPasswordRequest>,
+    ) -> Answer<proto::SetPasswordResponse> {
+        let context = context_of(&request);
+        users::check_private(self.is_encrypted, &context.caller)?;
+        Ok(Response::new(users::set_password(&self.shared, request.into_inner(), &context).await?))
+    }
+
+    async fn delete_user(
+        &self,
+        request: Request<proto::DeleteUserRequest>,
+    ) -> Answer<proto::DeleteUserResponse> {
+        let context = context_of(&request);
+        Ok(Response::new(users::delete(&self.shared, request.into_inner(), &context).await?))
+    }
+
+    async fn list_rules(
+        &self,
+        request: Request<proto::ListRulesRequest>,
+    ) -> Answer<proto::ListRulesResponse> {
+        Ok(Response::new(rules::list(&self.shared.feed.image(), request.into_inner())?))
+    }
+
+    async fn add_rules(
+        &self,
+        request: Request<proto::AddRulesRequest>,
+    ) -> Answer<proto::AddRulesResponse> {
+        let context = context_of(&request);
+        let rules = request.into_inner().rules;
+        let results = rules::change(&self.shared, rules, SecurityChange::AddRule, &context).await?;
+        Ok(Response::new(proto::AddRulesResponse { results }))
+    }
+
+    async fn remove_rules(
+        &self,
+        request: Request<proto::RemoveRulesRequest>,
+    ) -> Answer<proto::RemoveRulesResponse> {
+        let context = context_of(&request);
+        let rules = request.into_inner().rules;
+        let remove = |rule: Rule| SecurityChange::RemoveRules((&rule).into());
+        let results = rules::change(&self.shared, rules, remove, &context).await?;
+        Ok(Response::new(proto::RemoveRulesResponse { results }))
+    }
+
+    async fn explain(
+        &self,
+        request: Request<proto::ExplainRequest>,
+    ) -> Answer<proto::ExplainResponse> {
+        let caller = context_of(&request).caller;
+        Ok(Response::new(rules::explain(&self.shared, request.get_ref(), &caller)?))
+    }
+
+    async fn list_roles(
+        &self,
+        _: Request<proto::ListRolesRequest>,
+    ) -> Answer<proto::ListRolesResponse> {
+        Ok(Response::new(roles::list(&self.shared.feed.image())))
+    }
+
+    async fn alter_role(
+        &self,
+        request: Request<proto::AlterRoleRequest>,
+    ) -> Answer<proto::AlterRoleResponse> {
+        let context = context_of(&request);
+        Ok(Response::new(roles::alter(&self.shared, request.into_inner(), &context).await?))
+    }
+
+    async fn describe_authorization(
+        &self,
+        _: Request<proto::DescribeAuthorizationRequest>,
+    ) -> Answer<proto::DescribeAuthorizationResponse> {
+        let mode = wire::mode_of(&self.shared.feed.image());
+        Ok(Response::new(proto::DescribeAuthorizationResponse { mode }))
+    }
+
+    async fn set_authorization(
+        &self,
+        request: Request<proto::SetAuthorizationRequest>,
+    ) -> Answer<proto::SetAuthorizationResponse> {
+        let previous_mode = wire::mode_of(&self.shared.feed.image());
+        let change = SecurityChange::SetMode(wire::mode(request.get_ref().mode)?);
+        alter_one(&self.shared, change, &context_of(&request)).await?;
+        Ok(Response::new(proto::SetAuthorizationResponse { previous_mode }))
+    }
+
+    async fn list_audit_events(
+        &self,
+        request: Request<proto::ListAuditEventsRequest>,
+    ) -> Answer<proto::ListAuditEventsResponse> {
+        Ok(Response::new(audit::list(&self.shared, request.into_inner()).await?))
+    }
+
+    async fn verify_audit(
+        &self,
+        _: Request<proto::VerifyAuditRequest>,
+    ) -> Answer<proto::VerifyAuditResponse> {
+        Ok(Response::new(audit::verify(&self.shared).await?))
+    }
+
+    async fn suggest_rules(
+        &self,
+        request: Request<proto::SuggestRulesRequest>,
+    ) -> Answer<proto::SuggestRulesResponse> {
+        Ok(Response::new(audit::suggest(&self.shared, request.into_inner()).await?))
+    }
+
+    async fn describe_quotas(
+        &self,
+        _: Request<proto::DescribeQuotasRequest>,
+    ) -> Answer<proto::DescribeQuotasResponse> {
+        Err(Status::unimplemented("this gateway does not serve quotas"))
+    }
+
+    async fn alter_quotas(
+        &self,
+        _: Request<proto::AlterQuotasRequest>,
+    ) -> Answer<proto::AlterQuotasResponse> {
+        Err(Status::unimplemented("this gateway does not serve quotas"))
+    }
+}
+
+/// One result for each change. Returns once this node has applied them.
+async fn alter<B: BrokerPort>(
+    shared: &Shared<B>,
+    changes: Vec<SecurityChange>,
+    context: &CallContext,
+) -> Result<Vec<Result<Altered, Error>>, Error> {
+    let answer = shared.audited.alter_security(&context.caller, changes).await?;
+    shared.see(answer.index.0, context.deadline).await;
+    Ok(answer.items)
+}
+
+async fn alter_one<B: BrokerPort>(
+    shared: &Shared<B>,
+    change: SecurityChange,
+    context: &CallContext,
+) -> Result<Altered, Error> {
+    let result = alter(shared, vec![change], context).await?.pop();
+    result
+        .ok_or_else(|| Error::new(ErrorCode::UnknownServerError, "the controller sent no result"))?
+}

@@ -1,0 +1,42 @@
+//! The members of roles.
+
+use std::collections::BTreeMap;
+
+use thalweg_metadata_core::Image;
+use thalweg_metadata_core::access::{Membership, NAME_BYTES_MAX, SecurityChange};
+use thalweg_proto::security::v1 as proto;
+use thalweg_routes::BrokerPort;
+use thalweg_rpc::{CallContext, Error};
+
+use super::{CHANGES_MAX, wire};
+use crate::shared::Shared;
+use crate::words;
+
+pub(super) fn list(image: &Image) -> proto::ListRolesResponse {
+    let mut roles: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for Membership { member, role } in image.access().memberships() {
+        roles.entry(role).or_default().push(member.clone());
+    }
+    let roles = roles.into_iter().map(|(name, members)| proto::Role { name: name.into(), members });
+    proto::ListRolesResponse { roles: roles.collect() }
+}
+
+pub(super) async fn alter<B: BrokerPort>(
+    shared: &Shared<B>,
+    request: proto::AlterRoleRequest,
+    context: &CallContext,
+) -> Result<proto::AlterRoleResponse, Error> {
+    let proto::AlterRoleRequest { name, add, remove } = request;
+    words::some_but_at_most("members", add.len() + remove.len(), CHANGES_MAX)?;
+    // The name is copied for each member.
+    words::at_most("the length of name", name.len(), NAME_BYTES_MAX)?;
+    let membership = |member: &String| Membership { member: member.clone(), role: name.clone() };
+    let added = add.iter().map(membership).map(SecurityChange::AddMember);
+    let removed = remove.iter().map(membership).map(SecurityChange::RemoveMember);
+    let results = super::alter(shared, added.chain(removed).collect(), context).await?;
+    let results = add.into_iter().chain(remove).zip(results).map(|(principal, result)| {
+        let (changed, error) = wire::outcome(result);
+        proto::MemberResult { principal, changed, error }
+    });
+    Ok(proto::AlterRoleResponse { results: results.collect() })
+}

@@ -1,0 +1,103 @@
+//! Listing and changing rules, and what they decide.
+
+use std::net::IpAddr;
+
+use thalweg_access::Refusal;
+use thalweg_metadata_core::Image;
+use thalweg_metadata_core::access::{
+    NAME_BYTES_MAX, PatternFilter, Rule, RuleFilter, SecurityChange,
+};
+use thalweg_proto::security::v1 as proto;
+use thalweg_routes::BrokerPort;
+use thalweg_rpc::{CallContext, Error};
+use thalweg_types::access::Operation;
+use thalweg_types::{Caller, Identity};
+
+use super::{CHANGES_MAX, alter, wire};
+use crate::shared::Shared;
+use crate::words;
+
+const GROUPS_MAX: usize = 100;
+
+pub(super) fn list(
+    image: &Image,
+    request: proto::ListRulesRequest,
+) -> Result<proto::ListRulesResponse, Error> {
+    let proto::ListRulesRequest { principal, resource_type, name } = request;
+    let filter = RuleFilter {
+        resource: (resource_type != 0).then(|| wire::resource_type(resource_type)).transpose()?,
+        pattern: PatternFilter::Match,
+        name: Some(name).filter(|name| !name.is_empty()),
+        principal: Some(principal).filter(|principal| !principal.is_empty()),
+        ..RuleFilter::default()
+    };
+    let rules = image.access().rules(&filter).into_iter().map(wire::from_rule).collect();
+    Ok(proto::ListRulesResponse { rules })
+}
+
+/// A rule that cannot be read fails the whole call, and nothing is changed.
+pub(super) async fn change<B: BrokerPort>(
+    shared: &Shared<B>,
+    rules: Vec<proto::Rule>,
+    change: fn(Rule) -> SecurityChange,
+    context: &CallContext,
+) -> Result<Vec<proto::RuleResult>, Error> {
+    words::some_but_at_most("rules", rules.len(), CHANGES_MAX)?;
+    let rules: Vec<_> = rules.into_iter().map(wire::rule).collect::<Result<_, _>>()?;
+    let results = alter(shared, rules.iter().cloned().map(change).collect(), context).await?;
+    let results = rules.iter().zip(results).map(|(rule, result)| {
+        let (changed, error) = wire::outcome(result);
+        proto::RuleResult { rule: Some(wire::from_rule(rule)), changed, error }
+    });
+    Ok(results.collect())
+}
+
+pub(super) fn explain<B>(
+    shared: &Shared<B>,
+    request: &proto::ExplainRequest,
+    caller: &Caller,
+) -> Result<proto::ExplainResponse, Error> {
+    let right = wire::right(request.operation, request.resource_type, &request.name)?;
+    if right.operation == Operation::All {
+        return Err(Error::invalid_request("no request needs All; ask about one operation"));
+    }
+    words::at_most("the length of name", right.name.len(), NAME_BYTES_MAX)?;
+    let (identity, host) = subject(request, caller)?;
+    // The answer shows rules, so it needs the right to list them unless they are the caller's own.
+    let is_own = identity.principal == caller.identity.principal
+        && identity.groups.iter().all(|group| caller.identity.groups.contains(group));
+    if !is_own {
+        thalweg_access::Authorizer::new(shared.feed.clone(), shared.clock.clone())
+            .check(caller, Operation::Describe.on_cluster())?;
+    }
+    let image = shared.feed.image();
+    let verdict = image.access().decide(&identity, host, right);
+    Ok(proto::ExplainResponse {
+        allowed: verdict.is_allowed(),
+        rule: verdict.rule().map(wire::from_rule),
+        reason: match verdict.is_allowed() {
+            true => verdict.explain(&identity, right),
+            false => Refusal::of(&identity, right, &verdict).message,
+        },
+        mode: wire::mode_of(&image),
+    })
+}
+
+/// The client that the question is about, and its address.
+fn subject(
+    request: &proto::ExplainRequest,
+    caller: &Caller,
+) -> Result<(Identity, Option<IpAddr>), Error> {
+    let proto::ExplainRequest { principal, groups, host, .. } = request;
+    words::at_most("the length of principal", principal.len(), NAME_BYTES_MAX)?;
+    words::at_most("the number of groups", groups.len(), GROUPS_MAX)?;
+    let invalid =
+        |_| Error::invalid_request(format!("host {:?} is not an IP address", words::shown(host)));
+    let host = (!host.is_empty()).then(|| host.parse().map_err(invalid)).transpose()?;
+    let (mut identity, host) = match principal.is_empty() {
+        true => (caller.identity.clone(), host.or_else(|| Some(caller.peer?.ip()))),
+        false => (Identity::named(principal), host),
+    };
+    identity.groups.extend(groups.iter().map(|group| group.as_str().into()));
+    Ok((identity, host))
+}

@@ -1,0 +1,181 @@
+//! How client commands reach a cluster and who they are there: flags, a profile and variables, resolved into one [`Bootstrap`].
+//!
+//! A flag wins over the profile, and the profile over a variable. So `--profile prod` never goes to an address that was exported earlier.
+
+mod profile;
+#[cfg(test)]
+mod tests;
+
+use std::io::{self, IsTerminal as _};
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args};
+use thalweg_settings::Secret;
+use thalweg_tls::ClientFiles;
+
+use super::values::Bootstrap;
+use profile::Profile;
+
+// Someone may give a secret in place of its path. Neither the help nor an error may then repeat it (S8).
+#[derive(Debug, Clone, Args)]
+#[command(next_help_heading = "Connection")]
+pub(crate) struct Connection {
+    /// Take the connection's settings from this table of ~/.config/thalweg/profiles.toml.
+    #[arg(long, global = true, env = "THALWEG_PROFILE", value_name = "NAME")]
+    profile: Option<String>,
+    /// PEM file with the roots to trust for an https:// address [default: the system's].
+    #[arg(long, global = true, env = "THALWEG_CA", value_name = "FILE", hide_env_values = true)]
+    ca: Option<PathBuf>,
+    /// PEM file with a client certificate.
+    #[arg(long, global = true, env = "THALWEG_CERT", value_name = "FILE")]
+    #[arg(hide_env_values = true, allow_hyphen_values = true)]
+    cert: Option<PathBuf>,
+    /// PEM file with the client certificate's key [default: the --cert file].
+    #[arg(long = "key", global = true, env = "THALWEG_KEY", value_name = "FILE")]
+    #[arg(hide_env_values = true, allow_hyphen_values = true)]
+    key_file: Option<PathBuf>,
+    /// Log in as this user.
+    #[arg(long = "user", global = true, env = "THALWEG_USER", value_name = "NAME")]
+    #[arg(hide_env_values = true)]
+    login_user: Option<String>,
+    /// File with the password of --user [default: ask for it].
+    #[arg(long, global = true, env = "THALWEG_PASSWORD_FILE", value_name = "FILE")]
+    #[arg(hide_env_values = true, allow_hyphen_values = true)]
+    password_file: Option<PathBuf>,
+    /// Log in with the OAuth token in this file.
+    #[arg(long, global = true, env = "THALWEG_TOKEN_FILE", value_name = "FILE")]
+    #[arg(hide_env_values = true, allow_hyphen_values = true)]
+    token_file: Option<PathBuf>,
+}
+
+/// What a client proves its name with, apart from a certificate.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Login {
+    Password { user: String, password: Secret },
+    Token(Secret),
+}
+
+/// A [`Login`] before its secret is read.
+#[derive(Debug, PartialEq, Eq)]
+enum Source {
+    Password { user: String, file: Option<PathBuf> },
+    Token(PathBuf),
+}
+
+impl Connection {
+    /// Completes `bootstrap`, which is what `--bootstrap` gave. `to` replaces its address. May ask for a password.
+    pub(super) fn resolve(
+        &self,
+        bootstrap: &Bootstrap,
+        to: Option<&Bootstrap>,
+        matches: &ArgMatches,
+    ) -> Result<Bootstrap, String> {
+        let is_flag = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
+        let given = Profile {
+            bootstrap: Some(bootstrap.uri.clone()),
+            ca: self.ca.clone(),
+            cert: self.cert.clone(),
+            key: self.key_file.clone(),
+            user: self.login_user.clone(),
+            password_file: self.password_file.clone(),
+            token_file: self.token_file.clone(),
+        };
+        let profile = self.profile.as_deref().map(Profile::load).transpose()?;
+        let mut flags = given.clone().only(is_flag);
+        flags.bootstrap = to.map(|to| to.uri.clone()).or(flags.bootstrap);
+        let variables = given.only(|id| !is_flag(id));
+        let (mut bootstrap, source) = merge([flags, profile.unwrap_or_default(), variables])?;
+        bootstrap.login = source.map(Source::read).transpose()?;
+        Ok(bootstrap)
+    }
+}
+
+/// The first layer that has a setting decides it. A password and a token exclude each other, so the first that has either decides both.
+fn merge(layers: [Profile; 3]) -> Result<(Bootstrap, Option<Source>), String> {
+    let first = |field: fn(&Profile) -> &Option<PathBuf>| {
+        layers.iter().find_map(|layer| field(layer).clone())
+    };
+    let uri = layers.iter().find_map(|layer| layer.bootstrap.as_deref());
+    let mut bootstrap: Bootstrap = uri.unwrap_or_default().parse()?;
+    let certificate_and_key = match (first(|it| &it.cert), first(|it| &it.key)) {
+        (None, None) => None,
+        (None, Some(_)) => return Err("--key needs --cert".to_owned()),
+        (Some(cert), key) => Some((cert.clone(), key.unwrap_or(cert))),
+    };
+    bootstrap.files = ClientFiles { roots: first(|it| &it.ca), certificate_and_key };
+
+    let file = first(|it| &it.password_file);
+    let mut logins = layers.iter().map(|layer| (&layer.user, &layer.token_file));
+    let source = match logins.find(|(user, token)| user.is_some() || token.is_some()) {
+        Some((Some(_), Some(_))) => return Err("use --user or --token-file, not both".to_owned()),
+        Some((Some(user), None)) => Some(Source::Password { user: user_name(user)?, file }),
+        Some((None, Some(token))) => Some(Source::Token(token.clone())),
+        _ if file.is_some() => return Err("--password-file needs --user".to_owned()),
+        _ => None,
+    };
+    if source.is_some() {
+        bootstrap.check_private()?;
+    }
+    Ok((bootstrap, source))
+}
+
+impl Bootstrap {
+    /// Fails if others on the network could read what is sent. Only an address counts as loopback: a name may resolve to anything.
+    pub(crate) fn check_private(&self) -> Result<(), String> {
+        let Some(address) = self.uri.strip_prefix("http://") else { return Ok(()) };
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+        match host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback()) {
+            true => Ok(()),
+            false => Err(format!(
+                "a password or token is sent only over TLS or to loopback; use --bootstrap \
+                 https://{address}"
+            )),
+        }
+    }
+}
+
+/// A name as people paste it, with or without `User:`.
+pub(crate) fn user_name(text: &str) -> Result<String, String> {
+    let name = text.trim_start_matches('\u{feff}').trim().trim_matches(['"', '\'']);
+    match name.strip_prefix("User:").unwrap_or(name) {
+        "" => Err("a user's name must not be empty".to_owned()),
+        name if name.contains(':') => {
+            Err("a user's name must not contain ':'; put the password in a file of its own"
+                .to_owned())
+        }
+        name => Ok(name.to_owned()),
+    }
+}
+
+impl Source {
+    fn read(self) -> Result<Login, String> {
+        match self {
+            Self::Token(file) => Ok(Login::Token(read_secret("--token-file", &file)?)),
+            Self::Password { user, file: Some(file) } => {
+                Ok(Login::Password { user, password: read_secret("--password-file", &file)? })
+            }
+            // The terminal is opened by itself, so records can still come from standard input.
+            Self::Password { user, file: None } if io::stderr().is_terminal() => {
+                Ok(Login::Password { password: ask(&format!("Password of {user}: "))?, user })
+            }
+            Self::Password { .. } => {
+                Err("there is no terminal to ask for the password; use --password-file".to_owned())
+            }
+        }
+    }
+}
+
+/// The error names the flag and not the path, which may be the secret itself.
+pub(crate) fn read_secret(flag: &str, file: &Path) -> Result<Secret, String> {
+    let secret = Secret::from_file(file);
+    secret.map_err(|error| format!("cannot use the file of {flag}: {}", error.problem))
+}
+
+/// Reads a secret from the terminal without showing it.
+pub(crate) fn ask(prompt: &str) -> Result<Secret, String> {
+    let typed = rpassword::prompt_password(prompt);
+    let typed = typed.map_err(|error| format!("cannot ask for the password: {error}"))?;
+    Secret::new(&typed).map_err(|error| format!("cannot use this password: {error}"))
+}

@@ -1,0 +1,41 @@
+//! A node's part in the audit log.
+
+use std::sync::Arc;
+
+use thalweg_audit::{Writer, WriterParts};
+use thalweg_controller_client::ControllerClient;
+use thalweg_metadata_feed::Feed;
+use thalweg_routes::{BrokerPort, RoutedBrokers, RoutedOptions};
+use thalweg_rpc::LeaderChannel;
+
+use super::machine::Machine;
+
+/// A client of the controllers that reports its clients' changes.
+pub(super) fn controller(machine: &Machine, channel: impl Into<LeaderChannel>) -> ControllerClient {
+    ControllerClient::new(channel).observed_by(Arc::new(machine.audit.clone()))
+}
+
+/// Starts to write the machine's events under the name `node`.
+pub(super) fn start(
+    machine: &Machine,
+    node: String,
+    feed: &Feed,
+    controller: &ControllerClient,
+    brokers: Arc<impl BrokerPort>,
+) -> Writer {
+    let (feed, controller) = (feed.clone(), controller.clone());
+    let parts =
+        WriterParts { node, chain_id: machine.random.next_u64(), feed, controller, brokers };
+    Writer::start(machine.audit.clone(), parts)
+}
+
+/// Like [`start`], for a node that has no routes to the brokers to share.
+pub(super) fn start_routed(
+    machine: &Machine,
+    node: String,
+    feed: &Feed,
+    controller: &ControllerClient,
+) -> Writer {
+    let options = RoutedOptions { dialer: controller.dialer().clone(), ..RoutedOptions::default() };
+    start(machine, node, feed, controller, Arc::new(RoutedBrokers::new(feed.clone(), options)))
+}
