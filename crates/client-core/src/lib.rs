@@ -3,6 +3,7 @@
 //! | question | module |
 //! |---|---|
 //! | which partition does a key belong to? | [`partitioner`] |
+//! | when is a batch sent, sent again, or given up? | [`producer`] |
 //! | how does the leader of a classic group assign partitions? | [`classic`] |
 //! | what do members send inside JoinGroup and SyncGroup? | [`embedded`] |
 //! | how are partitions balanced with few moves? | [`assignor`] |
@@ -17,6 +18,7 @@ pub mod embedded;
 pub mod partitioner;
 mod partitions;
 mod pattern;
+pub mod producer;
 
 pub use partitions::PartitionSet;
 pub use pattern::{InvalidPattern, Pattern, REGEX_BYTES_MAX};
