@@ -78,6 +78,8 @@ pub enum ErrorKind {
     Refused,
     /// The topic or the partition does not exist.
     UnknownTopic,
+    /// The topic's metadata has not arrived yet.
+    NotReady,
     /// A record or a batch exceeds a size limit.
     TooLarge,
     /// A codec could not encode or decode a key or a value.
@@ -104,7 +106,10 @@ impl Error {
             outcome: Outcome::NotApplied,
             retriable: matches!(
                 kind,
-                ErrorKind::Network | ErrorKind::TimedOut | ErrorKind::MemoryFull
+                ErrorKind::Network
+                    | ErrorKind::TimedOut
+                    | ErrorKind::NotReady
+                    | ErrorKind::MemoryFull
             ),
             partition: None,
             message: message.into(),

@@ -11,11 +11,14 @@ mod cluster;
 pub mod codec;
 mod error;
 mod outgoing;
+mod producer;
 mod progress;
 mod record;
 mod security;
 mod settings;
 mod topic;
+#[cfg(feature = "opentelemetry")]
+mod trace;
 
 pub use admin::Admin;
 pub use bytes::{Bytes, BytesMut};
@@ -23,6 +26,10 @@ pub use client::{Client, ClientBuilder};
 pub use codec::{Codec, CodecError};
 pub use error::{Error, ErrorKind, Operation};
 pub use outgoing::Outgoing;
+pub use producer::{
+    Burst, Choice, Delivery, Encoded, Interceptor, Layout, Partitioner, Producer, ProducerBuilder,
+    Receipt, Sent, Transaction, Unsent,
+};
 pub use progress::Progress;
 pub use record::{Header, Headers, Part, Record, Undecodable};
 pub use security::Token;
