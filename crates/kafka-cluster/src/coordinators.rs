@@ -12,11 +12,11 @@ use thalweg_types::{CoordinatorKey, ErrorCode, NodeId, OFFSETS_TOPIC, TRANSACTIO
 use crate::{Call, Member, TRANSACTIONS_OFF, View};
 
 /// First version that asks for several coordinators at once (KIP-699).
-const MANY_KEYS_SINCE: i16 = 4;
+pub(crate) const MANY_KEYS_SINCE: i16 = 4;
 
 /// The kinds of keys.
-const GROUP: i8 = 0;
-const TRANSACTION: i8 = 1;
+pub(crate) const GROUP: i8 = 0;
+pub(crate) const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
 
 /// What a client is told when it may ask again.

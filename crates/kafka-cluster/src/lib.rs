@@ -14,6 +14,7 @@ mod configs;
 mod coordinators;
 mod elections;
 mod features;
+mod gate;
 mod log_dirs;
 mod loggers;
 mod metadata;
@@ -45,6 +46,7 @@ use thalweg_types::{ErrorCode, LogIndex, NodeId, ProducerId};
 
 pub use broker_configs::entries_told;
 pub use features::features;
+pub use gate::Gate;
 pub use refused::{refuse_group_call, refuse_transaction_call};
 pub use security::Resource;
 pub use transactions::{
@@ -118,7 +120,8 @@ pub async fn answer<M: Member>(member: &M, context: &RequestContext, request: Re
         Request::DescribeCluster(request) => metadata::describe_cluster(call, &request).into(),
         Request::DescribeTopicPartitions(request) => {
             let image = member.image();
-            topic_partitions::describe_topic_partitions(&call.view(&image), request).into()
+            let view = call.view(&image);
+            topic_partitions::describe_topic_partitions(&view, &context.permit, request).into()
         }
         Request::FindCoordinator(request) => {
             coordinators::find_coordinator(call, request).await.into()

@@ -7,7 +7,6 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use thalweg_controller_client::NewTopic;
-use thalweg_kafka::KafkaString;
 use thalweg_kafka::messages::describe_cluster::DescribeClusterBroker;
 use thalweg_kafka::messages::metadata::{
     MetadataRequestTopic, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -15,6 +14,7 @@ use thalweg_kafka::messages::metadata::{
 use thalweg_kafka::messages::{
     DescribeClusterRequest, DescribeClusterResponse, MetadataRequest, MetadataResponse,
 };
+use thalweg_kafka::{KafkaString, Permit};
 use thalweg_metadata_core::{Image, Partition, Topic};
 use thalweg_types::{ErrorCode, NodeId, PartitionIndex, TopicId, TopicName};
 
@@ -22,6 +22,8 @@ use crate::{Call, Listed, Member, Resource, View};
 
 /// The endpoint type that a client asks DescribeCluster for: brokers are 1, controllers 2 (KIP-919).
 const ENDPOINT_BROKERS: i8 = 1;
+
+const REFUSED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
 
 pub(crate) async fn metadata<M: Member>(
     call: &Call<'_, M>,
@@ -33,22 +35,26 @@ pub(crate) async fn metadata<M: Member>(
         Some(topics) if topics.is_empty() && version == 0 => None,
         topics => topics.map(each_once),
     };
-    if let Some(topics) = &topics
-        && request.allow_auto_topic_creation
-        && call.member.auto_create_topics()
-    {
-        create_missing(call, topics).await;
-    }
+    let forbidden = match &topics {
+        Some(topics) if request.allow_auto_topic_creation && call.member.auto_create_topics() => {
+            create_missing(call, topics).await
+        }
+        _ => HashSet::new(),
+    };
 
     let image = call.member.image();
-    let view = call.view(&image);
+    let (view, permit) = (call.view(&image), &call.context.permit);
     let mut topics: Vec<_> = match topics {
-        None => image.topics().map(|topic| describe(&view, topic)).collect(),
-        Some(topics) => topics.iter().map(|wanted| answer(&view, wanted)).collect(),
+        None => {
+            let listed = image.topics().filter(|topic| permit.may_list(topic.name.as_str()));
+            listed.map(|topic| describe(&view, topic)).collect()
+        }
+        Some(topics) => topics.iter().map(|one| answer(&view, permit, &forbidden, one)).collect(),
     };
     let operations =
         Resource::Topic.authorized_operations(request.include_topic_authorized_operations);
-    topics.iter_mut().for_each(|topic| topic.topic_authorized_operations = operations);
+    let allowed = topics.iter_mut().filter(|topic| topic.error_code != REFUSED.code());
+    allowed.for_each(|topic| topic.topic_authorized_operations = operations);
     MetadataResponse {
         cluster_authorized_operations: Resource::Cluster
             .authorized_operations(request.include_cluster_authorized_operations),
@@ -107,17 +113,22 @@ fn each_once(mut wanted: Vec<MetadataRequestTopic>) -> Vec<MetadataRequestTopic>
 }
 
 /// Creates the topics that are asked for by a valid name and do not exist. What fails is answered by the image afterwards: the topic
-/// is simply not there.
-async fn create_missing<M: Member>(call: &Call<'_, M>, wanted: &[MetadataRequestTopic]) {
-    let image = call.member.image();
-    let missing: Vec<TopicName> = wanted
+/// is simply not there. Returns those that the client may see but not create.
+async fn create_missing<M: Member>(
+    call: &Call<'_, M>,
+    wanted: &[MetadataRequestTopic],
+) -> HashSet<String> {
+    let (image, permit) = (call.member.image(), &call.context.permit);
+    let (missing, forbidden): (Vec<TopicName>, Vec<TopicName>) = wanted
         .iter()
         .filter(|topic| topic.topic_id.is_zero())
         .filter_map(|topic| TopicName::new(topic.name.as_deref()?).ok())
         .filter(|name| !image.is_internal_topic(name) && image.topic(name.as_str()).is_none())
-        .collect();
+        .filter(|name| permit.may_list(name.as_str()))
+        .partition(|name| permit.may_create(name.as_str()));
+    let forbidden = forbidden.iter().map(TopicName::to_string).collect();
     if missing.is_empty() {
-        return;
+        return forbidden;
     }
     let topics = missing.iter().map(|name| NewTopic::with_defaults(name.as_str())).collect();
     match call.member.controller().create_topics(topics, false).await {
@@ -126,9 +137,15 @@ async fn create_missing<M: Member>(call: &Call<'_, M>, wanted: &[MetadataRequest
             tracing::warn!(%error, ?missing, "failed to auto-create topics");
         }
     }
+    forbidden
 }
 
-fn answer(view: &View<'_>, wanted: &MetadataRequestTopic) -> MetadataResponseTopic {
+fn answer(
+    view: &View<'_>,
+    permit: &Permit,
+    not_creatable: &HashSet<String>,
+    wanted: &MetadataRequestTopic,
+) -> MetadataResponseTopic {
     let image = view.image();
     let refused = |code: ErrorCode| MetadataResponseTopic {
         error_code: code.code(),
@@ -138,13 +155,16 @@ fn answer(view: &View<'_>, wanted: &MetadataRequestTopic) -> MetadataResponseTop
     };
     if !wanted.topic_id.is_zero() {
         return match image.topic_by_id(TopicId(wanted.topic_id)) {
-            Some(topic) => describe(view, topic),
+            Some(topic) if permit.may_describe(topic.name.as_str()) => describe(view, topic),
+            Some(_) => refused(REFUSED),
             None => refused(ErrorCode::UnknownTopicId),
         };
     }
     let Some(name) = wanted.name.as_deref() else { return refused(ErrorCode::InvalidRequest) };
     match image.topic(name) {
+        _ if !permit.may_describe(name) => refused(REFUSED),
         Some(topic) => describe(view, topic),
+        None if not_creatable.contains(name) => refused(REFUSED),
         None if TopicName::new(name).is_err() => refused(ErrorCode::InvalidTopicException),
         None => refused(ErrorCode::UnknownTopicOrPartition),
     }

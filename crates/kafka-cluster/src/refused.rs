@@ -2,10 +2,12 @@
 //!
 //! Clients take every node that they are shown for a Kafka broker. They judge the cluster by the calls that any one of them offers, and
 //! send some calls to all. So every node offers every call, and answers like a broker that leads or coordinates nothing.
+//!
+//! The gate builds its refusals from the same pieces.
 
-mod groups;
-mod partitions;
-mod transactions;
+pub(crate) mod groups;
+pub(crate) mod partitions;
+pub(crate) mod transactions;
 
 pub use groups::refuse_group_call;
 pub(crate) use partitions::refuse_partition_call;

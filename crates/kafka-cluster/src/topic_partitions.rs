@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use thalweg_kafka::KafkaString;
 use thalweg_kafka::messages::describe_topic_partitions::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
     NextCursor,
 };
 use thalweg_kafka::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
+use thalweg_kafka::{KafkaString, Permit};
 use thalweg_metadata_core::{Partition, Topic};
 use thalweg_types::{ErrorCode, NodeId, PartitionIndex, TopicId, TopicName};
 
@@ -27,6 +27,7 @@ struct Page<'a> {
 
 pub(crate) fn describe_topic_partitions(
     view: &View<'_>,
+    permit: &Permit,
     request: DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
     let image = view.image();
@@ -39,11 +40,19 @@ pub(crate) fn describe_topic_partitions(
         Page { view, room: limit.clamp(1, PARTITIONS_MAX), topics: Vec::new(), next_cursor: None };
     if request.topics.is_empty() {
         let behind = image.topics().filter(|topic| topic.name.as_str() >= &*cursor.topic_name);
-        page.fill(behind.map(|topic| (topic.name.as_str(), Some(&**topic))), &cursor);
+        let listed = behind.filter(|topic| permit.may_list(topic.name.as_str()));
+        page.fill(listed.map(|topic| (topic.name.as_str(), Some(&**topic))), &cursor);
     } else {
         let names: BTreeSet<&str> = request.topics.iter().map(|topic| &*topic.name).collect();
         let behind = names.into_iter().filter(|name| *name >= &*cursor.topic_name);
-        page.fill(behind.map(|name| (name, image.topic(name).map(|topic| &**topic))), &cursor);
+        let (allowed, forbidden): (Vec<_>, Vec<_>) =
+            behind.partition(|name| permit.may_describe(name));
+        let found = allowed.into_iter().map(|name| (name, image.topic(name).map(|topic| &**topic)));
+        page.fill(found, &cursor);
+        // Each is refused once, on the page where it would be.
+        let end = page.next_cursor.as_ref().map(|next| &*next.topic_name);
+        let due = forbidden.into_iter().filter(|name| end.is_none_or(|end| *name < end));
+        page.topics.extend(due.map(|name| refused(name, ErrorCode::TopicAuthorizationFailed)));
     }
     let Page { topics, next_cursor, .. } = page;
     DescribeTopicPartitionsResponse { topics, next_cursor, ..Default::default() }
@@ -161,7 +170,11 @@ mod tests {
         image: &Image,
         request: DescribeTopicPartitionsRequest,
     ) -> DescribeTopicPartitionsResponse {
-        describe_topic_partitions(&View::direct(image, "kafka", NodeId(1)), request)
+        describe_topic_partitions(
+            &View::direct(image, "kafka", NodeId(1)),
+            &Permit::default(),
+            request,
+        )
     }
 
     /// Follows the cursors to the end: per page, the topics and the first and last partition of each (-1: none).

@@ -23,7 +23,7 @@ use crate::{Call, Member};
 use thalweg_controller_client::{Created, NewPartitions, NewTopic, TopicSelector};
 
 /// First version of DeleteTopics that may name topics by id.
-const DELETE_BY_ID_SINCE: i16 = 6;
+pub(crate) const DELETE_BY_ID_SINCE: i16 = 6;
 
 /// Names and values, as the client gave them.
 type Configs = Vec<(String, Option<String>)>;

@@ -13,6 +13,7 @@ use crate::api::ApiTable;
 use crate::codec::KafkaString;
 use crate::fetch::Hurry;
 use crate::messages::{ApiKey, Request, Response};
+use crate::permit::Permit;
 
 /// Who asks what, and where. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -34,6 +35,8 @@ pub struct RequestContext {
     pub received_at: Instant,
     /// Ends the wait of a fetch.
     pub hurry: Hurry,
+    /// A listener permits everything; a backend may narrow it for another backend that it calls.
+    pub permit: Permit,
 }
 
 /// Name and version of a client library, as it gives them itself.

@@ -12,9 +12,11 @@ pub mod fetch;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 pub mod listener;
+mod permit;
 
 pub use api::{ApiRange, ApiTable, VersionRange};
 pub use backend::{Backend, ClientSoftware, Features, Reply, RequestContext, all_begun_at_once};
 pub use codec::{DecodeError, EncodeError, KafkaString, Reader, Segments, Writer};
 pub use messages::{ApiKey, Message, Request, Response};
+pub use permit::{Permit, TopicRights};
 pub use thalweg_kafka_codec::{codec, consumer_protocol, messages};

@@ -31,7 +31,7 @@ pub fn refuse_group_call(request: &Request, code: ErrorCode) -> Option<Response>
             OffsetDeleteResponse { error_code, ..Default::default() }.into()
         }
         Request::OffsetCommit(request) => not_committed(request, error_code).into(),
-        Request::OffsetFetch(request) => not_fetched(request).into(),
+        Request::OffsetFetch(request) => not_fetched(request, NOT_FETCHED).into(),
         Request::DescribeGroups(request) => {
             let group = |group_id| describe_groups::DescribedGroup {
                 group_id,
@@ -60,47 +60,55 @@ pub fn refuse_group_call(request: &Request, code: ErrorCode) -> Option<Response>
 }
 
 fn not_committed(request: &OffsetCommitRequest, error_code: i16) -> OffsetCommitResponse {
-    let topic = |topic: &offset_commit::OffsetCommitRequestTopic| {
-        let partition = |one: &offset_commit::OffsetCommitRequestPartition| {
-            offset_commit::OffsetCommitResponsePartition {
-                partition_index: one.partition_index,
-                error_code,
-            }
-        };
-        offset_commit::OffsetCommitResponseTopic {
-            name: topic.name.clone(),
-            topic_id: topic.topic_id,
-            partitions: topic.partitions.iter().map(partition).collect(),
+    let topics = request.topics.iter().map(|topic| topic_not_committed(topic, error_code));
+    OffsetCommitResponse { topics: topics.collect(), ..Default::default() }
+}
+
+pub(crate) fn topic_not_committed(
+    topic: &offset_commit::OffsetCommitRequestTopic,
+    error_code: i16,
+) -> offset_commit::OffsetCommitResponseTopic {
+    let partition = |one: &offset_commit::OffsetCommitRequestPartition| {
+        offset_commit::OffsetCommitResponsePartition {
+            partition_index: one.partition_index,
+            error_code,
         }
     };
-    OffsetCommitResponse {
-        topics: request.topics.iter().map(topic).collect(),
-        ..Default::default()
+    offset_commit::OffsetCommitResponseTopic {
+        name: topic.name.clone(),
+        topic_id: topic.topic_id,
+        partitions: topic.partitions.iter().map(partition).collect(),
     }
 }
 
 /// Before version 2 there is no place but the partitions for an error.
-fn not_fetched(request: &OffsetFetchRequest) -> OffsetFetchResponse {
-    let topic = |topic: &offset_fetch::OffsetFetchRequestTopic| {
-        let partition = |index: &i32| offset_fetch::OffsetFetchResponsePartition {
-            partition_index: *index,
-            committed_offset: -1,
-            metadata: Some(KafkaString::default()),
-            error_code: NOT_FETCHED,
-            ..Default::default()
-        };
-        offset_fetch::OffsetFetchResponseTopic {
-            name: topic.name.clone(),
-            partitions: topic.partition_indexes.iter().map(partition).collect(),
-        }
+pub(crate) fn not_fetched(request: &OffsetFetchRequest, error_code: i16) -> OffsetFetchResponse {
+    let topics = request.topics.iter().flatten().map(|topic| topic_not_fetched(topic, error_code));
+    let groups = request.groups.iter().map(|group| group_not_fetched(group, error_code)).collect();
+    OffsetFetchResponse { topics: topics.collect(), groups, error_code, ..Default::default() }
+}
+
+pub(crate) fn topic_not_fetched(
+    topic: &offset_fetch::OffsetFetchRequestTopic,
+    error_code: i16,
+) -> offset_fetch::OffsetFetchResponseTopic {
+    let partition = |index: &i32| offset_fetch::OffsetFetchResponsePartition {
+        partition_index: *index,
+        committed_offset: -1,
+        metadata: Some(KafkaString::default()),
+        error_code,
+        ..Default::default()
     };
-    let topics = request.topics.iter().flatten().map(topic).collect();
-    let group =
-        |group: &offset_fetch::OffsetFetchRequestGroup| offset_fetch::OffsetFetchResponseGroup {
-            group_id: group.group_id.clone(),
-            error_code: NOT_FETCHED,
-            ..Default::default()
-        };
-    let groups = request.groups.iter().map(group).collect();
-    OffsetFetchResponse { topics, groups, error_code: NOT_FETCHED, ..Default::default() }
+    offset_fetch::OffsetFetchResponseTopic {
+        name: topic.name.clone(),
+        partitions: topic.partition_indexes.iter().map(partition).collect(),
+    }
+}
+
+pub(crate) fn group_not_fetched(
+    group: &offset_fetch::OffsetFetchRequestGroup,
+    error_code: i16,
+) -> offset_fetch::OffsetFetchResponseGroup {
+    let group_id = group.group_id.clone();
+    offset_fetch::OffsetFetchResponseGroup { group_id, error_code, ..Default::default() }
 }

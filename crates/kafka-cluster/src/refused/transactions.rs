@@ -51,17 +51,10 @@ pub(crate) fn no_producer_id(code: ErrorCode) -> InitProducerIdResponse {
 
 /// A request has either the transactions of a node or the topics of a producer, so the response fits its version.
 fn not_added(request: &AddPartitionsToTxnRequest, code: i16) -> AddPartitionsToTxnResponse {
-    let partition = |index: &i32| AddPartitionsToTxnPartitionResult {
-        partition_index: *index,
-        partition_error_code: code,
-    };
-    let topic = |topic: &AddPartitionsToTxnTopic| AddPartitionsToTxnTopicResult {
-        name: topic.name.clone(),
-        results_by_partition: topic.partitions.iter().map(partition).collect(),
-    };
+    let topic = |topic| topic_not_added(topic, code);
     let transaction = |one: &AddPartitionsToTxnTransaction| AddPartitionsToTxnResult {
         transactional_id: one.transactional_id.clone(),
-        topic_results: one.topics.iter().map(topic).collect(),
+        topic_results: one.topics.iter().map(|topic| topic_not_added(topic, code)).collect(),
     };
     AddPartitionsToTxnResponse {
         results_by_transaction: request.transactions.iter().map(transaction).collect(),
@@ -70,17 +63,35 @@ fn not_added(request: &AddPartitionsToTxnRequest, code: i16) -> AddPartitionsToT
     }
 }
 
+pub(crate) fn topic_not_added(
+    topic: &AddPartitionsToTxnTopic,
+    code: i16,
+) -> AddPartitionsToTxnTopicResult {
+    let partition = |index: &i32| AddPartitionsToTxnPartitionResult {
+        partition_index: *index,
+        partition_error_code: code,
+    };
+    AddPartitionsToTxnTopicResult {
+        name: topic.name.clone(),
+        results_by_partition: topic.partitions.iter().map(partition).collect(),
+    }
+}
+
 fn not_committed(request: &TxnOffsetCommitRequest, error_code: i16) -> TxnOffsetCommitResponse {
+    let topics = request.topics.iter().map(|topic| topic_not_committed(topic, error_code));
+    TxnOffsetCommitResponse { topics: topics.collect(), ..Default::default() }
+}
+
+pub(crate) fn topic_not_committed(
+    topic: &TxnOffsetCommitRequestTopic,
+    error_code: i16,
+) -> TxnOffsetCommitResponseTopic {
     let partition = |one: &TxnOffsetCommitRequestPartition| TxnOffsetCommitResponsePartition {
         partition_index: one.partition_index,
         error_code,
     };
-    let topic = |topic: &TxnOffsetCommitRequestTopic| TxnOffsetCommitResponseTopic {
+    TxnOffsetCommitResponseTopic {
         name: topic.name.clone(),
         partitions: topic.partitions.iter().map(partition).collect(),
-    };
-    TxnOffsetCommitResponse {
-        topics: request.topics.iter().map(topic).collect(),
-        ..Default::default()
     }
 }

@@ -17,6 +17,7 @@ use crate::messages::{
     ApiKey, ApiVersionsRequest, ApiVersionsResponse, Request, RequestHeader, Response,
     ResponseHeader,
 };
+use crate::permit::Permit;
 
 /// First version of ApiVersions whose readers understand features that may be at level 0.
 const LEVEL_0_SINCE: i16 = 4;
@@ -81,6 +82,7 @@ impl Client {
             connection: self.connection,
             received_at,
             hurry: self.hurry.clone(),
+            permit: Permit::default(),
         }
     }
 }

@@ -1,0 +1,114 @@
+//! Checks every Kafka request against the client's rights, before any backend sees it (S3, S7).
+//!
+//! ```text
+//!  listener ─► admit ─► table: refuse the whole, or take out the forbidden parts ─► backend
+//!                                                          │                           │
+//!  listener ◄──────────── add the refusals ◄───────────────┘ ◄── review: filter lists ◄┘
+//! ```
+//!
+//! Nothing waits before the backend is called, so produce requests and commits keep their order. What is allowed passes without a copy.
+
+mod admin;
+mod check;
+mod groups;
+mod partitions;
+mod permit;
+mod response;
+mod table;
+#[cfg(test)]
+mod tests;
+mod whole;
+
+use std::sync::Arc;
+
+use thalweg_access::{Authorizer, Refusal, Rights};
+use thalweg_kafka::{ApiKey, ApiTable, Backend, Features, Reply, Request, RequestContext};
+use thalweg_metadata_core::access::Mode;
+use thalweg_types::{Caller, ErrorCode};
+
+use check::{Check, Ruling};
+
+/// A backend behind the rules. Brokers, coordinators and gateways all have one.
+pub struct Gate<B> {
+    backend: Arc<B>,
+    authorizer: Authorizer,
+    accepts_secrets: Box<dyn Fn(&Caller) -> bool + Send + Sync>,
+}
+
+impl<B: Backend> Gate<B> {
+    /// `accepts_secrets` tells whether a client's connection is private enough to set passwords.
+    pub fn new(
+        backend: B,
+        authorizer: Authorizer,
+        accepts_secrets: impl Fn(&Caller) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        Self { backend: Arc::new(backend), authorizer, accepts_secrets: Box::new(accepts_secrets) }
+    }
+
+    fn rule(
+        &self,
+        rights: Rights<'_>,
+        context: &mut RequestContext,
+        request: &mut Request,
+    ) -> Ruling {
+        let check = &Check::new(rights, context.api_version);
+        let ruling = match context.api_key {
+            ApiKey::AlterUserScramCredentials if !(self.accepts_secrets)(&context.caller) => {
+                Err(in_the_clear())
+            }
+            _ if rights.mode() == Mode::Off => return Ruling::Pass,
+            _ => table::rule(check, request),
+        };
+        match ruling {
+            Ok(Ruling::PassWithPermit) => {
+                context.permit = permit::of(&self.authorizer, &context.caller);
+                Ruling::PassWithPermit
+            }
+            Ok(ruling) => ruling,
+            Err(refusal) => Ruling::Answer(Box::new(whole::refuse(check, request, &refusal))),
+        }
+    }
+}
+
+impl<B: Backend> Backend for Gate<B> {
+    fn apis(&self) -> &ApiTable {
+        self.backend.apis()
+    }
+
+    fn features(&self) -> Features {
+        self.backend.features()
+    }
+
+    fn is_short_of_memory(&self) -> bool {
+        self.backend.is_short_of_memory()
+    }
+
+    async fn handle(self: &Arc<Self>, mut context: RequestContext, mut request: Request) -> Reply {
+        let (caller, version) = (Arc::clone(&context.caller), context.api_version);
+        // The protocol has no error for it. The client connects again, and then logs in or finds another node.
+        let Ok(rights) = self.authorizer.admit(&caller) else { return Reply::Close };
+        let refused = match self.rule(rights, &mut context, &mut request) {
+            Ruling::Pass | Ruling::PassWithPermit => None,
+            Ruling::PassRest(refused) => Some(refused),
+            Ruling::Answer(reply) => return *reply,
+            Ruling::NoRow => return Reply::Close,
+        };
+        let mut reply = self.backend.handle(context, request).await;
+        if let Reply::Response(answer) = &mut reply
+            && rights.mode() == Mode::On
+        {
+            response::review(rights, version, answer);
+        }
+        match refused {
+            Some(refused) => response::with_refused(reply, *refused),
+            None => reply,
+        }
+    }
+}
+
+/// A salted password is enough to log in (KIP-554).
+fn in_the_clear() -> Refusal {
+    let message = "passwords can only be changed over TLS or from the same host: use a listener \
+                   with the protocol SSL or SASL_SSL, or set sasl.allow_cleartext";
+    Refusal { code: ErrorCode::ClusterAuthorizationFailed, message: message.to_owned() }
+}

@@ -1,0 +1,128 @@
+//! Rows of the calls about partitions: each topic is allowed or refused by itself.
+
+use thalweg_access::Refusal;
+use thalweg_kafka::Reply;
+use thalweg_kafka::messages::produce::{
+    PartitionProduceData, TopicProduceData, TopicProduceResponse,
+};
+use thalweg_kafka::messages::{
+    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, DeleteRecordsRequest,
+    DeleteRecordsResponse, DescribeProducersRequest, DescribeProducersResponse, ListOffsetsRequest,
+    ListOffsetsResponse, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, ProduceRequest,
+    ProduceResponse,
+};
+use thalweg_record::BatchHeader;
+use thalweg_types::ErrorCode;
+use thalweg_types::access::Operation::{Delete, Describe, Read, Write};
+
+use super::check::{Check, Ruling, sift, take_refused};
+use crate::refused::{partitions as refused, transactions};
+
+/// First version of Produce that names topics by id (KIP-516).
+const TOPIC_IDS_SINCE: i16 = 13;
+
+pub(super) fn produce(check: &Check<'_>, request: &mut ProduceRequest) -> Result<Ruling, Refusal> {
+    // Brokers refuse a transactional batch without an id, and ignore the id beside other batches.
+    if let Some(id) = &request.transactional_id
+        && request.topic_data.iter().flat_map(|topic| &topic.partition_data).any(is_transactional)
+    {
+        check.rights.check(Write.on_transactional_id(id))?;
+    }
+    let ruling = sift(
+        &mut request.topic_data,
+        |topic| check.topic(Write, (&topic.name, topic.topic_id), TOPIC_IDS_SINCE),
+        |topic, refusal| not_produced(check, topic, refusal),
+        |responses| ProduceResponse { responses, ..Default::default() },
+    );
+    Ok(match ruling {
+        Ruling::Answer(_) if request.acks == 0 => Ruling::Answer(Box::new(Reply::Close)),
+        ruling => ruling,
+    })
+}
+
+pub(super) fn not_produced(
+    check: &Check<'_>,
+    topic: &TopicProduceData,
+    refusal: &Refusal,
+) -> TopicProduceResponse {
+    let mut response = refused::produce(topic, refusal.code);
+    for partition in &mut response.partition_responses {
+        partition.error_message = check.message(refusal);
+    }
+    response
+}
+
+/// Only the first header counts: brokers take one batch for a partition.
+fn is_transactional(partition: &PartitionProduceData) -> bool {
+    let header = BatchHeader::parse(partition.records.as_deref().unwrap_or_default());
+    header.is_ok_and(|header| header.attributes.is_transactional())
+}
+
+pub(super) fn list_offsets(check: &Check<'_>, request: &mut ListOffsetsRequest) -> Ruling {
+    sift(
+        &mut request.topics,
+        |topic| check.rights.check(Describe.on_topic(&topic.name)),
+        |topic, refusal| refused::list_offsets(topic, refusal.code),
+        |topics| ListOffsetsResponse { topics, ..Default::default() },
+    )
+}
+
+pub(super) fn leader_epochs(
+    check: &Check<'_>,
+    request: &mut OffsetForLeaderEpochRequest,
+) -> Ruling {
+    sift(
+        &mut request.topics,
+        |topic| check.rights.check(Describe.on_topic(&topic.topic)),
+        |topic, refusal| refused::offset_for_leader_epoch(topic, refusal.code),
+        |topics| OffsetForLeaderEpochResponse { topics, ..Default::default() },
+    )
+}
+
+pub(super) fn delete_records(check: &Check<'_>, request: &mut DeleteRecordsRequest) -> Ruling {
+    sift(
+        &mut request.topics,
+        |topic| check.rights.check(Delete.on_topic(&topic.name)),
+        |topic, refusal| refused::delete_records(topic, refusal.code),
+        |topics| DeleteRecordsResponse { topics, ..Default::default() },
+    )
+}
+
+pub(super) fn describe_producers(
+    check: &Check<'_>,
+    request: &mut DescribeProducersRequest,
+) -> Ruling {
+    sift(
+        &mut request.topics,
+        |topic| check.rights.check(Read.on_topic(&topic.name)),
+        |topic, refusal| {
+            let mut response = refused::describe_producers(topic, refusal.code);
+            for partition in &mut response.partitions {
+                partition.error_message = check.message(refusal);
+            }
+            response
+        },
+        |topics| DescribeProducersResponse { topics, ..Default::default() },
+    )
+}
+
+/// Partitions join a transaction all together or not at all.
+pub(super) fn add_to_transaction(
+    check: &Check<'_>,
+    request: &mut AddPartitionsToTxnRequest,
+) -> Ruling {
+    let topics = &mut request.v3_and_below_topics;
+    let mut results = take_refused(
+        topics,
+        |topic| check.rights.check(Write.on_topic(&topic.name)),
+        |topic, refusal| transactions::topic_not_added(topic, refusal.code.code()),
+    );
+    if results.is_empty() {
+        return Ruling::Pass;
+    }
+    let skipped = ErrorCode::OperationNotAttempted.code();
+    results.extend(topics.iter().map(|topic| transactions::topic_not_added(topic, skipped)));
+    let response =
+        AddPartitionsToTxnResponse { results_by_topic_v3_and_below: results, ..Default::default() };
+    Ruling::Answer(Box::new(response.into()))
+}
