@@ -43,6 +43,9 @@ pub enum Unknown {
     /// It should be led here; with the reason why it is not.
     #[error("{0}")]
     Unhosted(Arc<str>),
+    /// It was not looked up, because the client may not read the topic.
+    #[error("the partition is withheld from this client: {0}")]
+    Withheld(ErrorCode),
 }
 
 /// The log is not where the author of an append believes it to be, or not the author's to write. Nothing was appended.
@@ -233,6 +236,7 @@ impl Unknown {
             Self::TopicId => ErrorCode::UnknownTopicId,
             Self::Elsewhere { .. } => ErrorCode::NotLeaderOrFollower,
             Self::Unhosted(_) => ErrorCode::KafkaStorageError,
+            Self::Withheld(code) => *code,
         }
     }
 }

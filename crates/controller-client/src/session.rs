@@ -91,6 +91,9 @@ pub struct NodeSession {
 struct Shared {
     /// In milliseconds; 0: there is none.
     lease_until: AtomicU64,
+    /// In milliseconds: most of a session timeout after the last call that a controller answered.
+    contact_until: AtomicU64,
+    clock: Arc<dyn Clock>,
     leaving: watch::Sender<bool>,
 }
 
@@ -138,7 +141,12 @@ impl NodeSession {
     fn start_with(calls: impl Calls, feed: Feed, options: SessionOptions) -> Self {
         let (standing_sender, standing) = watch::channel(Standing::Registering);
         let (leaving, _) = watch::channel(false);
-        let shared = Arc::new(Shared { lease_until: AtomicU64::new(0), leaving });
+        let shared = Arc::new(Shared {
+            lease_until: AtomicU64::new(0),
+            contact_until: AtomicU64::new(0),
+            clock: Arc::clone(&options.clock),
+            leaving,
+        });
         let keeper =
             Keeper { calls, feed, options, shared: Arc::clone(&shared), standing: standing_sender };
         Self { shared, standing, task: tokio::spawn(keeper.run()) }
@@ -180,6 +188,12 @@ impl NodeSession {
         }
     }
 
+    /// Tells whether a controller has answered within three quarters of the session timeout. It does not keep the session alive.
+    pub fn contact(&self) -> impl Fn() -> bool + Send + Sync + use<> {
+        let shared = Arc::clone(&self.shared);
+        move || shared.now().0 < shared.contact_until.load(Ordering::Relaxed)
+    }
+
     /// Asks to be let go, and waits until what this node did was given to others and the brokers know. The caller bounds the wait.
     pub async fn leave(&self) {
         self.shared.leaving.send_replace(true);
@@ -190,6 +204,12 @@ impl NodeSession {
                 matches!(now, Standing::Left | Standing::Replaced | Standing::Refused(_))
             })
             .await;
+    }
+}
+
+impl Shared {
+    fn now(&self) -> Moment {
+        Moment(self.clock.monotonic_ns() / 1_000_000)
     }
 }
 
@@ -227,6 +247,7 @@ impl<C: Calls> Keeper<C> {
                 node_id = %registered.node_id, role = %self.options.role,
                 "node registered with the controller"
             );
+            self.note_contact(self.shared.now());
             self.standing.send_replace(Standing::Held(registered));
             let end = self.keep(registered).await;
             self.shared.lease_until.store(0, Ordering::Release);
@@ -308,7 +329,7 @@ impl<C: Calls> Keeper<C> {
         let mut log = HeartbeatLog::new(self.options.role);
         loop {
             let is_leaving = *leaving.borrow_and_update();
-            let sent_at = Moment(self.options.clock.monotonic_ns() / 1_000_000);
+            let sent_at = self.shared.now();
             let beat = self.beat(registered, is_leaving);
             let wait = match timeout(patience, self.calls.heartbeat(beat)).await {
                 Ok(Ok(answer)) if is_leaving && answer.may_shut_down => return End::Left,
@@ -362,13 +383,22 @@ impl<C: Calls> Keeper<C> {
     }
 
     fn heard(&self, answer: &BeatAnswer, sent_at: Moment) {
+        self.note_contact(sent_at);
         if !answer.fenced {
-            let trusted = self.options.return_timeout * TRUSTED_PERCENT / 100;
-            let trusted_ms = u64::try_from(trusted.as_millis()).unwrap_or(u64::MAX);
-            let until = sent_at.saturating_add_ms(trusted_ms);
+            let until = trusted_until(sent_at, self.options.return_timeout);
             self.shared.lease_until.store(until.0, Ordering::Release);
         }
     }
+
+    fn note_contact(&self, at: Moment) {
+        let until = trusted_until(at, self.options.session_timeout);
+        self.shared.contact_until.store(until.0, Ordering::Relaxed);
+    }
+}
+
+fn trusted_until(start: Moment, timeout: Duration) -> Moment {
+    let trusted = timeout * TRUSTED_PERCENT / 100;
+    start.saturating_add_ms(u64::try_from(trusted.as_millis()).unwrap_or(u64::MAX))
 }
 
 impl Calls for ControllerClient {

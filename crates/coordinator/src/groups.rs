@@ -9,11 +9,13 @@ use thalweg_coordinator_runtime as runtime;
 use thalweg_coordinator_runtime::{Core, CorruptRecord, KeyValue, NoOrders};
 use thalweg_group_core as core;
 use thalweg_group_core::{Call, Client, Groups, OwnTimes, Record, TopicFacts, Topics};
+use thalweg_metadata_core::access::Mode;
 use thalweg_metadata_core::config::GroupConfig;
 use thalweg_metadata_core::{Image, Record as Fact};
 use thalweg_metadata_feed::{Change, Feed};
 use thalweg_routes::ClientRef;
-use thalweg_types::{GroupId, Moment, OFFSETS_TOPIC, TopicId, TopicName, Uuid};
+use thalweg_types::access::Operation::Describe;
+use thalweg_types::{Caller, GroupId, Moment, OFFSETS_TOPIC, TopicId, TopicName, Uuid};
 
 use crate::tenant::{Assignment, Tenant};
 
@@ -31,7 +33,7 @@ pub(crate) struct Ask {
     pub(crate) request: core::Request,
 }
 
-/// Topics were made, have grown or are gone.
+/// Topics were made, have grown or are gone, or the rights to them have changed.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct TopicsChanged;
 
@@ -87,6 +89,7 @@ fn concerns_topics(change: &Change) -> bool {
                 Fact::TopicCreated { .. }
                     | Fact::PartitionRegistered { .. }
                     | Fact::TopicDeleted { .. }
+                    | Fact::Security(_)
             )
         }),
     }
@@ -147,7 +150,7 @@ impl Core for Hosted {
     }
 
     fn start(&mut self, now: runtime::Now) -> runtime::Effects<core::Response> {
-        let effects = self.groups.start(&ImageTopics(self.feed.image()), moment(now));
+        let effects = self.groups.start(&ImageTopics::of(&self.feed), moment(now));
         self.effects(effects, now)
     }
 
@@ -160,7 +163,8 @@ impl Core for Hosted {
         let Ask { client: ClientRef { id, host, caller }, fresh, request } = ask;
         let client = Client { id: id.into(), host: host.into() };
         let call = Call { token: core::Token(token.0), client, fresh, request };
-        let effects = self.groups.handle(call, &ImageTopics(self.feed.image()), moment(now));
+        let topics = ImageTopics { image: self.feed.image(), caller: Some(&caller) };
+        let effects = self.groups.handle(call, &topics, moment(now));
         if !effects.records.is_empty() {
             tracing::debug!(
                 principal = &*caller.identity.principal,
@@ -177,12 +181,12 @@ impl Core for Hosted {
         TopicsChanged: TopicsChanged,
         now: runtime::Now,
     ) -> runtime::Effects<core::Response> {
-        let effects = self.groups.handle_metadata(&ImageTopics(self.feed.image()), moment(now));
+        let effects = self.groups.handle_metadata(&ImageTopics::of(&self.feed), moment(now));
         self.effects(effects, now)
     }
 
     fn handle_deadline(&mut self, now: runtime::Now) -> runtime::Effects<core::Response> {
-        let effects = self.groups.handle_deadline(&ImageTopics(self.feed.image()), moment(now));
+        let effects = self.groups.handle_deadline(&ImageTopics::of(&self.feed), moment(now));
         self.effects(effects, now)
     }
 
@@ -234,28 +238,51 @@ fn moment(now: runtime::Now) -> core::Now {
 }
 
 /// The topics of one image.
-struct ImageTopics(Arc<Image>);
+struct ImageTopics<'a> {
+    image: Arc<Image>,
+    /// Expressions match only the topics that this client may describe.
+    caller: Option<&'a Caller>,
+}
 
-impl Topics for ImageTopics {
+impl ImageTopics<'_> {
+    fn of(feed: &Feed) -> Self {
+        Self { image: feed.image(), caller: None }
+    }
+
+    fn is_visible(&self, topic: &TopicName) -> bool {
+        let may_describe = |Caller { identity, peer, .. }: &Caller| {
+            let (host, right) =
+                (peer.map(|it| it.ip().to_canonical()), Describe.on_topic(topic.as_str()));
+            self.image.access().decide(identity, host, right).is_allowed()
+        };
+        !self.is_filtered() || self.caller.is_some_and(may_describe)
+    }
+}
+
+impl Topics for ImageTopics<'_> {
     fn topic(&self, name: &str) -> Option<TopicFacts> {
-        let topic = self.0.topic(name)?;
+        let topic = self.image.topic(name)?;
         let partitions = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
         Some(TopicFacts { id: topic.id, partitions })
     }
 
     fn name_of(&self, id: TopicId) -> Option<TopicName> {
-        self.0.topic_by_id(id).map(|topic| topic.name.clone())
+        self.image.topic_by_id(id).map(|topic| topic.name.clone())
     }
 
     fn for_each_name(&self, visit: &mut dyn FnMut(&TopicName)) {
-        for topic in self.0.topics() {
+        for topic in self.image.topics().filter(|topic| self.is_visible(&topic.name)) {
             visit(&topic.name);
         }
     }
 
+    fn is_filtered(&self) -> bool {
+        self.image.access().mode() == Mode::On
+    }
+
     fn own_times(&self, group: &GroupId) -> OwnTimes {
         let GroupConfig { heartbeat_interval_ms, session_timeout_ms } =
-            GroupConfig::of(&self.0, group);
+            GroupConfig::of(&self.image, group);
         OwnTimes { heartbeat_interval_ms, session_timeout_ms }
     }
 }

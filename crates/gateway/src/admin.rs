@@ -18,6 +18,7 @@ use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::BrokerPort;
 use thalweg_routes::maintenance::Maintenance;
 use thalweg_rpc::context_of;
+use thalweg_types::access::Operation::{Alter, Delete, Describe};
 use tonic::{Request, Response, Status};
 
 use crate::shared::Shared;
@@ -63,22 +64,25 @@ impl<B: BrokerPort> proto::admin_server::Admin for AdminService<B> {
         &self,
         request: Request<proto::ListTopicsRequest>,
     ) -> Result<Response<proto::ListTopicsResponse>, Status> {
-        let image = self.0.feed.image();
-        Ok(Response::new(describe::list_topics(&image, &request.into_inner())?))
+        let (context, image) = (context_of(&request), self.0.feed.image());
+        let rights = self.0.rights(&context)?;
+        Ok(Response::new(describe::list_topics(&image, rights, &request.into_inner())?))
     }
 
     async fn describe_topics(
         &self,
         request: Request<proto::DescribeTopicsRequest>,
     ) -> Result<Response<proto::DescribeTopicsResponse>, Status> {
-        let image = self.0.feed.image();
-        Ok(Response::new(describe::describe_topics(&image, &request.into_inner())?))
+        let (context, image) = (context_of(&request), self.0.feed.image());
+        let rights = self.0.rights(&context)?;
+        Ok(Response::new(describe::describe_topics(&image, rights, &request.into_inner())?))
     }
 
     async fn describe_replicas(
         &self,
         request: Request<proto::DescribeReplicasRequest>,
     ) -> Result<Response<proto::DescribeReplicasResponse>, Status> {
+        self.0.require(&context_of(&request), Describe.on_topic(&request.get_ref().topic))?;
         let proto::DescribeReplicasRequest { topic, partition } = request.into_inner();
         let replicas = maintenance::run(&self.0, &topic, partition, Maintenance::Describe).await?;
         Ok(Response::new(proto::DescribeReplicasResponse { replicas }))
@@ -88,6 +92,7 @@ impl<B: BrokerPort> proto::admin_server::Admin for AdminService<B> {
         &self,
         request: Request<proto::CompactTopicRequest>,
     ) -> Result<Response<proto::CompactTopicResponse>, Status> {
+        self.0.require(&context_of(&request), Alter.on_topic(&request.get_ref().topic))?;
         let proto::CompactTopicRequest { topic, partition } = request.into_inner();
         let replicas = maintenance::run(&self.0, &topic, partition, Maintenance::Compact).await?;
         Ok(Response::new(proto::CompactTopicResponse { replicas }))
@@ -97,6 +102,7 @@ impl<B: BrokerPort> proto::admin_server::Admin for AdminService<B> {
         &self,
         request: Request<proto::ScrubTopicRequest>,
     ) -> Result<Response<proto::ScrubTopicResponse>, Status> {
+        self.0.require(&context_of(&request), Alter.on_topic(&request.get_ref().topic))?;
         let proto::ScrubTopicRequest { topic, partition } = request.into_inner();
         let replicas = maintenance::run(&self.0, &topic, partition, Maintenance::Scrub).await?;
         Ok(Response::new(proto::ScrubTopicResponse { replicas }))
@@ -106,6 +112,7 @@ impl<B: BrokerPort> proto::admin_server::Admin for AdminService<B> {
         &self,
         request: Request<proto::DropDamagedRecordsRequest>,
     ) -> Result<Response<proto::DropDamagedRecordsResponse>, Status> {
+        self.0.require(&context_of(&request), Delete.on_topic(&request.get_ref().topic))?;
         let proto::DropDamagedRecordsRequest { topic, partition } = request.into_inner();
         let replicas = maintenance::drop_damaged(&self.0, &topic, partition).await?;
         Ok(Response::new(proto::DropDamagedRecordsResponse { replicas }))
@@ -115,7 +122,8 @@ impl<B: BrokerPort> proto::admin_server::Admin for AdminService<B> {
         &self,
         request: Request<proto::DescribeConfigsRequest>,
     ) -> Result<Response<proto::DescribeConfigsResponse>, Status> {
-        Ok(Response::new(configs::describe(&self.0, request.into_inner()).await?))
+        let context = context_of(&request);
+        Ok(Response::new(configs::describe(&self.0, request.into_inner(), &context).await?))
     }
 
     async fn alter_configs(

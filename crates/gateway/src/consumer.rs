@@ -6,6 +6,7 @@ mod fetch;
 pub(crate) mod fuzzing;
 mod in_hand;
 mod offsets;
+mod reading;
 mod stream;
 mod subscribe;
 
@@ -49,7 +50,8 @@ impl<B: BrokerPort> proto::consumer_server::Consumer for ConsumerService<B> {
         &self,
         request: Request<proto::ListOffsetsRequest>,
     ) -> Result<Response<proto::ListOffsetsResponse>, Status> {
-        Ok(Response::new(offsets::list(&self.0, request.into_inner()).await?))
+        let context = context_of(&request);
+        Ok(Response::new(offsets::list(&self.0, request.into_inner(), &context).await?))
     }
 
     async fn commit(

@@ -26,6 +26,7 @@ mod kafka;
 mod metrics;
 mod peek;
 mod producer;
+mod rights;
 mod security;
 mod service;
 mod shared;

@@ -18,6 +18,7 @@ use futures_util::stream::BoxStream;
 use thalweg_proto::producer::v1 as proto;
 use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error, context_of};
+use thalweg_types::access::Operation::Write;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::shared::Shared;
@@ -65,7 +66,10 @@ impl<B: BrokerPort> proto::producer_server::Producer for ProducerService<B> {
     ) -> Result<Response<proto::InitProducerResponse>, Status> {
         let (context, request) = (context_of(&request), request.into_inner());
         let (producer_id, producer_epoch) = match request == proto::InitProducerRequest::default() {
-            true => self.0.broker.init_producer().await?,
+            true => {
+                self.0.rights(&context)?.check_idempotence().map_err(Error::from)?;
+                self.0.broker.init_producer().await?
+            }
             false => calls::init(&self.0, request, &context).await?,
         };
         Ok(Response::new(proto::InitProducerResponse {
@@ -104,9 +108,12 @@ async fn plan<B: BrokerPort>(
     context: &CallContext,
 ) -> Result<Plan, Error> {
     let (order, load) = order::check(request).map_err(Error::not_applied)?;
-    if order.transaction.is_some() {
+    let rights = shared.rights(context)?;
+    if let Some(transaction) = &order.transaction {
+        rights.check(Write.on_transactional_id(transaction.id.as_str()))?;
         check_enabled(shared)?;
     }
+    rights.check(Write.on_topic(order.topic.as_str()))?;
     let (partition_count, topic_is_new) =
         topics::partition_count(shared, &order, context).await.map_err(Error::not_applied)?;
     let parts =

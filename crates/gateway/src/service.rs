@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_access::Authorizer;
 use thalweg_metadata_core::Endpoint;
 use thalweg_proto::admin::v1::admin_server::AdminServer;
 use thalweg_proto::consumer::v1::consumer_server::ConsumerServer;
@@ -24,6 +25,7 @@ use crate::admin::AdminService;
 use crate::consumer::ConsumerService;
 use crate::groups::figures;
 use crate::producer::ProducerService;
+use crate::rights::guarded;
 use crate::security::SecurityService;
 use crate::shared::{Parts, Shared};
 
@@ -95,10 +97,10 @@ impl Gateway {
         if !options.lag_interval.is_zero() {
             tokio::spawn(figures::keep(Arc::clone(&shared), options.lag_interval));
         }
-        let routes = services(shared, options.server.tls.is_some());
+        let routes = services(&shared, options.server.tls.is_some());
         let service_names = routes.names();
         let (health, health_service) = tonic_health::server::health_reporter();
-        let routes = with_reflection(routes.with(health_service))?;
+        let routes = with_reflection(routes.with(health_service), &shared.authorizer)?;
         for name in &service_names {
             health.set_service_status(*name, ServingStatus::Serving).await;
         }
@@ -126,37 +128,44 @@ impl GatewayHandle {
 }
 
 /// The public services, each with the limits and compressions of the edge.
-fn services<B: BrokerPort>(shared: Arc<Shared<B>>, is_encrypted: bool) -> Routes {
-    let producer = ProducerServer::new(ProducerService(Arc::clone(&shared)))
+fn services<B: BrokerPort>(shared: &Arc<Shared<B>>, is_encrypted: bool) -> Routes {
+    let producer = ProducerServer::new(ProducerService(Arc::clone(shared)))
         .max_decoding_message_size(REQUEST_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
         .accept_compressed(Gzip)
         .accept_compressed(Zstd)
         .send_compressed(Zstd)
         .send_compressed(Gzip);
-    let consumer = ConsumerServer::new(ConsumerService(Arc::clone(&shared)))
+    let consumer = ConsumerServer::new(ConsumerService(Arc::clone(shared)))
         .max_decoding_message_size(REQUEST_BYTES_MAX)
         .accept_compressed(Gzip)
         .accept_compressed(Zstd)
         .send_compressed(Zstd)
         .send_compressed(Gzip);
     let security =
-        SecurityServer::new(SecurityService { shared: Arc::clone(&shared), is_encrypted })
+        SecurityServer::new(SecurityService { shared: Arc::clone(shared), is_encrypted })
             .accept_compressed(Gzip)
             .accept_compressed(Zstd)
             .send_compressed(Zstd)
             .send_compressed(Gzip);
-    let admin = AdminServer::new(AdminService(shared))
+    let admin = AdminServer::new(AdminService(Arc::clone(shared)))
         .accept_compressed(Gzip)
         .accept_compressed(Zstd)
         .send_compressed(Zstd)
         .send_compressed(Gzip);
-    Routes::new().with(producer).with(consumer).with(admin).with(security)
+    Routes::new()
+        .with(guarded(producer, &shared.authorizer))
+        .with(guarded(consumer, &shared.authorizer))
+        .with(guarded(admin, &shared.authorizer))
+        .with(guarded(security, &shared.authorizer))
 }
 
 /// Lets clients such as grpcurl ask which services there are and how they are called. Both versions of the protocol: the older one is
 /// what many clients still speak.
-fn with_reflection(routes: Routes) -> Result<Routes, tonic_reflection::server::Error> {
+fn with_reflection(
+    routes: Routes,
+    authorizer: &Authorizer,
+) -> Result<Routes, tonic_reflection::server::Error> {
     let builder = || {
         let described = tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(thalweg_proto::FILE_DESCRIPTOR_SET)
@@ -169,5 +178,5 @@ fn with_reflection(routes: Routes) -> Result<Routes, tonic_reflection::server::E
             .fold(described, tonic_reflection::server::Builder::with_service_name)
     };
     let (v1, v1alpha) = (builder().build_v1()?, builder().build_v1alpha()?);
-    Ok(routes.with(v1).with(v1alpha))
+    Ok(routes.with(guarded(v1, authorizer)).with(guarded(v1alpha, authorizer)))
 }

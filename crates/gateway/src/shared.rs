@@ -3,13 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_access::{Authorizer, Rights};
 use thalweg_audit::Recorder;
 use thalweg_client_core::partitioner::Rotation;
 use thalweg_env::Clock;
 use thalweg_metadata_feed::Feed;
 use thalweg_proto::internal::controller::v1 as controller;
 use thalweg_routes::{BrokerPort, CoordinatorPort};
-use thalweg_rpc::{Deadline, Error, LeaderChannel, MESSAGE_BYTES_MAX};
+use thalweg_rpc::{CallContext, Deadline, Error, LeaderChannel, MESSAGE_BYTES_MAX};
+use thalweg_types::access::Right;
 use thalweg_types::{ErrorCode, LogIndex, TopicName};
 use tokio::sync::watch;
 
@@ -25,6 +27,7 @@ pub struct Parts<B> {
     pub coordinators: Arc<dyn CoordinatorPort>,
     /// The metadata this node follows.
     pub feed: Feed,
+    pub authorizer: Authorizer,
     /// To the internal service of the active controller.
     pub controller: LeaderChannel,
     /// Gives a time to records that come without one.
@@ -38,6 +41,7 @@ pub(crate) struct Shared<B> {
     pub(crate) broker: Arc<B>,
     pub(crate) coordinators: Arc<dyn CoordinatorPort>,
     pub(crate) feed: Feed,
+    pub(crate) authorizer: Authorizer,
     pub(crate) controller: ControllerClient<LeaderChannel>,
     /// For the changes that the audit log records.
     pub(crate) audited: thalweg_controller_client::ControllerClient,
@@ -65,6 +69,7 @@ impl<B: BrokerPort> Shared<B> {
             broker: parts.broker,
             coordinators: parts.coordinators,
             feed: parts.feed,
+            authorizer: parts.authorizer,
             controller,
             audited: audited.observed_by(Arc::new(parts.audit)),
             clock: parts.clock,
@@ -73,6 +78,15 @@ impl<B: BrokerPort> Shared<B> {
             rotation: Rotation::default(),
             stopping,
         }
+    }
+
+    pub(crate) fn rights<'a>(&'a self, context: &'a CallContext) -> Result<Rights<'a>, Error> {
+        Ok(self.authorizer.admit(&context.caller)?)
+    }
+
+    /// Refuses a caller that lacks the right.
+    pub(crate) fn require(&self, context: &CallContext, right: Right<'_>) -> Result<(), Error> {
+        Ok(self.authorizer.check(&context.caller, right)?)
     }
 
     /// How many partitions a topic has, at least 1.

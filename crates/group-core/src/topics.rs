@@ -8,6 +8,10 @@ pub trait Topics {
     fn name_of(&self, id: TopicId) -> Option<TopicName>;
     /// Every topic by name, internal ones as well, in the order of the names.
     fn for_each_name(&self, visit: &mut dyn FnMut(&TopicName));
+    /// Whether [`Self::for_each_name`] shows only what the caller may see. An expression is then matched only for a member that has it.
+    fn is_filtered(&self) -> bool {
+        false
+    }
     /// What is set for this group alone. It may change between any two calls.
     fn own_times(&self, _group: &GroupId) -> OwnTimes {
         OwnTimes::default()

@@ -27,6 +27,7 @@ use thalweg_metadata_core::access::Mode;
 use thalweg_types::{Caller, ErrorCode};
 
 use check::{Check, Ruling};
+pub use response::HIDDEN_TOPICS;
 
 /// A backend behind the rules. Brokers, coordinators and gateways all have one.
 pub struct Gate<B> {

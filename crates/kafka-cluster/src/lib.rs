@@ -46,7 +46,7 @@ use thalweg_types::{ErrorCode, LogIndex, NodeId, ProducerId};
 
 pub use broker_configs::entries_told;
 pub use features::features;
-pub use gate::Gate;
+pub use gate::{Gate, HIDDEN_TOPICS};
 pub use refused::{refuse_group_call, refuse_transaction_call};
 pub use security::Resource;
 pub use transactions::{

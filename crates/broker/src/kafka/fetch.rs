@@ -86,7 +86,7 @@ async fn full(
     session.update(&request, by_id, reading.isolation, broker.options().fetch_bytes_max);
     session.call_mut().replicas = reading.replicas;
     drop(request);
-    resolve(broker, &mut session);
+    resolve(broker, context, &mut session);
     let fetched = read(broker, readers, session.call_mut(), &context.hurry).await;
     let told = fetched.into_iter().map(|one| partition_data(broker.node_id(), one, version));
     let responses = session.answer(told, true);
@@ -121,7 +121,7 @@ async fn incremental(
         lent.close();
         return FetchResponse::default();
     }
-    resolve(broker, session);
+    resolve(broker, context, session);
     let fetched = read(broker, readers, session.call_mut(), &context.hurry).await;
     let told = fetched.into_iter().map(|one| partition_data(broker.node_id(), one, version));
     let responses = session.answer(told, false);
@@ -143,13 +143,15 @@ async fn read(
     broker.fetch_within(call, memory).await
 }
 
-fn resolve(broker: &Broker, session: &mut Session<FetchCall>) {
+fn resolve(broker: &Broker, context: &RequestContext, session: &mut Session<FetchCall>) {
+    let mut check = context.permit.read_checker();
     session.resolve(|topic, partition, asked| {
+        let allowed = check(topic).map_err(Unknown::Withheld);
         let topic = match topic {
             Topic::Name(name) => TopicRef::Name(name),
             Topic::Id(id) => TopicRef::Id(TopicId(*id)),
         };
-        asked.target = broker.partition(&topic, partition);
+        asked.target = allowed.and_then(|()| broker.partition(&topic, partition));
     });
 }
 

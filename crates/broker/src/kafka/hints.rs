@@ -25,7 +25,10 @@ pub(super) fn of_not_leading(broker: NodeId, error: NotLeading) -> Option<Leader
 pub(super) fn of_unknown(error: &Unknown) -> Option<Leader> {
     match error {
         Unknown::Elsewhere { leader, epoch } => Some((*leader, *epoch)),
-        Unknown::TopicOrPartition | Unknown::TopicId | Unknown::Unhosted(_) => None,
+        Unknown::TopicOrPartition
+        | Unknown::TopicId
+        | Unknown::Unhosted(_)
+        | Unknown::Withheld(_) => None,
     }
 }
 

@@ -4,13 +4,16 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use thalweg_access::Rights;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
 use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
+use thalweg_types::access::Operation::{Alter, Delete};
 use thalweg_types::{LogIndex, TopicId, Uuid};
 
 use super::TOPICS_MAX;
+use crate::rights::Refused;
 use crate::shared::{Shared, on_behalf};
 use crate::words;
 
@@ -32,7 +35,20 @@ pub(super) async fn create_topics<B: BrokerPort>(
     context: &CallContext,
 ) -> Result<proto::CreateTopicsResponse, Error> {
     words::some_but_at_most("topics", request.topics.len(), TOPICS_MAX)?;
-    let topics = request.topics.into_iter().map(new_topic).collect::<Result<Vec<_>, _>>()?;
+    let mut topics = request.topics.into_iter().map(new_topic).collect::<Result<Vec<_>, _>>()?;
+    let rights = shared.rights(context)?;
+    let refused = Refused::take(
+        &mut topics,
+        |topic| rights.check_creation(&topic.name),
+        |topic, error| proto::CreatedTopic {
+            name: topic.name.clone(),
+            error: Some(error.to_detail()),
+            ..Default::default()
+        },
+    );
+    if topics.is_empty() {
+        return Ok(proto::CreateTopicsResponse { topics: refused.among([]) });
+    }
     let message = controller::CreateTopicsRequest { topics, validate_only: request.validate_only };
     let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
     let mut answer = shared.controller.clone().create_topics(call).await?.into_inner();
@@ -45,18 +61,14 @@ pub(super) async fn create_topics<B: BrokerPort>(
     };
     // The topics exist: a broker that is slow to make them must not turn that into a timeout.
     let _ = tokio::time::timeout(context.deadline.remaining() / 2, ask_broker).await;
-    let topics = answer
-        .topics
-        .into_iter()
-        .map(|topic| proto::CreatedTopic {
-            name: topic.name,
-            topic_id: topic_id_text(&topic.topic_id),
-            partition_count: u32::try_from(topic.partition_count).unwrap_or(0),
-            replication_factor: u32::try_from(topic.replication_factor).unwrap_or(0),
-            error: topic.error,
-        })
-        .collect();
-    Ok(proto::CreateTopicsResponse { topics })
+    let topics = answer.topics.into_iter().map(|topic| proto::CreatedTopic {
+        name: topic.name,
+        topic_id: topic_id_text(&topic.topic_id),
+        partition_count: u32::try_from(topic.partition_count).unwrap_or(0),
+        replication_factor: u32::try_from(topic.replication_factor).unwrap_or(0),
+        error: topic.error,
+    });
+    Ok(proto::CreateTopicsResponse { topics: refused.among(topics) })
 }
 
 pub(super) async fn delete_topics<B: BrokerPort>(
@@ -67,31 +79,48 @@ pub(super) async fn delete_topics<B: BrokerPort>(
     use controller::topic_reference::Reference;
     let count = request.names.len() + request.topic_ids.len();
     words::some_but_at_most("names and topic_ids", count, TOPICS_MAX)?;
-    let by_name = request.names.into_iter().map(|name| Ok(Reference::Name(name)));
-    let by_id = request.topic_ids.iter().map(|text| {
-        let id = words::topic_id(text)?;
-        Ok(Reference::TopicId(Bytes::copy_from_slice(id.0.as_bytes())))
-    });
-    let topics = by_name
-        .chain(by_id)
-        .map(|reference| {
-            reference.map(|reference| controller::TopicReference { reference: Some(reference) })
-        })
-        .collect::<Result<Vec<_>, Error>>()?;
+    let ids = request.topic_ids.iter().map(|text| words::topic_id(text));
+    let (mut names, mut ids) = (request.names, ids.collect::<Result<Vec<_>, _>>()?);
+    let refused = take_undeletable(shared.rights(context)?, &mut names, &mut ids);
+    let by_id = ids.iter().map(|id| Reference::TopicId(Bytes::copy_from_slice(id.0.as_bytes())));
+    let topics: Vec<_> = (names.into_iter().map(Reference::Name).chain(by_id))
+        .map(|reference| controller::TopicReference { reference: Some(reference) })
+        .collect();
+    if topics.is_empty() {
+        return Ok(proto::DeleteTopicsResponse { topics: refused.among([]) });
+    }
     let message = controller::DeleteTopicsRequest { topics };
     let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
     let answer = shared.controller.clone().delete_topics(call).await?.into_inner();
     shared.see(answer.index, context.deadline).await;
-    let topics = answer
-        .topics
-        .into_iter()
-        .map(|topic| proto::DeletedTopic {
-            name: topic.name,
-            topic_id: topic_id_text(&topic.topic_id),
-            error: topic.error,
-        })
-        .collect();
-    Ok(proto::DeleteTopicsResponse { topics })
+    let topics = answer.topics.into_iter().map(|topic| proto::DeletedTopic {
+        name: topic.name,
+        topic_id: topic_id_text(&topic.topic_id),
+        error: topic.error,
+    });
+    Ok(proto::DeleteTopicsResponse { topics: refused.among(topics) })
+}
+
+fn take_undeletable(
+    rights: Rights<'_>,
+    names: &mut Vec<String>,
+    ids: &mut Vec<TopicId>,
+) -> Refused<proto::DeletedTopic> {
+    let answer = |name, topic_id, error: Error| proto::DeletedTopic {
+        name,
+        topic_id,
+        error: Some(error.to_detail()),
+    };
+    let by_name = Refused::take(
+        names,
+        |name| rights.check(Delete.on_topic(name)),
+        |name, error| answer(name.clone(), String::new(), error),
+    );
+    by_name.followed_by(Refused::take(
+        ids,
+        |id| rights.check_topic_id(Delete, *id),
+        |id, error| answer(String::new(), id.to_string(), error),
+    ))
 }
 
 pub(super) async fn create_partitions<B: BrokerPort>(
@@ -100,7 +129,7 @@ pub(super) async fn create_partitions<B: BrokerPort>(
     context: &CallContext,
 ) -> Result<proto::CreatePartitionsResponse, Error> {
     words::some_but_at_most("topics", request.topics.len(), TOPICS_MAX)?;
-    let topics = request
+    let mut topics = request
         .topics
         .into_iter()
         .map(|topic| {
@@ -112,6 +141,18 @@ pub(super) async fn create_partitions<B: BrokerPort>(
             })
         })
         .collect::<Result<Vec<_>, Error>>()?;
+    let rights = shared.rights(context)?;
+    let refused = Refused::take(
+        &mut topics,
+        |topic| rights.check(Alter.on_topic(&topic.name)),
+        |topic, error| proto::CreatedPartitions {
+            topic: topic.name.clone(),
+            error: Some(error.to_detail()),
+        },
+    );
+    if topics.is_empty() {
+        return Ok(proto::CreatePartitionsResponse { topics: refused.among([]) });
+    }
     let message =
         controller::CreatePartitionsRequest { topics, validate_only: request.validate_only };
     let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
@@ -120,9 +161,8 @@ pub(super) async fn create_partitions<B: BrokerPort>(
     let topics = answer
         .topics
         .into_iter()
-        .map(|topic| proto::CreatedPartitions { topic: topic.name, error: topic.error })
-        .collect();
-    Ok(proto::CreatePartitionsResponse { topics })
+        .map(|topic| proto::CreatedPartitions { topic: topic.name, error: topic.error });
+    Ok(proto::CreatePartitionsResponse { topics: refused.among(topics) })
 }
 
 /// Who leads the quorum; `None` if that cannot be learnt now.

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use thalweg_access::Rights;
 use thalweg_metadata_core::ConfigTarget;
 use thalweg_metadata_core::config::{Entry, Kind, Source, SourcedValue};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
 use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
+use thalweg_types::access::Operation::{self, AlterConfigs, DescribeConfigs};
 use thalweg_types::{LogIndex, NodeId};
 
 use crate::shared::{Shared, on_behalf};
@@ -22,11 +24,13 @@ const CHANGE_TIME_MAX: Duration = Duration::from_secs(30);
 pub(super) async fn describe<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::DescribeConfigsRequest,
+    context: &CallContext,
 ) -> Result<proto::DescribeConfigsResponse, Error> {
     words::some_but_at_most("resources", request.resources.len(), ITEMS_MAX)?;
+    let rights = shared.rights(context)?;
     let mut resources = Vec::with_capacity(request.resources.len());
     for resource in request.resources {
-        let entries = match target(Some(&resource)) {
+        let entries = match allowed_target(rights, DescribeConfigs, Some(&resource)) {
             Ok(target) => shared.broker.describe_configs(target).await,
             Err(error) => Err(error),
         };
@@ -45,10 +49,11 @@ pub(super) async fn alter<B: BrokerPort>(
     context: &CallContext,
 ) -> Result<proto::AlterConfigsResponse, Error> {
     words::some_but_at_most("alterations", request.alterations.len(), ITEMS_MAX)?;
+    let rights = shared.rights(context)?;
     let wanted: Vec<_> = request
         .alterations
         .into_iter()
-        .map(|one| (one.resource.clone(), alteration(one)))
+        .map(|one| (one.resource.clone(), alteration(rights, one)))
         .collect();
     let asked: Vec<_> = wanted.iter().filter_map(|(_, one)| one.as_ref().ok()).cloned().collect();
     let mut answers = match asked.is_empty() {
@@ -84,14 +89,31 @@ async fn ask<B: BrokerPort>(
     Ok(answer.resources)
 }
 
-fn alteration(alteration: proto::ConfigAlteration) -> Result<controller::ConfigAlteration, Error> {
-    let target = target(alteration.resource.as_ref())?;
+fn alteration(
+    rights: Rights<'_>,
+    alteration: proto::ConfigAlteration,
+) -> Result<controller::ConfigAlteration, Error> {
+    let target = allowed_target(rights, AlterConfigs, alteration.resource.as_ref())?;
     words::some_but_at_most("changes", alteration.changes.len(), ITEMS_MAX)?;
     Ok(controller::ConfigAlteration {
         target: Some(controller::ConfigTarget { target: Some(wire_target(target)) }),
         changes: alteration.changes.into_iter().map(change).collect::<Result<_, _>>()?,
         replace: false,
     })
+}
+
+fn allowed_target(
+    rights: Rights<'_>,
+    operation: Operation,
+    resource: Option<&proto::ConfigResource>,
+) -> Result<ConfigTarget, Error> {
+    let target = target(resource)?;
+    rights.check(match &target {
+        ConfigTarget::Topic(name) => operation.on_topic(name),
+        ConfigTarget::Group(group) => operation.on_group(group.as_str()),
+        ConfigTarget::Broker(_) | ConfigTarget::Cluster => operation.on_cluster(),
+    })?;
+    Ok(target)
 }
 
 fn target(resource: Option<&proto::ConfigResource>) -> Result<ConfigTarget, Error> {

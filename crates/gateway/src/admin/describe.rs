@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use thalweg_access::Rights;
 use thalweg_metadata_core::{ConfigResource, Image, Node, NodeRole, Partition, Topic};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::Error;
+use thalweg_types::access::Operation::{Describe, DescribeConfigs};
 use thalweg_types::{ErrorCode, NodeId, PartitionIndex};
 
 use super::TOPICS_MAX;
@@ -26,6 +28,7 @@ pub(crate) struct Shares {
 /// A page is named by the last topic before it.
 pub(super) fn list_topics(
     image: &Image,
+    rights: Rights<'_>,
     request: &proto::ListTopicsRequest,
 ) -> Result<proto::ListTopicsResponse, Error> {
     let page_size = match words::at_most("page_size", request.page_size, PAGE_SIZE_MAX)? {
@@ -35,7 +38,8 @@ pub(super) fn list_topics(
     let mut rest = image
         .topics()
         .filter(|topic| request.include_internal || !image.is_internal_topic(&topic.name))
-        .skip_while(|topic| topic.name.as_str() <= request.page_token.as_str());
+        .skip_while(|topic| topic.name.as_str() <= request.page_token.as_str())
+        .filter(|topic| rights.allows(Describe.on_topic(topic.name.as_str())));
     let topics: Vec<_> =
         rest.by_ref().take(page_size as usize).map(|topic| listing(image, topic)).collect();
     let next_page_token = match (rest.next(), topics.last()) {
@@ -47,20 +51,21 @@ pub(super) fn list_topics(
 
 pub(super) fn describe_topics(
     image: &Image,
+    rights: Rights<'_>,
     request: &proto::DescribeTopicsRequest,
 ) -> Result<proto::DescribeTopicsResponse, Error> {
     let count = request.names.len() + request.topic_ids.len();
     words::some_but_at_most("names and topic_ids", count, TOPICS_MAX)?;
-    let by_name = request.names.iter().map(|name| match topic_by_name(image, name) {
-        Ok(topic) => description(image, topic),
+    let by_name = request.names.iter().map(|name| match topic_by_name(image, rights, name) {
+        Ok(topic) => description(image, rights, topic),
         Err(error) => proto::TopicDescription {
             name: name.clone(),
             error: Some(error.to_detail()),
             ..Default::default()
         },
     });
-    let by_id = request.topic_ids.iter().map(|id| match topic_by_id(image, id) {
-        Ok(topic) => description(image, topic),
+    let by_id = request.topic_ids.iter().map(|id| match topic_by_id(image, rights, id) {
+        Ok(topic) => description(image, rights, topic),
         Err(error) => proto::TopicDescription {
             topic_id: id.clone(),
             error: Some(error.to_detail()),
@@ -116,13 +121,23 @@ pub(crate) fn count_partitions(
     (health, shares)
 }
 
-fn topic_by_name<'a>(image: &'a Image, name: &str) -> Result<&'a Arc<Topic>, Error> {
+fn topic_by_name<'a>(
+    image: &'a Image,
+    rights: Rights<'_>,
+    name: &str,
+) -> Result<&'a Arc<Topic>, Error> {
+    rights.check(Describe.on_topic(name))?;
     let name = words::topic_name(name)?;
     image.topic(name.as_str()).ok_or_else(|| unknown_topic(&name))
 }
 
-fn topic_by_id<'a>(image: &'a Image, text: &str) -> Result<&'a Arc<Topic>, Error> {
+fn topic_by_id<'a>(
+    image: &'a Image,
+    rights: Rights<'_>,
+    text: &str,
+) -> Result<&'a Arc<Topic>, Error> {
     let id = words::topic_id(text)?;
+    rights.check_topic_id(Describe, id)?;
     image
         .topic_by_id(id)
         .ok_or_else(|| Error::new(ErrorCode::UnknownTopicId, format!("there is no topic {id}")))
@@ -138,9 +153,10 @@ fn listing(image: &Image, topic: &Topic) -> proto::TopicListing {
     }
 }
 
-fn description(image: &Image, topic: &Topic) -> proto::TopicDescription {
+fn description(image: &Image, rights: Rights<'_>, topic: &Topic) -> proto::TopicDescription {
     let resource = ConfigResource::Topic(topic.id);
-    let configs = image.configs(&resource);
+    let has_configs = rights.allows(DescribeConfigs.on_topic(topic.name.as_str()));
+    let configs = image.configs(&resource).filter(|_| has_configs);
     proto::TopicDescription {
         name: topic.name.to_string(),
         topic_id: topic.id.to_string(),

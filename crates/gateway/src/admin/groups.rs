@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
+use thalweg_kafka_cluster::HIDDEN_TOPICS;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::Operation::{self, Delete, Describe, Read};
 
 use super::page::Page;
 use crate::coordinators::unreached;
@@ -41,7 +44,11 @@ pub(super) async fn list<B: BrokerPort>(
     for r#type in &request.types {
         known::<proto::GroupType>("types", *r#type)?;
     }
-    let listed = groups::list(shared, context).await?;
+    let rights = shared.rights(context)?;
+    let mut listed = groups::list(shared, context).await?;
+    if !rights.allows(Describe.on_cluster()) {
+        listed.groups.retain(|group| rights.allows(Describe.on_group(&group.group_id)));
+    }
     let passes = |filter: &[i32], value: i32| filter.is_empty() || filter.contains(&value);
     let wanted = listed.groups.into_iter().filter(|group| {
         passes(&request.states, group.state) && passes(&request.types, group.r#type)
@@ -68,10 +75,7 @@ pub(super) async fn describe<B: BrokerPort>(
 ) -> Result<proto::DescribeGroupsResponse, Error> {
     words::some_but_at_most("group_ids", request.group_ids.len(), GROUPS_MAX)?;
     let answers = request.group_ids.into_iter().map(|id| async move {
-        let described = match group_id(&id) {
-            Ok(group) => groups::describe(shared, group, context).await,
-            Err(error) => Err(error),
-        };
+        let described = describe_one(shared, &id, context).await;
         described.unwrap_or_else(|error| proto::GroupDescription {
             group_id: id,
             error: Some(error.to_detail()),
@@ -83,6 +87,36 @@ pub(super) async fn describe<B: BrokerPort>(
     Ok(proto::DescribeGroupsResponse { groups })
 }
 
+async fn describe_one<B: BrokerPort>(
+    shared: &Shared<B>,
+    id: &str,
+    context: &CallContext,
+) -> Result<proto::GroupDescription, Error> {
+    let group = allowed_group(shared, context, Describe, id)?;
+    let description = groups::describe(shared, group, context).await?;
+    let rights = shared.rights(context)?;
+    // As in Kafka, the assignments of a classic group are not protected: they are the members' own bytes.
+    let is_hidden = description.r#type() == proto::GroupType::Consumer
+        && (description.members.iter())
+            .flat_map(|member| member.assignment.iter().chain(&member.target_assignment))
+            .any(|assigned| rights.check(Describe.on_topic(&assigned.topic)).is_err());
+    match is_hidden {
+        true => Err(Error::new(ErrorCode::TopicAuthorizationFailed, HIDDEN_TOPICS).not_applied()),
+        false => Ok(description),
+    }
+}
+
+fn allowed_group<'a, B: BrokerPort>(
+    shared: &Shared<B>,
+    context: &CallContext,
+    operation: Operation,
+    id: &'a str,
+) -> Result<&'a str, Error> {
+    let group = group_id(id)?;
+    shared.require(context, operation.on_group(group))?;
+    Ok(group)
+}
+
 pub(super) async fn lag<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::GroupLagRequest,
@@ -91,7 +125,7 @@ pub(super) async fn lag<B: BrokerPort>(
     words::some_but_at_most("group_ids", request.group_ids.len(), GROUPS_MAX)?;
     let with_time = !request.records_only;
     let answers = request.group_ids.into_iter().map(|id| async move {
-        let lag = match group_id(&id) {
+        let lag = match allowed_group(shared, context, Describe, &id) {
             Ok(group) => lags::lag_with_holders(shared, group, with_time, context).await,
             Err(error) => Err(error),
         };
@@ -111,7 +145,7 @@ pub(super) async fn diagnose<B: BrokerPort>(
     request: proto::DiagnoseGroupRequest,
     context: &CallContext,
 ) -> Result<proto::DiagnoseGroupResponse, Error> {
-    let group = group_id(&request.group_id)?;
+    let group = allowed_group(shared, context, Describe, &request.group_id)?;
     let watch_ms = match words::at_most("watch_ms", request.watch_ms, WATCH_MS_MAX)? {
         0 => WATCH_MS_DEFAULT,
         ms => ms,
@@ -124,7 +158,7 @@ pub(super) async fn reset<B: BrokerPort>(
     request: proto::ResetGroupOffsetsRequest,
     context: &CallContext,
 ) -> Result<proto::ResetGroupOffsetsResponse, Error> {
-    let group = group_id(&request.group_id)?;
+    let group = allowed_group(shared, context, Read, &request.group_id)?;
     words::at_most("the number of scopes", request.scopes.len(), SCOPES_MAX)?;
     let named = request.scopes.iter().map(|scope| scope.partitions.len()).sum::<usize>();
     words::at_most("the number of partitions", named, SCOPE_PARTITIONS_MAX)?;
@@ -157,7 +191,7 @@ pub(super) async fn delete<B: BrokerPort>(
     words::some_but_at_most("group_ids", request.group_ids.len(), GROUPS_MAX)?;
     let mut answers = Vec::with_capacity(request.group_ids.len());
     for id in request.group_ids {
-        let deleted = match group_id(&id) {
+        let deleted = match allowed_group(shared, context, Delete, &id) {
             Ok(group) => groups::delete(shared, group, context).await,
             Err(error) => Err(error),
         };

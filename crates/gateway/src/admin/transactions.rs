@@ -4,10 +4,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use futures_util::{StreamExt as _, stream};
+use thalweg_access::Rights;
 use thalweg_metadata_core::Image;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
+use thalweg_types::access::Operation::{Describe, Read, Write};
 use thalweg_types::{ProducerId, TopicName, TopicPartition};
 
 use super::TOPICS_MAX;
@@ -39,8 +41,10 @@ pub(super) async fn list<B: BrokerPort>(
     };
     let states = request.states.into_iter().map(state).collect::<Result<BTreeSet<_>, _>>()?;
     let listed = describe::list(shared, states, Vec::new(), context).await?;
-    let (transactions, next_page_token) =
-        page.cut(listed.transactions.into_iter(), |one| &one.transactional_id);
+    let rights = shared.rights(context)?;
+    let shown = (listed.transactions.into_iter())
+        .filter(|one| rights.allows(Describe.on_transactional_id(&one.transactional_id)));
+    let (transactions, next_page_token) = page.cut(shown, |one| &one.transactional_id);
     let unreached = unreached(listed.unreached);
     Ok(proto::ListTransactionsResponse { transactions, next_page_token, unreached })
 }
@@ -52,10 +56,7 @@ pub(super) async fn describe<B: BrokerPort>(
 ) -> Result<proto::DescribeTransactionsResponse, Error> {
     words::some_but_at_most("transactional_ids", request.transactional_ids.len(), IDS_MAX)?;
     let answers = request.transactional_ids.into_iter().map(|id| async move {
-        let described = match transactional_id(&id) {
-            Ok(id) => describe::describe_with_offsets(shared, id, context).await,
-            Err(error) => Err(error),
-        };
+        let described = describe_one(shared, &id, context).await;
         described.unwrap_or_else(|error| proto::TransactionDescription {
             transactional_id: id,
             error: Some(error.to_detail()),
@@ -67,18 +68,37 @@ pub(super) async fn describe<B: BrokerPort>(
     Ok(proto::DescribeTransactionsResponse { transactions })
 }
 
+async fn describe_one<B: BrokerPort>(
+    shared: &Shared<B>,
+    id: &str,
+    context: &CallContext,
+) -> Result<proto::TransactionDescription, Error> {
+    let (id, rights) = (transactional_id(id)?, shared.rights(context)?);
+    rights.check(Describe.on_transactional_id(id))?;
+    Ok(visible(rights, describe::describe_with_offsets(shared, id, context).await?))
+}
+
+/// Without the partitions that the caller may not describe.
+fn visible(
+    rights: Rights<'_>,
+    mut transaction: proto::TransactionDescription,
+) -> proto::TransactionDescription {
+    transaction.partitions.retain(|at| rights.allows(Describe.on_topic(&at.topic)));
+    transaction
+}
+
 pub(super) async fn list_blocking<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::ListBlockingTransactionsRequest,
     context: &CallContext,
 ) -> Result<proto::ListBlockingTransactionsResponse, Error> {
     words::at_most("the number of topics", request.topics.len(), TOPICS_MAX)?;
-    let partitions = partitions_of(&shared.feed.image(), &request.topics)?;
+    let partitions = partitions_of(&shared.feed.image(), shared.rights(context)?, &request.topics)?;
     let blocking::Open { mut transactions, unreached } = blocking::open(shared, partitions).await;
     transactions.sort_by_key(|one| Reverse(one.held_records));
     let transactions_left_out = left_out(transactions.len(), BLOCKING_MAX);
     transactions.truncate(BLOCKING_MAX);
-    let mut transactions = blocking::with_owners(shared, transactions, context).await;
+    let mut transactions = blocking::with_visible_owners(shared, transactions, context).await;
     transactions.sort_by_cached_key(|one| (one.topic.clone(), one.partition, one.first_offset));
     let failure = |(at, error): (TopicPartition, Error)| proto::PartitionResult {
         partition: Some(proto::TopicPartition {
@@ -96,9 +116,14 @@ pub(super) async fn list_blocking<B: BrokerPort>(
 }
 
 /// The partitions of the named topics, or of all, that can hold a transaction.
-fn partitions_of(image: &Image, named: &[String]) -> Result<Vec<TopicPartition>, Error> {
+fn partitions_of(
+    image: &Image,
+    rights: Rights<'_>,
+    named: &[String],
+) -> Result<Vec<TopicPartition>, Error> {
     let known = |name: &String| {
         let name = words::topic_name(name)?;
+        rights.check(Read.on_topic(name.as_str()))?;
         image.topic(name.as_str()).ok_or_else(|| unknown_topic(&name))?;
         Ok(name)
     };
@@ -108,6 +133,7 @@ fn partitions_of(image: &Image, named: &[String]) -> Result<Vec<TopicPartition>,
         image.has_transactions()
             && !topic.name.is_internal()
             && (named.is_empty() || named.contains(&topic.name))
+            && rights.allows(Read.on_topic(topic.name.as_str()))
     });
     let partitions = topics.flat_map(|topic| {
         let at = |partition| TopicPartition { topic: topic.name.clone(), partition };
@@ -125,13 +151,14 @@ pub(super) async fn abort<B: BrokerPort>(
     request: proto::AbortTransactionRequest,
     context: &CallContext,
 ) -> Result<proto::AbortTransactionResponse, Error> {
-    let id = transactional_id(&request.transactional_id)?;
+    let (id, rights) = (transactional_id(&request.transactional_id)?, shared.rights(context)?);
+    rights.check(Write.on_transactional_id(id))?;
     check_consent(request.validate_only, request.accept_data_loss)?;
     let transaction = abort::find_ongoing(shared, id, context).await.map_err(Error::not_applied)?;
     if !request.validate_only {
         abort::abort_ongoing(shared, &transaction, context).await?;
     }
-    Ok(proto::AbortTransactionResponse { transaction: Some(transaction) })
+    Ok(proto::AbortTransactionResponse { transaction: Some(visible(rights, transaction)) })
 }
 
 pub(super) async fn abort_hanging<B: BrokerPort>(

@@ -6,11 +6,13 @@ use thalweg_proto::consumer::v1 as proto;
 use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::Offset;
+use thalweg_types::access::Operation::Describe;
 
 use super::fetch::PARTITIONS_MAX;
 use crate::coordinators::non_member;
 use crate::groups::group_id;
 use crate::groups::offsets::{self, Member, Name, Position};
+use crate::rights::Refused;
 use crate::shared::Shared;
 use crate::words;
 
@@ -70,8 +72,7 @@ pub(super) async fn committed<B: BrokerPort>(
     if let Some(pair) = names.windows(2).find(|pair| pair.first() == pair.last()) {
         return Err(twice(&pair[0]));
     }
-    let names = (!names.is_empty()).then_some(names);
-    let kept = offsets::committed(shared, group, names, request.require_stable, context).await?;
+    let kept = visible_offsets(shared, group, names, request.require_stable, context).await?;
     let answer = |((topic, partition), kept): (Name, offsets::Kept)| {
         let answer = proto::CommittedOffset { topic, partition, ..Default::default() };
         match kept {
@@ -86,6 +87,31 @@ pub(super) async fn committed<B: BrokerPort>(
         }
     };
     Ok(proto::CommittedOffsetsResponse { offsets: kept.into_iter().map(answer).collect() })
+}
+
+/// The offsets of the named partitions, or all that the caller may see.
+async fn visible_offsets<B: BrokerPort>(
+    shared: &Shared<B>,
+    group: &str,
+    mut names: Vec<Name>,
+    require_stable: bool,
+    context: &CallContext,
+) -> Result<BTreeMap<Name, offsets::Kept>, Error> {
+    let rights = shared.rights(context)?;
+    rights.check(Describe.on_group(group))?;
+    if names.is_empty() {
+        let mut all = offsets::committed(shared, group, None, require_stable, context).await?;
+        all.retain(|(topic, _), _| rights.allows(Describe.on_topic(topic)));
+        return Ok(all);
+    }
+    let refused = Refused::take(
+        &mut names,
+        |(topic, _)| rights.check(Describe.on_topic(topic)),
+        |name, error| (name.clone(), Err(error)),
+    );
+    let mut kept = offsets::committed(shared, group, Some(names), require_stable, context).await?;
+    kept.extend(refused.among([]));
+    Ok(kept)
 }
 
 fn member(given: proto::GroupMembership) -> Result<Member, Error> {

@@ -10,6 +10,7 @@ use thalweg_routes::{
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{LeaderEpoch, Offset};
 
+use super::reading::read;
 use crate::decode::{self, Form, Hidden};
 use crate::shared::Shared;
 use crate::words;
@@ -52,7 +53,7 @@ pub(super) async fn fetch<B: BrokerPort>(
         },
         rack: words::rack(request.rack)?,
     };
-    let fetched = shared.broker.fetch(call).await?;
+    let fetched = read(shared, &context.caller, call).await?;
 
     let mut budget = Budget { left_bytes: max_bytes as usize, is_used: false };
     let mut answers = Vec::with_capacity(fetched.len());

@@ -1,9 +1,11 @@
 //! Offsets by place or time.
 
 use futures_util::{StreamExt as _, stream};
+use thalweg_access::Rights;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_routes::{BrokerPort, ListedOffset, OffsetQuery};
-use thalweg_rpc::Error;
+use thalweg_rpc::{CallContext, Error};
+use thalweg_types::access::Operation::Describe;
 use thalweg_types::{IsolationLevel, LeaderEpoch, PartitionIndex, Timestamp, TopicName};
 
 use super::fetch::PARTITIONS_MAX;
@@ -16,21 +18,25 @@ const QUERIES_IN_FLIGHT_MAX: usize = 64;
 pub(super) async fn list<B: BrokerPort>(
     shared: &Shared<B>,
     request: proto::ListOffsetsRequest,
+    context: &CallContext,
 ) -> Result<proto::ListOffsetsResponse, Error> {
     words::some_but_at_most("queries", request.queries.len(), PARTITIONS_MAX)?;
     let isolation = words::isolation_level(request.isolation_level)?;
+    let rights = shared.rights(context)?;
     let answers: Vec<_> =
-        request.queries.into_iter().map(|query| answer(shared, query, isolation)).collect();
+        request.queries.into_iter().map(|query| answer(shared, rights, query, isolation)).collect();
     let offsets = stream::iter(answers).buffered(QUERIES_IN_FLIGHT_MAX).collect().await;
     Ok(proto::ListOffsetsResponse { offsets })
 }
 
 async fn answer<B: BrokerPort>(
     shared: &Shared<B>,
+    rights: Rights<'_>,
     query: proto::OffsetQuery,
     isolation: IsolationLevel,
 ) -> proto::ListedOffset {
-    let found = match check(&query) {
+    let allowed = rights.check(Describe.on_topic(&query.topic)).map_err(Error::from);
+    let found = match allowed.and_then(|()| check(&query)) {
         Ok((topic, partition, at)) => {
             shared.broker.list_offset(topic, partition, at, isolation).await
         }

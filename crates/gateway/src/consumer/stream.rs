@@ -15,17 +15,18 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
+use thalweg_access::Rights;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_routes::{Bounds, BrokerPort, FetchCall, FetchPartition, FetchedPartition};
 use thalweg_rpc::{CallContext, Error};
-use thalweg_types::{ErrorCode, IsolationLevel, PartitionIndex, TopicName};
+use thalweg_types::{Caller, ErrorCode, IsolationLevel, PartitionIndex, TopicName};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::fetch;
 use super::in_hand::{InHand, Piece};
+use super::{fetch, reading};
 use crate::decode::{Form, RECORD_OVERHEAD_BYTES};
 use crate::shared::{Shared, stopping_error};
 use crate::words;
@@ -60,7 +61,7 @@ pub(super) fn records<B: BrokerPort>(
                 ErrorCode::RequestTimedOut,
                 "the stream's deadline has passed",
             ).not_applied()),
-            result = follow(&shared, requests, &messages) => result,
+            result = follow(&shared, &context.caller, requests, &messages) => result,
         };
         if let Err(error) = result {
             // Only fails when the client is gone, and then nobody is interested.
@@ -72,6 +73,7 @@ pub(super) fn records<B: BrokerPort>(
 
 async fn follow<B: BrokerPort>(
     shared: &Shared<B>,
+    caller: &Caller,
     mut requests: Streaming<proto::FetchStreamRequest>,
     messages: &Messages,
 ) -> Result<(), Error> {
@@ -86,7 +88,7 @@ async fn follow<B: BrokerPort>(
             return Ok(());
         }
         if reader.in_hand.is_empty() {
-            let fetched = reader.ask(shared, &mut credit).await?;
+            let fetched = reader.ask(shared, caller, &mut credit).await?;
             let Some(fetched) = fetched else { return Ok(()) };
             let bytes: usize = fetched.iter().map(fetch::size_bytes).sum();
             shared.metrics.fetched_bytes.inc_by(bytes as u64);
@@ -94,7 +96,10 @@ async fn follow<B: BrokerPort>(
             if reader.in_hand.is_empty() && !reader.leaderless.is_empty() {
                 tokio::time::sleep(LEADERLESS_PAUSE).await;
             }
-        } else if let Some(message) = reader.next_message().await {
+            continue;
+        }
+        reader.withhold_forbidden(shared.authorizer.admit(caller)?);
+        if let Some(message) = reader.next_message().await {
             credit.bytes -= i128::from(message.charged_bytes);
             if messages.send(Ok(message)).await.is_err() {
                 return Ok(());
@@ -204,6 +209,7 @@ impl Reader {
     async fn ask<B: BrokerPort>(
         &mut self,
         shared: &Shared<B>,
+        caller: &Caller,
         credit: &mut Credit,
     ) -> Result<Option<Vec<FetchedPartition>>, Error> {
         let credit_bytes = usize::try_from(credit.bytes).unwrap_or(0);
@@ -218,7 +224,7 @@ impl Reader {
             },
             rack: self.rack.clone(),
         };
-        let mut asking = std::pin::pin!(shared.broker.fetch(call));
+        let mut asking = std::pin::pin!(reading::read(shared, caller, call));
         loop {
             tokio::select! {
                 biased;
@@ -254,6 +260,15 @@ impl Reader {
             Ok(_) | Err(_) => {
                 self.leaderless.remove(&name);
                 false
+            }
+        }
+    }
+
+    /// Records wait for credit as long as the client likes, and the right to them can go meanwhile.
+    fn withhold_forbidden(&mut self, rights: Rights<'_>) {
+        for hand in self.in_hand.iter_mut().filter(|hand| !hand.is_empty()) {
+            if let Err(error) = reading::check(rights, &hand.partition.topic) {
+                *hand = InHand::new(hand.partition.clone(), Err(error), self.form);
             }
         }
     }

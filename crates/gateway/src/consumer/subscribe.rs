@@ -83,6 +83,7 @@ async fn subscribe<B: BrokerPort>(
     };
     let credit_bytes = start.credit_bytes;
     let options = Options::from_wire(start, Arc::clone(&context.caller))?;
+    options.check_rights(shared.rights(&context)?)?;
     let membership = Membership::start(Arc::clone(&shared), options.joining());
     let group = options.group.clone();
     let mut session = Session::new(Arc::clone(&shared), options, membership);

@@ -39,7 +39,7 @@ pub(crate) async fn diagnose<B: BrokerPort>(
     context: &CallContext,
 ) -> Result<proto::DiagnoseGroupResponse, Error> {
     let start = Instant::now();
-    let first = lag::lag(shared, group, true, context).await?;
+    let first = lag::visible_lag(shared, group, true, context).await?;
     let mut watched = Watched { first, ..Watched::default() };
     let mut changes = Changes::default();
     let end = start + time;

@@ -120,7 +120,7 @@ async fn look<B: BrokerPort>(
     let looks: Vec<_> = ids
         .into_iter()
         .take(GROUPS_MAX)
-        .map(|id| async move { lag::lag(shared, &id, true, context).await })
+        .map(|id| async move { lag::lag(shared, &id, true, |_| true, context).await })
         .collect();
     let mut found = BTreeMap::new();
     let mut looks = stream::iter(looks).buffered(LOOKS_IN_FLIGHT_MAX);

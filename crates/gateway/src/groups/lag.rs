@@ -17,6 +17,7 @@ use futures_util::{StreamExt as _, stream};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::{BrokerPort, Fetched, OffsetQuery};
 use thalweg_rpc::{CallContext, Error};
+use thalweg_types::access::Operation::Describe;
 use thalweg_types::{ErrorCode, IsolationLevel, Offset, PartitionIndex, TopicName};
 
 use super::offsets::{Kept, Name};
@@ -41,20 +42,20 @@ pub(crate) struct Ends {
     pub(crate) end: Offset,
 }
 
-/// The lag of one group, with the transactions that hold back its partitions.
+/// Like [`visible_lag`], with the transactions that hold back its partitions.
 pub(crate) async fn lag_with_holders<B: BrokerPort>(
     shared: &Shared<B>,
     group: &str,
     with_time: bool,
     context: &CallContext,
 ) -> Result<proto::GroupLag, Error> {
-    let mut lag = lag(shared, group, with_time, context).await?;
+    let mut lag = visible_lag(shared, group, with_time, context).await?;
     let held = lag.partitions.iter().filter(|row| row.held_records > 0).take(HOLDERS_MAX);
     let places = blocking::places(held.map(|row| (row.topic.as_str(), row.partition)));
     let mut oldest = blocking::open(shared, places).await.transactions;
     oldest.sort_by_cached_key(|one| (one.topic.clone(), one.partition, one.first_offset));
     oldest.dedup_by(|one, other| (&one.topic, one.partition) == (&other.topic, other.partition));
-    let holders = blocking::with_owners(shared, oldest, context).await;
+    let holders = blocking::with_visible_owners(shared, oldest, context).await;
     let mut holders: BTreeMap<Name, _> =
         holders.into_iter().map(|one| ((one.topic.clone(), one.partition), one)).collect();
     for row in lag.partitions.iter_mut().filter(|row| row.held_records > 0) {
@@ -63,17 +64,30 @@ pub(crate) async fn lag_with_holders<B: BrokerPort>(
     Ok(lag)
 }
 
-/// The lag of one group.
+/// The lag of one group in the topics that the caller may describe.
+pub(crate) async fn visible_lag<B: BrokerPort>(
+    shared: &Shared<B>,
+    group: &str,
+    with_time: bool,
+    context: &CallContext,
+) -> Result<proto::GroupLag, Error> {
+    let rights = shared.rights(context)?;
+    lag(shared, group, with_time, |topic| rights.allows(Describe.on_topic(topic)), context).await
+}
+
+/// The lag of one group in the topics that count.
 pub(crate) async fn lag<B: BrokerPort>(
     shared: &Shared<B>,
     group: &str,
     with_time: bool,
+    counts: impl Fn(&str) -> bool,
     context: &CallContext,
 ) -> Result<proto::GroupLag, Error> {
     let description = describe::describe(shared, group, context).await?;
     let committed = offsets::committed(shared, group, None, false, context).await?;
     let readers = readers(&description);
     let mut rows = rows(committed, &readers);
+    rows.retain(|(topic, _), _| counts(topic));
     let near = |(name, row): (&Name, &proto::PartitionLag)| {
         (name.clone(), row.committed_offset.unwrap_or(0))
     };

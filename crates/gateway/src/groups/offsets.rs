@@ -9,6 +9,7 @@ use thalweg_kafka::messages::offset_fetch::{OffsetFetchRequestGroup, OffsetFetch
 use thalweg_kafka::messages::{OffsetCommitRequest, OffsetFetchRequest, Response};
 use thalweg_routes::{BrokerPort, ClientRef};
 use thalweg_rpc::{CallContext, Deadline, Error};
+use thalweg_types::access::Operation::Read;
 use thalweg_types::{CoordinatorKey, ErrorCode};
 
 use crate::coordinators::{ANSWER_WAIT_MAX, Call, ask, ask_as, error_of, unexpected};
@@ -53,8 +54,30 @@ impl Position {
     }
 }
 
-/// Commits, and tells what became of each partition; those that are missing in the coordinator's answer are errors.
+/// Commits what the client may, and tells what became of each partition.
 pub(crate) async fn commit<B: BrokerPort>(
+    shared: &Shared<B>,
+    group: &str,
+    client: ClientRef,
+    member: Member,
+    mut positions: BTreeMap<Name, Position>,
+    deadline: Deadline,
+) -> Result<BTreeMap<Name, Result<(), Error>>, Error> {
+    let rights = shared.authorizer.admit(&client.caller)?;
+    rights.check(Read.on_group(group))?;
+    let mut results = BTreeMap::new();
+    positions.retain(|name, _| {
+        let checked = rights.check(Read.on_topic(&name.0));
+        checked.map_err(|refusal| results.insert(name.clone(), Err(refusal.into()))).is_ok()
+    });
+    if !positions.is_empty() {
+        results.extend(send_commit(shared, group, client, member, positions, deadline).await?);
+    }
+    Ok(results)
+}
+
+/// Partitions that are missing in the coordinator's answer are errors.
+async fn send_commit<B: BrokerPort>(
     shared: &Shared<B>,
     group: &str,
     client: ClientRef,

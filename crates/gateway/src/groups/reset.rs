@@ -9,6 +9,7 @@ use futures_util::{StreamExt as _, stream};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::{BrokerPort, OffsetQuery};
 use thalweg_rpc::{CallContext, Error};
+use thalweg_types::access::Operation::{Describe, Read};
 use thalweg_types::{ErrorCode, IsolationLevel, Offset, Timestamp};
 
 use super::describe;
@@ -35,8 +36,11 @@ pub(crate) async fn reset<B: BrokerPort>(
     dry_run: bool,
     context: &CallContext,
 ) -> Result<Vec<Row>, Error> {
+    let rights = shared.rights(context)?;
+    scopes.iter().try_for_each(|scope| rights.check(Read.on_topic(&scope.topic)))?;
     check_empty(shared, group, context).await?;
-    let committed = offsets::committed(shared, group, None, false, context).await?;
+    let mut committed = offsets::committed(shared, group, None, false, context).await?;
+    committed.retain(|(topic, _), _| rights.allows(Describe.on_topic(topic)));
     let names = match scopes.is_empty() {
         true => committed.keys().cloned().collect(),
         false => in_scope(shared, scopes)?,

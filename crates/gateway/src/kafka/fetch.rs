@@ -69,7 +69,7 @@ async fn full(
     session.update(&request, by_id, isolation, backend.options.fetch_bytes_max);
     let rack = request.rack_id.to_string();
     drop(request);
-    resolve(backend, &mut session);
+    resolve(backend, context, &mut session);
     let results = read(backend, session.call(), rack, context).await;
     let responses = session.answer(results, true);
     let session_id =
@@ -100,27 +100,27 @@ async fn incremental(
         lent.close();
         return FetchResponse::default();
     }
-    resolve(backend, session);
+    resolve(backend, context, session);
     let results = read(backend, session.call(), rack, context).await;
     let responses = session.answer(results, false);
     FetchResponse { session_id: lent.id(), responses, ..Default::default() }
 }
 
-fn resolve(backend: &KafkaBackend, session: &mut Session<Reading>) {
-    let image = backend.parts.feed.image();
+fn resolve(backend: &KafkaBackend, context: &RequestContext, session: &mut Session<Reading>) {
+    let (image, mut check) = (backend.parts.feed.image(), context.permit.read_checker());
     session.resolve(|topic, partition, asked| {
         let named = match topic {
             Topic::Name(name) => TopicRef::Name(name),
             Topic::Id(id) => TopicRef::Id(*id),
         };
-        asked.target =
-            named.find(&image).and_then(|name| match image.partition(name.as_str(), partition) {
-                Some(_) => {
-                    let at = TopicPartition { topic: name, partition };
-                    Ok(Target { at, topic_id: named.id() })
-                }
-                None => Err(ErrorCode::UnknownTopicOrPartition),
-            });
+        let found = check(topic).and_then(|()| named.find(&image));
+        asked.target = found.and_then(|name| match image.partition(name.as_str(), partition) {
+            Some(_) => {
+                let at = TopicPartition { topic: name, partition };
+                Ok(Target { at, topic_id: named.id() })
+            }
+            None => Err(ErrorCode::UnknownTopicOrPartition),
+        });
     });
 }
 

@@ -28,6 +28,7 @@ pub(super) async fn partition_count<B: BrokerPort>(
     let (count, is_new) = match shared.partition_count(&order.topic) {
         Ok(count) => (count, false),
         Err(_) if order.create_topic => {
+            shared.rights(context)?.check_creation(order.topic.as_str())?;
             create(shared, &order.topic, context).await?;
             (shared.partition_count(&order.topic)?, true)
         }

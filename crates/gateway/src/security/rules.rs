@@ -67,8 +67,7 @@ pub(super) fn explain<B>(
     let is_own = identity.principal == caller.identity.principal
         && identity.groups.iter().all(|group| caller.identity.groups.contains(group));
     if !is_own {
-        thalweg_access::Authorizer::new(shared.feed.clone(), shared.clock.clone())
-            .check(caller, Operation::Describe.on_cluster())?;
+        shared.authorizer.check(caller, Operation::Describe.on_cluster())?;
     }
     let image = shared.feed.image();
     let verdict = image.access().decide(&identity, host, right);

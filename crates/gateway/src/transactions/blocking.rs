@@ -9,6 +9,7 @@ use futures_util::{StreamExt as _, stream};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::{BrokerPort, ProducerFilter};
 use thalweg_rpc::{CallContext, Error};
+use thalweg_types::access::Operation::Describe;
 use thalweg_types::{ErrorCode, IsolationLevel, Offset, TopicPartition};
 
 use super::describe::{self, UNFINISHED};
@@ -69,6 +70,23 @@ pub(crate) async fn open<B: BrokerPort>(shared: &Shared<B>, places: Vec<TopicPar
         }
     }
     open
+}
+
+/// Like [`with_owners`], but an owner that the caller may not describe stays unknown.
+pub(crate) async fn with_visible_owners<B: BrokerPort>(
+    shared: &Shared<B>,
+    open: Vec<BlockingTransaction>,
+    context: &CallContext,
+) -> Vec<BlockingTransaction> {
+    let mut transactions = with_owners(shared, open, context).await;
+    for one in transactions.iter_mut().filter(|one| !one.transactional_id.is_empty()) {
+        let right = Describe.on_transactional_id(&one.transactional_id);
+        if !shared.authorizer.allows(&context.caller, right) {
+            one.transactional_id.clear();
+            one.set_owner(Owner::Unspecified);
+        }
+    }
+    transactions
 }
 
 /// Adds owners and ages, and leaves out the transactions that have ended meanwhile. The order changes.

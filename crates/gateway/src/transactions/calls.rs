@@ -13,6 +13,7 @@ use thalweg_kafka::messages::{
 use thalweg_proto::producer::v1 as proto;
 use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
+use thalweg_types::access::Operation::{Read, Write};
 use thalweg_types::{CoordinatorKey, ErrorCode, ProducerEpoch, ProducerId, TransactionResult};
 
 use super::{check_enabled, errors, transactional_id};
@@ -40,6 +41,7 @@ pub(crate) async fn init<B: BrokerPort>(
     context: &CallContext,
 ) -> Result<Producer, Error> {
     let id = transactional_id(&request.transactional_id)?;
+    shared.require(context, Write.on_transactional_id(id))?;
     let (producer_id, producer_epoch) = match (request.producer_id, request.producer_epoch) {
         (None, None) => (ProducerId::NONE, ProducerEpoch::NONE),
         (Some(id), Some(epoch)) => words::producer(id, epoch)?,
@@ -84,6 +86,10 @@ pub(crate) async fn add_offsets<B: BrokerPort>(
     let (producer_id, producer_epoch) =
         words::producer(request.producer_id, request.producer_epoch)?;
     let (member, positions) = check_commit(request.member, request.offsets)?;
+    let rights = shared.rights(context)?;
+    rights.check(Write.on_transactional_id(id))?;
+    rights.check(Read.on_group(group))?;
+    positions.keys().try_for_each(|(topic, _)| rights.check(Read.on_topic(topic)))?;
     check_enabled(shared)?;
     let count = positions.len();
     let call = TxnOffsetCommitRequest {
@@ -169,6 +175,7 @@ pub(crate) async fn end<B: BrokerPort>(
     context: &CallContext,
 ) -> Result<Producer, Error> {
     let id = transactional_id(&request.transactional_id)?;
+    shared.require(context, Write.on_transactional_id(id))?;
     let producer = words::producer(request.producer_id, request.producer_epoch)?;
     let result = match proto::TransactionResult::try_from(request.result) {
         Ok(proto::TransactionResult::Commit) => TransactionResult::Commit,

@@ -47,6 +47,8 @@ pub(crate) struct Group {
 
     /// Topics were made, have grown or are gone since the hash was computed. Not stored.
     pub(super) is_metadata_stale: bool,
+    /// Expressions that must be matched again, with the rights of a member that has them. Not stored.
+    pub(super) stale_expressions: BTreeSet<Arc<str>>,
     /// When a member last left, if that was here: an empty group is empty since then. Not stored either.
     pub(super) empty_since: Timestamp,
     pub(super) alarm: Alarm,
@@ -75,6 +77,7 @@ impl Group {
             expressions: BTreeMap::new(),
             has_topics_record: false,
             is_metadata_stale: true,
+            stale_expressions: BTreeSet::new(),
             empty_since: Timestamp::NONE,
             alarm: Alarm::default(),
         }

@@ -82,7 +82,8 @@ impl Group {
             self.replace_member(&before, &id, step);
         }
         let is_subscription_changed = self.take_wish(&id, wish, step);
-        self.raise_epoch_if_changed(is_subscription_changed, step);
+        let own = self.members.get(&id).and_then(|member| member.metadata.subscribed_regex.clone());
+        self.raise_epoch_for(own.as_deref(), is_subscription_changed, step);
         self.assign_if_outdated(step);
         // So say those that join, and those that have missed an answer.
         let is_full = request.member_epoch.0 == 0

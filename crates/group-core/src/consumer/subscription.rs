@@ -22,10 +22,21 @@ impl Group {
         is_subscription_changed: bool,
         step: &mut Step<'_>,
     ) {
-        if !is_subscription_changed && !self.is_metadata_stale {
+        self.raise_epoch_for(None, is_subscription_changed, step);
+    }
+
+    /// The same, during the heartbeat of a member whose expression is `own`.
+    pub(super) fn raise_epoch_for(
+        &mut self,
+        own: Option<&str>,
+        is_subscription_changed: bool,
+        step: &mut Step<'_>,
+    ) {
+        let is_due = own.is_some_and(|own| self.stale_expressions.contains(own));
+        if !is_subscription_changed && !self.is_metadata_stale && !is_due {
             return;
         }
-        self.refresh_expressions(step);
+        self.refresh_expressions(own, step);
         self.is_metadata_stale = false;
         let metadata_hash = self.current_hash(step.topics);
         if is_subscription_changed || metadata_hash != self.metadata_hash {
@@ -44,7 +55,7 @@ impl Group {
     // ---- Regular expressions ----
 
     /// Resolves the expressions of all members, those that are known only if topics have changed, and forgets those that nobody has any more.
-    fn refresh_expressions(&mut self, step: &mut Step<'_>) {
+    fn refresh_expressions(&mut self, own: Option<&str>, step: &mut Step<'_>) {
         let room = Room::of_records(step.config.records_bytes_max);
         let members = self.members.values();
         let used: BTreeSet<Arc<str>> =
@@ -53,8 +64,14 @@ impl Group {
         for expression in unused.cloned().collect::<Vec<_>>() {
             self.emit(step, self.expression_record(&expression, None));
         }
+        let stale = std::mem::take(&mut self.stale_expressions);
         for expression in used {
-            if !self.is_metadata_stale && self.expressions.contains_key(&expression) {
+            let is_stale = self.is_metadata_stale || stale.contains(&expression);
+            if !is_stale && self.expressions.contains_key(&expression) {
+                continue;
+            }
+            if step.topics.is_filtered() && own != Some(&*expression) {
+                self.stale_expressions.insert(expression);
                 continue;
             }
             // It was valid when the member came with it; if another version thinks otherwise, it matches nothing.

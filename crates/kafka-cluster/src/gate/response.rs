@@ -18,7 +18,8 @@ const TOPIC_REFUSED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
 /// The field of authorized operations, if the client has not asked for them.
 const NOT_ASKED: i32 = i32::MIN;
 
-const HIDDEN_TOPICS: &str = "the group reads topics that this client lacks Describe on";
+/// The message for a group whose description would name a topic that the client may not see.
+pub const HIDDEN_TOPICS: &str = "the group reads topics that this client lacks Describe on";
 
 /// First version of Fetch that names topics by id (KIP-516).
 const FETCH_IDS_SINCE: i16 = 13;

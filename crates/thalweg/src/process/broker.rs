@@ -91,7 +91,8 @@ impl Composition for Broker {
         let internal = Server::new(ServerOptions { nodes, ..ServerOptions::default() })
             .serve_on(listener, routes)?;
         let backend = kafka::backend(&broker, &machine);
-        let kafka = kafka.serve(kafka::options(&settings.broker.kafka), backend, &machine)?;
+        let kafka =
+            kafka.serve(kafka::options(&settings.broker.kafka), backend, &feed, &machine)?;
         let node = format!("broker-{}", broker.node_id());
         let audit = audit::start_routed(&machine, node, &feed, &controller);
         Operations::started(&machine);

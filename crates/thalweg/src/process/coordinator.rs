@@ -82,7 +82,7 @@ impl Composition for Coordinator {
         let options = ServerOptions { nodes, calls_max: CALLS_MAX, ..ServerOptions::default() };
         let internal = Server::new(options).serve_on(listener, routes)?;
         let backend = KafkaBackend::new(Arc::clone(&coordinator));
-        let kafka = kafka.serve(kafka_options(settings), backend, &machine)?;
+        let kafka = kafka.serve(kafka_options(settings), backend, &feed, &machine)?;
         let registered = session.registered().await.map_err(StartError::Registration)?;
         machine.check_session(&session);
         let node = format!("coordinator-{}", registered.node_id);

@@ -85,6 +85,7 @@ impl Composition for Gateway {
         let node = format!("gateway-{}", registered.node_id);
         let audit = audit::start(&machine, node, &feed, &client, Arc::clone(&brokers));
         machine.check_session(&session);
+        machine.authorizer(&feed).require_contact(session.contact());
         let parts = KafkaParts {
             brokers: Arc::clone(&brokers),
             coordinators: Arc::clone(&coordinators) as _,
@@ -97,7 +98,8 @@ impl Composition for Gateway {
         };
         let configs = StaticConfigs::new(loaded.broker_configs())?;
         let backend = KafkaBackend::new(parts, kafka_options(settings, configs));
-        let kafka = kafka.serve(kafka::options(&settings.gateway.kafka), backend, &machine)?;
+        let kafka =
+            kafka.serve(kafka::options(&settings.gateway.kafka), backend, &feed, &machine)?;
         let grpc = listen(settings, grpc)?;
         let gateway =
             serve(settings, grpc, controllers, feed, brokers, coordinators, &machine).await?;
@@ -206,6 +208,7 @@ pub(super) async fn serve(
     let parts = Parts {
         broker,
         coordinators,
+        authorizer: machine.authorizer(&feed),
         feed,
         controller: controller.into(),
         clock: Arc::clone(&machine.clock),

@@ -84,8 +84,18 @@ impl Machine {
     /// Clients can log in with the passwords in `feed` from now on.
     pub(super) fn know_users(&self, feed: &Feed) {
         self.authenticator.set_users(Arc::new(ClusterUsers(feed.clone())));
-        let authorizer = Authorizer::new(feed.clone(), Arc::clone(&self.clock));
-        self.watchers.get_or_init(|| (feed.clone(), authorizer));
+        self.authorizer(feed);
+    }
+
+    /// The one that all listeners of the process share.
+    pub(super) fn authorizer(&self, feed: &Feed) -> Authorizer {
+        let (_, authorizer) = self.watchers.get_or_init(|| {
+            let authorizer = Authorizer::new(feed.clone(), Arc::clone(&self.clock));
+            authorizer.register_metrics(&self.registry);
+            authorizer.observe(Arc::new(self.audit.clone()));
+            (feed.clone(), authorizer)
+        });
+        authorizer.clone()
     }
 
     /// `None` only if no listener uses TLS.

@@ -125,8 +125,12 @@ impl Composition for Standalone {
             kafka::backend(&broker, &machine),
             KafkaBackend::new(Arc::clone(&coordinator)),
         );
-        let kafka =
-            addresses.kafka.serve(kafka::options(&settings.broker.kafka), backend, &machine)?;
+        let kafka = addresses.kafka.serve(
+            kafka::options(&settings.broker.kafka),
+            backend,
+            &feed,
+            &machine,
+        )?;
         let port = Arc::new(LocalBroker::new(Arc::clone(&broker)));
         let audit = audit::start(&machine, "standalone".into(), &feed, &client, Arc::clone(&port));
         let gateway =

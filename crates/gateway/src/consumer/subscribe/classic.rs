@@ -24,6 +24,7 @@ use thalweg_client_core::embedded::{Memory, decode_assignment};
 use thalweg_group_core::Pattern;
 use thalweg_routes::BrokerPort;
 use thalweg_rpc::Error;
+use thalweg_types::access::Operation::Describe;
 use thalweg_types::{ErrorCode, GenerationId, TopicName};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -317,12 +318,15 @@ impl<B: BrokerPort> Heart<B> {
         let named = self.joining.topics.iter().filter_map(|name| TopicName::new(name).ok());
         let mut topics: BTreeSet<TopicName> = named.collect();
         if let Some(pattern) = &self.terms.pattern {
-            let image = self.shared.feed.image();
+            let (image, caller) = (self.shared.feed.image(), &self.joining.client.caller);
             // As with Kafka's consumers, which leave internal topics out of patterns.
             let matching = image
                 .topics()
                 .map(|topic| &topic.name)
-                .filter(|name| !image.is_internal_topic(name) && pattern.matches(name));
+                .filter(|name| !image.is_internal_topic(name) && pattern.matches(name))
+                .filter(|name| {
+                    self.shared.authorizer.allows(caller, Describe.on_topic(name.as_str()))
+                });
             topics.extend(matching.cloned());
         }
         topics.into_iter().collect()

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_access::{Refusal, Rights};
 use thalweg_client_core::assignor::UnknownAssignor;
 use thalweg_client_core::classic::Assignor;
 use thalweg_group_core::Pattern;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_routes::ClientRef;
 use thalweg_rpc::Error;
+use thalweg_types::access::Operation::Read;
 use thalweg_types::{Caller, ErrorCode, IsolationLevel};
 
 use super::classic::Terms;
@@ -106,6 +108,12 @@ impl Options {
             )?,
             idle_wait: ms("idle_wait_ms", start.idle_wait_ms, IDLE_WAIT_MS)?,
         })
+    }
+
+    /// Topics that match the pattern are checked when they are assigned.
+    pub(super) fn check_rights(&self, rights: Rights<'_>) -> Result<(), Refusal> {
+        rights.check(Read.on_group(&self.group))?;
+        self.topics.iter().try_for_each(|topic| rights.check(Read.on_topic(topic)))
     }
 
     pub(super) fn joining(&self) -> Joining {

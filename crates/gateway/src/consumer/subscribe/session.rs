@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{Stream, TryStreamExt as _};
+use thalweg_access::Rights;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_routes::{Bounds, BrokerPort, FetchCall, FetchPartition, FetchedPartition, Wanted};
 use thalweg_rpc::{Deadline, Error};
+use thalweg_types::access::Operation::Read;
 use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
 use tokio::time::{Instant, sleep_until};
 use tonic::Status;
@@ -18,9 +20,9 @@ use super::options::Options;
 use super::positions::{Found, Search};
 use super::slots::Slots;
 use super::{Messages, commits};
-use crate::consumer::fetch;
 use crate::consumer::in_hand::{InHand, Piece};
 use crate::consumer::stream::{CREDIT_BYTES_MAX, is_about_leader, unreadable};
+use crate::consumer::{fetch, reading};
 use crate::groups::offsets::{self, Name};
 use crate::shared::Shared;
 use crate::words;
@@ -97,6 +99,7 @@ impl<B: BrokerPort> Session<B> {
         messages: &Messages,
     ) -> Result<(), Error> {
         loop {
+            self.rights()?;
             self.keep_time().await?;
             self.start_fetch();
             let wake_at = self.wake_at();
@@ -133,6 +136,13 @@ impl<B: BrokerPort> Session<B> {
                 () = sleep_until(wake_at) => {}
             }
         }
+    }
+
+    /// Ends the stream of a client that may no longer be in the group.
+    fn rights(&self) -> Result<Rights<'_>, Error> {
+        let rights = self.shared.authorizer.admit(&self.options.client.caller)?;
+        rights.check(Read.on_group(&self.options.group))?;
+        Ok(rights)
     }
 
     // ------------------------------------------------------------------- Time
@@ -247,6 +257,8 @@ impl<B: BrokerPort> Session<B> {
         match change {
             Change::Joined => self.tell_member(),
             Change::Assigned(names) => {
+                let rights = self.rights()?;
+                names.iter().try_for_each(|(topic, _)| rights.check(Read.on_topic(topic)))?;
                 self.search.begin(names);
                 Ok(())
             }
@@ -377,9 +389,9 @@ impl<B: BrokerPort> Session<B> {
             },
             rack: String::new(),
         };
-        let shared = Arc::clone(&self.shared);
-        self.fetching =
-            Some(Box::pin(async move { (partitions, shared.broker.fetch(call).await) }));
+        let (shared, caller) = (Arc::clone(&self.shared), Arc::clone(&self.options.client.caller));
+        let fetching = async move { (partitions, reading::read(&shared, &caller, call).await) };
+        self.fetching = Some(Box::pin(fetching));
     }
 
     fn take(
@@ -428,6 +440,8 @@ impl<B: BrokerPort> Session<B> {
         if let Some(notice) = self.notices.pop_front() {
             return Ok(Some(notice));
         }
+        let rights = self.rights()?;
+        self.in_hand.iter().try_for_each(|hand| reading::check(rights, &hand.partition.topic))?;
         let mut records = proto::SubscribeRecords::default();
         let mut used_bytes = 0;
         while used_bytes < self.options.max_bytes

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::BoxFuture;
+use thalweg_access::Authorizer;
 use thalweg_env::SimClock;
 use thalweg_kafka::messages::consumer_group_heartbeat::{AssignedTopicPartitions, Assignment};
 use thalweg_kafka::messages::{
@@ -268,6 +269,7 @@ impl Client {
             audit: thalweg_audit::Recorder::new(Arc::new(thalweg_env::SystemClock::new())),
             broker: Arc::clone(&logs),
             coordinators: Arc::clone(&coordinator) as _,
+            authorizer: Authorizer::new(feed.clone(), Arc::new(SimClock::default())),
             feed,
             controller: thalweg_rpc::channel("127.0.0.1:1").unwrap().into(),
             clock: Arc::new(SimClock::new(Timestamp(0))),

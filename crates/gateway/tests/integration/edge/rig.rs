@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use thalweg_access::Authorizer;
 use thalweg_env::SimClock;
 use thalweg_gateway::{Gateway, GatewayHandle, GatewayOptions, Metrics, Parts};
 use thalweg_metadata_core::{Image, NodeRole, Record, Registration, SupportedFeatures};
@@ -94,6 +95,7 @@ impl Rig {
             broker: Arc::clone(&broker),
             coordinators: coordinators(&feed, &coordinator),
             feed: feed.clone(),
+            authorizer: Authorizer::new(feed.clone(), Arc::new(SimClock::default())),
             controller: channel_in_memory(connector).into(),
             clock: Arc::new(SimClock::new(Timestamp(NOW_MS))),
             metrics: Arc::new(Metrics::register(&registry)),

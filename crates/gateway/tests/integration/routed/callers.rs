@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use thalweg_access::Authorizer;
 use thalweg_controller_client::ControllerClient;
 use thalweg_env::SystemClock;
 use thalweg_gateway::{Gateway, GatewayOptions, Parts};
@@ -82,6 +83,7 @@ async fn a_grpc_caller_reaches_the_coordinator() {
         broker: Arc::clone(&rig.cluster.routed),
         coordinators: Arc::clone(&rig.coordinators) as _,
         feed: rig.cluster.feed(),
+        authorizer: Authorizer::new(rig.cluster.feed(), Arc::new(SystemClock::new())),
         controller: rig.controller.clone().into(),
         clock: Arc::new(SystemClock::new()),
         metrics: Arc::default(),

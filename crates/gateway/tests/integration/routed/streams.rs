@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_access::Authorizer;
 use thalweg_env::SimClock;
 use thalweg_gateway::{Gateway, GatewayHandle, GatewayOptions, Metrics, Parts};
 use thalweg_proto::consumer::v1 as consumer;
@@ -27,6 +28,7 @@ async fn gateway(cluster: &Cluster) -> (GatewayHandle, Channel) {
         broker: Arc::clone(&cluster.routed),
         coordinators: Arc::new(NoCoordinators),
         feed: cluster.feed(),
+        authorizer: Authorizer::new(cluster.feed(), Arc::new(SimClock::default())),
         controller: channel("127.0.0.1:1").unwrap().into(),
         clock: Arc::new(SimClock::new(Timestamp(1))),
         metrics: Arc::new(Metrics::register(&Registry::new())),

@@ -1,0 +1,174 @@
+//! The rights that each public method needs (S2). `docs/security.md` has the same table for users.
+
+use thalweg_metadata_core::AUDIT_TOPIC;
+use thalweg_types::access::{Operation, Right};
+
+use Row::{Known, Named, Needs};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Row {
+    /// Every client that has logged in, where a listener demands that.
+    Known,
+    /// One right, whatever the message holds.
+    Needs(Right<'static>),
+    /// The method checks what the message names, and filters its lists.
+    Named,
+}
+
+const DESCRIBE_CLUSTER: Row = Needs(Operation::Describe.on_cluster());
+const ALTER_CLUSTER: Row = Needs(Operation::Alter.on_cluster());
+const READ_AUDIT: Row = Needs(Operation::Read.on_topic(AUDIT_TOPIC));
+
+const SERVICES: &[(&str, &[(&str, Row)])] = &[
+    ("thalweg.producer.v1.Producer", PRODUCER),
+    ("thalweg.consumer.v1.Consumer", CONSUMER),
+    ("thalweg.admin.v1.Admin", ADMIN),
+    ("thalweg.security.v1.Security", SECURITY),
+    ("grpc.reflection.v1.ServerReflection", REFLECTION),
+    ("grpc.reflection.v1alpha.ServerReflection", REFLECTION),
+];
+
+const PRODUCER: &[(&str, Row)] = &[
+    ("Produce", Named),
+    ("ProduceStream", Named),
+    ("InitProducer", Named),
+    ("AddOffsets", Named),
+    ("EndTransaction", Named),
+];
+
+const CONSUMER: &[(&str, Row)] = &[
+    ("Fetch", Named),
+    ("FetchStream", Named),
+    ("ListOffsets", Named),
+    ("Commit", Named),
+    ("CommittedOffsets", Named),
+    ("Subscribe", Named),
+];
+
+const ADMIN: &[(&str, Row)] = &[
+    ("CreateTopics", Named),
+    ("DeleteTopics", Named),
+    ("CreatePartitions", Named),
+    ("ListTopics", Named),
+    ("DescribeTopics", Named),
+    ("DescribeReplicas", Named),
+    ("CompactTopic", Named),
+    ("ScrubTopic", Named),
+    ("DropDamagedRecords", Named),
+    ("DescribeConfigs", Named),
+    ("AlterConfigs", Named),
+    ("ListGroups", Named),
+    ("DescribeGroups", Named),
+    ("GroupLag", Named),
+    ("DiagnoseGroup", Named),
+    ("ResetGroupOffsets", Named),
+    ("DeleteGroups", Named),
+    ("ListTransactions", Named),
+    ("DescribeTransactions", Named),
+    ("ListBlockingTransactions", Named),
+    ("AbortTransaction", Named),
+    ("DescribeCluster", Known),
+    ("DescribeFeatures", Known),
+    ("DescribeStorage", DESCRIBE_CLUSTER),
+    ("DescribeQuorum", DESCRIBE_CLUSTER),
+    ("ListReassignments", DESCRIBE_CLUSTER),
+    ("PlanReassignment", DESCRIBE_CLUSTER),
+    ("AddVoter", ALTER_CLUSTER),
+    ("RemoveVoter", ALTER_CLUSTER),
+    ("Reassign", ALTER_CLUSTER),
+    ("ElectPreferredLeaders", ALTER_CLUSTER),
+    ("ElectUncleanLeaders", ALTER_CLUSTER),
+    ("ShutDownBroker", ALTER_CLUSTER),
+    ("UpdateFeatures", ALTER_CLUSTER),
+    ("UnregisterBroker", ALTER_CLUSTER),
+    ("AbortHangingTransaction", ALTER_CLUSTER),
+];
+
+const SECURITY: &[(&str, Row)] = &[
+    ("WhoAmI", Known),
+    ("Explain", Named),
+    ("ListUsers", DESCRIBE_CLUSTER),
+    ("ListRules", DESCRIBE_CLUSTER),
+    ("ListRoles", DESCRIBE_CLUSTER),
+    ("DescribeAuthorization", DESCRIBE_CLUSTER),
+    ("SetPassword", ALTER_CLUSTER),
+    ("DeleteUser", ALTER_CLUSTER),
+    ("AddRules", ALTER_CLUSTER),
+    ("RemoveRules", ALTER_CLUSTER),
+    ("AlterRole", ALTER_CLUSTER),
+    ("SetAuthorization", ALTER_CLUSTER),
+    ("ListAuditEvents", READ_AUDIT),
+    ("VerifyAudit", READ_AUDIT),
+    ("SuggestRules", READ_AUDIT),
+    ("DescribeQuotas", Needs(Operation::DescribeConfigs.on_cluster())),
+    ("AlterQuotas", Needs(Operation::AlterConfigs.on_cluster())),
+];
+
+const REFLECTION: &[(&str, Row)] = &[("ServerReflectionInfo", Known)];
+
+/// The row of `/package.Service/Method`.
+pub(super) fn row(path: &str) -> Option<Row> {
+    let (service, method) = path.strip_prefix('/')?.split_once('/')?;
+    let (_, methods) = SERVICES.iter().find(|(name, _)| *name == service)?;
+    methods.iter().find(|(name, _)| *name == method).map(|(_, row)| *row)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use prost::Message;
+
+    use super::*;
+
+    // As much of `descriptor.proto` as leads to the names of methods.
+    #[derive(Message)]
+    struct Files {
+        #[prost(message, repeated, tag = "1")]
+        files: Vec<File>,
+    }
+
+    #[derive(Message)]
+    struct File {
+        #[prost(string, tag = "2")]
+        package: String,
+        #[prost(message, repeated, tag = "6")]
+        services: Vec<Service>,
+    }
+
+    #[derive(Message)]
+    struct Service {
+        #[prost(string, tag = "1")]
+        name: String,
+        #[prost(message, repeated, tag = "2")]
+        methods: Vec<Method>,
+    }
+
+    #[derive(Message)]
+    struct Method {
+        #[prost(string, tag = "1")]
+        name: String,
+    }
+
+    #[test]
+    fn the_table_has_exactly_the_public_methods() {
+        let mut public = BTreeSet::new();
+        for descriptors in [
+            thalweg_proto::FILE_DESCRIPTOR_SET,
+            tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET,
+            tonic_reflection::pb::v1alpha::FILE_DESCRIPTOR_SET,
+        ] {
+            let files = Files::decode(descriptors).unwrap().files;
+            for file in files.iter().filter(|file| !file.package.starts_with("thalweg.internal.")) {
+                for Service { name, methods } in &file.services {
+                    let path = |one: &Method| format!("/{}.{name}/{}", file.package, one.name);
+                    public.extend(methods.iter().map(path));
+                }
+            }
+        }
+        let missing: Vec<_> = public.iter().filter(|path| row(path).is_none()).collect();
+        assert!(missing.is_empty(), "no row for {missing:?}");
+        let rows: usize = SERVICES.iter().map(|(_, methods)| methods.len()).sum();
+        assert_eq!(rows, public.len(), "a row names no method");
+    }
+}
