@@ -26,6 +26,7 @@ mod node;
 mod operator;
 mod process;
 mod record_line;
+pub mod secure;
 mod server;
 mod skip;
 mod small_disk;

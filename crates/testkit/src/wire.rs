@@ -1,23 +1,32 @@
 //! A Kafka connection without a client library: one typed call after the other, in any version, whatever the server may think of it.
 
 use std::collections::VecDeque;
+use std::fmt::Debug;
 use std::io;
 
 use bytes::{Bytes, BytesMut};
 use thalweg_kafka::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use thalweg_kafka::messages::{OffsetCommitRequest, RequestHeader, ResponseHeader};
+use thalweg_kafka::messages::{
+    OffsetCommitRequest, RequestHeader, ResponseHeader, SaslAuthenticateRequest,
+    SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+};
 use thalweg_kafka::{ApiKey, KafkaString, Message, Reader, Writer};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 /// Largest answer that is taken.
 const FRAME_BYTES_MAX: usize = 64 << 20;
 
+/// TCP, or TLS over it.
+pub trait Stream: AsyncRead + AsyncWrite + Debug + Unpin + Send + Sync + 'static {}
+
+impl<T: AsyncRead + AsyncWrite + Debug + Unpin + Send + Sync + 'static> Stream for T {}
+
 #[derive(Debug)]
 pub struct Connection {
-    socket: TcpStream,
+    socket: Box<dyn Stream>,
     client: KafkaString,
     next: i32,
     /// Correlation ids of what is not answered yet: answers come in the order of requests.
@@ -30,8 +39,44 @@ impl Connection {
     pub async fn open(address: impl tokio::net::ToSocketAddrs, client: &str) -> io::Result<Self> {
         let socket = TcpStream::connect(address).await?;
         socket.set_nodelay(true)?;
-        let unanswered = VecDeque::new();
-        Ok(Self { socket, client: KafkaString::from(client), next: 0, unanswered })
+        Ok(Self::over(socket, client))
+    }
+
+    pub fn over(stream: impl Stream, client: &str) -> Self {
+        let (socket, unanswered) = (Box::new(stream), VecDeque::new());
+        Self { socket, client: KafkaString::from(client), next: 0, unanswered }
+    }
+
+    /// Logs in with PLAIN.
+    ///
+    /// # Errors
+    /// With the server's message, when it refuses.
+    pub async fn log_in(&mut self, user: &str, password: &str) -> io::Result<()> {
+        self.choose_mechanism("PLAIN").await?;
+        self.authenticate(&format!("\0{user}\0{password}")).await.map(|_| ())
+    }
+
+    /// # Errors
+    /// When the server refuses the mechanism.
+    pub async fn choose_mechanism(&mut self, mechanism: &str) -> io::Result<()> {
+        let request = SaslHandshakeRequest { mechanism: mechanism.into() };
+        match self.call(1, request).await? {
+            SaslHandshakeResponse { error_code: 0, .. } => Ok(()),
+            refused => Err(invalid(format!("{refused:?}"))),
+        }
+    }
+
+    /// Sends one SASL message, and returns the server's.
+    ///
+    /// # Errors
+    /// With the server's message, when it refuses.
+    pub async fn authenticate(&mut self, message: &str) -> io::Result<String> {
+        let request = SaslAuthenticateRequest { auth_bytes: message.to_owned().into() };
+        let answer: SaslAuthenticateResponse = self.call(2, request).await?;
+        match answer.error_code {
+            0 => Ok(String::from_utf8_lossy(&answer.auth_bytes).into_owned()),
+            _ => Err(invalid(answer.error_message.unwrap_or_default())),
+        }
     }
 
     /// # Errors
@@ -52,7 +97,8 @@ impl Connection {
         let frame = frame(key, version, self.next, self.client.clone(), request)?;
         self.unanswered.push_back(self.next);
         self.next = self.next.wrapping_add(1);
-        self.socket.write_all(&frame).await
+        self.socket.write_all(&frame).await?;
+        self.socket.flush().await
     }
 
     /// The answer to the oldest request that has none yet.

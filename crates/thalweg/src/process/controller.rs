@@ -42,7 +42,7 @@ impl Composition for Controller {
 
     async fn start(loaded: &Loaded) -> Result<Self, StartError> {
         let settings = &loaded.settings;
-        let machine = Machine::real();
+        let machine = Machine::serving_clients(settings, Self::SERVICE)?;
         nodes::report_open_listeners(settings, Self::SERVICE, &machine.registry);
         let metadata = data_dir::of_controller(&settings.controller.data_dir)?;
         let nodes = nodes::start(settings, Self::SERVICE, Some(&metadata), &machine.registry)?;
@@ -62,6 +62,7 @@ impl Composition for Controller {
         options.dialer = Dialer::new(nodes.clone());
         let controller = thalweg_controller::Controller::start(options).await?;
         machine.check_quorum(controller.standing());
+        machine.know_users(&controller.feed());
         let routes = Routes::new().with(controller.service()).with(controller.peer_service());
         let internal = Server::new(ServerOptions {
             nodes,

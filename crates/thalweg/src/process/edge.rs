@@ -35,7 +35,7 @@ impl Composition for Edge {
 
     async fn start(loaded: &Loaded) -> Result<Self, StartError> {
         let settings = &loaded.settings;
-        let machine = Machine::real();
+        let machine = Machine::serving_clients(settings, Self::SERVICE)?;
         let edge = &settings.edge;
         let listeners = [
             ("kafka", bind("Kafka", &edge.kafka).await?, &edge.kafka),
@@ -48,7 +48,10 @@ impl Composition for Edge {
         let mut forwarders = Vec::with_capacity(listeners.len());
         for (name, listener, settings) in listeners {
             say(&format!("{name} listening on {}", listener.local_addr()?))?;
-            let gateways = Gateways::new(name, settings.gateways.clone(), metrics.clone());
+            // The HTTP listener takes no header.
+            let names_client = edge.proxy_header && name != "http";
+            let gateways =
+                Gateways::new(name, settings.gateways.clone(), names_client, metrics.clone());
             check(&machine, name, gateways.are_reached());
             forwarders.push(Forwarder::start(listener, gateways, edge.connections_max));
         }

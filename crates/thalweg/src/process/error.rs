@@ -19,6 +19,10 @@ pub(super) enum StartError {
     Kafka(#[from] listener::StartError),
     #[error("TLS: {0}")]
     Tls(#[from] thalweg_tls::FileError),
+    #[error("tls.principal_mapping_rules: {0}")]
+    Subjects(#[from] thalweg_auth::subject::RulesError),
+    #[error("sasl.token.keys: {location}: {reason}")]
+    TokenKeys { location: thalweg_settings::KeysLocation, reason: String },
     #[error("controller: {0}")]
     Controller(#[from] thalweg_controller::StartError),
     #[error("security.first_user: {0}")]

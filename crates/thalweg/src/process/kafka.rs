@@ -7,8 +7,10 @@ use std::time::Duration;
 use thalweg_broker::{Broker, KafkaBackend};
 use thalweg_kafka::Backend;
 use thalweg_kafka::listener::{self, Bound, Listener, ListenerHandle, ListenerOptions};
+use thalweg_kafka_cluster::Gate;
 use thalweg_metadata_core::Endpoint;
-use thalweg_settings::{Kafka, KafkaListener, Protocol, Service, Settings};
+use thalweg_metadata_feed::Feed;
+use thalweg_settings::{Kafka, KafkaListener, Service, Settings};
 use thalweg_tls::Application;
 
 use super::error::StartError;
@@ -74,13 +76,22 @@ impl Listeners {
         self,
         options: ListenerOptions,
         backend: impl Backend,
+        feed: &Feed,
         machine: &Machine,
     ) -> Result<ListenerHandle, StartError> {
+        let logins = machine.authenticator.clone();
+        let accepts_secrets = move |caller: &_| logins.accepts_secrets(caller);
+        let backend = Gate::new(backend, machine.authorizer(feed), accepts_secrets);
         let acceptor = machine.tls_acceptor(Application::Kafka, options.connections_max);
+        let with_login = machine.policy.clone().with_login(options.connections_max);
         let listeners = self.0.into_iter().map(|(listener, bound)| Listener {
             name: listener.name,
             bound,
-            tls: acceptor.clone().filter(|_| listener.protocol == Protocol::Ssl),
+            tls: acceptor.clone().filter(|_| listener.protocol.has_tls()),
+            policy: Some(match listener.protocol.has_sasl() {
+                true => with_login.clone(),
+                false => machine.policy.clone(),
+            }),
         });
         let handle = listener::start_several(listeners.collect(), options, Arc::new(backend))?;
         let metrics = KafkaMetrics(handle.counters());

@@ -5,9 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use thalweg_settings::Settings;
+use thalweg_login::Policy;
+use thalweg_settings::{Protocol, Service, Settings};
 use thalweg_telemetry::Readiness;
-use thalweg_telemetry::ops::{self, OpsHandle};
+use thalweg_telemetry::ops::{self, MayWatch, OpsHandle, Security};
+use thalweg_tls::Application;
+use thalweg_types::access::Operation;
+use thalweg_types::{Caller, LogIndex, Proof};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
@@ -22,6 +26,9 @@ const TROUBLE_TIME_MIN: Duration = Duration::from_secs(5);
 
 /// The same trouble is told again after this time.
 const REMINDER_PAUSE: Duration = Duration::from_mins(1);
+
+/// Sets the limits on handshakes and logins. Scrapers and probes need few.
+const CONNECTIONS_EXPECTED_MAX: usize = 4096;
 
 /// The operations listener, first to come and last to go.
 pub(super) struct Operations {
@@ -41,7 +48,8 @@ impl Operations {
             true => Err("the services are stopping".to_owned()),
             false => Ok(()),
         });
-        let served = ops::serve(address, Arc::clone(&machine.registry), machine.readiness.clone());
+        let (registry, readiness) = (Arc::clone(&machine.registry), machine.readiness.clone());
+        let served = ops::serve(address, registry, readiness, security(settings, machine));
         let handle =
             served.await.map_err(|source| StartError::Listen { what: "HTTP", address, source })?;
         let watch = tokio::spawn(tell_of_trouble(machine.readiness.clone()));
@@ -66,6 +74,39 @@ impl Operations {
 
     pub(super) async fn shutdown(self) {
         self.handle.shutdown().await;
+    }
+}
+
+/// `None` for plain HTTP that is open to all.
+fn security(settings: &Settings, machine: &Machine) -> Option<Security> {
+    let protocol = Some(settings.operations.protocol).filter(|it| *it != Protocol::Plaintext)?;
+    let tls = machine.tls_acceptor(Application::Http, CONNECTIONS_EXPECTED_MAX);
+    let open = Policy::new(machine.authenticator.clone());
+    let watchers = Arc::clone(&machine.watchers);
+    let has_right = move |caller: &Caller| {
+        // An empty image has no rules, and so would allow everything.
+        let known = watchers.get().filter(|(feed, _)| *feed.changed().borrow() > LogIndex::ZERO);
+        let (_, authorizer) = known.ok_or("this process does not know the rules yet")?;
+        authorizer
+            .check(caller, Operation::Describe.on_cluster())
+            .map_err(|refusal| refusal.message)
+    };
+    let (policy, may_watch): (_, Arc<MayWatch>) = match (protocol.has_sasl(), machine.service) {
+        (false, _) => (open, Arc::new(|_| Ok(()))),
+        (true, Service::Edge) => (open, Arc::new(may_watch_edge)),
+        (true, _) => (open.with_login(CONNECTIONS_EXPECTED_MAX), Arc::new(has_right)),
+    };
+    Some(Security { tls: tls.filter(|_| protocol.has_tls()), policy, may_watch })
+}
+
+/// The edge has no metadata, and so knows neither users nor rules.
+fn may_watch_edge(caller: &Caller) -> Result<(), String> {
+    let is_local = caller.peer.is_some_and(|peer| peer.ip().to_canonical().is_loopback());
+    match is_local || caller.identity.proof == Proof::Certificate {
+        true => Ok(()),
+        false => {
+            Err("the edge has no users; connect from its machine or with a certificate".into())
+        }
     }
 }
 

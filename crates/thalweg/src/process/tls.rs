@@ -22,20 +22,21 @@ pub(super) fn load(
     registry: &Registry,
 ) -> Result<Option<Arc<Server>>, FileError> {
     let tls = &settings.tls;
-    let (secure, plain): (Vec<_>, Vec<_>) = settings
-        .client_protocols(service)
-        .into_iter()
-        .partition(|(_, protocol)| *protocol == Protocol::Ssl);
+    let is_used = settings.protocols(service).iter().any(|(_, protocol)| protocol.has_tls());
+    let clients = settings.client_protocols(service);
     // The settings have been checked: a TLS listener has a certificate file.
-    let Some(certificate) = tls.certificate_file.clone().filter(|_| !secure.is_empty()) else {
+    let Some(certificate) = tls.certificate_file.clone().filter(|_| is_used) else {
         let files = [&tls.certificate_file, &tls.key_file, &tls.client_ca_file];
-        if tls.is_client_certificate_required || files.iter().any(|file| file.is_some()) {
-            tracing::warn!("the tls settings have no effect: no listener's protocol is SSL");
+        let is_set = tls.is_client_certificate_required || files.iter().any(|file| file.is_some());
+        // A process without clients may only share its settings with those that have some.
+        if is_set && !clients.is_empty() {
+            tracing::warn!("the tls settings have no effect: no listener's protocol has SSL");
         }
         return Ok(None);
     };
     let is_required = tls.is_client_certificate_required;
-    for (listener, _) in plain.iter().filter(|_| is_required) {
+    for (listener, _) in clients.iter().filter(|(_, of)| is_required && *of == Protocol::Plaintext)
+    {
         tracing::warn!(listener, "this PLAINTEXT listener admits clients without a certificate");
     }
     let server = Server::load(ServerFiles {

@@ -14,7 +14,9 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
+use thalweg_auth::proxy;
 use thalweg_settings::HostPort;
+use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream, lookup_host};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
@@ -69,6 +71,8 @@ impl Metrics {
 pub(super) struct Gateways {
     listener: Listener,
     hosts: Vec<HostPort>,
+    /// Each connection begins with a PROXY header.
+    names_client: bool,
     /// Connections to each, those being made included.
     open: Mutex<HashMap<SocketAddr, usize>>,
     are_reached: Arc<AtomicBool>,
@@ -84,10 +88,23 @@ struct Counted {
 
 impl Gateways {
     /// `hosts` are looked up for every connection: each stands for as many gateways as it has addresses.
-    pub(super) fn new(name: &'static str, hosts: Vec<HostPort>, metrics: Metrics) -> Arc<Self> {
+    pub(super) fn new(
+        name: &'static str,
+        hosts: Vec<HostPort>,
+        names_client: bool,
+        metrics: Metrics,
+    ) -> Arc<Self> {
         let are_reached = Arc::new(AtomicBool::new(true));
         let (listener, open) = (Listener { listener: name }, Mutex::default());
-        Arc::new(Self { listener, hosts, open, are_reached, pipes: Pipes::default(), metrics })
+        Arc::new(Self {
+            listener,
+            hosts,
+            names_client,
+            open,
+            are_reached,
+            pipes: Pipes::default(),
+            metrics,
+        })
     }
 
     /// Whether the last client found one.
@@ -240,10 +257,13 @@ async fn accept(
 }
 
 async fn pass_on(client: TcpStream, gateways: &Arc<Gateways>) -> io::Result<()> {
-    let (gateway, _counted) = gateways.connect().await?;
+    let (mut gateway, _counted) = gateways.connect().await?;
     // Both ends write whole messages.
     client.set_nodelay(true)?;
     gateway.set_nodelay(true)?;
+    if gateways.names_client {
+        gateway.write_all(&proxy::header(client.peer_addr()?, client.local_addr()?)).await?;
+    }
     carry_both(&client, &gateway, &gateways.pipes, SILENCE_TIME_MAX).await
 }
 

@@ -29,7 +29,7 @@ async fn edge(gateways: &[SocketAddr], connections_max: usize) -> (SocketAddr, F
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bound");
     let address = listener.local_addr().expect("an address");
     let hosts = gateways.iter().copied().map(host).collect();
-    let gateways = Gateways::new("test", hosts, Metrics::default());
+    let gateways = Gateways::new("test", hosts, false, Metrics::default());
     (address, Forwarder::start(listener, gateways, connections_max))
 }
 
@@ -112,7 +112,7 @@ async fn without_any_gateway_the_client_is_let_go_and_readiness_tells() {
     let _ = serving.await;
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bound");
     let edge = listener.local_addr().expect("an address");
-    let gateways = Gateways::new("test", vec![host(gone)], Metrics::default());
+    let gateways = Gateways::new("test", vec![host(gone)], false, Metrics::default());
     let reached = gateways.are_reached();
     let forwarder = Forwarder::start(listener, gateways, 10);
     assert!(reached.load(Ordering::Relaxed));
