@@ -24,9 +24,14 @@ impl KafkaTools {
 
     /// Runs a class of `org.apache.kafka.tools`.
     pub fn command(&self, class: &str) -> Command {
+        self.java(&format!("org.apache.kafka.tools.{class}"))
+    }
+
+    /// Runs any class of the jars.
+    pub(crate) fn java(&self, class: &str) -> Command {
         let mut command = Command::new("java");
         command.args(["-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]);
-        command.arg("-cp").arg(self.jars.join("*")).arg(format!("org.apache.kafka.tools.{class}"));
+        command.arg("-cp").arg(self.jars.join("*")).arg(class);
         command
     }
 }

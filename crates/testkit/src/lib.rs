@@ -5,6 +5,7 @@
 //! other people's client libraries behind small command-line programs (`clients/README.md`). A tool that is not installed makes its test [skip](skip()) with a recorded reason, or fail where nothing may be
 //! skipped.
 
+mod apache_kafka;
 pub mod checker;
 mod client;
 pub mod cluster;
@@ -36,6 +37,7 @@ mod upgrade;
 mod wait;
 pub mod wire;
 
+pub use apache_kafka::ApacheKafka;
 pub use client::{Client, Library, kcat};
 pub use cluster::{Cluster, Shape};
 pub use cluster_loop::{Plan, cluster_loop};
