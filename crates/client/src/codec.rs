@@ -1,5 +1,7 @@
 //! How keys and values become bytes, and back.
 
+#[cfg(feature = "schema-registry")]
+mod avro;
 #[cfg(feature = "json")]
 mod json;
 #[cfg(feature = "protobuf")]
@@ -12,6 +14,8 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
+#[cfg(feature = "schema-registry")]
+pub use avro::{Avro, SchemaRegistry, SchemaRegistryBuilder};
 #[cfg(feature = "json")]
 pub use json::Json;
 #[cfg(feature = "protobuf")]

@@ -8,7 +8,7 @@ use thalweg_record::RecordHeader;
 use thalweg_types::{PartitionIndex, Timestamp, TopicName};
 
 use crate::codec::{Codec, CodecError};
-use crate::record::{Headers, Part};
+use crate::record::{Header, Headers, Part};
 use crate::topic::Topic;
 
 /// Headers that need no allocation: enough for a trace context and two more. Each makes the record 32 bytes larger to move.
@@ -76,17 +76,19 @@ impl<'a, K, V> Outgoing<'a, K, V> {
     }
 
     /// Adds a header whose value is null.
-    pub fn null_header(mut self, name: &'a str) -> Self {
-        self.headers.push(RecordHeader { key: name.as_bytes(), value: None });
+    pub fn null_header(self, name: &'a str) -> Self {
+        self.raw_header(Header { name: name.as_bytes(), value: None })
+    }
+
+    /// Adds a header whose name may be any bytes.
+    pub fn raw_header(mut self, header: Header<'a>) -> Self {
+        self.headers.push(RecordHeader { key: header.name, value: header.value });
         self
     }
 
     /// Adds all headers of a record that was read.
-    pub fn headers_of(mut self, headers: &'a Headers) -> Self {
-        for header in headers.iter() {
-            self.headers.push(RecordHeader { key: header.name, value: header.value });
-        }
-        self
+    pub fn headers_of(self, headers: &'a Headers) -> Self {
+        headers.iter().fold(self, Self::raw_header)
     }
 
     pub(crate) fn topic_name(&self) -> &'a TopicName {

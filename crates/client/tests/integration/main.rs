@@ -1,3 +1,4 @@
 //! The client through its public interface, against the test broker and against real servers.
 
+mod admin;
 mod avro;
