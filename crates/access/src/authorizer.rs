@@ -23,6 +23,7 @@ use thalweg_telemetry::Registry;
 use thalweg_types::access::{Operation, ResourceType, Right};
 use thalweg_types::{Caller, Identity, Proof, TopicId};
 
+use crate::quota::Meters;
 pub use advice::allow_command;
 pub use refusal::Refusal;
 use report::Report;
@@ -37,6 +38,7 @@ struct Shared {
     clock: Arc<dyn Clock>,
     is_in_contact: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
     report: Report,
+    meters: Meters,
 }
 
 /// What an admitted client may do.
@@ -49,11 +51,18 @@ pub struct Rights<'a> {
 impl Authorizer {
     pub fn new(feed: Feed, clock: Arc<dyn Clock>) -> Self {
         let report = Report::new(Arc::clone(&clock));
-        Self(Arc::new(Shared { feed, clock, is_in_contact: OnceLock::new(), report }))
+        let meters = Meters::new(feed.clone(), Arc::clone(&clock));
+        Self(Arc::new(Shared { feed, clock, is_in_contact: OnceLock::new(), report, meters }))
     }
 
     pub fn register_metrics(&self, registry: &Registry) {
         self.0.report.register(registry);
+        self.0.meters.register_metrics(registry);
+    }
+
+    /// How much of their quotas this node's clients have used.
+    pub fn meters(&self) -> &Meters {
+        &self.0.meters
     }
 
     /// Sets the observer of decisions. Only the first call has an effect.

@@ -1,7 +1,9 @@
 //! Applies the security metadata to clients: credentials, rights, quotas and audit.
 
 mod authorizer;
+mod quota;
 mod users;
 
 pub use authorizer::{Authorizer, Decision, Observer, Outcome, Refusal, Rights, allow_command};
+pub use quota::{Account, Meters, Mutation, NamedTopic, PAUSE_MAX};
 pub use users::ClusterUsers;

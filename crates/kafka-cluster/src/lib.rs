@@ -26,6 +26,7 @@ mod refused;
 mod sample;
 mod security;
 mod security_changes;
+mod throttle;
 mod topic_partitions;
 mod topics;
 mod transactions;
@@ -49,6 +50,7 @@ pub use features::features;
 pub use gate::{Gate, HIDDEN_TOPICS};
 pub use refused::{refuse_group_call, refuse_transaction_call};
 pub use security::Resource;
+pub use throttle::KafkaQuotas;
 pub use transactions::{
     TRANSACTION_APIS, TRANSACTIONS_OFF, TRANSACTIONS_OFF_CODE, is_transaction_call,
 };

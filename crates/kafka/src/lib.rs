@@ -13,6 +13,7 @@ pub mod fetch;
 pub mod fuzzing;
 pub mod listener;
 mod permit;
+pub mod throttle;
 
 pub use api::{ApiRange, ApiTable, VersionRange};
 pub use backend::{Backend, ClientSoftware, Features, Reply, RequestContext, all_begun_at_once};

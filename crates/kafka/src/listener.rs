@@ -45,6 +45,7 @@ pub use counters::{Counters, CountersSnapshot};
 pub use wire::ByteStream;
 
 use crate::backend::Backend;
+use crate::throttle::Quotas;
 use accept::Acceptor;
 use memory::RequestMemory;
 use places::Places;
@@ -87,6 +88,8 @@ pub struct ListenerOptions {
     pub stall_timeout: Duration,
     /// How long a shutdown waits for requests that are being handled, and how long they go on for a client that has ended its side.
     pub drain_timeout: Duration,
+    /// `None`: no client is ever throttled.
+    pub quotas: Option<Arc<dyn Quotas>>,
 }
 
 impl ListenerOptions {
@@ -108,6 +111,7 @@ impl ListenerOptions {
             idle_timeout: Duration::from_secs(600),
             stall_timeout: Duration::from_secs(5),
             drain_timeout: Duration::from_secs(10),
+            quotas: None,
         }
     }
 }

@@ -12,6 +12,7 @@
 //! nothing for `stall_timeout` is closed.
 
 mod sasl;
+mod throttling;
 
 use std::collections::VecDeque;
 use std::io;
@@ -38,6 +39,7 @@ use super::{Accepted, Shared};
 use crate::backend::{Backend, Reply};
 use crate::fetch::Hurry;
 use crate::messages::{ApiKey, Request};
+use throttling::Throttling;
 
 /// Bytes of answers that may wait for the client before no further request is read.
 const UNSENT_BYTES_MAX: usize = 256 * 1024;
@@ -56,6 +58,8 @@ struct Connection<B> {
     client: Client,
     /// `None` on a listener without SASL.
     session: Option<Box<Session>>,
+    /// `None` while the cluster has no quota.
+    throttling: Option<Box<Throttling>>,
     frames: Frames,
     slots: VecDeque<Slot>,
     /// Bytes of the requests in `slots`.
@@ -147,9 +151,10 @@ pub(super) async fn serve<B: Backend>(
         }
     };
     let listener = wire.local_addr().unwrap_or(shared.options.address);
+    let quotas = shared.options.quotas.as_deref();
     let opened = tokio::select! {
         biased;
-        opened = Box::pin(open(&entrance, wire, peer, &mut place, &shared.counters)) => opened,
+        opened = Box::pin(open(&entrance, wire, peer, &mut place, &shared.counters, quotas)) => opened,
         _ = stopped.wait_for(|stop| *stop) => None,
     };
     let Some(Opened { wire, peer, caller, session }) = opened else { return };
@@ -185,6 +190,7 @@ pub(super) async fn serve<B: Backend>(
         idle: Box::pin(tokio::time::sleep_until(login_by.map_or(idle_at, |by| by.min(idle_at)))),
         is_watched: false,
         session,
+        throttling: None,
         wire,
         shared,
     };
@@ -289,7 +295,7 @@ impl<B: Backend> Connection<B> {
         let context = &mut Context::from_waker(wakers.home);
         let mut gathered_bytes = 0;
         while self.may_read() {
-            if self.poll_gate(context).is_pending() {
+            if self.poll_pause(context).is_pending() || self.poll_gate(context).is_pending() {
                 return Ok(false);
             }
             match self.frames.next() {
@@ -402,7 +408,7 @@ impl<B: Backend> Connection<B> {
         if matches!(parsed.question.key, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate) {
             return self.start_sasl(parsed.question, parsed.request, wakers);
         }
-        let (question, answer) = self.answer_to(parsed, received_at);
+        let (question, answer) = self.answer_to(parsed, request_bytes, received_at);
         self.add_slot(question, answer, request_bytes, share, wakers);
     }
 
@@ -433,10 +439,15 @@ impl<B: Backend> Connection<B> {
     }
 
     /// The question as it will be answered, and the work of answering, which has not begun.
-    fn answer_to(&mut self, parsed: Parsed, received_at: Instant) -> (Question, Answer) {
+    fn answer_to(
+        &mut self,
+        parsed: Parsed,
+        request_bytes: usize,
+        received_at: Instant,
+    ) -> (Question, Answer) {
         let Parsed { question, client_id, request } = parsed;
-        let backend = Arc::clone(&self.shared.backend);
         if let Request::ApiVersions(request) = &request {
+            let backend = Arc::clone(&self.shared.backend);
             self.client.software =
                 requests::client_software(request).or_else(|| self.client.software.take());
             let answered = requests::in_known_version(question, backend.apis());
@@ -450,7 +461,7 @@ impl<B: Backend> Connection<B> {
             return (answered, Box::pin(answer));
         }
         let context = self.client.context(question, client_id, received_at.into_std());
-        (question, Box::pin(async move { backend.handle(context, request).await }))
+        (question, self.metered(context, request, request_bytes))
     }
 
     // ---- out ----
@@ -618,7 +629,8 @@ impl<B: Backend> Connection<B> {
         let options = &self.shared.options;
         let is_handled = !self.slots.is_empty() && self.queue.is_empty();
         // A connection that waits for the server or for other connections is not idle.
-        if is_handled || self.wait.is_some() || self.gate.is_some() && self.queue.is_empty() {
+        let is_held = self.gate.is_some() || self.is_paused();
+        if is_handled || self.wait.is_some() || is_held && self.queue.is_empty() {
             self.last_progress = now;
         }
         let patience =

@@ -1,7 +1,8 @@
-//! What precedes a connection's first request: a proxy's header, then the TLS handshake.
+//! What precedes a connection's first request: a proxy's header, its address's quota, then the TLS handshake.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use thalweg_types::Caller;
 
@@ -9,6 +10,7 @@ use super::places::Place;
 use super::session::Session;
 use super::wire::Wire;
 use super::{Counters, Entrance};
+use crate::throttle::Quotas;
 
 /// A connection that is ready for requests.
 pub(super) struct Opened {
@@ -27,6 +29,7 @@ pub(super) async fn open(
     mut peer: SocketAddr,
     place: &mut Place,
     counters: &Counters,
+    quotas: Option<&dyn Quotas>,
 ) -> Option<Opened> {
     let mut stranger = None;
     if let Some(policy) = &entrance.policy {
@@ -35,6 +38,10 @@ pub(super) async fn open(
             place.assign(peer.ip(), counters)?;
         }
         stranger = policy.admit(Some(peer)).ok()?;
+    }
+    match quotas.map(|quotas| quotas.admit(peer.ip())) {
+        None | Some(Some(Duration::ZERO)) => {}
+        Some(wait) => tokio::time::sleep(wait?).await,
     }
     let mut caller = Caller::anonymous(&entrance.name, Some(peer));
     if let Some(tls) = &entrance.tls {
