@@ -15,7 +15,7 @@ use futures_util::future::Either;
 use http::{Request, Response};
 use thalweg_access::{Authorizer, Refusal};
 use thalweg_metadata_core::access::Mode;
-use thalweg_rpc::{CallService, Error};
+use thalweg_rpc::Error;
 use thalweg_types::{Caller, ErrorCode};
 use tonic::Status;
 use tonic::body::Body;
@@ -38,7 +38,10 @@ pub(crate) fn guarded<S>(service: S, authorizer: &Authorizer) -> Guarded<S> {
     Guarded { service, authorizer: authorizer.clone() }
 }
 
-impl<S: CallService> Service<Request<Body>> for Guarded<S> {
+impl<S> Service<Request<Body>> for Guarded<S>
+where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+{
     type Response = Response<Body>;
     type Error = Infallible;
     type Future = Either<S::Future, Ready<Result<Response<Body>, Infallible>>>;

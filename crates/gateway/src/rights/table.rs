@@ -1,6 +1,6 @@
 //! The rights that each public method needs (S2). `docs/security.md` has the same table for users.
 
-use thalweg_metadata_core::AUDIT_TOPIC;
+use thalweg_metadata_core::access::AUDIT_TOPIC;
 use thalweg_types::access::{Operation, Right};
 
 use Row::{Known, Named, Needs};
