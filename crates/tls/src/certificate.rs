@@ -1,11 +1,16 @@
 //! What is read from a certificate: its subject, its period of validity, and whether it is a root.
 
 use std::fmt::Write as _;
+use std::net::IpAddr;
+use std::path::Path;
 
 use jiff::Timestamp;
 use x509_parser::asn1_rs::{Tag, ToDer as _};
+use x509_parser::extensions::GeneralName;
 use x509_parser::time::ASN1Time;
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
+
+use crate::pem::{FileError, FileProblem, Pem};
 
 /// The attributes that RFC 2253 writes by name.
 const KEYWORDS: &[(&str, &str)] = &[
@@ -44,6 +49,31 @@ impl Summary {
             is_root: certificate.is_ca(),
         })
     }
+}
+
+/// The host names and IP addresses of the first certificate in a file, even if it has expired.
+///
+/// # Errors
+/// If the file holds no certificate that can be read.
+pub fn hosts_in(path: &Path) -> Result<Vec<String>, FileError> {
+    let file = Pem::read(path)?;
+    let hosts = file.certificates()?.first().and_then(|der| hosts(der));
+    hosts.ok_or_else(|| file.error(FileProblem::BadCertificate))
+}
+
+fn hosts(der: &[u8]) -> Option<Vec<String>> {
+    let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
+    let names = certificate.subject_alternative_name().ok()?;
+    let host = |name: &GeneralName<'_>| match *name {
+        GeneralName::DNSName(name) => Some(name.to_owned()),
+        GeneralName::IPAddress(bytes) => {
+            let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+            let address = v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
+            address.ok().map(|address| address.to_string())
+        }
+        _ => None,
+    };
+    Some(names.iter().flat_map(|names| &names.value.general_names).filter_map(host).collect())
 }
 
 fn name(name: &X509Name<'_>) -> Option<String> {

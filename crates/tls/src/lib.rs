@@ -28,6 +28,7 @@ use rustls::crypto::CryptoProvider;
 
 pub use accept::Acceptor;
 pub use authority::{Authority, IssueError, Issued, Usage};
+pub use certificate::hosts_in;
 pub use connect::{ClientFiles, ConnectError, Connector};
 pub use handshakes::{Handshake, Handshakes};
 pub use node::{Node, NodeAcceptor, NodeFiles, NodeIdentity, NodeStream, Role, labelled_root};

@@ -2,20 +2,23 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 
 /// The longest common name of a certificate (RFC 5280).
 const NAME_BYTES_MAX: usize = 64;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Security {
-    /// Make a root certificate, a server certificate and client certificates.
+    /// Make the certificates for clients and nodes, and a first user.
     Init(Init),
+    /// Replace certificates that `init` made.
+    Renew(Renew),
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   thalweg security init secrets --host kafka.example.com --host 192.0.2.7
+  thalweg security init secrets --host localhost --first-user admin
   thalweg security init secrets --host localhost --client alice
 
 The command needs no server, overwrites nothing, and prints the settings that
@@ -29,6 +32,41 @@ pub(crate) struct Init {
     /// Also make a client certificate with this name; may be repeated.
     #[arg(long = "client", value_name = "NAME", value_parser = client)]
     pub(crate) clients: Vec<String>,
+    /// Also make a password for a first user with this name, and require clients to log in.
+    #[arg(long, value_name = "NAME", value_parser = client)]
+    pub(crate) first_user: Option<String>,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  thalweg security renew secrets
+  thalweg security renew secrets --client alice
+  thalweg security renew secrets --roots add
+
+Servers and nodes use changed files without a restart. Give the files to every
+node before the next step of --roots.")]
+pub(crate) struct Renew {
+    /// Directory that `init` made.
+    pub(crate) directory: PathBuf,
+    /// Host of the new server certificate; may be repeated [default: those of the old one].
+    #[arg(long = "host", value_name = "NAME", num_args = 1.., value_parser = host)]
+    pub(crate) hosts: Vec<String>,
+    /// Also make or replace the client certificate with this name; may be repeated.
+    #[arg(long = "client", value_name = "NAME", value_parser = client)]
+    pub(crate) clients: Vec<String>,
+    /// Instead, take one step of replacing the roots of the nodes.
+    #[arg(long, value_name = "STEP", conflicts_with_all = ["hosts", "clients"])]
+    pub(crate) roots: Option<RootsStep>,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub(crate) enum RootsStep {
+    /// Make new roots, and trust them beside the old ones.
+    Add,
+    /// Sign with the new roots.
+    Switch,
+    /// Stop trusting the old roots.
+    Drop,
 }
 
 fn host(text: &str) -> Result<String, &'static str> {
