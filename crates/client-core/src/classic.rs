@@ -21,10 +21,14 @@ use std::str::FromStr;
 
 use bytes::Bytes;
 
+use thalweg_kafka_codec::messages::join_group::JoinGroupResponseMember;
+use thalweg_kafka_codec::messages::sync_group::SyncGroupRequestAssignment;
 use thalweg_types::{GenerationId, InstanceId, MemberId, PartitionIndex, TopicName};
 
 use crate::assignor::UnknownAssignor;
-use crate::embedded::{Memory, NamedPartitions, Subscription};
+use crate::embedded::{
+    Memory, NamedPartitions, SUBSCRIPTION_VERSION, Subscription, encode_assignment,
+};
 
 /// An assignor that runs in the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -83,6 +87,23 @@ impl Assignor {
         shares.into_iter().map(|share| share.into_iter().collect()).collect()
     }
 
+    /// The same as the leader sends it in SyncGroup, to each member in a version that it can read.
+    pub fn assignments(
+        self,
+        members: &[Member],
+        partition_counts: &BTreeMap<TopicName, i32>,
+    ) -> Vec<SyncGroupRequestAssignment> {
+        if members.is_empty() {
+            return Vec::new();
+        }
+        let encode = |(member, share): (&Member, _)| {
+            let version = member.subscription.version.clamp(0, SUBSCRIPTION_VERSION);
+            let assignment = encode_assignment(version, &share);
+            SyncGroupRequestAssignment { member_id: member.id.shared().into(), assignment }
+        };
+        members.iter().zip(self.assign(members, partition_counts)).map(encode).collect()
+    }
+
     /// The user data that a member sends for this assignor about its last assignment.
     pub fn user_data(self, memory: &Memory) -> Option<Bytes> {
         match self {
@@ -106,6 +127,17 @@ impl Member {
     /// The newest generation it knows of, when it had something.
     fn generation_or(&self, remembered: Option<GenerationId>) -> Option<GenerationId> {
         self.subscription.generation.or(remembered)
+    }
+}
+
+/// A member whose subscription cannot be decoded gets nothing, and holds nobody up.
+impl From<&JoinGroupResponseMember> for Member {
+    fn from(member: &JoinGroupResponseMember) -> Self {
+        Self {
+            id: member.member_id.as_str().into(),
+            instance: member.group_instance_id.as_deref().map(Into::into),
+            subscription: Subscription::decode(&member.metadata).unwrap_or_default(),
+        }
     }
 }
 

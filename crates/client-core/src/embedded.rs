@@ -27,7 +27,7 @@ const TOPIC_BYTES_MIN: usize = 6;
 pub type NamedPartitions = Vec<(TopicName, Vec<PartitionIndex>)>;
 
 /// The topics a member subscribes to, and the partitions it still owns.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Subscription {
     pub version: i16,
     pub topics: Vec<TopicName>,

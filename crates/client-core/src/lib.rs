@@ -4,6 +4,9 @@
 //! |---|---|
 //! | which partition does a key belong to? | [`partitioner`] |
 //! | when is a batch sent, sent again, or given up? | [`producer`] |
+//! | what does a consumer fetch, and what does it hand out? | [`fetches`] |
+//! | how does a consumer stay in its group? | [`membership`] |
+//! | which records may run at the same time, and what may be committed? | [`key_order`] |
 //! | how does the leader of a classic group assign partitions? | [`classic`] |
 //! | what do members send inside JoinGroup and SyncGroup? | [`embedded`] |
 //! | how are partitions balanced with few moves? | [`assignor`] |
@@ -15,10 +18,16 @@ pub mod assignor;
 pub mod classic;
 pub mod codec;
 pub mod embedded;
+pub mod fetches;
+mod hidden;
+pub mod key_order;
+pub mod membership;
 pub mod partitioner;
 mod partitions;
 mod pattern;
 pub mod producer;
+pub mod wire;
 
+pub use hidden::Hidden;
 pub use partitions::PartitionSet;
 pub use pattern::{InvalidPattern, Pattern, REGEX_BYTES_MAX};

@@ -1,0 +1,468 @@
+//! What a consumer asks its partitions' brokers, and what it hands out.
+//!
+//! ```text
+//!       finished ──── handed out ──── fetched
+//!   0 ─────│──────────────│──────────────│──────► offsets
+//!          └ with the user┴── buffered ──┘
+//! ```
+//!
+//! - Records count as finished when the next poll begins. Only finished records may be committed.
+//! - Only "nothing is committed", said without an error, or "out of range", said by the leader, leads to a reset.
+//! - After a leader change, the position is checked against the new leader's log before reading goes on (KIP-320).
+//! - One budget covers buffered batches and fetches in flight. Batches stay compressed until their turn comes, and then count
+//!   at their decompressed size. A broker's first batch may exceed what was asked for, or a large batch could never be read.
+//! - The user's pauses and the client's own holds are separate. A pause outlives the assignment.
+
+mod buffer;
+mod locating;
+mod reading;
+mod session;
+mod slot;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use bytes::Bytes;
+use thalweg_kafka_codec::messages::{
+    FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse,
+    OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
+};
+use thalweg_record::{BatchError, BatchHeader, Record};
+use thalweg_types::{
+    ErrorCode, IsolationLevel, LeaderEpoch, Moment, NodeId, Offset, Timestamp, TopicId,
+    TopicPartition,
+};
+
+use crate::wire::Token;
+use session::Session;
+use slot::{Place, Slot};
+
+pub use locating::offsets_request;
+
+/// Pause before a partition whose failure was reported is tried again.
+const FAILURE_PAUSE_MS: u64 = 1_000;
+
+/// The partitions that one consumer reads.
+#[derive(Debug)]
+pub struct Fetches {
+    config: Config,
+    slots: BTreeMap<TopicPartition, Slot>,
+    paused: BTreeSet<TopicPartition>,
+    /// Partitions with buffered batches, in the order of their turns.
+    turns: VecDeque<TopicPartition>,
+    sessions: BTreeMap<NodeId, Session>,
+    flights: BTreeMap<Token, Flight>,
+    failures: BTreeMap<TopicPartition, Failure>,
+    starts: BTreeMap<TopicPartition, Stored>,
+    last: Counts,
+    /// A partition was not fetched for lack of memory.
+    is_starved: bool,
+    is_metadata_stale: bool,
+}
+
+/// The settings of fetching.
+#[derive(Debug, Clone)]
+pub struct Config {
+    pub isolation: IsolationLevel,
+    pub rack: String,
+    pub wait_ms_max: u64,
+    pub fetch_bytes_min: usize,
+    pub fetch_bytes_max: usize,
+    pub partition_bytes_max: usize,
+    pub memory_bytes: usize,
+    pub checks_crcs: bool,
+    pub retry_ms: u64,
+    /// How long a replica that the leader named is used.
+    pub preferred_replica_ms: u64,
+}
+
+/// Where to read a partition from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Position {
+    /// The group's committed offset. Without one, `auto.offset.reset` decides.
+    Committed,
+    /// The oldest record that the partition still has.
+    Earliest,
+    /// The next record to be written.
+    Latest,
+    /// This offset.
+    Offset(Offset),
+    /// The first record at or after this time, or the end if there is none.
+    Time(Timestamp),
+}
+
+/// The next offset to read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Cursor {
+    pub offset: Offset,
+    /// Of the batch before `offset`, if it is known.
+    pub epoch: LeaderEpoch,
+}
+
+/// A position with the text that was committed beside it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Stored {
+    pub cursor: Cursor,
+    pub metadata: String,
+}
+
+/// What the metadata says about a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Leader {
+    pub topic_id: TopicId,
+    pub node: Option<NodeId>,
+    pub epoch: LeaderEpoch,
+}
+
+/// Something to ask.
+#[derive(Debug, Clone)]
+pub enum Request {
+    /// With `by_name`, a topic has no id, so the version must be below 13.
+    Fetch {
+        node: NodeId,
+        request: FetchRequest,
+        by_name: bool,
+    },
+    Offsets(NodeId, ListOffsetsRequest),
+    Epochs(NodeId, OffsetForLeaderEpochRequest),
+    /// Ask the group's coordinator.
+    Committed(Vec<TopicPartition>),
+}
+
+/// The end of a [`Request`].
+#[derive(Debug, Clone)]
+pub enum Answer {
+    Fetch(FetchResponse),
+    Offsets(ListOffsetsResponse),
+    Epochs(OffsetForLeaderEpochResponse),
+    /// A partition that is missing here is asked for again.
+    Committed(BTreeMap<TopicPartition, Result<Option<Stored>, ErrorCode>>),
+    Lost,
+}
+
+/// Why a partition cannot be read. It is tried again after a pause.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Failure {
+    #[error("the group has no committed offset, and auto.offset.reset is none")]
+    NoOffset,
+    #[error("offset {0} is out of range, and auto.offset.reset is none")]
+    OutOfRange(Offset),
+    #[error("the log was truncated to offset {end}, below the position {position}")]
+    Truncated { position: Offset, end: Offset },
+    #[error("the batch at offset {at} cannot be read: {cause}")]
+    Corrupt { at: Offset, cause: BatchError },
+    #[error("the broker refused with {0}")]
+    Refused(ErrorCode),
+}
+
+#[derive(Debug)]
+struct Flight {
+    partitions: Vec<(TopicPartition, TopicId)>,
+    /// Of a fetch: its node, and the memory that is set aside for the response.
+    fetch: Option<(NodeId, usize)>,
+}
+
+#[derive(Debug, Default)]
+struct Counts {
+    token: Token,
+    assignment: u64,
+    poll: u64,
+}
+
+impl Fetches {
+    pub fn new(config: Config) -> Self {
+        Self {
+            config,
+            slots: BTreeMap::new(),
+            paused: BTreeSet::new(),
+            turns: VecDeque::new(),
+            sessions: BTreeMap::new(),
+            flights: BTreeMap::new(),
+            failures: BTreeMap::new(),
+            starts: BTreeMap::new(),
+            last: Counts::default(),
+            is_starved: false,
+            is_metadata_stale: false,
+        }
+    }
+
+    // ---- Partitions ----
+
+    /// Begins to read at `start`. `reset` is where to go without a valid offset; `None` makes that a failure.
+    pub fn assign(&mut self, partition: TopicPartition, start: Position, reset: Option<Position>) {
+        self.unassign(&partition);
+        self.last.assignment += 1;
+        self.slots.insert(partition.clone(), Slot::new(self.last.assignment, reset));
+        self.seek(&partition, start);
+    }
+
+    pub fn unassign(&mut self, partition: &TopicPartition) {
+        if self.slots.remove(partition).is_some_and(|slot| slot.has_turn) {
+            self.turns.retain(|other| other != partition);
+        }
+        self.failures.remove(partition);
+        self.starts.remove(partition);
+    }
+
+    /// Drops what is buffered and in flight. Returns whether the partition is assigned.
+    pub fn seek(&mut self, partition: &TopicPartition, position: Position) -> bool {
+        let Some(slot) = self.slots.get_mut(partition) else { return false };
+        (slot.place, slot.flight) = (Place::Seeking(position), None);
+        slot.not_before = Moment::default();
+        self.failures.remove(partition);
+        self.starts.remove(partition);
+        self.settle(partition);
+        if let Position::Offset(offset) = position {
+            self.start_at(partition, Cursor::at(offset), String::new());
+        }
+        true
+    }
+
+    /// The user's pause. The partition need not be assigned.
+    pub fn set_paused(&mut self, partition: &TopicPartition, is_paused: bool) {
+        match is_paused {
+            true => self.paused.insert(partition.clone()),
+            false => self.paused.remove(partition),
+        };
+        self.settle(partition);
+    }
+
+    /// The client's own pause: nothing is handed out, but the partition's share of memory is still filled.
+    pub fn set_held(&mut self, partition: &TopicPartition, is_held: bool) {
+        if let Some(slot) = self.slots.get_mut(partition) {
+            slot.is_held = is_held;
+            self.settle(partition);
+        }
+    }
+
+    pub fn on_leader(&mut self, partition: &TopicPartition, mut leader: Leader) {
+        let Some(slot) = self.slots.get_mut(partition) else { return };
+        let known = slot.leader;
+        if leader.topic_id.is_zero() {
+            leader.topic_id = known.topic_id;
+        }
+        let is_recreated = known.topic_id != leader.topic_id && !known.topic_id.is_zero();
+        let is_older = leader.epoch != LeaderEpoch::NONE && leader.epoch < known.epoch;
+        if known == leader || (is_older && !is_recreated) {
+            return;
+        }
+        (slot.leader, slot.preferred, slot.flight) = (leader, None, None);
+        slot.not_before = Moment::default();
+        if is_recreated {
+            // The old offsets mean nothing here, and none of the new records has been read.
+            self.seek(partition, Position::Earliest);
+        }
+    }
+
+    // ---- Brokers ----
+
+    /// Everything that can be asked now. Each request must be answered, if only with [`Answer::Lost`].
+    pub fn poll_requests(&mut self, now: Moment) -> Vec<(Token, Request)> {
+        let mut requests = self.lookups(now);
+        requests.extend(self.reads(now));
+        requests
+    }
+
+    pub fn on_answer(&mut self, token: Token, answer: Answer, now: Moment) {
+        let Some(flight) = self.flights.remove(&token) else { return };
+        match answer {
+            Answer::Fetch(response) => self.on_fetch(token, &flight, response, now),
+            Answer::Offsets(response) => self.on_offsets(token, response, now),
+            Answer::Epochs(response) => self.on_epochs(token, response, now),
+            Answer::Committed(offsets) => self.on_committed(token, offsets, now),
+            Answer::Lost => self.on_lost(token, &flight, now),
+        }
+        // A fetch session leaves out partitions without news. Any other response has to name them all.
+        let pause_ms = if flight.fetch.is_some() { 0 } else { self.config.retry_ms };
+        for (partition, _) in &flight.partitions {
+            if let Some(slot) = self.answered(partition, token) {
+                slot.not_before = now.saturating_add_ms(pause_ms);
+            }
+        }
+    }
+
+    /// When [`poll_requests`](Self::poll_requests) has more to ask without any other input.
+    pub fn next_deadline(&self, now: Moment) -> Option<Moment> {
+        self.slots.values().map(|slot| slot.not_before).filter(|due| *due > now).min()
+    }
+
+    /// Whether the metadata should be refreshed. Says so once.
+    pub fn take_metadata_request(&mut self) -> bool {
+        std::mem::take(&mut self.is_metadata_stale)
+    }
+
+    // ---- The user ----
+
+    /// Everything that was handed out is finished now.
+    pub fn begin_poll(&mut self) {
+        self.last.poll += 1;
+    }
+
+    /// Hands out up to `records_max` records. Partitions take turns by batches. Returns whether that made room for a fetch.
+    pub fn take(
+        &mut self,
+        mut records_max: usize,
+        now: Moment,
+        mut hand: impl FnMut(&TopicPartition, &BatchHeader, &Bytes, &Record<'_>),
+    ) -> bool {
+        let low_bytes = self.depth_bytes() / 2;
+        let (mut has_room, mut opened_bytes) = (false, 0);
+        // Records keep their batches in memory, so one poll must not open too many.
+        while records_max > 0 && opened_bytes <= self.config.memory_bytes / 4 {
+            let Some(partition) = self.turns.front() else { break };
+            let buffer = self.slots.get_mut(partition).and_then(|slot| slot.place.buffer_mut());
+            let mut is_turn_over = true;
+            if let Some(buffer) = buffer {
+                buffer.note_poll(self.last.poll);
+                let read = buffer.read(
+                    &mut records_max,
+                    self.config.checks_crcs,
+                    |header, bytes, record| {
+                        hand(partition, header, bytes, record);
+                    },
+                );
+                has_room |= buffer.size_bytes() <= low_bytes;
+                is_turn_over = !buffer.has_open_batch();
+                match read {
+                    Ok(bytes) => opened_bytes += bytes,
+                    Err(failure) => {
+                        self.fail(&partition.clone(), failure, now);
+                        self.is_starved = true;
+                    }
+                }
+            }
+            if is_turn_over {
+                self.end_turn();
+            }
+        }
+        has_room && std::mem::take(&mut self.is_starved)
+    }
+
+    pub fn take_failure(&mut self) -> Option<(TopicPartition, Failure)> {
+        self.failures.pop_first()
+    }
+
+    /// The partitions whose position was found or has jumped since the last call.
+    pub fn take_starts(&mut self) -> BTreeMap<TopicPartition, Stored> {
+        std::mem::take(&mut self.starts)
+    }
+
+    /// Whether records or a failure wait to be taken.
+    pub fn has_news(&self) -> bool {
+        !self.turns.is_empty() || !self.failures.is_empty()
+    }
+
+    pub fn assigned(&self) -> impl Iterator<Item = &TopicPartition> {
+        self.slots.keys()
+    }
+
+    /// The number of the partition's assignment. Later assignments have higher numbers.
+    pub fn assignment(&self, partition: &TopicPartition) -> Option<u64> {
+        self.slots.get(partition).map(|slot| slot.assignment)
+    }
+
+    pub fn last_assignment(&self) -> u64 {
+        self.last.assignment
+    }
+
+    /// Behind what was handed out. `None` until the position is known.
+    pub fn handed(&self, partition: &TopicPartition) -> Option<Cursor> {
+        Some(self.slots.get(partition)?.place.buffer()?.handed)
+    }
+
+    /// Behind what was handed out before the latest poll.
+    pub fn finished(&self, partition: &TopicPartition) -> Option<Cursor> {
+        Some(self.slots.get(partition)?.place.buffer()?.finished(self.last.poll))
+    }
+
+    /// Offsets between the position and the end that the last fetch reported.
+    pub fn lag(&self, partition: &TopicPartition) -> Option<u64> {
+        let end = self.slots.get(partition)?.end?;
+        Some(u64::try_from(end.records_since(self.handed(partition)?.offset)).unwrap_or(0))
+    }
+
+    /// The memory that batches take now.
+    pub fn buffered_bytes(&self) -> usize {
+        self.slots.values().map(Slot::buffered_bytes).sum()
+    }
+
+    // ---- Inside ----
+
+    /// The slot, if it still waits for this answer. A seek, a new leader or a new assignment ends the wait.
+    fn answered(&mut self, partition: &TopicPartition, token: Token) -> Option<&mut Slot> {
+        let slot = self.slots.get_mut(partition)?;
+        slot.flight.take_if(|flight| *flight == token).map(|_| slot)
+    }
+
+    fn fly(&mut self, partitions: &[TopicPartition], fetch: Option<(NodeId, usize)>) -> Token {
+        let token = self.last.token.raise();
+        let mut flight = Flight { partitions: Vec::with_capacity(partitions.len()), fetch };
+        for partition in partitions {
+            if let Some(slot) = self.slots.get_mut(partition) {
+                slot.flight = Some(token);
+                flight.partitions.push((partition.clone(), slot.leader.topic_id));
+            }
+        }
+        self.flights.insert(token, flight);
+        token
+    }
+
+    fn end_turn(&mut self) {
+        let Some(partition) = self.turns.pop_front() else { return };
+        let Some(slot) = self.slots.get_mut(&partition) else { return };
+        slot.has_turn = slot.buffered_bytes() > 0;
+        if slot.has_turn {
+            self.turns.push_back(partition);
+        }
+    }
+
+    /// Gives the partition a turn or takes it away, after its buffer or its pauses have changed.
+    fn settle(&mut self, partition: &TopicPartition) {
+        let Some(slot) = self.slots.get_mut(partition) else { return };
+        let is_aside = slot.is_held || self.paused.contains(partition);
+        if is_aside && let Some(buffer) = slot.place.buffer_mut() {
+            buffer.detach();
+        }
+        let deserves_turn = !is_aside && slot.buffered_bytes() > 0;
+        match (std::mem::replace(&mut slot.has_turn, deserves_turn), deserves_turn) {
+            (false, true) => self.turns.push_back(partition.clone()),
+            (true, false) => self.turns.retain(|other| other != partition),
+            _ => {}
+        }
+    }
+
+    fn fail(&mut self, partition: &TopicPartition, failure: Failure, now: Moment) {
+        if let Some(slot) = self.slots.get_mut(partition) {
+            (slot.flight, slot.not_before) = (None, now.saturating_add_ms(FAILURE_PAUSE_MS));
+            self.failures.insert(partition.clone(), failure);
+        }
+    }
+
+    fn refused(&mut self, partition: &TopicPartition, code: ErrorCode, now: Moment) {
+        if !code.is_retriable() {
+            return self.fail(partition, Failure::Refused(code), now);
+        }
+        if let Some(slot) = self.slots.get_mut(partition) {
+            (slot.preferred, slot.not_before) = (None, now.saturating_add_ms(self.config.retry_ms));
+            self.is_metadata_stale = true;
+        }
+    }
+
+    fn on_lost(&mut self, token: Token, flight: &Flight, now: Moment) {
+        if let Some(session) = flight.fetch.and_then(|(node, _)| self.sessions.get_mut(&node)) {
+            session.restart();
+        }
+        for (partition, _) in &flight.partitions {
+            if self.answered(partition, token).is_some() {
+                self.refused(partition, ErrorCode::NetworkException, now);
+            }
+        }
+    }
+}
+
+impl Cursor {
+    pub fn at(offset: Offset) -> Self {
+        Self { offset, epoch: LeaderEpoch::NONE }
+    }
+}
