@@ -46,6 +46,8 @@ pub enum Operation {
     Commit,
     /// Taking part in a group.
     Group,
+    /// Working on a record in a listener.
+    Work,
     /// An administrative call.
     Admin,
 }
@@ -90,6 +92,12 @@ pub enum ErrorKind {
     Held,
     /// The transaction was aborted, or can only be aborted.
     Aborted,
+    /// The partition is not assigned to the consumer, or was taken from it.
+    NotAssigned,
+    /// There is no valid offset to read from, and `auto.offset.reset` is `none`.
+    NoPosition,
+    /// A listener's work on a record failed for good, and there is no dead-letter topic.
+    Work,
     /// A newer instance with the same id has taken over.
     Fenced,
     /// The producer or consumer is closed.
@@ -220,6 +228,7 @@ impl fmt::Display for Operation {
             Self::Offsets => "offset lookup",
             Self::Commit => "offset commit",
             Self::Group => "group membership",
+            Self::Work => "work",
             Self::Admin => "admin call",
         })
     }

@@ -9,6 +9,7 @@ pub mod admin;
 mod client;
 mod cluster;
 pub mod codec;
+mod consumer;
 mod error;
 mod outgoing;
 mod producer;
@@ -24,6 +25,7 @@ pub use admin::Admin;
 pub use bytes::{Bytes, BytesMut};
 pub use client::{Client, ClientBuilder};
 pub use codec::{Codec, CodecError};
+pub use consumer::{Consumer, ConsumerBuilder, Control, ReadError, Rebalance, Records};
 pub use error::{Error, ErrorKind, Operation};
 pub use outgoing::Outgoing;
 pub use producer::{
@@ -33,6 +35,7 @@ pub use producer::{
 pub use progress::Progress;
 pub use record::{Header, Headers, Part, Record, Undecodable};
 pub use security::Token;
+pub use thalweg_client_core::fetches::Position;
 pub use thalweg_types::{
     ErrorCode, Offset, Outcome, PartitionIndex, Timestamp, TopicName, TopicPartition,
 };

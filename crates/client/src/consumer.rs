@@ -1,0 +1,266 @@
+//! Reading records, alone or in a group.
+//!
+//! ```text
+//!   Consumer::poll ──► Shared: Fetches, Membership, commits ◄── one task: fetching, group, commits
+//! ```
+//!
+//! The task fetches ahead and keeps the membership alive. A partition changes hands only inside a poll, when the records from the
+//! last one are finished.
+
+mod builder;
+mod commits;
+mod control;
+pub(crate) mod coordinator;
+mod fetching;
+mod group;
+mod offsets;
+pub(crate) mod settings;
+pub(crate) mod shared;
+
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, ops, slice, vec};
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::{self, Stream};
+use parking_lot::Mutex;
+use thalweg_types::{Offset, Outcome, TopicPartition};
+
+use crate::{Error, ErrorKind, Operation, Position, Progress, Record, Topic, Undecodable};
+pub use builder::ConsumerBuilder;
+pub(crate) use builder::await_topics;
+pub use control::Control;
+use shared::{Event, Session};
+
+/// Reads records from the partitions that it chose, or that its group gave it.
+///
+/// Records count as finished when the next poll begins, or at [`close`](Self::close). A consumer that is dropped leaves its group
+/// without committing the records of its last poll.
+pub struct Consumer {
+    session: Session,
+    control: Control,
+    listener: Option<RebalanceListener>,
+    /// The rebalance that a dropped poll left unfinished. The lock only makes the consumer `Sync`.
+    rebalancing: Mutex<Option<BoxFuture<'static, ()>>>,
+    /// Of the last poll, as a guess for the next.
+    last_count: usize,
+}
+
+type RebalanceListener = Arc<dyn Fn(Rebalance, Control) -> BoxFuture<'static, ()> + Send + Sync>;
+
+/// The records of one poll, each partition's in order. Never empty.
+#[derive(Debug, Clone)]
+pub struct Records(Vec<Record>);
+
+/// A change of a group member's partitions.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Rebalance {
+    /// These partitions are new. No record of them has been handed out yet, so this is the time to seek.
+    Assigned(Vec<TopicPartition>),
+    /// These partitions are about to be given up. This is the last chance to commit them.
+    Revoked(Vec<TopicPartition>),
+    /// These partitions may be another member's already. They can no longer be committed.
+    Lost(Vec<TopicPartition>),
+}
+
+/// Why a consumer's stream has no record to give.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum ReadError {
+    /// The stream goes on with the next record.
+    #[error(transparent)]
+    Undecodable(#[from] Undecodable),
+    /// As from [`Consumer::poll`].
+    #[error(transparent)]
+    Failed(#[from] Error),
+}
+
+/// Seeks back to a record that was taken but never reached the user.
+struct Undelivered<'a>(&'a Control, Option<(TopicPartition, Offset)>);
+
+impl Consumer {
+    /// Waits for the next records, at most `max.poll.records`. The future may be dropped while it waits: nothing is lost.
+    ///
+    /// # Errors
+    /// If a partition cannot be read, the error names it. The other partitions go on, and it is tried again after a second.
+    /// If the group refuses the member, every later poll returns that error.
+    pub async fn poll(&mut self) -> Result<Records, Error> {
+        let mut records = Vec::with_capacity(self.last_count);
+        self.take(self.session.settings.poll_records_max, &mut records).await?;
+        self.last_count = records.len();
+        Ok(Records(records))
+    }
+
+    /// The records one by one, decoded with the codecs of `topic`. Each counts as finished when the next is asked for.
+    ///
+    /// The stream may be dropped at any time: nothing is lost. It ends only after the group has refused the member.
+    pub fn stream<'a, K: Send + 'static, V: Send + 'static>(
+        &'a mut self,
+        topic: &Topic<K, V>,
+    ) -> impl Stream<Item = Result<Record<K, V>, ReadError>> + Send + Unpin + use<'a, K, V> {
+        let start = Some((self, topic.clone(), Vec::with_capacity(1)));
+        Box::pin(stream::unfold(start, |state| async move {
+            let (consumer, topic, mut taken) = state?;
+            let item = match consumer.take(1, &mut taken).await {
+                Ok(()) => consumer.decode(&topic, taken.pop()?).await,
+                Err(error) if consumer.session.state.lock().has_ended() => return Some((Err(error.into()), None)),
+                Err(error) => Err(error.into()),
+            };
+            Some((item, Some((consumer, topic, taken))))
+        }))
+    }
+
+    /// Seeks, pauses and looks up offsets, also from other tasks.
+    pub fn control(&self) -> Control {
+        self.control.clone()
+    }
+
+    /// As [`Control::progress`].
+    pub fn progress(&self) -> Progress {
+        self.control.progress()
+    }
+
+    /// As [`Control::commit`].
+    pub async fn commit(&self, progress: &Progress) -> Result<(), Error> {
+        self.control.commit(progress).await
+    }
+
+    /// As [`Control::commit_later`].
+    pub fn commit_later(&self, progress: Progress) -> Result<(), Error> {
+        self.control.commit_later(progress)
+    }
+
+    /// Gives up all partitions as in a rebalance, and leaves the group. With auto commit, it commits all records that were handed out.
+    ///
+    /// # Errors
+    /// If that commit fails, or if `within` passes.
+    pub async fn close(mut self, within: Duration) -> Result<(), Error> {
+        let closing = async {
+            self.finish_rebalance().await;
+            let mut committed = Ok(());
+            // The listener hears every change, so that it ends with no partition.
+            while let Some(event) = self.session.last_event() {
+                committed = committed.and(self.rebalance(event).await);
+            }
+            self.session.stop().await;
+            committed
+        };
+        tokio::time::timeout(within, closing).await.unwrap_or_else(|_| {
+            let message = format!("the consumer did not close within {within:?}");
+            Err(Error::new(Operation::Commit, ErrorKind::TimedOut, message).with_outcome(Outcome::Unknown))
+        })
+    }
+
+    /// Nothing awaits between taking records and returning them.
+    async fn take(&mut self, records_max: usize, into: &mut Vec<Record>) -> Result<(), Error> {
+        // A consumer that always finds records must still let its own task run.
+        tokio::task::coop::consume_budget().await;
+        loop {
+            self.finish_rebalance().await;
+            let changed = self.session.changed.notified();
+            match self.session.poll(records_max, into)? {
+                Some(event) => {
+                    let rebalance = self.rebalance(event);
+                    *self.rebalancing.get_mut() = Some(Box::pin(async move {
+                        if let Err(error) = rebalance.await {
+                            tracing::warn!(%error, "cannot commit partitions that are revoked");
+                        }
+                    }));
+                }
+                None if into.is_empty() => changed.await,
+                None => return Ok(()),
+            }
+        }
+    }
+
+    async fn finish_rebalance(&mut self) {
+        let rebalancing = self.rebalancing.get_mut();
+        if let Some(future) = rebalancing {
+            future.await;
+            *rebalancing = None;
+        }
+    }
+
+    fn rebalance(&self, event: Event) -> impl Future<Output = Result<(), Error>> + Send + use<> {
+        let (control, listener) = (self.control(), self.listener.clone());
+        async move {
+            let shared = &control.shared;
+            if let Some(listener) = listener.filter(|_| shared.is_member) {
+                listener(Rebalance::from(event.clone()), control.clone()).await;
+            }
+            let Event::Revoke(revocation, partitions) = event else { return Ok(()) };
+            let mut progress = control.progress();
+            progress.offsets.retain(|partition, _| shared.commits_itself() && partitions.contains(partition));
+            // Even an empty commit waits for those that were queued before it.
+            let committed = shared.commit(progress).await;
+            shared.release(revocation, &partitions);
+            committed
+        }
+    }
+
+    async fn decode<K: 'static, V: 'static>(
+        &self,
+        topic: &Topic<K, V>,
+        record: Record,
+    ) -> Result<Record<K, V>, ReadError> {
+        let record = match topic.decode(record) {
+            Ok(decoded) => return Ok(decoded),
+            Err(undecodable) => *undecodable.record,
+        };
+        // A codec may have to fetch a schema first, and the stream may be dropped meanwhile.
+        let mut undelivered = Undelivered(&self.control, Some((record.partition.clone(), record.offset)));
+        let decoded = topic.read(record).await;
+        undelivered.1 = None;
+        Ok(decoded?)
+    }
+}
+
+impl Drop for Undelivered<'_> {
+    fn drop(&mut self) {
+        if let Some((partition, offset)) = &self.1 {
+            // It fails only if the partition was lost, and then nothing of it is committed.
+            let _ = self.0.seek(partition, Position::Offset(*offset));
+        }
+    }
+}
+
+impl From<Event> for Rebalance {
+    fn from(event: Event) -> Self {
+        match event {
+            Event::Assigned(partitions) => Self::Assigned(partitions),
+            Event::Revoke(_, partitions) => Self::Revoked(partitions),
+            Event::Lost(partitions) => Self::Lost(partitions),
+        }
+    }
+}
+
+impl fmt::Debug for Consumer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Consumer").field("group", &self.session.group).finish_non_exhaustive()
+    }
+}
+
+impl ops::Deref for Records {
+    type Target = [Record];
+
+    fn deref(&self) -> &[Record] {
+        &self.0
+    }
+}
+
+impl IntoIterator for Records {
+    type Item = Record;
+    type IntoIter = vec::IntoIter<Record>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.0.into_iter()
+    }
+}
+
+impl<'a> IntoIterator for &'a Records {
+    type Item = &'a Record;
+    type IntoIter = slice::Iter<'a, Record>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.0.iter()
+    }
+}
