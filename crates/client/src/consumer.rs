@@ -102,7 +102,9 @@ impl Consumer {
             let (consumer, topic, mut taken) = state?;
             let item = match consumer.take(1, &mut taken).await {
                 Ok(()) => consumer.decode(&topic, taken.pop()?).await,
-                Err(error) if consumer.session.state.lock().has_ended() => return Some((Err(error.into()), None)),
+                Err(error) if consumer.session.state.lock().has_ended() => {
+                    return Some((Err(error.into()), None));
+                }
                 Err(error) => Err(error.into()),
             };
             Some((item, Some((consumer, topic, taken))))
@@ -146,7 +148,8 @@ impl Consumer {
         };
         tokio::time::timeout(within, closing).await.unwrap_or_else(|_| {
             let message = format!("the consumer did not close within {within:?}");
-            Err(Error::new(Operation::Commit, ErrorKind::TimedOut, message).with_outcome(Outcome::Unknown))
+            Err(Error::new(Operation::Commit, ErrorKind::TimedOut, message)
+                .with_outcome(Outcome::Unknown))
         })
     }
 
@@ -189,7 +192,9 @@ impl Consumer {
             }
             let Event::Revoke(revocation, partitions) = event else { return Ok(()) };
             let mut progress = control.progress();
-            progress.offsets.retain(|partition, _| shared.commits_itself() && partitions.contains(partition));
+            progress
+                .offsets
+                .retain(|partition, _| shared.commits_itself() && partitions.contains(partition));
             // Even an empty commit waits for those that were queued before it.
             let committed = shared.commit(progress).await;
             shared.release(revocation, &partitions);
@@ -207,7 +212,8 @@ impl Consumer {
             Err(undecodable) => *undecodable.record,
         };
         // A codec may have to fetch a schema first, and the stream may be dropped meanwhile.
-        let mut undelivered = Undelivered(&self.control, Some((record.partition.clone(), record.offset)));
+        let mut undelivered =
+            Undelivered(&self.control, Some((record.partition.clone(), record.offset)));
         let decoded = topic.read(record).await;
         undelivered.1 = None;
         Ok(decoded?)

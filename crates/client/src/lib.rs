@@ -11,6 +11,7 @@ mod cluster;
 pub mod codec;
 mod consumer;
 mod error;
+mod listener;
 mod outgoing;
 mod producer;
 mod progress;
@@ -27,6 +28,11 @@ pub use client::{Client, ClientBuilder};
 pub use codec::{Codec, CodecError};
 pub use consumer::{Consumer, ConsumerBuilder, Control, ReadError, Rebalance, Records};
 pub use error::{Error, ErrorKind, Operation};
+pub use listener::{
+    Ack, Acknowledgment, Claim, Figures, Ledger, ListenerBuilder, Retry, Running, WorkError,
+};
+#[cfg(feature = "sqlite")]
+pub use listener::{SqliteLedger, SqliteTransaction};
 pub use outgoing::Outgoing;
 pub use producer::{
     Burst, Choice, Delivery, Encoded, Interceptor, Layout, Partitioner, Producer, ProducerBuilder,
@@ -36,6 +42,7 @@ pub use progress::Progress;
 pub use record::{Header, Headers, Part, Record, Undecodable};
 pub use security::Token;
 pub use thalweg_client_core::fetches::Position;
+pub use thalweg_client_core::key_order::Order;
 pub use thalweg_types::{
     ErrorCode, Offset, Outcome, PartitionIndex, Timestamp, TopicName, TopicPartition,
 };

@@ -120,34 +120,48 @@ impl ConsumerBuilder {
         })
     }
 
-    fn source(&self, wish: &Wish, names: BTreeSet<TopicName>, group: Option<GroupId>) -> Result<Source, Error> {
+    fn source(
+        &self,
+        wish: &Wish,
+        names: BTreeSet<TopicName>,
+        group: Option<GroupId>,
+    ) -> Result<Source, Error> {
         let metadata = self.cluster.metadata();
         let member = |group, subscription| {
             let terms = self.settings.terms(self.cluster.settings(), group, subscription)?;
-            Ok(Source::Group { terms: Box::new(terms), is_polled: true, from_start: BTreeSet::new() })
+            Ok(Source::Group {
+                terms: Box::new(terms),
+                is_polled: true,
+                from_start: BTreeSet::new(),
+            })
         };
         match (wish, group) {
             (Wish::Topics(_), Some(group)) => member(group, Subscription::Topics(names)),
             (Wish::Matching(text), Some(group)) => {
-                let pattern = Pattern::new(text).map_err(|error| invalid("invalid pattern").caused_by(error))?;
+                let pattern = Pattern::new(text)
+                    .map_err(|error| invalid("invalid pattern").caused_by(error))?;
                 member(group, Subscription::Matching(text.clone(), pattern))
             }
             (Wish::Matching(_), None) => Err(invalid("a pattern needs a group")),
             (Wish::Topics(_), None) => {
                 let partitions = names.iter().flat_map(|topic| {
-                    let count = metadata.topic(topic.as_str()).map_or(0, |topic| topic.partitions.len());
+                    let count =
+                        metadata.topic(topic.as_str()).map_or(0, |topic| topic.partitions.len());
                     (0..).take(count).map(|index| TopicPartition {
                         topic: topic.clone(),
                         partition: PartitionIndex(index),
                     })
                 });
-                Ok(Source::Partitions(partitions.map(|partition| (partition, Position::Committed)).collect()))
+                Ok(Source::Partitions(
+                    partitions.map(|partition| (partition, Position::Committed)).collect(),
+                ))
             }
             (Wish::Partitions(from), _) => {
                 for (partition, position) in from {
                     super::control::check(partition, *position)?;
                     if metadata.partition(partition).is_none() {
-                        let unknown = Error::refused(Operation::Metadata, ErrorCode::UnknownTopicOrPartition);
+                        let unknown =
+                            Error::refused(Operation::Metadata, ErrorCode::UnknownTopicOrPartition);
                         return Err(unknown.at(partition.clone()));
                     }
                 }
@@ -161,8 +175,12 @@ impl Wish {
     fn names(&self) -> Result<BTreeSet<TopicName>, Error> {
         let names: BTreeSet<_> = match self {
             Self::Matching(_) => return Ok(BTreeSet::new()),
-            Self::Topics(names) => names.iter().map(|name| TopicName::new(name)).collect::<Result<_, _>>()?,
-            Self::Partitions(from) => from.iter().map(|(partition, _)| partition.topic.clone()).collect(),
+            Self::Topics(names) => {
+                names.iter().map(|name| TopicName::new(name)).collect::<Result<_, _>>()?
+            }
+            Self::Partitions(from) => {
+                from.iter().map(|(partition, _)| partition.topic.clone()).collect()
+            }
         };
         if names.is_empty() {
             return Err(invalid("the list of topics or partitions is empty"));

@@ -9,7 +9,9 @@ use std::time::Duration;
 use thalweg_client_core::fetches::Fetches;
 use thalweg_client_core::wire::{by_topic, error_code};
 use thalweg_kafka_codec::messages::OffsetCommitRequest;
-use thalweg_kafka_codec::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use thalweg_kafka_codec::messages::offset_commit::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 use thalweg_types::{ErrorCode, Outcome, TopicName, TopicPartition};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
@@ -44,7 +46,10 @@ impl Queue {
 
 impl Shared {
     /// Queues the commit at once. The future ends after it and all earlier commits.
-    pub(crate) fn commit(&self, progress: Progress) -> impl Future<Output = Result<(), Error>> + Send + use<> {
+    pub(crate) fn commit(
+        &self,
+        progress: Progress,
+    ) -> impl Future<Output = Result<(), Error>> + Send + use<> {
         let (reply, replied) = oneshot::channel();
         let partitions = progress.offsets.keys().cloned().collect();
         let mut state = self.state.lock();
@@ -65,14 +70,19 @@ impl Shared {
         }
         self.wake_commits.notify_one();
         if !progress.is_empty() && self.group.as_ref() != Some(&progress.group) {
-            let problem = if self.group.is_some() { "the progress is of another group" } else { "the consumer has no group" };
+            let problem = if self.group.is_some() {
+                "the progress is of another group"
+            } else {
+                "the consumer has no group"
+            };
             return Err(Error::new(Operation::Commit, ErrorKind::InvalidState, problem));
         }
         let mut result = Ok(());
         for (partition, commit) in progress.offsets {
             if commit.offset.0 < 0 {
                 let message = format!("offset {} is negative", commit.offset);
-                result = Err(Error::new(Operation::Commit, ErrorKind::InvalidArgument, message).at(partition));
+                result = Err(Error::new(Operation::Commit, ErrorKind::InvalidArgument, message)
+                    .at(partition));
             } else if self.owns(state, &partition, progress.assignment) {
                 state.commits.offsets.insert(partition, (commit, progress.assignment));
             } else {
@@ -127,7 +137,8 @@ async fn send(shared: &Shared, coordinator: &Coordinator<'_>, mut offsets: Offse
     let deadline = Instant::now() + shared.cluster.settings().api_timeout;
     let (mut failures, mut backoff) = (Failures::new(), shared.cluster.backoff());
     while let Some(request) = request(shared, &mut offsets, &mut failures) {
-        let call = coordinator.call(Duration::ZERO, |version| Ok((version.min(BY_NAME_MAX), request)));
+        let call =
+            coordinator.call(Duration::ZERO, |version| Ok((version.min(BY_NAME_MAX), request)));
         let mut results = BTreeMap::new();
         let without_result = match timeout_at(deadline, call).await {
             Ok(Ok(response)) => {
@@ -135,7 +146,10 @@ async fn send(shared: &Shared, coordinator: &Coordinator<'_>, mut offsets: Offse
                     for one in topic.partitions {
                         coordinator.note(error_code(one.error_code));
                         let result = Error::check(Operation::Commit, one.error_code, None);
-                        results.extend(named(&topic.name, one.partition_index).map(|partition| (partition, result)));
+                        results.extend(
+                            named(&topic.name, one.partition_index)
+                                .map(|partition| (partition, result)),
+                        );
                     }
                 }
                 unknown(ErrorKind::Protocol, "the response leaves the partition out")
@@ -145,7 +159,9 @@ async fn send(shared: &Shared, coordinator: &Coordinator<'_>, mut offsets: Offse
         };
         let pause = backoff.next_pause();
         offsets.retain(|partition, _| {
-            let Err(error) = results.remove(partition).unwrap_or_else(|| Err(without_result.clone())) else {
+            let Err(error) =
+                results.remove(partition).unwrap_or_else(|| Err(without_result.clone()))
+            else {
                 failures.remove(partition);
                 return false;
             };
@@ -161,7 +177,11 @@ async fn send(shared: &Shared, coordinator: &Coordinator<'_>, mut offsets: Offse
 }
 
 /// In the member's current name, without the partitions that it no longer has. `None` if nothing is left.
-fn request(shared: &Shared, offsets: &mut Offsets, failures: &mut Failures) -> Option<OffsetCommitRequest> {
+fn request(
+    shared: &Shared,
+    offsets: &mut Offsets,
+    failures: &mut Failures,
+) -> Option<OffsetCommitRequest> {
     let state = shared.state.lock();
     offsets.retain(|partition, (_, as_of)| {
         let is_owned = shared.owns(&state, partition, *as_of);
@@ -179,7 +199,11 @@ fn request(shared: &Shared, offsets: &mut Offsets, failures: &mut Failures) -> O
         };
         (&partition.topic, committed)
     });
-    let topic = |(name, partitions): (&TopicName, _)| OffsetCommitRequestTopic { name: name.into(), partitions, ..Default::default() };
+    let topic = |(name, partitions): (&TopicName, _)| OffsetCommitRequestTopic {
+        name: name.into(),
+        partitions,
+        ..Default::default()
+    };
     let member = shared.progress_at(&state, |_, _| None);
     (!offsets.is_empty()).then(|| OffsetCommitRequest {
         group_id: member.group.shared().into(),

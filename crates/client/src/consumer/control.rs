@@ -56,7 +56,8 @@ impl Control {
             (None, None) => Some(Err(not_assigned(Operation::Offsets, partition.clone()))),
             (None, Some(_)) => state.fetches.handed(partition).map(|cursor| Ok(cursor.offset)),
         };
-        let found = timeout(self.shared.cluster.settings().api_timeout, self.shared.wait_for(look)).await;
+        let found =
+            timeout(self.shared.cluster.settings().api_timeout, self.shared.wait_for(look)).await;
         found.unwrap_or_else(|_| Err(timed_out().at(partition.clone())))
     }
 
@@ -66,8 +67,13 @@ impl Control {
     }
 
     /// The ends of any partitions. With `read_committed`, a partition ends at its first open transaction.
-    pub async fn end_offsets(&self, partitions: &[TopicPartition]) -> Result<BTreeMap<TopicPartition, Offset>, Error> {
-        let found = self.look_up(partitions.iter().map(|one| (one.clone(), Position::Latest)).collect()).await?;
+    pub async fn end_offsets(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, Offset>, Error> {
+        let found = self
+            .look_up(partitions.iter().map(|one| (one.clone(), Position::Latest)).collect())
+            .await?;
         Ok(found.into_iter().filter_map(|(partition, offset)| Some((partition, offset?))).collect())
     }
 
@@ -76,17 +82,27 @@ impl Control {
         &self,
         times: &[(TopicPartition, Timestamp)],
     ) -> Result<BTreeMap<TopicPartition, Option<Offset>>, Error> {
-        self.look_up(times.iter().map(|(one, time)| (one.clone(), Position::Time(*time))).collect()).await
+        self.look_up(times.iter().map(|(one, time)| (one.clone(), Position::Time(*time))).collect())
+            .await
     }
 
     /// What the group has committed for any partitions, each offset with its text. Partitions without a commit are left out.
-    pub async fn committed(&self, partitions: &[TopicPartition]) -> Result<BTreeMap<TopicPartition, (Offset, String)>, Error> {
+    pub async fn committed(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, (Offset, String)>, Error> {
         let Some(group) = &self.shared.group else { return Ok(BTreeMap::new()) };
         self.retrying(|| async {
             let mut committed = BTreeMap::new();
-            for (partition, stored) in offsets::committed(&self.shared.cluster, group, partitions).await? {
-                let stored = stored.map_err(|code| Error::refused(Operation::Offsets, code).at(partition.clone()))?;
-                committed.extend(stored.map(|stored| (partition, (stored.cursor.offset, stored.metadata))));
+            for (partition, stored) in
+                offsets::committed(&self.shared.cluster, group, partitions).await?
+            {
+                let stored = stored.map_err(|code| {
+                    Error::refused(Operation::Offsets, code).at(partition.clone())
+                })?;
+                committed.extend(
+                    stored.map(|stored| (partition, (stored.cursor.offset, stored.metadata))),
+                );
             }
             Ok(committed)
         })
@@ -119,13 +135,18 @@ impl Control {
         self.shared.changed.notify_waiters();
     }
 
-    async fn look_up(&self, wanted: BTreeMap<TopicPartition, Position>) -> Result<BTreeMap<TopicPartition, Option<Offset>>, Error> {
+    async fn look_up(
+        &self,
+        wanted: BTreeMap<TopicPartition, Position>,
+    ) -> Result<BTreeMap<TopicPartition, Option<Offset>>, Error> {
         let (cluster, isolation) = (&self.shared.cluster, self.shared.settings.isolation);
         wanted.iter().try_for_each(|(partition, position)| check(partition, *position))?;
         let topics = wanted.keys().map(|partition| partition.topic.clone()).collect();
         let _tracked = await_topics(cluster, &topics, false).await?;
         self.retrying(|| async {
-            offsets::at_leaders(cluster, isolation, &wanted).await.inspect_err(|_| cluster.refresh_soon())
+            offsets::at_leaders(cluster, isolation, &wanted)
+                .await
+                .inspect_err(|_| cluster.refresh_soon())
         })
         .await
     }
@@ -138,8 +159,13 @@ impl Control {
         let mut backoff = self.shared.cluster.backoff();
         loop {
             let pause = backoff.next_pause();
-            match timeout_at(deadline, Box::pin(attempt())).await.unwrap_or_else(|_| Err(timed_out())) {
-                Err(error) if error.retriable && Instant::now() + pause < deadline => tokio::time::sleep(pause).await,
+            match timeout_at(deadline, Box::pin(attempt()))
+                .await
+                .unwrap_or_else(|_| Err(timed_out()))
+            {
+                Err(error) if error.retriable && Instant::now() + pause < deadline => {
+                    tokio::time::sleep(pause).await
+                }
                 result => return result,
             }
         }
@@ -151,7 +177,8 @@ pub(super) fn check(partition: &TopicPartition, position: Position) -> Result<()
     match position {
         Position::Offset(Offset(number @ ..0)) | Position::Time(Timestamp(number @ ..0)) => {
             let message = format!("an offset or time must not be negative, got {number}");
-            Err(Error::new(Operation::Offsets, ErrorKind::InvalidArgument, message).at(partition.clone()))
+            Err(Error::new(Operation::Offsets, ErrorKind::InvalidArgument, message)
+                .at(partition.clone()))
         }
         _ => Ok(()),
     }

@@ -36,7 +36,8 @@ impl<'a> Coordinator<'a> {
     ) -> Result<R::Response, Error> {
         let node = Box::pin(self.cluster.coordinator(&self.key())).await?;
         let calling = async {
-            let idle = self.idle.lock().take().filter(|(id, idle)| *id == node && !idle.is_closed());
+            let idle =
+                self.idle.lock().take().filter(|(id, idle)| *id == node && !idle.is_closed());
             let connection = match idle {
                 Some((_, connection)) => connection,
                 None => self.cluster.dedicated(node).await?,
@@ -70,13 +71,18 @@ impl<'a> Coordinator<'a> {
         let was_listed = metadata.borrow().nodes.contains_key(&node);
         let unlisted = async {
             // The cluster outlives this call, so the channel stays open.
-            let _ = metadata.wait_for(|metadata| was_listed && !metadata.nodes.contains_key(&node)).await;
+            let _ = metadata
+                .wait_for(|metadata| was_listed && !metadata.nodes.contains_key(&node))
+                .await;
         };
         let replaced = async {
             loop {
                 tokio::time::sleep(CHECK_INTERVAL).await;
                 self.cluster.forget_coordinator(&self.key());
-                if Box::pin(self.cluster.coordinator(&self.key())).await.is_ok_and(|now| now != node) {
+                if Box::pin(self.cluster.coordinator(&self.key()))
+                    .await
+                    .is_ok_and(|now| now != node)
+                {
                     return;
                 }
             }
@@ -94,7 +100,8 @@ impl<'a> Coordinator<'a> {
 
 pub(crate) fn group_id(name: &str) -> Result<GroupId, Error> {
     if name.trim().is_empty() || name.len() > GROUP_ID_BYTES_MAX {
-        let message = format!("a group's name must not be blank or longer than {GROUP_ID_BYTES_MAX} bytes");
+        let message =
+            format!("a group's name must not be blank or longer than {GROUP_ID_BYTES_MAX} bytes");
         return Err(Error::new(Operation::Configure, ErrorKind::InvalidArgument, message));
     }
     Ok(name.into())

@@ -30,7 +30,9 @@ pub(super) async fn run(shared: &Shared) {
         let deadline = {
             let fetches = &mut shared.state.lock().fetches;
             for (token, request) in fetches.poll_requests(now) {
-                flights.push(Box::pin(ask(shared, &connections, request)).map(move |answer| (token, answer)));
+                flights.push(
+                    Box::pin(ask(shared, &connections, request)).map(move |answer| (token, answer)),
+                );
             }
             if fetches.take_metadata_request() {
                 shared.cluster.refresh_soon();
@@ -70,7 +72,8 @@ pub(super) fn follow_leaders(shared: &Shared, state: &mut State) {
                 // A group takes the partitions of a deleted topic away by itself.
                 let is_gone = *code == ErrorCode::UnknownTopicOrPartition && !shared.is_member;
                 if is_gone || !code.is_retriable() {
-                    state.trouble = Some(Error::refused(Operation::Fetch, *code).at(partition.clone()));
+                    state.trouble =
+                        Some(Error::refused(Operation::Fetch, *code).at(partition.clone()));
                     shared.changed.notify_waiters();
                 }
                 Leader { topic_id: TopicId::ZERO, node: None, epoch: LeaderEpoch::NONE }
@@ -81,15 +84,23 @@ pub(super) fn follow_leaders(shared: &Shared, state: &mut State) {
     }
 }
 
-async fn ask(shared: &Shared, connections: &Connections, request: Request) -> Result<Answer, Error> {
+async fn ask(
+    shared: &Shared,
+    connections: &Connections,
+    request: Request,
+) -> Result<Answer, Error> {
     let cluster = &shared.cluster;
     Ok(match request {
         Request::Fetch { node, request, by_name } => {
             let version_max = if by_name { BY_NAME_MAX } else { i16::MAX };
             Answer::Fetch(fetch(shared, connections, (node, version_max), request).await?)
         }
-        Request::Offsets(node, request) => Answer::Offsets(cluster.connection(node).await?.call(request).await?),
-        Request::Epochs(node, request) => Answer::Epochs(cluster.connection(node).await?.call(request).await?),
+        Request::Offsets(node, request) => {
+            Answer::Offsets(cluster.connection(node).await?.call(request).await?)
+        }
+        Request::Epochs(node, request) => {
+            Answer::Epochs(cluster.connection(node).await?.call(request).await?)
+        }
         Request::Committed(partitions) => Answer::Committed(match &shared.group {
             Some(group) => offsets::committed(cluster, group, &partitions).await?,
             None => partitions.into_iter().map(|partition| (partition, Ok(None))).collect(),

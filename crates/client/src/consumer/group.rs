@@ -30,7 +30,11 @@ pub(super) async fn run(shared: &Shared) {
             let Some(membership) = &mut state.membership else { return };
             while let Some((token, next)) = membership.poll_call(now) {
                 let place = if matches!(next, Call::Topics(_)) { &mut lookup } else { &mut call };
-                place.set(Box::pin(ask(shared, &coordinator, next)).map(move |answer| (token, answer)).fuse());
+                place.set(
+                    Box::pin(ask(shared, &coordinator, next))
+                        .map(move |answer| (token, answer))
+                        .fuse(),
+                );
             }
             let deadline = membership.next_deadline(now);
             shared.follow_membership(&mut state);
@@ -44,7 +48,9 @@ pub(super) async fn run(shared: &Shared) {
         };
         let answer = answer.unwrap_or_else(|error| without_answer(shared, error));
         coordinator.note(answer.code());
-        shared.with_membership(|membership| membership.on_answer(token, answer, shared.cluster.now()));
+        shared.with_membership(|membership| {
+            membership.on_answer(token, answer, shared.cluster.now())
+        });
     }
 }
 
@@ -65,21 +71,27 @@ async fn ask(shared: &Shared, coordinator: &Coordinator<'_>, call: Call) -> Resu
                 result => Answer::ConsumerHeartbeat(result?),
             }
         }
-        Call::Join(request) => Answer::Join(coordinator.call(rebalance, |version| Ok((version, request))).await?),
-        Call::Sync(request) => Answer::Sync(coordinator.call(rebalance, |version| Ok((version, request))).await?),
+        Call::Join(request) => {
+            Answer::Join(coordinator.call(rebalance, |version| Ok((version, request))).await?)
+        }
+        Call::Sync(request) => {
+            Answer::Sync(coordinator.call(rebalance, |version| Ok((version, request))).await?)
+        }
         Call::Heartbeat(request) => {
             Answer::Heartbeat(coordinator.call(NO_WAIT, |version| Ok((version, request))).await?)
         }
-        Call::Leave(request) => {
-            Answer::Leave(coordinator.call(NO_WAIT, |version| Ok((version, leave_in(version, request)))).await?)
-        }
+        Call::Leave(request) => Answer::Leave(
+            coordinator.call(NO_WAIT, |version| Ok((version, leave_in(version, request)))).await?,
+        ),
         Call::Topics(names) => look_up(&shared.cluster, names).await?,
     })
 }
 
 fn leave_in(version: i16, mut request: LeaveGroupRequest) -> LeaveGroupRequest {
     const LISTS_FROM: i16 = 3;
-    if version < LISTS_FROM && let Some(member) = request.members.pop() {
+    if version < LISTS_FROM
+        && let Some(member) = request.members.pop()
+    {
         request.member_id = member.member_id;
     }
     request
@@ -91,7 +103,8 @@ async fn look_up(cluster: &Cluster, names: Option<BTreeSet<TopicName>>) -> Resul
         None => vec![cluster.track_all()],
     };
     let metadata = cluster.refresh().await?;
-    let is_pending = |name| matches!(metadata.topics.get(name), Some(Err(ErrorCode::LeaderNotAvailable)));
+    let is_pending =
+        |name| matches!(metadata.topics.get(name), Some(Err(ErrorCode::LeaderNotAvailable)));
     if names.iter().flatten().any(is_pending) {
         return Ok(Answer::Lost);
     }
@@ -119,7 +132,8 @@ pub(super) async fn watch_polls(shared: &Shared) {
         let now = shared.cluster.now();
         let mut state = shared.state.lock();
         state.waiting_since = state.waiting_since.or(Some(now)).filter(|_| state.has_news());
-        let is_overdue = state.waiting_since.is_some_and(|since| now.ms_since(since) >= millis(interval));
+        let is_overdue =
+            state.waiting_since.is_some_and(|since| now.ms_since(since) >= millis(interval));
         if is_overdue && !state.is_absent && state.end.is_none() {
             tracing::warn!(group = ?shared.group, "no poll within max.poll.interval.ms, leaving the group until the next one");
             state.is_absent = true;

@@ -27,9 +27,15 @@ const GROUPS_FROM: i16 = 8;
 type Committed = BTreeMap<TopicPartition, Result<Option<Stored>, ErrorCode>>;
 
 /// One attempt. An offset that an open transaction may change is refused until the transaction ends.
-pub(super) async fn committed(cluster: &Cluster, group: &GroupId, partitions: &[TopicPartition]) -> Result<Committed, Error> {
+pub(super) async fn committed(
+    cluster: &Cluster,
+    group: &GroupId,
+    partitions: &[TopicPartition],
+) -> Result<Committed, Error> {
     let coordinator = Coordinator::new(cluster, group);
-    let build = |version: i16| Ok((version.min(BY_NAME_MAX), committed_request(version, group, partitions)));
+    let build = |version: i16| {
+        Ok((version.min(BY_NAME_MAX), committed_request(version, group, partitions)))
+    };
     let response = coordinator.call(Duration::ZERO, build).await?;
     let code = response.groups.first().map_or(response.error_code, |group| group.error_code);
     coordinator.note(error_code(code));
@@ -47,11 +53,16 @@ pub(super) async fn committed(cluster: &Cluster, group: &GroupId, partitions: &[
                     };
                     let metadata = found.metadata.as_deref().unwrap_or_default().to_owned();
                     coordinator.note(error_code(found.error_code));
-                    let stored = match error_code(found.error_code) {
-                        ErrorCode::None => Ok((cursor.offset >= Offset::ZERO).then_some(Stored { cursor, metadata })),
-                        code => Err(code),
-                    };
-                    committed.extend(named(&topic.name, found.partition_index).map(|partition| (partition, stored)));
+                    let stored =
+                        match error_code(found.error_code) {
+                            ErrorCode::None => Ok((cursor.offset >= Offset::ZERO)
+                                .then_some(Stored { cursor, metadata })),
+                            code => Err(code),
+                        };
+                    committed.extend(
+                        named(&topic.name, found.partition_index)
+                            .map(|partition| (partition, stored)),
+                    );
                 }
             }
         };
@@ -61,10 +72,15 @@ pub(super) async fn committed(cluster: &Cluster, group: &GroupId, partitions: &[
     Ok(committed)
 }
 
-fn committed_request(version: i16, group: &GroupId, partitions: &[TopicPartition]) -> OffsetFetchRequest {
+fn committed_request(
+    version: i16,
+    group: &GroupId,
+    partitions: &[TopicPartition],
+) -> OffsetFetchRequest {
     let group_id: KafkaString = group.shared().into();
     let topics = by_topic(partitions.iter().map(|one| (&one.topic, one.partition.0))).into_iter();
-    let mut request = OffsetFetchRequest { require_stable: version >= STABLE_FROM, ..Default::default() };
+    let mut request =
+        OffsetFetchRequest { require_stable: version >= STABLE_FROM, ..Default::default() };
     if version >= GROUPS_FROM {
         let topic = |(name, partition_indexes): (&TopicName, _)| OffsetFetchRequestTopics {
             name: name.into(),
@@ -74,7 +90,10 @@ fn committed_request(version: i16, group: &GroupId, partitions: &[TopicPartition
         let topics = Some(topics.map(topic).collect());
         request.groups = vec![OffsetFetchRequestGroup { group_id, topics, ..Default::default() }];
     } else {
-        let topic = |(name, partition_indexes): (&TopicName, _)| OffsetFetchRequestTopic { name: name.into(), partition_indexes };
+        let topic = |(name, partition_indexes): (&TopicName, _)| OffsetFetchRequestTopic {
+            name: name.into(),
+            partition_indexes,
+        };
         (request.group_id, request.topics) = (group_id, Some(topics.map(topic).collect()));
     }
     request
@@ -90,7 +109,9 @@ pub(super) async fn at_leaders(
     let mut by_leader = BTreeMap::<NodeId, Vec<_>>::new();
     for (partition, position) in wanted {
         let refusal = |code| Error::refused(Operation::Offsets, code).at(partition.clone());
-        let known = metadata.partition(partition).ok_or_else(|| refusal(ErrorCode::UnknownTopicOrPartition))?;
+        let known = metadata
+            .partition(partition)
+            .ok_or_else(|| refusal(ErrorCode::UnknownTopicOrPartition))?;
         let leader = known.leader.ok_or_else(|| refusal(ErrorCode::LeaderNotAvailable))?;
         by_leader.entry(leader).or_default().push((partition, known.leader_epoch, *position));
     }
@@ -103,7 +124,8 @@ pub(super) async fn at_leaders(
         for topic in call.await?.topics {
             for found in topic.partitions {
                 let Some(partition) = named(&topic.name, found.partition_index) else { continue };
-                Error::check(Operation::Offsets, found.error_code, None).map_err(|error| error.at(partition.clone()))?;
+                Error::check(Operation::Offsets, found.error_code, None)
+                    .map_err(|error| error.at(partition.clone()))?;
                 offsets.insert(partition, (found.offset >= 0).then_some(Offset(found.offset)));
             }
         }

@@ -76,17 +76,18 @@ impl ConsumerSettings {
             return Err(invalid("heartbeat.interval.ms must be less than session.timeout.ms"));
         }
         // Naming an assignor chooses its protocol, so that the name is never ignored.
-        let protocol = match (self.protocol, !self.assignors.is_empty(), self.remote_assignor.is_some()) {
-            (GroupProtocol::Auto, false, false) => Protocol::Auto,
-            (GroupProtocol::Auto | GroupProtocol::Classic, _, false) => Protocol::Classic,
-            (GroupProtocol::Auto | GroupProtocol::Consumer, false, _) => Protocol::Consumer,
-            _ => {
-                return Err(invalid(
-                    "partition.assignment.strategy needs group.protocol=classic, and \
+        let protocol =
+            match (self.protocol, !self.assignors.is_empty(), self.remote_assignor.is_some()) {
+                (GroupProtocol::Auto, false, false) => Protocol::Auto,
+                (GroupProtocol::Auto | GroupProtocol::Classic, _, false) => Protocol::Classic,
+                (GroupProtocol::Auto | GroupProtocol::Consumer, false, _) => Protocol::Consumer,
+                _ => {
+                    return Err(invalid(
+                        "partition.assignment.strategy needs group.protocol=classic, and \
                      group.remote.assignor needs group.protocol=consumer",
-                ));
-            }
-        };
+                    ));
+                }
+            };
         let mut assignors = self.assignors.clone();
         if assignors.is_empty() {
             assignors = vec![Assignor::Range, Assignor::CooperativeSticky];
@@ -121,7 +122,8 @@ impl Value for Assignor {
     fn parse(text: &str) -> Result<Self, String> {
         let class = text.strip_prefix("org.apache.kafka.clients.consumer.").unwrap_or(text);
         let name = class.strip_suffix("Assignor").unwrap_or(class).replace('-', "");
-        let is_meant = |assignor: &&Self| assignor.name().replace('-', "").eq_ignore_ascii_case(&name);
+        let is_meant =
+            |assignor: &&Self| assignor.name().replace('-', "").eq_ignore_ascii_case(&name);
         Self::ALL.iter().find(is_meant).copied().ok_or_else(|| {
             let names: Vec<_> = Self::ALL.iter().map(|assignor| assignor.name()).collect();
             format!("{text:?} is not one of: {}", names.join(", "))
@@ -138,7 +140,10 @@ mod tests {
         let mut settings = ConsumerSettings::default();
         pairs.iter().for_each(|(name, value)| settings.set(name, value).unwrap());
         let topics = Subscription::Topics(Default::default());
-        settings.terms(&ClientSettings::default(), "g".into(), topics).ok().map(|terms| terms.protocol)
+        settings
+            .terms(&ClientSettings::default(), "g".into(), topics)
+            .ok()
+            .map(|terms| terms.protocol)
     }
 
     #[test]
@@ -149,7 +154,8 @@ mod tests {
     #[test]
     fn an_assignor_chooses_its_protocol_or_is_refused() {
         let class = "org.apache.kafka.clients.consumer.CooperativeStickyAssignor, roundrobin";
-        let (local, remote) = (("partition.assignment.strategy", class), ("group.remote.assignor", "range"));
+        let (local, remote) =
+            (("partition.assignment.strategy", class), ("group.remote.assignor", "range"));
         assert_eq!(protocol(&[]), Some(Protocol::Auto));
         assert_eq!(protocol(&[local]), Some(Protocol::Classic));
         assert_eq!(protocol(&[remote]), Some(Protocol::Consumer));

@@ -87,7 +87,12 @@ pub(crate) enum Event {
 // ---- Session ----
 
 impl Session {
-    pub(crate) fn start(cluster: Cluster, settings: ConsumerSettings, group: Option<GroupId>, source: Source) -> Self {
+    pub(crate) fn start(
+        cluster: Cluster,
+        settings: ConsumerSettings,
+        group: Option<GroupId>,
+        source: Source,
+    ) -> Self {
         let (membership, is_polled, from_start, partitions) = match source {
             Source::Partitions(partitions) => (None, true, BTreeSet::new(), partitions),
             Source::Group { terms, is_polled, from_start } => {
@@ -166,7 +171,9 @@ impl Shared {
             // If either takes too long, the coordinator misses the member when its session ends.
             let _ = tokio::time::timeout(FAREWELL, self.commit(self.no_progress())).await;
             self.with_membership(Membership::leave);
-            let has_left = |state: &State| state.membership.as_ref().is_none_or(Membership::is_outside).then_some(());
+            let has_left = |state: &State| {
+                state.membership.as_ref().is_none_or(Membership::is_outside).then_some(())
+            };
             let _ = tokio::time::timeout(FAREWELL, self.wait_for(has_left)).await;
         };
         tokio::select! {
@@ -180,11 +187,17 @@ impl Shared {
     }
 
     /// One step of a poll: the next event, or else a failure, or else records.
-    pub(super) fn poll(&self, records_max: usize, into: &mut Vec<Record>) -> Result<Option<Event>, Error> {
+    pub(super) fn poll(
+        &self,
+        records_max: usize,
+        into: &mut Vec<Record>,
+    ) -> Result<Option<Event>, Error> {
         let mut state = self.state.lock();
         state.fetches.begin_poll();
         (state.lost, state.waiting_since) = (None, None);
-        if std::mem::take(&mut state.is_absent) && let Some(membership) = &mut state.membership {
+        if std::mem::take(&mut state.is_absent)
+            && let Some(membership) = &mut state.membership
+        {
             membership.rejoin();
             self.wake_group.notify_one();
         }
@@ -197,9 +210,13 @@ impl Shared {
     }
 
     pub(crate) fn take(&self, state: &mut State, records_max: usize, into: &mut Vec<Record>) {
-        let has_room = state.fetches.take(records_max, self.cluster.now(), |partition, header, buffer, record| {
-            into.push(Record::sliced(partition.clone(), header, buffer, record));
-        });
+        let has_room = state.fetches.take(
+            records_max,
+            self.cluster.now(),
+            |partition, header, buffer, record| {
+                into.push(Record::sliced(partition.clone(), header, buffer, record));
+            },
+        );
         if has_room {
             self.wake_fetching.notify_one();
         }
@@ -241,10 +258,15 @@ impl Shared {
         while let Some(change) = state.membership.as_mut().and_then(Membership::poll_change) {
             match change {
                 Change::Assigned(partitions) => {
-                    self.assign(state, partitions.iter().map(|one| (one.clone(), Position::Committed)));
+                    self.assign(
+                        state,
+                        partitions.iter().map(|one| (one.clone(), Position::Committed)),
+                    );
                     state.events.push_back(Event::Assigned(partitions));
                 }
-                Change::Revoke(number, partitions) => state.events.push_back(Event::Revoke(Some(number), partitions)),
+                Change::Revoke(number, partitions) => {
+                    state.events.push_back(Event::Revoke(Some(number), partitions))
+                }
                 Change::Lost(partitions) => {
                     state.lost = Some(self.progress(state));
                     state.unassign(&partitions);
@@ -252,7 +274,8 @@ impl Shared {
                     state.events.push_back(Event::Lost(partitions));
                 }
                 Change::Failed(code, message) => {
-                    let refusal = Error::check(Operation::Group, code.code(), message.as_deref()).err();
+                    let refusal =
+                        Error::check(Operation::Group, code.code(), message.as_deref()).err();
                     state.end = state.end.take().or(refusal);
                 }
             }
@@ -262,12 +285,20 @@ impl Shared {
         state.identity = identity.map(|(id, epoch)| (id.clone(), epoch));
     }
 
-    fn assign(&self, state: &mut State, partitions: impl IntoIterator<Item = (TopicPartition, Position)>) {
+    fn assign(
+        &self,
+        state: &mut State,
+        partitions: impl IntoIterator<Item = (TopicPartition, Position)>,
+    ) {
         for (partition, start) in partitions {
             let topic = &partition.topic;
             state.tracked.entry(topic.clone()).or_insert_with(|| self.cluster.track(topic, false));
             let earliest = self.from_start.contains(topic).then_some(Position::Earliest);
-            state.fetches.assign(partition, start, earliest.or_else(|| self.settings.reset_position()));
+            state.fetches.assign(
+                partition,
+                start,
+                earliest.or_else(|| self.settings.reset_position()),
+            );
         }
         fetching::follow_leaders(self, state);
         self.wake_fetching.notify_one();
@@ -308,14 +339,23 @@ impl Shared {
     ) -> Progress {
         let commit = |partition: &TopicPartition| {
             let Cursor { offset, epoch } = position(&state.fetches, partition)?;
-            Some((partition.clone(), Commit { offset, leader_epoch: epoch, metadata: String::new() }))
+            Some((
+                partition.clone(),
+                Commit { offset, leader_epoch: epoch, metadata: String::new() },
+            ))
         };
-        let (member_id, generation) = state.identity.clone().unwrap_or_else(|| (MemberId::default(), -1));
+        let (member_id, generation) =
+            state.identity.clone().unwrap_or_else(|| (MemberId::default(), -1));
         Progress {
             group: self.group.clone().unwrap_or_default(),
             member_id,
             generation,
-            instance_id: self.settings.instance_id.as_deref().filter(|_| self.is_member).map(Into::into),
+            instance_id: self
+                .settings
+                .instance_id
+                .as_deref()
+                .filter(|_| self.is_member)
+                .map(Into::into),
             assignment: state.fetches.last_assignment(),
             offsets: state.fetches.assigned().filter_map(commit).collect(),
         }
@@ -334,7 +374,9 @@ impl State {
         if let Some(event) = self.events.pop_front() {
             return Ok(Some(event));
         }
-        let failure = || self.fetches.take_failure().map(|(partition, failure)| explain(failure).at(partition));
+        let failure = || {
+            self.fetches.take_failure().map(|(partition, failure)| explain(failure).at(partition))
+        };
         self.end.clone().or_else(|| self.trouble.take()).or_else(failure).map_or(Ok(None), Err)
     }
 
@@ -348,7 +390,8 @@ impl State {
 
     fn unassign(&mut self, partitions: &[TopicPartition]) {
         partitions.iter().for_each(|partition| self.fetches.unassign(partition));
-        let topics: BTreeSet<_> = self.fetches.assigned().map(|partition| &partition.topic).collect();
+        let topics: BTreeSet<_> =
+            self.fetches.assigned().map(|partition| &partition.topic).collect();
         self.tracked.retain(|topic, _| topics.contains(topic));
     }
 }
@@ -357,7 +400,9 @@ fn explain(failure: Failure) -> Error {
     let (kind, code) = match failure {
         Failure::Refused(code) => return Error::refused(Operation::Fetch, code),
         Failure::NoOffset => (ErrorKind::NoPosition, None),
-        Failure::OutOfRange(_) | Failure::Truncated { .. } => (ErrorKind::NoPosition, Some(ErrorCode::OffsetOutOfRange)),
+        Failure::OutOfRange(_) | Failure::Truncated { .. } => {
+            (ErrorKind::NoPosition, Some(ErrorCode::OffsetOutOfRange))
+        }
         Failure::Corrupt { .. } => (ErrorKind::Protocol, Some(ErrorCode::CorruptMessage)),
     };
     let mut error = Error::new(Operation::Fetch, kind, failure.to_string());

@@ -1,0 +1,140 @@
+//! Exactly once into a database: the position of each partition is stored in the same transaction as the work's results.
+//!
+//! A member raises the partition's claim when it gets the partition, and reads from the stored position. Each transaction moves the
+//! position on only if claim and position are still what the member believes. Otherwise it rolls back, and the member claims again.
+//! That covers a member that was replaced without knowing it, and a commit whose outcome is unknown.
+//! The group's epochs could not serve as claims, because they start again when a group is deleted.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use thalweg_types::{GroupId, Offset, TopicPartition};
+
+use super::WorkError;
+
+/// A database that stores, for each group and partition, a claim and the next offset.
+pub trait Ledger: Send + Sync + 'static {
+    /// An open transaction. Dropping it must roll it back.
+    type Transaction: Send;
+
+    /// Raises the partition's claim durably and returns it. The first call creates the row, without an offset.
+    fn claim(
+        &self,
+        group: &str,
+        partition: &TopicPartition,
+    ) -> impl Future<Output = Result<Claim, WorkError>> + Send;
+
+    /// Opens a transaction.
+    fn begin(&self) -> impl Future<Output = Result<Self::Transaction, WorkError>> + Send;
+
+    /// Sets the partition's offset to `next`, only if its row still equals `held`. Returns whether it did.
+    ///
+    /// It is the first statement of each transaction. A claim that comes later must wait for that transaction, or make it fail.
+    fn advance(
+        &self,
+        transaction: &mut Self::Transaction,
+        group: &str,
+        partition: &TopicPartition,
+        held: Claim,
+        next: Offset,
+    ) -> impl Future<Output = Result<bool, WorkError>> + Send;
+
+    /// Makes the transaction durable.
+    fn commit(
+        &self,
+        transaction: Self::Transaction,
+    ) -> impl Future<Output = Result<(), WorkError>> + Send;
+}
+
+/// The row of one group and partition in a [`Ledger`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Claim {
+    /// Raised whenever a member takes the partition.
+    pub number: i64,
+    /// The next offset to work on. Without one, the member starts as a consumer of the group would.
+    pub next: Option<Offset>,
+}
+
+/// A member's view of one row.
+pub(super) struct Lease {
+    group: GroupId,
+    partition: TopicPartition,
+    held: Mutex<Claim>,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the ledger's row has changed")]
+pub(super) struct Fenced;
+
+/// A ledger without its type.
+pub(super) trait Books: Send + Sync {
+    fn lease<'a>(
+        &'a self,
+        group: &'a GroupId,
+        partition: &'a TopicPartition,
+    ) -> BoxFuture<'a, Result<Arc<Lease>, WorkError>>;
+
+    /// Moves the position past a record that has become a dead letter.
+    fn skip<'a>(&'a self, lease: &'a Lease, offset: Offset)
+    -> BoxFuture<'a, Result<(), WorkError>>;
+}
+
+impl Lease {
+    pub(super) fn next(&self) -> Option<Offset> {
+        self.held.lock().next
+    }
+
+    /// A transaction that has moved the position past `offset`.
+    pub(super) async fn begin<L: Ledger>(
+        &self,
+        ledger: &L,
+        offset: Offset,
+    ) -> Result<L::Transaction, WorkError> {
+        let held = *self.held.lock();
+        let mut transaction = ledger.begin().await?;
+        match ledger
+            .advance(&mut transaction, self.group.as_str(), &self.partition, held, behind(offset))
+            .await?
+        {
+            true => Ok(transaction),
+            false => Err(Fenced.into()),
+        }
+    }
+
+    pub(super) async fn commit<L: Ledger>(
+        &self,
+        ledger: &L,
+        transaction: L::Transaction,
+        offset: Offset,
+    ) -> Result<(), WorkError> {
+        ledger.commit(transaction).await?;
+        self.held.lock().next = Some(behind(offset));
+        Ok(())
+    }
+}
+
+impl<L: Ledger> Books for L {
+    fn lease<'a>(
+        &'a self,
+        group: &'a GroupId,
+        partition: &'a TopicPartition,
+    ) -> BoxFuture<'a, Result<Arc<Lease>, WorkError>> {
+        Box::pin(async move {
+            let held = Mutex::new(self.claim(group.as_str(), partition).await?);
+            Ok(Arc::new(Lease { group: group.clone(), partition: partition.clone(), held }))
+        })
+    }
+
+    fn skip<'a>(
+        &'a self,
+        lease: &'a Lease,
+        offset: Offset,
+    ) -> BoxFuture<'a, Result<(), WorkError>> {
+        Box::pin(async move { lease.commit(self, lease.begin(self, offset).await?, offset).await })
+    }
+}
+
+fn behind(offset: Offset) -> Offset {
+    Offset(offset.0.saturating_add(1))
+}
