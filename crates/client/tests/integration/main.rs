@@ -2,3 +2,5 @@
 
 mod admin;
 mod avro;
+mod consumer;
+mod listener;

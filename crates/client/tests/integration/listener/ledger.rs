@@ -1,0 +1,111 @@
+//! Exactly once into SQLite, through failures, lost commits and a rival.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use rusqlite::Connection;
+use thalweg_client::{Claim, Ledger, Running, SqliteLedger, SqliteTransaction, TopicPartition};
+
+use super::*;
+
+/// Every fifth commit is applied and then reported as failed.
+struct Doubtful(SqliteLedger, AtomicU32);
+
+impl Ledger for Doubtful {
+    type Transaction = SqliteTransaction;
+
+    async fn claim(&self, group: &str, partition: &TopicPartition) -> Result<Claim, WorkError> {
+        self.0.claim(group, partition).await
+    }
+
+    async fn begin(&self) -> Result<SqliteTransaction, WorkError> {
+        self.0.begin().await
+    }
+
+    async fn advance(
+        &self,
+        open: &mut SqliteTransaction,
+        group: &str,
+        partition: &TopicPartition,
+        held: Claim,
+        next: Offset,
+    ) -> Result<bool, WorkError> {
+        self.0.advance(open, group, partition, held, next).await
+    }
+
+    async fn commit(&self, open: SqliteTransaction) -> Result<(), WorkError> {
+        self.0.commit(open).await?;
+        fail_if(self.1.fetch_add(1, Ordering::Relaxed) % 5 == 4).await
+    }
+}
+
+fn open(path: &Path) -> Connection {
+    let connection = Connection::open(path).unwrap();
+    connection
+        .execute_batch("PRAGMA synchronous = OFF; CREATE TABLE IF NOT EXISTS seen (value INTEGER)")
+        .unwrap();
+    connection
+}
+
+fn stored(connection: &Connection) -> Vec<i64> {
+    let mut rows = connection.prepare("SELECT value FROM seen ORDER BY rowid").unwrap();
+    rows.query_map([], |row| row.get(0)).unwrap().map(Result::unwrap).collect()
+}
+
+/// Each record fails once after its insert. Record 7 always does.
+async fn start(broker: &TestBroker, ledger: SqliteLedger) -> Running {
+    let seen = Seen::default();
+    let builder = listener(broker).await.retry(Retry::in_place(&[SECOND; 3]).dead_letter("dead"));
+    let running =
+        builder.each_in(Doubtful(ledger, AtomicU32::new(0)), move |transaction, record| {
+            let is_first = seen.add(record.offset) == 1;
+            Box::pin(async move {
+                transaction.execute("INSERT INTO seen VALUES (?1)", [record.offset.0])?;
+                fail_if(is_first || record.offset.0 == 7).await
+            })
+        });
+    running.await.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_record_is_applied_once_although_the_group_has_no_offsets() {
+    let (broker, folder) = (broker_with(1, 20).await, tempfile::tempdir().unwrap());
+    let path = folder.path().join("ledger.db");
+    let ledger = SqliteLedger::new(open(&path)).unwrap();
+    broker.from_now(Call::OffsetCommit, Fault::Error(ErrorCode::UnknownServerError));
+    let running = start(&broker, ledger.clone()).await;
+    until("half is finished", || running.figures().finished >= 8).await;
+    assert_eq!(running.stop(MINUTE).await.unwrap_err().code, Some(ErrorCode::UnknownServerError));
+
+    broker.heal();
+    let running = start(&broker, ledger.clone()).await;
+    until("more is finished", || running.figures().finished >= 2).await;
+    // A member that was replaced takes the partition once more, and applies one record.
+    let held = ledger.claim("g", &partition(0)).await.unwrap();
+    let (mut transaction, next) = (ledger.begin().await.unwrap(), held.next.unwrap().0);
+    assert!(
+        ledger.advance(&mut transaction, "g", &partition(0), held, Offset(next + 1)).await.unwrap()
+    );
+    transaction.execute("INSERT INTO seen VALUES (?1)", [next]).unwrap();
+    ledger.commit(transaction).await.unwrap();
+
+    until("all is committed", || committed(&broker) == 20).await;
+    assert_eq!(stored(&open(&path)), (0..20).filter(|offset| *offset != 7).collect::<Vec<_>>());
+    assert_eq!(broker.records("dead").len(), 1);
+}
+
+#[tokio::test]
+async fn an_earlier_claim_moves_nothing() {
+    let ledger = SqliteLedger::new(Connection::open_in_memory().unwrap()).unwrap();
+    let (old, new) = (
+        ledger.claim("g", &partition(0)).await.unwrap(),
+        ledger.claim("g", &partition(0)).await.unwrap(),
+    );
+    let mut transaction = ledger.begin().await.unwrap();
+    for (held, moves) in [(old, false), (new, true), (new, false)] {
+        assert_eq!(
+            ledger.advance(&mut transaction, "g", &partition(0), held, Offset(1)).await.unwrap(),
+            moves
+        );
+    }
+}
