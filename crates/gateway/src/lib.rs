@@ -30,6 +30,7 @@ mod rights;
 mod security;
 mod service;
 mod shared;
+mod throttle;
 mod transactions;
 mod words;
 

@@ -3,6 +3,7 @@
 //! The caller's rights were checked before a method is reached (`rights.rs`).
 
 mod audit;
+mod quotas;
 mod roles;
 mod rules;
 mod users;
@@ -10,6 +11,7 @@ mod wire;
 
 use std::sync::Arc;
 
+use thalweg_login::Authenticator;
 use thalweg_metadata_core::access::{Altered, Rule, SecurityChange};
 use thalweg_proto::security::v1 as proto;
 use thalweg_routes::BrokerPort;
@@ -25,8 +27,8 @@ const CHANGES_MAX: usize = 1_000;
 /// Implements `thalweg.security.v1.Security`.
 pub(crate) struct SecurityService<B> {
     pub(crate) shared: Arc<Shared<B>>,
-    /// Whether the listener has TLS.
-    pub(crate) is_encrypted: bool,
+    /// Knows who may send a password. Without one, nobody may.
+    pub(crate) authenticator: Option<Authenticator>,
 }
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -52,7 +54,7 @@ impl<B: BrokerPort> proto::security_server::Security for SecurityService<B> {
         request: Request<proto::SetPasswordRequest>,
     ) -> Answer<proto::SetPasswordResponse> {
         let context = context_of(&request);
-        users::check_private(self.is_encrypted, &context.caller)?;
+        users::check_private(self.authenticator.as_ref(), &context.caller)?;
         Ok(Response::new(users::set_password(&self.shared, request.into_inner(), &context).await?))
     }
 
@@ -158,14 +160,16 @@ impl<B: BrokerPort> proto::security_server::Security for SecurityService<B> {
         &self,
         _: Request<proto::DescribeQuotasRequest>,
     ) -> Answer<proto::DescribeQuotasResponse> {
-        Err(Status::unimplemented("this gateway does not serve quotas"))
+        Ok(Response::new(quotas::describe(&self.shared.feed.image())))
     }
 
     async fn alter_quotas(
         &self,
-        _: Request<proto::AlterQuotasRequest>,
+        request: Request<proto::AlterQuotasRequest>,
     ) -> Answer<proto::AlterQuotasResponse> {
-        Err(Status::unimplemented("this gateway does not serve quotas"))
+        let context = context_of(&request);
+        alter_one(&self.shared, quotas::change(request.into_inner())?, &context).await?;
+        Ok(Response::new(proto::AlterQuotasResponse {}))
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_access::Authorizer;
+use thalweg_login::Authenticator;
 use thalweg_metadata_core::Endpoint;
 use thalweg_proto::admin::v1::admin_server::AdminServer;
 use thalweg_proto::consumer::v1::consumer_server::ConsumerServer;
@@ -28,6 +29,7 @@ use crate::producer::ProducerService;
 use crate::rights::guarded;
 use crate::security::SecurityService;
 use crate::shared::{Parts, Shared};
+use crate::throttle::throttled;
 
 /// Reflection shows itself, too.
 const REFLECTION_NAMES: [&str; 2] =
@@ -69,6 +71,7 @@ pub struct Gateway;
 pub struct GatewayHandle {
     local_addr: SocketAddr,
     server: ServerHandle,
+    services: Routes,
     stopping: watch::Sender<bool>,
     health: HealthReporter,
     service_names: Vec<&'static str>,
@@ -97,15 +100,16 @@ impl Gateway {
         if !options.lag_interval.is_zero() {
             tokio::spawn(figures::keep(Arc::clone(&shared), options.lag_interval));
         }
-        let routes = services(&shared, options.server.tls.is_some());
-        let service_names = routes.names();
+        let routes =
+            services(&shared, options.server.policy.as_ref().map(|it| it.authenticator().clone()));
+        let (services, service_names) = (routes.clone(), routes.names());
         let (health, health_service) = tonic_health::server::health_reporter();
         let routes = with_reflection(routes.with(health_service), &shared.authorizer)?;
         for name in &service_names {
             health.set_service_status(*name, ServingStatus::Serving).await;
         }
         let server = Server::new(options.server).observer(metrics).serve_on(listener, routes)?;
-        Ok(GatewayHandle { local_addr, server, stopping, health, service_names })
+        Ok(GatewayHandle { local_addr, server, services, stopping, health, service_names })
     }
 }
 
@@ -113,6 +117,11 @@ impl GatewayHandle {
     /// Where it listens.
     pub fn local_addr(&self) -> SocketAddr {
         self.local_addr
+    }
+
+    /// The public services, for calls from within the process. Each request names its `Arc<Caller>` in an extension.
+    pub fn services(&self) -> Routes {
+        self.services.clone()
     }
 
     /// Reports itself as not serving, ends its streams, stops accepting, lets calls finish for a while, then breaks off the rest.
@@ -128,7 +137,10 @@ impl GatewayHandle {
 }
 
 /// The public services, each with the limits and compressions of the edge.
-fn services<B: BrokerPort>(shared: &Arc<Shared<B>>, is_encrypted: bool) -> Routes {
+fn services<B: BrokerPort>(
+    shared: &Arc<Shared<B>>,
+    authenticator: Option<Authenticator>,
+) -> Routes {
     let producer = ProducerServer::new(ProducerService(Arc::clone(shared)))
         .max_decoding_message_size(REQUEST_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
@@ -143,7 +155,7 @@ fn services<B: BrokerPort>(shared: &Arc<Shared<B>>, is_encrypted: bool) -> Route
         .send_compressed(Zstd)
         .send_compressed(Gzip);
     let security =
-        SecurityServer::new(SecurityService { shared: Arc::clone(shared), is_encrypted })
+        SecurityServer::new(SecurityService { shared: Arc::clone(shared), authenticator })
             .accept_compressed(Gzip)
             .accept_compressed(Zstd)
             .send_compressed(Zstd)
@@ -153,10 +165,12 @@ fn services<B: BrokerPort>(shared: &Arc<Shared<B>>, is_encrypted: bool) -> Route
         .accept_compressed(Zstd)
         .send_compressed(Zstd)
         .send_compressed(Gzip);
+    // The Security service is not throttled, so that a quota can always be lifted.
+    let meters = shared.authorizer.meters();
     Routes::new()
-        .with(guarded(producer, &shared.authorizer))
-        .with(guarded(consumer, &shared.authorizer))
-        .with(guarded(admin, &shared.authorizer))
+        .with(guarded(throttled(producer, meters), &shared.authorizer))
+        .with(guarded(throttled(consumer, meters), &shared.authorizer))
+        .with(guarded(throttled(admin, meters), &shared.authorizer))
         .with(guarded(security, &shared.authorizer))
 }
 

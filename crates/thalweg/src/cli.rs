@@ -14,6 +14,7 @@ pub(crate) mod connection;
 pub(crate) mod doctor;
 pub(crate) mod group;
 pub(crate) mod maintenance;
+pub(crate) mod quota;
 pub(crate) mod security;
 pub(crate) mod services;
 pub(crate) mod txn;
@@ -91,6 +92,9 @@ pub(crate) enum Command {
     /// Give roles to users and groups.
     #[command(subcommand)]
     Role(access::Role),
+    /// Limit how much users, clients and addresses may use.
+    #[command(subcommand)]
+    Quota(quota::Quota),
     /// Show and verify the audit log.
     #[command(subcommand)]
     Audit(access::Audit),
@@ -102,7 +106,7 @@ pub(crate) enum Command {
     Doctor(doctor::Doctor),
     /// Check whether a local process is ready; exit with 0 if it is.
     Health(Health),
-    /// Make certificates for TLS.
+    /// Make and renew certificates.
     #[command(subcommand)]
     Security(security::Security),
     /// Inspect the files of a data directory, without a server.

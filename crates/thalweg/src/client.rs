@@ -23,6 +23,7 @@ pub(crate) mod group;
 pub(crate) mod health;
 pub(crate) mod output;
 pub(crate) mod produce;
+pub(crate) mod quota;
 pub(crate) mod role;
 pub(crate) mod topic;
 pub(crate) mod txn;

@@ -70,6 +70,7 @@ fn main() -> ExitCode {
         cli::Command::User(command) => client::run(client::user::run(&cli.bootstrap, command)),
         cli::Command::Acl(command) => client::run(client::acl::run(&cli.bootstrap, command)),
         cli::Command::Role(command) => client::run(client::role::run(&cli.bootstrap, command)),
+        cli::Command::Quota(command) => client::run(client::quota::run(&cli.bootstrap, command)),
         cli::Command::Audit(command) => client::run(client::audit::run(&cli.bootstrap, command)),
         cli::Command::Whoami(output) => {
             client::run(client::user::whoami(&cli.bootstrap, output.format))

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use thalweg_access::Rights;
+use thalweg_access::{NamedTopic, Rights};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
 use thalweg_routes::BrokerPort;
@@ -15,6 +15,7 @@ use thalweg_types::{LogIndex, TopicId, Uuid};
 use super::TOPICS_MAX;
 use crate::rights::Refused;
 use crate::shared::{Shared, on_behalf};
+use crate::throttle::Changing;
 use crate::words;
 
 /// Longest time a change may take.
@@ -49,10 +50,13 @@ pub(super) async fn create_topics<B: BrokerPort>(
     if topics.is_empty() {
         return Ok(proto::CreateTopicsResponse { topics: refused.among([]) });
     }
+    let named = topics.iter().map(|topic| NamedTopic::Name(&topic.name));
+    let changing = Changing::begin(shared.authorizer.meters(), context, named)?;
     let message = controller::CreateTopicsRequest { topics, validate_only: request.validate_only };
     let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
     let mut answer = shared.controller.clone().create_topics(call).await?.into_inner();
     shared.see(answer.index, context.deadline).await;
+    changing.finish();
     let ask_broker = async {
         for topic in answer.topics.iter_mut().filter(|topic| topic.error.is_none()) {
             let failure = shared.broker.hosting_failure(&topic.name, LogIndex(answer.index)).await;
@@ -82,6 +86,9 @@ pub(super) async fn delete_topics<B: BrokerPort>(
     let ids = request.topic_ids.iter().map(|text| words::topic_id(text));
     let (mut names, mut ids) = (request.names, ids.collect::<Result<Vec<_>, _>>()?);
     let refused = take_undeletable(shared.rights(context)?, &mut names, &mut ids);
+    let named = names.iter().map(|name| NamedTopic::Name(name));
+    let named = named.chain(ids.iter().copied().map(NamedTopic::Id));
+    let changing = Changing::begin(shared.authorizer.meters(), context, named)?;
     let by_id = ids.iter().map(|id| Reference::TopicId(Bytes::copy_from_slice(id.0.as_bytes())));
     let topics: Vec<_> = (names.into_iter().map(Reference::Name).chain(by_id))
         .map(|reference| controller::TopicReference { reference: Some(reference) })
@@ -93,6 +100,7 @@ pub(super) async fn delete_topics<B: BrokerPort>(
     let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
     let answer = shared.controller.clone().delete_topics(call).await?.into_inner();
     shared.see(answer.index, context.deadline).await;
+    changing.finish();
     let topics = answer.topics.into_iter().map(|topic| proto::DeletedTopic {
         name: topic.name,
         topic_id: topic_id_text(&topic.topic_id),
@@ -153,11 +161,14 @@ pub(super) async fn create_partitions<B: BrokerPort>(
     if topics.is_empty() {
         return Ok(proto::CreatePartitionsResponse { topics: refused.among([]) });
     }
+    let named = topics.iter().map(|topic| NamedTopic::Name(&topic.name));
+    let changing = Changing::begin(shared.authorizer.meters(), context, named)?;
     let message =
         controller::CreatePartitionsRequest { topics, validate_only: request.validate_only };
     let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
     let answer = shared.controller.clone().create_partitions(call).await?.into_inner();
     shared.see(answer.index, context.deadline).await;
+    changing.finish();
     let topics = answer
         .topics
         .into_iter()

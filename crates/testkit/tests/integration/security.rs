@@ -1,5 +1,12 @@
 //! TLS as users meet it: docs/security.md, real clients, mistakes, renewal, and a cluster with two listeners.
 
+mod administration;
+mod audit;
+mod commands;
+mod logins;
+mod nodes;
+mod quotas;
+
 use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use thalweg_broker::{Broker, KafkaBackend};
 use thalweg_kafka::Backend;
 use thalweg_kafka::listener::{self, Bound, Listener, ListenerHandle, ListenerOptions};
-use thalweg_kafka_cluster::Gate;
+use thalweg_kafka_cluster::{Gate, KafkaQuotas};
 use thalweg_metadata_core::Endpoint;
 use thalweg_metadata_feed::Feed;
 use thalweg_settings::{Kafka, KafkaListener, Service, Settings};
@@ -81,7 +81,10 @@ impl Listeners {
     ) -> Result<ListenerHandle, StartError> {
         let logins = machine.authenticator.clone();
         let accepts_secrets = move |caller: &_| logins.accepts_secrets(caller);
-        let backend = Gate::new(backend, machine.authorizer(feed), accepts_secrets);
+        let authorizer = machine.authorizer(feed);
+        let quotas = KafkaQuotas(authorizer.meters().clone());
+        let options = ListenerOptions { quotas: Some(Arc::new(quotas)), ..options };
+        let backend = Gate::new(backend, authorizer, accepts_secrets);
         let acceptor = machine.tls_acceptor(Application::Kafka, options.connections_max);
         let with_login = machine.policy.clone().with_login(options.connections_max);
         let listeners = self.0.into_iter().map(|(listener, bound)| Listener {
