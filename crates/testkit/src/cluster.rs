@@ -196,6 +196,11 @@ impl Cluster {
         self.own_settings.push((party, key.to_owned(), value.to_owned()));
     }
 
+    /// Takes back all settings of one process alone, from its next start on.
+    pub(crate) fn unset(&mut self, party: Party) {
+        self.own_settings.retain(|(of, ..)| *of != party);
+    }
+
     /// Starts a process, or starts it again on the same data, and does not wait.
     ///
     /// # Panics

@@ -1,5 +1,7 @@
 //! A cluster of an earlier release under load from both protocols, upgraded node by node as docs/operations.md says: first to this build,
-//! then to one that supports one feature level more.
+//! then to one that supports one feature level more. The same two rounds of restarts secure it, as docs/security.md says.
+
+mod securing;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -15,15 +17,16 @@ use crate::network::Party;
 use crate::node::{PATIENCE, program};
 use crate::process::{Finished, finish};
 use crate::wait::wait_until;
+use securing::{Round, Securing};
 
 const FEATURE: &str = "thalweg.version";
 
 /// Starts a prepared cluster with the program `old` and upgrades it twice. `between` is called before the first process is replaced and after
-/// each. The cluster has three brokers, a coordinator and a gateway.
+/// each. The cluster has three brokers, a coordinator and two gateways.
 ///
 /// # Panics
-/// If a process does not stop cleanly or come back, a replica does not catch up, a client gives up, a level rises too early, or
-/// transactions work before their level or not after it.
+/// If a process does not stop cleanly or come back, a replica does not catch up, a client gives up, a level rises too early,
+/// transactions work before their level or not after it, or the cluster does not end up secured.
 pub fn rolling_upgrade(
     cluster: &mut Cluster,
     client: Client,
@@ -33,6 +36,7 @@ pub fn rolling_upgrade(
     let new = program().expect("the cluster was prepared with it");
     let folder = tempfile::tempdir().expect("a temporary directory");
     let next = next_build(&new, folder.path());
+    let securing = Securing::new(&new, folder.path());
     let mut parties = cluster.parties();
     parties.sort_by_key(|party| matches!(party, Party::Gateway(_)));
     parties.iter().for_each(|party| cluster.set_program(*party, old.to_owned()));
@@ -42,18 +46,19 @@ pub fn rolling_upgrade(
     let (history, complaints) = Crowd::new(TOPIC).under(&target, |crowd| {
         crowd.wait_for_all();
         between(cluster);
-        let mut upgrade = |cluster: &mut Cluster, program: &Path, level: i16| {
+        let mut upgrade = |cluster: &mut Cluster, program: &Path, level: i16, round: Round| {
             for party in &parties {
                 assert_level_waits_for(cluster, *party, level);
                 assert!(cluster.terminate(*party).success(), "{}", cluster.log(*party));
                 cluster.set_program(*party, program.to_owned());
+                securing.configure(cluster, *party, round);
                 cluster.restart(*party);
                 wait_in_sync(cluster);
                 crowd.wait_for_all();
                 between(cluster);
             }
         };
-        upgrade(cluster, &new, 1);
+        upgrade(cluster, &new, 1, Round::Migrate);
         let needs_level_1 = ["topic", "create", "kept", "--config", "cleanup.policy="];
         let refusal = run(cluster, &needs_level_1).expect_failure();
         assert!(refusal.contains(&format!("{FEATURE}=1")), "{refusal}");
@@ -62,14 +67,22 @@ pub fn rolling_upgrade(
         finish_levels(cluster, 1);
         run(cluster, &needs_level_1).expect_success();
         assert_transactions_work(cluster, client);
-        assert_no_way_back(cluster, Party::Broker(1), old, &new);
-        assert_no_way_back(cluster, Party::Coordinator(1), old, &new);
+        for party in [Party::Broker(1), Party::Coordinator(1)] {
+            // The old program does not know the settings.
+            cluster.unset(party);
+            assert_fails_to_start(cluster, party, old);
+            securing.configure(cluster, party, Round::Migrate);
+            come_back(cluster, party, &new);
+        }
+        Securing::wait_until_migrated(cluster);
 
-        upgrade(cluster, &next, 2);
+        upgrade(cluster, &next, 2, Round::Require);
         finish_levels(cluster, 2);
-        assert_no_way_back(cluster, Party::Broker(2), &new, &next);
-        assert_no_way_back(cluster, Party::Controller(1), &new, &next);
-        crowd.wait_for_all();
+        for party in [Party::Broker(2), Party::Controller(1)] {
+            assert_fails_to_start(cluster, party, &new);
+            come_back(cluster, party, &next);
+        }
+        securing.turn_on_rights(cluster, || crowd.wait_for_all());
     });
     assert!(complaints.is_empty(), "{}", complaints.join("\n"));
     check(&history)
@@ -134,14 +147,18 @@ fn finish_levels(cluster: &Cluster, level: i16) {
     assert_eq!(shown, Some(level), "{table}");
 }
 
-/// The node fails to start with the `older` program, and returns unharmed with the `current` one.
-fn assert_no_way_back(cluster: &mut Cluster, party: Party, older: &Path, current: &Path) {
+/// There is no way back to the `older` program.
+fn assert_fails_to_start(cluster: &mut Cluster, party: Party, older: &Path) {
     assert!(cluster.terminate(party).success(), "{}", cluster.log(party));
     cluster.set_program(party, older.to_owned());
     cluster.spawn(party);
     assert!(!cluster.wait_end(party).success());
     let log = cluster.log(party);
     assert!(log.contains(&format!("the cluster runs feature {FEATURE} at level")), "{log}");
+}
+
+/// The attempt has done the node no harm.
+fn come_back(cluster: &mut Cluster, party: Party, current: &Path) {
     cluster.set_program(party, current.to_owned());
     cluster.restart(party);
     wait_in_sync(cluster);

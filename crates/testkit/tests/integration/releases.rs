@@ -1,4 +1,4 @@
-//! The promises to users of earlier releases: what they stored opens, what they call is there, and a cluster is upgraded while it serves.
+//! The promises to users of earlier releases: what they stored opens, what they call is there, and a cluster is upgraded and secured while it serves.
 //! `releases/README.md` says what is kept of each release.
 
 use std::collections::BTreeSet;
@@ -80,12 +80,12 @@ fn what_earlier_releases_offered_is_still_offered() {
 }
 
 #[test]
-fn a_cluster_of_the_last_release_is_upgraded_under_load_and_loses_nothing() {
+fn a_cluster_of_the_last_release_is_upgraded_and_secured_under_load_and_loses_nothing() {
     let test = "a rolling upgrade";
     let place = tempfile::tempdir().unwrap();
     let Some(old) = unpack_program(RELEASES.last().unwrap(), place.path()) else { return };
     let Some(client) = Client::find(Library::Librdkafka, test) else { return };
-    let shape = Shape::new(3, 3, 1)
+    let shape = Shape::new(3, 3, 2)
         .coordinators(1)
         .with("coordinator.groups.initial_rebalance_delay_ms", "0")
         .with("broker.offsets_topic_partitions", "2")
