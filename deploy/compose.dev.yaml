@@ -9,6 +9,8 @@ services:
   thalweg:
     image: ${THALWEG_IMAGE:-thalweg:latest}
     environment:
+      # The ports are published on loopback only.
+      THALWEG__SECURITY__OPEN: accept
       THALWEG__BROKER__KAFKA__ADDRESS: 0.0.0.0:${THALWEG_KAFKA_PORT:-9092}
       THALWEG__BROKER__KAFKA__ADVERTISED_HOST: ${THALWEG_ADVERTISED_HOST:-127.0.0.1}
     ports:

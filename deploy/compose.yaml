@@ -1,6 +1,7 @@
 # A whole cluster on one machine: three controllers, three brokers, two coordinators, a gateway, and the edge, which gives the gateways one address.
 #
 #   make up          builds the image, starts everything, waits until it serves
+#   make up SECURE=1 the same with TLS and logins (deploy/secure.yaml)
 #   make down        stops everything; keeps the data
 #
 # scripts/compose is docker compose with this file, in whichever generation is installed. Only the edge publishes ports: Kafka on
@@ -29,10 +30,16 @@ x-service: &service
     timeout: 5s
     retries: 30
 
+# The nodes listen on every interface, but only inside the project's network.
+x-private: &private
+  THALWEG__SECURITY__OPEN: accept
+
 x-voters: &voters
+  <<: *private
   THALWEG__CONTROLLER__VOTERS: 1@controller-1:9190,2@controller-2:9190,3@controller-3:9190
 
 x-controllers: &controllers
+  <<: *private
   THALWEG__CLUSTER__CONTROLLERS: controller-1:9190,controller-2:9190,controller-3:9190
 
 services:

@@ -162,3 +162,25 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.job }} {{ $labels.instance }} has {{ $value }} files open" }
+
+      - alert: ThalwegCertificateExpires
+        expr: thalweg_tls_certificate_expiry_time_seconds - time() < 30 * 86400
+        labels: { severity: warning }
+        annotations: { summary: "the certificate that {{ $labels.job }} {{ $labels.instance }} shows to clients expires in {{ $value | humanizeDuration }}" }
+
+      - alert: ThalwegNodeCertificateExpires
+        expr: thalweg_node_certificate_expiry_time_seconds - time() < 30 * 86400
+        labels: { severity: warning }
+        annotations: { summary: "the certificate of {{ $labels.job }} {{ $labels.instance }} among the nodes expires in {{ $value | humanizeDuration }}" }
+
+      - alert: ThalwegCertificateReloadFails
+        expr: thalweg_tls_reload_failing == 1 or thalweg_node_reload_failing == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.job }} {{ $labels.instance }} cannot use its certificate files" }
+
+      - alert: ThalwegListenerOpen
+        expr: thalweg_open_listeners > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.job }} {{ $labels.instance }} has a listener that strangers can use" }

@@ -3,6 +3,12 @@
 project="${THALWEG_PROJECT:-thalweg}"
 wait_seconds_max=300
 
+# A project is secured for as long as it has secrets, so that no later command opens it by mistake.
+THALWEG_SECRETS="${THALWEG_SECRETS:-deploy/secrets/$project}"
+[[ "$THALWEG_SECRETS" == /* ]] || THALWEG_SECRETS="$PWD/$THALWEG_SECRETS"
+export THALWEG_SECRETS
+is_secured() { [ -e "$THALWEG_SECRETS/nodes.pem" ]; }
+
 say() { printf '%s: %s\n' "$(basename "$0")" "$*"; }
 
 # containers_of SERVICE: ids of its running containers, in the order of their numbers.
@@ -48,7 +54,12 @@ thalweg() {
     local gateway
     gateway="$(containers_of gateway | head -n 1)"
     [ -n "$gateway" ] || { say "no gateway runs in project $project" >&2; return 1; }
-    docker exec "$gateway" /usr/local/bin/thalweg --bootstrap 127.0.0.1:50051 "$@"
+    if is_secured; then
+        docker exec --interactive "$gateway" /usr/local/bin/thalweg --bootstrap https://127.0.0.1:50051 --ca /run/secrets/ca.pem \
+            --user admin --password-file /dev/stdin "$@" <"$THALWEG_SECRETS/admin.password"
+    else
+        docker exec "$gateway" /usr/local/bin/thalweg --bootstrap 127.0.0.1:50051 "$@"
+    fi
 }
 
 # Whether no replica of any partition is behind.

@@ -5,6 +5,7 @@ mod clients;
 mod figures;
 mod misfortunes;
 mod quick_start;
+mod secure;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,6 +25,7 @@ pub use clients::clients;
 pub use figures::{Figures, figures};
 pub use misfortunes::misfortunes;
 pub use quick_start::quick_start;
+pub use secure::secure;
 
 const TOPIC: &str = "contained";
 

@@ -3,8 +3,11 @@
 //! A project of its own, on ports of its own, with volumes that go when the value is dropped.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
+
+use tempfile::TempDir;
 
 use crate::documents::repository;
 use crate::process::{Finished, finish, finish_within};
@@ -30,6 +33,8 @@ pub struct Containers {
     kafka: SocketAddr,
     grpc: SocketAddr,
     http: SocketAddr,
+    /// Where a secured project has its secrets.
+    secrets: TempDir,
 }
 
 /// How many containers a service has, where it is not what the file says.
@@ -41,7 +46,8 @@ impl Containers {
         let mut ports = free_ports();
         let mut free = || SocketAddr::from((Ipv4Addr::LOCALHOST, ports.next().expect("a port")));
         let (kafka, grpc, http) = (free(), free(), free());
-        Self { project: project.to_owned(), image: image.to_owned(), kafka, grpc, http }
+        let secrets = TempDir::new().expect("a folder");
+        Self { project: project.to_owned(), image: image.to_owned(), kafka, grpc, http, secrets }
     }
 
     /// Starts what is not running and waits until it serves; gives how long that took.
@@ -57,6 +63,21 @@ impl Containers {
         }
         finish(&mut command, b"").expect_success();
         begun.elapsed()
+    }
+
+    /// The same as `make up SECURE=1`. Later starts remember it.
+    ///
+    /// # Panics
+    /// When it does not come up.
+    pub fn up_secured(&self) {
+        let mut command = self.script("cluster");
+        finish_within(command.arg("up").env("THALWEG_SECURE", "1"), b"", SCRIPT_PATIENCE)
+            .expect_success();
+    }
+
+    /// A file that [`Self::up_secured`] has made.
+    pub fn secret(&self, name: &str) -> PathBuf {
+        self.secrets.path().join("secrets").join(name)
     }
 
     /// Stops and removes the containers; volumes are kept.
@@ -147,6 +168,7 @@ impl Containers {
         command
             .env("THALWEG_PROJECT", &self.project)
             .env("THALWEG_IMAGE", &self.image)
+            .env("THALWEG_SECRETS", self.secret(""))
             .env("THALWEG_KAFKA_PORT", self.kafka.port().to_string())
             .env("THALWEG_GRPC_PORT", self.grpc.port().to_string())
             .env("THALWEG_HTTP_PORT", self.http.port().to_string());

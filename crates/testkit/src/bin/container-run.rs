@@ -6,6 +6,7 @@
 //!   clients       every kind of client, through the published ports
 //!   misfortunes   what goes wrong around a container, which says so and recovers
 //!   quick-start   the commands of docs/quickstart.md
+//!   secure        `make up SECURE=1`: users get in, strangers do not, and the scripts still work
 //!   load          under load, containers are killed, paused, disconnected, scaled, restarted and made anew
 //!   figures       how long it takes; not among those that are run without a word
 //! ```
@@ -22,7 +23,7 @@ use thalweg_testkit::containers::Containers;
 use thalweg_testkit::{Client, Library, Step, container_run};
 
 /// Of about the same length.
-const LANES: [&[&str]; 2] = [&["load"], &["misfortunes", "clients", "quick-start"]];
+const LANES: [&[&str]; 2] = [&["load", "secure"], &["misfortunes", "clients", "quick-start"]];
 
 fn main() -> ExitCode {
     let image = env::var("THALWEG_IMAGE").unwrap_or_else(|_| "thalweg:latest".to_owned());
@@ -73,6 +74,10 @@ fn run(part: &str, image: &str) -> bool {
         }
         "quick-start" => {
             container_run::quick_start(image);
+            true
+        }
+        "secure" => {
+            container_run::secure(&containers());
             true
         }
         "load" => load(&containers()),

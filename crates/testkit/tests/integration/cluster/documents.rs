@@ -210,7 +210,9 @@ fn every_metric_is_described_and_what_is_described_exists() {
     let described: BTreeSet<String> = rows.map(|(name, _)| name.to_owned()).collect();
     assert_eq!(described, spoken_names(&told), "docs/operations.md against /metrics");
 
-    let known = sample_names(&told);
+    let mut known = sample_names(&told);
+    // Only processes with TLS have these, and the tests of security compare them with that page.
+    known.extend(mentioned(&read("docs/security.md")));
     for file in ["alerts.yaml", "grafana/dashboards/thalweg.json"] {
         let used = mentioned(&read(&format!("deploy/observability/{file}")));
         assert!(!used.is_empty());

@@ -1,0 +1,85 @@
+//! The cluster of `deploy/secure.yaml`, through its published ports: users get in, strangers do not, and the scripts can still handle it.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::process::Command;
+
+use crate::client::kcat;
+use crate::containers::{Containers, docker};
+use crate::process::{Finished, finish};
+
+const TEST: &str = "secured containers";
+
+/// # Panics
+/// When a client is missing, a user is refused, or a stranger is served.
+pub fn secure(containers: &Containers) {
+    containers.up_secured();
+    admin(containers, "topic create orders --replication-factor 3", "").expect_success();
+    let password = fs::read_to_string(containers.secret("admin.password")).expect("a password");
+    write_as(containers, "admin", password.trim()).expect_success();
+    assert_eq!(admin(containers, "consume orders", "").expect_success(), "by admin\n");
+
+    admin(containers, "user add app", "its own password").expect_success();
+    let refusal = write_as(containers, "app", "its own password").expect_failure();
+    assert!(refusal.to_lowercase().contains("authorization failed"), "{refusal}");
+    write_as(containers, "admin", "a guess").expect_failure();
+    containers.thalweg(&["topic", "list"]).expect_failure();
+    eprintln!("the admin writes and reads; a user without rights and strangers are refused");
+
+    the_gateway_sees_the_client_and_not_the_edge(containers);
+    let broker = containers.of("broker").remove(0);
+    let mounted =
+        docker(&["inspect", "--format", "{{range .Mounts}}{{.Destination}} {{end}}", &broker]);
+    let is_foreign = |name| mounted.contains(name);
+    assert!(
+        !["controller.pem", "gateway.pem", "first-user"].into_iter().any(is_foreign),
+        "{mounted}"
+    );
+
+    containers.run_script("scale-brokers", &["4"]).expect_success();
+    containers.down();
+    containers.up(&[]);
+    assert_eq!(admin(containers, "consume orders", "").expect_success(), "by admin\nby app\n");
+    eprintln!("scaled, taken down and brought up again, still secured");
+}
+
+/// A rule for the edge's own address would allow this user if the gateway took the edge for the client.
+fn the_gateway_sees_the_client_and_not_the_edge(containers: &Containers) {
+    let format = "{{range .NetworkSettings.Networks}}{{.IPAddress}} {{.Gateway}}{{end}}";
+    let addresses = docker(&["inspect", "--format", format, &containers.of("edge").remove(0)]);
+    // Published ports are reached from the network's own gateway address.
+    let (edge, host) = addresses.trim().split_once(' ').expect("two addresses");
+    for (address, is_allowed) in [(edge, false), (host, true)] {
+        let rule = format!("acl allow app produce --topic orders --host {address}");
+        admin(containers, &rule, "").expect_success();
+        let written = write_as(containers, "app", "its own password");
+        assert_eq!(written.status.success(), is_allowed, "{address}: {written:?}");
+    }
+}
+
+/// The command line in a container, as the user who owns the secrets.
+fn admin(containers: &Containers, arguments: &str, input: &str) -> Finished {
+    let owner = fs::metadata(containers.secret("")).expect("the secrets are made");
+    let mut command = Command::new("docker");
+    command
+        .args(["run", "--rm", "--interactive", "--network", &containers.network()])
+        .args(["--user", &format!("{}:{}", owner.uid(), owner.gid())])
+        .args(["--volume", &format!("{}:/secrets:ro", containers.secret("").display())])
+        .args([containers.image(), "--bootstrap=https://edge:50051", "--ca=/secrets/ca.pem"])
+        .args(["--user=admin", "--password-file=/secrets/admin.password"]);
+    finish(command.args(arguments.split(' ')), input.as_bytes())
+}
+
+fn write_as(containers: &Containers, user: &str, password: &str) -> Finished {
+    let mut kcat = kcat(containers.kafka(), TEST).expect("kcat is installed");
+    let settings = [
+        "security.protocol=SASL_SSL",
+        "sasl.mechanism=SCRAM-SHA-256",
+        "message.timeout.ms=30000",
+        &format!("sasl.username={user}"),
+        &format!("sasl.password={password}"),
+        &format!("ssl.ca.location={}", containers.secret("ca.pem").display()),
+    ];
+    kcat.args(["-P", "-t", "orders"]).args(settings.iter().flat_map(|one| ["-X", one]));
+    finish(&mut kcat, format!("by {user}\n").as_bytes())
+}
