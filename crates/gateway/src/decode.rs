@@ -3,8 +3,6 @@
 //! Payloads of uncompressed batches are handed out as slices of the batch's own bytes. Those of compressed ones are slices of one
 //! buffer per batch. [`Hidden`] batches are left out in both forms, and the position moves past them.
 
-mod hidden;
-
 use bytes::{Bytes, BytesMut};
 use thalweg_proto::common::v1::Header;
 use thalweg_proto::consumer::v1 as proto;
@@ -14,7 +12,7 @@ use thalweg_types::{CompressionType, Offset};
 
 use crate::words;
 
-pub(crate) use hidden::Hidden;
+pub(crate) use thalweg_client_core::Hidden;
 
 /// The size of a record without its key, value and headers: tags, lengths and numbers, rounded up.
 pub(crate) const RECORD_OVERHEAD_BYTES: usize = 32;
