@@ -260,11 +260,6 @@ impl<T, E: Clone> Accumulator<T, E> {
         }
     }
 
-    /// Whether a transactional producer needs a new epoch from its coordinator.
-    pub fn has_gap(&self) -> bool {
-        self.lanes.iter().any(|lane| lane.window.has_gap())
-    }
-
     fn end(&mut self, key: LaneKey, id: u64, ended: Ended<T, E>) {
         let has_failed = ended.result.is_err();
         self.ended.push(ended);

@@ -129,7 +129,10 @@ fn a_transaction_waits_for_enlisting_and_never_raises_its_own_epoch() {
     bench.answer(first, Answer::OutOfSequence("out of order"));
     assert_eq!(bench.append(Some(1), 10), Err(Refusal::Doomed));
     bench.producer.begin_transaction(false);
-    assert!(bench.producer.has_gap() && bench.send().is_none());
+    assert!(bench.send().is_none());
+    bench.producer.set_identity(Identity { epoch: ProducerEpoch(1), ..IDENTITY });
+    let next = bench.drain().pop().unwrap();
+    assert_eq!(bench.acknowledge(next), (7, 1, 0));
 }
 
 #[test]

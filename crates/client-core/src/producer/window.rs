@@ -210,10 +210,6 @@ impl<B> Window<B> {
         self.sent.iter().any(|sent| sent.is_in_flight)
     }
 
-    pub(super) fn has_gap(&self) -> bool {
-        self.has_gap
-    }
-
     pub(super) fn len(&self) -> usize {
         self.sent.len()
     }

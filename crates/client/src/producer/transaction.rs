@@ -1,9 +1,9 @@
 //! Transactions, in both versions of the protocol (KIP-98, KIP-890).
 //!
 //! ```text
-//!  Ready ─ begin, commit ─► Ending(Commit) ─ refused ─► Ending(Abort) ─ refused, or a gap ─► NeedsEpoch ─ refused ─► Fenced
-//!    ▲                            │                          │                                  │
-//!    └────────────────────────────┴──────────────────────────┴──────────────────────────────────┘ done
+//!  Ending(Commit) ─ refused ─► Ending(Abort) ─ refused, or in version 1 ─► NeedsEpoch ─ refused ─► Fenced
+//!        │ done                      │ done                                    │ done
+//!        └───────────────────────────┴─────────────────────────────────────────┴─► Ready
 //! ```
 //!
 //! A step that times out stays owed, and the next `begin` takes it again. Only the coordinator decides that a producer is fenced.
@@ -12,7 +12,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use thalweg_client_core::producer::Cause;
-use thalweg_types::{Outcome, TransactionProtocol, TransactionResult};
+use thalweg_types::Outcome;
+use thalweg_types::TransactionProtocol::{self, V1};
+use thalweg_types::TransactionResult::{self, Abort, Commit};
 use tokio::runtime::Handle;
 use tokio::sync::OwnedMutexGuard;
 use tokio::task::JoinHandle;
@@ -105,7 +107,7 @@ impl<'a> Transaction<'a> {
     /// With the outcome "not applied", the transaction is aborted, and the program may run it again unless the kind is
     /// [`ErrorKind::Fenced`]. With an unknown outcome, it may be committed; the next `begin` ends it.
     pub async fn commit(mut self) -> Result<(), Error> {
-        joined(self.end(TransactionResult::Commit)).await
+        joined(self.end(Commit)).await
     }
 
     /// Gives up the records that are not acknowledged yet, and aborts.
@@ -113,12 +115,12 @@ impl<'a> Transaction<'a> {
     /// # Errors
     /// If the producer is fenced, or the coordinator does not answer. The transaction never commits either way.
     pub async fn abort(mut self) -> Result<(), Error> {
-        joined(self.end(TransactionResult::Abort)).await
+        joined(self.end(Abort)).await
     }
 
     /// Runs in a task of its own, so that the end is not left half done.
     fn end(&mut self, result: TransactionResult) -> JoinHandle<Result<(), Error>> {
-        if result == TransactionResult::Abort {
+        if result == Abort {
             self.shared.doom(error(ErrorKind::Aborted, "the transaction was aborted"));
         }
         let (shared, protocol, turn) = (Arc::clone(self.shared), self.protocol, self.turn.take());
@@ -143,20 +145,22 @@ impl Shared {
 
     async fn open_transaction(&self) -> Result<TransactionProtocol, Error> {
         let mut session = self.session.lock().await;
-        if let Some(refusal) = self.settle(&mut session).await? {
+        let mut refusal = None;
+        self.settle(&mut session, &mut refusal).await?;
+        if let Some(refusal) = refusal {
             tracing::warn!(%refusal, "the last transaction, whose outcome was unknown, was refused");
         }
         let protocol = self.transaction_protocol().await?;
         // A new epoch fences requests of the other protocol that are still under way.
         if session.protocol.replace(protocol).is_some_and(|last| last != protocol) {
             session.phase = Phase::NeedsEpoch;
-            self.settle(&mut session).await?;
+            self.settle(&mut session, &mut None).await?;
         }
         let mut state = self.state.lock();
         if state.is_closed {
             return Err(closed());
         }
-        state.accumulator.begin_transaction(protocol == TransactionProtocol::V1);
+        state.accumulator.begin_transaction(protocol == V1);
         state.transaction = Some(OpenTransaction { protocol, is_used: false, failure: None });
         Ok(protocol)
     }
@@ -175,13 +179,13 @@ impl Shared {
             state.transaction.take()
         };
         let (is_used, failure) = open.map_or((false, None), |open| (open.is_used, open.failure));
-        let result = if failure.is_some() { TransactionResult::Abort } else { wanted };
+        let result = if failure.is_some() { Abort } else { wanted };
         if is_used {
             session.phase = Phase::Ending(protocol, result);
         }
         let mut refusal = None;
-        let settled = self.settle_noting(&mut session, &mut refusal).await;
-        if wanted == TransactionResult::Abort {
+        let settled = self.settle(&mut session, &mut refusal).await;
+        if wanted == Abort {
             return settled;
         }
         let outcome = refusal.as_ref().map_or(Outcome::NotApplied, |refusal| refusal.outcome);
@@ -198,13 +202,8 @@ impl Shared {
         }
     }
 
-    /// Takes the steps that are owed. Gives the coordinator's refusal of a commit, if there was one.
-    async fn settle(&self, session: &mut Session) -> Result<Option<Error>, Error> {
-        let mut refusal = None;
-        self.settle_noting(session, &mut refusal).await.map(|()| refusal)
-    }
-
-    async fn settle_noting(
+    /// Takes the steps that are owed. `refusal` gets the coordinator's refusal of a commit.
+    async fn settle(
         &self,
         session: &mut Session,
         refusal: &mut Option<Error>,
@@ -216,12 +215,13 @@ impl Shared {
                 Phase::Ending(protocol, result) => {
                     self.await_answers().await;
                     match self.end_transaction(session, protocol, result).await {
-                        Ok(()) if self.state.lock().accumulator.has_gap() => Phase::NeedsEpoch,
+                        // Such an abort leaves the epoch as it is, but sequences may have gaps, or a timeout may have raised it.
+                        Ok(()) if (protocol, result) == (V1, Abort) => Phase::NeedsEpoch,
                         Ok(()) => Phase::Ready,
                         Err(error) if error.retriable => return Err(error),
-                        Err(error) if result == TransactionResult::Commit => {
+                        Err(error) if result == Commit => {
                             *refusal = Some(error);
-                            Phase::Ending(protocol, TransactionResult::Abort)
+                            Phase::Ending(protocol, Abort)
                         }
                         // If the transaction has only timed out, the coordinator grants a new epoch (KIP-588).
                         Err(_) => Phase::NeedsEpoch,
@@ -281,7 +281,7 @@ impl Drop for Transaction<'_> {
     fn drop(&mut self) {
         if self.turn.is_some() {
             // A failure leaves the abort owed, and the next `begin` reports it.
-            drop(self.end(TransactionResult::Abort));
+            drop(self.end(Abort));
         }
     }
 }

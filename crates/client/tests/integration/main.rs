@@ -2,5 +2,9 @@
 
 mod admin;
 mod avro;
+mod connection;
 mod consumer;
+mod examples;
 mod listener;
+mod producer;
+mod security;

@@ -1,8 +1,8 @@
 //! Batches that real clients produced and a real broker stored (see `fixtures/README.md`): parsed, verified, compared record by record.
 
 use thalweg_record::{
-    BatchHeader, Batches, ControlRecord, DecompressLimits, ProduceLimits, RecordHeader,
-    check_produced, control_batch, records, stamp, verify_crc,
+    BatchBuilder, BatchHeader, Batches, ControlRecord, DecompressLimits, ProduceLimits,
+    RecordHeader, check_produced, control_batch, records, stamp, stamp_producer, verify_crc,
 };
 use thalweg_types::{
     CompressionType, LeaderEpoch, Marker, Offset, Timestamp, TransactionProtocol, TransactionResult,
@@ -90,6 +90,23 @@ fn batches_of_the_java_client_hold_what_was_produced() {
             assert!(header.has_producer() && header.producer_epoch.0 == 0);
             assert_eq!(i64::from(header.base_sequence.0), header.base_offset.0);
         }
+    }
+}
+
+#[test]
+fn the_builder_writes_the_same_bytes_as_the_java_client() {
+    let bytes = fixture("java-none");
+    for (header, batch) in batches(&bytes) {
+        let mut builder = BatchBuilder::new(CompressionType::None);
+        for record in &records(batch, &DecompressLimits::default()).expect("readable") {
+            let record = record.expect("well-formed");
+            let headers: Vec<_> = record.headers.collect();
+            builder.push(record.timestamp, record.key, record.value, &headers).expect("room");
+        }
+        let mut built = builder.finish().expect("records");
+        stamp_producer(&mut built, header.producer_id, header.producer_epoch, header.base_sequence);
+        stamp(&mut built, header.base_offset, header.leader_epoch);
+        assert_eq!(built, batch);
     }
 }
 

@@ -1,0 +1,74 @@
+//! How often the producer asks for memory. A count is the same on a slow, loaded machine, as times are not.
+
+use std::alloc::{GlobalAlloc, Layout, System};
+use std::cell::Cell;
+
+use thalweg_client::codec::Json;
+use thalweg_client::{Client, Topic};
+use thalweg_test_broker::{Call, TestBroker};
+
+const RECORDS: u64 = 20_000;
+
+/// For a batch that is a request of its own: its ticket and handle, the request's pieces and future, and the decoded response. 14 were measured.
+const ALLOCATIONS_PER_BATCH_MAX: u64 = 17;
+
+thread_local! {
+    static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
+}
+
+struct Counting;
+
+#[global_allocator]
+static ALLOCATOR: Counting = Counting;
+
+#[expect(unsafe_code, reason = "an allocator is unsafe by its trait; this one only counts")]
+// SAFETY: every call goes to the system allocator with the caller's own arguments. The default `realloc` calls `alloc`.
+unsafe impl GlobalAlloc for Counting {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        ALLOCATIONS.set(ALLOCATIONS.get() + 1);
+        // SAFETY: as promised by the caller.
+        unsafe { System.alloc(layout) }
+    }
+
+    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
+        // SAFETY: as promised by the caller.
+        unsafe { System.dealloc(pointer, layout) }
+    }
+}
+
+/// The client has this thread for itself, and the broker runs on another.
+#[test]
+fn the_producer_allocates_for_batches_and_not_for_records() {
+    let server = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
+    let server = server.unwrap();
+    let broker = server.block_on(TestBroker::start());
+    let address = server.block_on(async { broker.address() });
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(async {
+        let client = Client::connect(&address).await.unwrap();
+        let producer = client.producer().set("linger.ms", "60000").unwrap().build().await.unwrap();
+        let topic = Topic::new("t").unwrap().keys(Json::<u64>::new());
+        let value = vec![7; 100].into();
+        producer.partition_count(&topic).await.unwrap();
+
+        for way in ["warming up", "send", "burst"] {
+            let before = (ALLOCATIONS.get(), broker.calls(Call::Produce));
+            let mut burst = way.ne("send").then(|| producer.burst());
+            for key in 0..RECORDS {
+                let record = topic.record(&key, &value).header("h", "1");
+                match &mut burst {
+                    Some(burst) => burst.send(record).unwrap(),
+                    None => producer.send(record).await.unwrap(),
+                };
+            }
+            drop(burst);
+            producer.flush().await.unwrap();
+
+            let allocations = ALLOCATIONS.get() - before.0;
+            let batches = broker.calls(Call::Produce) - before.1;
+            println!("{way}: {allocations} allocations for {batches} batches");
+            assert!(batches < RECORDS / 500);
+            assert!(way == "warming up" || allocations <= batches * ALLOCATIONS_PER_BATCH_MAX);
+        }
+    });
+}
