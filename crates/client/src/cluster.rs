@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
 use thalweg_kafka_codec::messages::FindCoordinatorRequest;
-use thalweg_types::{CoordinatorKey, Moment, NodeId, Timestamp};
+use thalweg_types::{CoordinatorKey, Moment, NodeId, Outcome, Timestamp};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -96,9 +96,12 @@ impl Cluster {
             return Ok(*node);
         }
         let connection = self.any().await?;
-        let (node, address) = find_coordinator(&connection, entry.0, key.id())
-            .await
-            .map_err(|error| error.because(format_args!("no coordinator for {key}")))?;
+        let (node, address) =
+            find_coordinator(&connection, entry.0, key.id()).await.map_err(|error| {
+                error
+                    .because(format_args!("no coordinator for {key}"))
+                    .with_outcome(Outcome::NotApplied)
+            })?;
         let mut coordinators = self.0.coordinators.lock();
         if coordinators.len() >= COORDINATORS_MAX {
             coordinators.clear();
@@ -197,7 +200,6 @@ async fn find_coordinator(
         Some(new) => (new.error_code, &new.error_message, new.node_id, &new.host, new.port),
         None => (old.error_code, &old.error_message, old.node_id, &old.host, old.port),
     };
-    Error::check(Operation::Metadata, code, message.as_deref())
-        .map_err(|error| error.with_outcome(thalweg_types::Outcome::NotApplied))?;
+    Error::check(Operation::Metadata, code, message.as_deref())?;
     Ok((NodeId(node), Address::advertised(host, port)?))
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use parking_lot::Mutex;
 use thalweg_kafka_codec::messages::metadata::MetadataRequestTopic;
 use thalweg_kafka_codec::messages::{MetadataRequest, MetadataResponse};
-use thalweg_types::{ErrorCode, LeaderEpoch, NodeId, TopicName, TopicPartition};
+use thalweg_types::{ErrorCode, LeaderEpoch, NodeId, Outcome, TopicName, TopicPartition};
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
@@ -63,7 +63,8 @@ impl Cluster {
         let mut last = refresh.last.lock().await;
         if last.0 <= begun_before {
             let number = refresh.begun.fetch_add(1, Ordering::SeqCst) + 1;
-            *last = (number, Box::pin(self.load()).await.err());
+            let failure = Box::pin(self.load()).await.err();
+            *last = (number, failure.map(|error| error.with_outcome(Outcome::NotApplied)));
         }
         last.1.clone().map_or_else(|| Ok(self.metadata()), Err)
     }
