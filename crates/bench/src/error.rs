@@ -26,6 +26,10 @@ pub(crate) enum Error {
     Root(String, String),
     #[error("`thalweg {0}` failed: {1}")]
     Command(String, String),
+    #[error("{0} failed: {1}")]
+    Failed(String, String),
+    #[error(transparent)]
+    Client(#[from] thalweg_client::Error),
     #[error("there is nothing to send")]
     NothingToSend,
     #[error("{0} was not ready after {1} seconds; see {2}")]

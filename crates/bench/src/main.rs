@@ -14,6 +14,7 @@ use thalweg_types::CompressionType;
 
 mod bare;
 mod batches;
+mod client;
 mod compact;
 mod compare;
 mod connections;
@@ -62,6 +63,11 @@ enum Command {
     Transact(transact::Transact),
     /// Measure what TLS, new TLS connections and authorisation cost, with each system by turns.
     Security(security::Security),
+    /// Run our client library and librdkafka by turns on one core, and print rate, CPU and latency.
+    Client(client::Client),
+    /// One turn of our client in `client`.
+    #[command(hide = true)]
+    ClientRun(client::Run),
     /// Kill a server under load and print how long it takes to acknowledge again.
     Recover(recover::Recover),
     /// Run a minimal server for `produce` that only writes and flushes, as a baseline for this
@@ -167,6 +173,8 @@ fn main() -> ExitCode {
         Command::Compact(arguments) => ("compact", compact::run(&arguments)),
         Command::Transact(arguments) => ("transact", transact::run(&arguments)),
         Command::Security(arguments) => ("security", security::run(&arguments)),
+        Command::Client(arguments) => ("client", client::run(&arguments)),
+        Command::ClientRun(arguments) => ("client-run", client::run_ours(&arguments)),
         Command::Recover(arguments) => ("recover", recover::run(&arguments)),
         Command::Bare(arguments) => ("bare", bare::run(&arguments)),
     };

@@ -67,6 +67,11 @@ pub(crate) fn for_transactions(site: &Site) -> Vec<System> {
     systems
 }
 
+/// Ours, acknowledging from memory, so that the disk holds no client back.
+pub(crate) fn for_clients(site: &Site) -> System {
+    System::ours("Thalweg, replicated", &site.thalweg, &[("thalweg.durability", "replicated")])
+}
+
 /// Another build of Thalweg, with default settings.
 pub(crate) fn baseline(program: &Path) -> System {
     System::ours("Baseline", program, &[])

@@ -74,6 +74,12 @@ impl Site {
         self.work.join(name)
     }
 
+    /// As [`Self::file`], before any server has made the work directory.
+    pub(crate) fn new_file(&self, name: &str) -> Result<PathBuf, Error> {
+        fs::create_dir_all(&self.work)?;
+        Ok(self.file(name))
+    }
+
     pub(super) fn data(&self) -> PathBuf {
         self.work.join("data")
     }
