@@ -1,6 +1,7 @@
 //! A server as it runs on an open network: SASL_SSL for Kafka and gRPC, a first user, and so authorisation on.
 
 mod issuer;
+mod rules;
 
 use std::net::SocketAddr;
 use std::process::Command;
@@ -19,6 +20,7 @@ use tokio::net::TcpStream;
 use tonic::transport::Channel;
 
 pub use issuer::Issuer;
+pub use rules::{Rules, Trial};
 
 use crate::node::program;
 use crate::wire::Connection;

@@ -12,7 +12,9 @@ use thalweg_kafka::messages::{
     OffsetCommitRequest, RequestHeader, ResponseHeader, SaslAuthenticateRequest,
     SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
-use thalweg_kafka::{ApiKey, KafkaString, Message, Reader, Writer};
+use thalweg_kafka::{
+    ApiKey, DecodeError, EncodeError, KafkaString, Message, Reader, Request, Response, Writer,
+};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -90,15 +92,21 @@ impl Connection {
         self.receive(version).await
     }
 
+    /// Like [`Self::call`], for a request of any kind.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn ask(&mut self, version: i16, request: Request) -> io::Result<Response> {
+        let key = request.api_key();
+        self.write(key, version, |writer| request.encode(version, writer)).await?;
+        self.read(key, version, |reader| Response::decode(key, version, reader)).await
+    }
+
     /// # Errors
     /// When the connection has ended, or the request has a field that its version does not know.
     pub async fn send<Q: Message>(&mut self, version: i16, request: Q) -> io::Result<()> {
         let key = Q::API_KEY.ok_or_else(|| invalid("not a request"))?;
-        let frame = frame(key, version, self.next, self.client.clone(), request)?;
-        self.unanswered.push_back(self.next);
-        self.next = self.next.wrapping_add(1);
-        self.socket.write_all(&frame).await?;
-        self.socket.flush().await
+        self.write(key, version, |writer| request.encode(version, writer)).await
     }
 
     /// The answer to the oldest request that has none yet.
@@ -106,20 +114,42 @@ impl Connection {
     /// # Errors
     /// When the connection ends, or the answer is none in that version.
     pub async fn receive<A: Message>(&mut self, version: i16) -> io::Result<A> {
+        let key = A::API_KEY.ok_or_else(|| invalid("not an answer"))?;
+        self.read(key, version, |reader| A::decode(version, reader)).await
+    }
+
+    async fn write(
+        &mut self,
+        key: ApiKey,
+        version: i16,
+        body: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
+    ) -> io::Result<()> {
+        let frame = frame(key, version, self.next, self.client.clone(), body)?;
+        self.unanswered.push_back(self.next);
+        self.next = self.next.wrapping_add(1);
+        self.socket.write_all(&frame).await?;
+        self.socket.flush().await
+    }
+
+    async fn read<A>(
+        &mut self,
+        key: ApiKey,
+        version: i16,
+        body: impl FnOnce(&mut Reader) -> Result<A, DecodeError>,
+    ) -> io::Result<A> {
         let expected = self.unanswered.pop_front().ok_or_else(|| invalid("nothing was asked"))?;
         let length = usize::try_from(self.socket.read_i32().await?);
         let length = length.ok().filter(|length| *length <= FRAME_BYTES_MAX);
         let mut frame = BytesMut::zeroed(length.ok_or_else(|| invalid("a frame too large"))?);
         self.socket.read_exact(&mut frame).await?;
         let mut reader = Reader::new(frame);
-        let key = A::API_KEY.ok_or_else(|| invalid("not an answer"))?;
         // ApiVersions keeps the first header for ever (KIP-511).
         let flexible = key != ApiKey::ApiVersions && version >= key.response_flexible_from();
         let header = ResponseHeader::decode(i16::from(flexible), &mut reader).map_err(invalid)?;
         if header.correlation_id != expected {
             return Err(invalid("the answer to another request"));
         }
-        let answer = A::decode(version, &mut reader).map_err(invalid)?;
+        let answer = body(&mut reader).map_err(invalid)?;
         reader.finish().map_err(invalid)?;
         Ok(answer)
     }
@@ -142,12 +172,12 @@ pub fn commit_request(
     OffsetCommitRequest { group_id: group.into(), topics: vec![topic], ..Default::default() }
 }
 
-fn frame<Q: Message>(
+fn frame(
     key: ApiKey,
     version: i16,
     correlation_id: i32,
     client: KafkaString,
-    request: Q,
+    body: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
 ) -> io::Result<Bytes> {
     let header = RequestHeader {
         request_api_key: key as i16,
@@ -158,7 +188,7 @@ fn frame<Q: Message>(
     let header_version = if version >= key.request_flexible_from() { 2 } else { 1 };
     let mut writer = Writer::frame();
     header.encode(header_version, &mut writer).map_err(invalid)?;
-    request.encode(version, &mut writer).map_err(invalid)?;
+    body(&mut writer).map_err(invalid)?;
     Ok(writer.finish_frame().map_err(invalid)?.to_bytes())
 }
 

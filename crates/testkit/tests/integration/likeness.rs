@@ -12,6 +12,7 @@ mod cluster;
 mod configs;
 mod consumer;
 mod offsets;
+mod rights;
 mod talk;
 mod transactions;
 
@@ -47,9 +48,13 @@ async fn calls_are_answered_as_by_apache_kafka() {
         return;
     }
     let Some(server) = Server::start_with("likeness", &SETTINGS) else { return };
-    let ours = whole_talk(server.kafka().to_string()).await;
-    let reference = std::fs::read_to_string(file("apache-kafka.txt")).expect("it is there");
-    let explained = explained();
+    compare(&whole_talk(server.kafka().to_string()).await, "apache-kafka.txt", "ours.txt");
+}
+
+/// Fails unless every line is as in the file `reference`, or is explained in the file `reasons`.
+fn compare(ours: &str, reference: &str, reasons: &str) {
+    let reference = std::fs::read_to_string(file(reference)).expect("it is there");
+    let explained = explained(reasons);
 
     let mut differences = Vec::new();
     let (ours, reference): (Vec<_>, Vec<_>) = (ours.lines().collect(), reference.lines().collect());
@@ -72,8 +77,8 @@ async fn calls_are_answered_as_by_apache_kafka() {
 }
 
 /// Why we say something else, by scene and line of ours.
-fn explained() -> BTreeMap<String, String> {
-    let text = std::fs::read_to_string(file("ours.txt")).expect("it is there");
+fn explained(reasons: &str) -> BTreeMap<String, String> {
+    let text = std::fs::read_to_string(file(reasons)).expect("it is there");
     let (mut reason, mut explained) = (String::new(), BTreeMap::new());
     for line in text.lines().filter(|line| !line.is_empty()) {
         match line.strip_prefix("# ") {

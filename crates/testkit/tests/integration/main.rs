@@ -1,5 +1,14 @@
 //! The server, clusters and other people's clients as real processes.
 
+/// A struct with these fields, and defaults for the others.
+macro_rules! with {
+    ($($name:ident)::+ { $($field:ident $(: $value:expr)?),* $(,)? }) => {{
+        #[allow(clippy::needless_update, reason = "some messages have no other fields")]
+        let message = $($name)::+ { $($field $(: $value)?,)* ..Default::default() };
+        message
+    }};
+}
+
 mod clients;
 mod cluster;
 mod compaction;
