@@ -40,6 +40,9 @@ pub use producer::{
 };
 pub use progress::Progress;
 pub use record::{Header, Headers, Part, Record, Undecodable};
+/// The version of `rusqlite` that [`SqliteLedger`] takes.
+#[cfg(feature = "sqlite")]
+pub use rusqlite;
 pub use security::Token;
 pub use thalweg_client_core::fetches::Position;
 pub use thalweg_client_core::key_order::Order;

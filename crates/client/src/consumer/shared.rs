@@ -274,8 +274,11 @@ impl Shared {
                     state.events.push_back(Event::Lost(partitions));
                 }
                 Change::Failed(code, message) => {
+                    let advice = "the cluster lacks this group protocol; try group.protocol=auto";
+                    let advice = (code == ErrorCode::UnsupportedVersion).then_some(advice);
                     let refusal =
-                        Error::check(Operation::Group, code.code(), message.as_deref()).err();
+                        Error::check(Operation::Group, code.code(), message.as_deref().or(advice))
+                            .err();
                     state.end = state.end.take().or(refusal);
                 }
             }

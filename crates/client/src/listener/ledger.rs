@@ -64,7 +64,7 @@ pub(super) struct Lease {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("the ledger's row has changed")]
+#[error("the ledger's row has changed, or cannot be reached")]
 pub(super) struct Fenced;
 
 /// A ledger without its type.
@@ -74,6 +74,9 @@ pub(super) trait Books: Send + Sync {
         group: &'a GroupId,
         partition: &'a TopicPartition,
     ) -> BoxFuture<'a, Result<Arc<Lease>, WorkError>>;
+
+    /// Whether the row is still as the lease has it. If not, the record may have been applied after all.
+    fn holds<'a>(&'a self, lease: &'a Lease, offset: Offset) -> BoxFuture<'a, bool>;
 
     /// Moves the position past a record that has become a dead letter.
     fn skip<'a>(&'a self, lease: &'a Lease, offset: Offset)
@@ -92,14 +95,19 @@ impl Lease {
         offset: Offset,
     ) -> Result<L::Transaction, WorkError> {
         let held = *self.held.lock();
-        let mut transaction = ledger.begin().await?;
-        match ledger
-            .advance(&mut transaction, self.group.as_str(), &self.partition, held, behind(offset))
-            .await?
-        {
-            true => Ok(transaction),
-            false => Err(Fenced.into()),
-        }
+        let group = self.group.as_str();
+        let advancing = async {
+            let mut transaction = ledger.begin().await?;
+            let has_moved = ledger
+                .advance(&mut transaction, group, &self.partition, held, behind(offset))
+                .await?;
+            Ok::<_, WorkError>(has_moved.then_some(transaction))
+        };
+        // A database that is down is not the record's fault, and must not use up its retries.
+        let transaction = advancing.await.inspect_err(|error| {
+            tracing::warn!(partition = %self.partition, %error, "cannot begin a transaction in the ledger");
+        });
+        transaction.ok().flatten().ok_or_else(|| Fenced.into())
     }
 
     pub(super) async fn commit<L: Ledger>(
@@ -124,6 +132,10 @@ impl<L: Ledger> Books for L {
             let held = Mutex::new(self.claim(group.as_str(), partition).await?);
             Ok(Arc::new(Lease { group: group.clone(), partition: partition.clone(), held }))
         })
+    }
+
+    fn holds<'a>(&'a self, lease: &'a Lease, offset: Offset) -> BoxFuture<'a, bool> {
+        Box::pin(async move { lease.begin(self, offset).await.is_ok() })
     }
 
     fn skip<'a>(

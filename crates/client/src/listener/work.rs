@@ -83,7 +83,7 @@ pub(super) enum Verdict {
     Retry(Duration, u32),
     /// A batch has failed. Nobody knows which record is to blame.
     Split,
-    /// The ledger's position is not where this member believes it to be.
+    /// The ledger's row is not what this member believes, or cannot be reached.
     Fenced,
     Release,
     /// There is no retry and no dead-letter topic left.
@@ -170,6 +170,15 @@ impl Plan {
             Step::Topic(index) => forwarder.and_then(|one| one.retry_topic(index)),
             Step::GiveUp => forwarder.and_then(|one| one.dead_letters.as_ref()),
         };
+        let ledger = match &self.form {
+            Form::InLedger(books) => attempt.lease.as_deref().map(|lease| (books, lease)),
+            _ => None,
+        };
+        if let Some((books, lease)) = ledger
+            && !books.holds(lease, record.offset).await
+        {
+            return Verdict::Fenced;
+        }
         let failure = |what: &str| {
             let message = format!("the record at offset {} {what}", record.offset);
             Error::new(Operation::Work, ErrorKind::Work, message).at(record.partition.clone())
@@ -184,10 +193,8 @@ impl Plan {
             );
         }
         self.board.count(|figures| figures.dead_letters += u64::from(step == Step::GiveUp));
-        match (&self.form, &attempt.lease) {
-            (Form::InLedger(books), Some(lease))
-                if books.skip(lease, record.offset).await.is_err() =>
-            {
+        match ledger {
+            Some((books, lease)) if books.skip(lease, record.offset).await.is_err() => {
                 Verdict::Fenced
             }
             _ => Verdict::Finished,

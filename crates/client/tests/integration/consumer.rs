@@ -1,6 +1,7 @@
 //! The consumer on the test broker, with a paused clock.
 
 mod groups;
+pub(crate) mod servers;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

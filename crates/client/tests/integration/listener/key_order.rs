@@ -9,14 +9,9 @@ use thalweg_client::{Client, Position, Running};
 use thalweg_testkit::Server;
 
 use super::*;
+use crate::consumer::servers::QUICK_GROUPS;
 
 const HANDOVERS: u64 = 8;
-
-const SETTINGS: &[(&str, &str)] = &[
-    ("coordinator.groups.initial_rebalance_delay_ms", "0"),
-    ("coordinator.groups.consumer_heartbeat_interval_ms", "100"),
-    ("coordinator.groups.consumer_heartbeat_interval_min_ms", "100"),
-];
 
 /// What the workers of all members have done.
 struct History {
@@ -108,7 +103,7 @@ async fn start(client: &Client, protocol: &str, history: &Arc<Mutex<History>>) -
 async fn every_key_stays_in_order_and_nothing_unfinished_is_committed() {
     let count =
         std::env::var("THALWEG_KEY_ORDER_RECORDS").map_or(8_000, |text| text.parse().unwrap());
-    let Some(server) = Server::start_with("client key order", SETTINGS) else { return };
+    let Some(server) = Server::start_with("client key order", QUICK_GROUPS) else { return };
     let client = Client::connect(&server.kafka().to_string()).await.unwrap();
     let history = Arc::new(Mutex::new(produce(&client, count).await));
     let observer = client.consumer("g").set("enable.auto.commit", "false").unwrap();

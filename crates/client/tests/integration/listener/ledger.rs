@@ -8,8 +8,8 @@ use thalweg_client::{Claim, Ledger, Running, SqliteLedger, SqliteTransaction, To
 
 use super::*;
 
-/// Every fifth commit is applied and then reported as failed.
-struct Doubtful(SqliteLedger, AtomicU32);
+/// Every fifth commit is applied and then reported as failed. After the third, the database is down for a while.
+struct Doubtful(SqliteLedger, AtomicU32, AtomicU32);
 
 impl Ledger for Doubtful {
     type Transaction = SqliteTransaction;
@@ -19,6 +19,9 @@ impl Ledger for Doubtful {
     }
 
     async fn begin(&self) -> Result<SqliteTransaction, WorkError> {
+        let is_down =
+            self.1.load(Ordering::Relaxed) == 3 && self.2.fetch_add(1, Ordering::Relaxed) < 6;
+        fail_if(is_down).await?;
         self.0.begin().await
     }
 
@@ -55,15 +58,17 @@ fn stored(connection: &Connection) -> Vec<i64> {
 /// Each record fails once after its insert. Record 7 always does.
 async fn start(broker: &TestBroker, ledger: SqliteLedger) -> Running {
     let seen = Seen::default();
-    let builder = listener(broker).await.retry(Retry::in_place(&[SECOND; 3]).dead_letter("dead"));
-    let running =
-        builder.each_in(Doubtful(ledger, AtomicU32::new(0)), move |transaction, record| {
+    let builder = listener(broker).await.retry(Retry::in_place(&[SECOND]).dead_letter("dead"));
+    let running = builder.each_in(
+        Doubtful(ledger, AtomicU32::new(0), AtomicU32::new(0)),
+        move |transaction, record| {
             let is_first = seen.add(record.offset) == 1;
             Box::pin(async move {
                 transaction.execute("INSERT INTO seen VALUES (?1)", [record.offset.0])?;
                 fail_if(is_first || record.offset.0 == 7).await
             })
-        });
+        },
+    );
     running.await.unwrap()
 }
 
