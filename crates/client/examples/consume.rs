@@ -1,4 +1,4 @@
-//! Prints the records of a topic as a member of a group, until none has come for five seconds.
+//! Prints the records of a topic as a member of a group, until none has come for ten seconds.
 //!
 //! ```sh
 //! cargo run -p thalweg-client --example consume -- 127.0.0.1:9092
@@ -21,7 +21,7 @@ pub(crate) async fn run(bootstrap: &str) -> Result<(), Box<dyn std::error::Error
 
     let builder = client.consumer("printer").set("auto.offset.reset", "earliest")?;
     let mut consumer = builder.topics(&["orders"]).build().await?;
-    while let Ok(records) = timeout(Duration::from_secs(5), consumer.poll()).await {
+    while let Ok(records) = timeout(Duration::from_secs(10), consumer.poll()).await {
         for record in records? {
             let order = orders.read(record).await?;
             println!("{} at {}: {:?}", order.partition, order.offset, order.value);

@@ -372,3 +372,41 @@ async fn contradicting_choices_are_refused() {
         assert!(error.contains(words), "{error}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_failing_key_that_fills_its_share_of_memory_holds_up_no_other_partition() {
+    let broker = broker_with(2, 0).await;
+    for index in (0..2).cycle().take(400) {
+        broker.append("t", index, Some(b"k"), Some(&[b'v'; 100]));
+    }
+    let builder =
+        listener(&broker).await.set("fetch.memory.bytes", "8000").unwrap().workers(2, Order::Key);
+    let (began, builder) = (Instant::now(), builder.retry(Retry::forever(&[SECOND])));
+    let work =
+        move |record: Text| fail_if(record.partition == partition(0) && began.elapsed() < MINUTE);
+    let running = builder.each(work).await.unwrap();
+    sleep(MINUTE / 2).await;
+    assert_eq!(
+        (running.figures().finished, broker.committed("g", "t", 1)),
+        (200, Some(Offset(200)))
+    );
+    until("all is committed", || committed(&broker) == 200).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn work_continues_the_trace_of_its_record() {
+    use opentelemetry::trace::TraceContextExt as _;
+    const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
+
+    let broker = broker_with(1, 0).await;
+    let (producer, topic) = (broker.client().await.producer().build().await.unwrap(), texts("t"));
+    let parent = format!("00-{TRACE}-00f067aa0ba902b7-01");
+    producer.send(topic.encoded(None, None).header("traceparent", &parent)).await.unwrap();
+    let work = |_| {
+        fail_if(
+            opentelemetry::Context::current().span().span_context().trace_id().to_string() != TRACE,
+        )
+    };
+    let _running = listener(&broker).await.each(work).await.unwrap();
+    until("the work has succeeded", || committed(&broker) == 1).await;
+}

@@ -196,3 +196,32 @@ async fn a_coordinator_that_falls_silent_or_disappears_is_found_again_within_sec
         assert_eq!((broker.committed("g", "t", 0), changes.lock().len()), (Some(Offset(2)), 1));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_takes_the_progress_of_a_member_but_not_after_a_loss() {
+    for protocol in PROTOCOLS {
+        let broker = broker_with(1, 2).await;
+        let settings = [
+            protocol,
+            ("enable.auto.commit", "false"),
+            ("max.poll.records", "1"),
+            ("max.poll.interval.ms", "4000"),
+        ];
+        let (mut consumer, _) = watched(&broker, &settings).await;
+        let builder = broker.client().await.producer().set("transactional.id", "x").unwrap();
+        let producer = builder.build().await.unwrap();
+        read(&mut consumer, 1).await;
+        let transaction = producer.begin().await.unwrap();
+        transaction.add_offsets(&consumer.progress()).await.unwrap();
+        transaction.commit().await.unwrap();
+
+        read(&mut consumer, 1).await;
+        broker.append("t", 0, None, None);
+        until("the partition is lost", || consumer.control().assignment().is_empty()).await;
+        sleep(SECOND).await;
+        let transaction = producer.begin().await.unwrap();
+        transaction.add_offsets(&consumer.progress()).await.unwrap_err();
+        assert!(transaction.commit().await.is_err());
+        assert_eq!(broker.committed("g", "t", 0), Some(Offset(1)));
+    }
+}
