@@ -109,6 +109,14 @@ impl Server {
         self.addresses.http
     }
 
+    /// A further Kafka listener.
+    ///
+    /// # Panics
+    /// When there is none of that name.
+    pub fn listener(&self, name: &str) -> SocketAddr {
+        self.node.address(name).expect("it says where it listens")
+    }
+
     /// The program that runs, which is also the command line.
     pub fn program(&self) -> &Path {
         self.node.program()

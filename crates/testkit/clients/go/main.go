@@ -43,6 +43,9 @@ func run(ctx context.Context, bootstrap, verb string, args []string) error {
 		return group(bootstrap, args[0], args[1], args[2])
 	case "transact":
 		return transact(bootstrap, args[0], args[1])
+	case "logins":
+		logins(ctx, args[0])
+		return nil
 	case "follow":
 		return follow(bootstrap, args)
 	}

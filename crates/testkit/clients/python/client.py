@@ -9,6 +9,7 @@ import time
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicCollection, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, NewTopic
 
+from logins import logins
 from transactor import Transactor
 
 # Seconds after which an answer that did not come is an error.
@@ -249,6 +250,7 @@ def split_headers(text):
 VERBS = {
     "produce": produce, "consume": consume, "offsets": offsets, "create": create, "describe": describe,
     "configs": configs, "grow": grow, "delete": delete, "list": list_topics, "group": group, "transact": transact,
+    "logins": lambda _, topic: logins(TLS, topic),
 }
 
 if __name__ == "__main__":

@@ -47,6 +47,7 @@ public class Client {
                 args.length > 4 ? Integer.parseInt(args[4]) : FETCH_BYTES);
             case "count-words" -> new WordCount().run(bootstrap, args[0], args[1], args[2], args.length > 3 ? args[3] : null);
             case "offsets" -> offsets(bootstrap, partition(args), Long.parseLong(args[2]));
+            case "logins" -> Logins.run(args[0]);
             case "open" -> open(bootstrap);
             case "group" -> new GroupMember(bootstrap, args[1], args[2]).run(args[0]);
             case "transact" -> new Transactor(bootstrap, args[0]).run(args[1]);
