@@ -8,5 +8,10 @@ mod connection;
 mod consumer;
 mod examples;
 mod listener;
+mod manual;
 mod producer;
 mod security;
+mod suite;
+#[expect(dead_code, reason = "only its tests run, not its `main`")]
+#[path = "../../examples/test_broker.rs"]
+mod test_broker;

@@ -14,7 +14,8 @@ fn read(path: &Path) -> String {
 }
 
 fn sources(folder: &Path) -> Vec<PathBuf> {
-    let paths = fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("readable").path());
+    let paths =
+        fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("readable").path());
     paths.flat_map(|path| if path.is_dir() { sources(&path) } else { vec![path] }).collect()
 }
 

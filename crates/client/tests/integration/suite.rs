@@ -7,8 +7,8 @@ mod records;
 mod transactions;
 mod volume;
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use thalweg_client::admin::NewTopic;
@@ -53,7 +53,9 @@ impl Run {
             ("records are consumed", &self.consumed, 60),
             ("transactions commit", &self.committed, 2),
         ];
-        for (what, count, target) in counts.map(|(what, it, step)| (what, it, it.load(Ordering::Relaxed) + step)) {
+        for (what, count, target) in
+            counts.map(|(what, it, step)| (what, it, it.load(Ordering::Relaxed) + step))
+        {
             wait_until(what, || count.load(Ordering::Relaxed) >= target);
         }
     }
@@ -63,7 +65,15 @@ impl Run {
 fn under_load(runtime: &Runtime, name: &'static str, bootstrap: &str, disturb: Disturbance<'_>) {
     let client = runtime.block_on(Client::connect(bootstrap)).expect("the cluster is up");
     let (is_over, [acknowledged, consumed, committed]) = Default::default();
-    let run = Arc::new(Run { name, client, clock: Clock::new(), is_over, acknowledged, consumed, committed });
+    let run = Arc::new(Run {
+        name,
+        client,
+        clock: Clock::new(),
+        is_over,
+        acknowledged,
+        consumed,
+        committed,
+    });
     for purpose in ["records", "transactions"] {
         runtime.block_on(create(&run.client, &run.topic(purpose), PARTITIONS));
     }
@@ -77,7 +87,11 @@ fn under_load(runtime: &Runtime, name: &'static str, bootstrap: &str, disturb: D
     let verdict = check(&runtime.block_on(records).expect("no client panics"));
     println!("{name}: records\n{verdict}");
     verdict.expect_sound();
-    assert_eq!((verdict.failed, verdict.unknown), (0, 0), "every outage was shorter than the delivery timeout");
+    assert_eq!(
+        (verdict.failed, verdict.unknown),
+        (0, 0),
+        "every outage was shorter than the delivery timeout"
+    );
     let verdict = check_transactions(&runtime.block_on(transactions).expect("no client panics"));
     println!("{name}: {} transactions committed, {} aborted", verdict.acknowledged, verdict.failed);
     verdict.expect_sound();

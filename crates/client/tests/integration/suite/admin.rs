@@ -13,7 +13,8 @@ use super::eventually;
 
 /// `name` keeps several runs on one cluster apart.
 pub(super) async fn every_call(name: &str, bootstrap: &str) {
-    let client = eventually("the cluster is up", async || Client::connect(bootstrap).await.ok()).await;
+    let client =
+        eventually("the cluster is up", async || Client::connect(bootstrap).await.ok()).await;
     let (admin, topic) = (client.admin(), Topic::new(name).expect("a valid name"));
     let calls = async {
         topics(&admin, name).await?;
@@ -28,7 +29,8 @@ pub(super) async fn every_call(name: &str, bootstrap: &str) {
         admin.delete_topics(&[name]).await.all()
     };
     Box::pin(calls).await.unwrap_or_else(|error| panic!("{name}: {error}"));
-    let is_gone = async || admin.list_topics().await.ok()?.iter().all(|it| it.name != name).then_some(());
+    let is_gone =
+        async || admin.list_topics().await.ok()?.iter().all(|it| it.name != name).then_some(());
     eventually("the topic is gone", is_gone).await;
 }
 
@@ -39,11 +41,18 @@ fn code<T>(result: &Result<T, Error>) -> Option<ErrorCode> {
 async fn topics(admin: &Admin, name: &str) -> Result<(), Error> {
     let topics = [NewTopic::new("orders").partitions(3).config("retention.ms", "86400000")];
     admin.validate_topics(&topics).await.all()?;
-    assert_eq!(admin.describe_topics(&["orders"]).await.all().map_err(|it| it.kind), Err(ErrorKind::UnknownTopic));
+    assert_eq!(
+        admin.describe_topics(&["orders"]).await.all().map_err(|it| it.kind),
+        Err(ErrorKind::UnknownTopic)
+    );
 
-    let topics = [NewTopic::new(name).config("retention.ms", "-1"), NewTopic::new("none").partitions(0)];
+    let topics =
+        [NewTopic::new(name).config("retention.ms", "-1"), NewTopic::new("none").partitions(0)];
     let created = admin.create_topics(&topics).await;
-    assert_eq!((code(&created[name]), code(&created["none"])), (None, Some(ErrorCode::InvalidPartitions)));
+    assert_eq!(
+        (code(&created[name]), code(&created["none"])),
+        (None, Some(ErrorCode::InvalidPartitions))
+    );
     admin.create_partitions(&[(name, 2)]).await.all()?;
     let described = eventually("the topic has two leaders", async || {
         let topic = admin.describe_topics(&[name]).await.all().ok()?.remove(name)?;
@@ -57,13 +66,25 @@ async fn topics(admin: &Admin, name: &str) -> Result<(), Error> {
 
 async fn configs(admin: &Admin, name: &str) -> Result<(), Error> {
     let topic = ConfigResource::topic(name);
-    let wrong = admin.alter_configs(&[(topic.clone(), &[ConfigChange::Set("segment.ms", "soon")])]).await;
+    let wrong =
+        admin.alter_configs(&[(topic.clone(), &[ConfigChange::Set("segment.ms", "soon")])]).await;
     assert_eq!(code(&wrong[&topic]), Some(ErrorCode::InvalidConfig));
-    let changes = [ConfigChange::Set("max.message.bytes", "5000"), ConfigChange::Append("cleanup.policy", "compact")];
+    let changes = [
+        ConfigChange::Set("max.message.bytes", "5000"),
+        ConfigChange::Append("cleanup.policy", "compact"),
+    ];
     admin.alter_configs(&[(topic.clone(), &changes)]).await.all()?;
-    admin.alter_configs(&[(topic.clone(), &[ConfigChange::Reset("cleanup.policy")])]).await.all()?;
+    admin
+        .alter_configs(&[(topic.clone(), &[ConfigChange::Reset("cleanup.policy")])])
+        .await
+        .all()?;
     eventually("the configs show", async || {
-        let configs = admin.describe_configs(std::slice::from_ref(&topic)).await.all().ok()?.remove(&topic)?;
+        let configs = admin
+            .describe_configs(std::slice::from_ref(&topic))
+            .await
+            .all()
+            .ok()?
+            .remove(&topic)?;
         let (size, policy) = (&configs["max.message.bytes"], &configs["cleanup.policy"]);
         let is_set = size.value.as_deref() == Some("5000") && size.source == ConfigSource::Resource;
         (is_set && policy.source != ConfigSource::Resource).then_some(())
@@ -73,9 +94,13 @@ async fn configs(admin: &Admin, name: &str) -> Result<(), Error> {
 }
 
 async fn records(client: &Client, topic: &Topic) -> Result<(), Error> {
-    let (admin, producer, at) = (client.admin(), client.producer().build().await?, topic.partition(1));
+    let (admin, producer, at) =
+        (client.admin(), client.producer().build().await?, topic.partition(1));
     for time in [1_000, 3_000, 2_000] {
-        producer.send(topic.encoded(Some(b"k"), Some(b"v")).partition(1).timestamp(Timestamp(time))).await?.await?;
+        producer
+            .send(topic.encoded(Some(b"k"), Some(b"v")).partition(1).timestamp(Timestamp(time)))
+            .await?
+            .await?;
     }
     let producers = admin.describe_producers(std::slice::from_ref(&at)).await.all()?;
     assert_eq!(producers[&at].iter().map(|it| it.last_sequence).collect::<Vec<_>>(), [Some(2)]);
@@ -87,7 +112,8 @@ async fn records(client: &Client, topic: &Topic) -> Result<(), Error> {
         (OffsetSpec::Time(Timestamp(2_500)), Some(1)),
         (OffsetSpec::Time(Timestamp(3_001)), None),
     ] {
-        let listed = admin.list_offsets(&[(at.clone(), spec)], IsolationLevel::ReadCommitted).await.all()?;
+        let listed =
+            admin.list_offsets(&[(at.clone(), spec)], IsolationLevel::ReadCommitted).await.all()?;
         assert_eq!(listed[&at].map(|it| it.offset.0), expected, "{spec:?}");
     }
     Ok(())
@@ -99,14 +125,20 @@ async fn groups(admin: &Admin, topic: &Topic) -> Result<(), Error> {
     admin.alter_group_offsets(&group, &offsets).await.all()?;
     admin.delete_group_offsets(&group, &[topic.partition(0)]).await.all()?;
     let committed = admin.list_group_offsets(&group).await?;
-    assert_eq!(committed.into_iter().map(|(at, it)| (at, it.offset)).collect::<Vec<_>>(), offsets[1..]);
+    assert_eq!(
+        committed.into_iter().map(|(at, it)| (at, it.offset)).collect::<Vec<_>>(),
+        offsets[1..]
+    );
 
     assert_eq!(admin.list_groups().await?.iter().filter(|it| it.id == group).count(), 1);
     let described = admin.describe_groups(&[&group, "nobody"]).await;
     assert_eq!(code(&described["nobody"]), Some(ErrorCode::GroupIdNotFound));
     let idle = described[&group].clone()?;
     assert_eq!((idle.group_type, idle.state.as_str()), (GroupType::Classic, "Empty"));
-    assert_eq!(code(&admin.remove_members(&group, &["absent"]).await["absent"]), Some(ErrorCode::UnknownMemberId));
+    assert_eq!(
+        code(&admin.remove_members(&group, &["absent"]).await["absent"]),
+        Some(ErrorCode::UnknownMemberId)
+    );
 
     admin.delete_groups(&[&group]).await.all()?;
     assert!(admin.list_group_offsets(&group).await?.is_empty());
@@ -121,7 +153,9 @@ async fn replicas(admin: &Admin, topic: &Topic) -> Result<(), Error> {
     admin.alter_reassignments(&[(at.clone(), Some(rotated.clone()))]).await.all()?;
     eventually("the replicas are rotated", async || {
         let topics = admin.describe_topics(&[name]).await.all().ok()?;
-        (topics[name].partitions[1].replicas == rotated && admin.list_reassignments().await.ok()?.is_empty()).then_some(())
+        (topics[name].partitions[1].replicas == rotated
+            && admin.list_reassignments().await.ok()?.is_empty())
+        .then_some(())
     })
     .await;
     let cancelled = admin.alter_reassignments(&[(at.clone(), None)]).await;
@@ -145,7 +179,10 @@ async fn transactions(admin: &Admin, name: &str) -> Result<(), Error> {
     let idle = described[&id].clone()?;
     assert_eq!((idle.state.as_str(), idle.producer_epoch), ("Empty", 1));
     let listed = admin.list_transactions().await?;
-    assert_eq!(listed.iter().find(|it| it.id == id).map(|it| it.producer_id), Some(idle.producer_id));
+    assert_eq!(
+        listed.iter().find(|it| it.id == id).map(|it| it.producer_id),
+        Some(idle.producer_id)
+    );
     Ok(())
 }
 
@@ -156,7 +193,9 @@ async fn cluster(admin: &Admin) -> Result<(), Error> {
     let feature = "transaction.version";
     assert_eq!(admin.describe_features().await?[feature].level, 2);
     admin.update_features(&[(feature, FeatureChange::Upgrade(2))]).await.all()?;
-    assert!(admin.update_features(&[(feature, FeatureChange::Upgrade(99))]).await[feature].is_err());
+    assert!(
+        admin.update_features(&[(feature, FeatureChange::Upgrade(99))]).await[feature].is_err()
+    );
     assert_eq!(code(&admin.unregister_broker(999).await), Some(ErrorCode::BrokerIdNotRegistered));
     Ok(())
 }
@@ -164,10 +203,16 @@ async fn cluster(admin: &Admin) -> Result<(), Error> {
 async fn rights(admin: &Admin, name: &str) -> Result<(), Error> {
     let principal = format!("User:{name}");
     let read = Acl::allow(&principal, AclOperation::Read, ResourceType::Topic, "orders-");
-    let acls = [Acl { pattern: PatternType::Prefixed, ..read }, Acl::allow_on_cluster(&principal, AclOperation::Describe)];
+    let acls = [
+        Acl { pattern: PatternType::Prefixed, ..read },
+        Acl::allow_on_cluster(&principal, AclOperation::Describe),
+    ];
     admin.create_acls(&acls).await.all()?;
     let filter = AclFilter { principal: Some(principal), ..AclFilter::default() };
-    eventually("the rules show", async || (admin.describe_acls(&filter).await.ok()? == acls).then_some(())).await;
+    eventually("the rules show", async || {
+        (admin.describe_acls(&filter).await.ok()? == acls).then_some(())
+    })
+    .await;
     let first = AclFilter::from(acls[0].clone());
     assert_eq!(admin.delete_acls(std::slice::from_ref(&first)).await.all()?[&first], acls[..1]);
     Ok(())
@@ -175,14 +220,23 @@ async fn rights(admin: &Admin, name: &str) -> Result<(), Error> {
 
 async fn users_and_quotas(admin: &Admin, name: &str) -> Result<(), Error> {
     let mechanism = ScramMechanism::Sha512;
-    admin.set_credentials(&[NewCredential::with_iterations(name, mechanism, "pencil", 4_100)?]).await.all()?;
-    let credentials = eventually("the user shows", async || admin.list_users().await.ok()?.remove(name)).await;
+    admin
+        .set_credentials(&[NewCredential::with_iterations(name, mechanism, "pencil", 4_100)?])
+        .await
+        .all()?;
+    let credentials =
+        eventually("the user shows", async || admin.list_users().await.ok()?.remove(name)).await;
     assert_eq!(credentials, BTreeMap::from([(mechanism, 4_100)]));
     admin.delete_credentials(&[(name, mechanism)]).await.all()?;
 
-    let entity = QuotaEntity { client_id: QuotaEntity::client_id("app").client_id, ..QuotaEntity::user(name) };
+    let entity = QuotaEntity {
+        client_id: QuotaEntity::client_id("app").client_id,
+        ..QuotaEntity::user(name)
+    };
     admin.alter_quotas(&[(entity.clone(), "producer_byte_rate", Some(1e6))]).await.all()?;
-    let quotas = eventually("the quota shows", async || admin.list_quotas().await.ok()?.remove(&entity)).await;
+    let quotas =
+        eventually("the quota shows", async || admin.list_quotas().await.ok()?.remove(&entity))
+            .await;
     assert_eq!(quotas, BTreeMap::from([("producer_byte_rate".to_owned(), 1e6)]));
     admin.alter_quotas(&[(entity, "producer_byte_rate", None)]).await.all().map(drop)
 }

@@ -29,7 +29,8 @@ pub(super) async fn history(run: Arc<Run>) -> History {
         tell_ends.send_replace(Some(last.clone()));
         (sends, ends, drain(&run, &last).await)
     };
-    let ((sends, ends, drains), readings) = tokio::join!(Box::pin(written), Box::pin(consume(&run, &topic, final_ends)));
+    let ((sends, ends, drains), readings) =
+        tokio::join!(Box::pin(written), Box::pin(consume(&run, &topic, final_ends)));
     History { sends, readings, drains, ends }
 }
 
@@ -50,15 +51,21 @@ async fn produce(run: &Run, topic: &Topic) -> Vec<Send> {
         for partition in 0..PARTITIONS {
             let value = Value { place: place(&topic.partition(partition)), producer: 0, number };
             let (bytes, begun) = (value.to_bytes(), run.clock.now());
-            let delivery = producer.send(topic.encoded(None, Some(&bytes)).partition(partition)).await;
+            let delivery =
+                producer.send(topic.encoded(None, Some(&bytes)).partition(partition)).await;
             let delivery = delivery.expect("there is room");
             open.push(async move {
                 let outcome = match delivery.await {
                     Ok(receipt) => Outcome::Acknowledged(receipt.offset.expect("acks=all").0),
-                    Err(error) if error.outcome == thalweg_client::Outcome::Unknown => Outcome::Unknown,
+                    Err(error) if error.outcome == thalweg_client::Outcome::Unknown => {
+                        Outcome::Unknown
+                    }
                     Err(_) => Outcome::Failed,
                 };
-                run.acknowledged.fetch_add(matches!(outcome, Outcome::Acknowledged(_)).into(), Ordering::Relaxed);
+                run.acknowledged.fetch_add(
+                    matches!(outcome, Outcome::Acknowledged(_)).into(),
+                    Ordering::Relaxed,
+                );
                 Send { value, begun, ended: run.clock.now(), outcome }
             });
         }
@@ -80,15 +87,25 @@ async fn ask_for_ends(run: &Run, topic: &Topic) -> Vec<End> {
 }
 
 pub(super) async fn ends_of(run: &Run, topic: &Topic) -> Option<Ends> {
-    let wanted: Vec<_> = (0..PARTITIONS).map(|it| (topic.partition(it), OffsetSpec::Latest)).collect();
-    let ends = run.client.admin().list_offsets(&wanted, IsolationLevel::ReadUncommitted).await.all();
+    let wanted: Vec<_> =
+        (0..PARTITIONS).map(|it| (topic.partition(it), OffsetSpec::Latest)).collect();
+    let ends =
+        run.client.admin().list_offsets(&wanted, IsolationLevel::ReadUncommitted).await.all();
     ends.ok()?.into_iter().map(|(at, end)| Some((at, end?.offset))).collect()
 }
 
 /// Reads until the final ends, and checks that closing commits them. Each assignment begins new readings.
-async fn consume(run: &Run, topic: &Topic, final_ends: watch::Receiver<Option<Ends>>) -> Vec<Reading> {
+async fn consume(
+    run: &Run,
+    topic: &Topic,
+    final_ends: watch::Receiver<Option<Ends>>,
+) -> Vec<Reading> {
     let (tell_assignment, assignment) = watch::channel(0);
-    let member = run.client.consumer(run.name).set("auto.offset.reset", "earliest").expect("a known setting");
+    let member = run
+        .client
+        .consumer(run.name)
+        .set("auto.offset.reset", "earliest")
+        .expect("a known setting");
     let member = member.topics(&[topic.name().as_str()]).on_rebalance(move |_, _| {
         tell_assignment.send_modify(|count| *count += 1);
         std::future::ready(())
@@ -100,7 +117,10 @@ async fn consume(run: &Run, topic: &Topic, final_ends: watch::Receiver<Option<En
         for record in polled.expect("an outage is no error of a poll") {
             run.consumed.fetch_add(1, Ordering::Relaxed);
             reached.insert(record.partition.clone(), Offset(record.offset.0 + 1));
-            readings.entry((*assignment.borrow(), record.partition.clone())).or_default().push(seen(&record));
+            readings
+                .entry((*assignment.borrow(), record.partition.clone()))
+                .or_default()
+                .push(seen(&record));
         }
     }
     let admin = run.client.admin();
@@ -111,7 +131,10 @@ async fn consume(run: &Run, topic: &Topic, final_ends: watch::Receiver<Option<En
     consumer.close(PATIENCE).await.expect("the last commit succeeds");
     let committed = admin.list_group_offsets(run.name).await.expect("the group exists");
     assert_eq!(committed.into_iter().map(|(at, it)| (at, it.offset)).collect::<Ends>(), reached);
-    readings.into_iter().map(|((number, _), seen)| Reading { consumer: format!("assignment {number}"), seen }).collect()
+    readings
+        .into_iter()
+        .map(|((number, _), seen)| Reading { consumer: format!("assignment {number}"), seen })
+        .collect()
 }
 
 async fn drain(run: &Run, ends: &Ends) -> Vec<Reading> {

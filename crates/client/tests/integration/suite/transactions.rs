@@ -5,7 +5,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use thalweg_client::{Error, Outcome, Producer, Topic};
-use thalweg_testkit::history::transactions::{Ending, Read, Record, Transaction, TransactionHistory};
+use thalweg_testkit::history::transactions::{
+    Ending, Read, Record, Transaction, TransactionHistory,
+};
 use tokio::time::sleep;
 
 use super::records::place;
@@ -16,17 +18,20 @@ const LAST: &str = "last";
 
 pub(super) async fn history(run: Arc<Run>) -> TransactionHistory {
     let topic = run.topic("transactions");
-    let (transactions, reads) = tokio::join!(Box::pin(write(&run, &topic)), Box::pin(read(&run, &topic, "live")));
+    let (transactions, reads) =
+        tokio::join!(Box::pin(write(&run, &topic)), Box::pin(read(&run, &topic, "live")));
     TransactionHistory { transactions, reads, drained: Box::pin(read(&run, &topic, "drain")).await }
 }
 
 async fn write(run: &Run, topic: &Topic) -> Vec<Transaction> {
-    let producer = run.client.producer().set("transactional.id", run.name).expect("a known setting");
+    let producer =
+        run.client.producer().set("transactional.id", run.name).expect("a known setting");
     let producer = producer.build().await.expect("a producer");
     let mut transactions = Vec::new();
     while !run.is_over() {
         let number = transactions.len();
-        transactions.push(transact(run, &producer, topic, &number.to_string(), number % 3 != 2).await);
+        transactions
+            .push(transact(run, &producer, topic, &number.to_string(), number % 3 != 2).await);
         sleep(Duration::from_millis(50)).await;
     }
     let last = transact(run, &producer, topic, LAST, true).await;
@@ -34,13 +39,23 @@ async fn write(run: &Run, topic: &Topic) -> Vec<Transaction> {
     transactions.into_iter().chain([last]).collect()
 }
 
-async fn transact(run: &Run, producer: &Producer, topic: &Topic, name: &str, commits: bool) -> Transaction {
+async fn transact(
+    run: &Run,
+    producer: &Producer,
+    topic: &Topic,
+    name: &str,
+    commits: bool,
+) -> Transaction {
     let record = |index| Record { place: place(&topic.partition(index)), text: name.to_owned() };
     let filled = async {
         let transaction = producer.begin().await?;
         let mut deliveries = Vec::new();
         for index in 0..PARTITIONS {
-            deliveries.push(transaction.send(topic.encoded(None, Some(name.as_bytes())).partition(index)).await?);
+            deliveries.push(
+                transaction
+                    .send(topic.encoded(None, Some(name.as_bytes())).partition(index))
+                    .await?,
+            );
         }
         // Records that are in the log before the abort are the ones that a reader must hide.
         for delivery in deliveries {
@@ -60,20 +75,32 @@ async fn transact(run: &Run, producer: &Producer, topic: &Topic, name: &str, com
         _ => Ending::Aborted,
     };
     run.committed.fetch_add((ending == Ending::Committed).into(), Ordering::Relaxed);
-    Transaction { name: name.to_owned(), writes: (0..PARTITIONS).map(record).collect(), open_until, ending }
+    Transaction {
+        name: name.to_owned(),
+        writes: (0..PARTITIONS).map(record).collect(),
+        open_until,
+        ending,
+    }
 }
 
 async fn read(run: &Run, topic: &Topic, name: &str) -> Vec<Read> {
     let reader = run.client.reader().set("isolation.level", "read_committed");
-    let reader = reader.and_then(|it| it.set("auto.offset.reset", "earliest")).expect("known settings");
+    let reader =
+        reader.and_then(|it| it.set("auto.offset.reset", "earliest")).expect("known settings");
     let mut reader = reader.topics(&[topic.name().as_str()]).build().await.expect("a reader");
     let (mut reads, mut open) = (Vec::new(), PARTITIONS);
     while open > 0 {
         for got in reader.poll().await.expect("an outage is no error of a poll") {
-            let text = String::from_utf8_lossy(got.value.as_deref().unwrap_or_default()).into_owned();
+            let text =
+                String::from_utf8_lossy(got.value.as_deref().unwrap_or_default()).into_owned();
             open -= i32::from(text == LAST);
             let record = Record { place: place(&got.partition), text };
-            reads.push(Read { reader: name.to_owned(), record, offset: got.offset.0, time: run.clock.now() });
+            reads.push(Read {
+                reader: name.to_owned(),
+                record,
+                offset: got.offset.0,
+                time: run.clock.now(),
+            });
         }
     }
     reads

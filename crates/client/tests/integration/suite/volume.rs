@@ -10,9 +10,9 @@ use std::time::Instant;
 
 use thalweg_client::admin::{IsolationLevel, OffsetSpec};
 use thalweg_client::{Client, Delivery, Offset, Producer, Topic};
+use thalweg_testkit::Cluster;
 use thalweg_testkit::checker::BROKEN_PROMISE;
 use thalweg_testkit::network::Party;
-use thalweg_testkit::Cluster;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
@@ -32,10 +32,14 @@ const RUNS_OPEN_MAX: usize = 64;
 #[test]
 #[ignore = "sized by THALWEG_CLIENT_RECORDS; part of scripts/soak"]
 fn every_record_survives_broker_kills_once_and_in_order() {
-    let wanted = std::env::var("THALWEG_CLIENT_RECORDS").map_or(RECORDS_DEFAULT, |it| it.parse().unwrap());
+    let wanted =
+        std::env::var("THALWEG_CLIENT_RECORDS").map_or(RECORDS_DEFAULT, |it| it.parse().unwrap());
     let slice = wanted.div_ceil(KILLS * PARTITIONS).max(1) * PARTITIONS;
-    let Some(mut cluster) = Cluster::start("the client's volume", &thalweg().direct()) else { return };
-    let (runtime, topic, begun) = (Runtime::new().unwrap(), Topic::new("volume").unwrap(), Instant::now());
+    let Some(mut cluster) = Cluster::start("the client's volume", &thalweg().direct()) else {
+        return;
+    };
+    let (runtime, topic, begun) =
+        (Runtime::new().unwrap(), Topic::new("volume").unwrap(), Instant::now());
     let client = runtime.block_on(Client::connect(&cluster.bootstrap())).unwrap();
     runtime.block_on(create(&client, &topic, PARTITIONS as i32));
     let producer = runtime.block_on(client.producer().build()).unwrap();
@@ -59,12 +63,21 @@ fn every_record_survives_broker_kills_once_and_in_order() {
     let total = slice * KILLS;
     assert_eq!(acknowledged.load(Ordering::Relaxed), total);
     runtime.block_on(reading).unwrap();
-    let wanted: Vec<_> = (0..PARTITIONS as i32).map(|it| (topic.partition(it), OffsetSpec::Latest)).collect();
-    let ends = runtime.block_on(client.admin().list_offsets(&wanted, IsolationLevel::ReadUncommitted));
+    let wanted: Vec<_> =
+        (0..PARTITIONS as i32).map(|it| (topic.partition(it), OffsetSpec::Latest)).collect();
+    let ends =
+        runtime.block_on(client.admin().list_offsets(&wanted, IsolationLevel::ReadUncommitted));
     for (at, end) in ends.all().unwrap() {
-        assert_eq!(end.unwrap().offset.0 as u64, total / PARTITIONS, "{BROKEN_PROMISE}: the end of {at}");
+        assert_eq!(
+            end.unwrap().offset.0 as u64,
+            total / PARTITIONS,
+            "{BROKEN_PROMISE}: the end of {at}"
+        );
     }
-    println!("{total} records acknowledged and read through {KILLS} kills in {:.0?}", begun.elapsed());
+    println!(
+        "{total} records acknowledged and read through {KILLS} kills in {:.0?}",
+        begun.elapsed()
+    );
 }
 
 /// Record `n` is number `n / PARTITIONS` of partition `n % PARTITIONS`.
@@ -90,12 +103,19 @@ async fn write(
     }
 }
 
-async fn check_receipts(mut runs: mpsc::Receiver<Vec<(u64, Delivery)>>, acknowledged: Arc<AtomicU64>) {
+async fn check_receipts(
+    mut runs: mpsc::Receiver<Vec<(u64, Delivery)>>,
+    acknowledged: Arc<AtomicU64>,
+) {
     while let Some(run) = runs.recv().await {
         let count = run.len() as u64;
         for (number, delivery) in run {
             let receipt = delivery.await.expect("a failover is shorter than the delivery timeout");
-            assert_eq!(receipt.offset, Some(Offset(number as i64)), "{BROKEN_PROMISE}: {receipt:?}");
+            assert_eq!(
+                receipt.offset,
+                Some(Offset(number as i64)),
+                "{BROKEN_PROMISE}: {receipt:?}"
+            );
         }
         acknowledged.fetch_add(count, Ordering::Relaxed);
     }
@@ -109,7 +129,8 @@ async fn read(client: Client, topic: Topic, total: u64) {
         let polled = timeout(2 * PATIENCE, reader.poll()).await.expect("more records");
         for record in polled.expect("an outage is no error of a poll") {
             let number = &mut next[record.partition.partition.0 as usize];
-            let is_right = record.offset.0 as u64 == *number && record.value.as_deref() == Some(&number.to_be_bytes()[..]);
+            let is_right = record.offset.0 as u64 == *number
+                && record.value.as_deref() == Some(&number.to_be_bytes()[..]);
             assert!(is_right, "{BROKEN_PROMISE}: expected number {number}, got {record:?}");
             *number += 1;
         }
