@@ -251,6 +251,7 @@ pub(crate) struct Produce {
         long,
         value_name = "OFFSET",
         requires = "partition",
+        conflicts_with = "kafka",
         value_parser = clap::value_parser!(i64).range(0..)
     )]
     pub(crate) expected_offset: Option<i64>,
@@ -278,6 +279,8 @@ pub(crate) struct Produce {
     /// Format of the final summary: a line on standard error, or JSON on standard output.
     #[arg(long = "output", value_enum, default_value_t = OutputFormat::Table, value_name = "FORMAT")]
     pub(crate) output: OutputFormat,
+    #[command(flatten)]
+    pub(crate) kafka: Kafka,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -359,6 +362,20 @@ pub(crate) struct Consume {
     /// Print the key and this separator before each value in raw output.
     #[arg(long, value_name = "TEXT")]
     pub(crate) key_separator: Option<Delimiter>,
+    #[command(flatten)]
+    pub(crate) kafka: Kafka,
+}
+
+/// Another way to the records than a gateway's gRPC port.
+#[derive(Debug, Args)]
+pub(crate) struct Kafka {
+    /// Use the Kafka protocol with these servers, instead of --bootstrap. It works with any Kafka
+    /// cluster. TLS is used with --ca or --cert, or with SSL:// before the address.
+    #[arg(id = "kafka", long, value_name = "HOST:PORT,...")]
+    pub(crate) addresses: Option<String>,
+    /// How --user logs in there: PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512 [default: SCRAM-SHA-512].
+    #[arg(long = "sasl-mechanism", value_name = "NAME", requires = "kafka")]
+    pub(crate) mechanism: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

@@ -31,6 +31,7 @@ pub(crate) mod user;
 
 mod authorization;
 mod failure;
+mod link;
 mod wrong_port;
 
 use authorization::{Authorization, Channel};

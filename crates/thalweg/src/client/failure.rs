@@ -18,6 +18,9 @@ pub(crate) enum Failure {
     /// A call, or the part of it that `what` names, was refused.
     #[error("{}{error}", if what.is_empty() { String::new() } else { format!("{what}: ") })]
     Refused { what: String, error: Error },
+    /// The Rust client failed at `what`, or at the whole command.
+    #[error("{}{error}", if what.is_empty() { String::new() } else { format!("{what}: ") })]
+    Client { what: String, error: Box<thalweg_client::Error> },
     /// Some parts of a call were refused; they were told one by one already.
     #[error("{failed} of {asked} failed")]
     Partly { failed: usize, asked: usize },
@@ -56,6 +59,13 @@ impl Failure {
         Self::Refused { what: what.into(), error: Error::from_detail(detail) }
     }
 
+    pub(crate) fn of_client(what: String, error: thalweg_client::Error) -> Self {
+        match error.operation {
+            thalweg_client::Operation::Configure => Self::Usage(error.message().to_owned()),
+            _ => Self::Client { what, error: Box::new(error) },
+        }
+    }
+
     pub(crate) fn from_status(uri: &str, status: tonic::Status) -> Self {
         match connection_reason(&status) {
             Some(reason) => Self::Unreachable { uri: uri.to_owned(), reason },
@@ -77,6 +87,12 @@ impl Failure {
             Self::Usage(_) => 2,
             _ => 1,
         }
+    }
+}
+
+impl From<thalweg_client::Error> for Failure {
+    fn from(error: thalweg_client::Error) -> Self {
+        Self::of_client(String::new(), error)
     }
 }
 

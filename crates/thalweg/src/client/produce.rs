@@ -1,45 +1,72 @@
-//! `thalweg produce`: lines to records, records to batches, batches down one stream.
+//! `thalweg produce`: lines to records, and records to the client's producer.
 //!
 //! ```text
-//!  reader thread ──chunks──► packer thread ──batches──► request stream ─ ─ ► server
-//!    (read(2))               (split, encode,             (pipelined)
-//!                             compress, CRC)             acknowledgements ◄─ ─ ┘
+//!  reader thread ──chunks──► line thread ──records──► producer ─ ─ ► cluster
+//!                                 │                       │
+//!                                 └──deliveries──► receipts, in the order of the lines
 //! ```
 //!
-//! The batches are made here, in the log's own format, so that the server stores the very bytes it received. Everything between the
-//! stages is bounded: a slow server slows the reader down. Batches are sent again until they are acknowledged or their time is up, and
-//! stored once all the same.
+//! Everything between the stages is bounded, so a slow server slows the reader down.
 
-mod delivery;
 mod json;
 mod lines;
-mod packer;
+mod outlet;
 mod progress;
+mod receipts;
 mod records;
 mod text;
 
 use std::path::Path;
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use serde_json::json;
-use thalweg_proto::producer::v1 as proto;
-use thalweg_proto::producer::v1::producer_client::ProducerClient;
-use thalweg_types::{Acks, ErrorCode, PartitionIndex, ProducerEpoch, ProducerId};
-use tokio::sync::mpsc;
+use thalweg_client::{Producer, Topic};
+use thalweg_types::Acks;
 
 use crate::cli::values::Bootstrap;
 use crate::cli::{InputFormat, OutputFormat, Produce};
-use crate::client::{Failure, Server, output, topic};
-use delivery::{Delivery, Totals};
-use packer::{Identity, Packer, Target};
+use crate::client::link::{Link, Purpose, Writing};
+use crate::client::{Failure, output};
+use outlet::Outlet;
 use progress::Progress;
+use receipts::{BatchCount, Receipts, Totals};
 use records::Records;
 
-/// Finished batches that wait for the network. Beyond these the packer waits; the server holds its own share.
-const BATCHES_AHEAD_MAX: usize = 8;
+/// Room for the longest line, with the headers of its record and its batch.
+const REQUEST_BYTES_MAX: usize = 2 * lines::LINE_BYTES_MAX;
 
 pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Produce) -> Result<(), Failure> {
+    check(&arguments)?;
+    // Before anything is made on the server: a file that cannot be read is a mistake of the caller.
+    let input = lines::Input::open(arguments.file.as_deref())?;
+    let link = link(bootstrap, &arguments).await?;
+    let progress = Progress::new(&input);
+    let started = Instant::now();
+
+    let (topic, batches) = (Topic::from(arguments.topic.clone()), BatchCount::default());
+    let producer = link.run(producer(&link, &arguments, &topic, batches.clone())).await?;
+    let (outlet, deliveries) = Outlet::new(producer, topic, arguments.partition);
+    let records = Records::new(&arguments, outlet);
+    let reading = thread::Builder::new()
+        .name("lines".to_owned())
+        .spawn(move || lines::read_all(input, records))?;
+    let mut receipts = Receipts::new(&link, &arguments, &progress);
+    let delivered = link.run(receipts.await_all(deliveries)).await;
+    progress.finish();
+    if let Err(failure) = delivered {
+        // The other thread may sit in a read of standard input; it is not waited for.
+        report_partial(receipts.totals);
+        return Err(failure);
+    }
+    let read =
+        reading.join().map_err(|_| Failure::Incomplete("the input thread panicked".to_owned()))?;
+    let retries = link.bridge.as_ref().map(|bridge| bridge.retries());
+    report(&arguments, receipts.totals, (batches.get(), retries), started.elapsed())?;
+    read.map_err(|error| named(error, arguments.file.as_deref()))
+}
+
+fn check(arguments: &Produce) -> Result<(), Failure> {
     if arguments.expected_offset.is_some() && arguments.acks == Acks::None {
         return Err(Failure::Usage(
             "--expected-offset cannot be used with --acks 0: it needs acknowledgements".to_owned(),
@@ -51,89 +78,70 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Produce) -> Result<(),
                 .to_owned(),
         ));
     }
-    let server = Server::at(bootstrap)?;
-    // Before anything is made on the server: a file that cannot be read is a mistake of the caller.
-    let input = lines::Input::open(arguments.file.as_deref())?;
-    let target = target(&server, &arguments).await?;
-    let progress = Progress::new(&input);
-    let started = Instant::now();
-
-    let (batches, to_send) = mpsc::channel(BATCHES_AHEAD_MAX);
-    let identity = identity(&server, arguments.acks).await?;
-    let packer = Packer::new(&arguments, target, identity, batches);
-    let records = Records::new(&arguments, packer);
-    let packing = thread::Builder::new()
-        .name("packer".to_owned())
-        .spawn(move || lines::read_all(input, records))?;
-
-    let (topic, acks) = (arguments.topic.clone(), arguments.acks);
-    let limits = (arguments.delivery_timeout.0, arguments.expected_offset);
-    let delivery = Delivery::new(&server, topic, acks, limits, to_send, &progress);
-    let sent = delivery.run().await;
-    progress.finish();
-    let totals = match sent {
-        Ok(totals) => totals,
-        // The packer may sit in a read of standard input; it is not waited for.
-        Err((failure, totals)) => {
-            report_partial(&totals);
-            return Err(failure);
-        }
-    };
-    let packed = packing
-        .join()
-        .map_err(|_| Failure::Incomplete("the batching thread panicked".to_owned()))?;
-    report(&arguments, &totals, started)?;
-    packed.map_err(|error| named(error, arguments.file.as_deref()))
+    Ok(())
 }
 
-/// Where records go; waits for leaders, and makes the topic when asked to.
-async fn target(server: &Server, arguments: &Produce) -> Result<Target, Failure> {
-    let name = arguments.topic.as_str();
-    let described = match server.describe_led_topic(name).await {
-        Err(failure)
-            if arguments.create_topic && failure.is(ErrorCode::UnknownTopicOrPartition) =>
-        {
-            let new = topic::new_topic(&arguments.topic, None, None, Vec::new());
-            topic::create_one(server, new, true).await?;
-            server.describe_led_topic(name).await?
-        }
-        other => other?,
+async fn link(bootstrap: &Bootstrap, arguments: &Produce) -> Result<Link, Failure> {
+    let Produce { topic, acks, expected_offset, .. } = arguments;
+    let purpose = Purpose {
+        client_id: "thalweg-produce",
+        topic,
+        creates_topic: arguments.create_topic,
+        writing: Some(Writing { acks: *acks, expected_offset: *expected_offset }),
     };
-    let partitions = described.partitions.len();
+    let link = Link::open(bootstrap, &arguments.kafka, purpose).await?;
+    let count = link.partition_count;
     match arguments.partition {
-        None if partitions == 0 => {
-            Err(Failure::Protocol(format!("topic {name} has no partitions")))
+        Some(partition) if !usize::try_from(partition).is_ok_and(|index| index < count) => {
+            Err(Failure::Usage(format!(
+                "topic {topic} has no partition {partition}; it has {count}, numbered from 0"
+            )))
         }
-        None => Ok(Target::Spread { partitions }),
-        Some(partition) if usize::try_from(partition).is_ok_and(|p| p < partitions) => {
-            Ok(Target::One(PartitionIndex(partition)))
-        }
-        Some(partition) => Err(Failure::Usage(format!(
-            "topic {name} has no partition {partition}; it has {partitions}, numbered from 0"
-        ))),
+        _ => Ok(link),
     }
 }
 
-/// An identity under which repeated batches are known; none where nobody waits for answers.
-async fn identity(server: &Server, acks: Acks) -> Result<Option<Identity>, Failure> {
-    if acks == Acks::None {
-        return Ok(None);
-    }
-    let request = proto::InitProducerRequest::default();
-    let response = ProducerClient::new(server.channel())
-        .init_producer(request)
-        .await
-        .map_err(|status| server.failed(status))?;
-    let proto::InitProducerResponse { producer_id, producer_epoch } = response.into_inner();
-    let epoch = i16::try_from(producer_epoch).map_err(|_| {
-        Failure::Protocol(format!("producer epoch {producer_epoch} is out of range"))
-    })?;
-    Ok(Some(Identity { id: ProducerId(producer_id), epoch: ProducerEpoch(epoch) }))
+async fn producer(
+    link: &Link,
+    arguments: &Produce,
+    topic: &Topic,
+    batches: BatchCount,
+) -> Result<Producer, Failure> {
+    // The bridge passes `--acks` on itself. Only `acks=all` is idempotent, and other batches are never sent twice.
+    let acks = match (arguments.acks, link.bridge.is_some()) {
+        (Acks::All, _) | (Acks::Leader, true) => "all",
+        (Acks::Leader, false) | (Acks::None, true) => "1",
+        (Acks::None, false) => "0",
+    };
+    let timeout_ms = arguments.delivery_timeout.0.as_millis().max(1);
+    let producer = link
+        .client
+        .producer()
+        .set("acks", acks)?
+        .set("retries", &if acks == "all" { i32::MAX } else { 0 }.to_string())?
+        .set("compression.type", &arguments.compression.to_string())?
+        .set("batch.size", &arguments.batch_bytes.to_string())?
+        .set("linger.ms", &lines::LINGER.as_millis().min(timeout_ms - 1).to_string())?
+        .set("delivery.timeout.ms", &timeout_ms.to_string())?
+        .set("max.request.size", &REQUEST_BYTES_MAX.to_string())?
+        .set("buffer.memory", &REQUEST_BYTES_MAX.to_string())?
+        // Memory returns when earlier records end, which the delivery timeout bounds.
+        .set("max.block.ms", &(timeout_ms + 60_000).to_string())?
+        .set("allow.auto.create.topics", "false")?
+        .set("on.failure", "hold")?
+        .interceptor(batches)
+        .build()
+        .await?;
+    producer.partition_count(topic).await?;
+    Ok(producer)
 }
 
-fn report(arguments: &Produce, totals: &Totals, started: Instant) -> Result<(), Failure> {
-    let elapsed = started.elapsed();
-    let Totals { records, input_bytes, batches, retries } = *totals;
+fn report(
+    arguments: &Produce,
+    Totals { records, input_bytes }: Totals,
+    (batches, retries): (u64, Option<u64>),
+    elapsed: Duration,
+) -> Result<(), Failure> {
     match arguments.output {
         OutputFormat::Json => {
             let facts = json!({
@@ -160,7 +168,7 @@ fn report(arguments: &Produce, totals: &Totals, started: Instant) -> Result<(), 
     }
 }
 
-fn report_partial(totals: &Totals) {
+fn report_partial(totals: Totals) {
     eprintln!(
         "thalweg: {} records were acknowledged before the failure, the first {} of the input",
         totals.records,

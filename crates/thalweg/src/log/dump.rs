@@ -170,7 +170,7 @@ impl<W: Write> Dump<W> {
             match self.format {
                 OutputFormat::Json => {
                     let (topic, partition) = (&*self.topic, self.partition);
-                    let facts = Facts { topic, partition, record: &record };
+                    let facts = Facts { topic, partition, record: &(&record).into() };
                     serde_json::to_writer(&mut self.out, &facts)?;
                     writeln!(self.out)?;
                 }

@@ -5,11 +5,9 @@
 
 use std::ops::Range;
 
-use thalweg_proto::consumer::v1 as proto;
-use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_types::Offset;
 
-use super::plan::Source;
+use super::reading::{Ranges, Reading, Source};
 use crate::client::Failure;
 
 /// The offsets of one window are held in memory.
@@ -17,7 +15,7 @@ const WINDOW_OFFSETS_MAX: i64 = 100_000;
 
 /// The offset of the first of the last `count` records in `log`, or its start if it has fewer.
 pub(super) async fn start_of_last(
-    source: &Source<'_>,
+    source: Source<'_>,
     partition: i32,
     log: Range<Offset>,
     count: i64,
@@ -41,34 +39,15 @@ pub(super) async fn start_of_last(
 
 /// The offsets in `window` at which a reader gets a record.
 async fn record_offsets(
-    source: &Source<'_>,
+    source: Source<'_>,
     partition: i32,
     window: Range<i64>,
 ) -> Result<Vec<i64>, Failure> {
-    let Source { server, topic, isolation_level } = *source;
-    let mut client = ConsumerClient::new(server.channel())
-        .max_decoding_message_size(thalweg_rpc::MESSAGE_BYTES_MAX);
-    let (mut offsets, mut offset) = (Vec::new(), window.start);
-    while offset < window.end {
-        let from = proto::FetchPartition {
-            topic: topic.to_owned(),
-            partition,
-            offset,
-            ..Default::default()
-        };
-        let request =
-            proto::FetchRequest { partitions: vec![from], isolation_level, ..Default::default() };
-        let response = client.fetch(request).await.map_err(|status| server.failed(status))?;
-        let fetched = response.into_inner().partitions.pop().unwrap_or_default();
-        if let Some(error) = fetched.error {
-            return Err(Failure::refused(format!("partition {partition} of {topic}"), error));
-        }
-        let found = fetched.records.iter().map(|record| record.offset);
-        offsets.extend(found.filter(|offset| window.contains(offset)));
-        if fetched.next_offset <= offset {
-            break;
-        }
-        offset = fetched.next_offset;
+    let range = Offset(window.start)..Offset(window.end);
+    let mut reading = Reading::open(source, Ranges::from([(partition, range)])).await?;
+    let mut offsets = Vec::new();
+    while let Some(records) = reading.next().await? {
+        offsets.extend(records.iter().map(|record| record.offset.0));
     }
     Ok(offsets)
 }

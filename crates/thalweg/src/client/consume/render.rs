@@ -6,7 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use jiff::Timestamp as Instant;
 use serde::ser::{Serialize, SerializeMap, Serializer};
 use thalweg_record::{Record, RecordHeader};
-use thalweg_types::Timestamp;
+use thalweg_types::{Offset, Timestamp};
 
 use crate::cli::{Consume, RecordFormat};
 
@@ -26,6 +26,36 @@ pub(super) enum Renderer {
         topic: String,
     },
     Table,
+}
+
+/// What is shown of a record, from the client or straight from a batch.
+pub(crate) struct Shown<'a> {
+    offset: Offset,
+    timestamp: Timestamp,
+    key: Option<&'a [u8]>,
+    value: Option<&'a [u8]>,
+    headers: Vec<RecordHeader<'a>>,
+}
+
+impl<'a> From<&Record<'a>> for Shown<'a> {
+    fn from(record: &Record<'a>) -> Self {
+        let Record { offset, timestamp, key, value, ref headers } = *record;
+        Self { offset, timestamp, key, value, headers: headers.clone().collect() }
+    }
+}
+
+impl<'a> From<&'a thalweg_client::Record> for Shown<'a> {
+    fn from(record: &'a thalweg_client::Record) -> Self {
+        let headers =
+            record.headers.iter().map(|it| RecordHeader { key: it.name, value: it.value });
+        Self {
+            offset: record.offset,
+            timestamp: record.timestamp,
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: headers.collect(),
+        }
+    }
 }
 
 impl Renderer {
@@ -59,7 +89,7 @@ impl Renderer {
         &self,
         out: &mut impl Write,
         partition: i32,
-        record: &Record<'_>,
+        record: &Shown<'_>,
     ) -> io::Result<()> {
         match self {
             Self::Raw { key_separator, delimiter } => {
@@ -83,7 +113,7 @@ impl Renderer {
                     shortened(&text(record.key)),
                     text(record.value)
                 )?;
-                record.headers.clone().try_for_each(|header| {
+                record.headers.iter().try_for_each(|header| {
                     writeln!(out, "    header {}: {}", text(Some(header.key)), text(header.value))
                 })
             }
@@ -95,7 +125,7 @@ impl Renderer {
 pub(crate) struct Facts<'a> {
     pub(crate) topic: &'a str,
     pub(crate) partition: i32,
-    pub(crate) record: &'a Record<'a>,
+    pub(crate) record: &'a Shown<'a>,
 }
 
 /// A header of a record as a JSON object.
@@ -110,7 +140,7 @@ impl Serialize for Facts<'_> {
         map.serialize_entry("timestamp_ms", &self.record.timestamp.0)?;
         bytes_entry(&mut map, ["key", "key_base64"], self.record.key)?;
         bytes_entry(&mut map, ["value", "value_base64"], self.record.value)?;
-        let headers: Vec<_> = self.record.headers.clone().map(HeaderFacts).collect();
+        let headers: Vec<_> = self.record.headers.iter().copied().map(HeaderFacts).collect();
         map.serialize_entry("headers", &headers)?;
         map.end()
     }
@@ -185,7 +215,7 @@ mod tests {
         let record = decoded.iter().next().unwrap().unwrap();
         let mut out = Vec::new();
         renderer.begin(&mut out).unwrap();
-        renderer.record(&mut out, 2, &record).unwrap();
+        renderer.record(&mut out, 2, &Shown::from(&record)).unwrap();
         out
     }
 

@@ -1,7 +1,7 @@
 //! The input, cut into lines.
 //!
-//! One thread reads, another cuts and packs, so that neither the disk nor the checksums wait for the other. When the input pauses,
-//! what has been gathered is sent: a person typing sees each line go.
+//! One thread reads, another cuts and sends, so that neither waits for the other. When the input pauses, the deliveries
+//! so far are handed over: a person typing sees a failure at once.
 
 use std::fs::File;
 use std::io::{self, IsTerminal as _, Read};
@@ -11,20 +11,20 @@ use std::thread;
 use std::time::Duration;
 
 use crate::client::Failure;
-use crate::client::produce::packer::Stopped;
+use crate::client::produce::outlet::Stopped;
 use crate::client::produce::records::Records;
 
 /// Bytes read at a time.
 const CHUNK_BYTES: usize = 1024 * 1024;
 
-/// Chunks read ahead of the packer.
+/// Chunks read ahead of the lines.
 const CHUNKS_AHEAD_MAX: usize = 4;
 
 /// How long the input may pause before open batches are sent as they are.
-const LINGER: Duration = Duration::from_millis(5);
+pub(super) const LINGER: Duration = Duration::from_millis(5);
 
 /// Longest line; no server accepts a larger record, and a file without newlines must not fill the memory.
-const LINE_BYTES_MAX: usize = 32 * 1024 * 1024;
+pub(super) const LINE_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Standard input or a file.
 pub(super) struct Input {
@@ -55,7 +55,7 @@ impl Input {
     }
 }
 
-/// Packs every line of the input. Ends early, without an error of its own, when nobody takes the batches any more.
+/// Sends every line of the input. Ends early, without an error of its own, when a delivery has failed.
 pub(super) fn read_all(input: Input, mut records: Records) -> Result<(), Failure> {
     let (chunks, incoming) = sync_channel(CHUNKS_AHEAD_MAX);
     let (used, spare) = sync_channel(CHUNKS_AHEAD_MAX + 2);
@@ -63,10 +63,10 @@ pub(super) fn read_all(input: Input, mut records: Records) -> Result<(), Failure
         .name("reader".to_owned())
         .spawn(move || read_chunks(input.reader, &chunks, &spare))?;
 
-    let packed = pack_chunks(&incoming, &used, &mut records);
+    let sent = send_chunks(&incoming, &used, &mut records);
     // The lines before a bad one are sent all the same.
     let flushed = records.flush();
-    match packed.and(flushed) {
+    match sent.and(flushed) {
         Ok(()) | Err(Stopped::NobodyListens) => Ok(()),
         Err(Stopped::BadLine(reason)) => {
             Err(Failure::Records(format!("line {}: {reason}", records.line_number())))
@@ -75,7 +75,7 @@ pub(super) fn read_all(input: Input, mut records: Records) -> Result<(), Failure
     }
 }
 
-fn pack_chunks(
+fn send_chunks(
     incoming: &Receiver<Chunk>,
     used: &SyncSender<Vec<u8>>,
     records: &mut Records,
@@ -90,7 +90,7 @@ fn pack_chunks(
     splitter.finish(|line| records.push(line, false))
 }
 
-/// The next chunk; sends what is gathered when none comes for a while. `None` at the end of the input.
+/// The next chunk; flushes when none comes for a while. `None` at the end of the input.
 fn next_chunk(incoming: &Receiver<Chunk>, records: &mut Records) -> Result<Option<Chunk>, Stopped> {
     match incoming.recv_timeout(LINGER) {
         Ok(chunk) => Ok(Some(chunk)),

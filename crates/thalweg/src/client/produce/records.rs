@@ -1,26 +1,25 @@
 //! Lines to records, by the format of the input.
 
 use memchr::memmem;
-use thalweg_record::RecordHeader;
+use thalweg_client::Header;
 
 use super::json;
-use super::packer::{Line, Packer, Stopped};
+use super::outlet::{Line, Outlet, Stopped};
 use super::text::Text;
-use crate::cli::values::Header;
-use crate::cli::{InputFormat, Produce};
+use crate::cli::{InputFormat, Produce, values};
 
 pub(super) struct Records {
     format: InputFormat,
     key_separator: Option<memmem::Finder<'static>>,
     /// Of every record, behind its own.
-    headers: Vec<Header>,
+    headers: Vec<values::Header>,
     text: Text,
     line_number: u64,
-    packer: Packer,
+    outlet: Outlet,
 }
 
 impl Records {
-    pub(super) fn new(arguments: &Produce, packer: Packer) -> Self {
+    pub(super) fn new(arguments: &Produce, outlet: Outlet) -> Self {
         let separator = arguments.key_separator.as_ref();
         Self {
             format: arguments.input,
@@ -28,7 +27,7 @@ impl Records {
             headers: arguments.headers.clone(),
             text: Text::default(),
             line_number: 1,
-            packer,
+            outlet,
         }
     }
 
@@ -41,8 +40,8 @@ impl Records {
                 self.text.content(number, bytes).map_err(Stopped::BadLine)?
             }
         };
-        let common = self.headers.iter().map(|header| RecordHeader {
-            key: header.name.as_bytes(),
+        let common = self.headers.iter().map(|header| Header {
+            name: header.name.as_bytes(),
             value: Some(header.value.as_bytes()),
         });
         let input_bytes = bytes.len() as u64 + u64::from(had_newline);
@@ -52,11 +51,10 @@ impl Records {
             InputFormat::Json => {
                 let json::Record { timestamp, key, value, headers } =
                     json::parse(content).map_err(Stopped::BadLine)?;
-                let own = headers
-                    .iter()
-                    .map(|(key, value)| RecordHeader { key, value: value.as_deref() });
+                let own =
+                    headers.iter().map(|(name, value)| Header { name, value: value.as_deref() });
                 let headers: Vec<_> = own.chain(common).collect();
-                self.packer.push(&Line {
+                self.outlet.push(&Line {
                     timestamp,
                     key: key.as_deref(),
                     value: value.as_deref(),
@@ -72,7 +70,7 @@ impl Records {
                 }
                 let (key, value) = self.split_key(content);
                 let headers: Vec<_> = common.collect();
-                self.packer.push(&Line { key, value: Some(value), headers: &headers, ..line })?;
+                self.outlet.push(&Line { key, value: Some(value), headers: &headers, ..line })?;
             }
         }
         self.line_number += 1;
@@ -80,7 +78,7 @@ impl Records {
     }
 
     pub(super) fn flush(&mut self) -> Result<(), Stopped> {
-        self.packer.flush()
+        self.outlet.flush()
     }
 
     /// Of the line that is being read, counted from 1.

@@ -267,27 +267,31 @@ impl Consumer for LogServer {
     type FetchStreamStream = Answers<consumer::FetchStreamResponse>;
     type SubscribeStream = Answers<consumer::SubscribeResponse>;
 
+    /// Two batches of each partition at a time.
     async fn fetch(
         &self,
-        _: Request<consumer::FetchRequest>,
+        request: Request<consumer::FetchRequest>,
     ) -> Result<Response<consumer::FetchResponse>, Status> {
-        Err(Status::unimplemented("not needed"))
+        let fetch = |wanted: &consumer::FetchPartition| {
+            let read: Vec<_> =
+                self.read(wanted).into_iter().flat_map(|it| it.partitions).take(2).collect();
+            consumer::FetchedPartition {
+                topic: wanted.topic.clone(),
+                partition: wanted.partition,
+                next_offset: read.last().map_or(wanted.offset, |last| last.next_offset),
+                batches: read.into_iter().flat_map(|it| it.batches).collect(),
+                ..Default::default()
+            }
+        };
+        let partitions = request.into_inner().partitions.iter().map(fetch).collect();
+        Ok(Response::new(consumer::FetchResponse { partitions }))
     }
 
-    /// Sends what is there when the stream begins, then nothing more, until the client has enough.
     async fn fetch_stream(
         &self,
-        request: Request<Streaming<consumer::FetchStreamRequest>>,
+        _: Request<Streaming<consumer::FetchStreamRequest>>,
     ) -> Result<Response<Self::FetchStreamStream>, Status> {
-        use consumer::fetch_stream_request::Message;
-        let mut requests = request.into_inner();
-        let first = requests.message().await?.and_then(|request| request.message);
-        let Some(Message::Start(start)) = first else {
-            return Err(Status::invalid_argument("the first message must be start"));
-        };
-        let messages: Vec<_> =
-            start.partitions.iter().flat_map(|wanted| self.read(wanted)).map(Ok).collect();
-        Ok(Response::new(Box::pin(stream::iter(messages).chain(stream::pending()))))
+        Err(Status::unimplemented("not needed"))
     }
 
     async fn list_offsets(

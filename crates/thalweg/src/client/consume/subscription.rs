@@ -1,8 +1,8 @@
-//! Reading as a member of a group: what was written out is acknowledged, and nothing else.
+//! Reading in a group over gRPC: the gateway is the member. What was written out is acknowledged, and nothing else.
 
 use std::collections::BTreeMap;
-use std::io::{self, BufWriter, Write};
 
+use thalweg_proto::common::v1::IsolationLevel;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_record::{BatchError, Batches, DecompressLimits, records, verify_crc};
@@ -10,25 +10,19 @@ use thalweg_types::Offset;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::render::Renderer;
-use super::{CREDIT_BYTES, MESSAGE_BYTES};
+use super::printer::Printer;
+use super::{CLIENT_ID, MEMORY_BYTES, PARTITION_BYTES};
 use crate::cli::values::StartAt;
-use crate::cli::{Consume, GroupProtocol};
+use crate::cli::{Consume, GroupProtocol, Isolation};
 use crate::client::{Failure, Server};
 use proto::subscribe_request::Message as Asked;
 use proto::subscribe_response::Message as Told;
 
-/// What the group calls us.
-const CLIENT_ID: &str = "thalweg-consume";
-
 /// Requests on their way: an acknowledgement and a grant for each message.
 const REQUESTS_AHEAD_MAX: usize = 16;
 
-/// Output gathered before it is written.
-const BUFFER_BYTES: usize = 1024 * 1024;
-
 pub(super) async fn run(server: &Server, arguments: &Consume, group: &str) -> Result<(), Failure> {
-    let start = start(arguments, group)?;
+    let start = start(arguments, group);
     let (requests, sent) = mpsc::channel(REQUESTS_AHEAD_MAX);
     let mut client = ConsumerClient::new(server.channel())
         .max_decoding_message_size(thalweg_rpc::MESSAGE_BYTES_MAX);
@@ -38,14 +32,8 @@ pub(super) async fn run(server: &Server, arguments: &Consume, group: &str) -> Re
         .await
         .map_err(|status| server.failed(status))?;
     let mut stream = response.into_inner();
-    let mut writer = GroupWriter {
-        renderer: Renderer::new(arguments),
-        out: BufWriter::with_capacity(BUFFER_BYTES, io::stdout()),
-        next: BTreeMap::new(),
-        left: arguments.count,
-    };
-    writer.renderer.begin(&mut writer.out)?;
-    while writer.left != Some(0) {
+    let mut writer = GroupWriter { printer: Printer::begin(arguments)?, next: BTreeMap::new() };
+    while !writer.printer.has_enough() {
         let message = tokio::select! {
             message = stream.message() => message.map_err(|status| server.failed(status))?,
             interrupt = tokio::signal::ctrl_c() => { interrupt?; break }
@@ -71,25 +59,23 @@ pub(super) async fn run(server: &Server, arguments: &Consume, group: &str) -> Re
     Ok(())
 }
 
-fn start(arguments: &Consume, group: &str) -> Result<proto::SubscribeStart, Failure> {
+fn start(arguments: &Consume, group: &str) -> proto::SubscribeStart {
     let offset_reset = match arguments.from {
-        StartAt::Earliest => proto::OffsetReset::Earliest,
         StartAt::Latest => proto::OffsetReset::Latest,
-        StartAt::Offset(_) | StartAt::BeforeEnd(_) | StartAt::Timestamp(_) => {
-            let message = "with --group, --from must be earliest or latest and applies only to \
-                           partitions without a committed offset; to change committed offsets, use \
-                           `thalweg group reset`";
-            return Err(Failure::Usage(message.to_owned()));
-        }
+        _ => proto::OffsetReset::Earliest,
     };
-    Ok(proto::SubscribeStart {
+    let isolation_level = match arguments.isolation {
+        Isolation::ReadUncommitted => IsolationLevel::ReadUncommitted,
+        Isolation::ReadCommitted => IsolationLevel::ReadCommitted,
+    };
+    proto::SubscribeStart {
         group_id: group.to_owned(),
         topics: vec![arguments.topic.to_string()],
         client_id: CLIENT_ID.to_owned(),
         offset_reset: offset_reset.into(),
-        isolation_level: super::isolation_level(arguments.isolation),
-        max_bytes: MESSAGE_BYTES,
-        credit_bytes: CREDIT_BYTES,
+        isolation_level: isolation_level.into(),
+        max_bytes: PARTITION_BYTES,
+        credit_bytes: MEMORY_BYTES,
         format: proto::FetchFormat::Batches.into(),
         protocol: match arguments.protocol {
             GroupProtocol::Consumer => proto::GroupProtocol::Consumer,
@@ -98,7 +84,7 @@ fn start(arguments: &Consume, group: &str) -> Result<proto::SubscribeStart, Fail
         .into(),
         assignor: arguments.assignor.clone().unwrap_or_default(),
         ..Default::default()
-    })
+    }
 }
 
 /// Fails only when the stream has ended, which is noticed where it is read.
@@ -116,12 +102,9 @@ fn tell_refusals(committed: proto::SubscribeCommitted) {
 }
 
 struct GroupWriter {
-    renderer: Renderer,
-    out: BufWriter<io::Stdout>,
+    printer: Printer,
     /// Where each partition goes on: batches may begin before.
     next: BTreeMap<i32, Offset>,
-    /// Records still to be written; `None` sets no bound.
-    left: Option<u64>,
 }
 
 impl GroupWriter {
@@ -150,7 +133,7 @@ impl GroupWriter {
                 offset: next.0,
             });
         }
-        self.out.flush()?;
+        self.printer.flush()?;
         Ok(proto::PartitionPositions { partitions: written })
     }
 
@@ -174,12 +157,11 @@ impl GroupWriter {
                     if record.offset < *next {
                         continue;
                     }
-                    if self.left == Some(0) {
+                    if self.printer.has_enough() {
                         return Ok(false);
                     }
-                    self.renderer.record(&mut self.out, partition, &record)?;
+                    self.printer.print(partition, &(&record).into())?;
                     *next = record.offset.checked_add(1).unwrap_or(record.offset);
-                    self.left = self.left.map(|left| left - 1);
                 }
             }
         }

@@ -1,0 +1,167 @@
+//! The client's Fetch and ListOffsets, as the gateway's calls of the same names.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use thalweg_kafka::messages::fetch::{FetchableTopicResponse, PartitionData};
+use thalweg_kafka::messages::list_offsets::{
+    ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
+};
+use thalweg_kafka::messages::{
+    FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse,
+};
+use thalweg_proto::common::v1::IsolationLevel;
+use thalweg_proto::consumer::v1 as proto;
+use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
+use thalweg_record::{Batches, control_batch, stamp};
+use thalweg_rpc::{Error, MESSAGE_BYTES_MAX};
+use thalweg_types::{
+    CoordinatorEpoch, ErrorCode, LeaderEpoch, Marker, Offset, ProducerEpoch, ProducerId, Timestamp,
+    TransactionProtocol, TransactionResult,
+};
+use tokio::time::Instant;
+
+use super::Bridge;
+use crate::client::Failure;
+
+/// How long a partition may be without a leader before the command fails.
+const LEADER_WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// The largest response that a client may ask for.
+const FETCH_BYTES_MAX: u32 = 32 << 20;
+
+#[derive(Default)]
+pub(super) struct Reads {
+    /// Since when each partition has had errors that may pass.
+    failing_since: Mutex<HashMap<i32, Instant>>,
+}
+
+impl Bridge {
+    pub(super) async fn list_offsets(
+        &self,
+        request: ListOffsetsRequest,
+    ) -> Result<ListOffsetsResponse, Failure> {
+        let queries = request.topics.iter().flat_map(|topic| &topic.partitions).map(|wanted| {
+            let (spec, timestamp_ms) = match wanted.timestamp {
+                -1 => (proto::OffsetSpec::Latest, 0),
+                -2 => (proto::OffsetSpec::Earliest, 0),
+                time => (proto::OffsetSpec::Timestamp, time),
+            };
+            let (topic, partition) = (self.topic.to_string(), wanted.partition_index);
+            proto::OffsetQuery { topic, partition, spec: spec.into(), timestamp_ms }
+        });
+        let isolation_level = isolation_level(request.isolation_level);
+        let request = proto::ListOffsetsRequest { queries: queries.collect(), isolation_level };
+        let mut client =
+            ConsumerClient::new(self.server.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let response =
+            client.list_offsets(request).await.map_err(|status| self.server.failed(status))?;
+        let partitions =
+            response.into_inner().offsets.into_iter().map(|listed| match listed.error {
+                Some(error) => Err(Failure::refused(
+                    format!("partition {} of {}", listed.partition, self.topic),
+                    error,
+                )),
+                None => Ok(ListOffsetsPartitionResponse {
+                    partition_index: listed.partition,
+                    offset: listed.offset.unwrap_or(-1),
+                    timestamp: listed.timestamp_ms.unwrap_or(-1),
+                    ..Default::default()
+                }),
+            });
+        let partitions = partitions.collect::<Result<_, _>>()?;
+        let topic = ListOffsetsTopicResponse { name: (&self.topic).into(), partitions };
+        Ok(ListOffsetsResponse { topics: vec![topic], ..Default::default() })
+    }
+
+    pub(super) async fn fetch(&self, request: FetchRequest) -> Result<FetchResponse, Failure> {
+        let size = |wire: i32| u32::try_from(wire).unwrap_or(0).min(FETCH_BYTES_MAX);
+        let wanted = || request.topics.iter().flat_map(|topic| &topic.partitions);
+        let partitions = wanted().map(|wanted| proto::FetchPartition {
+            topic: self.topic.to_string(),
+            partition: wanted.partition,
+            offset: wanted.fetch_offset,
+            max_bytes: size(wanted.partition_max_bytes),
+            leader_epoch: None,
+        });
+        let call = proto::FetchRequest {
+            partitions: partitions.collect(),
+            min_bytes: size(request.min_bytes),
+            max_wait_ms: size(request.max_wait_ms),
+            max_bytes: size(request.max_bytes),
+            isolation_level: isolation_level(request.isolation_level),
+            format: proto::FetchFormat::Batches.into(),
+            rack: request.rack_id.to_string(),
+        };
+        let mut client =
+            ConsumerClient::new(self.server.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let response = client.fetch(call).await.map_err(|status| self.server.failed(status))?;
+        let fetched = response.into_inner().partitions.into_iter().zip(wanted());
+        let partitions =
+            fetched.map(|(fetched, wanted)| self.partition(fetched, Offset(wanted.fetch_offset)));
+        let topic = FetchableTopicResponse {
+            topic: (&self.topic).into(),
+            partitions: partitions.collect::<Result<_, _>>()?,
+            ..Default::default()
+        };
+        Ok(FetchResponse { responses: vec![topic], ..Default::default() })
+    }
+
+    fn partition(
+        &self,
+        fetched: proto::FetchedPartition,
+        from: Offset,
+    ) -> Result<PartitionData, Failure> {
+        let partition_index = fetched.partition;
+        let mut failing_since = self.reads.failing_since.lock();
+        if let Some(error) = fetched.error.map(Error::from_detail) {
+            let since = failing_since.entry(partition_index).or_insert_with(Instant::now);
+            let is_gone = error.code == ErrorCode::UnknownTopicOrPartition;
+            if !error.retriable || is_gone || since.elapsed() > LEADER_WAIT_MAX {
+                return Err(Failure::Refused {
+                    what: format!("partition {partition_index}"),
+                    error,
+                });
+            }
+            let error_code = ErrorCode::NotLeaderOrFollower.code();
+            return Ok(PartitionData { partition_index, error_code, ..Default::default() });
+        }
+        failing_since.remove(&partition_index);
+        let mut records = fetched.batches;
+        let last = records.last().and_then(|bytes| Batches::new(bytes).flatten().last());
+        if last.map_or(from, |(header, _)| header.next_offset()) < Offset(fetched.next_offset) {
+            records.push(skip_to(fetched.next_offset));
+        }
+        Ok(PartitionData {
+            partition_index,
+            high_watermark: fetched.high_watermark,
+            last_stable_offset: fetched.last_stable_offset,
+            log_start_offset: fetched.log_start_offset,
+            records,
+            ..Default::default()
+        })
+    }
+}
+
+/// The gateway leaves out markers and aborted batches, and says where to go on. A Kafka client needs a batch for that, and skips a marker.
+fn skip_to(next_offset: i64) -> Bytes {
+    let marker = Marker {
+        producer_id: ProducerId(0),
+        producer_epoch: ProducerEpoch(0),
+        coordinator_epoch: CoordinatorEpoch(0),
+        result: TransactionResult::Commit,
+        protocol: TransactionProtocol::V1,
+    };
+    let mut batch = control_batch(&marker, Timestamp(0));
+    stamp(&mut batch, Offset(next_offset - 1), LeaderEpoch::NONE);
+    batch.freeze()
+}
+
+fn isolation_level(wire: i8) -> i32 {
+    match thalweg_types::IsolationLevel::from_wire(wire) {
+        Some(thalweg_types::IsolationLevel::ReadCommitted) => IsolationLevel::ReadCommitted.into(),
+        _ => IsolationLevel::ReadUncommitted.into(),
+    }
+}
