@@ -17,6 +17,9 @@ use crate::refused::{groups, refuse_group_call, refuse_transaction_call};
 /// First version of OffsetFetch with an error for the whole group.
 const FETCH_ERROR_SINCE: i16 = 2;
 
+/// First version of JoinGroup whose response can be without a protocol.
+const NO_PROTOCOL_SINCE: i16 = 7;
+
 /// First version of ElectLeaders with an error for the whole request.
 const ELECTION_ERROR_SINCE: i16 = 1;
 
@@ -67,6 +70,11 @@ impl Answer<'_> {
                 let (node_id, port) = (NodeId::NONE.0, -1);
                 let failed = failed!(self, FindCoordinatorResponse);
                 messages::FindCoordinatorResponse { node_id, port, ..failed }.into()
+            }
+            Request::JoinGroup(_) if self.check.version >= NO_PROTOCOL_SINCE => {
+                let protocol_name = None;
+                messages::JoinGroupResponse { error_code, protocol_name, ..Default::default() }
+                    .into()
             }
             Request::ConsumerGroupHeartbeat(_) => {
                 failed!(self, ConsumerGroupHeartbeatResponse).into()

@@ -15,6 +15,7 @@ pub(crate) fn encode(client: &ClientRef) -> CallRequest {
         client_id: client.id.to_string(),
         client_host: client.host.to_string(),
         principal: identity.principal.to_string(),
+        groups: identity.groups.iter().map(ToString::to_string).collect(),
         listener: listener.to_string(),
         peer: peer.map(|peer| peer.to_string()).unwrap_or_default(),
         ..CallRequest::default()
@@ -23,10 +24,11 @@ pub(crate) fn encode(client: &ClientRef) -> CallRequest {
 
 /// The client as the forwarding node describes it. That node is trusted, like every caller of an internal listener.
 pub fn decode(request: &CallRequest) -> Result<ClientRef, Error> {
-    let identity = match request.principal.as_str() {
+    let mut identity = match request.principal.as_str() {
         "" => Identity::anonymous(),
         principal => Identity::named(principal),
     };
+    identity.groups = request.groups.iter().map(|group| group.as_str().into()).collect();
     let peer = (!request.peer.is_empty()).then(|| request.peer.parse()).transpose();
     let peer = peer.map_err(|_| Error::invalid_request("peer must be an IP address and a port"))?;
     Ok(ClientRef {
@@ -43,7 +45,7 @@ mod tests {
     #[test]
     fn a_client_survives_the_round_trip() {
         for peer in [None, Some("127.0.0.1:5"), Some("[fe80::1%2]:5")] {
-            let identity = Identity::user("ada");
+            let identity = Identity { groups: vec!["Group:ops".into()], ..Identity::user("ada") };
             let peer = peer.map(|peer| peer.parse().unwrap());
             let caller = Arc::new(Caller { listener: "outside".into(), peer, identity });
             let client = ClientRef { id: "c".into(), host: "/h".into(), caller };

@@ -6,6 +6,7 @@ mod commands;
 mod logins;
 mod nodes;
 mod quotas;
+mod rights;
 
 use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
