@@ -10,10 +10,15 @@ const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Ends with the quorum.
 pub(crate) async fn learn(quorum: Weak<Quorum>) {
+    let mut last = None;
     loop {
         tokio::time::sleep(INTERVAL).await;
         let Some(quorum) = quorum.upgrade() else { return };
-        if let Err(error) = quorum.learn_fingerprints().await {
+        // A new leader first announces itself, and the quorum takes one change at a time.
+        let leadership = *quorum.leadership().borrow();
+        if last.replace(leadership) == Some(leadership)
+            && let Err(error) = quorum.learn_fingerprints().await
+        {
             tracing::debug!(%error, "cannot record a voter's certificate; retrying");
         }
     }
