@@ -6,6 +6,7 @@ mod grpc;
 mod kafka;
 mod log;
 mod log_dir;
+mod logins;
 mod metadata;
 mod raft;
 mod records;
@@ -82,6 +83,10 @@ pub const TARGETS: &[Target] = &[
     Target { name: "grpc_fetch", run: grpc::fetch, seeds: grpc::fetch_seeds },
     Target { name: "grpc_records", run: grpc::records, seeds: grpc::records_seeds },
     Target { name: "grpc_controller", run: grpc::controller, seeds: grpc::controller_seeds },
+    // Logins.
+    Target { name: "sasl", run: logins::sasl, seeds: logins::sasl_seeds },
+    Target { name: "token", run: logins::token, seeds: logins::token_seeds },
+    Target { name: "proxy_header", run: logins::proxy_header, seeds: logins::proxy_header_seeds },
     // What an operator writes.
     Target { name: "settings_file", run: settings::file, seeds: settings::file_seeds },
     Target {

@@ -39,6 +39,7 @@ replayed! {
     log_dir_checkpoint, log_dir_journal, log_calls,
     raft_record, raft_log, raft_snapshot, raft_answer, metadata_fact,
     grpc_message, grpc_produce, grpc_fetch, grpc_records, grpc_controller,
+    sasl, token, proxy_header,
     settings_file, settings_variables,
 }
 
