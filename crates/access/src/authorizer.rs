@@ -29,6 +29,9 @@ pub use refusal::Refusal;
 use report::Report;
 pub use report::{Decision, Observer, Outcome};
 
+/// Every client's principal begins with `User:`, so no client can have this one.
+const OWN_PRINCIPAL: &str = "Node:self";
+
 /// One for each node. Cheap to clone.
 #[derive(Clone)]
 pub struct Authorizer(Arc<Shared>);
@@ -100,6 +103,11 @@ impl Authorizer {
             }
         });
         admitted.inspect_err(|refusal| shared.report.turned_away(caller, refusal))
+    }
+
+    /// For a request that was admitted earlier. It runs to its end even if the login ends meanwhile.
+    pub fn rights_of_admitted<'a>(&'a self, caller: &'a Caller) -> Rights<'a> {
+        Rights { shared: &self.0, caller }
     }
 
     /// [`Self::admit`] and [`Rights::check`] in one.
@@ -214,7 +222,10 @@ impl Rights<'_> {
     }
 
     fn decide(self, access: &Access, right: Right<'_>) -> Verdict {
-        access.decide(&self.caller.identity, self.host(), right)
+        match &*self.caller.identity.principal {
+            OWN_PRINCIPAL => Verdict::Admin,
+            _ => access.decide(&self.caller.identity, self.host(), right),
+        }
     }
 
     fn host(self) -> Option<IpAddr> {
@@ -227,6 +238,11 @@ impl Rights<'_> {
 enum Naming {
     Open,
     ById(TopicId),
+}
+
+/// For calls that a node makes to its own public services. It may do everything.
+pub fn own_caller() -> Arc<Caller> {
+    Arc::new(Caller { identity: Identity::named(OWN_PRINCIPAL), ..Caller::local() })
 }
 
 fn is_change(operation: Operation) -> bool {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use thalweg_access::Authorizer;
+use thalweg_access::{Authorizer, Rights};
 use thalweg_kafka::fetch::Topic;
 use thalweg_kafka::{Permit, TopicRights};
 use thalweg_types::access::Operation::{Describe, Read};
@@ -18,27 +18,31 @@ pub(super) fn of(authorizer: &Authorizer, caller: &Arc<Caller>) -> Permit {
     Permit::new(Client { authorizer: authorizer.clone(), caller: Arc::clone(caller) })
 }
 
+impl Client {
+    /// Not admitted again: the backend could only report a missing right, on which clients give up instead of reconnecting.
+    fn rights(&self) -> Rights<'_> {
+        self.authorizer.rights_of_admitted(&self.caller)
+    }
+}
+
 impl TopicRights for Client {
     fn check_read(&self, topic: &Topic) -> Result<(), ErrorCode> {
-        // The next request closes the connection of a client that is no longer admitted; until then it may try again.
-        let rights =
-            self.authorizer.admit(&self.caller).map_err(|_| ErrorCode::NotLeaderOrFollower)?;
         let checked = match topic {
-            Topic::Name(name) => rights.check(Read.on_topic(name)),
-            Topic::Id(id) => rights.check_topic_id(Read, TopicId(*id)),
+            Topic::Name(name) => self.rights().check(Read.on_topic(name)),
+            Topic::Id(id) => self.rights().check_topic_id(Read, TopicId(*id)),
         };
         checked.map_err(|refusal| refusal.code)
     }
 
     fn may_list(&self, topic: &str) -> bool {
-        self.authorizer.allows(&self.caller, Describe.on_topic(topic))
+        self.rights().allows(Describe.on_topic(topic))
     }
 
     fn may_describe(&self, topic: &str) -> bool {
-        self.authorizer.check(&self.caller, Describe.on_topic(topic)).is_ok()
+        self.rights().check(Describe.on_topic(topic)).is_ok()
     }
 
     fn may_create(&self, topic: &str) -> bool {
-        self.authorizer.admit(&self.caller).and_then(|rights| rights.check_creation(topic)).is_ok()
+        self.rights().check_creation(topic).is_ok()
     }
 }

@@ -250,3 +250,12 @@ fn a_client_whose_identity_has_ended_is_disconnected() {
     assert!(matches!(rig.send(12, MetadataRequest::default()), Reply::Close));
     assert!(rig.seen().is_empty());
 }
+
+#[test]
+fn a_request_keeps_its_rights_when_the_node_loses_the_controllers_meanwhile() {
+    let rig = Rig::new(Mode::On);
+    rig.allow(Read.on_topic("a"));
+    let permit = permit::of(&rig.gate.authorizer, &Arc::new(rig.caller.clone()));
+    rig.gate.authorizer.require_contact(|| false);
+    assert_eq!([permit.may_describe("a"), permit.may_describe("b")], [true, false]);
+}
