@@ -4,22 +4,19 @@
 //!  gather facts (asks, measures, changes nothing) ──► rules (pure) ──► findings, the worst first ──► exit code
 //! ```
 //!
-//! [`local`] looks at this machine before a node starts, [`cluster`] at a cluster that runs.
+//! [`local`] looks at this machine before a node starts, the crate `doctor` at a cluster that runs.
 
-mod cluster;
-mod finding;
-mod limits;
 mod local;
 
 use std::io::IsTerminal as _;
 
 use serde_json::json;
+use thalweg_doctor::{Finding, Severity};
 
 use crate::cli::OutputFormat;
 use crate::cli::doctor::Doctor;
 use crate::cli::values::Bootstrap;
 use crate::client::{Failure, Server, output};
-use finding::{Finding, Severity};
 
 pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Doctor) -> Result<(), Failure> {
     let format = if arguments.json { OutputFormat::Json } else { arguments.format };
@@ -27,7 +24,9 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Doctor) -> Result<(), 
         true => local::examine(arguments.config, arguments.service).await?,
         false => {
             let server = Server::at(bootstrap)?;
-            cluster::examine(&server, arguments.watch.0).await?
+            let facts = thalweg_doctor::gather(&mut server.admin(), arguments.watch.0).await;
+            let facts = facts.map_err(|status| server.failed(status))?;
+            (format!("cluster {}", facts.cluster.cluster_id), thalweg_doctor::judge(&facts))
         }
     };
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));

@@ -3,37 +3,14 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use jiff::Timestamp as Instant;
-use jiff::civil::DateTime;
-use jiff::tz::TimeZone;
+use thalweg_notation::units::{BYTES_UNITS, MS_UNITS, scaled, without_unit};
 use thalweg_tls::ClientFiles;
-use thalweg_types::{Offset, Timestamp};
+use thalweg_types::Timestamp;
 
-/// Units of configs that count milliseconds, and what they are worth.
-const MS_UNITS: &[(&str, u64)] = &[
-    ("ms", 1),
-    ("s", 1_000),
-    ("m", 60_000),
-    ("h", 3_600_000),
-    ("d", 86_400_000),
-    ("w", 604_800_000),
-];
+pub(crate) use thalweg_notation::StartAt;
 
 /// Longest time that makes sense to wait; timers overflow far beyond it.
 const SPAN_MS_MAX: u64 = 4 * 604_800_000;
-
-/// Units of configs that count bytes.
-const BYTES_UNITS: &[(&str, u64)] = &[
-    ("B", 1),
-    ("kB", 1_000),
-    ("MB", 1_000_000),
-    ("GB", 1_000_000_000),
-    ("TB", 1_000_000_000_000),
-    ("KiB", 1 << 10),
-    ("MiB", 1 << 20),
-    ("GiB", 1 << 30),
-    ("TiB", 1 << 40),
-];
 
 /// How a client command connects. Only the address is parsed; `connection.rs` adds the rest.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,18 +52,6 @@ pub(crate) struct Rate(pub(crate) u64);
 /// Bytes between or behind records, given with escapes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Delimiter(pub(crate) Vec<u8>);
-
-/// Where reading begins.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum StartAt {
-    Earliest,
-    Latest,
-    Offset(Offset),
-    /// So many offsets before the end of each partition.
-    BeforeEnd(i64),
-    /// The first record that is not older.
-    Timestamp(Timestamp),
-}
 
 impl FromStr for Bootstrap {
     type Err = String;
@@ -146,48 +111,6 @@ impl FromStr for Span {
     }
 }
 
-/// A time or size in the unit that the config counts in. What is no number with a unit stays: the server says what is wrong with it.
-fn without_unit(name: &str, value: &str) -> Result<String, String> {
-    let units = match name.rsplit_once('.') {
-        Some((_, "ms")) => MS_UNITS,
-        Some((_, "bytes")) => BYTES_UNITS,
-        _ => return Ok(value.to_owned()),
-    };
-    match (scaled(value, units), respelled(value, units)) {
-        (Some(scaled), _) => Ok(scaled.to_string()),
-        (None, Some(meant)) => {
-            Err(format!("invalid value {value:?} for config {name}; did you mean {meant}?"))
-        }
-        (None, None) => Ok(value.to_owned()),
-    }
-}
-
-/// `7d` for "7 days", `1GB` for "1 gb".
-fn respelled(text: &str, units: &[(&str, u64)]) -> Option<String> {
-    let (number, word) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
-    let word = word.trim().to_lowercase();
-    let short = match word.trim_end_matches('s') {
-        "milli" | "millisecond" => "ms",
-        "sec" | "second" => "s",
-        "min" | "minute" => "m",
-        "hr" | "hour" => "h",
-        "day" => "d",
-        "week" => "w",
-        "byte" => "b",
-        _ => &word,
-    };
-    let (unit, _) = units.iter().find(|(unit, _)| unit.eq_ignore_ascii_case(short))?;
-    Some(format!("{number}{unit}")).filter(|meant| scaled(meant, units).is_some())
-}
-
-/// A number with one of the units.
-fn scaled(text: &str, units: &[(&str, u64)]) -> Option<u64> {
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let (_, factor) = units.iter().find(|(known, _)| *known == unit)?;
-    number.parse::<u64>().ok()?.checked_mul(*factor)
-}
-
 impl FromStr for Rate {
     type Err = String;
 
@@ -237,49 +160,6 @@ impl FromStr for Delimiter {
         bytes.extend_from_slice(rest.as_bytes());
         Ok(Self(bytes))
     }
-}
-
-impl FromStr for StartAt {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        if let Some(ms) = text.strip_prefix('@') {
-            return match ms.parse() {
-                Ok(ms @ 0..) => Ok(Self::Timestamp(Timestamp(ms))),
-                _ => Err(format!("{text:?}: @ must be followed by milliseconds since 1970")),
-            };
-        }
-        let word = text.trim().to_lowercase();
-        match (word.as_str(), word.parse::<i64>()) {
-            ("earliest" | "beginning", _) => Ok(Self::Earliest),
-            ("latest" | "end", _) => Ok(Self::Latest),
-            (_, Ok(count)) if word.starts_with('-') => Ok(Self::BeforeEnd(count.saturating_neg())),
-            (_, Ok(offset)) => Ok(Self::Offset(Offset(offset))),
-            _ => time(text.trim()).map(Self::Timestamp).ok_or_else(|| {
-                format!(
-                    "{text:?} is not a position: expected earliest, latest, an offset, -10 for the \
-                     last ten, 1h for an hour ago, 2026-01-31, 2026-01-31T12:00:00Z, or @ followed \
-                     by milliseconds"
-                )
-            }),
-        }
-    }
-}
-
-/// So long ago, or a date or time since 1970, in UTC unless it has an offset.
-fn time(text: &str) -> Option<Timestamp> {
-    if let Some(ago_ms) = scaled(text.strip_prefix('-').unwrap_or(text), MS_UNITS) {
-        return Some(Timestamp(
-            Instant::now().as_millisecond().saturating_sub_unsigned(ago_ms).max(0),
-        ));
-    }
-    let instant = match text.parse::<Instant>() {
-        Ok(instant) => instant,
-        // The name of a zone would be ignored.
-        Err(_) if text.contains('[') => return None,
-        Err(_) => TimeZone::UTC.to_timestamp(text.parse::<DateTime>().ok()?).ok()?,
-    };
-    Some(Timestamp(instant.as_millisecond())).filter(|time| time.0 >= 0)
 }
 
 impl FromStr for Since {

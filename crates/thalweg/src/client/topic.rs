@@ -1,6 +1,5 @@
 //! `thalweg topic`: create, delete, list, describe, add partitions, compact, scrub.
 
-pub(crate) mod advice;
 mod compact;
 mod describe;
 mod job;
@@ -8,6 +7,7 @@ mod scrub;
 
 use serde::Serialize;
 use serde_json::json;
+use thalweg_doctor::advice;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, TopicName};

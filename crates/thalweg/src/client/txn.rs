@@ -4,6 +4,7 @@ mod abort;
 pub(crate) mod blocking;
 
 use serde_json::{Value, json};
+use thalweg_notation::names::transaction_state as state_name;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::Error;
 
@@ -173,18 +174,5 @@ fn wire_state(state: State) -> proto::TransactionState {
         State::PrepareAbort => proto::TransactionState::PrepareAbort,
         State::CompleteCommit => proto::TransactionState::CompleteCommit,
         State::CompleteAbort => proto::TransactionState::CompleteAbort,
-    }
-}
-
-/// As it is typed on the command line.
-fn state_name(state: proto::TransactionState) -> &'static str {
-    match state {
-        proto::TransactionState::Unspecified => "unknown",
-        proto::TransactionState::Empty => "empty",
-        proto::TransactionState::Ongoing => "ongoing",
-        proto::TransactionState::PrepareCommit => "prepare-commit",
-        proto::TransactionState::PrepareAbort => "prepare-abort",
-        proto::TransactionState::CompleteCommit => "complete-commit",
-        proto::TransactionState::CompleteAbort => "complete-abort",
     }
 }

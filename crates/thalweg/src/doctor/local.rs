@@ -10,10 +10,10 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 
 use rustix::process::{Resource, getrlimit};
+use thalweg_doctor::Finding;
 use thalweg_rpc::Dialer;
 use thalweg_settings::{HostPort, Layers, Loaded, Service, Settings};
 
-use super::finding::Finding;
 use crate::cli::doctor as arguments;
 use crate::client::Failure;
 use crate::process::nodes;

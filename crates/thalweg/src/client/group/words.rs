@@ -5,6 +5,8 @@ use thalweg_proto::admin::v1 as proto;
 use crate::cli::group::{State, Type};
 use crate::client::consume::render;
 
+pub(super) use thalweg_notation::names::{group_state as state, group_type};
+
 pub(super) fn state_of(state: State) -> proto::GroupState {
     match state {
         State::Empty => proto::GroupState::Empty,
@@ -25,27 +27,6 @@ pub(super) fn type_of(r#type: Type) -> proto::GroupType {
 }
 
 /// As they are typed on the command line.
-pub(super) fn state(state: proto::GroupState) -> &'static str {
-    match state {
-        proto::GroupState::Unspecified => "unknown",
-        proto::GroupState::Empty => "empty",
-        proto::GroupState::PreparingRebalance => "preparing-rebalance",
-        proto::GroupState::CompletingRebalance => "completing-rebalance",
-        proto::GroupState::Assigning => "assigning",
-        proto::GroupState::Reconciling => "reconciling",
-        proto::GroupState::Stable => "stable",
-        proto::GroupState::Dead => "dead",
-    }
-}
-
-pub(super) fn group_type(r#type: proto::GroupType) -> &'static str {
-    match r#type {
-        proto::GroupType::Unspecified => "unknown",
-        proto::GroupType::Classic => "classic",
-        proto::GroupType::Consumer => "consumer",
-    }
-}
-
 pub(super) fn diagnosis(kind: proto::DiagnosisKind) -> &'static str {
     use proto::DiagnosisKind as Kind;
     match kind {

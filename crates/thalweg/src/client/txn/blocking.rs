@@ -1,13 +1,15 @@
 //! `thalweg txn list --blocking`, and the words for an open transaction that other commands share.
 
 use serde_json::{Value, json};
+use thalweg_doctor::blocking::{gaps, is_owned, state_name};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::Error;
 use thalweg_types::TopicName;
 
 use crate::cli::OutputFormat;
 use crate::client::{Failure, Server, output};
-use proto::TransactionOwner as Owner;
+
+pub(crate) use thalweg_doctor::blocking::name;
 
 pub(super) const HEADING: [&str; 9] =
     ["topic", "partition", "offset", "held", "open", "timeout", "state", "producer", "transaction"];
@@ -33,23 +35,6 @@ pub(super) async fn run(
         None => Ok(()),
         Some(gaps) => Err(Failure::Incomplete(gaps)),
     }
-}
-
-/// What a listing does not tell, if anything.
-pub(crate) fn gaps(listed: &proto::ListBlockingTransactionsResponse) -> Option<String> {
-    let mut gaps = Vec::new();
-    let unreached = listed.unreached.len() + listed.unreached_left_out as usize;
-    if unreached > 0 {
-        gaps.push(format!("{} could not be checked", output::counted(unreached, "partition")));
-    }
-    if listed.transactions.iter().any(|one| one.owner() == Owner::Unspecified) {
-        gaps.push("a coordinator did not respond".to_owned());
-    }
-    if listed.transactions_left_out > 0 {
-        let more = output::counted(listed.transactions_left_out, "more open transaction");
-        gaps.push(format!("the list leaves out {more}"));
-    }
-    (!gaps.is_empty()).then(|| gaps.join("; "))
 }
 
 pub(super) fn row(one: &proto::BlockingTransaction) -> Vec<String> {
@@ -79,23 +64,4 @@ pub(crate) fn facts(one: &proto::BlockingTransaction) -> Value {
         "producer_epoch": one.producer_epoch,
         "transactional_id": is_owned(one).then_some(&one.transactional_id),
     })
-}
-
-/// `transaction "payments-1"`, with control characters escaped, or `a transaction of producer 7`.
-pub(crate) fn name(one: &proto::BlockingTransaction) -> String {
-    match is_owned(one) {
-        true => format!("transaction {:?}", one.transactional_id),
-        false => format!("a transaction of producer {}", one.producer_id),
-    }
-}
-
-fn is_owned(one: &proto::BlockingTransaction) -> bool {
-    one.owner() == Owner::Coordinator
-}
-
-fn state_name(one: &proto::BlockingTransaction) -> &'static str {
-    match one.owner() {
-        Owner::None => "hanging",
-        Owner::Coordinator | Owner::Unspecified => super::state_name(one.state()),
-    }
 }

@@ -7,15 +7,16 @@ mod tests;
 use std::io::ErrorKind;
 use std::time::Duration;
 
+use thalweg_doctor::Finding;
+use thalweg_doctor::limits::{
+    CLOCK_MS_MAX, OPEN_FILES_ENOUGH, SPACE_LITTLE_PERCENT, SPACE_SCARCE_PERCENT, clock_advice,
+    clock_words,
+};
+
 use super::controllers::{Answer, Asked};
 use super::disk::{Disk, Kind};
 use super::{Advertised, Facts, Listener};
 use crate::client::output;
-use crate::doctor::finding::Finding;
-use crate::doctor::limits::{
-    CLOCK_MS_MAX, OPEN_FILES_ENOUGH, SPACE_LITTLE_PERCENT, SPACE_SCARCE_PERCENT, clock_advice,
-    clock_words,
-};
 
 /// A flush that takes longer makes acknowledged records wait for it.
 const FLUSH_SLOW: Duration = Duration::from_millis(20);

@@ -1,11 +1,11 @@
 //! Listeners that strangers can use, and the node's certificate among the other nodes.
 
 use jiff::Timestamp;
+use thalweg_doctor::Finding;
 use thalweg_rpc::nodes::NodeTls;
 use thalweg_settings::{OpenListeners, Service, Settings};
 use thalweg_tls::FileError;
 
-use crate::doctor::finding::Finding;
 
 const CHECK: &str = "security";
 

@@ -1,10 +1,10 @@
 //! Whose directory this is, held against what the cluster knows: the wrong disk, a lost one, a second one of the same.
 
+use thalweg_doctor::Finding;
 use thalweg_metadata_core::Image;
 use thalweg_settings::Service;
 use thalweg_types::{DirId, Uuid};
 
-use crate::doctor::finding::Finding;
 use crate::doctor::local::Facts;
 use crate::doctor::local::controllers::{Controllers, Own};
 use crate::doctor::local::disk::Disk;

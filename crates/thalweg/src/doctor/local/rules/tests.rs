@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use thalweg_controller::VoterIdentity;
+use thalweg_doctor::Severity;
 use thalweg_metadata_core::{
     Endpoint, Image, NodeRole, Position, Record, Registration, SupportedFeatures,
 };
@@ -12,7 +13,6 @@ use thalweg_storage::StorageMeta;
 use thalweg_types::{ClusterId, ControllerEpoch, DirId, IncarnationId, LogIndex, NodeId, Uuid};
 
 use super::*;
-use crate::doctor::finding::Severity;
 use crate::doctor::local::controllers::{Controllers, Own};
 use crate::doctor::local::disk::Flush;
 

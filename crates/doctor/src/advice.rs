@@ -3,7 +3,7 @@
 use thalweg_proto::admin::v1::{CompactionState, DamageState, DamagedRange, ReplicaStatus};
 
 /// How to get compaction going again. `None` if it needs no operator.
-pub(crate) fn for_compaction(state: CompactionState, topic: &str) -> Option<String> {
+pub fn for_compaction(state: CompactionState, topic: &str) -> Option<String> {
     Some(match state {
         CompactionState::MinLag => format!(
             "wait until the records are old enough, or run `thalweg config set topic {topic} \
@@ -30,7 +30,7 @@ pub(crate) fn for_compaction(state: CompactionState, topic: &str) -> Option<Stri
 }
 
 /// The next step for a replica with a range in this state.
-pub(crate) fn for_damage(state: DamageState, replica: &ReplicaStatus) -> String {
+pub fn for_damage(state: DamageState, replica: &ReplicaStatus) -> String {
     let scrub = format!("thalweg topic scrub {} --partition {}", replica.topic, replica.partition);
     match state {
         DamageState::Lost => format!(
@@ -44,7 +44,7 @@ pub(crate) fn for_damage(state: DamageState, replica: &ReplicaStatus) -> String 
 }
 
 /// `offsets 10 to 19 (10 records)`. Compaction may have removed some of the records before.
-pub(crate) fn offsets(range: &DamagedRange, replica: &ReplicaStatus) -> String {
+pub fn offsets(range: &DamagedRange, replica: &ReplicaStatus) -> String {
     let (first, last) = (range.start_offset, range.end_offset - 1);
     let bound = if replica.compaction.is_some() { "up to " } else { "" };
     match range.end_offset - first {
@@ -55,7 +55,7 @@ pub(crate) fn offsets(range: &DamagedRange, replica: &ReplicaStatus) -> String {
 }
 
 /// What became of a range, and why.
-pub(crate) fn fate(range: &DamagedRange) -> String {
+pub fn fate(range: &DamagedRange) -> String {
     match range.state() {
         DamageState::Repairing => "being repaired".to_owned(),
         DamageState::Blocked => format!("not repaired: {}", range.repair_error),

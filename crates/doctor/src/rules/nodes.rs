@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use thalweg_metadata_core::Endpoint;
+use thalweg_notation::amounts;
 use thalweg_proto::admin::v1 as proto;
 
 use super::named;
-use crate::client::output;
-use crate::doctor::cluster::Facts;
-use crate::doctor::finding::Finding;
-use crate::doctor::limits::{
+use crate::facts::Facts;
+use crate::finding::Finding;
+use crate::limits::{
     CLOCK_MS_MAX, OPEN_FILES_ENOUGH, SPACE_LITTLE_PERCENT, SPACE_SCARCE_PERCENT, clock_advice,
     clock_words,
 };
@@ -136,7 +136,7 @@ fn storage(broker: &proto::BrokerStorage, findings: &mut Vec<Finding>) {
     if let (Some(total), Some(usable)) = (broker.total_bytes, broker.usable_bytes) {
         let percent = usable.saturating_mul(100) / total.max(1);
         let what =
-            format!("broker {id}: {} of {} free", output::bytes(usable), output::bytes(total));
+            format!("broker {id}: {} of {} free", amounts::bytes(usable), amounts::bytes(total));
         let advice = "add brokers and run `thalweg cluster rebalance`, lower retention, or use a \
                       larger disk";
         findings.push(match percent {

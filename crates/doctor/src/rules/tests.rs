@@ -6,8 +6,8 @@ use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::common::v1::ErrorDetail;
 
 use super::*;
-use crate::doctor::cluster::Watched;
-use crate::doctor::finding::Severity;
+use crate::facts::Watched;
+use crate::finding::Severity;
 
 const ERROR: Severity = Severity::Error;
 const WARNING: Severity = Severity::Warning;

@@ -9,14 +9,14 @@ mod quorum;
 mod tests;
 mod transactions;
 
-use super::Facts;
-use crate::doctor::finding::Finding;
+use crate::facts::Facts;
+use crate::finding::Finding;
 
 /// Names told of many.
 const NAMED_MAX: usize = 5;
 
 /// Every rule, in the order in which one would look.
-pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
+pub fn judge(facts: &Facts) -> Vec<Finding> {
     let mut findings = Vec::new();
     quorum::judge(facts, &mut findings);
     nodes::judge(facts, &mut findings);

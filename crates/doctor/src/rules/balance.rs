@@ -1,7 +1,7 @@
 //! Brokers that have much more to do than others.
 
-use crate::doctor::cluster::Facts;
-use crate::doctor::finding::Finding;
+use crate::facts::Facts;
+use crate::finding::Finding;
 
 /// Of all partitions, led by others than the preferred leaders.
 const NOT_PREFERRED_PERCENT_MAX: u32 = 10;

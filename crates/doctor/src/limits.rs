@@ -1,23 +1,23 @@
 //! From where on something is trouble, the same for a node that is to start and for one that runs.
 
 /// Clocks closer together than this are no trouble to anybody.
-pub(super) const CLOCK_MS_MAX: u64 = 1_000;
+pub const CLOCK_MS_MAX: u64 = 1_000;
 
 /// Room left, of a file system's size: below the first something must be done soon, below the second now: brokers keep up to 5 % in reserve.
-pub(super) const SPACE_LITTLE_PERCENT: u64 = 12;
-pub(super) const SPACE_SCARCE_PERCENT: u64 = 6;
+pub const SPACE_LITTLE_PERCENT: u64 = 12;
+pub const SPACE_SCARCE_PERCENT: u64 = 6;
 
 /// Files and connections at a time: segments of thousands of partitions, and thousands of clients.
-pub(super) const OPEN_FILES_ENOUGH: u64 = 65_536;
+pub const OPEN_FILES_ENOUGH: u64 = 65_536;
 
-pub(super) fn clock_words(whose: &str, ahead_ms: i64, than: &str) -> String {
+pub fn clock_words(whose: &str, ahead_ms: i64, than: &str) -> String {
     let direction = if ahead_ms > 0 { "ahead of" } else { "behind" };
     let (seconds, tenths) =
         (ahead_ms.unsigned_abs() / 1_000, ahead_ms.unsigned_abs() % 1_000 / 100);
     format!("the clock of {whose} is {seconds}.{tenths} s {direction} that of {than}")
 }
 
-pub(super) fn clock_advice() -> &'static str {
+pub fn clock_advice() -> &'static str {
     "run a time service (chrony, systemd-timesyncd) on every machine: timestamps and retention \
      depend on these clocks"
 }

@@ -1,75 +1,89 @@
 //! A running cluster, as a gateway tells of it.
 
-mod rules;
-
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use bytes::Bytes;
 use thalweg_proto::admin::v1 as proto;
-
-use super::finding::Finding;
-use crate::client::{Failure, Server};
+use thalweg_proto::admin::v1::admin_client::AdminClient;
+use tonic::Status;
+use tonic::body::Body;
+use tonic::client::GrpcService;
+use tonic::codegen::StdError;
 
 /// Topics described in one call.
 const TOPICS_PER_CALL: usize = 1_000;
 
 /// Everything that is judged. Where the cluster could not say, the reason stands instead.
 #[derive(Debug)]
-struct Facts {
-    cluster: proto::DescribeClusterResponse,
-    topics: Vec<proto::TopicDescription>,
-    quorum: Result<proto::DescribeQuorumResponse, String>,
-    features: Vec<proto::FeatureDescription>,
-    storage: proto::DescribeStorageResponse,
+pub struct Facts {
+    pub cluster: proto::DescribeClusterResponse,
+    pub topics: Vec<proto::TopicDescription>,
+    pub quorum: Result<proto::DescribeQuorumResponse, String>,
+    pub features: Vec<proto::FeatureDescription>,
+    pub storage: proto::DescribeStorageResponse,
     /// This machine's clock when `storage` was answered, and how long that took.
-    now_ms: i64,
-    asked_for_ms: u64,
+    pub now_ms: i64,
+    pub asked_for_ms: u64,
     /// `None`: the gateway is of a release without transactions.
-    blocking: Option<Result<proto::ListBlockingTransactionsResponse, String>>,
+    pub blocking: Option<Result<proto::ListBlockingTransactionsResponse, String>>,
     /// Moves that were under way at the first look and at the second.
-    moves: Vec<Watched>,
-    watched_for: Duration,
+    pub moves: Vec<Watched>,
+    pub watched_for: Duration,
 }
 
 /// One move at two looks.
 #[derive(Debug, Clone, Default)]
-struct Watched {
-    first: proto::OngoingReassignment,
-    second: proto::OngoingReassignment,
+pub struct Watched {
+    pub first: proto::OngoingReassignment,
+    pub second: proto::OngoingReassignment,
     /// What the replicas that are being added hold, together; absent: not known.
-    first_bytes: Option<u64>,
-    second_bytes: Option<u64>,
+    pub first_bytes: Option<u64>,
+    pub second_bytes: Option<u64>,
 }
 
-/// Which cluster it is, and what was found.
-pub(super) async fn examine(
-    server: &Server,
+/// What carries gRPC calls to a gateway: a connection, or the gateway's own services.
+pub trait Transport:
+    GrpcService<
+        Body,
+        Error: Into<StdError>,
+        ResponseBody: http_body::Body<Data = Bytes, Error: Into<StdError> + Send> + Send + 'static,
+    >
+{
+}
+
+impl<T> Transport for T where
+    T: GrpcService<
+            Body,
+            Error: Into<StdError>,
+            ResponseBody: http_body::Body<Data = Bytes, Error: Into<StdError> + Send>
+                              + Send
+                              + 'static,
+        >
+{
+}
+
+/// Asks the cluster, and changes nothing. If replicas are moving, it looks again after `watch`.
+pub async fn gather(
+    admin: &mut AdminClient<impl Transport>,
     watch: Duration,
-) -> Result<(String, Vec<Finding>), Failure> {
-    let facts = gather(server, watch).await?;
-    let of = format!("cluster {}", facts.cluster.cluster_id);
-    Ok((of, rules::judge(&facts)))
-}
-
-async fn gather(server: &Server, watch: Duration) -> Result<Facts, Failure> {
-    let first_moves = moves(server).await?;
+) -> Result<Facts, Status> {
+    let first_moves = moves(admin).await?;
     let first_sizes = match first_moves.is_empty() {
         true => None,
-        false => Some(storage(server).await?),
+        false => Some(storage(admin).await?),
     };
     if !first_moves.is_empty() {
         tokio::time::sleep(watch).await;
     }
-    let mut admin = server.admin();
-    let cluster = admin.describe_cluster(proto::DescribeClusterRequest {}).await;
-    let cluster = cluster.map_err(|status| server.failed(status))?.into_inner();
+    let cluster = admin.describe_cluster(proto::DescribeClusterRequest {}).await?.into_inner();
     let quorum = admin.describe_quorum(proto::DescribeQuorumRequest {}).await;
-    let features = admin.describe_features(proto::DescribeFeaturesRequest {}).await;
-    let features = features.map_err(|status| server.failed(status))?.into_inner().features;
+    let features =
+        admin.describe_features(proto::DescribeFeaturesRequest {}).await?.into_inner().features;
     let asked_at = tokio::time::Instant::now();
-    let storage = storage(server).await?;
+    let storage = storage(admin).await?;
     let asked_for_ms = u64::try_from(asked_at.elapsed().as_millis()).unwrap_or(u64::MAX);
     let now_ms = now_ms();
-    let second_moves = if first_moves.is_empty() { Vec::new() } else { moves(server).await? };
+    let second_moves = if first_moves.is_empty() { Vec::new() } else { moves(admin).await? };
     let moves = first_moves.into_iter().filter_map(|first| {
         let same = |second: &&proto::OngoingReassignment| second.partition == first.partition;
         let second = second_moves.iter().find(same)?.clone();
@@ -80,7 +94,7 @@ async fn gather(server: &Server, watch: Duration) -> Result<Facts, Failure> {
     Ok(Facts {
         moves: moves.collect(),
         cluster,
-        topics: topics(server).await?,
+        topics: topics(admin).await?,
         quorum: match quorum {
             Ok(quorum) => Ok(quorum.into_inner()),
             Err(status) => Err(thalweg_rpc::Error::from(status).message),
@@ -88,7 +102,7 @@ async fn gather(server: &Server, watch: Duration) -> Result<Facts, Failure> {
         features,
         storage,
         now_ms,
-        blocking: blocking(server).await,
+        blocking: blocking(admin).await,
         asked_for_ms,
         watched_for: watch,
     })
@@ -99,23 +113,25 @@ fn now_ms() -> i64 {
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
-async fn moves(server: &Server) -> Result<Vec<proto::OngoingReassignment>, Failure> {
+async fn moves(
+    admin: &mut AdminClient<impl Transport>,
+) -> Result<Vec<proto::OngoingReassignment>, Status> {
     let request = proto::ListReassignmentsRequest { partitions: Vec::new() };
-    let listed = server.admin().list_reassignments(request).await;
-    Ok(listed.map_err(|status| server.failed(status))?.into_inner().reassignments)
+    Ok(admin.list_reassignments(request).await?.into_inner().reassignments)
 }
 
-async fn storage(server: &Server) -> Result<proto::DescribeStorageResponse, Failure> {
+async fn storage(
+    admin: &mut AdminClient<impl Transport>,
+) -> Result<proto::DescribeStorageResponse, Status> {
     let request = proto::DescribeStorageRequest { node_ids: Vec::new(), sizes: true };
-    let told = server.admin().describe_storage(request).await;
-    Ok(told.map_err(|status| server.failed(status))?.into_inner())
+    Ok(admin.describe_storage(request).await?.into_inner())
 }
 
 async fn blocking(
-    server: &Server,
+    admin: &mut AdminClient<impl Transport>,
 ) -> Option<Result<proto::ListBlockingTransactionsResponse, String>> {
     let request = proto::ListBlockingTransactionsRequest::default();
-    match server.admin().list_blocking_transactions(request).await {
+    match admin.list_blocking_transactions(request).await {
         Ok(listed) => Some(Ok(listed.into_inner())),
         Err(status) if status.code() == tonic::Code::Unimplemented => None,
         Err(status) => Some(Err(thalweg_rpc::Error::from(status).message)),
@@ -134,7 +150,9 @@ fn added_bytes(
 }
 
 /// Every topic with its partitions.
-async fn topics(server: &Server) -> Result<Vec<proto::TopicDescription>, Failure> {
+async fn topics(
+    admin: &mut AdminClient<impl Transport>,
+) -> Result<Vec<proto::TopicDescription>, Status> {
     let mut topics = Vec::new();
     let mut page_token = String::new();
     loop {
@@ -143,13 +161,11 @@ async fn topics(server: &Server) -> Result<Vec<proto::TopicDescription>, Failure
             page_size: TOPICS_PER_CALL as u32,
             page_token,
         };
-        let page = server.admin().list_topics(request).await;
-        let page = page.map_err(|status| server.failed(status))?.into_inner();
+        let page = admin.list_topics(request).await?.into_inner();
         let names: Vec<_> = page.topics.into_iter().map(|topic| topic.name).collect();
         if !names.is_empty() {
             let request = proto::DescribeTopicsRequest { names, topic_ids: Vec::new() };
-            let described = server.admin().describe_topics(request).await;
-            let described = described.map_err(|status| server.failed(status))?.into_inner();
+            let described = admin.describe_topics(request).await?.into_inner();
             // One that was deleted meanwhile is no trouble.
             topics.extend(described.topics.into_iter().filter(|topic| topic.error.is_none()));
         }

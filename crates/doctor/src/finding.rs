@@ -7,7 +7,7 @@ use serde::Serialize;
 /// From the least to the worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Severity {
+pub enum Severity {
     /// Looked at, and fine.
     Ok,
     /// Worth knowing.
@@ -19,29 +19,25 @@ pub(super) enum Severity {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(super) struct Finding {
-    pub(super) severity: Severity,
+pub struct Finding {
+    pub severity: Severity,
     /// What was looked at, in a word that stays the same.
-    pub(super) check: &'static str,
-    pub(super) what: String,
+    pub check: &'static str,
+    pub what: String,
     /// Empty when there is nothing to do.
-    pub(super) advice: String,
+    pub advice: String,
 }
 
 impl Finding {
-    pub(super) fn ok(check: &'static str, what: impl Into<String>) -> Self {
+    pub fn ok(check: &'static str, what: impl Into<String>) -> Self {
         Self { severity: Severity::Ok, check, what: what.into(), advice: String::new() }
     }
 
-    pub(super) fn note(
-        check: &'static str,
-        what: impl Into<String>,
-        advice: impl Into<String>,
-    ) -> Self {
+    pub fn note(check: &'static str, what: impl Into<String>, advice: impl Into<String>) -> Self {
         Self { severity: Severity::Note, check, what: what.into(), advice: advice.into() }
     }
 
-    pub(super) fn warning(
+    pub fn warning(
         check: &'static str,
         what: impl Into<String>,
         advice: impl Into<String>,
@@ -49,11 +45,7 @@ impl Finding {
         Self { severity: Severity::Warning, check, what: what.into(), advice: advice.into() }
     }
 
-    pub(super) fn error(
-        check: &'static str,
-        what: impl Into<String>,
-        advice: impl Into<String>,
-    ) -> Self {
+    pub fn error(check: &'static str, what: impl Into<String>, advice: impl Into<String>) -> Self {
         Self { severity: Severity::Error, check, what: what.into(), advice: advice.into() }
     }
 }

@@ -3,8 +3,8 @@
 use thalweg_proto::admin::v1 as proto;
 
 use super::named;
-use crate::doctor::cluster::{Facts, Watched};
-use crate::doctor::finding::Finding;
+use crate::facts::{Facts, Watched};
+use crate::finding::Finding;
 
 pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     let before = findings.len();

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use thalweg_notation::amounts;
 use thalweg_proto::admin::v1::{BlockingTransaction, TransactionOwner, TransactionState};
 
 use super::named;
-use crate::client::output;
-use crate::client::txn::blocking;
-use crate::doctor::cluster::Facts;
-use crate::doctor::finding::Finding;
+use crate::blocking;
+use crate::facts::Facts;
+use crate::finding::Finding;
 
 const CHECK: &str = "transactions";
 
@@ -53,7 +53,7 @@ fn hanging(one: &BlockingTransaction) -> Finding {
         "{} holds back {} of {topic}-{partition} from offset {first_offset} on, and no \
          coordinator will end it",
         blocking::name(one),
-        output::counted(one.held_records, "offset"),
+        amounts::counted(one.held_records, "offset"),
     );
     let advice = format!(
         "run `thalweg txn abort --topic {topic} --partition {partition} --producer {producer_id}`"
@@ -68,8 +68,8 @@ fn late(parts: &[&BlockingTransaction]) -> Option<Finding> {
     let what = format!(
         "{} has been open for {}, beyond its timeout of {}, and holds back readers of {}",
         blocking::name(one),
-        output::age(one.open_ms),
-        output::age(Some(one.timeout_ms)),
+        amounts::age(one.open_ms),
+        amounts::age(Some(one.timeout_ms)),
         named(&places),
     );
     let advice = match one.state() {

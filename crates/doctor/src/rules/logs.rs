@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_notation::amounts;
 use thalweg_proto::admin::v1::{DamageState, ReplicaStatus};
 use thalweg_routes::maintenance::{has_failed, is_off};
 
 use super::named;
-use crate::client::output;
-use crate::client::topic::advice;
-use crate::doctor::cluster::Facts;
-use crate::doctor::finding::{Finding, Severity};
+use crate::advice;
+use crate::facts::Facts;
+use crate::finding::{Finding, Severity};
 
 pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     let brokers = &facts.storage.brokers;
@@ -27,7 +27,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
         replicas.iter().copied().filter_map(failed_compaction).chain(compaction_off(&replicas));
     report(stopped.collect(), "compaction", "no broker reports a problem");
     for broker in brokers.iter().filter(|broker| broker.troubled_replicas_left_out > 0) {
-        let more = output::counted(broker.troubled_replicas_left_out, "more replica");
+        let more = amounts::counted(broker.troubled_replicas_left_out, "more replica");
         findings.push(Finding::note(
             "disk",
             format!("broker {} has {more} with damage or stopped compaction", broker.node_id),
@@ -54,7 +54,7 @@ fn damage(replica: &ReplicaStatus) -> Vec<Finding> {
         findings.push(Finding { severity, check: "damage", what, advice });
     }
     if replica.damage_left_out > 0 {
-        let more = output::counted(replica.damage_left_out, "more damaged range");
+        let more = amounts::counted(replica.damage_left_out, "more damaged range");
         findings.push(Finding::note(
             "damage",
             format!("{place} has or had {more}"),

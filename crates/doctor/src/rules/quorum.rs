@@ -3,8 +3,8 @@
 use thalweg_proto::admin::v1 as proto;
 
 use super::named;
-use crate::doctor::cluster::Facts;
-use crate::doctor::finding::Finding;
+use crate::facts::Facts;
+use crate::finding::Finding;
 
 const CHECK: &str = "quorum";
 

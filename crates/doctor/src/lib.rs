@@ -1,0 +1,16 @@
+//! What is wrong in a running cluster, how bad it is, and what to do about it. `thalweg doctor` and the console both show it.
+//!
+//! ```text
+//!  gather (asks, changes nothing) ──► Facts ──► judge (pure) ──► findings
+//! ```
+
+pub mod advice;
+pub mod blocking;
+mod facts;
+mod finding;
+pub mod limits;
+mod rules;
+
+pub use facts::{Facts, Transport, Watched, gather};
+pub use finding::{Finding, Severity};
+pub use rules::judge;
