@@ -5,6 +5,7 @@
 //! | `/metrics` | every figure, in the OpenMetrics text format, or in Prometheus's own if `Accept` prefers `text/plain` |
 //! | `/healthz` | 200 while the process runs at all |
 //! | `/readyz` | 200 when every condition of readiness holds, else 503; one line per condition with its reason |
+//! | any other | what [`OpsHandle::mount`] was given, or 404 |
 //!
 //! With [`Security`], the figures and the reasons are only for clients that it admits.
 
@@ -12,17 +13,18 @@ mod security;
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::{ConnectInfo, State};
+use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tower::ServiceExt as _;
 
 use crate::exposition::Format;
 use crate::readiness::Readiness;
@@ -37,6 +39,7 @@ const DRAIN: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct OpsHandle {
     local_address: SocketAddr,
+    mounted: Arc<OnceLock<Router>>,
     stop: watch::Sender<bool>,
     task: JoinHandle<io::Result<()>>,
 }
@@ -46,6 +49,7 @@ struct Shared {
     registry: Arc<Registry>,
     readiness: Readiness,
     security: Option<Security>,
+    mounted: Arc<OnceLock<Router>>,
 }
 
 /// Listens on `address` (port 0: any free one).
@@ -61,11 +65,13 @@ pub async fn serve(
     let listener = TcpListener::bind(address).await?;
     let local_address = listener.local_addr()?;
     let listener = Connections::new(listener, security.clone());
+    let mounted = Arc::default();
     let router = Router::new()
         .route("/metrics", get(metrics))
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(readyz))
-        .with_state(Shared { registry, readiness, security })
+        .fallback(other)
+        .with_state(Shared { registry, readiness, security, mounted: Arc::clone(&mounted) })
         .into_make_service_with_connect_info::<Client>();
     let (stop, mut stopped) = watch::channel(false);
     let until_stopped = async move {
@@ -75,12 +81,17 @@ pub async fn serve(
     let task = tokio::spawn(
         axum::serve(listener, router).with_graceful_shutdown(until_stopped).into_future(),
     );
-    Ok(OpsHandle { local_address, stop, task })
+    Ok(OpsHandle { local_address, mounted, stop, task })
 }
 
 impl OpsHandle {
     pub fn local_address(&self) -> SocketAddr {
         self.local_address
+    }
+
+    /// Lets `router` answer all other paths. It must check its clients itself. Only the first call has an effect.
+    pub fn mount(&self, router: Router) {
+        self.mounted.get_or_init(|| router);
     }
 
     /// Stops listening, gives open requests a moment to end, then cuts them off.
@@ -89,6 +100,13 @@ impl OpsHandle {
         if tokio::time::timeout(DRAIN, &mut self.task).await.is_err() {
             self.task.abort();
         }
+    }
+}
+
+async fn other(State(shared): State<Shared>, request: Request) -> Response {
+    match shared.mounted.get() {
+        Some(router) => router.clone().oneshot(request).await.into_response(),
+        None => StatusCode::NOT_FOUND.into_response(),
     }
 }
 

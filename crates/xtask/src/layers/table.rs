@@ -306,7 +306,25 @@ pub(super) const CRATES: &[Crate] = &[
         never: &[Never::Any(Layer::Cores)],
         never_named: &[],
     },
+    Crate {
+        name: "notation",
+        layer: Layer::Adapters,
+        never: &[Never::Any(Layer::Cores)],
+        never_named: &[],
+    },
+    Crate {
+        name: "doctor",
+        layer: Layer::Adapters,
+        never: &[Never::AnyCoreBut("metadata-core"), Never::Crate("storage"), Never::Crate("raft")],
+        never_named: &[],
+    },
     // Services: what they share is with the layer.
+    Crate {
+        name: "console",
+        layer: Layer::Services,
+        never: &[Never::Crate("raft"), Never::Crate("storage")],
+        never_named: &[],
+    },
     Crate { name: "controller", layer: Layer::Services, never: &[], never_named: &[] },
     Crate {
         name: "broker",

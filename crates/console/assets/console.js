@@ -1,0 +1,95 @@
+// @ts-check
+// Keeps live pages current, and continues searches. Every page is complete without it, except the tail.
+// The markup that it inserts comes from this console's own server, which has escaped all text.
+"use strict";
+
+/** Older items leave the tail, so that a page that stays open does not grow. */
+const TAIL_ITEMS_MAX = 200;
+const RETRY_MS = 10000;
+
+const notice = /** @type {HTMLElement} */ (document.getElementById("connection"));
+const tail = document.getElementById("tail");
+const pause = document.getElementById("pause");
+
+/** @type {EventSource | null} */
+let source = null;
+
+/** @param {string} text Empty hides the notice. */
+function tell(text) {
+  notice.textContent = text;
+  notice.hidden = text === "";
+}
+
+/** @param {MessageEvent<string>} event */
+function markup(event) {
+  const template = document.createElement("template");
+  template.innerHTML = JSON.parse(event.data);
+  return template.content;
+}
+
+/**
+ * Replaces the live parts, except one that the user is working in.
+ * @param {DocumentFragment} page
+ */
+function refresh(page) {
+  for (const fresh of page.querySelectorAll("[data-live]")) {
+    const old = document.getElementById(fresh.id);
+    const selection = getSelection();
+    const isSelected = selection?.isCollapsed === false && old?.contains(selection.anchorNode);
+    if (!old || isSelected || old.querySelector(":focus-visible")) continue;
+    for (const details of old.querySelectorAll("details[id][open]")) {
+      fresh.querySelector(`#${details.id}`)?.setAttribute("open", "");
+    }
+    old.replaceWith(fresh);
+  }
+}
+
+/** @param {DocumentFragment} items */
+function showNewRecords(items) {
+  tail?.prepend(items);
+  while (tail && tail.children.length > TAIL_ITEMS_MAX) tail.lastElementChild?.remove();
+}
+
+function disconnect() {
+  source?.close();
+  source = null;
+}
+
+/** Only a visible page has a stream: a browser allows few connections to one server. */
+function connect() {
+  disconnect();
+  if (document.hidden || pause?.getAttribute("aria-pressed") === "true") return;
+  const opened = new EventSource(location.href);
+  source = opened;
+  opened.addEventListener("open", () => tell(""));
+  opened.addEventListener("page", (event) => refresh(markup(event)));
+  opened.addEventListener("records", (event) => showNewRecords(markup(event)));
+  opened.addEventListener("problem", (event) => {
+    disconnect();
+    tell(markup(event).textContent ?? "");
+  });
+  opened.addEventListener("error", () => {
+    tell("This page is not being updated. It keeps trying; reload it to see the cause.");
+    // The browser itself tries again, unless the server has refused.
+    if (opened.readyState === EventSource.CLOSED) setTimeout(() => source === opened && connect(), RETRY_MS);
+  });
+}
+
+if (document.body.hasAttribute("data-stream")) {
+  connect();
+  document.addEventListener("visibilitychange", connect);
+  addEventListener("pagehide", disconnect);
+  pause?.addEventListener("click", () => {
+    pause.setAttribute("aria-pressed", String(pause.getAttribute("aria-pressed") !== "true"));
+    connect();
+  });
+}
+
+// A search that has found nothing yet goes on by itself. Leaving the page or typing in its form stops it.
+const next = document.querySelector("a[data-follow]");
+if (next instanceof HTMLAnchorElement && !document.activeElement?.closest("form")) location.replace(next.href);
+
+document.addEventListener("submit", (event) => {
+  const button = event.submitter;
+  if (button?.dataset.busy) button.textContent = button.dataset.busy;
+});

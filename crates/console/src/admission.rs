@@ -1,0 +1,135 @@
+//! Which requests the console answers at all: from where, under which host name, and on behalf of which site.
+
+use std::net::IpAddr;
+
+use http::uri::Authority;
+use http::{HeaderMap, StatusCode, header};
+use thalweg_telemetry::ops::Client;
+
+use crate::Options;
+use crate::problem::Problem;
+
+/// Whether this connection may see the console, and if so whether it must prove who it is first.
+pub(crate) fn needs_identity(
+    options: Options,
+    client: &Client,
+    headers: &HeaderMap,
+) -> Result<bool, Problem> {
+    let is_loopback =
+        client.connected.peer.is_some_and(|peer| peer.ip().to_canonical().is_loopback());
+    let is_local = is_loopback || options.trusts_network;
+    if options.has_tls && !client.is_encrypted {
+        return Err(forbidden("this address uses TLS", "Open it with https:// in front."));
+    }
+    if options.has_tls {
+        return Ok(options.needs_identity || !is_local || !has_local_host(headers));
+    }
+    if !is_local {
+        return Err(forbidden(
+            "the console serves other machines only with TLS and users",
+            "Set operations.protocol to SASL_SSL, or open it on the gateway's own machine.",
+        ));
+    }
+    // Another site could point its own name at this address, and then read the pages as its own.
+    if !has_local_host(headers) {
+        return Err(forbidden(
+            "without TLS, the console answers only to localhost or an IP address",
+            "Open it as localhost, or set operations.protocol to SASL_SSL.",
+        ));
+    }
+    Ok(options.needs_identity)
+}
+
+/// A change must come from a page of this console. The form's token alone would not do: sites on other ports of a host share its cookies.
+pub(crate) fn check_origin(headers: &HeaderMap) -> Result<(), Problem> {
+    let is_own = match (text(headers, "sec-fetch-site"), text(headers, header::ORIGIN.as_str())) {
+        (Some(site), _) => site == "same-origin",
+        (None, Some(origin)) => {
+            origin.split_once("://").is_some_and(|(_, host)| Some(host) == text(headers, "host"))
+        }
+        (None, None) => true,
+    };
+    match is_own {
+        true => Ok(()),
+        false => Err(forbidden(
+            "another site has sent this form",
+            "Nothing was changed. Use the console's own pages.",
+        )),
+    }
+}
+
+fn has_local_host(headers: &HeaderMap) -> bool {
+    let authority = text(headers, "host").and_then(|host| host.parse::<Authority>().ok());
+    authority.is_some_and(|authority| {
+        let host = authority.host();
+        host.eq_ignore_ascii_case("localhost")
+            || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+    })
+}
+
+fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    headers.get(name).map(|value| value.to_str().unwrap_or_default())
+}
+
+fn forbidden(what: &str, advice: &'static str) -> Problem {
+    Problem::new(StatusCode::FORBIDDEN, what, advice)
+}
+
+#[cfg(test)]
+mod tests {
+    use thalweg_types::Caller;
+
+    use super::*;
+
+    fn headers(all: &[(&'static str, &str)]) -> HeaderMap {
+        all.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect()
+    }
+
+    /// `None`: refused.
+    fn admit(options: Options, peer: &str, host: &str) -> Option<bool> {
+        let connected = Caller::anonymous("http", Some(peer.parse().unwrap())).into();
+        let client = Client { connected, is_encrypted: options.has_tls, session: None };
+        needs_identity(options, &client, &headers(&[("host", host)])).ok()
+    }
+
+    #[test]
+    fn another_machine_needs_tls_and_an_identity() {
+        let plain = Options::default();
+        assert_eq!(admit(plain, "127.0.0.1:1", "localhost:8080"), Some(false));
+        assert_eq!(admit(plain, "[::1]:1", "[::1]:8080"), Some(false));
+        assert_eq!(admit(plain, "192.0.2.1:1", "localhost:8080"), None);
+        assert_eq!(
+            admit(Options { needs_identity: true, ..plain }, "192.0.2.1:1", "192.0.2.2"),
+            None
+        );
+        let tls = Options { has_tls: true, ..plain };
+        assert_eq!(admit(tls, "192.0.2.1:1", "log.example"), Some(true));
+        assert_eq!(admit(tls, "127.0.0.1:1", "log.example"), Some(true));
+        assert_eq!(admit(tls, "127.0.0.1:1", "localhost"), Some(false));
+    }
+
+    #[test]
+    fn a_trusted_network_still_needs_what_clients_need() {
+        let trusted = Options { trusts_network: true, ..Options::default() };
+        assert_eq!(admit(trusted, "192.0.2.1:1", "127.0.0.1:8080"), Some(false));
+        let with_users = Options { needs_identity: true, ..trusted };
+        assert_eq!(admit(with_users, "192.0.2.1:1", "127.0.0.1:8080"), Some(true));
+    }
+
+    #[test]
+    fn a_name_that_another_site_controls_is_refused() {
+        for host in ["site.example:8080", "localhost.site.example", "127.0.0.1.site.example", ""] {
+            assert_eq!(admit(Options::default(), "127.0.0.1:1", host), None, "{host}");
+        }
+    }
+
+    #[test]
+    fn a_form_from_another_origin_is_refused() {
+        let check = |name, value| {
+            check_origin(&headers(&[("host", "localhost:8080"), (name, value)])).is_ok()
+        };
+        assert!(check("sec-fetch-site", "same-origin") && check("origin", "http://localhost:8080"));
+        assert!(!check("sec-fetch-site", "same-site") && !check("sec-fetch-site", "cross-site"));
+        assert!(!check("origin", "http://localhost:3000") && !check("origin", "null"));
+    }
+}

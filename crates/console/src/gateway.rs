@@ -1,0 +1,81 @@
+//! Calls the gateway's gRPC services within the process, as one caller and with a deadline.
+
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use http::{Request, Response};
+use thalweg_proto::admin::v1::admin_client::AdminClient;
+use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
+use thalweg_proto::producer::v1::producer_client::ProducerClient;
+use thalweg_proto::security::v1::security_client::SecurityClient;
+use thalweg_rpc::{Deadline, MESSAGE_BYTES_MAX, Routes};
+use thalweg_types::Caller;
+use tokio::time::{Instant, timeout_at};
+use tonic::Status;
+use tonic::body::Body;
+use tower::Service;
+
+/// A node that is silent for longer is shown as not responding.
+const CALL_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// A service that reaches its deadline answers with what it has. This leaves it the time to do so.
+const GRACE: Duration = Duration::from_millis(500);
+
+#[derive(Clone)]
+pub(crate) struct Gateway {
+    services: Routes,
+    caller: Arc<Caller>,
+    call_time_max: Duration,
+}
+
+impl Gateway {
+    pub(crate) fn new(services: Routes, caller: Arc<Caller>) -> Self {
+        Self { services, caller, call_time_max: CALL_TIME_MAX }
+    }
+
+    /// For a call that is meant to take `time`.
+    pub(crate) fn waiting(&self, time: Duration) -> Self {
+        Self { call_time_max: time + CALL_TIME_MAX, ..self.clone() }
+    }
+
+    pub(crate) fn admin(&self) -> AdminClient<Self> {
+        AdminClient::new(self.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    pub(crate) fn consumer(&self) -> ConsumerClient<Self> {
+        ConsumerClient::new(self.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    pub(crate) fn producer(&self) -> ProducerClient<Self> {
+        ProducerClient::new(self.clone())
+    }
+
+    pub(crate) fn security(&self) -> SecurityClient<Self> {
+        SecurityClient::new(self.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+}
+
+impl Service<Request<Body>> for Gateway {
+    type Response = Response<Body>;
+    type Error = Status;
+    type Future = BoxFuture<'static, Result<Response<Body>, Status>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        let deadline = Instant::now() + self.call_time_max;
+        request.extensions_mut().insert(Arc::clone(&self.caller));
+        request.extensions_mut().insert(Deadline::at(deadline));
+        let answer = self.services.call(request);
+        Box::pin(async move {
+            match timeout_at(deadline + GRACE, answer).await {
+                Ok(Ok(response)) => Ok(response),
+                Err(_) => Err(Status::deadline_exceeded("a node did not respond in time")),
+            }
+        })
+    }
+}

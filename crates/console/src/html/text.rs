@@ -1,0 +1,113 @@
+//! Names, numbers and times as a page shows them.
+
+use jiff::Timestamp;
+use maud::{Markup, html};
+use thalweg_notation::amounts;
+
+/// Longer names are cut. Topic names are at most this long.
+const NAME_CHARACTERS_MAX: usize = 249;
+
+/// Characters that are invisible, or that reorder the text around them.
+pub(crate) fn is_hidden(character: char) -> bool {
+    character.is_control()
+        || matches!(character, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
+}
+
+/// Writes hidden characters as escapes, except line breaks and tabs.
+pub(crate) fn visible(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for character in text.chars() {
+        match is_hidden(character) && !matches!(character, '\n' | '\t') {
+            true => shown.extend(character.escape_default()),
+            false => shown.push(character),
+        }
+    }
+    shown
+}
+
+/// One line of bounded length.
+pub(crate) fn shortened(text: &str) -> String {
+    let end = text.char_indices().nth(NAME_CHARACTERS_MAX).map_or(text.len(), |(at, _)| at);
+    let more = if end < text.len() { "…" } else { "" };
+    visible(&text[..end]).replace('\n', "\\n").replace('\t', "\\t") + more
+}
+
+/// A name that a client has chosen. It cannot change the direction of the text around it.
+pub(crate) fn name(text: &str) -> Markup {
+    html! { bdi { (shortened(text)) } }
+}
+
+/// A message of the server as a sentence. Its backticks stay text, because a name inside it may have some too.
+pub(crate) fn sentence(message: &str) -> Markup {
+    let mut text = visible(message);
+    if let Some(first) = text.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    let end = if text.ends_with(['.', '?']) { "" } else { "." };
+    html! { (text) (end) }
+}
+
+/// With thousands separated.
+pub(crate) fn number(value: i64) -> String {
+    let digits = value.unsigned_abs().to_string();
+    let groups: Vec<_> = digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy).collect();
+    format!("{}{}", if value < 0 { "−" } else { "" }, groups.join(","))
+}
+
+/// `1 record`, `1,200 records`.
+pub(crate) fn counted(count: impl TryInto<i64>, noun: &str) -> String {
+    amounts::counted(number(count.try_into().unwrap_or(i64::MAX)), noun)
+}
+
+pub(crate) fn record_rate(per_second: f64) -> String {
+    match per_second {
+        0.0 => "0 records/s".to_owned(),
+        ..10.0 => format!("{per_second:.1} records/s"),
+        _ => format!("{} records/s", number(per_second.round() as i64)),
+    }
+}
+
+pub(crate) fn byte_rate(per_second: f64) -> String {
+    format!("{}/s", amounts::bytes(per_second as u64))
+}
+
+/// The value, or a dash if it is unknown.
+pub(crate) fn known(value: Option<impl Into<String>>) -> Markup {
+    match value {
+        Some(value) => html! { (value.into()) },
+        None => html! { span.quiet aria-label="unknown" role="img" { "–" } },
+    }
+}
+
+pub(crate) fn age(ms: Option<i64>) -> Markup {
+    known(ms.map(|ms| amounts::age(Some(ms))))
+}
+
+/// In UTC, so that a page reads the same for everybody it is sent to.
+pub(crate) fn time(ms: i64) -> Markup {
+    match Timestamp::from_millisecond(ms).ok().filter(|_| ms >= 0) {
+        Some(time) => {
+            html! { time datetime=(time) { (time.strftime("%Y-%m-%d %H:%M:%S%.3f UTC")) } }
+        }
+        None => html! { span.quiet { "no valid time (" (ms) ")" } },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_is_text_on_one_line_of_bounded_length() {
+        assert_eq!(name("<b>\"x\"\n\u{202e}").0, "<bdi>&lt;b&gt;&quot;x&quot;\\n\\u{202e}</bdi>");
+        assert_eq!(shortened(&"ä".repeat(30_000)), "ä".repeat(249) + "…");
+    }
+
+    #[test]
+    fn numbers_and_times_are_readable_at_their_limits() {
+        assert_eq!([0, 999, 1000, -1_234_567].map(number), ["0", "999", "1,000", "−1,234,567"]);
+        assert_eq!(counted(1, "record"), "1 record");
+        assert!(time(86_400_001).0.contains(">1970-01-02 00:00:00.001 UTC<"));
+        assert!(time(i64::MAX).0.contains("no valid time") && time(-1).0.contains("no valid time"));
+    }
+}

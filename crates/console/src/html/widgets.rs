@@ -1,0 +1,198 @@
+//! Tables, tabs, forms and notices that several pages use.
+
+use maud::{Markup, Render, html};
+use thalweg_proto::admin::v1::UnreachedCoordinator;
+
+use super::text;
+use crate::command::Command;
+use crate::problem::Problem;
+use crate::route::{Address, Route};
+use crate::visit::Visit;
+
+/// Rows of a table on one page.
+pub(crate) const PAGE_ROWS: usize = 50;
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Column {
+    Text(&'static str),
+    /// Aligned to the right.
+    Number(&'static str),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Tone {
+    Good,
+    Neutral,
+    Warning,
+    Bad,
+}
+
+/// The part of a long list that a parameter selects.
+pub(crate) struct Slice<'a, T> {
+    pub(crate) items: &'a [T],
+    /// Links to the other parts.
+    pub(crate) links: Markup,
+}
+
+/// The first cell names its row. On a narrow screen each row becomes a card, whose cells repeat the headings.
+pub(crate) fn table<const N: usize>(
+    name: &str,
+    columns: [Column; N],
+    rows: impl IntoIterator<Item = [Markup; N]>,
+) -> Markup {
+    let columns = columns.map(|column| match column {
+        Column::Text(heading) => (heading, false),
+        Column::Number(heading) => (heading, true),
+    });
+    html! {
+        table aria-label=(name) {
+            thead { tr { @for (heading, is_number) in columns { th.number[is_number] scope="col" { (heading) } } } }
+            tbody {
+                @for row in rows {
+                    tr {
+                        @for (index, (cell, (heading, is_number))) in row.iter().zip(columns).enumerate() {
+                            @if index == 0 {
+                                th.number[is_number] scope="row" data-heading=(heading) { (cell) }
+                            } @else {
+                                td.number[is_number] data-heading=(heading) { (cell) }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// A cell of plain text.
+pub(crate) fn cell(content: impl Render) -> Markup {
+    content.render()
+}
+
+/// The key figures at the top of a page.
+pub(crate) fn figures<'a>(all: impl IntoIterator<Item = (&'a str, Markup)>) -> Markup {
+    html! { dl.figures { @for (name, value) in all { div { dt { (name) } dd { (value) } } } } }
+}
+
+pub(crate) fn badge(tone: Tone, word: &str) -> Markup {
+    let class = match tone {
+        Tone::Good => "good",
+        Tone::Neutral => "neutral",
+        Tone::Warning => "warning",
+        Tone::Bad => "bad",
+    };
+    html! { span.badge.(class) { (word) } }
+}
+
+pub(crate) fn problem(problem: &Problem) -> Markup {
+    html! { div.problem role="alert" { p { (text::sentence(&problem.what)) } p { (problem.advice) } } }
+}
+
+/// A section that fails leaves the rest of its page standing.
+pub(crate) fn or_problem(content: Result<Markup, Problem>) -> Markup {
+    content.unwrap_or_else(|failed| problem(&failed))
+}
+
+/// Says what is missing, and what to do first.
+pub(crate) fn empty(what: &str, first_step: Markup) -> Markup {
+    html! { div.empty { p { strong { (what) } } (first_step) } }
+}
+
+/// The heading of a topic's or a group's pages, with a link to each.
+pub(crate) fn tabs(kind: &str, name: &str, current: Route, all: &[(Route, &str)]) -> Markup {
+    html! {
+        h1 { span.kind { (kind) " " } (text::name(name)) }
+        nav.tabs aria-label=(kind) {
+            @for (route, label) in all {
+                a href=(route.address().with(&kind.to_lowercase(), name))
+                    aria-current=[(*route == current).then_some("page")] { (label) }
+            }
+        }
+    }
+}
+
+pub(crate) fn topic_link(topic: &str) -> Markup {
+    html! { a href=(Route::Topic.of_topic(topic)) { (text::name(topic)) } }
+}
+
+pub(crate) fn group_link(group: &str) -> Markup {
+    html! { a href=(Route::Group.of_group(group)) { (text::name(group)) } }
+}
+
+pub(crate) fn hidden(name: &str, value: &str) -> Markup {
+    html! { input type="hidden" name=(name) value=(value); }
+}
+
+/// A text field that keeps what was sent.
+pub(crate) fn field(visit: &Visit, name: &str, label: &str, example: &str) -> Markup {
+    html! {
+        label {
+            (label)
+            input name=(name) value=(visit.text(name)) placeholder=(example) autocomplete="off" spellcheck="false";
+        }
+    }
+}
+
+/// Links through a list that the server hands out in pages, each after a name.
+pub(crate) fn continuation(visit: &Visit, next: &str) -> Markup {
+    let first = (!visit.text("after").is_empty()).then(|| visit.address.clone().without("after"));
+    let next = (!next.is_empty()).then(|| visit.address.clone().with("after", next));
+    pager(("First page", first), "", ("Next page", next))
+}
+
+/// `parameter` holds the number of items to skip.
+pub(crate) fn slice<'a, T>(
+    visit: &Visit,
+    parameter: &str,
+    all: &'a [T],
+) -> Result<Slice<'a, T>, Problem> {
+    let last_start = all.len().saturating_sub(1) / PAGE_ROWS * PAGE_ROWS;
+    let start = visit.number::<usize>(parameter)?.unwrap_or_default().min(last_start);
+    let end = (start + PAGE_ROWS).min(all.len());
+    let from = |start: usize| visit.address.clone().with(parameter, start);
+    let links = pager(
+        ("Previous", (start > 0).then(|| from(start.saturating_sub(PAGE_ROWS)))),
+        &format!("{} to {end} of {}", start + 1, text::number(all.len() as i64)),
+        ("Next", (end < all.len()).then(|| from(end))),
+    );
+    Ok(Slice { items: &all[start..end], links })
+}
+
+/// Nothing, if there is nowhere to go.
+pub(crate) fn pager(
+    back: (&str, Option<Address>),
+    place: &str,
+    on: (&str, Option<Address>),
+) -> Markup {
+    html! {
+        @if back.1.is_some() || on.1.is_some() {
+            p.pager {
+                @if let Some(address) = back.1 { a href=(address) { "← " (back.0) } }
+                @if !place.is_empty() { span.quiet { (place) } }
+                @if let Some(address) = on.1 { a href=(address) { (on.0) " →" } }
+            }
+        }
+    }
+}
+
+/// An item of a list of findings: how bad it is, what it is, and what to do.
+pub(crate) fn finding(badge: Markup, what: &str, advice: &str) -> Markup {
+    html! {
+        li { (badge) div { p { (text::sentence(what)) } @if !advice.is_empty() { p.quiet { (text::sentence(advice)) } } } }
+    }
+}
+
+/// Names the command that does the same as the page.
+pub(crate) fn same_as(command: &Command) -> Markup {
+    html! { div.same { p.quiet { "The same on the command line:" } (command) } }
+}
+
+/// Says that a list lacks what these coordinators hold.
+pub(crate) fn unreached(coordinators: Vec<UnreachedCoordinator>) -> Markup {
+    let failed = coordinators.into_iter().find_map(|it| Problem::check(it.error).err());
+    let incomplete = |failed: Problem| Problem {
+        what: format!("this list is incomplete: {}", failed.what),
+        ..failed
+    };
+    failed.map(|failed| problem(&incomplete(failed))).unwrap_or_default()
+}

@@ -1,0 +1,119 @@
+//! The web console: pages about the cluster, rendered on the server.
+//!
+//! ```text
+//!  browser ─► server ─► admission: who is it? ─► pages ─► gateway's gRPC services, as that user
+//!                │                                 ▲
+//!                └─► live: server-sent events      └── survey: rates, findings and the last hour, gathered in the background
+//! ```
+//!
+//! A page has no rights of its own: it calls the public services as the user who has logged in. Only the survey sees everything, so a page
+//! checks the user's rights before it shows any of that. The console keeps no sessions, so any gateway can serve any request.
+
+mod admission;
+mod command;
+mod gateway;
+mod html;
+mod live;
+mod pages;
+mod problem;
+mod reading;
+mod route;
+mod server;
+mod session;
+mod survey;
+mod visit;
+
+use std::sync::Arc;
+
+use axum::Router;
+use thalweg_access::Authorizer;
+use thalweg_env::Clock;
+use thalweg_login::Authenticator;
+use thalweg_metadata_feed::Feed;
+use thalweg_rpc::Routes;
+use tokio::sync::{Semaphore, watch};
+
+use survey::Survey;
+
+/// Pages that are rendered at a time. Others wait.
+const RENDERINGS_MAX: usize = 32;
+
+/// Reads of records at a time. Each can hold a batch of the largest size for a moment.
+const READS_MAX: usize = 4;
+
+/// Open streams of events, one for each visible tab.
+const STREAMS_MAX: usize = 128;
+
+/// What the console needs from its process.
+pub struct Parts {
+    /// The gateway's public services, which check their caller's rights.
+    pub services: Routes,
+    pub authenticator: Authenticator,
+    pub authorizer: Authorizer,
+    pub feed: Feed,
+    pub clock: Arc<dyn Clock>,
+}
+
+/// Who may use the console.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Options {
+    /// The HTTP listener uses TLS.
+    pub has_tls: bool,
+    /// Clients of this process must prove who they are, so users of the console must too.
+    pub needs_identity: bool,
+    /// The operator has accepted open listeners, so other machines count as this one.
+    pub trusts_network: bool,
+}
+
+/// A running console. Dropping it ends its survey and its streams.
+pub struct Console {
+    shared: Arc<Shared>,
+    _running: watch::Sender<()>,
+}
+
+struct Shared {
+    parts: Parts,
+    options: Options,
+    survey: Survey,
+    renderings: Semaphore,
+    reads: Semaphore,
+    streams: Arc<Semaphore>,
+    /// Closed when the console stops.
+    running: watch::Receiver<()>,
+}
+
+impl Console {
+    /// Must be called within a tokio runtime, which then runs the survey.
+    pub fn start(parts: Parts, options: Options) -> Self {
+        let (sender, running) = watch::channel(());
+        let shared = Arc::new(Shared {
+            parts,
+            options,
+            survey: Survey::default(),
+            renderings: Semaphore::new(RENDERINGS_MAX),
+            reads: Semaphore::new(READS_MAX),
+            streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+            running,
+        });
+        let surveyor = Arc::clone(&shared);
+        tokio::spawn(async move {
+            tokio::select! {
+                () = surveyor.survey.run(&surveyor.parts) => {}
+                () = surveyor.stopped() => {}
+            }
+        });
+        Self { shared, _running: sender }
+    }
+
+    /// Answers every path. It is meant to be mounted on the operations listener, which names each request's client.
+    pub fn router(&self) -> Router {
+        Router::new().fallback(server::answer).with_state(Arc::clone(&self.shared))
+    }
+}
+
+impl Shared {
+    async fn stopped(&self) {
+        // Nothing is ever sent, so this returns when the sender is dropped.
+        let _ = self.running.clone().changed().await;
+    }
+}

@@ -1,0 +1,84 @@
+//! Server-sent events. A page's own address, asked for as a stream, keeps that page current.
+//!
+//! | event | data, as a JSON string |
+//! |---|---|
+//! | `page` | the page's content again; the script replaces the elements marked `data-live` |
+//! | `records` | new items for the tail, newest first |
+//! | `problem` | why the tail has stopped |
+//!
+//! The next event is made only when the browser has taken the previous one, so a slow browser costs no memory. Each one is made with the
+//! user's current rights.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
+use futures_util::{Stream, StreamExt as _, stream};
+use http::{StatusCode, header};
+use maud::Markup;
+use tokio::time::sleep;
+
+use crate::html::widgets;
+use crate::pages::{self, Tail};
+use crate::problem::Problem;
+use crate::route::Route;
+use crate::visit::Visit;
+
+pub(crate) const MEDIA_TYPE: &str = "text/event-stream";
+
+const TAIL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Sent when there is no news, so that a browser that has gone is noticed.
+const COMMENT: &str = ":\n\n";
+
+pub(crate) fn stream(visit: Visit) -> Result<Response, Problem> {
+    let shared = Arc::clone(&visit.shared);
+    let permit = Arc::clone(&shared.streams).try_acquire_owned().map_err(|_| {
+        let advice = "Close some tabs of the console.";
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, "too many live pages are open", advice)
+    })?;
+    let events = match visit.address.route() {
+        Route::Tail => tail(visit).boxed(),
+        _ => page(visit).boxed(),
+    };
+    let events = events.take_until(async move {
+        shared.stopped().await;
+        drop(permit);
+    });
+    let body = Body::from_stream(events.map(Ok::<_, Infallible>));
+    Ok(([(header::CONTENT_TYPE, MEDIA_TYPE)], body).into_response())
+}
+
+fn page(visit: Visit) -> impl Stream<Item = String> {
+    let updates = stream::unfold((visit, String::new()), |(visit, sent)| async move {
+        visit.shared.survey.next_round().await;
+        // A session that has ended gets a refusal when the browser connects again.
+        visit.shared.parts.authorizer.admit(&visit.caller).ok()?;
+        let page = pages::show(&visit).await;
+        let next = if page.is_live { event("page", &page.content) } else { return None };
+        let text = if next == sent { COMMENT.to_owned() } else { next.clone() };
+        Some((text, (visit, next)))
+    });
+    stream::iter([COMMENT.to_owned()]).chain(updates)
+}
+
+fn tail(visit: Visit) -> impl Stream<Item = String> {
+    stream::unfold(Some((visit, Tail::default())), |state| async move {
+        let (visit, mut tail) = state?;
+        if tail.has_begun() {
+            sleep(TAIL_INTERVAL).await;
+        }
+        Some(match tail.next(&visit).await {
+            Ok(items) if items.0.is_empty() => (COMMENT.to_owned(), Some((visit, tail))),
+            Ok(items) => (event("records", &items), Some((visit, tail))),
+            Err(problem) => (event("problem", &widgets::problem(&problem)), None),
+        })
+    })
+}
+
+/// As JSON, the markup has no line break that could end the event.
+fn event(name: &str, markup: &Markup) -> String {
+    format!("event: {name}\ndata: {}\n\n", serde_json::Value::from(markup.0.as_str()))
+}

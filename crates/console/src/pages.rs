@@ -1,0 +1,66 @@
+//! One module for each page. `show` reads, and `change` carries out a form.
+
+mod cluster;
+mod configs;
+mod diagnosis;
+mod group;
+mod groups;
+mod login;
+mod records;
+mod reset;
+mod security;
+mod topic;
+mod topics;
+mod transactions;
+
+use crate::html::Page;
+use crate::problem::Problem;
+use crate::route::{Address, Route};
+use crate::visit::Visit;
+pub(crate) use records::tail::Tail;
+
+/// What follows a form.
+pub(crate) enum Changed {
+    /// The result, or the form again with its problem.
+    Shown(Page),
+    /// Another page, so that a reload does not repeat the change.
+    See(Address),
+    /// The same with a new session, or with none if it is empty.
+    Session(String, Address),
+}
+
+pub(crate) async fn show(visit: &Visit) -> Page {
+    let _permit = visit.shared.renderings.acquire().await;
+    let page = match visit.address.route() {
+        Route::Cluster => cluster::show(visit).await,
+        Route::Topics => topics::show(visit).await,
+        Route::Topic => topic::show(visit).await,
+        Route::Configs => configs::list(visit).await,
+        Route::Config => configs::form(visit, None).await,
+        Route::Records => records::list::show(visit).await,
+        Route::Record => records::single::show(visit).await,
+        Route::Search => records::search::show(visit).await,
+        Route::Tail => records::tail::show(visit).await,
+        Route::Write => records::write::form(visit, None),
+        Route::Groups => groups::show(visit).await,
+        Route::Group => group::show(visit).await,
+        Route::Diagnosis => diagnosis::show(visit).await,
+        Route::Reset => reset::show(visit).await,
+        Route::Transactions => transactions::show(visit).await,
+        Route::Security => security::show(visit).await,
+        Route::Login | Route::Logout => Ok(login::form(visit, None)),
+    };
+    page.unwrap_or_else(|problem| Page::of_problem(&problem))
+}
+
+pub(crate) async fn change(visit: &Visit) -> Changed {
+    let changed = match visit.address.route() {
+        Route::Config => configs::change(visit).await,
+        Route::Write => records::write::change(visit).await,
+        Route::Reset => reset::change(visit).await,
+        Route::Login => Ok(login::change(visit).await),
+        Route::Logout => Ok(Changed::Session(String::new(), Route::Login.address())),
+        _ => Err(Problem::not_found("this page has no form")),
+    };
+    changed.unwrap_or_else(|problem| Changed::Shown(Page::of_problem(&problem)))
+}

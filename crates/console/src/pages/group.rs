@@ -1,0 +1,135 @@
+//! One group: its members, and its lag in each partition.
+
+use std::cmp::Reverse;
+
+use maud::{Markup, html};
+use thalweg_notation::names;
+use thalweg_proto::admin::v1::{self as proto, GroupState};
+
+use crate::html::widgets::Column::{Number, Text};
+use crate::html::widgets::{self, Tone, badge, cell};
+use crate::html::{Page, text};
+use crate::problem::Problem;
+use crate::route::Route;
+use crate::visit::Visit;
+
+const TABS: [(Route, &str); 3] =
+    [(Route::Group, "Lag"), (Route::Diagnosis, "Diagnose"), (Route::Reset, "Reset offsets")];
+
+pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
+    let id = visit.required("group")?;
+    let request = proto::GroupLagRequest { group_ids: vec![id.to_owned()], records_only: false };
+    let mut lag =
+        Problem::first(visit.gateway.admin().group_lag(request).await?.into_inner().groups)?;
+    Problem::check(lag.error.take())?;
+    lag.partitions.sort_by_key(|partition| Reverse(partition.lag_records));
+    let figures = [
+        ("State", state(lag.state())),
+        ("Members", cell(lag.members.len())),
+        ("Lag", cell(text::counted(lag.lag_records, "record"))),
+        ("Behind by", text::age(lag.lag_ms)),
+    ];
+    let content = html! {
+        div #group data-live {
+            (widgets::figures(figures))
+            section { h2 { "Members" } (members(visit, &lag.members)?) }
+            section { h2 { "Partitions" } (partitions(visit, &lag)?) }
+        }
+    };
+    Ok(page(id, Route::Group, content).live())
+}
+
+/// One of a group's pages, under its heading and tabs.
+pub(super) fn page(group: &str, tab: Route, content: Markup) -> Page {
+    let label = TABS.iter().find(|(route, _)| *route == tab).map_or("", |(_, label)| label);
+    Page::new(
+        format!("{label} · {group}"),
+        html! { (widgets::tabs("Group", group, tab, &TABS)) (content) },
+    )
+}
+
+pub(super) fn state(state: GroupState) -> Markup {
+    let tone = match state {
+        GroupState::Stable => Tone::Good,
+        GroupState::Empty | GroupState::Dead | GroupState::Unspecified => Tone::Neutral,
+        _ => Tone::Warning,
+    };
+    badge(tone, names::group_state(state))
+}
+
+fn members(visit: &Visit, members: &[proto::MemberLag]) -> Result<Markup, Problem> {
+    if members.is_empty() {
+        let advice = html! { p { "Start a consumer of this group. It continues at the committed offsets." } };
+        return Ok(widgets::empty("Nobody is reading.", advice));
+    }
+    let slice = widgets::slice(visit, "skip_members", members)?;
+    let row = |member: &proto::MemberLag| {
+        [
+            text::name(if member.instance_id.is_empty() {
+                &member.member_id
+            } else {
+                &member.instance_id
+            }),
+            text::name(&member.client_id),
+            text::name(&member.client_host),
+            cell(member.partition_count),
+            cell(text::counted(member.lag_records, "record")),
+            text::age(member.lag_ms),
+        ]
+    };
+    let columns = [
+        Text("Member"),
+        Text("Client id"),
+        Text("Host"),
+        Number("Partitions"),
+        Number("Lag"),
+        Number("Behind by"),
+    ];
+    Ok(html! { (widgets::table("Members", columns, slice.items.iter().map(row))) (slice.links) })
+}
+
+fn partitions(visit: &Visit, lag: &proto::GroupLag) -> Result<Markup, Problem> {
+    if lag.partitions.is_empty() {
+        let advice =
+            html! { p { "Partitions appear when a member gets them or commits an offset." } };
+        return Ok(widgets::empty("The group has no partitions.", advice));
+    }
+    let slice = widgets::slice(visit, "skip", &lag.partitions)?;
+    let failure =
+        slice.items.iter().find_map(|partition| Problem::check(partition.error.clone()).err());
+    let row = |partition: &proto::PartitionLag| {
+        let records =
+            Route::Records.of_topic(&partition.topic).with("partition", partition.partition);
+        [
+            html! { (widgets::topic_link(&partition.topic)) " / " (partition.partition) },
+            html! { @if partition.member_id.is_empty() { span.quiet { "unassigned" } } @else { (text::name(&partition.member_id)) } },
+            html! {
+                @match partition.committed_offset {
+                    Some(offset) => a href=(records.with("from", offset)) { (offset) },
+                    None => span.quiet { "none" },
+                }
+            },
+            text::known(partition.log_end_offset.map(|offset| offset.to_string())),
+            html! {
+                (text::known(partition.lag_records.map(|lag| text::counted(lag, "record"))))
+                @if partition.held_records > 0 {
+                    div { a href=(Route::Transactions.path()) { (text::number(partition.held_records)) " behind an open transaction" } }
+                }
+            },
+            text::age(partition.lag_ms),
+        ]
+    };
+    let columns = [
+        Text("Partition"),
+        Text("Member"),
+        Number("Committed offset"),
+        Number("End offset"),
+        Number("Lag"),
+        Number("Behind by"),
+    ];
+    Ok(html! {
+        @if let Some(failure) = failure { (widgets::problem(&failure)) }
+        (widgets::table("Partitions, the furthest behind first", columns, slice.items.iter().map(row)))
+        (slice.links)
+    })
+}

@@ -1,0 +1,148 @@
+//! The form that writes one record.
+
+use maud::html;
+use serde_json::json;
+use thalweg_proto::common::v1::Header;
+use thalweg_proto::producer::v1 as proto;
+
+use crate::command::Command;
+use crate::html::payload::Payload;
+use crate::html::text::is_hidden;
+use crate::html::{Page, widgets};
+use crate::pages::{Changed, topic};
+use crate::problem::Problem;
+use crate::reading::Excerpt;
+use crate::route::Route;
+use crate::visit::Visit;
+
+/// The command separates key and value with the first of these that is in neither.
+const SEPARATORS: [char; 4] = ['=', ':', '|', ';'];
+
+/// A record of text.
+#[derive(Debug, Default)]
+pub(super) struct Draft {
+    partition: Option<i32>,
+    key: Option<String>,
+    value: Option<String>,
+    headers: Vec<(String, String)>,
+}
+
+pub(in crate::pages) fn form(visit: &Visit, problem: Option<&Problem>) -> Result<Page, Problem> {
+    let topic = visit.required("topic")?;
+    let example =
+        || Draft { key: Some("KEY".into()), value: Some("VALUE".into()), ..Draft::default() };
+    let draft = problem.and_then(|_| Draft::of_form(visit).ok()).unwrap_or_else(example);
+    // A parser drops the first line break in a text area, so each gets one to drop.
+    let content = html! {
+        @if let Some(problem) = problem { (widgets::problem(problem)) }
+        form.stacked method="post" action=(Route::Write.path()) {
+            (widgets::hidden("token", &visit.token)) (widgets::hidden("topic", topic))
+            (widgets::field(visit, "key", "Key", "none"))
+            label { "Value" textarea name="value" rows="6" spellcheck="false" { "\n" (visit.text("value")) } }
+            label.check {
+                input type="checkbox" name="null" value="yes" checked[!visit.text("null").is_empty()];
+                "Write a null value, which deletes the key from a compacted topic"
+            }
+            label {
+                "Headers, one name=value in each line"
+                textarea name="headers" rows="2" spellcheck="false" { "\n" (visit.text("headers")) }
+            }
+            (widgets::field(visit, "partition", "Partition", "by the key's hash"))
+            button { "Write the record" }
+        }
+        (widgets::same_as(&draft.command(topic)))
+    };
+    Ok(topic::page(topic, Route::Write, content).failed(problem))
+}
+
+pub(in crate::pages) async fn change(visit: &Visit) -> Result<Changed, Problem> {
+    let topic = visit.required("topic")?;
+    Ok(match write(visit, topic).await {
+        Ok(written) => Changed::See(
+            super::address_of(topic, written.partition, written.base_offset).with("written", "yes"),
+        ),
+        Err(problem) => Changed::Shown(form(visit, Some(&problem))?),
+    })
+}
+
+async fn write(visit: &Visit, topic: &str) -> Result<proto::ProducedPartition, Problem> {
+    let Draft { partition, key, value, headers } = Draft::of_form(visit)?;
+    let headers = headers.into_iter().map(|(key, value)| Header { key, value: Some(value.into()) });
+    let record = proto::Record {
+        key: key.map(Into::into),
+        value: value.map(Into::into),
+        headers: headers.collect(),
+        timestamp_ms: None,
+    };
+    let payload =
+        Some(proto::produce_request::Payload::Records(proto::Records { records: vec![record] }));
+    let request =
+        proto::ProduceRequest { topic: topic.to_owned(), partition, payload, ..Default::default() };
+    let produced = visit.gateway.producer().produce(request).await.map_err(Problem::of_change)?;
+    let mut written = Problem::first(produced.into_inner().partitions)?;
+    Problem::check_change(written.error.take())?;
+    Ok(written)
+}
+
+impl Draft {
+    /// `None` unless the record is all text.
+    pub(super) fn of(record: &Excerpt) -> Option<Self> {
+        let text = |payload: &Payload| payload.whole_text().map(str::to_owned);
+        let nullable = |payload: &Option<Payload>| {
+            payload.as_ref().map_or(Some(None), |it| text(it).map(Some))
+        };
+        let headers =
+            record.headers.iter().map(|(name, value)| Some((text(name)?, text(value.as_ref()?)?)));
+        let draft = Self {
+            partition: Some(record.partition),
+            key: nullable(&record.key)?,
+            value: nullable(&record.value)?,
+            headers: headers.collect::<Option<_>>()?,
+        };
+        (draft.headers.len() == record.header_count).then_some(draft)
+    }
+
+    fn of_form(visit: &Visit) -> Result<Self, Problem> {
+        // Browsers send every line break as CRLF.
+        let value = visit.text("value").replace("\r\n", "\n");
+        let is_null = !visit.text("null").is_empty();
+        if is_null && !value.is_empty() {
+            return Err(Problem::input("the record has a value, and is also marked as null"));
+        }
+        let header = |line: &str| match line.split_once('=') {
+            Some((name, value)) => Ok((name.trim().to_owned(), value.to_owned())),
+            None => Err(Problem::input(format!("the header {line:.40?} is not name=value"))),
+        };
+        let lines = visit.text("headers").lines().filter(|line| !line.trim().is_empty());
+        Ok(Self {
+            partition: visit.number("partition")?,
+            key: Some(visit.text("key").to_owned()).filter(|key| !key.is_empty()),
+            value: (!is_null).then_some(value),
+            headers: lines.map(header).collect::<Result<_, _>>()?,
+        })
+    }
+
+    /// A plain line where that says the same, or else JSON.
+    pub(super) fn command(&self, topic: &str) -> Command {
+        let command = Command::new("produce").operand(topic).options("--partition", self.partition);
+        let Self { key, value, headers, .. } = self;
+        let all = [key, value].into_iter().flatten().flat_map(|text| text.chars());
+        let separator =
+            SEPARATORS.into_iter().find(|separator| !all.clone().any(|it| it == *separator));
+        let is_plain = headers.is_empty() && !all.clone().any(is_hidden);
+        match (key, value, separator) {
+            (None, Some(value), _) if is_plain => command.reading(value.clone()),
+            (Some(key), Some(value), Some(separator)) if is_plain => command
+                .option("--key-separator", separator)
+                .reading(format!("{key}{separator}{value}")),
+            _ => {
+                let headers: Vec<_> = headers
+                    .iter()
+                    .map(|(key, value)| json!({ "key": key, "value": value }))
+                    .collect();
+                let line = json!({ "key": key, "value": value, "headers": headers });
+                command.option("--input", "json").reading(line.to_string())
+            }
+        }
+    }
+}

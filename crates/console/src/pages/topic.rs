@@ -1,0 +1,172 @@
+//! One topic: its readers, and its partitions with their replicas.
+
+use std::cmp::Reverse;
+use std::ops::Range;
+
+use maud::{Markup, html};
+use thalweg_notation::amounts;
+use thalweg_proto::admin::v1 as proto;
+use thalweg_types::access::Operation;
+
+use crate::command::Command;
+use crate::html::widgets::Column::{Number, Text};
+use crate::html::widgets::{self, PAGE_ROWS, Tone, badge, cell};
+use crate::html::{Page, text};
+use crate::problem::Problem;
+use crate::reading;
+use crate::route::Route;
+use crate::survey::Snapshot;
+use crate::visit::Visit;
+
+const TABS: [(Route, &str); 6] = [
+    (Route::Topic, "Partitions"),
+    (Route::Records, "Records"),
+    (Route::Search, "Find a key"),
+    (Route::Tail, "Tail"),
+    (Route::Write, "Write"),
+    (Route::Configs, "Configs"),
+];
+
+pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
+    let topic = describe(visit).await?;
+    let report = visit.shared.survey.report(visit.now_ms()).await;
+    let snapshot = report.snapshot.as_deref();
+    let traffic = snapshot.and_then(|snapshot| snapshot.traffic.topics.get(&topic.name));
+    let rates = traffic.and_then(|traffic| traffic.rates);
+    let figures = [
+        ("Partitions", cell(text::number(topic.partitions.len() as i64))),
+        ("Size", text::known(traffic.and_then(|traffic| traffic.size_bytes).map(amounts::bytes))),
+        ("Records written", text::known(rates.map(|rates| text::record_rate(rates.records)))),
+        ("Bytes written", text::known(rates.map(|rates| text::byte_rate(rates.bytes)))),
+    ];
+    let partitions = partitions(visit, &topic, snapshot).await?;
+    let content = html! {
+        div #topic data-live {
+            (widgets::figures(figures))
+            section { h2 { "Read by" } (reader_table(visit, snapshot, &topic.name)) }
+            section { h2 { "Partitions" } (partitions) }
+        }
+    };
+    Ok(page(&topic.name, Route::Topic, content).live())
+}
+
+/// One of a topic's pages, under its heading and tabs.
+pub(super) fn page(topic: &str, tab: Route, content: Markup) -> Page {
+    let label = TABS.iter().find(|(route, _)| *route == tab).map_or("", |(_, label)| label);
+    Page::new(
+        format!("{label} · {topic}"),
+        html! { (widgets::tabs("Topic", topic, tab, &TABS)) (content) },
+    )
+}
+
+/// The topic that the address names.
+pub(super) async fn describe(visit: &Visit) -> Result<proto::TopicDescription, Problem> {
+    let request = proto::DescribeTopicsRequest {
+        names: vec![visit.required("topic")?.to_owned()],
+        ..Default::default()
+    };
+    let mut topic =
+        Problem::first(visit.gateway.admin().describe_topics(request).await?.into_inner().topics)?;
+    Problem::check(topic.error.take())?;
+    Ok(topic)
+}
+
+/// The groups that read a topic and that the visitor may describe, each with its lag in records. The furthest behind is first.
+pub(super) fn readers<'a>(
+    visit: &Visit,
+    snapshot: Option<&'a Snapshot>,
+    topic: &str,
+) -> Vec<(&'a str, i64)> {
+    let all = snapshot.and_then(|snapshot| snapshot.readers.as_ref()?.by_topic.get(topic));
+    let all = all.into_iter().flatten().map(|(group, lag)| (group.as_str(), *lag));
+    let mut readers: Vec<_> =
+        all.filter(|(group, _)| visit.may(Operation::Describe.on_group(group))).collect();
+    readers.sort_by_key(|(_, lag)| Reverse(*lag));
+    readers
+}
+
+fn reader_table(visit: &Visit, snapshot: Option<&Snapshot>, topic: &str) -> Markup {
+    let readers = readers(visit, snapshot, topic);
+    let is_complete = snapshot
+        .and_then(|snapshot| snapshot.readers.as_ref())
+        .is_some_and(|all| !all.is_incomplete);
+    let rows = readers
+        .iter()
+        .take(PAGE_ROWS)
+        .map(|(group, lag)| [widgets::group_link(group), cell(text::counted(*lag, "record"))]);
+    html! {
+        @if !readers.is_empty() {
+            (widgets::table("Groups that read it", [Text("Group"), Number("Lag")], rows))
+        } @else if is_complete {
+            (widgets::empty("No group reads this topic.", html! {
+                (Command::new("consume").operand(topic).option("--group", "my-group").flag("--follow"))
+            }))
+        }
+        @if !is_complete || readers.len() > PAGE_ROWS {
+            p.quiet { "Some groups may be missing here. " a href=(Route::Groups.path()) { "See all groups" } "." }
+        }
+    }
+}
+
+async fn partitions(
+    visit: &Visit,
+    topic: &proto::TopicDescription,
+    snapshot: Option<&Snapshot>,
+) -> Result<Markup, Problem> {
+    let slice = widgets::slice(visit, "skip", &topic.partitions)?;
+    let indexes = slice.items.iter().map(|partition| partition.partition);
+    let bounds = reading::bounds(&visit.gateway, &topic.name, indexes).await;
+    let bounds = bounds.unwrap_or_else(|problem| vec![Err(problem); slice.items.len()]);
+    let failure = bounds.iter().find_map(|bounds| bounds.as_ref().err());
+    let row = |(partition, bounds): (
+        &proto::PartitionDescription,
+        &Result<Range<i64>, Problem>,
+    )| {
+        let index = partition.partition;
+        let traffic = snapshot.and_then(|snapshot| snapshot.traffic.partition(&topic.name, index));
+        let bounds = bounds.as_ref().ok();
+        [
+            html! { a href=(Route::Records.of_topic(&topic.name).with("partition", index)) { (index) } },
+            replicas(partition),
+            text::known(bounds.map(|bounds| bounds.start.to_string())),
+            text::known(bounds.map(|bounds| bounds.end.to_string())),
+            text::known(traffic.and_then(|traffic| traffic.size_bytes).map(amounts::bytes)),
+            text::known(
+                traffic
+                    .and_then(|traffic| traffic.rates)
+                    .map(|rates| text::record_rate(rates.records)),
+            ),
+        ]
+    };
+    let columns = [
+        Text("Partition"),
+        Text("Replicas"),
+        Number("Start offset"),
+        Number("End offset"),
+        Number("Size"),
+        Number("Records"),
+    ];
+    Ok(html! {
+        @if let Some(failure) = failure { (widgets::problem(failure)) }
+        p.legend aria-hidden="true" {
+            "Brokers: " span.replica.leader { "n" } " leader " span.replica.follower { "n" } " in sync " span.replica.behind { "n" } " out of sync"
+        }
+        (widgets::table("Partitions", columns, slice.items.iter().zip(&bounds).map(row)))
+        (slice.links)
+    })
+}
+
+/// A box for each broker. Shape tells the states apart as well as colour.
+fn replicas(partition: &proto::PartitionDescription) -> Markup {
+    html! {
+        @for broker in &partition.replicas {
+            @let (class, state) = match partition.in_sync_replicas.contains(broker) {
+                _ if *broker == partition.leader => ("leader", "leader"),
+                true => ("follower", "in sync"),
+                false => ("behind", "out of sync"),
+            };
+            span.replica.(class) role="img" aria-label={ "broker " (broker) ", " (state) } { (broker) } " "
+        }
+        @if partition.leader < 0 { (badge(Tone::Bad, "no leader")) }
+    }
+}

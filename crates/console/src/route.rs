@@ -1,0 +1,161 @@
+//! The address of each page, in both directions.
+//!
+//! A name that a client has chosen reaches an address only as the encoded value of a parameter, after a fixed path.
+
+use std::fmt::{self, Display};
+
+/// What a path shows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Route {
+    Cluster,
+    Topics,
+    Topic,
+    Configs,
+    Config,
+    Records,
+    Record,
+    Search,
+    Tail,
+    Write,
+    Groups,
+    Group,
+    Diagnosis,
+    Reset,
+    Transactions,
+    Security,
+    Login,
+    Logout,
+}
+
+const PATHS: [(Route, &str); 18] = [
+    (Route::Cluster, "/"),
+    (Route::Topics, "/topics"),
+    (Route::Topic, "/topic"),
+    (Route::Configs, "/topic/configs"),
+    (Route::Config, "/topic/config"),
+    (Route::Records, "/topic/records"),
+    (Route::Record, "/topic/record"),
+    (Route::Search, "/topic/search"),
+    (Route::Tail, "/topic/tail"),
+    (Route::Write, "/topic/write"),
+    (Route::Groups, "/groups"),
+    (Route::Group, "/group"),
+    (Route::Diagnosis, "/group/diagnosis"),
+    (Route::Reset, "/group/reset"),
+    (Route::Transactions, "/transactions"),
+    (Route::Security, "/security"),
+    (Route::Login, "/login"),
+    (Route::Logout, "/logout"),
+];
+
+/// A path of this console with its parameters.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Address {
+    route: Route,
+    parameters: Vec<(String, String)>,
+}
+
+impl Route {
+    pub(crate) fn of_path(path: &str) -> Option<Self> {
+        PATHS.iter().find(|(_, known)| *known == path).map(|(route, _)| *route)
+    }
+
+    pub(crate) fn path(self) -> &'static str {
+        PATHS.iter().find(|(route, _)| *route == self).expect("every route has a path").1
+    }
+
+    pub(crate) fn address(self) -> Address {
+        Address { route: self, parameters: Vec::new() }
+    }
+
+    pub(crate) fn of_topic(self, topic: &str) -> Address {
+        self.address().with("topic", topic)
+    }
+
+    pub(crate) fn of_group(self, group: &str) -> Address {
+        self.address().with("group", group)
+    }
+
+    /// The entry of the main navigation that it belongs to.
+    pub(crate) fn section(self) -> Self {
+        match self.path().split('/').nth(1) {
+            Some("topic") => Self::Topics,
+            Some("group") => Self::Groups,
+            _ => self,
+        }
+    }
+}
+
+impl Address {
+    /// `None` unless `text` is a path of this console, with or without parameters.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let (path, query) = text.split_once('?').unwrap_or((text, ""));
+        Some(Route::of_path(path)?.address().with_encoded(query.as_bytes()))
+    }
+
+    /// Adds the parameters of a query or of a form.
+    pub(crate) fn with_encoded(mut self, encoded: &[u8]) -> Self {
+        self.parameters.extend(form_urlencoded::parse(encoded).into_owned());
+        self
+    }
+
+    /// Sets or replaces a parameter.
+    pub(crate) fn with(self, name: &str, value: impl Display) -> Self {
+        let mut address = self.without(name);
+        address.parameters.push((name.to_owned(), value.to_string()));
+        address
+    }
+
+    pub(crate) fn without(mut self, name: &str) -> Self {
+        self.parameters.retain(|(known, _)| known != name);
+        self
+    }
+
+    pub(crate) fn route(&self) -> Route {
+        self.route
+    }
+
+    /// Empty if it is missing.
+    pub(crate) fn get(&self, name: &str) -> &str {
+        let found = self.parameters.iter().find(|(known, _)| known == name);
+        found.map_or("", |(_, value)| value)
+    }
+}
+
+impl Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.route.path())?;
+        let mut query = form_urlencoded::Serializer::new(String::new());
+        query.extend_pairs(self.parameters.iter().filter(|(_, value)| !value.is_empty()));
+        match query.finish() {
+            query if query.is_empty() => Ok(()),
+            query => write!(f, "?{query}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn an_address_elsewhere_is_not_one_of_the_console() {
+        for text in ["//example.com/", "https://example.com/", "javascript:x", "/\\x", "/topics/.."]
+        {
+            assert_eq!(Address::parse(text), None, "{text}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn any_name_stays_a_parameter(group in "(?s).{1,40}") {
+            let text = Route::Group.of_group(&group).to_string();
+            let encoded = text.strip_prefix("/group?group=").unwrap();
+            prop_assert!(encoded.bytes().all(|b| b.is_ascii_alphanumeric() || b"%+*-._".contains(&b)));
+            let parsed = Address::parse(&text).unwrap();
+            prop_assert_eq!(parsed.get("group"), group);
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! One request for a page: who asks, and for what.
+
+use std::str::FromStr;
+use std::sync::Arc;
+
+use thalweg_types::Caller;
+use thalweg_types::access::Right;
+
+use crate::Shared;
+use crate::gateway::Gateway;
+use crate::problem::Problem;
+use crate::route::Address;
+
+pub(crate) struct Visit {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) caller: Arc<Caller>,
+    /// For a change, it includes the fields of the form.
+    pub(crate) address: Address,
+    /// Every form that changes something must send it back.
+    pub(crate) token: String,
+    pub(crate) gateway: Gateway,
+}
+
+impl Visit {
+    /// A parameter as it was sent. Empty if it is missing.
+    pub(crate) fn text(&self, name: &str) -> &str {
+        self.address.get(name)
+    }
+
+    pub(crate) fn required(&self, name: &str) -> Result<&str, Problem> {
+        let missing = || Problem::not_found(format!("the address names no {name}"));
+        Some(self.text(name)).filter(|text| !text.is_empty()).ok_or_else(missing)
+    }
+
+    /// `None` if the parameter is missing or blank.
+    pub(crate) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, Problem> {
+        let text = self.text(name).trim();
+        let invalid = |_| Problem::input(format!("{text:.40?} is not a valid number for {name}"));
+        (!text.is_empty()).then(|| text.parse().map_err(invalid)).transpose()
+    }
+
+    /// Guards what a page takes from the survey instead of a call.
+    pub(crate) fn check(&self, right: Right<'_>) -> Result<(), Problem> {
+        let checked = self.shared.parts.authorizer.check(&self.caller, right);
+        checked.map_err(|refusal| thalweg_rpc::Error::from(refusal).into())
+    }
+
+    pub(crate) fn may(&self, right: Right<'_>) -> bool {
+        self.shared.parts.authorizer.allows(&self.caller, right)
+    }
+
+    pub(crate) fn now_ms(&self) -> i64 {
+        self.shared.parts.clock.now().0
+    }
+}
