@@ -1,3 +1,5 @@
+//! The authorizer over a feed that the test writes.
+
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
