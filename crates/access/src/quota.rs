@@ -91,6 +91,14 @@ impl Meters {
     }
 
     pub(crate) fn register_metrics(&self, registry: &Registry) {
+        for kind in QuotaKind::ALL {
+            // A series that begins at 0 shows its first increase.
+            let labels = [("quota", kind.name())];
+            drop((
+                self.0.exceeded.get_or_create(&labels),
+                self.0.owed_seconds.get_or_create(&labels),
+            ));
+        }
         registry.register(|registry| {
             let help = "Uses that took or kept a client above its quota";
             registry.register("quota_exceeded", help, self.0.exceeded.clone());

@@ -1,5 +1,7 @@
 //! Kafka's calls for ACLs, users and quotas, by hand on every kind of node and with Apache Kafka's own tools.
 
+use std::process::Command;
+
 use thalweg_auth::scram::salted_password;
 use thalweg_kafka::messages::alter_configs::{AlterConfigsResource, AlterableConfig};
 use thalweg_kafka::messages::alter_user_scram_credentials::{
@@ -13,8 +15,9 @@ use thalweg_kafka::messages::{
     DeleteAclsResponse, DescribeAclsRequest, DescribeAclsResponse,
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
 };
+use thalweg_testkit::documents::Shell;
 use thalweg_testkit::network::Party;
-use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, SecureServer};
+use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, Files, SecureServer};
 use thalweg_testkit::wire::Connection;
 use thalweg_testkit::{Cluster, KafkaTools, Operator as _, Shape, finish};
 use thalweg_types::ErrorCode::{
@@ -192,6 +195,29 @@ async fn every_right_on_the_cluster_makes_no_admin_and_the_first_user_is_never_r
     secure.server.restart();
     assert_eq!(users(&mut secure.log_in(ADMIN, "changed").await).await, [ADMIN, "bob", "carol"]);
     assert!(!secure.server.whole_log().contains(ADMIN_PASSWORD));
+}
+
+#[test]
+fn a_controller_does_not_start_with_a_first_user_that_it_cannot_keep() {
+    let test = "security-first-user";
+    let (Some(shell), Some(files)) = (Shell::open(test), Files::new(test)) else { return };
+    for (address, content, cause) in [
+        ("0.0.0.0:0", "admin:planted", "set security.internal to require"),
+        ("127.0.0.1:0", "planted", "expected NAME:PASSWORD"),
+        ("127.0.0.1:0", "ANONYMOUS:planted", "the name ANONYMOUS is reserved"),
+    ] {
+        let mut controller = Command::new(shell.program());
+        controller.arg("controller").envs([
+            ("THALWEG__CONTROLLER__NODE_ID", "1"),
+            ("THALWEG__CONTROLLER__VOTERS", "1@127.0.0.1:9190"),
+            ("THALWEG__CONTROLLER__DATA_DIR", &files.path("data")),
+            ("THALWEG__CONTROLLER__INTERNAL__ADDRESS", address),
+            ("THALWEG__OPERATIONS__ADDRESS", "127.0.0.1:0"),
+            ("THALWEG__SECURITY__FIRST_USER", &format!("file:{}", files.write("first", content))),
+        ]);
+        let refused = finish(&mut controller, b"").expect_failure();
+        assert!(refused.contains(cause) && !refused.contains("planted"), "{refused}");
+    }
 }
 
 #[tokio::test]

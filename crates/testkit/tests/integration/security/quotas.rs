@@ -9,6 +9,7 @@ use thalweg_kafka::messages::{
 };
 use thalweg_record::BatchBuilder;
 use thalweg_testkit::cluster::get;
+use thalweg_testkit::documents::script;
 use thalweg_testkit::wire::Connection;
 use thalweg_testkit::{Operator as _, Server, finish};
 use thalweg_types::{CompressionType, ErrorCode, Timestamp};
@@ -54,7 +55,10 @@ async fn every_kind_of_quota_holds_its_clients_and_no_others() {
 
     let metrics = get(server.http(), "/metrics").unwrap();
     let exceeded = metrics.lines().filter(|it| it.starts_with("thalweg_quota_exceeded_total{"));
-    assert_eq!(exceeded.count(), 5, "{metrics}");
+    assert_eq!(exceeded.filter(|it| !it.ends_with(" 0")).count(), 5, "{metrics}");
+    for line in script("docs/quotas.md", "quotas").lines() {
+        server.ok(&line.replace("thalweg ", "").replace('\'', ""));
+    }
 }
 
 /// A client that ignores throttle times, with all its requests in the socket.
