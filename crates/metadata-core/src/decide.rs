@@ -4,6 +4,7 @@
 //! accepted ones are committed together.
 
 mod alter_partition;
+mod audit;
 mod balancing;
 mod configs;
 mod coordinators;

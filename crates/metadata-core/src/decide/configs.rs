@@ -136,6 +136,9 @@ impl Image {
                 Record::ConfigRemoved { resource, name }
             }));
         }
+        if matches!(&alteration.target, ConfigTarget::Topic(name) if self.is_audit_topic(name)) {
+            super::audit::check_configs(&records)?;
+        }
         let altered = self.with(&records);
         match &resource {
             ConfigResource::Group(group) => config::check_group(&altered, group, &policy.settings)?,

@@ -333,3 +333,24 @@ fn stored_lags_that_conflict_do_not_block_other_changes() {
     cluster.commit(&[Record::ConfigSet { resource: ConfigResource::Topic(id), name, value }]);
     assert!(cluster.alter(&alter(topic("t"), &[("retention.ms", Some("5"))]))[0].is_ok());
 }
+
+#[test]
+fn no_config_erases_or_blocks_the_audit_log() {
+    let mut cluster = Cluster::of_brokers(1);
+    let request = cluster.topic("__audit");
+    cluster.create_one(request).unwrap();
+    for (name, value, is_allowed) in [
+        ("retention.ms", Some("-1"), true),
+        ("retention.ms", Some("604800000"), true),
+        ("retention.ms", Some("604799999"), false),
+        ("retention.ms", None, false),
+        ("retention.bytes", Some("67108864"), true),
+        ("retention.bytes", Some("0"), false),
+        ("cleanup.policy", Some("compact"), false),
+        ("max.message.bytes", Some("1"), false),
+        ("min.insync.replicas", Some("1"), true),
+    ] {
+        let result = cluster.alter(&alter(topic("__audit"), &[(name, value)])).remove(0);
+        assert_eq!(result.is_ok(), is_allowed, "{name}={value:?}: {result:?}");
+    }
+}

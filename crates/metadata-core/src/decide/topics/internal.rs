@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use thalweg_types::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 
 use super::{CreateTopic, static_value};
-use crate::decide::Policy;
+use crate::decide::{Policy, audit};
 use crate::image::Image;
 
 /// As Kafka's, for topics that have no setting of their own.
@@ -21,18 +21,6 @@ const CONFIGS: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
     ("compression.type", "producer"),
     ("segment.bytes", "104857600"),
-    ("thalweg.durability", "fsync"),
-];
-
-/// The audit log is bounded by age and by size. Whole segments are deleted, so they are small beside both.
-const AUDIT_CONFIGS: [(&str, &str); 8] = [
-    ("cleanup.policy", "delete"),
-    ("compression.type", "producer"),
-    ("max.message.bytes", "1048588"),
-    ("retention.bytes", "268435456"),
-    ("retention.ms", "7776000000"),
-    ("segment.bytes", "16777216"),
-    ("segment.ms", "604800000"),
     ("thalweg.durability", "fsync"),
 ];
 
@@ -72,7 +60,7 @@ fn audit_topic(image: &Image, request: &CreateTopic) -> CreateTopic {
         partition_count: 1,
         replication_factor: within_live_brokers(image, REPLICATION_FACTOR),
         assignments: BTreeMap::new(),
-        configs: AUDIT_CONFIGS.map(|(name, value)| (name.into(), Some(value.into()))).into(),
+        configs: audit::CONFIGS.map(|(name, value)| (name.into(), Some(value.into()))).into(),
         new_topic_id: request.new_topic_id,
     }
 }
