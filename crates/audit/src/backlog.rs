@@ -2,7 +2,8 @@
 //!
 //! The first of several equal events is queued at once. The others of the same window are counted, and queued as one when the window ends.
 //! A flood of different events fills the window or the queue; further ones are dropped and counted. Changes have room of their own, so
-//! that a stranger's failed logins cannot push them out.
+//! that a stranger's failed logins cannot push them out. Refusals cost a client nothing, so each principal has a share of the window for
+//! them: otherwise a user without any right could make retention delete the whole log within minutes.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -15,6 +16,9 @@ pub(crate) const WINDOW_NS: u64 = 10_000_000_000;
 
 /// Of the different events in one window. This also limits how fast clients can make retention delete older records.
 const WINDOW_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// Different refusals and failed logins of one principal in one window. Further ones lose their particulars, and so merge.
+const REFUSALS_MAX: usize = 50;
 
 const QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
@@ -37,6 +41,8 @@ struct Window {
     end_ns: u64,
     /// The repeats of each event that was queued.
     repeats: HashMap<Event, Tally>,
+    /// By principal.
+    refusal_counts: HashMap<String, usize>,
     bytes: usize,
 }
 
@@ -51,8 +57,10 @@ impl Backlog {
         let window = self.window.get_or_insert_with(|| Window {
             end_ns: now_ns.saturating_add(WINDOW_NS),
             repeats: HashMap::new(),
+            refusal_counts: HashMap::new(),
             bytes: 0,
         });
+        let event = window.within_share(event);
         if let Some(repeats) = window.repeats.get_mut(&event) {
             repeats.add(time, 1);
             return has_ended;
@@ -60,6 +68,9 @@ impl Backlog {
         if window.bytes + event.size_bytes() <= WINDOW_BYTES_MAX {
             window.bytes += event.size_bytes();
             window.repeats.insert(event.clone(), Tally::default());
+            if is_refusal(&event) {
+                *window.refusal_counts.entry(event.principal.clone()).or_default() += 1;
+            }
         } else if !event.is(Kind::Change) {
             self.lose(time, 1);
             return has_ended;
@@ -127,6 +138,21 @@ impl Backlog {
     }
 }
 
+impl Window {
+    fn within_share(&self, event: Event) -> Event {
+        let count = self.refusal_counts.get(&event.principal).copied().unwrap_or_default();
+        if !is_refusal(&event) || count < REFUSALS_MAX || self.repeats.contains_key(&event) {
+            return event;
+        }
+        let bare = Event { kind: event.kind, principal: event.principal, ..Event::default() };
+        bare.with_detail("too many different ones to record each")
+    }
+}
+
+fn is_refusal(event: &Event) -> bool {
+    event.is(Kind::Refused) || event.is(Kind::LoginFailed)
+}
+
 impl Tally {
     fn add(&mut self, time: Timestamp, count: u64) {
         self.0.get_or_insert((time, 0)).1 += count;
@@ -173,7 +199,7 @@ mod tests {
     fn a_flood_is_bounded_and_counted_and_leaves_room_for_changes() {
         let mut backlog = Backlog::default();
         for number in 0..20_000 {
-            backlog.merge(event(Kind::LoginFailed, number), Timestamp(0), 0);
+            backlog.merge(event(Kind::Login, number), Timestamp(0), 0);
         }
         backlog.merge(event(Kind::Change, 0), Timestamp(0), 0);
         let remembered = backlog.window.as_ref().unwrap().repeats.len();
@@ -185,6 +211,24 @@ mod tests {
         assert!(change.event.is(Kind::Change) && lost.event.is(Kind::Lost));
         assert_eq!([lost.count, backlog.lost_count()], [20_000 - logins.len() as u64; 2]);
         assert_eq!(backlog.queue_bytes(), 0);
+    }
+
+    #[test]
+    fn one_principals_refusals_stay_few_and_are_all_counted() {
+        let mut backlog = Backlog::default();
+        let by =
+            |user: &str, number| Event { principal: user.into(), ..event(Kind::Refused, number) };
+        for number in 0..20_000 {
+            backlog.merge(by("noisy", number), Timestamp(0), 0);
+        }
+        backlog.merge(by("quiet", 7), Timestamp(0), 0);
+        backlog.end_window(WINDOW_NS);
+
+        let (noisy, quiet): (Vec<_>, Vec<_>) =
+            drain(&mut backlog).into_iter().partition(|one| one.event.principal == "noisy");
+        assert_eq!(noisy.len(), REFUSALS_MAX + 2);
+        assert_eq!(noisy.iter().map(|one| one.count).sum::<u64>(), 20_000);
+        assert_eq!(quiet.into_iter().map(|one| one.event).collect::<Vec<_>>(), [by("quiet", 7)]);
     }
 
     proptest! {

@@ -62,3 +62,55 @@ fn describe(change: &SecurityChange) -> (&'static str, String) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::iter::from_fn;
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use thalweg_env::SimClock;
+    use thalweg_metadata_core::access::Mode;
+    use thalweg_proto::internal::controller::v1::PartitionName;
+
+    use super::*;
+
+    fn recorded(recorder: &Recorder) -> Vec<String> {
+        let events = from_fn(|| recorder.pop()).map(|counted| counted.event);
+        events.map(|it| format!("{} {}: {}", it.kind, it.action, it.detail)).collect()
+    }
+
+    #[test]
+    fn a_change_is_recorded_unless_it_surely_changed_nothing() {
+        let recorder = Recorder::new(Arc::new(SimClock::default()));
+        let changed = Altered { is_changed: true, ..Altered::default() };
+        let (lost, refused) = (Error::timed_out(Duration::ZERO), Error::invalid_request("no"));
+        for result in
+            [Ok(&changed), Ok(&Altered::default()), Ok(&changed), Err(&lost), Err(&refused)]
+        {
+            recorder.altered(&Caller::local(), &SecurityChange::SetMode(Mode::On), result);
+        }
+        let expected = [
+            "change set-mode: on",
+            "change set-mode: on",
+            "change set-mode: outcome unknown: on",
+            "refused set-mode: no",
+        ];
+        assert_eq!(recorded(&recorder), expected);
+    }
+
+    #[test]
+    fn an_unclean_election_is_recorded_only_where_security_is_in_use() {
+        let recorder = Recorder::new(Arc::new(SimClock::default()));
+        let partition = Some(PartitionName { topic: "orders".to_owned(), partition: 3 });
+        let election = UncleanElection { partition, leader: 2, log_end: 70, ..Default::default() };
+        recorder.elected_unclean(&Caller::local(), &election);
+        assert_eq!(recorder.pop(), None);
+
+        recorder.record_refusal(&Caller::local(), "any", "");
+        recorder.elected_unclean(&Caller::local(), &election);
+        let expected = "change unclean-election: orders-3: broker 2 leads in epoch 0; records \
+                        from offset 70 on are lost";
+        assert_eq!(recorded(&recorder)[1], expected);
+    }
+}

@@ -10,9 +10,10 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
 use prometheus_client::metrics::counter::ConstCounter;
 use thalweg_access::{Decision, Outcome};
 use thalweg_env::Clock;
+use thalweg_login::Attempt;
 use thalweg_metadata_core::access::{ADMIN_ROLE, Verdict};
 use thalweg_telemetry::Registry;
-use thalweg_types::{Caller, Timestamp};
+use thalweg_types::{Caller, Identity, Timestamp};
 use tokio::sync::Notify;
 
 use crate::backlog::Backlog;
@@ -106,6 +107,23 @@ impl thalweg_access::Observer for Recorder {
             Verdict::NoRule => "no rule allows it".to_owned(),
         };
         self.record(Event::by(kind, decision.caller).needing(decision.right).with_detail(&detail));
+    }
+}
+
+impl thalweg_login::Observer for Recorder {
+    fn observe(&self, attempt: Attempt<'_>) {
+        let by = |kind, identity| {
+            let Caller { listener, peer, .. } = attempt.caller;
+            Event::by(kind, &Caller { listener: Arc::clone(listener), peer: *peer, identity })
+        };
+        let event = match attempt.outcome {
+            Ok(identity) => by(Kind::Login, identity.clone()),
+            Err(failure) => {
+                let claimed = attempt.user.map_or_else(|| Identity::named(""), Identity::user);
+                by(Kind::LoginFailed, claimed).with_detail(&failure.to_string())
+            }
+        };
+        self.record(event.doing(attempt.method));
     }
 }
 

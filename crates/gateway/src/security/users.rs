@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use thalweg_auth::scram::{ITERATIONS_DEFAULT, credential_from_password};
+use thalweg_login::Authenticator;
 use thalweg_metadata_core::Image;
 use thalweg_metadata_core::access::{RuleFilter, SecurityChange};
 use thalweg_proto::security::v1 as proto;
@@ -94,8 +95,11 @@ pub(super) async fn delete<B: BrokerPort>(
     Ok(proto::DeleteUserResponse { removed_rules, left_roles })
 }
 
-pub(super) fn check_private(is_encrypted: bool, caller: &Caller) -> Result<(), Error> {
-    if is_encrypted || caller.peer.is_none_or(|it| it.ip().to_canonical().is_loopback()) {
+pub(super) fn check_private(
+    authenticator: Option<&Authenticator>,
+    caller: &Caller,
+) -> Result<(), Error> {
+    if authenticator.is_some_and(|it| it.accepts_secrets(caller)) {
         return Ok(());
     }
     let message = "a password is accepted only over TLS or from loopback; this one was sent \
@@ -133,8 +137,8 @@ fn check_expectation(image: &Image, user: &str, expect: i32) -> Result<(), Error
     Err(error.not_applied())
 }
 
-fn mechanisms(image: &Image, user: &str) -> impl Iterator<Item = ScramMechanism> {
-    ScramMechanism::ALL.into_iter().filter(move |it| image.credential(user, *it).is_some())
+fn mechanisms<'a>(image: &'a Image, user: &'a str) -> impl Iterator<Item = ScramMechanism> {
+    image.credentials(user).map(|(mechanism, _)| mechanism)
 }
 
 fn roles(image: &Image, user: &str) -> Vec<String> {

@@ -64,7 +64,11 @@ impl Machine {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
         let authenticator = logins::authenticator(settings, service, &clock, &registry)?;
         let audit = Recorder::new(Arc::clone(&clock));
-        audit.register_metrics(&registry);
+        // The others write no audit log.
+        if !matches!(service, Service::Controller | Service::Edge) {
+            audit.register_metrics(&registry);
+            authenticator.observe(Arc::new(audit.clone()));
+        }
         Ok(Self {
             audit,
             service,
