@@ -55,7 +55,14 @@ async fn change(
         host: host.clone().unwrap_or_default(),
         deny,
     });
-    apply(server, change, &rules.collect::<Vec<_>>(), output.format).await
+    apply(server, change, &rules.collect::<Vec<_>>(), output.format).await?;
+    // The change stands even if it has taken the right to ask.
+    let asked =
+        server.security().describe_authorization(proto::DescribeAuthorizationRequest {}).await;
+    if let Ok(answer) = asked {
+        warn_unless_enforced(answer.get_ref().mode());
+    }
+    Ok(())
 }
 
 async fn apply(
@@ -137,9 +144,7 @@ async fn explain(server: &Server, arguments: &Explain) -> Result<(), Failure> {
         ]);
     }
     output::write(output.format, &facts, &["decision", "reason"], rows)?;
-    if mode != proto::Mode::On {
-        eprintln!("thalweg: the mode is {}, so rules are not enforced", mode_name(mode));
-    }
+    warn_unless_enforced(mode);
     match refused {
         0 => Ok(()),
         _ => Err(Failure::Found(format!("the rules refuse {refused} of {}", facts.len()))),
@@ -195,6 +200,13 @@ async fn mode(server: &Server, wanted: Option<Mode>, format: OutputFormat) -> Re
     }
     let name = mode_name(mode);
     Ok(output::write(format, &json!({ "mode": name }), &["mode"], vec![vec![name.to_owned()]])?)
+}
+
+fn warn_unless_enforced(mode: proto::Mode) {
+    if mode != proto::Mode::On {
+        let mode = mode_name(mode);
+        eprintln!("thalweg: rules are not enforced in the mode {mode}; see thalweg acl mode");
+    }
 }
 
 pub(super) fn rule_facts(rule: &proto::Rule) -> Value {
