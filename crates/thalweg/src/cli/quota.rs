@@ -21,6 +21,7 @@ pub(crate) enum Quota {
 
 Rates are per second and per node. The other quotas are request_percentage and
 controller_mutation_rate.")]
+    #[command(override_usage = "thalweg quota set [OPTIONS] <--for-...> <QUOTA=RATE>...")]
     Set {
         #[command(flatten)]
         entity: Entity,
@@ -33,6 +34,7 @@ controller_mutation_rate.")]
     #[command(after_help = "Examples:
   thalweg quota delete --for-user alice producer_byte_rate
   thalweg quota delete --for-client-id '*'")]
+    #[command(override_usage = "thalweg quota delete [OPTIONS] <--for-...> [QUOTA]...")]
     Delete {
         #[command(flatten)]
         entity: Entity,
