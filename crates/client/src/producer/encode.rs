@@ -1,6 +1,7 @@
 //! From a typed record to bytes: codecs, interceptors and size limits. All of it runs outside the lock, in buffers of the thread.
 
 use std::cell::Cell;
+use std::ops::Range;
 
 use bytes::BytesMut;
 use thalweg_client_core::producer::Entry;
@@ -16,6 +17,9 @@ const KEPT_BYTES_MAX: usize = 1024 * 1024;
 
 /// Up to this many headers, adding one in an interceptor allocates nothing.
 const INLINE_HEADERS_MAX: usize = 8;
+
+/// A batch stores differences of timestamps, which must fit in 64 bits. Brokers accept times before 1970.
+const TIMESTAMPS: Range<i64> = -(1 << 62)..1 << 62;
 
 thread_local! {
     /// Taken out during use, so a codec or an interceptor may itself send records.
@@ -111,7 +115,8 @@ impl Shared {
     #[inline]
     fn check(&self, record: &Prepared<'_>) -> Result<(), Error> {
         let limit = self.settings.request_bytes_max.min(self.settings.memory_bytes);
-        if record.entry.batch_bytes_max() > limit || record.entry.timestamp.0 < 0 {
+        if record.entry.batch_bytes_max() > limit || !TIMESTAMPS.contains(&record.entry.timestamp.0)
+        {
             return Err(self.unacceptable(record));
         }
         Ok(())
@@ -119,9 +124,11 @@ impl Shared {
 
     #[cold]
     fn unacceptable(&self, Prepared { topic, entry, .. }: &Prepared<'_>) -> Error {
-        if entry.timestamp.0 < 0 {
-            let message =
-                format!("a record for {topic} has the negative timestamp {}", entry.timestamp);
+        if !TIMESTAMPS.contains(&entry.timestamp.0) {
+            let message = format!(
+                "a record for {topic} has the timestamp {}, which is out of range",
+                entry.timestamp
+            );
             return error(ErrorKind::InvalidArgument, message);
         }
         let (limit, name) = (self.settings.request_bytes_max, "max.request.size")

@@ -9,6 +9,7 @@ mod consumer;
 mod examples;
 mod listener;
 mod manual;
+mod other_clients;
 mod producer;
 mod security;
 mod suite;

@@ -34,8 +34,8 @@ async fn a_bad_record_is_refused_by_name_and_harms_no_other() {
     assert_refused(sent, ErrorKind::TooLarge, "max.request.size is 1000");
     let sent = producer.send(empty().header("h", &large)).await;
     assert_refused(sent, ErrorKind::TooLarge, "max.request.size is 1000");
-    let sent = producer.send(empty().timestamp(Timestamp(-5))).await;
-    assert_refused(sent, ErrorKind::InvalidArgument, "negative timestamp");
+    let sent = producer.send(empty().timestamp(Timestamp(i64::MIN))).await;
+    assert_refused(sent, ErrorKind::InvalidArgument, "out of range");
     for partition in [-1, 2] {
         let sent = producer.send(empty().partition(partition)).await;
         assert_refused(sent, ErrorKind::UnknownTopic, "no such partition");
