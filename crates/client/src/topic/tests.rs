@@ -1,3 +1,5 @@
+//! Records from their codecs into a batch, and back.
+
 use std::collections::BTreeMap;
 
 use bytes::BytesMut;
