@@ -41,7 +41,7 @@ pub use unsent::Unsent;
 
 /// Sends records in batches. Cheap to clone, and clones share their batches.
 ///
-/// With the default settings, a partition gets the records once and in the order of the calls. If the last clone is dropped without
+/// With the default settings, a partition gets the records once, and in the order in which `send` accepted them. If the last clone is dropped without
 /// [`close`](Self::close), the records are still sent in the background, and failures are logged.
 #[derive(Clone)]
 pub struct Producer(Arc<Handle>);

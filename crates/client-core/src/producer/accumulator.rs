@@ -174,13 +174,15 @@ impl<T, E: Clone> Accumulator<T, E> {
         });
     }
 
-    /// No present batch lingers any longer.
-    pub fn hurry(&mut self) {
+    /// No present batch lingers any longer. Returns whether one did.
+    pub fn hurry(&mut self) -> bool {
+        let mut has_changed = false;
         for key in &self.active {
             if let Some(open) = self.lanes[key.0].waiting.back_mut() {
-                open.is_due = true;
+                has_changed |= !std::mem::replace(&mut open.is_due, true);
             }
         }
+        has_changed
     }
 
     /// Gives up every batch for `node`, or every batch at all.

@@ -86,9 +86,8 @@ impl Shared {
                 Ok(Delivery::new(appended.ticket, appended.position, record.entry.timestamp))
             }
             Err(refusal) => {
-                if refusal == Refusal::MemoryFull {
-                    // Lingering batches hold the memory that this record waits for.
-                    state.accumulator.hurry();
+                // Lingering batches hold the memory that this record waits for.
+                if refusal == Refusal::MemoryFull && state.accumulator.hurry() {
                     self.work.notify_one();
                 }
                 Err(Obstacle::Refused(refusal))

@@ -89,6 +89,8 @@ impl Sender {
             while let Some(Some(event)) = self.pending.next().now_or_never() {
                 self.handle(event);
             }
+            // With busy callers there is always work, but the connections need this thread too.
+            tokio::task::coop::consume_budget().await;
         }
     }
 

@@ -137,3 +137,38 @@ async fn a_transaction_that_timed_out_is_aborted_and_the_producer_goes_on() {
         assert_eq!(values(&broker), ["quick"]);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_consumers_offsets_count_only_with_the_commit() {
+    for version in [1, 2] {
+        let (broker, producer) = start(version, &[]).await;
+        broker.create_topic("input", 1);
+        broker.append("input", 0, None, Some(b"x"));
+        let consumer = broker.client().await.consumer("g").topics(&["input"]);
+        let consumer = consumer.set("enable.auto.commit", "false").unwrap();
+        let mut consumer =
+            consumer.set("auto.offset.reset", "earliest").unwrap().build().await.unwrap();
+        consumer.poll().await.unwrap();
+        let (progress, committed) = (consumer.progress(), || broker.committed("g", "input", 0));
+
+        let transaction = producer.begin().await.unwrap();
+        transaction.add_offsets(&progress).await.unwrap();
+        transaction.abort().await.unwrap();
+        assert_eq!(committed(), None);
+
+        broker.once(Call::TxnOffsetCommit, Fault::Error(ErrorCode::NotCoordinator));
+        let transaction = written(&producer, "a").await;
+        transaction.add_offsets(&progress).await.unwrap();
+        transaction.commit().await.unwrap();
+        tokio::time::sleep(SECOND).await;
+        assert_eq!(committed(), Some(Offset(1)));
+        assert_eq!(broker.calls(Call::AddOffsetsToTxn) > 0, version == 1);
+
+        // A member that has left cannot commit, and the records of its transaction fall with its offsets.
+        consumer.close(SECOND).await.unwrap();
+        let transaction = written(&producer, "late").await;
+        transaction.add_offsets(&progress).await.unwrap_err();
+        assert_eq!(transaction.commit().await.unwrap_err().kind, ErrorKind::Aborted);
+        assert_eq!(values(&broker), ["a"]);
+    }
+}
