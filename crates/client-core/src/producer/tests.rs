@@ -105,6 +105,35 @@ fn batches_behind_a_refused_one_go_on_in_the_next_epoch() {
 }
 
 #[test]
+fn nothing_goes_again_until_all_attempts_are_answered() {
+    let mut bench = Bench::new(rules(), 1);
+    let first = bench.send().unwrap();
+    bench.acknowledge(first);
+    let [second, third, fourth] = [(); 3].map(|()| bench.send().unwrap());
+
+    bench.answer(second, Answer::Retry("timed out", Outcome::Unknown));
+    bench.acknowledge(third);
+    assert!(bench.drain().is_empty());
+    bench.acknowledge(fourth);
+
+    let again = bench.drain().pop().unwrap();
+    assert_eq!(bench.acknowledge(again), (7, 0, 1));
+}
+
+#[test]
+fn a_batch_that_may_be_applied_fails_rather_than_get_new_numbers() {
+    let mut bench = Bench::new(rules(), 1);
+    let first = bench.send().unwrap();
+    bench.answer(first, Answer::Retry("connection lost", Outcome::Unknown));
+    let again = bench.drain().pop().unwrap();
+    bench.answer(again, Answer::OutOfSequence("unknown producer"));
+
+    let mut ended = Vec::new();
+    bench.producer.take_ended(&mut ended);
+    assert!(matches!(ended[..], [Ended { result: Err((_, Outcome::Unknown)), .. }]));
+}
+
+#[test]
 fn a_partition_whose_epochs_are_used_up_waits_for_a_new_id() {
     let mut bench = Bench::new(rules(), 1);
     bench.producer.set_identity(Identity { epoch: ProducerEpoch(i16::MAX - 1), ..IDENTITY });

@@ -165,7 +165,7 @@ impl World {
                 let leaders = self.leaders.map(|node| Some(NodeId(node as i32)));
                 self.producer.set_leaders(&name(), leaders.into_iter());
             }
-            Step::Resume(partition) => self.resume(partition),
+            Step::Resume(partition) => self.resume_if_failed(partition),
             Step::Wait(ms) => self.wait(ms),
         }
         self.collect();
@@ -211,7 +211,7 @@ impl World {
         }
     }
 
-    fn resume(&mut self, partition: usize) {
+    fn resume_if_failed(&mut self, partition: usize) {
         let failed = |it: &Promise| self.results.get(&it.batch).is_some_and(|it| it.0.is_err());
         let resumed = self.resumed[partition];
         if self
@@ -219,11 +219,15 @@ impl World {
             .iter()
             .any(|it| (it.partition, it.resumed) == (partition, resumed) && failed(it))
         {
-            self.give_back();
-            self.resumed[partition] += 1;
-            let partition = PartitionIndex(partition as i32);
-            self.producer.resume(&TopicPartition { topic: name(), partition });
+            self.resume(partition);
         }
+    }
+
+    fn resume(&mut self, partition: usize) {
+        self.give_back();
+        self.resumed[partition] += 1;
+        let partition = PartitionIndex(partition as i32);
+        self.producer.resume(&TopicPartition { topic: name(), partition });
     }
 
     fn send(&mut self, node: usize) {
