@@ -16,7 +16,7 @@ const HEADER_OVERHEAD_BYTES_MAX: usize = 10;
 /// A buffer is at least this large, so that small records do not move it at once.
 const BUFFER_BYTES_MIN: usize = 512;
 
-/// One record. Its timestamp is not negative.
+/// One record. The difference between any two timestamps must fit in 64 bits.
 #[derive(Debug, Clone, Copy)]
 pub struct Entry<'a> {
     pub timestamp: Timestamp,
