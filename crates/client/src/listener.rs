@@ -112,7 +112,7 @@ impl Client {
 
     /// Begins a listener in a share group (KIP-932), where the brokers hand out single records in no order.
     ///
-    /// It needs a cluster that serves share groups, such as Apache Kafka 4.2. Thalweg does not.
+    /// It needs a cluster that serves share groups, such as Apache Kafka 4.4. Thalweg does not.
     pub fn queue<K, V>(&self, group: &str, topic: &Topic<K, V>) -> ListenerBuilder<K, V> {
         let mut builder = self.listener(group, topic).workers(1, Order::Any).retry(Retry::server());
         builder.options.is_queue = true;

@@ -32,12 +32,16 @@ impl Fetches {
     pub(super) fn reads(&mut self, now: Moment) -> Vec<(Token, Request)> {
         let share_bytes = self.share_bytes();
         let useful_bytes = share_bytes.min(self.config.partition_bytes_max);
-        if self.free_bytes() < useful_bytes {
+        let mut plans: Vec<_> = self.plans(now).into_iter().collect();
+        // If memory is short, the node that has waited longest gets it.
+        plans.sort_by_key(|(node, _)| self.sessions.get(node).map(|session| session.asked));
+        let wanted_count: usize = plans.iter().map(|(_, plan)| plan.partitions.len()).sum();
+        if self.free_bytes() < useful_bytes.saturating_mul(wanted_count) {
             self.evict(share_bytes);
         }
         let mut requests = Vec::new();
         let mut free_bytes = self.free_bytes();
-        for (node, plan) in self.plans(now) {
+        for (node, plan) in plans {
             self.is_starved |= plan.must_wait || plan.omits_some || free_bytes < useful_bytes;
             if plan.must_wait || plan.partitions.is_empty() || free_bytes < useful_bytes {
                 continue;
@@ -98,13 +102,15 @@ impl Fetches {
         let wanted: Vec<_> = plan.partitions.into_iter().filter_map(want).collect();
         let by_name = wanted.iter().any(|(_, wanted)| wanted.topic_id.is_zero());
         let wait_ms_max = if plan.omits_some { SHORT_WAIT_MS } else { u64::MAX };
+        let session = self.sessions.entry(node).or_default();
+        session.asked = token;
         let request = FetchRequest {
             max_wait_ms: clamped(self.config.wait_ms_max.min(wait_ms_max)),
             min_bytes: clamped(self.config.fetch_bytes_min.min(bytes)),
             max_bytes: clamped(bytes),
             isolation_level: i8::from(self.config.isolation == IsolationLevel::ReadCommitted),
             rack_id: self.config.rack.as_str().into(),
-            ..self.sessions.entry(node).or_default().request(wanted)
+            ..session.request(wanted)
         };
         (token, Request::Fetch { node, request, by_name })
     }
@@ -182,6 +188,13 @@ impl Fetches {
                 if slot.leader.node != Some(node) || buffer.size_bytes() > 0 =>
             {
                 return self.refused(partition, ErrorCode::OffsetNotAvailable, now);
+            }
+            // The position is from a later leader than this one, which may not know yet that it was replaced.
+            ErrorCode::OffsetOutOfRange
+                if (0..buffer.fetched.epoch.0).contains(&slot.leader.epoch.0) =>
+            {
+                self.is_metadata_stale = true;
+                return self.fail(partition, Failure::Refused(ErrorCode::UnknownLeaderEpoch), now);
             }
             ErrorCode::OffsetOutOfRange => {
                 let failure = Failure::OutOfRange(buffer.fetched.offset);

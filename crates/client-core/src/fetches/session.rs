@@ -6,13 +6,15 @@ use thalweg_kafka_codec::messages::fetch::{FetchPartition, FetchTopic, Forgotten
 use thalweg_kafka_codec::messages::{FetchRequest, FetchResponse};
 use thalweg_types::{TopicId, TopicPartition};
 
-use crate::wire::by_topic;
+use crate::wire::{Token, by_topic};
 
 /// The epoch of a request that names every partition, closes the old session and asks for a new one.
 const FULL: i32 = 0;
 
 #[derive(Debug, Default)]
 pub(super) struct Session {
+    /// The last request.
+    pub(super) asked: Token,
     id: i32,
     epoch: i32,
     /// What the broker remembers, if the last request has reached it.

@@ -238,6 +238,19 @@ fn without_a_reset_policy_a_missing_or_invalid_offset_is_a_failure() {
 }
 
 #[test]
+fn a_leader_older_than_the_position_causes_no_reset() {
+    let mut world = World::small(Position::Committed, Some(Position::Latest));
+    let cursor = Cursor { offset: Offset(8), epoch: LeaderEpoch(1) };
+    world.brokers.committed = Some(Ok(Stored { cursor, metadata: String::new() }));
+    assert_eq!(world.offsets(9), []);
+    assert!(world.fetches.take_failure().is_some());
+    world.brokers.logs[0].epoch = 1;
+    world.brokers.logs[0].append(3, None);
+    world.rounds(30);
+    assert_eq!(world.offsets(9), [8]);
+}
+
+#[test]
 fn a_time_after_the_last_record_is_the_end() {
     let mut world = World::small(Position::Time(Timestamp(2)), None);
     world.rounds(10);

@@ -243,6 +243,8 @@ impl Shared {
         if is_current {
             state.unassign(partitions);
             self.wake_group.notify_one();
+            // Their batches may have been what kept the other partitions from being fetched.
+            self.wake_fetching.notify_one();
         }
     }
 

@@ -225,3 +225,24 @@ async fn a_transaction_takes_the_progress_of_a_member_but_not_after_a_loss() {
         assert_eq!(broker.committed("g", "t", 0), Some(Offset(1)));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn fetching_goes_on_when_the_partition_with_a_full_buffer_is_revoked() {
+    let broker = TestBroker::start_with(Options { nodes: 1, ..Options::default() }).await;
+    fill(&broker, 2, 0);
+    (0..100).for_each(|_| _ = broker.append("t", 1, None, None));
+    let settings = |instance| {
+        [
+            ("group.instance.id", instance),
+            ("group.remote.assignor", "range"),
+            ("fetch.memory.bytes", "2048"),
+            ("max.poll.records", "1"),
+        ]
+    };
+    let (mut first, _) = watched(&broker, &settings("a")).await;
+    read(&mut first, 1).await;
+    let _second = watched(&broker, &settings("b")).await;
+    sleep(SECOND).await;
+    broker.append("t", 0, None, None);
+    assert_eq!(read(&mut first, 1).await, [(0, vec![0])].into());
+}
