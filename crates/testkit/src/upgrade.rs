@@ -154,7 +154,8 @@ fn assert_fails_to_start(cluster: &mut Cluster, party: Party, older: &Path) {
     cluster.spawn(party);
     assert!(!cluster.wait_end(party).success());
     let log = cluster.log(party);
-    assert!(log.contains(&format!("the cluster runs feature {FEATURE} at level")), "{log}");
+    // Release 0.1.0 lacks several features, and only the first is named.
+    assert!(log.contains("the cluster runs feature ") && log.contains(" at level "), "{log}");
 }
 
 /// The attempt has done the node no harm.
