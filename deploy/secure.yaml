@@ -43,6 +43,8 @@ services:
       <<: *server
       THALWEG__GATEWAY__KAFKA__PROTOCOL: SASL_SSL
       THALWEG__GATEWAY__GRPC__PROTOCOL: SASL_SSL
+      # For the console. Metrics then need a login too.
+      THALWEG__OPERATIONS__PROTOCOL: SASL_SSL
       # Docker chooses the network's addresses from these. So any container in the network can name a client's address.
       THALWEG__GATEWAY__PROXY_FROM: 10.0.0.0/8,172.16.0.0/12,192.168.0.0/16
     # The scripts run the command line here, which needs the root.

@@ -220,6 +220,7 @@ pub struct Gateway {
     pub fetch_sessions_max: usize,
     /// 0 = never.
     pub group_lag_interval_ms: u64,
+    pub console: bool,
     #[serde(deserialize_with = "networks")]
     pub proxy_from: Vec<IpNet>,
     pub kafka: Kafka,

@@ -194,6 +194,18 @@ pub fn kcat(kafka: SocketAddr, test: &str) -> Option<Command> {
     Some(command)
 }
 
+/// A script of `clients/browser` that drives Debian's Chromium, or a recorded skip of the test.
+pub fn browser(script: &str, test: &str) -> Option<Command> {
+    let environment = clients_directory().join("browser");
+    if !environment.join(".installed").exists() {
+        skip(test, "no browser: run scripts/install-test-clients");
+        return None;
+    }
+    let mut command = Command::new(environment.join("bin/python"));
+    command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/browser").join(script));
+    Some(command)
+}
+
 /// Where the client programs were built.
 pub(crate) fn clients_directory() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/clients")

@@ -497,13 +497,17 @@ impl Cluster {
         self.node(party).whole_log()
     }
 
+    /// The operations listener of a process that runs.
+    pub fn http(&self, party: Party) -> SocketAddr {
+        self.node(party).address("http").expect("it has said where it listens")
+    }
+
     /// What a process says of itself: whether it can do its work, and the conditions of that, a line each.
     ///
     /// # Panics
     /// When it has no HTTP listener yet.
     pub fn readiness(&self, party: Party) -> (bool, String) {
-        let address = self.node(party).address("http").expect("it has said where it listens");
-        match http::get(address, "/readyz") {
+        match http::get(self.http(party), "/readyz") {
             Ok((status, body)) => (status == 200, body),
             Err(error) => (false, format!("no answer: {error}")),
         }
@@ -524,8 +528,7 @@ impl Cluster {
     /// # Panics
     /// When it does not answer.
     pub fn metrics(&self, party: Party) -> String {
-        let address = self.node(party).address("http").expect("it has said where it listens");
-        get(address, "/metrics").expect("it answers")
+        get(self.http(party), "/metrics").expect("it answers")
     }
 
     /// Waits until a process says that it can do its work, or that it cannot, in words that contain `why`.

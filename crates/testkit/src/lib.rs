@@ -38,7 +38,7 @@ mod wait;
 pub mod wire;
 
 pub use apache_kafka::ApacheKafka;
-pub use client::{Client, Library, kcat};
+pub use client::{Client, Library, browser, kcat};
 pub use cluster::{Cluster, Shape};
 pub use cluster_loop::{Plan, cluster_loop};
 pub use container_run::Step;

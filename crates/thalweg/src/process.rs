@@ -13,6 +13,7 @@ mod audit;
 mod broker;
 mod broker_port;
 mod composition;
+mod console;
 mod controller;
 mod coordination;
 mod coordinator;

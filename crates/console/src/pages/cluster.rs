@@ -81,7 +81,10 @@ fn summary(snapshot: &Snapshot) -> Markup {
         ("Brokers", serving("broker")),
         ("Coordinators", serving("coordinator")),
         ("Gateways", serving("gateway")),
-        ("Topics", count(snapshot.traffic.topics.len())),
+        (
+            "Topics",
+            count(snapshot.traffic.topics.values().filter(|topic| !topic.is_internal).count()),
+        ),
         ("Partitions", count(cluster.partitions.unwrap_or_default().total as usize)),
     ];
     widgets::figures(all.into_iter().filter_map(|(name, value)| Some((name, value?))))
@@ -148,8 +151,8 @@ fn brokers(snapshot: &Snapshot) -> Markup {
         Text("State"),
         Text("Address"),
         Text("Disk"),
-        Number("Records"),
-        Number("Bytes"),
+        Number("Record rate"),
+        Number("Byte rate"),
         Number("Leaders"),
         Number("Replicas"),
     ];

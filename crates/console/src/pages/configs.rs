@@ -27,7 +27,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page, Problem> {
             },
             value(&config.name, config.value.as_deref()),
             source(config),
-            value(&config.name, default(config)),
+            value(&config.name, default(config).as_deref()),
         ]
     };
     let columns = [Text("Config"), Text("Value"), Text("Source"), Text("Default")];
@@ -53,7 +53,7 @@ pub(super) async fn form(visit: &Visit, problem: Option<&Problem>) -> Result<Pag
         p { (config.documentation) }
         @if is_changed { p.done role="status" { "The change is in effect." } }
         @if let Some(problem) = problem { (widgets::problem(problem)) }
-        (widgets::figures([("Value", value(name, config.value.as_deref())), ("Source", source(&config)), ("Default", value(name, default(&config)))]))
+        (widgets::figures([("Value", value(name, config.value.as_deref())), ("Source", source(&config)), ("Default", value(name, default(&config).as_deref()))]))
         form.inline method="post" action=(Route::Config.path()) {
             (widgets::hidden("token", &visit.token)) (widgets::hidden("topic", topic)) (widgets::hidden("config", name))
             label {
@@ -109,16 +109,19 @@ fn is_own(config: &proto::DescribedConfig) -> bool {
     config.source() == ConfigSource::Topic
 }
 
-/// What applies if the topic sets nothing. A synonym may count in hours or minutes, which its name then shows.
-fn default(config: &proto::DescribedConfig) -> Option<&str> {
-    match is_own(config) {
-        true => config
-            .values
-            .iter()
-            .find(|value| value.source() != ConfigSource::Topic)
-            .map(|value| value.value.as_str()),
-        false => config.value.as_deref(),
+/// What applies if the topic sets nothing, in the config's own unit.
+fn default(config: &proto::DescribedConfig) -> Option<String> {
+    if !is_own(config) {
+        return config.value.clone();
     }
+    let next = config.values.iter().find(|value| value.source() != ConfigSource::Topic)?;
+    let unit_ms = match next.name.rsplit('.').next() {
+        Some("hours") => 3_600_000,
+        Some("minutes") => 60_000,
+        _ => return Some(next.value.clone()),
+    };
+    // Any negative time means no limit.
+    Some(next.value.parse::<i64>().ok()?.saturating_mul(unit_ms).max(-1).to_string())
 }
 
 fn source(config: &proto::DescribedConfig) -> Markup {

@@ -24,7 +24,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
             "There is no group that you can see.",
             html! {
                 p { "Read a topic as a group, and it appears here:" }
-                (Command::new("consume").operand("orders").option("--group", "my-group").flag("--follow"))
+                (Command::new("consume").operand("orders").option("--group", "my-group"))
             },
         ),
         false => table(visit, &listed.groups).await,

@@ -26,7 +26,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let id = visit.required("group")?;
     let preview = match visit.text("to").trim() {
         "" => Ok(
-            html! { p.quiet { "Nothing changes until you confirm the preview. The group must have no members then." } },
+            html! { p.quiet { "Nothing changes until you confirm the preview. The group must have no members." } },
         ),
         _ => preview(visit).await,
     };

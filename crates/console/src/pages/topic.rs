@@ -99,7 +99,7 @@ fn reader_table(visit: &Visit, snapshot: Option<&Snapshot>, topic: &str) -> Mark
             (widgets::table("Groups that read it", [Text("Group"), Number("Lag")], rows))
         } @else if is_complete {
             (widgets::empty("No group reads this topic.", html! {
-                (Command::new("consume").operand(topic).option("--group", "my-group").flag("--follow"))
+                (Command::new("consume").operand(topic).option("--group", "my-group"))
             }))
         }
         @if !is_complete || readers.len() > PAGE_ROWS {
@@ -144,7 +144,7 @@ async fn partitions(
         Number("Start offset"),
         Number("End offset"),
         Number("Size"),
-        Number("Records"),
+        Number("Record rate"),
     ];
     Ok(html! {
         @if let Some(failure) = failure { (widgets::problem(failure)) }

@@ -36,8 +36,8 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
         Number("Partitions"),
         Number("Replicas"),
         Number("Size"),
-        Number("Records"),
-        Number("Bytes"),
+        Number("Record rate"),
+        Number("Byte rate"),
         Text("Read by"),
     ];
     let content = html! {

@@ -30,6 +30,7 @@ pub(crate) struct Traffic {
 #[derive(Debug)]
 pub(crate) struct TopicTraffic {
     id: String,
+    pub(crate) is_internal: bool,
     pub(crate) partitions: Vec<PartitionTraffic>,
     /// Of the leaders' replicas.
     pub(crate) size_bytes: Option<u64>,
@@ -108,6 +109,7 @@ impl Traffic {
         let described = || topic.partitions.iter();
         let summed = TopicTraffic {
             id: topic.topic_id.clone(),
+            is_internal: topic.internal,
             size_bytes: partitions
                 .iter()
                 .filter_map(|partition| partition.size_bytes)

@@ -795,6 +795,12 @@ pub const KEYS: &[Key] = &[
         "Maximum number of incremental fetch sessions that the gateway caches.",
     )
     .in_cluster_only(),
+    Key::new(
+        "gateway.console",
+        Kind::Boolean,
+        Default::Boolean(true),
+        "Whether the web console is served at `operations.address`.",
+    ),
     Key::integer(
         "gateway.group_lag_interval_ms",
         30 * SECOND_MS,

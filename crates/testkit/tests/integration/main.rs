@@ -12,6 +12,7 @@ macro_rules! with {
 mod clients;
 mod cluster;
 mod compaction;
+mod console;
 mod cost;
 mod disks;
 mod hostile;

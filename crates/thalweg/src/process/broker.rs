@@ -48,7 +48,7 @@ impl Composition for Broker {
 
     async fn start(loaded: &Loaded) -> Result<Self, StartError> {
         let settings = &loaded.settings;
-        let machine = Machine::serving_clients(settings, Self::SERVICE)?;
+        let machine = Machine::new(settings, Self::SERVICE)?;
         nodes::report_open_listeners(settings, Self::SERVICE, &machine.registry);
         let logs = BrokerDir::examine(&*machine.fs, &settings.broker.data_dir)?;
         let nodes = nodes::start(settings, Self::SERVICE, Some(&logs.path), &machine.registry)?;

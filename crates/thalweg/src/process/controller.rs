@@ -42,7 +42,7 @@ impl Composition for Controller {
 
     async fn start(loaded: &Loaded) -> Result<Self, StartError> {
         let settings = &loaded.settings;
-        let machine = Machine::serving_clients(settings, Self::SERVICE)?;
+        let machine = Machine::new(settings, Self::SERVICE)?;
         nodes::report_open_listeners(settings, Self::SERVICE, &machine.registry);
         let metadata = data_dir::of_controller(&settings.controller.data_dir)?;
         let nodes = nodes::start(settings, Self::SERVICE, Some(&metadata), &machine.registry)?;

@@ -46,7 +46,7 @@ impl Composition for Coordinator {
 
     async fn start(loaded: &Loaded) -> Result<Self, StartError> {
         let settings = &loaded.settings;
-        let machine = Machine::serving_clients(settings, Self::SERVICE)?;
+        let machine = Machine::new(settings, Self::SERVICE)?;
         nodes::report_open_listeners(settings, Self::SERVICE, &machine.registry);
         let nodes = nodes::start(settings, Self::SERVICE, None, &machine.registry)?;
         let own = &settings.coordinator;

@@ -6,7 +6,9 @@
 
 mod slot;
 
+use std::fs::{DirBuilder, File};
 use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use thalweg_env::fs::Fs;
@@ -100,7 +102,7 @@ impl StandaloneDir {
             }
             // The first start makes the one before the other.
             (None, true) if meta.is_none() => Err(DataDirError::LogsLost { logs, metadata }),
-            _ => Ok(Self { logs, metadata, cluster_id }),
+            _ => Ok(Self { logs, metadata: private(metadata)?, cluster_id }),
         }
     }
 
@@ -135,7 +137,17 @@ pub(super) struct BrokerDir {
 
 /// The folder of the metadata log in a controller's data directory, which is made when there is none. Waits for the disk.
 pub(super) fn of_controller(path: &Path) -> Result<PathBuf, DataDirError> {
-    folder_in(path, METADATA_DIR)
+    private(folder_in(path, METADATA_DIR)?)
+}
+
+/// Makes the folder for its owner only, because the metadata holds the hashes of passwords. One that exists keeps its mode: backups may
+/// depend on it.
+fn private(folder: PathBuf) -> Result<PathBuf, DataDirError> {
+    let made = DirBuilder::new().mode(0o700).create(&folder);
+    match made.and_then(|()| File::open(folder.join(".."))?.sync_all()) {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(unusable(&folder, error)),
+        _ => Ok(folder),
+    }
 }
 
 impl BrokerDir {

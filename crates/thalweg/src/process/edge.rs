@@ -35,7 +35,7 @@ impl Composition for Edge {
 
     async fn start(loaded: &Loaded) -> Result<Self, StartError> {
         let settings = &loaded.settings;
-        let machine = Machine::serving_clients(settings, Self::SERVICE)?;
+        let machine = Machine::new(settings, Self::SERVICE)?;
         let edge = &settings.edge;
         let listeners = [
             ("kafka", bind("Kafka", &edge.kafka).await?, &edge.kafka),

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_audit::Writer;
+use thalweg_console::Console;
 use thalweg_controller_client::{NodeSession, SessionOptions};
 use thalweg_gateway::{
     Advertised, GatewayHandle, GatewayOptions, KafkaBackend, KafkaOptions, KafkaParts, Metrics,
@@ -33,6 +34,7 @@ use tokio::time::timeout;
 use super::audit;
 use super::broker::endpoints;
 use super::composition::Composition;
+use super::console;
 use super::error::StartError;
 use super::kafka;
 use super::machine::Machine;
@@ -48,6 +50,7 @@ const ACCEPT_BACKLOG: u32 = 1024;
 pub(super) struct Gateway {
     session: Arc<NodeSession>,
     kafka: ListenerHandle,
+    console: Option<Console>,
     gateway: GatewayHandle,
     audit: Writer,
     operations: Operations,
@@ -58,7 +61,7 @@ impl Composition for Gateway {
 
     async fn start(loaded: &Loaded) -> Result<Self, StartError> {
         let settings = &loaded.settings;
-        let machine = Machine::serving_clients(settings, Self::SERVICE)?;
+        let machine = Machine::new(settings, Self::SERVICE)?;
         nodes::report_open_listeners(settings, Self::SERVICE, &machine.registry);
         let nodes = nodes::start(settings, Self::SERVICE, None, &machine.registry)?;
         let kafka = kafka::Listeners::bind(settings, Self::SERVICE, Bound::refusing)?;
@@ -102,9 +105,11 @@ impl Composition for Gateway {
             kafka.serve(kafka::options(&settings.gateway.kafka), backend, &feed, &machine)?;
         let grpc = listen(settings, grpc)?;
         let gateway =
-            serve(settings, grpc, controllers, feed, brokers, coordinators, &machine).await?;
+            serve(settings, grpc, controllers, feed.clone(), brokers, coordinators, &machine)
+                .await?;
+        let console = console::start(settings, &gateway, &feed, &machine, &operations);
         Operations::started(&machine);
-        Ok(Self { session, kafka, gateway, audit, operations })
+        Ok(Self { session, kafka, console, gateway, audit, operations })
     }
 
     async fn shutdown(self) {
@@ -115,6 +120,7 @@ impl Composition for Gateway {
         }
         self.kafka.shutdown().await;
         tracing::debug!("Kafka listener stopped");
+        drop(self.console);
         self.gateway.shutdown().await;
         self.audit.close().await;
         self.operations.shutdown().await;

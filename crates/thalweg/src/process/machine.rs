@@ -51,10 +51,7 @@ pub(super) struct Machine {
 
 impl Machine {
     /// With the certificates and the logins for the listeners of `service`.
-    pub(super) fn serving_clients(
-        settings: &Settings,
-        service: Service,
-    ) -> Result<Self, StartError> {
+    pub(super) fn new(settings: &Settings, service: Service) -> Result<Self, StartError> {
         let (registry, readiness) = (Registry::new(), Readiness::new());
         let asked = readiness.clone();
         registry.register_asked(move || {

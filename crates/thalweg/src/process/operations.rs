@@ -56,6 +56,10 @@ impl Operations {
         Ok(Self { handle, stopping, watch })
     }
 
+    pub(super) fn listener(&self) -> &OpsHandle {
+        &self.handle
+    }
+
     /// Told last, when all other listeners have been.
     pub(super) fn say_address(&self) -> io::Result<()> {
         say(&format!("http listening on {}", self.handle.local_address()))

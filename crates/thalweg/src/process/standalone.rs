@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use thalweg_audit::Writer;
 use thalweg_broker::{Broker, InternalService, InternalStreams, LogEvents, Parts};
+use thalweg_console::Console;
 use thalweg_controller::{Controller, ControllerOptions};
 use thalweg_coordinator::{Coordinator, KafkaBackend};
 use thalweg_gateway::GatewayHandle;
@@ -36,10 +37,11 @@ use super::data_dir::StandaloneDir;
 use super::error::StartError;
 use super::machine::Machine;
 use super::operations::{Operations, say};
-use super::{broker, controller, gateway, kafka, log_dir, nodes};
+use super::{broker, console, controller, gateway, kafka, log_dir, nodes};
 
 /// Everything that runs.
 pub(super) struct Standalone {
+    console: Option<Console>,
     gateway: GatewayHandle,
     kafka: ListenerHandle,
     coordination: Coordination,
@@ -69,7 +71,7 @@ impl Composition for Standalone {
 
     async fn start(loaded: &Loaded) -> Result<Self, StartError> {
         let settings = &loaded.settings;
-        let machine = Machine::serving_clients(settings, Self::SERVICE)?;
+        let machine = Machine::new(settings, Self::SERVICE)?;
         nodes::report_open_listeners(settings, Self::SERVICE, &machine.registry);
         let data_dir = StandaloneDir::examine(&*machine.fs, &settings.standalone.data_dir)?;
         let (addresses, operations) = listen(settings, &machine).await?;
@@ -133,16 +135,35 @@ impl Composition for Standalone {
         )?;
         let port = Arc::new(LocalBroker::new(Arc::clone(&broker)));
         let audit = audit::start(&machine, "standalone".into(), &feed, &client, Arc::clone(&port));
-        let gateway =
-            gateway::serve(settings, addresses.grpc, channel, feed, port, coordinators, &machine)
-                .await?;
+        let gateway = gateway::serve(
+            settings,
+            addresses.grpc,
+            channel,
+            feed.clone(),
+            port,
+            coordinators,
+            &machine,
+        )
+        .await?;
+        let console = console::start(settings, &gateway, &feed, &machine, &operations);
         Operations::started(&machine);
         let coordination = Coordination { coordinator, streams, between };
-        Ok(Self { gateway, kafka, coordination, broker, internal, controller, audit, operations })
+        Ok(Self {
+            console,
+            gateway,
+            kafka,
+            coordination,
+            broker,
+            internal,
+            controller,
+            audit,
+            operations,
+        })
     }
 
     async fn shutdown(self) {
         self.operations.stopping();
+        drop(self.console);
         self.gateway.shutdown().await;
         tracing::debug!("gateway stopped");
         self.kafka.shutdown().await;

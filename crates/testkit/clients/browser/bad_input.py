@@ -1,0 +1,129 @@
+"""Names that look like markup, broken and huge records, many partitions and a flood of records: all stay text, within bounds."""
+
+import re
+import shlex
+from urllib.parse import quote
+
+from playwright.sync_api import expect
+
+from visitor import NARROW, Visitor, visit
+
+NAMES = [
+    "<img src=x onerror=alert(1)>",
+    "\"'><script>alert(1)</script>",
+    "javascript:alert(1)",
+    '=HYPERLINK("//example.com")',
+    "--dry-run; $(echo x) `echo y` \\' \u202e\x1b[2J",
+]
+PARTITIONS = 300
+PAGE_BYTES_MAX = 200_000
+
+
+def stays_small(person: Visitor) -> None:
+    person.check()
+    assert len(person.page.content()) < PAGE_BYTES_MAX, person.page.url
+
+
+def names_stay_text(person: Visitor) -> None:
+    person.run("thalweg topic create --partitions 1 -- -names")
+    kcat = f"kcat -b {person.arguments.kafka}"
+    for name in NAMES:
+        word = shlex.quote(name)
+        person.run(f"{kcat} -P -t -names -k {word} -H x{word}={word}", name.encode())
+        person.run(f"thalweg group reset --topic=-names --to earliest -- {word}")
+    person.start("kcat", "-b", person.arguments.kafka, "-X", f"client.id={NAMES[0]}", "-G", "watched", "--", "-names")
+    for offset, name in enumerate(NAMES):
+        shown = name.replace("\u202e", "\\u{202e}").replace("\x1b", "\\u{1b}")
+        person.open(f"/topic/search?topic=-names&key={quote(name)}")
+        person.follow(f"Partition 0, offset {offset}")
+        person.check()
+        person.follow("Groups")
+        person.follow(shown)
+        expect(person.page.get_by_role("heading", level=1)).to_have_text(f"Group {shown}")
+        person.follow("Reset offsets")
+        person.submit("Preview", {"To": "latest"})
+        person.check()
+        # The command must reach this very group.
+        person.run(person.command())
+        person.follow("Lag")
+        person.sees("Lag0 records")
+        assert person.page.locator("main :is(img, script)").count() == 0
+    person.open("/group?group=watched")
+    expect(person.row("Members", NAMES[0])).to_be_visible()
+    assert person.open(f"/topic?topic={quote(NAMES[1])}") in (400, 404)
+
+
+def records_stay_bounded(person: Visitor) -> None:
+    person.run("thalweg topic create odd --partitions 1 --config max.message.bytes=32MiB")
+    person.run("thalweg produce odd --input raw", b"caf\xc3\x28\xff\n" + b"x" * (30 << 20) + b"\n" + b"[" * 30_000 + b"]" * 30_000 + b"\n")
+    person.open("/topic/records?topic=odd")
+    person.sees("hex 63 61 66 c3 28 ff", "31.46 MB")
+    stays_small(person)
+    for offset, text in enumerate(["0000  63 61 66 c3 28 ff", "the first 65.54 kB are shown", "JSON, 60.00 kB"]):
+        person.open(f"/topic/record?topic=odd&partition=0&offset={offset}")
+        person.sees(text)
+        stays_small(person)
+    for rest, status in [("partition=0&offset=3", 404), ("partition=0&offset=x", 400), ("partition=9&offset=0", 404)]:
+        assert person.open(f"/topic/record?topic=odd&{rest}") == status, rest
+
+
+def a_long_search_goes_on_by_itself(person: Visitor) -> None:
+    person.run("thalweg topic create long --partitions 1")
+    person.run("thalweg produce long --key-separator =", b"needle=found\n" + b"hay=\n" * 100_000)
+    person.open("/topic/search?topic=long&key=needle")
+    person.sees("Searched 100,001 of 100,001 offsets", "found")
+    person.submit("Find", {"Key": "hay"})
+    person.follow("Search older records →")
+    expect(person.page.get_by_role("listitem").first).to_contain_text("offset 99975")
+
+
+def the_tail_forgets(person: Visitor) -> None:
+    person.follow("Tail")
+    person.sees("Waiting for records")
+    person.run("thalweg produce long", b"flood\n" * 5000)
+    person.sees("records not shown.")
+    # What a day would bring.
+    person.page.evaluate("document.getElementById('tail').append(...Array.from({length: 1000}, () => document.createElement('li')))")
+    person.run("thalweg produce long", b"one more\n")
+    person.sees("one more")
+    expect(person.page.get_by_role("listitem")).to_have_count(200)
+
+
+def long_lists_come_in_pages(person: Visitor) -> None:
+    name = "w" * 249
+    person.run(f"thalweg topic create {name} --partitions {PARTITIONS}")
+    person.open("/topics?prefix=w")
+    stays_small(person)
+    person.follow(name)
+    person.follow("Next →")
+    person.sees(f"51 to 100 of {PARTITIONS}")
+    stays_small(person)
+
+
+def other_sites_get_nothing(person: Visitor) -> None:
+    person.open("/topic/write?topic=odd")
+    token = person.page.locator("[name=token]").input_value()
+    http, address = person.page.request, person.arguments.console + "/topic/write"
+    form: dict[str, str | float | bool] = {"topic": "odd", "value": "forged"}
+    assert http.post(address, form=form).status == 403
+    assert http.post(address, form=form | {"token": token}, headers={"Origin": "http://127.0.0.1:1"}).status == 403
+    assert http.get(address + "?topic=odd", headers={"Host": "site.example"}).status == 403
+    assert person.open("/topic/record?topic=odd&partition=0&offset=3") == 404
+    written = http.post(address, form=form | {"token": token})
+    assert "The record is written." in written.text()
+    assert re.match("default-src 'none'", written.headers["content-security-policy"])
+
+
+def main() -> None:
+    with visit("--kafka") as person:
+        person.resize(NARROW)
+        names_stay_text(person)
+        records_stay_bounded(person)
+        a_long_search_goes_on_by_itself(person)
+        the_tail_forgets(person)
+        long_lists_come_in_pages(person)
+        other_sites_get_nothing(person)
+
+
+if __name__ == "__main__":
+    main()

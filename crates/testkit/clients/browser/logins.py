@@ -1,0 +1,91 @@
+"""The console of a secured server: it asks for a login, and then shows and does only what the rules allow that user."""
+
+from pathlib import Path
+
+from playwright.sync_api import expect
+
+from visitor import NARROW, WIDE, Visitor, visit
+
+PASSWORD = "a password of alice's"
+
+
+def prepare(person: Visitor) -> None:
+    arguments = person.arguments
+    person.environment |= {"THALWEG_CA": arguments.ca, "THALWEG_USER": arguments.admin, "THALWEG_PASSWORD_FILE": arguments.password_file}
+    person.run("thalweg user add alice", PASSWORD.encode())
+    person.run("""
+        thalweg topic create orders; thalweg topic create salaries
+        thalweg acl allow alice read --topic orders
+        thalweg acl deny alice all --topic salaries
+        thalweg acl allow Role:analysts read --topic reports. --prefix --host 10.0.0.0/8
+        thalweg quota set --for-user alice producer_byte_rate=10MB consumer_byte_rate=20MB
+        echo first | thalweg produce orders
+        thalweg group reset payroll --topic orders --to earliest
+    """)
+
+
+def a_stranger_logs_in_and_arrives(person: Visitor) -> None:
+    person.open("/topic/records?topic=orders")
+    expect(person.page.get_by_role("heading", level=1)).to_have_text("Log in")
+    person.check("login")
+    person.submit("Log in", {"User": "alice", "Password": "a guess"})
+    expect(person.page.get_by_role("alert")).to_contain_text("password")
+    person.submit("Log in", {"Password": PASSWORD})
+    person.sees("Partition 0, offset 0", "first")
+    for cookie in person.page.context.cookies():
+        assert cookie["httpOnly"] and cookie["secure"] and cookie["sameSite"] == "Lax", cookie
+
+
+def the_rules_decide(person: Visitor) -> None:
+    person.follow("Topics")
+    expect(person.row("Topics", "orders")).to_contain_text(" B")
+    assert not any(hidden in person.page.content() for hidden in ("salaries", "payroll"))
+    for path in ("/", "/topic?topic=salaries", "/topic?topic=missing", "/topic/tail?topic=salaries", "/group?group=payroll"):
+        assert person.open(path) == 403, path
+    person.open("/topic/write?topic=orders")
+    person.submit("Write the record", {"Value": "by alice"})
+    person.sees("thalweg acl allow User:alice Write --topic orders")
+    person.run("thalweg acl allow alice write --topic orders")
+    person.submit("Write the record", {})
+    person.sees("The record is written.", "by alice")
+
+
+def an_open_page_loses_its_rights(person: Visitor) -> None:
+    person.follow("Tail")
+    person.sees("Waiting for records")
+    person.run("thalweg acl remove alice read --topic orders; echo secret | thalweg produce orders")
+    expect(person.page.get_by_role("status")).to_contain_text("lacks Read")
+    assert "secret" not in person.page.content()
+    person.run("thalweg user passwd alice", b"another password")
+    person.follow("Topics")
+    expect(person.page.get_by_role("heading", level=1)).to_have_text("Log in")
+
+
+def an_administrator_sees_all(person: Visitor) -> None:
+    person.open("/login?next=//example.com/")
+    person.submit("Log in", {"User": person.arguments.admin, "Password": Path(person.arguments.password_file).read_text()})
+    person.sees("Brokers")
+    person.follow("Security")
+    expect(person.row("Rules", "salaries")).to_contain_text("deny")
+    expect(person.row("Quotas", "alice")).to_contain_text("write 10.00 MB/s")
+    for width in (NARROW, WIDE):
+        person.resize(width)
+        person.check("security")
+    person.submit("Log out", {})
+    person.follow("Topics")
+    expect(person.page.get_by_role("heading", level=1)).to_have_text("Log in")
+    plain = person.page.request.get(person.arguments.console.replace("https", "http") + "/login")
+    assert plain.status == 403
+
+
+def main() -> None:
+    with visit("--ca", "--admin", "--password-file") as person:
+        prepare(person)
+        a_stranger_logs_in_and_arrives(person)
+        the_rules_decide(person)
+        an_open_page_loses_its_rights(person)
+        an_administrator_sees_all(person)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,205 @@
+"""Goes through every page of a cluster's console as a person would, on a wide and on a narrow screen."""
+
+import json
+import os
+import re
+import signal
+
+from playwright.sync_api import expect
+
+from visitor import NARROW, WIDE, Visitor, visit
+
+ORDERS = 300
+
+
+def orders(numbers: range) -> bytes:
+    def line(number: int) -> str:
+        order = {"order": number, "customer": {"name": "Ada", "city": "Zürich"}, "items": ["tea", "scones"], "total": 12.5}
+        return f"order-{number}={json.dumps(order, ensure_ascii=False)}\n"
+
+    return "".join(map(line, numbers)).encode()
+
+
+def first_minute(person: Visitor) -> None:
+    """An empty cluster says what to do first, and the page shows the result by itself."""
+    person.open("/topics")
+    person.sees("There is no topic")
+    person.run(person.command() + " --replication-factor 3")
+    expect(person.row("Topics", "orders")).to_be_visible()
+    person.run("thalweg produce orders --key-separator = -H source=shop", orders(range(ORDERS)))
+    person.follow("Groups")
+    reading = person.command().replace("my-group", "shipping")
+    person.start(*reading.split())
+    person.run("thalweg group reset billing --topic orders --to 20")
+    person.run("thalweg topic create payments --partitions 6; thalweg topic create archive --replication-factor 1")
+    payer = person.start(
+        "kcat",
+        "-P",
+        "-b",
+        person.arguments.kafka,
+        "-t",
+        "payments",
+        "-p0",
+        "-Xtransactional.id=checkout-1",
+        "-Xtransaction.timeout.ms=900000",
+    )
+    assert payer.stdin is not None
+    payer.stdin.write(b"a payment\n" * 500)
+    payer.stdin.flush()
+
+
+def find_records(person: Visitor) -> None:
+    person.follow("Topics")
+    person.follow("orders")
+    person.follow("Find a key")
+    person.submit("Find", {"Key": "order-17"})
+    expect(person.page.get_by_role("list", name="Records").get_by_role("listitem")).to_have_count(1)
+    person.check("search")
+    person.page.get_by_role("link", name=re.compile("^Partition [0-9]")).press("Enter")
+    person.sees('"city": "Zürich"', "4 fields", "source", "shop")
+    person.check("record")
+    assert json.loads(person.run(person.command()))["key"] == "order-17"
+
+    person.follow("Records")
+    person.submit("Show", {"Partition": "0", "From": "30"})
+    expect(person.page.get_by_role("listitem").first).to_contain_text("Partition 0, offset 30")
+    person.follow("Later →")
+    expect(person.page.get_by_role("listitem").first).to_contain_text("Partition 0, offset 55")
+    person.submit("Show", {"Partition": "", "From": "1h"})
+    expect(person.page.get_by_role("listitem")).to_have_count(25)
+    expect(person.page.get_by_role("listitem").first).to_contain_text("offset 0")
+    person.check("records")
+    person.submit("Show", {"From": "yesterday"})
+    person.sees('"yesterday" is not a position')
+
+
+def write_and_watch(person: Visitor, width: int) -> None:
+    person.follow("Write")
+    person.check("write")
+    person.submit("Write the record", {"Key": f"note-{width}", "Value": "it's two\nlines", "Headers": "by=hand"})
+    person.sees("The record is written.", "it's two")
+    again = person.command()
+    person.follow("Tail")
+    person.sees("Waiting for records")
+    person.run(again)
+    person.sees(f"note-{width}", "it's two\\nlines", "1 header")
+    person.run("thalweg produce orders --key-separator =", orders(range(ORDERS, ORDERS + 2)))
+    person.sees(f"order-{ORDERS}", f"order-{ORDERS + 1}")
+    person.check("tail")
+
+
+def change_a_config(person: Visitor) -> None:
+    person.follow("Configs")
+    person.follow("retention.ms")
+    person.submit("Set", {"New value": "soon"})
+    expect(person.page.get_by_role("alert")).to_contain_text("retention.ms")
+    person.submit("Set", {"New value": "3d"})
+    person.sees("The change is in effect.", "259200000")
+    person.check("config")
+    setting = person.command()
+    person.submit("Use the default", {})
+    person.sees("thalweg config unset topic orders retention.ms")
+    person.run(setting)
+    person.follow("Configs")
+    expect(person.row("Configs", "this topic")).to_contain_text(re.compile("retention.ms.*259200000.*604800000"))
+    person.check("configs")
+
+
+def explain_a_backlog(person: Visitor) -> None:
+    person.follow("Groups")
+    expect(person.row("Groups", "shipping")).to_contain_text("stable")
+    person.check("groups")
+    person.follow("shipping")
+    expect(person.row("Members", "127.0.0.1")).to_be_visible()
+    person.check("group")
+    person.follow("Reset offsets")
+    person.submit("Preview", {"To": "earliest", "Topic": "orders"})
+    expect(person.page.get_by_role("alert")).to_contain_text("member")
+
+    person.follow("Groups")
+    person.follow("billing")
+    person.follow("Diagnose")
+    person.submit("Diagnose", {"Seconds": "1"})
+    expect(person.page.get_by_role("list", name="Diagnosis")).to_contain_text("no members")
+    person.check("diagnosis")
+    person.follow("Reset offsets")
+    person.submit("Preview", {"To": "-5"})
+    person.sees("Read again15 records", "Skipped0 records", "reads 5 records again")
+    person.check("reset")
+    assert committed(person) == [20, 20, 20], "a preview changes nothing"
+    person.submit("Reset 3 partitions", {})
+    person.sees("The offsets are reset.")
+    assert committed(person) == [15, 15, 15]
+    person.follow("Reset offsets")
+    person.submit("Preview", {"To": "20"})
+    person.sees("Skipped15 records")
+    person.run(person.command())
+
+
+def committed(person: Visitor) -> list[int]:
+    printed = person.run("thalweg group lag billing --output json")
+    return [int(offset) for offset in re.findall(r'"committed_offset": ?(\d+)', printed)]
+
+
+def look_around(person: Visitor) -> None:
+    person.follow("Transactions")
+    expect(person.row("Open transactions", "checkout-1")).to_contain_text("payments / 0")
+    person.check("transactions")
+    person.follow("Security")
+    person.sees("off: all is allowed", "There are no users.")
+    person.check()
+    person.follow("Topics")
+    expect(person.row("Topics", "orders")).to_contain_text(re.compile(r"kB.*records/s.*billing, \d+ records behind"))
+    person.check("topics")
+    person.follow("Cluster")
+    expect(person.row("Brokers", "records/s")).to_have_count(3)
+    person.check("cluster")
+
+
+def watch_a_move(person: Visitor) -> None:
+    person.run("thalweg produce archive", (b"x" * 1000 + b"\n") * 8000)
+    holder = re.findall(r'"leader": ?(\d+)', person.run("thalweg topic describe archive --output json"))[0]
+    brokers = person.page.get_by_role("table", name="Brokers").get_by_role("rowheader").all_inner_texts()
+    target = next(broker for broker in brokers if broker != holder)
+    person.run("thalweg config set cluster follower.replication.throttled.rate=300000")
+    person.run(f"thalweg cluster reassign archive:0={target}")
+    expect(person.row("Moves", "archive / 0")).to_contain_text(re.compile(r"of 8\.\d+ MB\d.*s$"))
+    person.check()
+    person.run("thalweg cluster reassign --cancel archive:0; thalweg topic delete archive")
+
+
+def lose_a_broker(person: Visitor) -> None:
+    """While a broker is silent, pages load with what the others know, and say what is missing."""
+    pid = int(person.arguments.broker_pid)
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        assert person.open("/topic?topic=orders") == 200
+        person.sees("billing")
+        expect(person.page.get_by_role("img", name=re.compile("out of sync"))).to_have_count(3)
+        for width in (NARROW, WIDE):
+            person.resize(width)
+            person.check("topic")
+        person.follow("Cluster")
+        expect(person.row("Brokers", "down")).to_have_count(1)
+        expect(person.page.get_by_role("listitem").first).to_contain_text(re.compile("Error|Warning"))
+        person.check("trouble")
+    finally:
+        os.kill(pid, signal.SIGCONT)
+
+
+def main() -> None:
+    with visit("--kafka", "--broker-pid") as person:
+        first_minute(person)
+        for width in (WIDE, NARROW):
+            person.resize(width)
+            find_records(person)
+            write_and_watch(person, width)
+            change_a_config(person)
+            explain_a_backlog(person)
+            look_around(person)
+        watch_a_move(person)
+        lose_a_broker(person)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,65 @@
+//! The web console of a process that has a gateway, and who may use it.
+
+use thalweg_console::{Console, Options, Parts};
+use thalweg_gateway::GatewayHandle;
+use thalweg_metadata_feed::Feed;
+use thalweg_settings::{OpenListeners, Protocol, Settings};
+
+use super::machine::Machine;
+use super::operations::Operations;
+
+/// `None` if it is switched off.
+pub(super) fn start(
+    settings: &Settings,
+    gateway: &GatewayHandle,
+    feed: &Feed,
+    machine: &Machine,
+    operations: &Operations,
+) -> Option<Console> {
+    let parts = Parts {
+        services: gateway.services(),
+        authenticator: machine.authenticator.clone(),
+        authorizer: machine.authorizer(feed),
+        feed: feed.clone(),
+        clock: machine.clock.clone(),
+    };
+    let console = settings.gateway.console.then(|| Console::start(parts, options(settings)))?;
+    operations.listener().mount(console.router());
+    Some(console)
+}
+
+/// The console calls the gRPC services, so it must not be easier to reach than their own listener.
+fn options(settings: &Settings) -> Options {
+    let (grpc, http) = (&settings.gateway.grpc, settings.operations.protocol);
+    let needs_certificate =
+        grpc.protocol == Protocol::Ssl && settings.tls.is_client_certificate_required;
+    Options {
+        has_tls: http.has_tls(),
+        needs_identity: http.has_sasl() || grpc.protocol.has_sasl() || needs_certificate,
+        trusts_network: settings.security.open == OpenListeners::Accept
+            && !grpc.address.ip().to_canonical().is_loopback(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use thalweg_settings::{Layers, Service};
+
+    use super::*;
+
+    fn options_with(flags: &[(&'static str, &str)]) -> Options {
+        let set = |layers: Layers, (key, value): &(&'static str, &str)| {
+            layers.flag(key, key, Some(*value))
+        };
+        options(&flags.iter().fold(Layers::new(), set).load(Service::Standalone).unwrap().settings)
+    }
+
+    #[test]
+    fn the_console_is_no_way_around_the_grpc_listener() {
+        assert!(!options_with(&[]).needs_identity);
+        assert!(options_with(&[("gateway.grpc.protocol", "SASL_PLAINTEXT")]).needs_identity);
+        let accept = ("security.open", "accept");
+        assert!(!options_with(&[accept]).trusts_network);
+        assert!(options_with(&[accept, ("gateway.grpc.address", "0.0.0.0:1")]).trusts_network);
+    }
+}
