@@ -18,6 +18,7 @@ mod client;
 mod compact;
 mod compare;
 mod connections;
+mod console;
 mod error;
 mod fetch;
 mod figures;
@@ -68,6 +69,8 @@ enum Command {
     /// One turn of our client in `client`.
     #[command(hide = true)]
     ClientRun(client::Run),
+    /// Time the console's pages with few and many topics, and a producer beside open pages.
+    Console(console::Console),
     /// Kill a server under load and print how long it takes to acknowledge again.
     Recover(recover::Recover),
     /// Run a minimal server for `produce` that only writes and flushes, as a baseline for this
@@ -148,6 +151,22 @@ struct Fetch {
     fetch_bytes: i32,
 }
 
+impl Produce {
+    /// The defaults of the command: records of 1 KiB in batches of 64 KiB.
+    fn at_full_speed(place: Place, bytes: u64) -> Self {
+        Self {
+            place,
+            file: None,
+            bytes,
+            record_bytes: 1024,
+            batch_bytes: 64 << 10,
+            in_flight: 5,
+            rate: None,
+            compression: CompressionType::None,
+        }
+    }
+}
+
 impl Place {
     fn address(&self) -> SocketAddr {
         let port = match self.protocol {
@@ -175,6 +194,7 @@ fn main() -> ExitCode {
         Command::Security(arguments) => ("security", security::run(&arguments)),
         Command::Client(arguments) => ("client", client::run(&arguments)),
         Command::ClientRun(arguments) => ("client-run", client::run_ours(&arguments)),
+        Command::Console(arguments) => ("console", console::run(&arguments)),
         Command::Recover(arguments) => ("recover", recover::run(&arguments)),
         Command::Bare(arguments) => ("bare", bare::run(&arguments)),
     };

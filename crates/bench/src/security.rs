@@ -8,7 +8,6 @@ mod table;
 use std::time::Duration;
 
 use clap::Args;
-use thalweg_types::CompressionType;
 
 use crate::compare::turns;
 use crate::error::Error;
@@ -17,7 +16,6 @@ use crate::system::{self, Secured, Site};
 use crate::{Fetch, Place, Produce, fetch, produce};
 use table::Table;
 
-const BATCH_BYTES: u32 = 64 << 10;
 const RECORD_BYTES: u32 = 1024;
 
 /// The client whose latency is watched sends one record at a time, this many a second.
@@ -115,8 +113,9 @@ fn take_turn(
     let watched = Produce {
         // A record's own bytes must not push it out of its batch.
         batch_bytes: RECORD_BYTES * 3 / 2,
+        record_bytes: RECORD_BYTES,
         rate: Some(WATCHED_RATE * u64::from(RECORD_BYTES)),
-        ..load(
+        ..Produce::at_full_speed(
             server.tls_place(&new_topic("watched")?),
             arguments.seconds * WATCHED_RATE * u64::from(RECORD_BYTES),
         )
@@ -139,7 +138,10 @@ fn compare_authorization(
             server.running.make_topic(&topic, 1)?;
             server.set_authorization(is_on)?;
             std::thread::sleep(SETTLING);
-            let produced = produce::run(&load(server.running.place(&topic), arguments.bytes))?;
+            let produced = produce::run(&Produce::at_full_speed(
+                server.running.place(&topic),
+                arguments.bytes,
+            ))?;
             table.add_authorization(is_on, produced);
         }
     }
@@ -147,20 +149,7 @@ fn compare_authorization(
 }
 
 fn transfer(place: Place, bytes: u64) -> Result<Transfer, Error> {
-    let produced = produce::run(&load(place.clone(), bytes))?;
+    let produced = produce::run(&Produce::at_full_speed(place.clone(), bytes))?;
     let fetched = fetch::run(&Fetch { place, output: None, fetch_bytes: 4 << 20 })?;
     Ok(Transfer { produced, fetched })
-}
-
-fn load(place: Place, bytes: u64) -> Produce {
-    Produce {
-        place,
-        file: None,
-        bytes,
-        record_bytes: RECORD_BYTES,
-        batch_bytes: BATCH_BYTES,
-        in_flight: 5,
-        rate: None,
-        compression: CompressionType::None,
-    }
 }

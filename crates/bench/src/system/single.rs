@@ -120,6 +120,11 @@ impl Running {
         }
     }
 
+    /// Only Thalweg listens there.
+    pub(crate) fn http_address(&self) -> SocketAddr {
+        self.addresses[2]
+    }
+
     pub(crate) fn pid(&self) -> u32 {
         self.process.pid()
     }
