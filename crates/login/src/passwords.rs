@@ -50,7 +50,8 @@ impl Passwords {
         if let Some((at, identity)) = self.right.lock().get(&fingerprint)
             && at.elapsed() < REMEMBERED_TIME
         {
-            return Ok(identity.clone());
+            // Otherwise an address that has filled its part of the queue could go on guessing, at the cost of one hash each.
+            return self.queue.begin(ip).map(|_| identity.clone()).ok_or(BUSY);
         }
         self.verdict_of(fingerprint).get_or_init(|| self.run(check, ip)).await.clone()
     }
@@ -79,5 +80,45 @@ impl Passwords {
         right.retain(|_, (at, _)| at.elapsed() < REMEMBERED_TIME);
         right.insert(fingerprint, (Instant::now(), identity.clone()));
         Ok(identity)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use thalweg_auth::password::Claim;
+    use thalweg_auth::scram::credential_from_password;
+    use thalweg_auth::{Accounts, Users};
+    use thalweg_types::{ScramCredential, ScramMechanism};
+
+    use super::*;
+
+    /// Every name has this credential.
+    struct Everybody(Arc<ScramCredential>);
+
+    impl Users for Everybody {
+        fn credential(&self, _: &str, of: ScramMechanism) -> Option<Arc<ScramCredential>> {
+            (of == ScramMechanism::Sha256).then(|| Arc::clone(&self.0))
+        }
+
+        fn salt_secret(&self) -> Option<Vec<u8>> {
+            None
+        }
+    }
+
+    #[tokio::test]
+    async fn an_address_without_a_place_cannot_tell_a_remembered_password_from_a_wrong_one() {
+        let credential = credential_from_password(ScramMechanism::Sha256, "right", 1);
+        let accounts = Accounts::new(Arc::new(Everybody(Arc::new(credential))));
+        let passwords = Passwords::new(1);
+        let check = async |password: &str, ip| {
+            let check = Check::new(Claim::new("al", password).unwrap(), &accounts);
+            passwords.check(check, ip).await.map(drop)
+        };
+        let (user, guesser) = ("10.0.0.1".parse().ok(), "10.0.0.2".parse().ok());
+        assert_eq!(check("right", user).await, Ok(()));
+        let _places: Vec<_> = std::iter::from_fn(|| passwords.queue.begin(guesser)).collect();
+        assert_eq!(check("wrong", guesser).await, Err(BUSY));
+        assert_eq!(check("right", guesser).await, Err(BUSY));
+        assert_eq!(check("right", user).await, Ok(()));
     }
 }
