@@ -62,6 +62,8 @@ pub(super) struct Checked {
 pub(super) enum Forbidden {
     #[error("the client has not logged in, and this listener requires SASL")]
     Stranger,
+    #[error("the client did not log in in time")]
+    Late,
     #[error("the client's session has expired, and it did not log in again")]
     Expired,
 }
@@ -103,6 +105,8 @@ impl Session {
     /// so only before its next request.
     pub(super) fn admit(&self, key: Option<ApiKey>, now: Instant) -> Result<(), Forbidden> {
         match (&self.standing, key) {
+            // The connection's timer is not enough: it cannot fire while requests use up each turn of the task.
+            (Standing::Stranger(stranger), _) if stranger.deadline() <= now => Err(Forbidden::Late),
             (_, Some(ApiKey::SaslHandshake | ApiKey::SaslAuthenticate))
             | (Standing::Stranger(_), Some(ApiKey::ApiVersions)) => Ok(()),
             (Standing::Stranger(_), _) => Err(Forbidden::Stranger),
@@ -210,4 +214,27 @@ pub(super) fn illegal(key: ApiKey, reason: &str) -> Response {
 fn failed(code: ErrorCode, reason: &str) -> SaslAuthenticateResponse {
     let (error_code, error_message) = (code.code(), Some(reason.to_owned().into()));
     SaslAuthenticateResponse { error_code, error_message, ..Default::default() }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use thalweg_env::SystemClock;
+    use thalweg_login::{Options, Policy};
+
+    use super::*;
+
+    #[test]
+    fn a_stranger_that_never_stops_sending_is_refused_at_its_deadline() {
+        let authenticator = Authenticator::new(Options::default(), Arc::new(SystemClock::new()));
+        let policy = Policy::new(authenticator.clone()).with_login(4);
+        let stranger = policy.admit(None).unwrap().unwrap();
+        let deadline = stranger.deadline();
+        let session = Session::new(authenticator, Arc::new(Caller::local()), stranger);
+        for key in [ApiKey::ApiVersions, ApiKey::SaslHandshake, ApiKey::SaslAuthenticate] {
+            assert!(session.admit(Some(key), deadline - Duration::from_millis(1)).is_ok());
+            assert!(matches!(session.admit(Some(key), deadline), Err(Forbidden::Late)));
+        }
+    }
 }
