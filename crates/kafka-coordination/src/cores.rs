@@ -8,7 +8,7 @@ use thalweg_txn_core::request::List;
 use thalweg_txn_core::response::{Described, Listed};
 use thalweg_txn_core::{Producer, Refusal};
 use thalweg_types::{
-    ErrorCode, GroupId, TopicId, TopicPartition, TransactionProtocol, TransactionalId,
+    ErrorCode, GroupId, TopicId, TopicName, TopicPartition, TransactionProtocol, TransactionalId,
 };
 
 /// The cores of groups and transactions, as one client reaches them. A call that no core can take gets a refusal as its response.
@@ -34,6 +34,11 @@ pub trait Cores: Sync {
     fn group_operations(&self, is_asked: bool) -> i32;
 
     fn topic_id(&self, name: &str) -> Option<TopicId>;
+
+    /// Whether only nodes write the topic. A cluster may reserve more names than Kafka does.
+    fn is_internal_topic(&self, name: &TopicName) -> bool {
+        name.is_internal()
+    }
 
     /// Creates `__consumer_offsets` if it is missing. Returns its number of partitions, or 0 if it is still missing.
     fn make_offsets_topic(&self) -> impl Future<Output = i32> + Send;

@@ -175,7 +175,7 @@ impl<C: Cores> To<'_, C> {
     fn writable(self, topic: &AddPartitionsToTxnTopic) -> Result<TopicName, ErrorCode> {
         let name = TopicName::new(&topic.name).map_err(|_| ErrorCode::UnknownTopicOrPartition)?;
         let is_of_group = self.version >= FROM_NODES_SINCE && name.as_str() == OFFSETS_TOPIC;
-        if name.is_internal() && !is_of_group {
+        if self.cores.is_internal_topic(&name) && !is_of_group {
             return Err(ErrorCode::InvalidTopicException);
         }
         Ok(name)

@@ -11,7 +11,7 @@ use thalweg_txn_core::request::List;
 use thalweg_txn_core::response::{Described, Listed};
 use thalweg_txn_core::{Producer, Refusal};
 use thalweg_types::{
-    ErrorCode, GroupId, OFFSETS_TOPIC, TopicId, TopicPartition, TransactionProtocol,
+    ErrorCode, GroupId, OFFSETS_TOPIC, TopicId, TopicName, TopicPartition, TransactionProtocol,
     TransactionalId,
 };
 
@@ -50,6 +50,10 @@ impl Cores for Called<'_> {
 
     fn topic_id(&self, name: &str) -> Option<TopicId> {
         self.coordinator.topic_id(name)
+    }
+
+    fn is_internal_topic(&self, name: &TopicName) -> bool {
+        self.coordinator.feed.with_image(|image| image.is_internal_topic(name))
     }
 
     async fn make_offsets_topic(&self) -> i32 {

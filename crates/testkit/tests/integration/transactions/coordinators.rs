@@ -125,6 +125,7 @@ async fn a_transaction_takes_only_partitions_that_its_markers_can_reach() {
         ("no/name", 0, UnknownTopicOrPartition),
         ("__transaction_state", 0, InvalidTopicException),
         ("__consumer_offsets", 0, InvalidTopicException),
+        ("__audit", 0, InvalidTopicException),
     ] {
         let mut request = producer.add_partitions("t", &[0]);
         let more = producer.add_partitions(topic, &[partition]).v3_and_below_topics;
