@@ -2,8 +2,9 @@
 //!
 //! The first of several equal events is queued at once. The others of the same window are counted, and queued as one when the window ends.
 //! A flood of different events fills the window or the queue; further ones are dropped and counted. Changes have room of their own, so
-//! that a stranger's failed logins cannot push them out. Refusals cost a client nothing, so each principal has a share of the window for
-//! them: otherwise a user without any right could make retention delete the whole log within minutes.
+//! that a stranger's failed logins cannot push them out. Refusals cost a client nothing, and neither does asking for a change under ever
+//! new names that a prefix allows. So each principal has a share of the window for them: otherwise any user could make retention delete
+//! the whole log within minutes.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -17,8 +18,11 @@ pub(crate) const WINDOW_NS: u64 = 10_000_000_000;
 /// Of the different events in one window. This also limits how fast clients can make retention delete older records.
 const WINDOW_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Different refusals and failed logins of one principal in one window. Further ones lose their particulars, and so merge.
+/// Different refusals of one principal in one window, and as many failed logins. Further ones lose their particulars, and so merge.
 const REFUSALS_MAX: usize = 50;
+
+/// The same for changes that a right allowed. Tools create or delete many topics at once.
+const ALLOWED_MAX: usize = 1_000;
 
 const QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
@@ -41,8 +45,8 @@ struct Window {
     end_ns: u64,
     /// The repeats of each event that was queued.
     repeats: HashMap<Event, Tally>,
-    /// By principal.
-    refusal_counts: HashMap<String, usize>,
+    /// The different events of each kind and principal, for the kinds that have a share.
+    shares_used: HashMap<(String, String), usize>,
     bytes: usize,
 }
 
@@ -57,7 +61,7 @@ impl Backlog {
         let window = self.window.get_or_insert_with(|| Window {
             end_ns: now_ns.saturating_add(WINDOW_NS),
             repeats: HashMap::new(),
-            refusal_counts: HashMap::new(),
+            shares_used: HashMap::new(),
             bytes: 0,
         });
         let event = window.within_share(event);
@@ -68,12 +72,12 @@ impl Backlog {
         if window.bytes + event.size_bytes() <= WINDOW_BYTES_MAX {
             window.bytes += event.size_bytes();
             window.repeats.insert(event.clone(), Tally::default());
-            if is_refusal(&event) {
-                *window.refusal_counts.entry(event.principal.clone()).or_default() += 1;
-            }
         } else if !event.is(Kind::Change) {
             self.lose(time, 1);
             return has_ended;
+        } else if event.right().is_none() {
+            // Beyond its share, so there is one for each principal.
+            window.repeats.insert(event.clone(), Tally::default());
         }
         self.push(Counted { time, count: 1, event });
         true
@@ -139,9 +143,18 @@ impl Backlog {
 }
 
 impl Window {
-    fn within_share(&self, event: Event) -> Event {
-        let count = self.refusal_counts.get(&event.principal).copied().unwrap_or_default();
-        if !is_refusal(&event) || count < REFUSALS_MAX || self.repeats.contains_key(&event) {
+    fn within_share(&mut self, event: Event) -> Event {
+        let Some(share) = share_of(&event).filter(|_| !self.repeats.contains_key(&event)) else {
+            return event;
+        };
+        if self.bytes + event.size_bytes() > WINDOW_BYTES_MAX && !event.is(Kind::Change) {
+            // It is dropped, and must not take memory here either.
+            return event;
+        }
+        let used =
+            self.shares_used.entry((event.kind.clone(), event.principal.clone())).or_default();
+        if *used < share {
+            *used += 1;
             return event;
         }
         let bare = Event { kind: event.kind, principal: event.principal, ..Event::default() };
@@ -149,8 +162,11 @@ impl Window {
     }
 }
 
-fn is_refusal(event: &Event) -> bool {
-    event.is(Kind::Refused) || event.is(Kind::LoginFailed)
+fn share_of(event: &Event) -> Option<usize> {
+    match event.is(Kind::Refused) || event.is(Kind::LoginFailed) {
+        true => Some(REFUSALS_MAX),
+        false => event.is(Kind::Change).then_some(ALLOWED_MAX),
+    }
 }
 
 impl Tally {
@@ -169,6 +185,7 @@ mod tests {
     use std::iter::from_fn;
 
     use proptest::prelude::*;
+    use thalweg_types::access::Operation;
 
     use super::*;
 
@@ -229,6 +246,24 @@ mod tests {
         assert_eq!(noisy.len(), REFUSALS_MAX + 2);
         assert_eq!(noisy.iter().map(|one| one.count).sum::<u64>(), 20_000);
         assert_eq!(quiet.into_iter().map(|one| one.event).collect::<Vec<_>>(), [by("quiet", 7)]);
+    }
+
+    #[test]
+    fn allowed_requests_leave_room_for_changes_and_failed_logins_for_refusals() {
+        let mut backlog = Backlog::default();
+        for number in 0..20_000 {
+            let name = number.to_string();
+            for kind in [Kind::Change, Kind::LoginFailed] {
+                let event = Event::new(kind).needing(Operation::Create.on_topic(&name));
+                backlog.merge(event, Timestamp(0), 0);
+            }
+        }
+        let (refused, change) = (event(Kind::Refused, 1), event(Kind::Change, 2));
+        backlog.merge(refused.clone(), Timestamp(0), 0);
+        backlog.push(Counted { time: Timestamp(0), count: 1, event: change.clone() });
+
+        let events: Vec<_> = drain(&mut backlog).into_iter().map(|one| one.event).collect();
+        assert_eq!(events[ALLOWED_MAX + 1 + REFUSALS_MAX + 1..], [refused, change]);
     }
 
     proptest! {
