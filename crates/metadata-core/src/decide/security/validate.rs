@@ -1,14 +1,14 @@
 //! What a rule, a membership, a credential and a quota must look like.
 //!
-//! Anything that could never match a client is refused: a mistyped rule that denies would otherwise fail silently.
+//! A name that could never match is refused: a mistyped rule that denies would otherwise fail silently.
 
 use std::collections::BTreeMap;
 
 use thalweg_types::access::{CLUSTER_RESOURCE_NAME, ResourceType};
-use thalweg_types::{SCRAM_ITERATIONS, ScramCredential, ScramMechanism};
+use thalweg_types::{SCRAM_ITERATIONS, ScramCredential, ScramMechanism, TopicName};
 
 use crate::access::{
-    EVERYONE, FirstUser, Membership, NAME_BYTES_MAX, QuotaEntity, QuotaKind, Rate, Rule,
+    EVERYONE, FirstUser, Membership, NAME_BYTES_MAX, Pattern, QuotaEntity, QuotaKind, Rate, Rule,
     SecurityRefusal, WILDCARD,
 };
 
@@ -24,16 +24,31 @@ impl FirstUser {
 
 pub(super) fn rule(rule: &Rule) -> Result<(), SecurityRefusal> {
     let check = || {
-        name("the resource name", &rule.name)?;
-        if rule.resource == ResourceType::Cluster && rule.name != CLUSTER_RESOURCE_NAME {
-            return Err(format!("the only name of the cluster is {CLUSTER_RESOURCE_NAME}"));
-        }
+        resource(rule)?;
         match rule.principal.as_str() {
             EVERYONE => Ok(()),
             other => principal(other, &["User", "Group", "Role"]),
         }
     };
     check().map_err(SecurityRefusal::InvalidRule)
+}
+
+fn resource(rule: &Rule) -> Result<(), String> {
+    name("the resource name", &rule.name)?;
+    match (rule.resource, rule.pattern, rule.name.as_str()) {
+        (ResourceType::Cluster, _, other) if other != CLUSTER_RESOURCE_NAME => {
+            Err(format!("the only name of the cluster is {CLUSTER_RESOURCE_NAME}"))
+        }
+        (_, Pattern::Prefix, WILDCARD) => {
+            Err("a prefix is no pattern: to match every name, give * as a literal".to_owned())
+        }
+        // No topic has these names, but one may begin with dots.
+        (_, Pattern::Literal, WILDCARD) | (_, Pattern::Prefix, "." | "..") => Ok(()),
+        (ResourceType::Topic, _, topic) => TopicName::new(topic)
+            .map(drop)
+            .map_err(|reason| format!("no topic can match {topic:?}: {reason}")),
+        _ => Ok(()),
+    }
 }
 
 pub(super) fn membership(Membership { member, role }: &Membership) -> Result<(), SecurityRefusal> {

@@ -17,7 +17,7 @@ use crate::access::SecurityChange::{
     SetCredentials, SetMode,
 };
 use crate::access::{
-    FirstUser, Membership, Mode, NAME_BYTES_MAX, QuotaEntity, QuotaKind, Requester, Rule,
+    FirstUser, Membership, Mode, NAME_BYTES_MAX, Pattern, QuotaEntity, QuotaKind, Requester, Rule,
     RuleFilter, SaltSecret, SecurityChange,
 };
 
@@ -226,6 +226,13 @@ fn a_rule_or_member_that_could_never_match_is_refused() {
         may_read("User:a", ""),
         may_read("User:a", "t\n"),
         may_read("User:a", &long),
+        may_read("User:a", "shop.*"),
+        may_read("User:a", "a,b"),
+        Rule { pattern: Pattern::Prefix, ..may_read("User:a", "*") },
+        Rule {
+            pattern: Pattern::Prefix,
+            ..Rule::allowing("User:a", Operation::Read.on_group("*"))
+        },
         Rule { resource: ResourceType::Cluster, ..may_read("User:a", "t") },
     ]);
     let members = ["User:*", "Role:other", "a"].map(admin).into_iter();
