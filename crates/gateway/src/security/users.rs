@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use thalweg_auth::scram::{ITERATIONS_DEFAULT, credential_from_password};
 use thalweg_login::Authenticator;
-use thalweg_metadata_core::Image;
 use thalweg_metadata_core::access::{RuleFilter, SecurityChange};
+use thalweg_metadata_core::{Image, Policy};
 use thalweg_proto::security::v1 as proto;
 use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
@@ -80,7 +80,8 @@ pub(super) async fn delete<B: BrokerPort>(
     if !remove_rights {
         check_expectation(&image, &user, proto::Expect::Existing.into())?;
         let delete = |mechanism| SecurityChange::DeleteCredential { user: user.clone(), mechanism };
-        let changes = mechanisms(&image, &user).map(delete).collect();
+        let changes: Vec<_> = mechanisms(&image, &user).map(delete).collect();
+        check_whole(&image, &context.caller, &changes)?;
         super::alter(shared, changes, context)
             .await?
             .into_iter()
@@ -93,6 +94,17 @@ pub(super) async fn delete<B: BrokerPort>(
     let removed = alter_one(shared, SecurityChange::RemoveRules(filter), context).await?;
     let removed_rules = removed.removed_rules.iter().map(wire::from_rule).collect();
     Ok(proto::DeleteUserResponse { removed_rules, left_roles })
+}
+
+/// Each credential is a change of its own. The controller would delete the first of the last admin's, and refuse only the second.
+fn check_whole(image: &Image, caller: &Caller, deletions: &[SecurityChange]) -> Result<(), Error> {
+    let trial = image.decide_alter_security(&caller.into(), deletions, &Policy::default());
+    match trial.response.as_slice() {
+        [Ok(_), .., Err(refusal)] => {
+            Err(Error::new(refusal.code(), refusal.to_string()).not_applied())
+        }
+        _ => Ok(()),
+    }
 }
 
 pub(super) fn check_private(
