@@ -12,6 +12,9 @@ use std::sync::Arc;
 
 use thalweg_client::admin::NewTopic;
 use thalweg_client::{Client, ErrorKind};
+use thalweg_proto::security::v1::ExplainRequest;
+use thalweg_rpc::Error;
+use thalweg_types::access::{Operation, ResourceType};
 use thalweg_types::{ErrorCode, TopicName};
 
 pub(crate) use self::bridge::{Bridge, Writing};
@@ -82,6 +85,9 @@ impl Link {
                 topic::create_one(&server, new, true).await?;
                 server.describe_led_topic(name).await?
             }
+            Err(failure) if failure.is(ErrorCode::TopicAuthorizationFailed) => {
+                return Err(missing_right(&server, &purpose).await.unwrap_or(failure));
+            }
             other => other?,
         };
         let partition_count = described.partitions.len();
@@ -105,4 +111,18 @@ impl Link {
             failure = bridge.failed() => Err(failure),
         }
     }
+}
+
+/// The refusal of the right that the command needs in the end. Looking the topic up needs only Describe, so that refusal advises too little.
+async fn missing_right(server: &Server, purpose: &Purpose<'_>) -> Option<Failure> {
+    let operation = if purpose.writing.is_some() { Operation::Write } else { Operation::Read };
+    let request = ExplainRequest {
+        operation: operation.code().into(),
+        resource_type: ResourceType::Topic.code().into(),
+        name: purpose.topic.to_string(),
+        ..ExplainRequest::default()
+    };
+    let answer = server.security().explain(request).await.ok()?.into_inner();
+    let error = Error::new(ErrorCode::TopicAuthorizationFailed, answer.reason).not_applied();
+    (!answer.allowed).then(|| Failure::Refused { what: format!("topic {}", purpose.topic), error })
 }

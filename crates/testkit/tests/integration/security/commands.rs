@@ -96,6 +96,7 @@ fn an_operator_manages_users_and_rights() {
     refusals_name_the_command_that_helps(&terminal);
     a_rehearsal_suggests_what_kafka_clients_need(&terminal);
     a_deleted_user_leaves_no_rights_behind(&terminal);
+    a_refused_deletion_leaves_every_credential(&terminal);
 
     let audit = terminal.run(ADMIN, "consume __audit").expect_success();
     for text in [audit, terminal.0.server.whole_log()] {
@@ -141,6 +142,9 @@ fn refusals_name_the_command_that_helps(terminal: &Terminal) {
         "lacks Describe on the cluster",
     );
     terminal.refused("ann", "acl allow ann all --cluster", "lacks Alter on the cluster");
+    terminal.refused("ann", "produce orders", "acl allow User:ann Write --topic orders");
+    terminal.refused("ann", "consume orders", "acl allow User:ann Read --topic orders");
+    terminal.refused(ADMIN, "acl deny ann all --topic * --prefix", "a prefix is no pattern");
     terminal.refused("ann", "audit list", "lacks Read on topic \"__audit\"");
 
     terminal.follow_advice(&terminal.refused("ann", "doctor", "no rule allows it"));
@@ -199,4 +203,10 @@ fn a_deleted_user_leaves_no_rights_behind(terminal: &Terminal) {
     assert_eq!(terminal.json("user delete ann")["left_roles"], json!(["staff"]));
     assert_eq!(terminal.json("acl list ann"), json!([]));
     assert_eq!(terminal.json("role list"), json!([{ "name": "admin", "members": ["User:admin"] }]));
+}
+
+fn a_refused_deletion_leaves_every_credential(terminal: &Terminal) {
+    let before = terminal.json("user list");
+    terminal.refused(ADMIN, "user delete admin --keep-rights", "would leave no admin");
+    assert_eq!(terminal.json("user list"), before);
 }
