@@ -1,6 +1,6 @@
 //! Which requests the console answers at all: from where, under which host name, and on behalf of which site.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use http::uri::Authority;
 use http::{HeaderMap, StatusCode, header};
@@ -15,29 +15,20 @@ pub(crate) fn needs_identity(
     client: &Client,
     headers: &HeaderMap,
 ) -> Result<bool, Problem> {
-    let is_loopback =
-        client.connected.peer.is_some_and(|peer| peer.ip().to_canonical().is_loopback());
-    let is_local = is_loopback || options.trusts_network;
-    if options.has_tls && !client.is_encrypted {
-        return Err(forbidden("this address uses TLS", "Open it with https:// in front."));
+    let is_near = |address: IpAddr| options.trusts_network || address.to_canonical().is_loopback();
+    let is_near_peer = client.connected.peer.is_some_and(|peer| is_near(peer.ip()));
+    // Another site could point its own name at this address, and then read the pages as its own. The name also tells a browser that
+    // has come from elsewhere through a proxy on this machine.
+    let is_near_host = host_address(headers).is_some_and(is_near);
+    match (options.has_tls, client.is_encrypted) {
+        (true, true) => Ok(options.needs_identity || !is_near_peer || !is_near_host),
+        (true, false) => Err(forbidden("this address uses TLS", "Open it with https:// in front.")),
+        (false, _) if is_near_peer && is_near_host => Ok(options.needs_identity),
+        (false, _) => Err(forbidden(
+            "the console serves other machines and host names only with TLS and users",
+            "Open it as localhost on the gateway's machine, or set operations.protocol to SASL_SSL.",
+        )),
     }
-    if options.has_tls {
-        return Ok(options.needs_identity || !is_local || !has_local_host(headers));
-    }
-    if !is_local {
-        return Err(forbidden(
-            "the console serves other machines only with TLS and users",
-            "Set operations.protocol to SASL_SSL, or open it on the gateway's own machine.",
-        ));
-    }
-    // Another site could point its own name at this address, and then read the pages as its own.
-    if !has_local_host(headers) {
-        return Err(forbidden(
-            "without TLS, the console answers only to localhost or an IP address",
-            "Open it as localhost, or set operations.protocol to SASL_SSL.",
-        ));
-    }
-    Ok(options.needs_identity)
 }
 
 /// A change must come from a page of this console. The form's token alone would not do: sites on other ports of a host share its cookies.
@@ -58,13 +49,12 @@ pub(crate) fn check_origin(headers: &HeaderMap) -> Result<(), Problem> {
     }
 }
 
-fn has_local_host(headers: &HeaderMap) -> bool {
-    let authority = text(headers, "host").and_then(|host| host.parse::<Authority>().ok());
-    authority.is_some_and(|authority| {
-        let host = authority.host();
-        host.eq_ignore_ascii_case("localhost")
-            || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
-    })
+/// The address that the browser has asked for. `None` for any name but `localhost`.
+fn host_address(headers: &HeaderMap) -> Option<IpAddr> {
+    match text(headers, "host")?.parse::<Authority>().ok()?.host() {
+        host if host.eq_ignore_ascii_case("localhost") => Some(Ipv4Addr::LOCALHOST.into()),
+        host => host.trim_matches(['[', ']']).parse().ok(),
+    }
 }
 
 fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
@@ -102,6 +92,7 @@ mod tests {
             admit(Options { needs_identity: true, ..plain }, "192.0.2.1:1", "192.0.2.2"),
             None
         );
+        assert_eq!(admit(plain, "127.0.0.1:1", "192.0.2.2:8080"), None, "through a proxy");
         let tls = Options { has_tls: true, ..plain };
         assert_eq!(admit(tls, "192.0.2.1:1", "log.example"), Some(true));
         assert_eq!(admit(tls, "127.0.0.1:1", "log.example"), Some(true));

@@ -75,9 +75,10 @@ async fn respond(
     let needs_identity = admission::needs_identity(options, client, &head.headers)?;
     let path = head.uri.path_and_query().map_or("/", |path| path.as_str());
     let mut address = Address::parse(path).ok_or_else(|| Problem::not_found("no such page"))?;
-    let identity = identity(&shared, connected, &head.headers);
+    let identity = identity(&shared, client, &head.headers).await?;
     let is_login = address.route() == Route::Login;
-    if needs_identity && identity.proof == Proof::None && !is_login {
+    if needs_identity && identity.proof == Proof::None && (!is_login || wants_events(&head.headers))
+    {
         return Ok(ask_to_log_in(&head, &address));
     }
     if let Some(session) = client.session.as_ref().filter(|_| identity.proof != Proof::None) {
@@ -123,7 +124,11 @@ async fn dispatch(head: &Parts, visit: Visit) -> Result<Response, Problem> {
 }
 
 /// The user of the session, or else of the connection's certificate, or else anonymous.
-fn identity(shared: &Shared, connected: &Caller, headers: &HeaderMap) -> Identity {
+async fn identity(
+    shared: &Shared,
+    client: &Client,
+    headers: &HeaderMap,
+) -> Result<Identity, Problem> {
     let parts = &shared.parts;
     let of_session = Cookie::Session.read(headers, shared.options).and_then(|session| {
         parts.feed.with_image(|image| {
@@ -131,8 +136,20 @@ fn identity(shared: &Shared, connected: &Caller, headers: &HeaderMap) -> Identit
             SessionKey::new(image.salt_secret()?).open(session, parts.clock.now(), credential_of)
         })
     });
-    let of_certificate = || parts.authenticator.name_certificate(connected).ok();
-    of_session.or_else(of_certificate).unwrap_or_else(Identity::anonymous)
+    match (of_session, &client.session) {
+        (Some(identity), _) => Ok(identity),
+        (None, Some(connection)) if client.connected.identity.proof == Proof::Certificate => {
+            let caller = connection.caller(&client.connected, None).await.map_err(|failure| {
+                Problem::new(
+                    StatusCode::FORBIDDEN,
+                    failure.to_string(),
+                    "Use another certificate, or none.",
+                )
+            })?;
+            Ok(caller.identity.clone())
+        }
+        (None, _) => Ok(Identity::anonymous()),
+    }
 }
 
 fn check_token(form: &Address, token: &str) -> Result<(), Problem> {

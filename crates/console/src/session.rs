@@ -14,7 +14,7 @@ use thalweg_types::{Identity, Proof, ScramCredential, ScramMechanism, Timestamp}
 
 use crate::Options;
 
-/// A working day. The end of a token or `sasl.session_ms` can make it shorter.
+/// A working day. The end of a token can make it shorter.
 const SESSION_MS_MAX: i64 = 12 * 3_600_000;
 
 /// Browsers drop larger cookies.

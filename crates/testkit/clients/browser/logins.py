@@ -28,6 +28,7 @@ def a_stranger_logs_in_and_arrives(person: Visitor) -> None:
     person.open("/topic/records?topic=orders")
     expect(person.page.get_by_role("heading", level=1)).to_have_text("Log in")
     person.check("login")
+    assert person.page.request.get(person.page.url, headers={"Accept": "text/event-stream"}).status == 403
     person.submit("Log in", {"User": "alice", "Password": "a guess"})
     expect(person.page.get_by_role("alert")).to_contain_text("password")
     person.submit("Log in", {"Password": PASSWORD})

@@ -10,7 +10,7 @@ use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, Files, SecureServer};
 use thalweg_testkit::{Cluster, Server, Shape, browser, finish};
 
 fn run(mut script: Command, program: &Command, arguments: &[String]) {
-    let scratch = tempfile::tempdir().unwrap();
+    let scratch = tempfile::tempdir().expect("a temporary directory");
     let pictures = match std::env::var_os("UPDATE_DOCS") {
         Some(_) => Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/console"),
         None => scratch.path().to_owned(),
