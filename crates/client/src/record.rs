@@ -108,6 +108,12 @@ impl Record {
         }
     }
 
+    /// Of its key, value and headers.
+    pub(crate) fn size_bytes(&self) -> usize {
+        let size = |part: &Option<Bytes>| part.as_ref().map_or(0, Bytes::len);
+        size(&self.key) + size(&self.value) + self.headers.encoded.len()
+    }
+
     /// The same record with its key and value decoded.
     pub(crate) fn with<K, V>(self, key: Option<K>, value: Option<V>) -> Record<K, V> {
         Record {

@@ -30,7 +30,7 @@ use tasks::{Report, Tasks};
 /// Unfinished records of one partition, unless there are more workers. One key can hold up the others only by filling this.
 const UNFINISHED_MAX: usize = 10_000;
 
-/// What an unfinished record takes beside its key and value, roughly.
+/// What an unfinished record takes beside its key, value and headers, roughly.
 const RECORD_BYTES: usize = 400;
 
 /// Before a claim is tried again. It also keeps two members from taking a partition from each other in a tight loop.
@@ -57,6 +57,10 @@ struct Partition {
     /// `None` until the position is known.
     window: Option<KeyOrder<Record>>,
     lease: Option<Arc<Lease>>,
+    /// Where the window stood when its lease was given up. It counts while the ledger has no position.
+    interrupted_at: Option<Offset>,
+    /// With [`Order::Partition`], what a worker has now. The retry of an unacknowledged record must wait for it.
+    at_work: Option<Ticket>,
     is_revoked: bool,
     is_held: bool,
     committed: Option<(Offset, String)>,
@@ -224,6 +228,7 @@ impl Member {
             return;
         }
         self.last_window += 1;
+        partition.at_work = None;
         partition.window = Some(KeyOrder::new(
             self.plan.order,
             self.last_window,
@@ -264,13 +269,9 @@ impl Member {
         };
         let delay =
             self.plan.forwarder.as_ref().and_then(|forwarder| forwarder.remaining_delay(&record));
-        let key = record.key.clone();
-        let size_bytes = RECORD_BYTES
-            + [&record.key, &record.value]
-                .into_iter()
-                .flatten()
-                .map(|part| part.len())
-                .sum::<usize>();
+        // It may wait for long, and a slice would keep its whole response in memory, uncounted.
+        let record = record.detach();
+        let (key, size_bytes) = (record.key.clone(), RECORD_BYTES + record.size_bytes());
         let due = delay.map(|delay| now.saturating_add_ms(millis(delay)));
         window
             .push(&Arrival { offset: record.offset, key: key.as_deref(), size_bytes, due }, record);
@@ -295,16 +296,17 @@ impl Member {
                 continue;
             };
             self.turn = Some(name.clone());
-            let window = partition
-                .window
-                .as_mut()
-                .filter(|_| !partition.is_revoked && !self.tasks.is_cancelling(name));
+            let may_start = !partition.is_revoked
+                && partition.at_work.is_none()
+                && !self.tasks.is_cancelling(name);
+            let window = partition.window.as_mut().filter(|_| may_start);
             let jobs = window.map(|window| window.start(records_max, now)).unwrap_or_default();
-            let Some(&Job { failures, .. }) = jobs.first() else {
+            let Some(&Job { ticket, failures, .. }) = jobs.first() else {
                 idle_count += 1;
                 continue;
             };
             idle_count = 0;
+            partition.at_work = (self.plan.order == Order::Partition).then_some(ticket);
             let (tickets, records) = jobs.into_iter().map(|job| (job.ticket, job.item)).unzip();
             let (plan, attempt) = (
                 Arc::clone(&self.plan),
@@ -334,11 +336,12 @@ impl Member {
 
     fn on_claimed(&mut self, name: &TopicPartition, lease: Arc<Lease>) {
         let Some(partition) = self.partitions.get_mut(name) else { return };
+        let next = lease.next().or(partition.interrupted_at);
         self.session
             .state
             .lock()
             .fetches
-            .seek(name, lease.next().map_or(Position::Committed, Position::Offset));
+            .seek(name, next.map_or(Position::Committed, Position::Offset));
         self.session.wake_fetching.notify_one();
         partition.lease = Some(lease);
     }
@@ -346,6 +349,7 @@ impl Member {
     fn on_verdict(&mut self, name: TopicPartition, tickets: Vec<Ticket>, verdict: Verdict) {
         let now = self.session.cluster.now();
         let Some(partition) = self.partitions.get_mut(&name) else { return };
+        partition.at_work.take_if(|ticket| tickets.first() == Some(&*ticket));
         let Some(window) = &mut partition.window else { return };
         let (delay, failures) = match verdict {
             Verdict::Retry(delay, failures) => (delay, failures),
@@ -362,16 +366,17 @@ impl Member {
                     Report::Worked(tickets, plan.await_acknowledgment(attempt, acknowledged).await)
                 });
             }
-            Verdict::Fenced => return self.begin(name, CLAIM_PAUSE),
+            Verdict::Fenced => {
+                // Neither ledger nor group may have a position yet, and a second reset to the end would skip records.
+                partition.interrupted_at = Some(window.committable().0);
+                let commit = self.commit(&[]);
+                self.commits.push(Box::pin(commit));
+                return self.begin(name, CLAIM_PAUSE);
+            }
             Verdict::GivenUp(error) | Verdict::Stuck(error) => return self.plan.board.fail(error),
         };
         for ticket in tickets {
-            // A record that waits must not keep its whole batch in memory.
-            if let Some(record) =
-                window.retry(ticket, failures, now.saturating_add_ms(millis(delay)))
-            {
-                *record = record.detach();
-            }
+            window.retry(ticket, failures, now.saturating_add_ms(millis(delay)));
         }
     }
 }

@@ -3,6 +3,7 @@
 mod key_order;
 mod ledger;
 mod queue;
+mod waiting;
 
 use std::sync::Arc;
 use std::time::Duration;

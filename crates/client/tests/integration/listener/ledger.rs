@@ -99,6 +99,32 @@ async fn every_record_is_applied_once_although_the_group_has_no_offsets() {
     assert_eq!(broker.records("dead").len(), 1);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_listener_that_began_at_the_end_skips_nothing_while_the_database_is_down() {
+    for takes_commits in [true, false] {
+        let broker = broker_with(1, 2).await;
+        if !takes_commits {
+            broker.from_now(Call::OffsetCommit, Fault::Error(ErrorCode::UnknownServerError));
+        }
+        let ledger = SqliteLedger::new(Connection::open_in_memory().unwrap()).unwrap();
+        let down = Doubtful(ledger, AtomicU32::new(3), AtomicU32::new(0));
+        let seen = Seen::default();
+        let noted = seen.clone();
+        let builder = listener(&broker).await.set("auto.offset.reset", "latest").unwrap();
+        let running = builder.each_in(down, move |_, record| {
+            noted.add(record.offset);
+            Box::pin(fail_if(false))
+        });
+        let running = running.await.unwrap();
+        sleep(2 * SECOND).await;
+        broker.append("t", 0, None, Some(b"2"));
+        sleep(SECOND).await;
+        assert_eq!(committed(&broker), if takes_commits { 2 } else { -1 });
+        until("the record is applied", || running.figures().finished == 1).await;
+        assert_eq!(seen.get(), [2]);
+    }
+}
+
 #[tokio::test]
 async fn an_earlier_claim_moves_nothing() {
     let ledger = SqliteLedger::new(Connection::open_in_memory().unwrap()).unwrap();
