@@ -15,6 +15,7 @@ mod progress;
 mod receipts;
 mod records;
 mod text;
+mod turns;
 
 use std::path::Path;
 use std::thread;
@@ -30,8 +31,9 @@ use crate::client::link::{Link, Purpose, Writing};
 use crate::client::{Failure, output};
 use outlet::Outlet;
 use progress::Progress;
-use receipts::{BatchCount, Receipts, Totals};
+use receipts::{Batches, Receipts, Totals};
 use records::Records;
+use turns::Turns;
 
 /// Room for the longest line, with the headers of its record and its batch.
 const REQUEST_BYTES_MAX: usize = 2 * lines::LINE_BYTES_MAX;
@@ -44,14 +46,15 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Produce) -> Result<(),
     let progress = Progress::new(&input);
     let started = Instant::now();
 
-    let (topic, batches) = (Topic::from(arguments.topic.clone()), BatchCount::default());
+    let (topic, batches) = (Topic::from(arguments.topic.clone()), Batches::default());
     let producer = link.run(producer(&link, &arguments, &topic, batches.clone())).await?;
-    let (outlet, deliveries) = Outlet::new(producer, topic, arguments.partition);
+    let turns = Turns::new(link.partition_count, arguments.batch_bytes as usize);
+    let (outlet, deliveries) = Outlet::new(producer, topic, arguments.partition, turns);
     let records = Records::new(&arguments, outlet);
     let reading = thread::Builder::new()
         .name("lines".to_owned())
         .spawn(move || lines::read_all(input, records))?;
-    let mut receipts = Receipts::new(&link, &arguments, &progress);
+    let mut receipts = Receipts::new(&link, &arguments, &progress, &batches);
     let delivered = link.run(receipts.await_all(deliveries)).await;
     progress.finish();
     if let Err(failure) = delivered {
@@ -62,7 +65,12 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Produce) -> Result<(),
     let read =
         reading.join().map_err(|_| Failure::Incomplete("the input thread panicked".to_owned()))?;
     let retries = link.bridge.as_ref().map(|bridge| bridge.retries());
-    report(&arguments, receipts.totals, (batches.get(), retries), started.elapsed())?;
+    report(
+        &arguments,
+        receipts.totals,
+        (batches.acknowledged_count(), retries),
+        started.elapsed(),
+    )?;
     read.map_err(|error| named(error, arguments.file.as_deref()))
 }
 
@@ -105,7 +113,7 @@ async fn producer(
     link: &Link,
     arguments: &Produce,
     topic: &Topic,
-    batches: BatchCount,
+    batches: Batches,
 ) -> Result<Producer, Failure> {
     // The bridge passes `--acks` on itself. Only `acks=all` is idempotent, and other batches are never sent twice.
     let acks = match (arguments.acks, link.bridge.is_some()) {

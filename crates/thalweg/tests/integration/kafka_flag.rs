@@ -51,6 +51,15 @@ fn lines_are_stored_once_through_faults_and_read_from_any_position() {
 }
 
 #[test]
+fn lines_without_a_key_go_to_each_partition_in_turn() {
+    let shell = Shell::new();
+    shell.broker.create_topic("t", 3);
+    shell.run("produce t --batch-bytes 30", "a\nb\nc\nd\ne\nf\ng\n").expect_success();
+    let read = [0, 1, 2].map(|index| shell.ok(&format!("consume t --partition {index}")));
+    assert_eq!(read, ["a\nb\ng\n", "c\nd\n", "e\nf\n"]);
+}
+
+#[test]
 fn a_member_commits_only_what_it_has_written_in_either_protocol() {
     let shell = Shell::new();
     shell.run("produce t --create-topic", "a\nb\nc\nd\n").expect_success();
@@ -71,7 +80,7 @@ fn failures_name_their_cause_and_mistakes_end_with_two() {
     for (line, code, said) in [
         ("consume absent", 1, "UNKNOWN_TOPIC_OR_PARTITION"),
         ("produce t --delivery-timeout 500ms", 1, "1 records were not acknowledged within 0.5 s"),
-        ("produce t --acks 1", 1, "line 1, partition 0"),
+        ("produce t --acks 1", 1, "thalweg: line 1, partition 0: "),
         ("produce t --partition 1", 2, "no partition 1"),
         ("produce t --partition 0 --expected-offset 0", 2, "cannot be used with"),
         ("consume t --sasl-mechanism PLAIN", 2, "needs --user"),

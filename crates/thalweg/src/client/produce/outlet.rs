@@ -5,6 +5,7 @@ use thalweg_types::Timestamp;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
+use super::turns::Turns;
 use crate::client::Failure;
 
 /// Deliveries that are handed over together.
@@ -47,6 +48,7 @@ pub(super) struct Outlet {
     producer: Producer,
     topic: Topic,
     partition: Option<i32>,
+    turns: Turns,
     runtime: Handle,
     run: Vec<Taken>,
     runs: mpsc::Sender<Vec<Taken>>,
@@ -57,10 +59,19 @@ impl Outlet {
         producer: Producer,
         topic: Topic,
         partition: Option<i32>,
+        turns: Turns,
     ) -> (Self, mpsc::Receiver<Vec<Taken>>) {
         let (runs, taken) = mpsc::channel(RUNS_AHEAD_MAX);
         (
-            Self { producer, topic, partition, runtime: Handle::current(), run: Vec::new(), runs },
+            Self {
+                producer,
+                topic,
+                partition,
+                turns,
+                runtime: Handle::current(),
+                run: Vec::new(),
+                runs,
+            },
             taken,
         )
     }
@@ -68,9 +79,11 @@ impl Outlet {
     /// Blocks while the producer's memory is full.
     pub(super) fn push(&mut self, line: &Line<'_>) -> Result<(), Stopped> {
         let topic = &self.topic;
+        let partition =
+            self.partition.or_else(|| line.key.is_none().then(|| self.turns.partition_for(line)));
         let record = || {
             let mut record = topic.encoded(line.key, line.value);
-            if let Some(partition) = self.partition {
+            if let Some(partition) = partition {
                 record = record.partition(partition);
             }
             if let Some(timestamp) = line.timestamp {
@@ -88,10 +101,12 @@ impl Outlet {
         };
         let delivery = taken.map_err(|error| Stopped::BadLine(error.message().to_owned()))?;
         self.run.push(Taken { number: line.number, input_bytes: line.input_bytes, delivery });
-        if self.run.len() == RUN_LENGTH_MAX { self.flush() } else { Ok(()) }
+        if self.run.len() == RUN_LENGTH_MAX { hand_over(&mut self.run, &self.runs) } else { Ok(()) }
     }
 
+    /// The input has paused or ended, so the open batches leave as they are.
     pub(super) fn flush(&mut self) -> Result<(), Stopped> {
+        self.turns.end_turn();
         hand_over(&mut self.run, &self.runs)
     }
 }

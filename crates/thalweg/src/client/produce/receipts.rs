@@ -1,9 +1,10 @@
 //! Awaits the deliveries in the order of their lines, so that the totals always cover a beginning of the input.
 
+use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use thalweg_client::{Error, ErrorKind, Interceptor, Sent};
 use tokio::sync::mpsc;
 
@@ -17,6 +18,7 @@ pub(super) struct Receipts<'a> {
     link: &'a Link,
     delivery_timeout: Duration,
     progress: &'a Progress,
+    batches: &'a Batches,
     pub(super) totals: Totals,
 }
 
@@ -28,16 +30,29 @@ pub(super) struct Totals {
     pub(super) input_bytes: u64,
 }
 
-/// Counts the batches that were acknowledged.
+/// The batches that have ended.
 #[derive(Clone, Default)]
-pub(super) struct BatchCount(Arc<AtomicU64>);
+pub(super) struct Batches(Arc<Mutex<Ended>>);
+
+#[derive(Default)]
+struct Ended {
+    acknowledged_count: u64,
+    /// By partition, the lines in the first batch that failed.
+    failed_lines: HashMap<i32, u32>,
+}
 
 impl<'a> Receipts<'a> {
-    pub(super) fn new(link: &'a Link, arguments: &Produce, progress: &'a Progress) -> Self {
+    pub(super) fn new(
+        link: &'a Link,
+        arguments: &Produce,
+        progress: &'a Progress,
+        batches: &'a Batches,
+    ) -> Self {
         Self {
             link,
             delivery_timeout: arguments.delivery_timeout.0,
             progress,
+            batches,
             totals: Totals::default(),
         }
     }
@@ -70,7 +85,12 @@ impl<'a> Receipts<'a> {
 
     /// The gateway's own words are preferred: the client saw only what the bridge made of them.
     fn failure(&self, error: Error, (line, partition): (u64, i32), open: usize) -> Failure {
-        let what = format!("the batch starting at line {line}, partition {partition}");
+        let what = match self.batches.0.lock().failed_lines.get(&partition) {
+            None | Some(1) => format!("line {line}, partition {partition}"),
+            Some(count) => {
+                format!("a batch of {count} lines starting at line {line}, partition {partition}")
+            }
+        };
         let bridge = self.link.bridge.as_deref();
         if let Some(error) = bridge.and_then(|bridge| bridge.take_refusal(partition)) {
             return Failure::Refused { what, error };
@@ -85,14 +105,19 @@ impl<'a> Receipts<'a> {
     }
 }
 
-impl BatchCount {
-    pub(super) fn get(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
+impl Batches {
+    pub(super) fn acknowledged_count(&self) -> u64 {
+        self.0.lock().acknowledged_count
     }
 }
 
-impl Interceptor for BatchCount {
+impl Interceptor for Batches {
     fn on_result(&self, batch: &Sent<'_>) {
-        self.0.fetch_add(u64::from(batch.result.is_ok()), Ordering::Relaxed);
+        let mut ended = self.0.lock();
+        if batch.result.is_ok() {
+            ended.acknowledged_count += 1;
+        } else {
+            ended.failed_lines.entry(batch.partition.partition.0).or_insert(batch.record_count);
+        }
     }
 }
