@@ -1,11 +1,13 @@
 //! The client's settings for `--kafka`, from the flags that every command has.
 
 use std::convert::Infallible;
+use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 
 use thalweg_client::{Client, ClientBuilder, Token};
 use thalweg_tls::ClientFiles;
+use tokio::net::{TcpStream, lookup_host};
 
 use crate::cli::connection::Login;
 use crate::cli::values::Bootstrap;
@@ -14,6 +16,8 @@ use crate::client::Failure;
 /// A password never leaves the client with it, and Thalweg's users have a credential for it.
 const PASSWORD_MECHANISM: &str = "SCRAM-SHA-512";
 
+const NEEDS_TLS: &str = "a password or token is sent only over TLS or to loopback";
+
 pub(super) fn builder(
     addresses: &str,
     mechanism: Option<&str>,
@@ -21,6 +25,9 @@ pub(super) fn builder(
 ) -> Result<ClientBuilder, Failure> {
     let protocol = protocol(addresses, *files != ClientFiles::default(), login.is_some())?;
     let mut builder = Client::builder(addresses).set("security.protocol", protocol)?;
+    if protocol == "SASL_PLAINTEXT" {
+        builder = builder.connector(connect_to_loopback);
+    }
     if let Some(roots) = &files.roots {
         builder = builder.set("ssl.ca.location", text(roots)?)?;
     }
@@ -56,12 +63,22 @@ fn protocol(addresses: &str, has_files: bool, has_login: bool) -> Result<&'stati
         (true, false) => Ok("SSL"),
         (false, false) => Ok("PLAINTEXT"),
         (false, true) if addresses.split(',').all(is_loopback) => Ok("SASL_PLAINTEXT"),
-        (false, true) => Err(Failure::Usage(
-            "a password or token is sent only over TLS or to loopback; add --ca, or put SSL:// \
-             before the address"
-                .to_owned(),
-        )),
+        (false, true) => {
+            Err(Failure::Usage(format!("{NEEDS_TLS}; add --ca, or put SSL:// before the address")))
+        }
     }
+}
+
+/// A server on loopback, such as the end of a tunnel, may name other hosts as the cluster's nodes.
+async fn connect_to_loopback(address: String) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect(&*on_loopback(lookup_host(address).await?)?).await?;
+    stream.set_nodelay(true)?;
+    Ok(stream)
+}
+
+fn on_loopback(addresses: impl Iterator<Item = SocketAddr>) -> io::Result<Vec<SocketAddr>> {
+    let local: Vec<_> = addresses.filter(|address| address.ip().is_loopback()).collect();
+    if local.is_empty() { Err(io::Error::other(NEEDS_TLS)) } else { Ok(local) }
 }
 
 fn text(path: &Path) -> Result<&str, Failure> {
@@ -80,5 +97,13 @@ mod tests {
         assert_eq!(with_login("127.0.0.1:9092,kafka:9092"), None);
         assert_eq!(with_login("localhost:9092"), None);
         assert_eq!(protocol("kafka:9093", true, false).ok(), Some("SSL"));
+    }
+
+    #[test]
+    fn a_node_beyond_loopback_gets_no_login_without_tls() {
+        let local = SocketAddr::from(([127, 0, 0, 1], 9092));
+        let remote = SocketAddr::from(([192, 0, 2, 1], 9092));
+        assert_eq!(on_loopback([remote, local].into_iter()).unwrap(), [local]);
+        assert_eq!(on_loopback([remote].into_iter()).unwrap_err().to_string(), NEEDS_TLS);
     }
 }
