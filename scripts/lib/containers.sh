@@ -1,4 +1,5 @@
 # What scripts share that handle the containers of deploy/compose.yaml. Sourced, at the root of the repository.
+# shellcheck shell=bash
 
 project="${THALWEG_PROJECT:-thalweg}"
 wait_seconds_max=300
