@@ -6,7 +6,6 @@ use thalweg_rpc::nodes::NodeTls;
 use thalweg_settings::{OpenListeners, Service, Settings};
 use thalweg_tls::FileError;
 
-
 const CHECK: &str = "security";
 
 /// As the log's first warning.
