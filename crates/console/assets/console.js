@@ -85,9 +85,11 @@ if (document.body.hasAttribute("data-stream")) {
   });
 }
 
-// A search that has found nothing yet goes on by itself. Leaving the page or typing in its form stops it.
-const next = document.querySelector("a[data-follow]");
-if (next instanceof HTMLAnchorElement && !document.activeElement?.closest("form")) location.replace(next.href);
+// A search that has found nothing yet goes on by itself. Leaving the page stops it.
+addEventListener("load", () => {
+  const next = document.querySelector("a[data-follow]");
+  if (next instanceof HTMLAnchorElement) setTimeout(() => location.replace(next.href));
+});
 
 document.addEventListener("submit", (event) => {
   const button = event.submitter;

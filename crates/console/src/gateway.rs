@@ -6,16 +6,19 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
+use thalweg_metadata_feed::Feed;
 use thalweg_proto::admin::v1::admin_client::AdminClient;
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
 use thalweg_proto::security::v1::security_client::SecurityClient;
 use thalweg_rpc::{Deadline, MESSAGE_BYTES_MAX, Routes};
-use thalweg_types::Caller;
+use thalweg_types::{Caller, PartitionIndex};
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 use tonic::body::Body;
 use tower::Service;
+
+use crate::Parts;
 
 /// A node that is silent for longer is shown as not responding.
 const CALL_TIME_MAX: Duration = Duration::from_secs(3);
@@ -26,13 +29,22 @@ const GRACE: Duration = Duration::from_millis(500);
 #[derive(Clone)]
 pub(crate) struct Gateway {
     services: Routes,
+    feed: Feed,
     caller: Arc<Caller>,
     call_time_max: Duration,
 }
 
 impl Gateway {
-    pub(crate) fn new(services: Routes, caller: Arc<Caller>) -> Self {
-        Self { services, caller, call_time_max: CALL_TIME_MAX }
+    pub(crate) fn new(parts: &Parts, caller: Arc<Caller>) -> Self {
+        let (services, feed) = (parts.services.clone(), parts.feed.clone());
+        Self { services, feed, caller, call_time_max: CALL_TIME_MAX }
+    }
+
+    /// A call that names such a partition waits for its next leader, and so takes all its time.
+    pub(crate) fn is_leaderless(&self, topic: &str, partition: i32) -> bool {
+        self.feed.with_image(|image| {
+            image.partition(topic, PartitionIndex(partition)).is_some_and(|it| it.leader.is_none())
+        })
     }
 
     /// For a call that is meant to take `time`.

@@ -11,7 +11,6 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
@@ -27,8 +26,6 @@ use crate::route::Route;
 use crate::visit::Visit;
 
 pub(crate) const MEDIA_TYPE: &str = "text/event-stream";
-
-const TAIL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Sent when there is no news, so that a browser that has gone is noticed.
 const COMMENT: &str = ":\n\n";
@@ -67,9 +64,7 @@ fn page(visit: Visit) -> impl Stream<Item = String> {
 fn tail(visit: Visit) -> impl Stream<Item = String> {
     stream::unfold(Some((visit, Tail::default())), |state| async move {
         let (visit, mut tail) = state?;
-        if tail.has_begun() {
-            sleep(TAIL_INTERVAL).await;
-        }
+        sleep(tail.pause()).await;
         Some(match tail.next(&visit).await {
             Ok(items) if items.0.is_empty() => (COMMENT.to_owned(), Some((visit, tail))),
             Ok(items) => (event("records", &items), Some((visit, tail))),

@@ -4,6 +4,8 @@ use std::ops::{ControlFlow, Range};
 use std::time::Duration;
 
 use thalweg_proto::consumer::v1 as proto;
+use thalweg_rpc::Error;
+use thalweg_types::ErrorCode;
 use tokio::time::Instant;
 
 use crate::gateway::Gateway;
@@ -11,7 +13,8 @@ use crate::html::payload::Payload;
 use crate::problem::Problem;
 use crate::visit::Visit;
 
-const QUERIES_PER_CALL: usize = 10_000;
+/// Few enough to be answered within the time of one call.
+const QUERIES_PER_CALL: usize = 1000;
 
 /// Bytes of one fetch: little for a few records, more for a search. A larger record comes whole.
 const LIST_FETCH_BYTES: u32 = 128 << 10;
@@ -154,17 +157,42 @@ pub(crate) async fn list_offsets(
 ) -> Result<Vec<proto::ListedOffset>, Problem> {
     let mut listed = Vec::with_capacity(partitions.len());
     for chunk in partitions.chunks(QUERIES_PER_CALL) {
-        let query = |&(topic, partition): &(&str, i32)| proto::OffsetQuery {
-            topic: topic.to_owned(),
-            partition,
-            spec: spec.into(),
-            timestamp_ms,
+        let is_led: Vec<_> =
+            chunk.iter().map(|(topic, index)| !gateway.is_leaderless(topic, *index)).collect();
+        let query = |(&(topic, partition), is_led): (&(&str, i32), &bool)| {
+            is_led.then(|| proto::OffsetQuery {
+                topic: topic.to_owned(),
+                partition,
+                spec: spec.into(),
+                timestamp_ms,
+            })
         };
-        let request = proto::ListOffsetsRequest {
-            queries: chunk.iter().map(query).collect(),
-            ..Default::default()
-        };
-        listed.extend(gateway.consumer().list_offsets(request).await?.into_inner().offsets);
+        let queries: Vec<_> = chunk.iter().zip(&is_led).filter_map(query).collect();
+        let mut answers = Vec::new().into_iter();
+        if !queries.is_empty() {
+            let request = proto::ListOffsetsRequest { queries, ..Default::default() };
+            answers =
+                gateway.consumer().list_offsets(request).await?.into_inner().offsets.into_iter();
+        }
+        for (&(topic, partition), is_led) in chunk.iter().zip(is_led) {
+            listed.push(
+                is_led
+                    .then(|| answers.next())
+                    .flatten()
+                    .unwrap_or_else(|| leaderless(topic, partition)),
+            );
+        }
     }
     Ok(listed)
+}
+
+fn leaderless(topic: &str, partition: i32) -> proto::ListedOffset {
+    let error =
+        Error::new(ErrorCode::LeaderNotAvailable, format!("partition {partition} has no leader"));
+    proto::ListedOffset {
+        topic: topic.to_owned(),
+        partition,
+        error: Some(error.to_detail()),
+        ..Default::default()
+    }
 }

@@ -97,7 +97,7 @@ async fn respond(
         check_token(&address, &token)?;
     }
     let caller = Arc::new(Caller { identity, ..Caller::clone(connected) });
-    let gateway = Gateway::new(shared.parts.services.clone(), Arc::clone(&caller));
+    let gateway = Gateway::new(&shared.parts, Arc::clone(&caller));
     let new_token = sent.is_none().then(|| Cookie::Token.set(&token, options));
     let mut response = dispatch(&head, Visit { shared, caller, address, token, gateway }).await?;
     if let Some(cookie) = new_token {

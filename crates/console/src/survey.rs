@@ -78,7 +78,7 @@ pub(crate) struct Point {
 impl Survey {
     /// Never returns.
     pub(crate) async fn run(&self, parts: &Parts) {
-        let gateway = Gateway::new(parts.services.clone(), thalweg_access::own_caller());
+        let gateway = Gateway::new(parts, thalweg_access::own_caller());
         let mut history = VecDeque::new();
         let mut latest: Option<Arc<Snapshot>> = None;
         loop {
@@ -149,8 +149,9 @@ async fn take(
         topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.partition))
     });
     let at = Instant::now();
-    let ends = reading::list_offsets(gateway, partitions.collect(), OffsetSpec::Latest, 0).await?;
-    let ends = ends.into_iter().map(|listed| listed.offset);
+    let ends = reading::list_offsets(gateway, partitions.collect(), OffsetSpec::Latest, 0).await;
+    // The findings matter most when a broker is silent, so they do not depend on the rates.
+    let ends = ends.unwrap_or_default().into_iter().map(|listed| listed.offset);
     let previous = previous.map(|previous| &previous.traffic);
     let traffic = Traffic::new(&topics, ends, &facts.storage, at, previous);
     for broker in &mut facts.storage.brokers {

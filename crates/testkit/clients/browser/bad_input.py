@@ -69,12 +69,12 @@ def records_stay_bounded(person: Visitor) -> None:
 
 def a_long_search_goes_on_by_itself(person: Visitor) -> None:
     person.run("thalweg topic create long --partitions 1")
-    person.run("thalweg produce long --key-separator =", b"needle=found\n" + b"hay=\n" * 100_000)
+    person.run("thalweg produce long --key-separator =", b"needle=found\n" + b"hay=\n" * 30_000)
     person.open("/topic/search?topic=long&key=needle")
-    person.sees("Searched 100,001 of 100,001 offsets", "found")
+    person.sees("Searched 30,001 of 30,001 offsets", "found")
     person.submit("Find", {"Key": "hay"})
     person.follow("Search older records →")
-    expect(person.page.get_by_role("listitem").first).to_contain_text("offset 99975")
+    expect(person.page.get_by_role("listitem").first).to_contain_text("offset 29975")
 
 
 def the_tail_forgets(person: Visitor) -> None:

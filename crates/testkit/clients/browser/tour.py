@@ -179,6 +179,10 @@ def lose_a_broker(person: Visitor) -> None:
         for width in (NARROW, WIDE):
             person.resize(width)
             person.check("topic")
+        assert person.open("/topic?topic=payments") == 200
+        expect(person.row("Partitions", "no leader")).to_have_count(2)
+        person.follow("Records")
+        person.sees("has no leader")
         person.follow("Cluster")
         expect(person.row("Brokers", "down")).to_have_count(1)
         expect(person.page.get_by_role("listitem").first).to_contain_text(re.compile("Error|Warning"))

@@ -51,7 +51,15 @@ mod tests {
         let set = |layers: Layers, (key, value): &(&'static str, &str)| {
             layers.flag(key, key, Some(*value))
         };
-        options(&flags.iter().fold(Layers::new(), set).load(Service::Standalone).unwrap().settings)
+        options(
+            &[("standalone.data_dir", "data")]
+                .iter()
+                .chain(flags)
+                .fold(Layers::new(), set)
+                .load(Service::Standalone)
+                .unwrap()
+                .settings,
+        )
     }
 
     #[test]

@@ -23,9 +23,12 @@ use crate::visit::Visit;
 const STEP_TIME: Duration = Duration::from_secs(1);
 const MATCHES_MAX: usize = 25;
 
-/// A log can only be read forwards, so the search reads it in windows. They grow while they are quick to read.
+/// A log can only be read forwards, so the search reads it in windows. They grow until they are larger than a fetch.
 const WINDOW_OFFSETS_MIN: i64 = 4;
-const WINDOW_TIME: Duration = Duration::from_millis(50);
+const WINDOW_OFFSETS_MAX: i64 = 1 << 16;
+
+/// The time for a window of the least size, whose records can be very large.
+const LEAST_WINDOW_TIME: Duration = Duration::from_secs(60);
 
 /// The result of one request.
 struct Step {
@@ -33,6 +36,8 @@ struct Step {
     matches: Vec<Excerpt>,
     /// Everything from this offset on has been searched.
     reached: i64,
+    /// Offsets in the next window.
+    window: i64,
 }
 
 pub(in crate::pages) async fn show(visit: &Visit) -> Result<Page, Problem> {
@@ -67,7 +72,9 @@ async fn search(visit: &Visit, topic: &TopicDescription) -> Result<Markup, Probl
     let before =
         visit.number::<i64>("before")?.unwrap_or(readable.end).clamp(readable.start, readable.end);
     let reader = Reader { visit, topic: &topic.name, partition };
-    let Step { matches, reached } = step(reader, &key, readable.start..before).await?;
+    let window = visit.number("window")?.unwrap_or(0).clamp(WINDOW_OFFSETS_MIN, WINDOW_OFFSETS_MAX);
+    let Step { matches, reached, window } =
+        step(reader, &key, readable.start..before, window).await?;
     let (searched, all) = (readable.end - reached, readable.end - readable.start);
     let by_crc = crc_partition(&key, count);
     Ok(html! {
@@ -77,7 +84,7 @@ async fn search(visit: &Visit, topic: &TopicDescription) -> Result<Markup, Probl
         }
         @if !matches.is_empty() { (super::items(&topic.name, &matches)) }
         @if reached > readable.start {
-            p.pager { a href=(visit.address.clone().with("before", reached)) data-follow[matches.is_empty()] { "Search older records →" } }
+            p.pager { a href=(visit.address.clone().with("before", reached).with("window", window)) data-follow[matches.is_empty()] { "Search older records →" } }
         } @else if matches.is_empty() {
             (widgets::empty(&format!("Partition {partition} has no more records with this key."), html! {
                 @if chosen.is_none() && by_crc != partition {
@@ -92,16 +99,23 @@ async fn search(visit: &Visit, topic: &TopicDescription) -> Result<Markup, Probl
     })
 }
 
-/// Searches `offsets` from their end, until it has a match or its time is over.
-async fn step(reader: Reader<'_>, key: &[u8], offsets: Range<i64>) -> Result<Step, Problem> {
+/// Searches `offsets` from their end, until it has enough matches or its time is over.
+async fn step(
+    reader: Reader<'_>,
+    key: &[u8],
+    offsets: Range<i64>,
+    mut window: i64,
+) -> Result<Step, Problem> {
     let deadline = Instant::now() + STEP_TIME;
-    let (mut reached, mut window) = (offsets.end, WINDOW_OFFSETS_MIN);
+    let mut reached = offsets.end;
     let mut matches = Vec::new();
     while reached > offsets.start && matches.len() < MATCHES_MAX && Instant::now() < deadline {
-        let (start, begun) = (reached.saturating_sub(window).max(offsets.start), Instant::now());
+        let start = (reached - window).max(offsets.start);
         let mut newest = VecDeque::new();
-        let mut is_cut = false;
+        let (mut is_cut, mut read_bytes) = (false, 0);
         let look = |record: &Record| {
+            read_bytes +=
+                record.key.iter().chain(&record.value).map(|part| part.len()).sum::<usize>();
             if record.key.as_deref() == Some(key) {
                 newest.push_front(Excerpt::of(reader.partition, record, LISTED_BYTES_MAX));
                 is_cut |= newest.len() > MATCHES_MAX - matches.len();
@@ -109,18 +123,19 @@ async fn step(reader: Reader<'_>, key: &[u8], offsets: Range<i64>) -> Result<Ste
             }
             ControlFlow::Continue(())
         };
-        // The first window is read to its end in any case, so that every request gets further.
-        let patience = if reached == offsets.end { 60 * STEP_TIME } else { STEP_TIME };
+        // A window that takes too long is given up, and the next request begins with the least one.
+        let patience = if window == WINDOW_OFFSETS_MIN { LEAST_WINDOW_TIME } else { 2 * STEP_TIME };
         if !reader.scan(start..reached, SEARCH_FETCH_BYTES, deadline + patience, look).await? {
+            window = WINDOW_OFFSETS_MIN;
             break;
         }
         reached = newest.back().filter(|_| is_cut).map_or(start, |oldest| oldest.offset);
         matches.extend(newest);
-        if begun.elapsed() < WINDOW_TIME {
-            window = window.saturating_mul(4);
+        if read_bytes < SEARCH_FETCH_BYTES as usize {
+            window = (window * 4).min(WINDOW_OFFSETS_MAX);
         }
     }
-    Ok(Step { matches, reached })
+    Ok(Step { matches, reached, window })
 }
 
 fn key_bytes(text: &str) -> Result<Vec<u8>, Problem> {

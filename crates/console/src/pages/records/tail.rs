@@ -1,6 +1,7 @@
 //! New records as they arrive. A busy topic is sampled: each look shows the newest few, and counts the others.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use maud::{Markup, html};
 use thalweg_proto::consumer::v1::OffsetSpec;
@@ -12,6 +13,10 @@ use crate::problem::Problem;
 use crate::reading::{self, LISTED_BYTES_MAX, Reader};
 use crate::route::Route;
 use crate::visit::Visit;
+
+/// Between looks. A topic of many partitions gets longer, because each look asks for the end of all.
+const PAUSE: Duration = Duration::from_millis(500);
+const PAUSE_PER_PARTITION: Duration = Duration::from_millis(1);
 
 /// What one look reads at most.
 const RECORDS_MAX: i64 = 20;
@@ -45,14 +50,18 @@ pub(in crate::pages) async fn show(visit: &Visit) -> Result<Page, Problem> {
 }
 
 impl Tail {
-    pub(crate) fn has_begun(&self) -> bool {
-        self.looks > 0
+    /// Before the next look.
+    pub(crate) fn pause(&self) -> Duration {
+        match self.looks {
+            0 => Duration::ZERO,
+            _ => PAUSE.max(PAUSE_PER_PARTITION * self.ends.len() as u32),
+        }
     }
 
     /// The items for what has arrived since the last look, newest first.
     pub(crate) async fn next(&mut self, visit: &Visit) -> Result<Markup, Problem> {
         let topic = visit.required("topic")?;
-        if !self.has_begun() {
+        if self.looks == 0 {
             self.partitions = super::partitions(visit, &topic::describe(visit).await?)?;
             self.ends = vec![None; self.partitions.len()];
         }
