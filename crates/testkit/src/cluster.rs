@@ -432,16 +432,26 @@ impl Cluster {
         self.brokers().into_iter().find(is_at)
     }
 
+    /// Nodes get their ids in the order in which they register.
+    ///
+    /// # Panics
+    /// When the broker has never registered.
+    pub fn id_of_broker(&self, broker: usize) -> i64 {
+        self.stored_id(broker).expect("the broker has registered")
+    }
+
+    fn stored_id(&self, broker: usize) -> Option<i64> {
+        let file = self.data_directory(Party::Broker(broker)).join("logs/storage.meta");
+        let identity = std::fs::read_to_string(file).ok()?;
+        identity.lines().find_map(|line| line.strip_prefix("node.id=")?.parse().ok())
+    }
+
     /// The number of the broker with this node id.
     ///
     /// # Panics
     /// When there is none.
     pub fn broker_with_id(&self, id: i64) -> usize {
-        let has_id = |broker: &usize| {
-            let file = self.data_directory(Party::Broker(*broker)).join("logs/storage.meta");
-            let identity = std::fs::read_to_string(file).unwrap_or_default();
-            identity.lines().any(|line| line == format!("node.id={id}"))
-        };
+        let has_id = |broker: &usize| self.stored_id(*broker) == Some(id);
         self.brokers().into_iter().find(has_id).unwrap_or_else(|| panic!("no broker has id {id}"))
     }
 

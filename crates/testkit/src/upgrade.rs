@@ -21,7 +21,16 @@ use securing::{Round, Securing};
 
 const FEATURE: &str = "thalweg.version";
 
-/// Starts a prepared cluster with the program `old` and upgrades it twice. `between` is called before the first process is replaced and after
+/// How far an upgrade goes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Extent {
+    /// To this build, whose nodes take up TLS.
+    ThisBuild,
+    /// On to the next build, with TLS required, users and rights.
+    Secured,
+}
+
+/// Starts a prepared cluster with the program `old` and upgrades it. `between` is called before the first process is replaced and after
 /// each. The cluster has three brokers, a coordinator and two gateways.
 ///
 /// # Panics
@@ -31,6 +40,7 @@ pub fn rolling_upgrade(
     cluster: &mut Cluster,
     client: Client,
     old: &Path,
+    extent: Extent,
     mut between: impl FnMut(&Cluster),
 ) -> Verdict {
     let new = program().expect("the cluster was prepared with it");
@@ -75,6 +85,9 @@ pub fn rolling_upgrade(
             come_back(cluster, party, &new);
         }
         Securing::wait_until_migrated(cluster);
+        if extent == Extent::ThisBuild {
+            return;
+        }
 
         upgrade(cluster, &next, 2, Round::Require);
         finish_levels(cluster, 2);

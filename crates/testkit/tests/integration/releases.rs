@@ -10,7 +10,7 @@ use std::process::Command;
 use thalweg_testkit::members::{Member, assert_commits_never_go_back, wait_until_read};
 use thalweg_testkit::network::Party;
 use thalweg_testkit::{
-    Client, Cluster, Folder, Library, Server, Shape, finish, rolling_upgrade, skip,
+    Client, Cluster, Extent, Folder, Library, Server, Shape, finish, rolling_upgrade, skip,
 };
 
 use crate::offsets_topic::OFFSETS;
@@ -80,10 +80,22 @@ fn what_earlier_releases_offered_is_still_offered() {
 }
 
 #[test]
-fn a_cluster_of_the_last_release_is_upgraded_and_secured_under_load_and_loses_nothing() {
+fn a_cluster_of_the_last_release_is_upgraded_under_load_and_loses_nothing() {
+    upgrade_under_load(Extent::ThisBuild);
+}
+
+#[test]
+#[ignore = "two rolling restarts take minutes; part of make soak"]
+fn a_cluster_of_the_last_release_is_secured_under_load_and_loses_nothing() {
+    upgrade_under_load(Extent::Secured);
+}
+
+fn upgrade_under_load(extent: Extent) {
     let test = "a rolling upgrade";
-    let place = tempfile::tempdir().unwrap();
-    let Some(old) = unpack_program(RELEASES.last().unwrap(), place.path()) else { return };
+    let place = tempfile::tempdir().expect("a folder");
+    let Some(old) = unpack_program(RELEASES.last().expect("a release"), place.path()) else {
+        return;
+    };
     let Some(client) = Client::find(Library::Librdkafka, test) else { return };
     let shape = Shape::new(3, 3, 2)
         .coordinators(1)
@@ -95,7 +107,7 @@ fn a_cluster_of_the_last_release_is_upgraded_and_secured_under_load_and_loses_no
     // Beside the load, a group reads one more record at every stage.
     let (mut group, mut stages) = (Vec::new(), 0);
     let mut commits = None;
-    let verdict = rolling_upgrade(&mut cluster, client, &old, |cluster| {
+    let verdict = rolling_upgrade(&mut cluster, client, &old, extent, |cluster| {
         if group.is_empty() {
             finish(&mut cluster.command(&["topic", "create", "stages"]), b"").expect_success();
             group.push(Member::join(&client, cluster.bootstrap(), "stages", "readers", "range"));
@@ -113,7 +125,7 @@ fn a_cluster_of_the_last_release_is_upgraded_and_secured_under_load_and_loses_no
     assert!(verdict.acknowledged > 200, "{verdict}");
     group[0].leave();
     assert_commits_never_go_back(&group);
-    commits.unwrap().assert_kept(cluster.kafka(1));
+    commits.expect("there was a stage").assert_kept(cluster.kafka(1));
 }
 
 fn assert_offsets_are_cleaned_once_no_broker_is_old(cluster: &Cluster, upgraded: i64) {

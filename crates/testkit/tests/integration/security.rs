@@ -321,7 +321,9 @@ fn clients_of_a_cluster_stay_on_the_listener_that_they_came_in_on() {
     assert_eq!(shown(kcat(lone, test).unwrap()), ([lone.port()].into(), 1));
     let findings = finish(&mut thalweg("doctor --watch 1ms"), b"").stdout;
     assert!(String::from_utf8_lossy(&findings).contains("listener lone cannot reach"));
-    let configs = succeed(thalweg("config describe broker 1 --all --output json"), "");
+    let describe =
+        format!("config describe broker {} --all --output json", cluster.id_of_broker(1));
+    let configs = succeed(secrets.thalweg(cluster.grpc(1), &describe), "");
     assert!(
         configs.contains(",SECURE://127.0.0.1:") && configs.contains(",SECURE:SSL"),
         "{configs}"
