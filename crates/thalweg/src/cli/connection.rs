@@ -23,7 +23,8 @@ use profile::Profile;
 #[command(next_help_heading = "Connection")]
 pub(crate) struct Connection {
     /// Take the connection's settings from this table of ~/.config/thalweg/profiles.toml.
-    #[arg(long, global = true, env = "THALWEG_PROFILE", value_name = "NAME")]
+    // THALWEG_PROFILE is taken: it tells the scripts which build to use.
+    #[arg(long, global = true, env = "THALWEG_CLI_PROFILE", value_name = "NAME")]
     profile: Option<String>,
     /// PEM file with the roots to trust for an https:// address [default: the system's].
     #[arg(long, global = true, env = "THALWEG_CA", value_name = "FILE", hide_env_values = true)]

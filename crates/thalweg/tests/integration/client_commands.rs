@@ -384,6 +384,17 @@ fn resets_say_what_they_do_and_what_they_are_refused_for() {
 }
 
 #[test]
+fn the_build_profile_of_the_scripts_is_not_a_connection_profile() {
+    let list = |variable| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_thalweg"));
+        command.args(["topic", "list", "--bootstrap", "127.0.0.1:1"]).env(variable, "release");
+        errors(&command.env("XDG_CONFIG_HOME", "/nonexistent").output().expect("the binary"))
+    };
+    assert!(list("THALWEG_PROFILE").contains("127.0.0.1:1"));
+    assert!(list("THALWEG_CLI_PROFILE").contains("profiles.toml"));
+}
+
+#[test]
 fn completions_and_help_need_no_server() {
     let shell = Shell::new();
     for name in ["bash", "zsh", "fish"] {
