@@ -199,8 +199,9 @@ async fn planner(shared: Arc<Shared>) {
     let mut changed = shared.feed.changed();
     let mut is_new = true;
     loop {
-        let image = shared.feed.image();
         let look = |lanes: &mut Lanes| {
+            // Under the lock: an image from before it may lack the partition of a lane that was added meanwhile.
+            let image = shared.feed.image();
             if is_new {
                 shared.retire_links(lanes, &image);
                 shared.nodes.follow(&image);
