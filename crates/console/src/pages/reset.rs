@@ -4,6 +4,7 @@ use maud::{Markup, html};
 use thalweg_notation::StartAt;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::reset_group_offsets_request::To;
+use thalweg_proto::common::v1::ErrorDetail;
 
 use super::{Changed, group};
 use crate::command::Command;
@@ -46,7 +47,7 @@ pub(super) async fn change(visit: &Visit) -> Result<Changed, Problem> {
             Err(problem) => { (widgets::problem(problem)) (form(visit, reset.group)) }
             Ok(partitions) => {
                 @if partitions.iter().all(|partition| partition.error.is_none()) { p.done role="status" { "The offsets are reset." } }
-                (effects(partitions))
+                (effects(partitions, Problem::check_change))
             }
         }
         (widgets::same_as(&reset.command()))
@@ -82,7 +83,7 @@ async fn preview(visit: &Visit) -> Result<Markup, Problem> {
     }
     Ok(html! {
         h2 { "Preview" }
-        (effects(&partitions))
+        (effects(&partitions, Problem::check))
         form.inline method="post" action=(Route::Reset.path()) {
             (widgets::hidden("token", &visit.token)) (widgets::hidden("group", reset.group))
             (widgets::hidden("topic", reset.topic.unwrap_or_default())) (widgets::hidden("to", &reset.position()))
@@ -92,7 +93,11 @@ async fn preview(visit: &Visit) -> Result<Markup, Problem> {
     })
 }
 
-fn effects(partitions: &[proto::ResetPartition]) -> Markup {
+/// `check` words the error of a partition: only a real reset may have been applied in spite of it.
+fn effects(
+    partitions: &[proto::ResetPartition],
+    check: fn(Option<ErrorDetail>) -> Result<(), Problem>,
+) -> Markup {
     let moved = |partition: &proto::ResetPartition| {
         Some(partition.offset - partition.previous_offset.filter(|_| partition.error.is_none())?)
     };
@@ -123,10 +128,8 @@ fn effects(partitions: &[proto::ResetPartition]) -> Markup {
             },
         ]
     };
-    let failed: Vec<_> = partitions
-        .iter()
-        .filter_map(|partition| Problem::check(partition.error.clone()).err())
-        .collect();
+    let failed: Vec<_> =
+        partitions.iter().filter_map(|partition| check(partition.error.clone()).err()).collect();
     let columns = [Text("Partition"), Number("Old offset"), Number("New offset"), Text("Effect")];
     html! {
         @if let Some(first) = failed.first() {
