@@ -9,9 +9,11 @@ mod tests;
 use std::num::NonZeroU32;
 
 use ring::{digest, hmac, pbkdf2};
-use thalweg_types::{ScramCredential, ScramMechanism};
+use subtle::ConstantTimeEq as _;
+use thalweg_types::{Identity, ScramCredential, ScramMechanism};
 use zeroize::Zeroizing;
 
+use crate::{Accounts, Failure};
 pub use server::Challenged;
 
 /// Kafka's default. Unknown users seem to have it too.
@@ -40,7 +42,7 @@ pub fn credential_from_salted_password(
     ScramCredential {
         salt: salt.to_vec(),
         iterations,
-        stored_key: hash(mechanism, &mac(mechanism, salted, b"Client Key")),
+        stored_key: hash(mechanism, &client_key(mechanism, salted)),
         server_key: mac(mechanism, salted, b"Server Key").to_vec(),
     }
 }
@@ -60,6 +62,31 @@ pub fn salted_password(
     let mut salted = Zeroizing::new(vec![0; mechanism.key_bytes()]);
     pbkdf2::derive(algorithm, iterations, salt, password.as_bytes(), &mut salted);
     salted
+}
+
+/// The secret that a login with SCRAM proves. A credential holds only its hash. As slow as [`salted_password`].
+pub fn client_key_of_password(
+    mechanism: ScramMechanism,
+    password: &str,
+    ScramCredential { salt, iterations, .. }: &ScramCredential,
+) -> Zeroizing<Vec<u8>> {
+    client_key(mechanism, &salted_password(mechanism, password, salt, *iterations))
+}
+
+/// The user's identity, if `key` belongs to its current password.
+pub fn check_client_key(
+    accounts: &Accounts,
+    name: &str,
+    mechanism: ScramMechanism,
+    key: &[u8],
+) -> Result<Identity, Failure> {
+    let account = accounts.find(name, mechanism);
+    let matches = bool::from(hash(mechanism, key).ct_eq(&account.credential.stored_key));
+    (matches && account.exists).then(|| account.identity(name)).ok_or(Failure::Credentials)
+}
+
+fn client_key(mechanism: ScramMechanism, salted: &[u8]) -> Zeroizing<Vec<u8>> {
+    mac(mechanism, salted, b"Client Key")
 }
 
 fn algorithm(mechanism: ScramMechanism) -> hmac::Algorithm {

@@ -11,6 +11,7 @@
 
 mod admission;
 mod command;
+mod cookies;
 mod gateway;
 mod html;
 mod live;
@@ -37,6 +38,9 @@ use survey::Survey;
 
 /// Pages that are rendered at a time. Others wait.
 const RENDERINGS_MAX: usize = 32;
+
+/// Diagnoses at a time. They mostly wait, for up to a minute, so they must not take the places of other pages.
+const DIAGNOSES_MAX: usize = 16;
 
 /// Reads of records at a time. Each can hold a batch of the largest size for a moment.
 const READS_MAX: usize = 4;
@@ -76,6 +80,7 @@ struct Shared {
     options: Options,
     survey: Survey,
     renderings: Semaphore,
+    diagnoses: Semaphore,
     reads: Semaphore,
     streams: Arc<Semaphore>,
     /// Closed when the console stops.
@@ -91,6 +96,7 @@ impl Console {
             options,
             survey: Survey::default(),
             renderings: Semaphore::new(RENDERINGS_MAX),
+            diagnoses: Semaphore::new(DIAGNOSES_MAX),
             reads: Semaphore::new(READS_MAX),
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
             running,

@@ -30,8 +30,13 @@ pub(crate) enum Changed {
 }
 
 pub(crate) async fn show(visit: &Visit) -> Page {
-    let _permit = visit.shared.renderings.acquire().await;
-    let page = match visit.address.route() {
+    let route = visit.address.route();
+    let _permit = match route {
+        // It has a limit of its own.
+        Route::Diagnosis => None,
+        _ => Some(visit.shared.renderings.acquire().await),
+    };
+    let page = match route {
         Route::Cluster => cluster::show(visit).await,
         Route::Topics => topics::show(visit).await,
         Route::Topic => topic::show(visit).await,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::body::to_bytes;
 use axum::extract::{ConnectInfo, Request, State};
-use axum::response::{IntoResponse, Response};
+use axum::response::{AppendHeaders, IntoResponse, Response};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use subtle::ConstantTimeEq as _;
@@ -18,9 +18,9 @@ use crate::html::{Page, layout};
 use crate::pages::{self, Changed};
 use crate::problem::Problem;
 use crate::route::{Address, Route};
-use crate::session::{self, Cookie, SessionKey};
+use crate::session::SessionKey;
 use crate::visit::Visit;
-use crate::{Shared, admission, live};
+use crate::{Shared, admission, cookies, live};
 
 /// The largest form: a record of about 1 MiB that is mostly plain text.
 const FORM_BYTES_MAX: usize = 2 << 20;
@@ -84,8 +84,8 @@ async fn respond(
     if let Some(session) = client.session.as_ref().filter(|_| identity.proof != Proof::None) {
         session.recognise();
     }
-    let sent = Cookie::Token.read(&head.headers, options).filter(|token| session::is_token(token));
-    let token = sent.map_or_else(session::new_token, str::to_owned);
+    let sent = cookies::token(&head.headers, options);
+    let token = sent.map_or_else(cookies::new_token, str::to_owned);
     if head.method == Method::POST {
         admission::check_origin(&head.headers)?;
         let bytes_max = if is_login { LOGIN_BYTES_MAX } else { FORM_BYTES_MAX };
@@ -98,7 +98,7 @@ async fn respond(
     }
     let caller = Arc::new(Caller { identity, ..Caller::clone(connected) });
     let gateway = Gateway::new(&shared.parts, Arc::clone(&caller));
-    let new_token = sent.is_none().then(|| Cookie::Token.set(&token, options));
+    let new_token = sent.is_none().then(|| cookies::set_token(&token, options));
     let mut response = dispatch(&head, Visit { shared, caller, address, token, gateway }).await?;
     if let Some(cookie) = new_token {
         response.headers_mut().append(header::SET_COOKIE, cookie);
@@ -114,8 +114,9 @@ async fn dispatch(head: &Parts, visit: Visit) -> Result<Response, Problem> {
             Changed::Shown(page) => page,
             Changed::See(address) => return Ok(redirect(&address)),
             Changed::Session(session, address) => {
-                let cookie = Cookie::Session.set(&session, visit.shared.options);
-                return Ok(([(header::SET_COOKIE, cookie)], redirect(&address)).into_response());
+                let set = cookies::set_session(&session, visit.shared.options);
+                let set = AppendHeaders(set.map(|cookie| (header::SET_COOKIE, cookie)));
+                return Ok((set, redirect(&address)).into_response());
             }
         },
         _ => return Ok(StatusCode::METHOD_NOT_ALLOWED.into_response()),
@@ -129,14 +130,7 @@ async fn identity(
     client: &Client,
     headers: &HeaderMap,
 ) -> Result<Identity, Problem> {
-    let parts = &shared.parts;
-    let of_session = Cookie::Session.read(headers, shared.options).and_then(|session| {
-        parts.feed.with_image(|image| {
-            let credential_of = |user: &str, mechanism| image.credential(user, mechanism).cloned();
-            SessionKey::new(image.salt_secret()?).open(session, parts.clock.now(), credential_of)
-        })
-    });
-    match (of_session, &client.session) {
+    match (of_session(shared, client, headers).await, &client.session) {
         (Some(identity), _) => Ok(identity),
         (None, Some(connection)) if client.connected.identity.proof == Proof::Certificate => {
             let caller = connection.caller(&client.connected, None).await.map_err(|failure| {
@@ -150,6 +144,13 @@ async fn identity(
         }
         (None, _) => Ok(Identity::anonymous()),
     }
+}
+
+async fn of_session(shared: &Shared, client: &Client, headers: &HeaderMap) -> Option<Identity> {
+    let (parts, session) = (&shared.parts, cookies::session(headers, shared.options));
+    let (ticket, end) = SessionKey::of(&parts.feed).open(&session, parts.clock.now())?;
+    let identity = parts.authenticator.redeem(&client.connected, &ticket).await.ok()?;
+    Some(Identity { end: Some(identity.end.map_or(end, |own| own.min(end))), ..identity })
 }
 
 fn check_token(form: &Address, token: &str) -> Result<(), Problem> {

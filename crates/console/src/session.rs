@@ -1,144 +1,55 @@
-//! The console's two cookies: the session of a user who has logged in, and the token that forms send back.
+//! The session of a user who has logged in: its ticket and its end, encrypted.
 //!
-//! A session is `base64(claims).base64(signature)`. The key comes from a secret in the cluster's metadata, so every gateway accepts it. The
-//! signature also covers the user's credential, so a new password ends all sessions (S4).
-
-use std::sync::Arc;
+//! A session is `base64(nonce, ChaCha20-Poly1305(end in ms, ticket))`. The key comes from the cluster's metadata, so every gateway can open it.
+//! Only the ticket proves who the user is, and every request checks it again (S4). The encryption keeps a stolen cookie from outliving its end.
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
-use http::{HeaderMap, HeaderValue, header};
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hmac;
-use ring::rand::{SecureRandom as _, SystemRandom};
-use serde::{Deserialize, Serialize};
-use thalweg_types::{Identity, Proof, ScramCredential, ScramMechanism, Timestamp};
+use thalweg_login::Ticket;
+use thalweg_metadata_feed::Feed;
+use thalweg_types::Timestamp;
 
-use crate::Options;
+use crate::cookies::{self, SESSION_BYTES_MAX};
 
 /// A working day. The end of a token can make it shorter.
 const SESSION_MS_MAX: i64 = 12 * 3_600_000;
 
-/// Browsers drop larger cookies.
-const COOKIE_BYTES_MAX: usize = 4000;
-
-const TOKEN_BYTES: usize = 24;
-
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Cookie {
-    Session,
-    Token,
-}
-
-/// Signs and checks sessions.
-pub(crate) struct SessionKey(hmac::Key);
-
-#[derive(Serialize, Deserialize)]
-struct Claims {
-    principal: String,
-    groups: Vec<String>,
-    /// Of the credential that checked the password. `None` after a login with a token.
-    mechanism: Option<i8>,
-    end_ms: i64,
-}
-
-impl Cookie {
-    pub(crate) fn read(self, headers: &HeaderMap, options: Options) -> Option<&str> {
-        let lines = headers.get_all(header::COOKIE).iter().filter_map(|line| line.to_str().ok());
-        let mut pairs =
-            lines.flat_map(|line| line.split(';')).filter_map(|pair| pair.split_once('='));
-        pairs.find(|(name, _)| name.trim() == self.name(options)).map(|(_, value)| value.trim())
-    }
-
-    /// The header that sets it, or deletes it if `value` is empty. `Lax` lets a link from a colleague open with the session.
-    pub(crate) fn set(self, value: &str, options: Options) -> HeaderValue {
-        let secure = if options.has_tls { "; Secure" } else { "" };
-        let age = if value.is_empty() { "; Max-Age=0" } else { "" };
-        format!("{}={value}; Path=/; HttpOnly; SameSite=Lax{secure}{age}", self.name(options))
-            .parse()
-            .expect("the values are base64")
-    }
-
-    /// Browsers let no other host set a cookie with the prefix `__Host-`.
-    fn name(self, options: Options) -> &'static str {
-        match (self, options.has_tls) {
-            (Self::Session, true) => "__Host-thalweg-session",
-            (Self::Session, false) => "thalweg-session",
-            (Self::Token, true) => "__Host-thalweg-token",
-            (Self::Token, false) => "thalweg-token",
-        }
-    }
-}
+pub(crate) struct SessionKey(LessSafeKey);
 
 impl SessionKey {
-    pub(crate) fn new(cluster_secret: &[u8]) -> Self {
+    /// The secret is made with the first password. Until then all tickets are tokens, which end by themselves.
+    pub(crate) fn of(feed: &Feed) -> Self {
+        feed.with_image(|image| Self::new(image.salt_secret().unwrap_or_default()))
+    }
+
+    fn new(cluster_secret: &[u8]) -> Self {
         // Strangers can get signatures with the secret as the key: the salts of unknown users. So here it is the message.
         let label = hmac::Key::new(hmac::HMAC_SHA256, b"thalweg console session");
-        Self(hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&label, cluster_secret).as_ref()))
+        let key = UnboundKey::new(&CHACHA20_POLY1305, hmac::sign(&label, cluster_secret).as_ref());
+        Self(LessSafeKey::new(key.expect("SHA-256 has 32 bytes")))
     }
 
-    /// `None` if the identity is too large for a cookie.
-    pub(crate) fn sign(&self, identity: &Identity, now: Timestamp) -> Option<String> {
-        let password = match &identity.proof {
-            Proof::Password { mechanism, credential } => Some((*mechanism, &**credential)),
-            _ => None,
-        };
-        let latest = now.saturating_add_ms(SESSION_MS_MAX);
-        let claims = Claims {
-            principal: identity.principal.to_string(),
-            groups: identity.groups.iter().map(ToString::to_string).collect(),
-            mechanism: password.map(|(mechanism, _)| mechanism.code()),
-            end_ms: identity.end.map_or(latest, |end| end.min(latest)).0,
-        };
-        let claims = BASE64.encode(serde_json::to_vec(&claims).ok()?);
-        let signature = hmac::sign(&self.0, &signed(&claims, password.map(|(_, it)| it)));
-        Some(format!("{claims}.{}", BASE64.encode(signature)))
-            .filter(|session| session.len() <= COOKIE_BYTES_MAX)
+    /// `None` if the ticket is too large for the cookies.
+    pub(crate) fn seal(&self, ticket: &[u8], now: Timestamp) -> Option<String> {
+        let nonce = cookies::random::<NONCE_LEN>();
+        let mut sealed = [&now.saturating_add_ms(SESSION_MS_MAX).0.to_be_bytes(), ticket].concat();
+        let unique = Nonce::assume_unique_for_key(nonce);
+        self.0.seal_in_place_append_tag(unique, Aad::empty(), &mut sealed).ok()?;
+        Some(BASE64.encode([&nonce[..], &sealed].concat()))
+            .filter(|session| session.len() <= SESSION_BYTES_MAX)
     }
 
-    /// `None` if the session is forged or over, or if its password has changed.
-    pub(crate) fn open(
-        &self,
-        session: &str,
-        now: Timestamp,
-        credential_of: impl FnOnce(&str, ScramMechanism) -> Option<Arc<ScramCredential>>,
-    ) -> Option<Identity> {
-        let (encoded, signature) = session.split_once('.')?;
-        let claims: Claims = serde_json::from_slice(&BASE64.decode(encoded).ok()?).ok()?;
-        let password = match claims.mechanism {
-            Some(code) => {
-                let mechanism = ScramMechanism::from_code(code)?;
-                Some((
-                    mechanism,
-                    credential_of(claims.principal.strip_prefix("User:")?, mechanism)?,
-                ))
-            }
-            None => None,
-        };
-        let message = signed(encoded, password.as_ref().map(|(_, credential)| &**credential));
-        hmac::verify(&self.0, &message, &BASE64.decode(signature).ok()?).ok()?;
-        (now.0 < claims.end_ms).then(|| Identity {
-            principal: claims.principal.into(),
-            groups: claims.groups.into_iter().map(Into::into).collect(),
-            proof: password.map_or(Proof::Token, |(mechanism, credential)| Proof::Password {
-                mechanism,
-                credential,
-            }),
-            end: Some(Timestamp(claims.end_ms)),
-        })
+    /// The ticket and the session's end. `None` if the session was changed or is over.
+    pub(crate) fn open(&self, session: &str, now: Timestamp) -> Option<(Ticket, Timestamp)> {
+        let mut bytes = Ticket::from(BASE64.decode(session).ok()?);
+        let (nonce, sealed) = bytes.split_first_chunk_mut::<NONCE_LEN>()?;
+        let nonce = Nonce::assume_unique_for_key(*nonce);
+        let opened = self.0.open_in_place(nonce, Aad::empty(), sealed).ok()?;
+        let (end, ticket) = opened.split_first_chunk()?;
+        let end = Timestamp(i64::from_be_bytes(*end));
+        (now < end).then(|| (ticket.to_vec().into(), end))
     }
-}
-
-fn signed(claims: &str, credential: Option<&ScramCredential>) -> Vec<u8> {
-    [claims.as_bytes(), b".", credential.map_or(&[], |credential| &credential.stored_key)].concat()
-}
-
-pub(crate) fn new_token() -> String {
-    let mut bytes = [0; TOKEN_BYTES];
-    SystemRandom::new().fill(&mut bytes).expect("the operating system has random numbers");
-    BASE64.encode(bytes)
-}
-
-pub(crate) fn is_token(text: &str) -> bool {
-    BASE64.decode(text).is_ok_and(|bytes| bytes.len() == TOKEN_BYTES)
 }
 
 #[cfg(test)]
@@ -146,60 +57,35 @@ mod tests {
     use super::*;
 
     const NOW: Timestamp = Timestamp(1_000_000);
-
-    fn credential(byte: u8) -> Arc<ScramCredential> {
-        let key = vec![byte; 32];
-        Arc::new(ScramCredential {
-            salt: vec![1],
-            iterations: 4096,
-            stored_key: key.clone(),
-            server_key: key,
-        })
-    }
-
-    fn alice() -> Identity {
-        let proof =
-            Proof::Password { mechanism: ScramMechanism::Sha256, credential: credential(1) };
-        Identity { proof, ..Identity::user("alice") }
-    }
+    const TICKET: &[u8] = b"a ticket";
 
     #[test]
-    fn a_session_holds_on_every_gateway_until_its_time_or_password_ends() {
-        let session = SessionKey::new(b"secret").sign(&alice(), NOW).unwrap();
-        let open = |secret: &[u8], now, current| {
-            SessionKey::new(secret).open(&session, now, |_, _| current)
-        };
+    fn a_session_holds_on_every_gateway_of_its_cluster_until_its_end() {
+        let session = SessionKey::new(b"secret").seal(TICKET, NOW).unwrap();
         let end = NOW.saturating_add_ms(SESSION_MS_MAX);
-        assert_eq!(
-            open(b"secret", NOW, Some(credential(1))),
-            Some(Identity { end: Some(end), ..alice() })
-        );
-        assert_eq!(open(b"secret", end, Some(credential(1))), None);
-        assert_eq!(open(b"secret", NOW, Some(credential(2))), None);
-        assert_eq!(open(b"secret", NOW, None), None);
-        assert_eq!(open(b"another cluster", NOW, Some(credential(1))), None);
+        let open = |secret: &[u8], now| SessionKey::new(secret).open(&session, now);
+        assert_eq!(open(b"secret", NOW), Some((TICKET.to_vec().into(), end)));
+        assert_eq!(open(b"secret", end), None);
+        assert_eq!(open(b"another cluster", NOW), None);
     }
 
     #[test]
-    fn a_session_ends_with_its_token_and_keeps_the_groups() {
+    fn a_session_hides_its_ticket_and_cannot_be_changed() {
         let key = SessionKey::new(b"secret");
-        let (groups, end) = (vec!["Group:ops".into()], Some(NOW.saturating_add_ms(5)));
-        let identity = Identity { groups, end, proof: Proof::Token, ..Identity::user("bob") };
-        let session = key.sign(&identity, NOW).unwrap();
-        assert_eq!(key.open(&session, NOW, |_, _| None), Some(identity));
-        assert_eq!(key.open(&session, NOW.saturating_add_ms(5), |_, _| None), None);
-    }
-
-    #[test]
-    fn changed_claims_are_refused() {
-        let key = SessionKey::new(b"secret");
-        let session = key.sign(&alice(), NOW).unwrap();
-        let (claims, signature) = session.split_once('.').unwrap();
-        let claims = String::from_utf8(BASE64.decode(claims).unwrap()).unwrap();
-        for changed in [claims.replace("alice", "admin"), claims.replace(":1,", ":null,")] {
-            assert_ne!(changed, claims);
-            let forged = format!("{}.{signature}", BASE64.encode(changed));
-            assert_eq!(key.open(&forged, NOW, |_, _| Some(credential(1))), None);
+        let bytes = BASE64.decode(key.seal(TICKET, NOW).unwrap()).unwrap();
+        assert!(!bytes.windows(TICKET.len()).any(|part| part == TICKET));
+        for at in 0..bytes.len() {
+            let mut changed = bytes.clone();
+            changed[at] ^= 1;
+            assert_eq!(key.open(&BASE64.encode(changed), NOW), None);
+            assert_eq!(key.open(&BASE64.encode(&bytes[..at]), NOW), None);
         }
+    }
+
+    #[test]
+    fn a_ticket_that_the_cookies_cannot_hold_is_refused() {
+        let key = SessionKey::new(b"secret");
+        assert!(key.seal(&[0; 11_900], NOW).is_some());
+        assert_eq!(key.seal(&[0; 12_000], NOW), None);
     }
 }

@@ -3,6 +3,7 @@
 use std::str::FromStr;
 use std::sync::Arc;
 
+use thalweg_login::Mechanism;
 use thalweg_types::Caller;
 use thalweg_types::access::Right;
 
@@ -47,6 +48,11 @@ impl Visit {
 
     pub(crate) fn may(&self, right: Right<'_>) -> bool {
         self.shared.parts.authorizer.allows(&self.caller, right)
+    }
+
+    pub(crate) fn takes_tokens(&self) -> bool {
+        let mut mechanisms = self.shared.parts.authenticator.mechanisms(&self.caller);
+        mechanisms.any(|mechanism| mechanism == Mechanism::OAuthBearer)
     }
 
     pub(crate) fn now_ms(&self) -> i64 {

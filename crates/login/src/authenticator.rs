@@ -107,18 +107,8 @@ impl Authenticator {
         named
     }
 
-    /// A login without SASL. It has the same limits as one with PLAIN, and is reported as `Basic`.
-    pub async fn log_in_with_password(
-        &self,
-        caller: &Caller,
-        name: &str,
-        password: &str,
-    ) -> Result<Identity, Failure> {
-        self.log_in(caller, Claim::new(name, password)).await
-    }
-
     /// A login without SASL. It has the same limits as one with OAUTHBEARER, and is reported as `Bearer`.
-    pub async fn log_in_with_token(
+    pub(crate) async fn log_in_with_token(
         &self,
         caller: &Caller,
         token: &str,
@@ -170,6 +160,10 @@ impl Authenticator {
 
     pub(crate) fn accounts(&self) -> Result<&Accounts, Failure> {
         self.0.accounts.get().ok_or(Failure::Unavailable("this process does not know the users"))
+    }
+
+    pub(crate) fn passwords(&self) -> &Passwords {
+        &self.0.passwords
     }
 
     pub(crate) async fn log_in(

@@ -7,6 +7,7 @@
 //! | [`Stranger`] | a connection that has not logged in yet, limited in number and time (S1) |
 //! | [`Exchange`] | the steps of one SASL login |
 //! | [`HttpSession`] | the `authorization` headers of one gRPC or HTTP connection |
+//! | [`Ticket`] | proves a login again without the password, for the console |
 //! | [`Tokens`] | the issuer's keys, read again when they may have changed |
 //!
 //! The rules are in `auth`. This crate adds time and threads, and knows neither Kafka's framing nor HTTP's.
@@ -20,6 +21,7 @@ mod passwords;
 mod policy;
 #[cfg(test)]
 mod tests;
+mod ticket;
 mod tokens;
 
 pub use attempts::{Attempt, Figures, Observer};
@@ -29,4 +31,5 @@ pub use http::HttpSession;
 pub use log_limit::LogLimit;
 pub use policy::{Policy, Stranger, TooManyStrangers};
 pub use thalweg_auth::{Failure, Mechanism, Users};
+pub use ticket::Ticket;
 pub use tokens::Tokens;

@@ -56,6 +56,22 @@ impl Passwords {
         self.verdict_of(fingerprint).get_or_init(|| self.run(check, ip)).await.clone()
     }
 
+    /// Runs slow work on a password, within the limits.
+    pub(crate) async fn compute<T: Send + 'static>(
+        &self,
+        ip: Option<IpAddr>,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Failure> {
+        let queued = self.queue.begin(ip).ok_or(BUSY)?;
+        let thread = Arc::clone(&self.threads).acquire_owned().await.map_err(|_| BUSY)?;
+        let run = tokio::task::spawn_blocking(move || {
+            // The work goes on if the client leaves, so its places must stay taken.
+            let _places = (queued, thread);
+            work()
+        });
+        run.await.map_err(|_| BUSY)
+    }
+
     fn verdict_of(&self, fingerprint: Fingerprint) -> Arc<OnceCell<Verdict>> {
         let mut running = self.running.lock();
         running.retain(|_, verdict| verdict.strong_count() > 0);
@@ -68,14 +84,7 @@ impl Passwords {
 
     async fn run(&self, check: Check, ip: Option<IpAddr>) -> Verdict {
         let fingerprint = check.fingerprint();
-        let queued = self.queue.begin(ip).ok_or(BUSY)?;
-        let thread = Arc::clone(&self.threads).acquire_owned().await.map_err(|_| BUSY)?;
-        let run = tokio::task::spawn_blocking(move || {
-            // The work goes on if the client leaves, so its places must stay taken.
-            let _places = (queued, thread);
-            check.run()
-        });
-        let identity = run.await.map_err(|_| BUSY)??;
+        let identity = self.compute(ip, move || check.run()).await??;
         let mut right = self.right.lock();
         right.retain(|_, (at, _)| at.elapsed() < REMEMBERED_TIME);
         right.insert(fingerprint, (Instant::now(), identity.clone()));

@@ -71,6 +71,30 @@ async fn basic(session: &HttpSession, from: &Arc<Caller>, pair: &str) -> Result<
     session.caller(from, Some(header.as_bytes())).await.map(|_| ())
 }
 
+#[tokio::test]
+async fn a_ticket_needs_the_password_and_ends_with_it() {
+    let (cluster, policy) = start(Options::default());
+    let (logins, from) = (policy.authenticator(), caller("http", "127.0.0.1:1"));
+    let redeem = async |ticket: &[u8]| Ok(logins.redeem(&from, ticket).await?.principal);
+    assert_eq!(logins.ticket_for_password(&from, "al", "two").await, Err(Failure::Credentials));
+    let ticket = logins.ticket_for_password(&from, "al", "one").await.unwrap();
+    assert_eq!(redeem(&ticket).await, Ok("User:al".into()));
+    assert_eq!(cluster.reported.lock().len(), 2);
+
+    let stored = cluster.credential("al", ScramMechanism::Sha256).unwrap();
+    for known in [&stored.stored_key, &stored.server_key, &stored.salt] {
+        let forged = [&ticket[..1], known, b"al"].concat();
+        assert_eq!(redeem(&forged).await, Err(Failure::Credentials));
+    }
+    for length in 0..ticket.len() {
+        assert!(redeem(&ticket[..length]).await.is_err());
+    }
+    let in_cleartext = logins.redeem(&caller("http", "192.0.2.1:1"), &ticket).await;
+    assert_eq!(in_cleartext, Err(Failure::Cleartext(Mechanism::Plain)));
+    cluster.set_password("one");
+    assert_eq!(redeem(&ticket).await, Err(Failure::Credentials));
+}
+
 #[tokio::test(start_paused = true)]
 async fn nothing_remembered_outlives_a_changed_password() {
     let ((cluster, policy), local) = (start(Options::default()), caller("a", "127.0.0.1:1"));

@@ -65,7 +65,7 @@ fn user(visit: &Visit) -> Markup {
             }
             Proof::Certificate => { span.user { (name) } }
             Proof::None => {
-                @if visit.address.route() != Route::Login && has_users() {
+                @if visit.address.route() != Route::Login && (has_users() || visit.takes_tokens()) {
                     a.user href=(Route::Login.path()) { "Log in" }
                 }
             }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use http::StatusCode;
 use maud::{Markup, html};
 use thalweg_proto::admin::v1::{self as proto, DiagnosisKind};
 
@@ -40,6 +41,10 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
 }
 
 async fn diagnose(visit: &Visit, id: &str, seconds: u32) -> Result<Markup, Problem> {
+    let _permit = visit.shared.diagnoses.try_acquire().map_err(|_| {
+        let advice = "Try again in a minute, or use the command below.";
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, "too many diagnoses are running", advice)
+    })?;
     let request = proto::DiagnoseGroupRequest { group_id: id.to_owned(), watch_ms: seconds * 1000 };
     let gateway = visit.gateway.waiting(Duration::from_secs(seconds.into()));
     let diagnosed = gateway.admin().diagnose_group(request).await?.into_inner();

@@ -11,8 +11,6 @@ use crate::session::SessionKey;
 use crate::visit::Visit;
 
 pub(super) fn form(visit: &Visit, problem: Option<&Problem>) -> Page {
-    let mechanisms = visit.shared.parts.authenticator.mechanisms(&visit.caller);
-    let takes_tokens = mechanisms.into_iter().any(|it| it == thalweg_login::Mechanism::OAuthBearer);
     let content = html! {
         div.login {
             h1 { "Log in" }
@@ -21,7 +19,7 @@ pub(super) fn form(visit: &Visit, problem: Option<&Problem>) -> Page {
                 (widgets::hidden("token", &visit.token)) (widgets::hidden("next", visit.text("next")))
                 label { "User" input name="user" value=(visit.text("user")) autocomplete="username" autocapitalize="none" autofocus; }
                 label { "Password" input type="password" name="password" autocomplete="current-password"; }
-                @if takes_tokens { label { "Or an OAuth token" input type="password" name="bearer" autocomplete="off"; } }
+                @if visit.takes_tokens() { label { "Or an OAuth token" input type="password" name="bearer" autocomplete="off"; } }
                 button { "Log in" }
             }
             p.quiet { "The console acts as this user, with the rights that the cluster gives it." }
@@ -46,32 +44,18 @@ async fn session(visit: &Visit) -> Result<String, Problem> {
         Problem::new(
             StatusCode::FORBIDDEN,
             what,
-            "Try again, or ask an administrator for a new password.",
+            "Try again, or ask an administrator for a new password or token.",
         )
     };
-    let identity = match visit.text("bearer").trim() {
+    let (logins, caller) = (&parts.authenticator, &visit.caller);
+    let ticket = match visit.text("bearer").trim() {
         "" => {
-            parts
-                .authenticator
-                .log_in_with_password(
-                    &visit.caller,
-                    visit.text("user").trim(),
-                    visit.text("password"),
-                )
-                .await
+            let (user, password) = (visit.text("user").trim(), visit.text("password"));
+            logins.ticket_for_password(caller, user, password).await
         }
-        token => parts.authenticator.log_in_with_token(&visit.caller, token).await,
+        token => logins.ticket_for_token(caller, token).await,
     };
-    let identity = identity.map_err(|failure| refused(failure.to_string()))?;
-    let key = parts.feed.with_image(|image| image.salt_secret().map(SessionKey::new));
-    let key = key.ok_or_else(|| {
-        let advice = "Add a user with `thalweg user add`; that also creates the key.";
-        Problem::new(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "the cluster has no key for sessions yet",
-            advice,
-        )
-    })?;
-    key.sign(&identity, parts.clock.now())
-        .ok_or_else(|| refused("the token names too many groups for a cookie".to_owned()))
+    let ticket = ticket.map_err(|failure| refused(failure.to_string()))?;
+    let session = SessionKey::of(&parts.feed).seal(&ticket, parts.clock.now());
+    session.ok_or_else(|| Problem::input("the token is too large for a browser's cookies"))
 }

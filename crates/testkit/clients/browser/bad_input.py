@@ -15,7 +15,6 @@ NAMES = [
     '=HYPERLINK("//example.com")',
     "--dry-run; $(echo x) `echo y` \\' \u202e\x1b[2J",
 ]
-PARTITIONS = 300
 PAGE_BYTES_MAX = 200_000
 
 
@@ -90,14 +89,22 @@ def the_tail_forgets(person: Visitor) -> None:
 
 
 def long_lists_come_in_pages(person: Visitor) -> None:
-    name = "w" * 249
-    person.run(f"thalweg topic create {name} --partitions {PARTITIONS}")
+    name, count = "w" * 249, int(person.arguments.partitions)
+    person.run(f"thalweg topic create {name} --partitions {count}")
     person.open("/topics?prefix=w")
     stays_small(person)
     person.follow(name)
     person.follow("Next →")
-    person.sees(f"51 to 100 of {PARTITIONS}")
+    person.sees(f"51 to 100 of {count:,}")
     stays_small(person)
+    person.follow("Tail")
+    person.sees("Waiting for records")
+    person.run(f"thalweg produce {name} --key-separator =", b"wide=the only record\n")
+    person.sees("the only record")
+    for path in ("search?key=wide", "records?from=1h"):
+        person.open(f"/topic/{path}&topic={name}")
+        person.sees("the only record")
+        stays_small(person)
 
 
 def other_sites_get_nothing(person: Visitor) -> None:
@@ -115,7 +122,7 @@ def other_sites_get_nothing(person: Visitor) -> None:
 
 
 def main() -> None:
-    with visit("--kafka") as person:
+    with visit("--kafka", "--partitions") as person:
         person.resize(NARROW)
         names_stay_text(person)
         records_stay_bounded(person)

@@ -79,13 +79,39 @@ def an_administrator_sees_all(person: Visitor) -> None:
     assert plain.status == 403
 
 
+def a_token_brings_its_groups(person: Visitor) -> None:
+    person.run("thalweg acl allow Group:department-00000000000000000199 read --topic salaries")
+    person.open("/topics")
+    person.submit("Log in", {"Or an OAuth token": person.arguments.foreign_token})
+    expect(person.page.get_by_role("alert")).to_contain_text("key")
+    person.submit("Log in", {"Or an OAuth token": f" {person.arguments.token} "})
+    expect(person.page.get_by_role("banner")).to_contain_text("carol")
+    expect(person.row("Topics", "salaries")).to_be_visible()
+    assert person.open("/topic?topic=orders") == 403
+    person.submit("Log out", {})
+    assert [cookie["name"] for cookie in person.page.context.cookies()] == ["__Host-thalweg-token"]
+
+
+def a_certificate_needs_no_login(person: Visitor) -> None:
+    person.run("thalweg acl allow User:CN=alice read,write --topic orders")
+    holder = person.with_certificate(person.arguments.certificate)
+    holder.open("/topic/write?topic=orders")
+    expect(holder.page.get_by_role("banner")).to_contain_text("CN=alice")
+    holder.submit("Write the record", {"Value": "by certificate"})
+    holder.sees("The record is written.")
+    assert holder.open("/topic?topic=salaries") == 403
+    holder.check()
+
+
 def main() -> None:
-    with visit("--ca", "--admin", "--password-file") as person:
+    with visit("--ca", "--admin", "--password-file", "--token", "--foreign-token", "--certificate") as person:
         prepare(person)
         a_stranger_logs_in_and_arrives(person)
         the_rules_decide(person)
         an_open_page_loses_its_rights(person)
         an_administrator_sees_all(person)
+        a_token_brings_its_groups(person)
+        a_certificate_needs_no_login(person)
 
 
 if __name__ == "__main__":

@@ -44,6 +44,7 @@ class Visitor:
         self.arguments = arguments
         self.processes = processes
         self.complaints: list[str] = []
+        page.context.set_default_timeout(PATIENCE_MS)
         page.on("pageerror", lambda error: self.complaints.append(str(error)))
         page.on("dialog", lambda dialog: self.complaints.append(f"a script ran: {dialog.message}"))
         page.on("console", lambda message: self.complaints.append(message.text) if "Policy" in message.text else None)
@@ -72,6 +73,15 @@ class Visitor:
         self.processes.callback(process.wait)
         self.processes.callback(process.kill)
         return process
+
+    def with_certificate(self, path: str) -> "Visitor":
+        """Another person, whose browser shows the certificate in this file."""
+        browser = self.page.context.browser
+        assert browser is not None
+        context = browser.new_context(
+            ignore_https_errors=True, client_certificates=[{"origin": self.arguments.console, "certPath": path, "keyPath": path}]
+        )
+        return Visitor(context.new_page(), self.arguments, self.processes)
 
     def resize(self, width: int) -> None:
         """A narrow screen is also a dark one, so that both schemes are seen."""
@@ -131,9 +141,7 @@ def visit(*more_options: str) -> Iterator[Visitor]:
         # The browser can reach nothing but this machine.
         flags = ["--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
         browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=flags)
-        context = browser.new_context(ignore_https_errors=True)
-        context.set_default_timeout(PATIENCE_MS)
-        visitor = Visitor(context.new_page(), arguments, processes)
+        visitor = Visitor(browser.new_context(ignore_https_errors=True).new_page(), arguments, processes)
         visitor.resize(WIDE)
         yield visitor
         visitor.check()

@@ -5,8 +5,9 @@
 use std::path::Path;
 use std::process::Command;
 
+use serde_json::json;
 use thalweg_testkit::network::Party;
-use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, Files, SecureServer};
+use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, Files, Issuer, SecureServer};
 use thalweg_testkit::{Cluster, Server, Shape, browser, finish};
 
 fn run(mut script: Command, program: &Command, arguments: &[String]) {
@@ -40,7 +41,16 @@ fn a_person_goes_through_every_page_of_a_cluster() {
 
 #[test]
 fn bad_input_stays_text_within_bounds() {
-    let test = "console::bad_input";
+    bad_input("console::bad_input", 300);
+}
+
+#[test]
+#[ignore = "makes 5,000 partitions; `make soak` runs it"]
+fn a_topic_of_5000_partitions_stays_within_bounds() {
+    bad_input("console::wide_topic", 5000);
+}
+
+fn bad_input(test: &str, partition_count: u32) {
     let Some(script) = browser("bad_input.py", test) else { return };
     let Some(server) = Server::start_with(test, &[("broker.offsets_topic_partitions", "1")]) else {
         return;
@@ -49,6 +59,7 @@ fn bad_input_stays_text_within_bounds() {
         format!("--console=http://{}", server.http()),
         format!("--grpc={}", server.grpc()),
         format!("--kafka={}", server.kafka()),
+        format!("--partitions={partition_count}"),
     ];
     run(script, &server.command(&[]), &arguments);
 }
@@ -60,14 +71,22 @@ fn a_page_acts_as_the_user_who_has_logged_in() {
         return;
     };
     let password = files.write("admin.password", ADMIN_PASSWORD);
-    let https = [("operations.protocol", "SASL_SSL")];
-    let Some(secure) = SecureServer::start_with(test, files, &https) else { return };
+    let keys = files.write("keys.json", &Issuer(1).keys());
+    let own = [("operations.protocol", "SASL_SSL"), ("sasl.token.keys", &keys)];
+    let settings = [&own[..], &Issuer::SETTINGS].concat();
+    let Some(secure) = SecureServer::start_with(test, files, &settings) else { return };
+    // Enough groups to need more than one cookie.
+    let groups: Vec<_> = (0..200).map(|number| format!("department-{number:020}")).collect();
+    let token = |issuer: Issuer| issuer.token("carol", &json!({ "groups": groups }));
     let arguments = [
         format!("--console=https://{}", secure.server.http()),
         format!("--grpc=https://{}", secure.server.grpc()),
         format!("--ca={}", secure.files.path("ca.pem")),
         format!("--admin={ADMIN}"),
         format!("--password-file={password}"),
+        format!("--token={}", token(Issuer(1))),
+        format!("--foreign-token={}", token(Issuer(2))),
+        format!("--certificate={}", secure.files.path("client-alice.pem")),
     ];
     run(script, &secure.server.command(&[]), &arguments);
 }
