@@ -1,7 +1,7 @@
 //! How many handshakes may be unfinished, so that clients that never finish one cannot take all connections.
 
 use std::collections::HashMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -48,8 +48,7 @@ impl Handshakes {
 
     /// `None` at a limit.
     pub fn begin(&self, ip: Option<IpAddr>) -> Option<Handshake> {
-        // An IPv4 address counts the same when it is mapped to IPv6.
-        let ip = ip.map(|ip| ip.to_canonical());
+        let ip = ip.map(origin);
         let mut unfinished = self.unfinished.lock();
         let of_ip = unfinished.by_ip.get(&ip).copied().unwrap_or_default();
         if unfinished.total >= self.total_max || of_ip >= self.per_ip_max {
@@ -58,6 +57,14 @@ impl Handshakes {
         unfinished.total += 1;
         unfinished.by_ip.insert(ip, of_ip + 1);
         Some(Handshake { all: self.clone(), ip })
+    }
+}
+
+/// An IPv4 address, also when it is mapped to IPv6, or an IPv6 network of 64 bits: one machine can use all addresses of that.
+fn origin(ip: IpAddr) -> IpAddr {
+    match ip.to_canonical() {
+        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
+        ip @ IpAddr::V4(_) => ip,
     }
 }
 
@@ -90,5 +97,14 @@ mod tests {
         drop(begun);
         let unfinished = handshakes.unfinished.lock();
         assert_eq!((unfinished.total, unfinished.by_ip.len()), (0, 0));
+    }
+
+    #[test]
+    fn an_ipv6_network_counts_as_one_address() {
+        let handshakes = Handshakes::at_most(4);
+        let begin = |ip: &str| handshakes.begin(Some(ip.parse().unwrap()));
+        let _first = begin("2001:db8:0:1::1").unwrap();
+        assert!(begin("2001:db8:0:1:ffff::2").is_none());
+        assert!(begin("2001:db8:0:2::1").is_some());
     }
 }
