@@ -1,4 +1,4 @@
-//! The server's handshake. It runs in the connection's own task, so a slow client delays nobody else.
+//! The server's handshake. The connection's own task waits for it, so a slow client delays nobody else.
 
 use std::io;
 use std::net::SocketAddr;
@@ -17,6 +17,7 @@ use crate::Application;
 use crate::handshakes::Handshakes;
 use crate::server::Server;
 use crate::stream::ServerStream;
+use crate::threads::HandshakeThreads;
 
 /// For the whole handshake, however steadily its bytes arrive.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
@@ -29,7 +30,10 @@ const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Accepts TLS connections. Clones share the limits on unfinished handshakes.
 #[derive(Debug, Clone)]
-pub struct Acceptor(Arc<Shared>);
+pub struct Acceptor {
+    shared: Arc<Shared>,
+    threads: Option<Arc<HandshakeThreads>>,
+}
 
 #[derive(Debug)]
 struct Shared {
@@ -56,18 +60,31 @@ pub(crate) struct Failures {
 impl Acceptor {
     /// A quarter of `connections_max` may be in their handshake, and a quarter of those may come from one address.
     pub fn new(server: Arc<Server>, application: Application, connections_max: usize) -> Self {
-        Self(Arc::new(Shared { server, application, limits: Limits::new(connections_max) }))
+        let limits = Limits::new(connections_max);
+        Self { shared: Arc::new(Shared { server, application, limits }), threads: None }
+    }
+
+    /// Computes handshakes on `threads` instead of the caller's.
+    #[must_use]
+    pub fn on(self, threads: Arc<HandshakeThreads>) -> Self {
+        Self { threads: Some(threads), ..self }
     }
 
     /// `None` if the handshake fails, takes over 10 s or is one too many. That is counted and logged here.
-    pub async fn accept<IO: AsyncRead + AsyncWrite + Unpin>(
+    pub async fn accept<IO: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
         &self,
         io: IO,
         peer: Option<SocketAddr>,
     ) -> Option<ServerStream<IO>> {
-        let Shared { server, application, limits } = &*self.0;
-        let config = server.config(*application);
-        limits.accept(config, io, peer, &server.failures, ServerStream::new).await
+        let Shared { server, application, limits } = &*self.shared;
+        let handshake = handshake(server.config(*application), io);
+        let handshake = async {
+            match &self.threads {
+                Some(threads) => threads.run(handshake).await,
+                None => handshake.await,
+            }
+        };
+        limits.accept(handshake, peer, &server.failures, ServerStream::new).await
     }
 }
 
@@ -77,21 +94,18 @@ impl Limits {
     }
 
     /// Runs a handshake. `identify` reads the client's certificate, and gives `None` if it cannot.
-    pub(crate) async fn accept<IO: AsyncRead + AsyncWrite + Unpin, T>(
+    pub(crate) async fn accept<Stream, T>(
         &self,
-        config: Arc<ServerConfig>,
-        io: IO,
+        handshake: impl Future<Output = io::Result<Stream>>,
         peer: Option<SocketAddr>,
         failures: &Failures,
-        identify: impl FnOnce(TlsStream<BufReader<IO>>) -> Option<T>,
+        identify: impl FnOnce(Stream) -> Option<T>,
     ) -> Option<T> {
         let Some(_handshake) = self.handshakes.begin(peer.map(|peer| peer.ip())) else {
             failures.refused.fetch_add(1, Ordering::Relaxed);
             self.log(peer, "too many handshakes are unfinished");
             return None;
         };
-        let io = BufReader::with_capacity(READ_BUFFER_BYTES, io);
-        let handshake = Box::pin(TlsAcceptor::from(config).accept(io));
         let reason = match timeout(HANDSHAKE_TIME_MAX, handshake).await {
             Ok(Ok(stream)) => match identify(stream) {
                 Some(stream) => return Some(stream),
@@ -117,6 +131,15 @@ impl Limits {
         let peer = peer.map(tracing::field::display);
         tracing::warn!(peer, suppressed, reason, "TLS handshake failed");
     }
+}
+
+/// Takes no memory for the connection until it is polled.
+pub(crate) async fn handshake<IO: AsyncRead + AsyncWrite + Unpin>(
+    config: Arc<ServerConfig>,
+    io: IO,
+) -> io::Result<TlsStream<BufReader<IO>>> {
+    let io = BufReader::with_capacity(READ_BUFFER_BYTES, io);
+    Box::pin(TlsAcceptor::from(config).accept(io)).await
 }
 
 /// `None` if the client only went away.

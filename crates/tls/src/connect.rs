@@ -76,7 +76,7 @@ impl Connector {
             Some(path) => Pem::read(path)?.roots()?,
             None => rustls::RootCertStore::empty(),
         };
-        let builder = ClientConfig::builder_with_provider(crate::provider())
+        let builder = ClientConfig::builder_with_provider(crate::client_provider())
             .with_safe_default_protocol_versions()
             .expect("ring supports TLS 1.2 and 1.3")
             .with_root_certificates(roots);

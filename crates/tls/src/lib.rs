@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`Server`] | a process's certificate and the roots of its clients; reloads them when the files change |
 //! | [`Acceptor`] | the server's handshake, limited in time and number |
+//! | [`HandshakeThreads`] | where a process computes its clients' handshakes |
 //! | [`ServerStream`] | an accepted connection and its client's identity; ends when the client's certificate expires |
 //! | [`Connector`] | the client's handshake, with errors that name the cause |
 //! | [`Node`] | mutual TLS between nodes: one root for each [`Role`], and a certificate that the node renews itself |
@@ -21,10 +22,12 @@ mod pem;
 mod reloads;
 mod server;
 mod stream;
+mod threads;
 
 use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
+use rustls::crypto::ring::kx_group;
 
 pub use accept::Acceptor;
 pub use authority::{Authority, IssueError, Issued, Usage};
@@ -36,6 +39,7 @@ pub use pem::{FileError, FileProblem};
 pub use reloads::Figures;
 pub use server::{ClientCertificates, Server, ServerFiles};
 pub use stream::ServerStream;
+pub use threads::HandshakeThreads;
 
 /// What is spoken inside TLS.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,8 +69,18 @@ impl Application {
     deprecated,
     reason = "ring has no post-quantum key exchange, but it is small and quick to build"
 )]
-pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+fn provider() -> Arc<CryptoProvider> {
+    // P-384 costs each side ten times the CPU time of the others. rustls would choose it for every client that lists it, and spend a round
+    // trip on asking for it. TLS 1.3 requires P-256 of all clients.
+    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1];
+    Arc::new(CryptoProvider { kx_groups, ..rustls::crypto::ring::default_provider() })
+}
+
+/// For clients, which also list P-384: in TLS 1.2, a server with such a certificate needs that.
+pub fn client_provider() -> Arc<CryptoProvider> {
+    let mut provider = Arc::unwrap_or_clone(provider());
+    provider.kx_groups.push(kx_group::SECP384R1);
+    Arc::new(provider)
 }
 
 /// The TLS error inside an I/O error, if there is one.

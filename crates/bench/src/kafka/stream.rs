@@ -5,7 +5,6 @@ use std::net::TcpStream;
 use std::sync::Arc;
 
 use rustls::client::Resumption;
-use rustls::crypto::CryptoProvider;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{CipherSuite, ClientConfig, ClientConnection, RootCertStore, StreamOwned};
@@ -31,7 +30,7 @@ impl Tls {
         let root = CertificateDer::from_pem_file(path).map_err(|error| unusable(&error))?;
         let mut roots = RootCertStore::empty();
         roots.add(root).map_err(|error| unusable(&error))?;
-        let mut provider = CryptoProvider::clone(&thalweg_tls::provider());
+        let mut provider = Arc::unwrap_or_clone(thalweg_tls::client_provider());
         provider.cipher_suites.retain(|cipher| cipher.suite() == CIPHER);
         let mut config = ClientConfig::builder_with_provider(Arc::new(provider))
             .with_protocol_versions(&[&rustls::version::TLS13])

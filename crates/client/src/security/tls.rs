@@ -41,8 +41,10 @@ impl Tls {
             };
         }
         #[expect(deprecated, reason = "ring has no post-quantum key exchange, but needs no CMake")]
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let builder = ClientConfig::builder_with_provider(provider)
+        let mut provider = rustls::crypto::ring::default_provider();
+        // The first group is the one offered, and P-384 costs ten times the CPU time of the others.
+        provider.kx_groups.sort_by_key(|group| group.name() == rustls::NamedGroup::secp384r1);
+        let builder = ClientConfig::builder_with_provider(Arc::new(provider))
             .with_safe_default_protocol_versions()
             .expect("ring supports TLS 1.2 and 1.3")
             .with_root_certificates(root_store(&roots.map_or_else(system_roots, Ok)?)?);

@@ -14,7 +14,7 @@ use thalweg_login::{Authenticator, Policy};
 use thalweg_metadata_feed::Feed;
 use thalweg_settings::{Service, Settings};
 use thalweg_telemetry::{Readiness, Registry};
-use thalweg_tls::{Acceptor, Application};
+use thalweg_tls::{Acceptor, Application, HandshakeThreads};
 use thalweg_types::LogIndex;
 
 use super::error::StartError;
@@ -46,7 +46,7 @@ pub(super) struct Machine {
     /// Decides who may see metrics. Empty until [`Self::know_users`].
     pub(super) watchers: Arc<OnceLock<(Feed, Authorizer)>>,
     /// `None`: no listener uses TLS.
-    tls: Option<Arc<thalweg_tls::Server>>,
+    tls: Option<(Arc<thalweg_tls::Server>, Arc<HandshakeThreads>)>,
 }
 
 impl Machine {
@@ -66,13 +66,17 @@ impl Machine {
             audit.register_metrics(&registry);
             authenticator.observe(Arc::new(audit.clone()));
         }
+        let tls = match super::tls::load(settings, service, &registry)? {
+            Some(server) => Some((server, Arc::new(HandshakeThreads::start()?))),
+            None => None,
+        };
         Ok(Self {
             audit,
             service,
             fs: Arc::new(RealFs),
             clock,
             random: Arc::new(OsRandom),
-            tls: super::tls::load(settings, service, &registry)?,
+            tls,
             registry: Arc::new(registry),
             readiness,
             open_files_max: raise_open_files(),
@@ -105,7 +109,8 @@ impl Machine {
         application: Application,
         connections_max: usize,
     ) -> Option<Acceptor> {
-        self.tls.clone().map(|server| Acceptor::new(server, application, connections_max))
+        let (server, threads) = self.tls.clone()?;
+        Some(Acceptor::new(server, application, connections_max).on(threads))
     }
 
     /// Whether the cluster is known and goes on being told.

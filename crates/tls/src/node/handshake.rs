@@ -17,7 +17,7 @@ use tokio_rustls::TlsConnector;
 
 use super::{Node, NodeStream, Role};
 use crate::ConnectError;
-use crate::accept::{Limits, READ_BUFFER_BYTES};
+use crate::accept::{Limits, READ_BUFFER_BYTES, handshake};
 
 const ACCEPTED: u8 = 0x06;
 
@@ -43,7 +43,8 @@ impl NodeAcceptor {
         let (node, config) = (&self.node, Arc::clone(&self.node.current().server));
         let identify =
             |stream: tokio_rustls::server::TlsStream<_>| NodeStream::new(stream.into(), node).ok();
-        let mut stream = self.limits.accept(config, io, peer, &node.failures, identify).await?;
+        let mut stream =
+            self.limits.accept(handshake(config, io), peer, &node.failures, identify).await?;
         stream.write_u8(ACCEPTED).await.ok()?;
         stream.flush().await.ok()?;
         Some(stream)

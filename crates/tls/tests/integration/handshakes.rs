@@ -2,11 +2,13 @@
 
 use std::io::ErrorKind;
 use std::sync::Arc;
+use std::task::{Context, Waker};
 use std::time::{Duration, SystemTime};
 
+use rustls::{HandshakeKind, NamedGroup};
 use thalweg_tls::{
-    Acceptor, Application, ClientFiles, ConnectError, Connector, Issued, Server, ServerStream,
-    Usage,
+    Acceptor, Application, ClientFiles, ConnectError, Connector, HandshakeThreads, Issued, Server,
+    ServerStream, Usage,
 };
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 use tokio::time::Instant;
@@ -132,4 +134,34 @@ async fn a_slow_handshake_ends_after_ten_seconds_and_holds_its_place_until_then(
     assert_eq!(ended, (true, Duration::from_secs(10)));
     let figures = server.figures();
     assert_eq!((figures.handshakes_failed, figures.handshakes_refused), (1, 4));
+}
+
+#[tokio::test]
+async fn a_client_that_also_lists_p384_gets_x25519_without_another_round_trip() {
+    let folder = Folder::new();
+    let (_, connected) =
+        connect(&folder.load(false).unwrap(), &connector(&folder, None), "localhost").await;
+    let (_, session) = connected.unwrap().into_inner();
+    assert_eq!(session.negotiated_key_exchange_group().unwrap().name(), NamedGroup::X25519);
+    assert_eq!(session.handshake_kind(), Some(HandshakeKind::Full));
+}
+
+#[tokio::test]
+async fn a_handshake_on_other_threads_needs_nothing_of_the_callers_and_ends_with_its_future() {
+    let folder = Folder::new();
+    let threads = Arc::new(HandshakeThreads::start().unwrap());
+    let acceptor = acceptor(&folder.load(false).unwrap()).on(threads);
+    let begin = |far| {
+        let mut accepting = Box::pin(acceptor.accept(far, None));
+        assert!(accepting.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        accepting
+    };
+    let (near, far) = duplex(64 * 1024);
+    let accepting = begin(far);
+    let _client = Box::pin(connector(&folder, None).connect("localhost", near)).await.unwrap();
+    assert!(accepting.await.is_some());
+
+    let (mut silent, far) = duplex(1024);
+    drop(begin(far));
+    assert_eq!(silent.read(&mut [0]).await.unwrap(), 0);
 }
