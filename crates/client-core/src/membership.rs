@@ -109,8 +109,16 @@ pub enum Answer {
     Lost,
 }
 
-/// The topics that exist, each with its id and its number of partitions.
-pub type Catalog = BTreeMap<TopicName, (TopicId, i32)>;
+/// The topics that exist.
+pub type Catalog = BTreeMap<TopicName, Listed>;
+
+/// A topic, as the cluster describes it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Listed {
+    pub id: TopicId,
+    pub partition_count: i32,
+    pub is_internal: bool,
+}
 
 /// What the consumer has to do.
 #[derive(Debug, Clone, PartialEq, Eq)]

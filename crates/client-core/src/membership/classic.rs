@@ -221,7 +221,7 @@ impl Rules {
         let known =
             member.catalog.iter().flatten().filter(|(name, _)| self.led_topics.contains(*name));
         let counts: BTreeMap<_, _> =
-            known.map(|(name, (_, count))| (name.clone(), *count)).collect();
+            known.map(|(name, topic)| (name.clone(), topic.partition_count)).collect();
         let is_missing = counts.len() < self.led_topics.len();
         match &mut self.phase {
             Phase::Assigning(assignor, members) => {
@@ -259,13 +259,10 @@ fn subscribed(member: &Member) -> Option<BTreeSet<TopicName>> {
     match &member.terms.subscription {
         Subscription::Topics(topics) => Some(topics.clone()),
         Subscription::Matching(_, pattern) => {
-            let names = member.catalog.as_ref()?.keys();
-            Some(
-                names
-                    .filter(|name| !name.is_internal() && pattern.matches(name))
-                    .cloned()
-                    .collect(),
-            )
+            let topics = member.catalog.as_ref()?.iter();
+            let matching =
+                topics.filter(|(name, topic)| !topic.is_internal && pattern.matches(name));
+            Some(matching.map(|(name, _)| name.clone()).collect())
         }
     }
 }

@@ -125,7 +125,7 @@ impl Rules {
             return;
         }
         let names: BTreeMap<TopicId, &TopicName> =
-            member.catalog.iter().flatten().map(|(name, (id, _))| (*id, name)).collect();
+            member.catalog.iter().flatten().map(|(name, topic)| (topic.id, name)).collect();
         for (id, partition) in self.target.iter() {
             if let Some(name) = names.get(&id) {
                 self.ids.entry(TopicPartition { topic: (*name).clone(), partition }).or_insert(id);

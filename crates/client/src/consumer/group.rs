@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::{Fuse, FutureExt as _};
-use thalweg_client_core::membership::{Answer, Call, Membership};
+use thalweg_client_core::membership::{Answer, Call, Listed, Membership};
 use thalweg_client_core::wire::clamped;
 use thalweg_kafka_codec::messages::LeaveGroupRequest;
 use thalweg_types::{ErrorCode, TopicName};
@@ -110,7 +110,11 @@ async fn look_up(cluster: &Cluster, names: Option<BTreeSet<TopicName>>) -> Resul
     }
     let described = metadata.topics.iter().filter_map(|(name, topic)| {
         let topic = topic.as_ref().ok()?;
-        Some((name.clone(), (topic.id, clamped(topic.partitions.len()))))
+        let partition_count = clamped(topic.partitions.len());
+        Some((
+            name.clone(),
+            Listed { id: topic.id, partition_count, is_internal: topic.is_internal },
+        ))
     });
     Ok(Answer::Topics(described.collect()))
 }

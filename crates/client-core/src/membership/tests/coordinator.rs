@@ -48,9 +48,14 @@ impl Coordinator {
     pub(super) fn call(&mut self, asker: Asker, call: Call) {
         let member = asker.0;
         let answer = match call {
-            Call::Topics(_) => Answer::Topics(
-                [(TopicName::new("t").unwrap(), (TOPIC_ID, self.partition_count))].into(),
-            ),
+            Call::Topics(_) => {
+                let partition_count = self.partition_count;
+                let topic = Listed { id: TOPIC_ID, partition_count, is_internal: false };
+                // No pattern may match it, whatever its name.
+                let internal = Listed { id: TopicId::ZERO, is_internal: true, ..topic };
+                let named = |(name, topic)| (TopicName::new(name).unwrap(), topic);
+                Answer::Topics([("t", topic), ("trail", internal)].map(named).into())
+            }
             Call::ConsumerHeartbeat(_) if self.is_classic_only => Answer::Unsupported,
             Call::ConsumerHeartbeat(request) => {
                 Answer::ConsumerHeartbeat(self.heartbeat(member, request))
