@@ -14,7 +14,7 @@ use thalweg_types::{ErrorCode, GenerationId, InstanceId, MemberId, Uuid};
 
 use super::group::Group;
 use super::member::Member;
-use super::reconcile::{MemberState, Report};
+use super::reconcile::{MayTakeUp, MemberState, Report};
 use crate::classic::CONSUMER_PROTOCOL_TYPE;
 use crate::record::{ClassicMemberMetadata, MemberMetadata};
 use crate::request::{Client, Heartbeat, Join, Leave, LeavingMember, Sync};
@@ -94,7 +94,7 @@ impl Group {
         self.assign_if_outdated(step);
         // While it joins, it takes up nothing: it owns what it says.
         let owned = by_id(&subscription.owned, step.topics);
-        self.reconcile(id, Report { owned: Some(&owned), may_take_up: false }, step);
+        self.reconcile(id, Report { owned: Some(&owned), may_take_up: &MayTakeUp::NOTHING }, step);
         self.heard_of(id, step);
         let Some(member) = self.members.get_mut(id) else { return };
         let deadline = step.now.moment.saturating_add_ms(member.rebalance_timeout_ms());

@@ -12,7 +12,7 @@ use thalweg_types::{ErrorCode, InstanceId, MemberEpoch, MemberId, Uuid};
 
 use super::group::Group;
 use super::member::{AWAY, LEAVING, Member};
-use super::reconcile::{Current, MemberState, Report, Target};
+use super::reconcile::{Current, MayTakeUp, MemberState, Report, Target};
 use super::refusal::Refusal;
 use super::sizes::Room;
 use crate::record::{MemberMetadata, Record};
@@ -90,9 +90,13 @@ impl Group {
             || request.rebalance_timeout_ms.is_some()
                 && (request.subscribed_names.is_some() || request.subscribed_regex.is_some())
                 && owned.is_some();
-        let may_take_up = !is_full
-            && self.members.get(&id).is_some_and(|m| m.current.epoch == request.member_epoch);
-        let report = Report { owned: owned.as_ref(), may_take_up };
+        let member = self.members.get(&id).filter(|m| m.current.epoch == request.member_epoch);
+        let may_take_up = match member {
+            Some(member) if is_full => MayTakeUp::Only(member.assigned_with_epoch.clone()),
+            Some(_) => MayTakeUp::All,
+            None => MayTakeUp::NOTHING,
+        };
+        let report = Report { owned: owned.as_ref(), may_take_up: &may_take_up };
         let has_news = self.reconcile(&id, report, step);
         self.heard_of(&id, step);
         Ok(self.answer(&id, joins || is_full || has_news, step))

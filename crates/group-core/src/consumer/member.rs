@@ -22,6 +22,8 @@ pub(crate) struct Member {
     pub(crate) current: Current,
     /// The epoch from which it is known to have owned each partition without a break. It follows from the succession of its records.
     pub(crate) owned_since: BTreeMap<(TopicId, PartitionIndex), MemberEpoch>,
+    /// What the response that gave it its epoch assigned. A member that names the epoch has heard of these. It follows from the records too.
+    pub(crate) assigned_with_epoch: PartitionSet,
     pub(crate) deadlines: Deadlines,
 }
 
@@ -56,6 +58,7 @@ impl Member {
             metadata,
             current: Current::NEW,
             owned_since: BTreeMap::new(),
+            assigned_with_epoch: PartitionSet::EMPTY,
             deadlines: Deadlines::default(),
         }
     }
@@ -70,6 +73,11 @@ impl Member {
             (partition, before.copied().unwrap_or(next.epoch))
         };
         self.owned_since = next.assigned.iter().chain(next.revoking.iter()).map(since).collect();
+        self.assigned_with_epoch = match next.epoch == epoch {
+            true => self.assigned_with_epoch.intersection(&next.assigned),
+            false if next.previous_epoch == epoch => next.assigned.clone(),
+            false => PartitionSet::EMPTY,
+        };
         std::mem::replace(&mut self.current, next)
     }
 

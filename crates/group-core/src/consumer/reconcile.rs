@@ -17,8 +17,9 @@
 //!
 //! A member that does not report a partition has given it up, or has been told of it and not taken it up yet. Nothing in the protocol tells these apart, so
 //! what is asked back is believed to be gone only when the member reports without it after it was asked (Kafka believes it at once), or if it was
-//! never told of it. A member that has missed an answer says everything anew, and is believed at once as well: of what it never heard of it would not
-//! speak again. Two things are relied on: a member's requests arrive in the order it sent them, and a member whose answer was lost takes up nothing
+//! never told of it. A member that has missed an answer reports everything again. It is believed at once, because it would never speak of what it
+//! has not heard of, except about the partitions that came with the epoch it names.
+//! Two things are relied on: a member's requests arrive in the order it sent them, and a member whose answer was lost takes up nothing
 //! more before it is answered again.
 
 use thalweg_client_core::PartitionSet;
@@ -61,8 +62,14 @@ pub(crate) struct Target<'a> {
 pub(crate) struct Report<'a> {
     /// `None` if it says nothing, which is as if it owned everything it was told.
     pub(crate) owned: Option<&'a PartitionSet>,
-    /// It has heard what it is to own, and may be about to take up what it does not report yet.
-    pub(crate) may_take_up: bool,
+    pub(crate) may_take_up: &'a MayTakeUp,
+}
+
+/// The assigned partitions that a member has certainly heard of. It may be about to take them up without reporting them yet.
+#[derive(Debug)]
+pub(crate) enum MayTakeUp {
+    All,
+    Only(PartitionSet),
 }
 
 /// A member of an unknown state came back with partitions.
@@ -117,7 +124,9 @@ impl Current {
     ) -> Self {
         let kept = self.assigned.intersection(target.partitions);
         let revoking = self.assigned.difference(&kept);
-        if !revoking.is_empty() && (report.may_take_up || report.may_own(&revoking)) {
+        if !revoking.is_empty()
+            && (report.may_take_up.any_of(&revoking) || report.may_own(&revoking))
+        {
             let state = MemberState::UnrevokedPartitions;
             return self.moved(state, epoch, kept, revoking);
         }
@@ -140,6 +149,17 @@ impl Current {
     ) -> Self {
         let previous_epoch = if epoch == self.epoch { self.previous_epoch } else { self.epoch };
         Self { state, epoch, previous_epoch, assigned, revoking }
+    }
+}
+
+impl MayTakeUp {
+    pub(crate) const NOTHING: Self = Self::Only(PartitionSet::EMPTY);
+
+    fn any_of(&self, partitions: &PartitionSet) -> bool {
+        match self {
+            Self::All => true,
+            Self::Only(heard) => !heard.is_disjoint(partitions),
+        }
     }
 }
 

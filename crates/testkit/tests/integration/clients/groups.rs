@@ -30,8 +30,6 @@ fn assert_sound(mut members: Vec<Member>) {
 /// Members come, die and leave while records keep coming; `check` looks at the group when three members share it.
 fn grows_and_shrinks(load: SteadyLoad, join: impl Fn() -> Member, check: impl FnOnce()) {
     let mut members = vec![join()];
-    // The load may have nothing to read yet, and the others must find a group that is running.
-    wait_until_shared(&members);
     wait_until_read(&members, PARTITIONS, load.end());
     members.extend([join(), join()]);
     wait_until_shared(&members);
