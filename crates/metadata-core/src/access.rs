@@ -139,9 +139,10 @@ impl Access {
             })
     }
 
-    /// Whether the principal or one of its groups has the role `admin`.
+    /// Whether the principal or one of its groups has the role `admin`, or is that role. No client is a role, but one may ask about it.
     pub fn is_admin(&self, identity: &Identity) -> bool {
-        names(identity).any(|name| self.is_admin_member(name))
+        let is_role = |name: &str| name.strip_prefix("Role:") == Some(ADMIN_ROLE);
+        names(identity).any(|name| is_role(name) || self.is_admin_member(name))
     }
 
     /// The matching rules, in order of resource.

@@ -141,6 +141,9 @@ fn refusals_name_the_command_that_helps(terminal: &Terminal) {
         "acl explain admin read --topic orders",
         "lacks Describe on the cluster",
     );
+    let explained =
+        finish(&mut terminal.command(ADMIN, "acl explain Role:admin alter --cluster"), b"");
+    assert!(explained.expect_success().contains("the role admin"));
     terminal.refused("ann", "acl allow ann all --cluster", "lacks Alter on the cluster");
     terminal.refused("ann", "produce orders", "acl allow User:ann Write --topic orders");
     terminal.refused("ann", "consume orders", "acl allow User:ann Read --topic orders");
