@@ -71,7 +71,8 @@ impl Wide {
         }
     }
 
-    fn decode(self, bytes: &[u8]) -> Option<String> {
+    /// `None` if `bytes` are malformed, or in UTF-32.
+    pub fn decode(self, bytes: &[u8]) -> Option<String> {
         let unit = match self {
             Self::Utf16Le => u16::from_le_bytes,
             Self::Utf16Be => u16::from_be_bytes,

@@ -14,6 +14,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use thalweg_settings::text::Wide;
 use thalweg_tls::{Authority, Node, NodeFiles, Role, labelled_root};
 
 use super::files::{self, NewFile, at};
@@ -57,6 +58,10 @@ pub(super) fn take(step: RootsStep, directory: &Path) -> Result<(), Failure> {
 fn add(directory: &Path) -> Result<(), Failure> {
     let path = directory.join(ALL);
     let mut listed = fs::read(&path).map_err(at(&path))?;
+    // The new roots are ASCII, which would garble a file in UTF-16.
+    if let Some(text) = Wide::of(&listed).and_then(|wide| wide.decode(&listed)) {
+        listed = text.into_bytes();
+    }
     listed.push(b'\n');
     files::replace(directory, &made(listed, next)?)
 }
