@@ -79,7 +79,7 @@ fn alone(facts: &Facts, findings: &mut Vec<Finding>) {
         findings.push(Finding::warning(
             "internal topics",
             format!(
-                "{} has one replica: losing a broker loses groups and their offsets",
+                "{} has one replica: losing a broker loses offsets, transactions or audit events",
                 named(&topics)
             ),
             "give its partitions more replicas with `thalweg cluster reassign`; for a new \
