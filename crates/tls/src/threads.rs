@@ -5,8 +5,12 @@
 
 use std::io;
 
+use rustix::process::setpriority_process;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
+
+/// Connected clients come first. On a busy core, handshakes still get a tenth of the time.
+const NICE: i32 = 10;
 
 /// Dropping it cancels the handshakes that run on it.
 #[derive(Debug)]
@@ -17,8 +21,12 @@ impl HandshakeThreads {
     pub fn start() -> io::Result<Self> {
         let count =
             std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).max(1));
-        let mut builder = Builder::new_multi_thread();
-        let runtime = builder.worker_threads(count).thread_name("tls-handshake").build()?;
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(count)
+            .thread_name("tls-handshake")
+            // Linux applies it to one thread. It fails only if the process has a lower priority already.
+            .on_thread_start(|| _ = setpriority_process(None, NICE))
+            .build()?;
         Ok(Self(Some(runtime)))
     }
 

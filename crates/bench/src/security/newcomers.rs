@@ -1,8 +1,11 @@
 //! New TLS connections at a steady rate. Each makes a full handshake, asks for the API versions and closes.
 
+use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Instant;
+
+use rustix::process::setpriority_process;
 
 use crate::error::Error;
 use crate::kafka::{Connection, wire};
@@ -11,6 +14,9 @@ use crate::system::Secured;
 
 /// Enough to keep the rate while each connection waits some milliseconds.
 const THREADS: u32 = 8;
+
+/// The lowest priority.
+const NICE: i32 = 19;
 
 /// Runs `work` while connections arrive. Also returns the rate that the server kept up with.
 pub(super) fn beside<T>(
@@ -21,6 +27,8 @@ pub(super) fn beside<T>(
     let is_over = AtomicBool::new(false);
     let (address, tls) = (server.tls_address, &server.tls);
     let connect = |index| {
+        // These clients stand for other machines, so their own computing must not delay the watched client. Linux applies this to one thread.
+        setpriority_process(None, NICE).map_err(io::Error::from)?;
         let mut pace = Pace::new(rate.into(), 1, index, THREADS);
         let mut count = 0_u32;
         while !is_over.load(Ordering::Relaxed) {
