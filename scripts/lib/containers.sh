@@ -9,6 +9,7 @@ THALWEG_SECRETS="${THALWEG_SECRETS:-deploy/secrets/$project}"
 [[ "$THALWEG_SECRETS" == /* ]] || THALWEG_SECRETS="$PWD/$THALWEG_SECRETS"
 export THALWEG_SECRETS
 is_secured() { [ -e "$THALWEG_SECRETS/nodes.pem" ]; }
+is_observed() { [ "${THALWEG_OBSERVABILITY:-}" = 1 ]; }
 
 say() { printf '%s: %s\n' "$(basename "$0")" "$*"; }
 
