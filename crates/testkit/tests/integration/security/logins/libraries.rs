@@ -1,4 +1,4 @@
-//! Other people's clients with each mechanism that they have, while their sessions end.
+//! Real clients with each mechanism that they have, while their sessions end.
 
 use std::collections::HashSet;
 use std::process::Command;
@@ -58,6 +58,22 @@ fn try_kcat(secure: &SecureServer, test: &str) {
     }
 }
 
+/// Our own command line, over the Kafka protocol.
+fn try_thalweg(secure: &SecureServer) {
+    let kafka = format!("--kafka={}", secure.server.kafka());
+    let produce = |password| secure.command(ADMIN, password, &["produce", "orders", &kafka]);
+    for mechanism in PASSWORD_MECHANISMS {
+        let mut command = produce(ADMIN_PASSWORD);
+        finish(command.args(["--sasl-mechanism", mechanism]), b"x\n").expect_success();
+    }
+    let token = ISSUER.token("thalweg", &json!({ "groups": ["operators"] }));
+    let mut command = produce(ADMIN_PASSWORD);
+    finish(command.args(["--token-file", &secure.files.write("token", &token)]), b"x\n")
+        .expect_success();
+    let refusal = finish(&mut produce("a guess"), b"x\n").expect_failure();
+    assert!(refusal.contains("wrong user name or password"), "{refusal}");
+}
+
 #[test]
 fn every_library_logs_in_with_every_mechanism_and_renews_its_session() {
     let test = "security::logins::libraries";
@@ -73,6 +89,7 @@ fn every_library_logs_in_with_every_mechanism_and_renews_its_session() {
             scope.spawn(move || try_all(secure, client));
         }
         try_kcat(&secure, test);
+        try_thalweg(&secure);
     });
 }
 
