@@ -42,7 +42,8 @@ impl Run {
     pub(super) fn again(&self, failed: &str) -> Self {
         let arguments = match failed.starts_with(WHOLE) {
             true => self.arguments.clone(),
-            false => vec!["--exact".to_owned(), failed.to_owned()],
+            // It may be a test of `make soak`.
+            false => ["--include-ignored", "--exact", failed].map(str::to_owned).into(),
         };
         Self { arguments, log: self.log.with_extension("again.log"), ..self.clone() }
     }
