@@ -1,5 +1,5 @@
 # Scrapes every container. A service's DNS name resolves to all its running containers, so the targets follow
-# scaling within seconds. The three controllers are static targets.
+# scaling within seconds. The three controllers are static targets. Repeat any change in prometheus-secure.yaml.
 
 global:
   scrape_interval: 5s

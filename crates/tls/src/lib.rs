@@ -70,7 +70,7 @@ impl Application {
     reason = "ring has no post-quantum key exchange, but it is small and quick to build"
 )]
 fn provider() -> Arc<CryptoProvider> {
-    // P-384 costs each side ten times the CPU time of the others. rustls would choose it for every client that lists it, and spend a round
+    // P-384 costs each side several times the CPU time of the others. rustls would choose it for every client that lists it, and spend a round
     // trip on asking for it. TLS 1.3 requires P-256 of all clients.
     let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1];
     Arc::new(CryptoProvider { kx_groups, ..rustls::crypto::ring::default_provider() })

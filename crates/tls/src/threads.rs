@@ -9,7 +9,7 @@ use rustix::process::setpriority_process;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 
-/// Connected clients come first. On a busy core, handshakes still get a tenth of the time.
+/// Connected clients come first. Beside one busy thread, handshakes still get about a tenth of a core.
 const NICE: i32 = 10;
 
 /// Dropping it cancels the handshakes that run on it.

@@ -42,7 +42,7 @@ impl Tls {
         }
         #[expect(deprecated, reason = "ring has no post-quantum key exchange, but needs no CMake")]
         let mut provider = rustls::crypto::ring::default_provider();
-        // The first group is the one offered, and P-384 costs ten times the CPU time of the others.
+        // The first group is the one offered, and P-384 costs several times the CPU time of the others.
         provider.kx_groups.sort_by_key(|group| group.name() == rustls::NamedGroup::secp384r1);
         let builder = ClientConfig::builder_with_provider(Arc::new(provider))
             .with_safe_default_protocol_versions()
