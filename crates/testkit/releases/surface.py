@@ -1,11 +1,10 @@
 #!/usr/bin/env python3
-"""surface.py PROGRAM CHECKOUT HTTP-ADDRESS: what a build offers to other programs, a line each.
+"""surface.py PROGRAM CHECKOUT HTTP-ADDRESS [KAFKA-ADDRESS]: what a build offers to other programs, a line each.
 
-Commands with their arguments and flags, settings, public protobuf calls and fields, and the metrics and routes of the idle
-`thalweg standalone` at HTTP-ADDRESS.
+Commands with their arguments and flags, settings, public protobuf calls and fields, and the metrics, routes and Kafka calls of the idle
+`thalweg standalone` at those addresses.
 """
 
-import os
 import re
 import subprocess
 import sys
@@ -13,14 +12,25 @@ from collections.abc import Iterator
 from http.client import HTTPConnection
 from pathlib import Path
 
+from calls import Server
+from nodes import environment
+
 ROUTES = ("/metrics", "/healthz", "/readyz")
+# Each service, with the flags that it needs before it prints its settings.
+SERVICES = {
+    "standalone": ["--data-dir=data"],
+    "controller": ["--data-dir=data", "--node-id=1", "--voters=1@127.0.0.1:9190"],
+    "broker": ["--data-dir=data", "--controllers=127.0.0.1:9190"],
+    "coordinator": ["--controllers=127.0.0.1:9190"],
+    "gateway": ["--controllers=127.0.0.1:9190"],
+    "edge": [],
+}
 
 
 def commands(program: str, path: tuple[str, ...] = ()) -> Iterator[str]:
     name, section = " ".join(path), ""
     yield f"command {name}"
-    environment = {**os.environ, "COLUMNS": "200"}
-    for line in subprocess.check_output([program, *path, "--help"], text=True, env=environment).splitlines():
+    for line in subprocess.check_output([program, *path, "--help"], text=True, env={**environment(), "COLUMNS": "200"}).splitlines():
         if re.match(r"\S.*:$", line):
             section = line[:-1]
         elif section == "Commands" and (found := re.match(r"  ([a-z][a-z-]*)(\s|$)", line)):
@@ -40,6 +50,16 @@ def settings(checkout: Path) -> Iterator[str]:
     reference = (checkout / "docs/configuration.md").read_text(encoding="utf-8")
     for key in re.findall(r"^\| `([a-z][a-z0-9_.]+)` \|", reference, re.MULTILINE):
         yield f"setting {key}"
+
+
+def settings_of_services(program: str) -> Iterator[str]:
+    for service, flags in SERVICES.items():
+        table = ""
+        for line in subprocess.check_output([program, service, *flags, "--print-config"], text=True, env=environment()).splitlines():
+            if found := re.match(r"\[(\S+)\]", line):
+                table = found[1] + "."
+            elif found := re.match(r"([a-z][a-z0-9_.]*) *=", line):
+                yield f"setting {service} {table}{found[1]}"
 
 
 def protobuf(file: Path) -> Iterator[str]:
@@ -73,9 +93,17 @@ def operations(address: str) -> Iterator[str]:
             yield f"metric {name} {kind}"
 
 
+def kafka_calls(address: str) -> Iterator[str]:
+    for key, lowest, highest in Server(address).versions():
+        for version in range(lowest, highest + 1):
+            yield f"kafka-call {key} version {version}"
+
+
 def main() -> None:
     program, checkout, address = sys.argv[1], Path(sys.argv[2]), sys.argv[3]
-    lines = {*commands(program), *settings(checkout), *operations(address)}
+    lines = {*commands(program), *settings(checkout), *settings_of_services(program), *operations(address)}
+    if len(sys.argv) > 4:
+        lines.update(kafka_calls(sys.argv[4]))
     for file in (checkout / "proto").rglob("*.proto"):
         if "internal" not in file.relative_to(checkout).parts:
             lines.update(protobuf(file))

@@ -1,0 +1,83 @@
+"""check.py ARCHIVE PROGRAM PORT: checks one archive for check-fixture.sh."""
+
+import difflib
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import state
+import trials
+from clients import Clients
+from nodes import Nodes
+from wire import Failure
+
+SUFFIX = ".tar.zst"
+SHOWN_LINES = 40
+
+
+def read(archive: Path, folder: Path, program: Path, port: int, expected: list[str]) -> list[str]:
+    """Unpacks the archive into `folder` and starts the program on it. Gives the facts, and the answers to the trials of `expected`."""
+    if subprocess.run(["tar", "-I", "zstd", "--no-same-owner", "-xf", archive, "-C", folder], check=False).returncode:
+        raise Failure("cannot be unpacked")
+
+    def questions(*kinds: str) -> list[str]:
+        return [trials.question_of(line) for line in expected if trials.is_trial(line) and line.split()[0] in kinds]
+
+    with Nodes(program, folder, archive.name, port) as nodes:
+        found = [question + trials.ANSWERED + trials.without_key(nodes, question.split()[1]) for question in questions("without-key")]
+        nodes.start()
+        clients = Clients(nodes)
+        state.settle(clients, expected)
+        # The facts then show that the duplicates added nothing.
+        found += [trials.answer(clients, question) for question in questions("duplicate")]
+        found += state.facts(clients)
+        found += [trials.answer(clients, question) for question in questions(*trials.TRIALS.keys() - {"duplicate"})]
+        clients.produce("orders", ["written by a later release"])
+        nodes.stop_in_order()
+    return found
+
+
+def check(archive: Path, folder: Path, program: Path, port: int) -> str:
+    text = archive.with_name(archive.name.removesuffix(SUFFIX) + ".txt").read_text(encoding="utf-8")
+    expected = [line for line in text.splitlines() if not line.startswith("#")]
+    found = read(archive, folder, program, port, expected)
+    if found != expected:
+        differences = [line for line in list(difflib.unified_diff(expected, found, n=0))[2:] if line[0] in "+-"]
+        for line in differences[:SHOWN_LINES]:
+            print(f"    {'expected' if line[0] == '-' else 'found   '} {line[1:300]}")
+        raise Failure(f"{len(differences)} lines differ")
+    partitions, offsets = (sum(line.startswith(kind) for line in found) for kind in ("partition ", "offset "))
+    return f"everything is as it was: {partitions} partitions, {offsets} committed offsets, {sum(map(trials.is_trial, found))} trials"
+
+
+def show_logs(folder: Path) -> None:
+    for log in sorted(folder.glob("*.log")):
+        for line in log.read_text(errors="replace").splitlines()[-5:]:
+            print(f"    {log.name}: {line[:400]}")
+
+
+def main() -> int:
+    archive, program, port = Path(sys.argv[1]).resolve(), Path(sys.argv[2]).resolve(), int(sys.argv[3])
+    name, folder, keep = archive.name.removesuffix(SUFFIX), Path(tempfile.mkdtemp()), False
+    # An exit, unlike the default action, ends the nodes too.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    try:
+        print(f"{name}: {check(archive, folder, program, port)}")
+        return 0
+    except (Failure, OSError, subprocess.TimeoutExpired) as failure:
+        show_logs(folder)
+        if keep := bool(os.environ.get("KEEP")):
+            print(f"left in {folder}")
+        print(f"{name}: {failure}")
+        return 1
+    finally:
+        if not keep:
+            shutil.rmtree(folder)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

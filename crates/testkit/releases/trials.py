@@ -1,0 +1,128 @@
+"""Trials: lines that say what to do to the server, and what it must answer. Their form is `KIND WORD... answered ANSWER`."""
+
+import hashlib
+import json
+import shutil
+from collections import Counter
+from collections.abc import Callable
+from functools import partial
+
+from calls import LATEST, Producer, Refused, Server
+from clients import Clients, summary
+from nodes import Nodes
+from wire import Failure, Login, LoginRefused, batch
+
+ANSWERED = " answered "
+AUDIT = "__audit"
+TIMESTAMP = 1_700_000_000_000
+
+
+def is_trial(line: str) -> bool:
+    return ANSWERED in line
+
+
+def question_of(line: str) -> str:
+    return line.split(ANSWERED)[0]
+
+
+def answer(clients: Clients, question: str) -> str:
+    """The whole line."""
+    kind, *words = question.split()
+    try:
+        return question + ANSWERED + TRIALS[kind](clients, *words)
+    except Refused as refusal:
+        return f"{question}{ANSWERED}error {refusal.code}"
+    except LoginRefused:
+        return f"{question}{ANSWERED}refused"
+
+
+def duplicate(clients: Clients, topic: str, partition: str, sent: str) -> str:
+    """Sends a batch of an idempotent producer again. It gets its old offset, and nothing is appended."""
+    offset = clients.at_leader(topic, int(partition), lambda leader: leader.produce(topic, int(partition), bytes.fromhex(sent)))
+    return f"error 0 offset {offset}"
+
+
+def login(clients: Clients, user: str, password: str, mechanism: str) -> str:
+    """Logs in."""
+    Server(clients.nodes.kafka, Login(user, password, mechanism), clients.roots).socket.close()
+    return "accepted"
+
+
+def fetch(clients: Clients, user: str, password: str, topic: str) -> str:
+    """Fetches as that user. Error 29 is a refusal by the rules."""
+    clients.at_leader(topic, 0, lambda leader: leader.fetch(topic, 0), Login(user, password))
+    return "allowed"
+
+
+def head(clients: Clients, topic: str, partition: str, count: str) -> str:
+    """Reads the first records of a partition that may have more."""
+    clients.offset(topic, int(partition), LATEST)
+    return summary(clients.records(topic, int(partition))[: int(count)])
+
+
+def audit(clients: Clients, count: str) -> str:
+    """Verifies the hash chains of the first events, runs `thalweg audit verify`, and counts them by kind in `thalweg audit list`."""
+    # The hash of each record, by chain and sequence.
+    hashes: dict[tuple[str, int], str] = {}
+    for value in clients.records(AUDIT, 0, form="%s")[: int(count)]:
+        entry = json.loads(value)
+        if entry["previous"] != hashes.get((entry["chain"], entry["sequence"] - 1), ""):
+            return f"chain {entry['chain']} is broken at {entry['sequence']}"
+        hashes[entry["chain"], entry["sequence"]] = hashlib.sha256(value).hexdigest()
+    clients.thalweg("audit", "verify")
+    events = map(json.loads, clients.thalweg("audit", "list", "--output=json").splitlines())
+    kinds = Counter(event["kind"] for event in events if event["offset"] < int(count))
+    return "intact with " + " ".join(f"{kind}={n}" for kind, n in sorted(kinds.items()))
+
+
+def read_committed(clients: Clients, topic: str, partition: str) -> str:
+    """Gives the last stable offset, and what a read_committed consumer gets."""
+    stable = clients.offset(topic, int(partition), LATEST, read_committed=True)
+    return f"{summary(clients.records(topic, int(partition), 'read_committed'))} stable {stable}"
+
+
+def stable_offset(clients: Clients, group: str, topic: str, partition: str) -> str:
+    """Asks for a committed offset as a read_committed consumer does. Error 88 means that an open transaction has one pending."""
+    _, _, offset, _, text, error = clients.at_group(group, partial(Server.committed, group=group, stable=(topic, int(partition))))[0]
+    return f"error {error}" if error else f"offset {offset} text {text!r}"
+
+
+def resume(clients: Clients, name: str, protocol: str, producer_id: str, epoch: str, topic: str, partition: str, sequence: str) -> str:
+    """Adds a record to an open transaction, as its producer, and commits it."""
+    producer = Producer(name, int(protocol), int(producer_id), int(epoch))
+    made = batch(producer.id, producer.epoch, int(sequence), [b"resumed by a later release"], TIMESTAMP, transactional=True)
+    offset = clients.at_leader(topic, int(partition), lambda leader: leader.produce(topic, int(partition), made, producer))
+    clients.at_transaction(name, partial(Server.end_transaction, producer=producer, commit=True))
+    return f"{clients.await_end_of_transaction(name)} offset {offset}"
+
+
+def restart(clients: Clients, name: str) -> str:
+    """Starts a new producer with that transactional id, which aborts the open transaction."""
+    producer_id, _ = clients.at_transaction(name, partial(Server.init_producer, name=name))
+    return f"{clients.await_end_of_transaction(name)} producer {producer_id}"
+
+
+def without_key(nodes: Nodes, name: str) -> str:
+    """Starts a copy of that broker with a new node key, before the broker itself. The controllers know its old key."""
+    nodes.start(nodes.named("controller"))
+    shutil.copytree(nodes.folder / name, nodes.folder / "copy", ignore=shutil.ignore_patterns("node.key", "ballast"))
+    nodes.launch(name, {"data-dir": "copy"})
+    if nodes.comes_up(name):
+        raise Failure(f"{name} is accepted with another node key")
+    # The refusal names the cure.
+    if "unregister-broker" not in (nodes.folder / f"{name}.log").read_text():
+        raise Failure(f"{name} does not start, and its node key is not the reason")
+    return "refused"
+
+
+TRIALS: dict[str, Callable[..., str]] = {
+    "duplicate": duplicate,
+    "login": login,
+    "fetch": fetch,
+    "head": head,
+    "audit": audit,
+    "read-committed": read_committed,
+    "stable-offset": stable_offset,
+    "resume": resume,
+    "restart": restart,
+}
