@@ -3,6 +3,7 @@
 #   docker build -f deploy/Dockerfile -t thalweg .
 #
 # Three stages build the binary, so that third-party crates are compiled again only when a manifest changes, not with every line of our own.
+# scripts/test-dockerfile runs all stages without the compiler.
 # What runs it is a stage of its own, and the first one: scripts/cluster puts a binary that is built already on it.
 
 ARG RUST_IMAGE=rust:1.95-slim-bookworm
@@ -44,19 +45,20 @@ FROM ${RUST_IMAGE} AS manifests
 WORKDIR /src
 COPY Cargo.toml Cargo.lock ./
 COPY crates crates
-RUN mv crates/base2histogram /base2histogram \
-    && find crates -type f \
-        ! -name Cargo.toml ! -path '*/src/lib.rs' ! -path '*/src/main.rs' ! -path '*/src/bin/*.rs' ! -path 'crates/*/build.rs' -delete \
-    && for file in $(find crates -name '*.rs'); do echo 'fn main() {}' > "$file"; done \
-    && for file in crates/*/src/lib.rs; do : > "$file"; done \
-    && find crates -type d -empty -delete \
-    && mv /base2histogram crates/
+# Cargo names the targets, so no manifest can name a file that is missing here.
+RUN cargo metadata --no-deps --offline --format-version 1 > /metadata.json \
+    && mkdir /skeleton \
+    && cp --parents Cargo.toml Cargo.lock $(find crates -name Cargo.toml) /skeleton \
+    && for file in $(grep -o '"src_path":"/src/[^"]*' /metadata.json | cut -d / -f 3-); do \
+        mkdir -p "/skeleton/${file%/*}" && echo 'fn main() {}' > "/skeleton/$file"; \
+    done \
+    && cp --parents --recursive "$(find crates -type d -name base2histogram)" /skeleton
 
 # ---- Third-party crates ------------------------------------------------------------------------------------------------------------
 FROM ${RUST_IMAGE} AS dependencies
 WORKDIR /src
 RUN apt-get update -q && apt-get install -y -q --no-install-recommends gcc libc6-dev make && rm -rf /var/lib/apt/lists/*
-COPY --from=manifests /src .
+COPY --from=manifests /skeleton .
 RUN cargo build --release --locked --package thalweg
 
 # ---- The binary --------------------------------------------------------------------------------------------------------------------
