@@ -15,7 +15,7 @@ use thalweg_types::ErrorCode;
 
 use crate::broker_configs::definition;
 use crate::configs::{BROKER_LOGGER, target};
-use crate::{Call, Member, Refusal, loggers};
+use crate::{Call, Member, Refusal, admin_code, loggers};
 use thalweg_controller_client::{Alteration, ConfigEdit};
 
 /// Numbers of the operations of IncrementalAlterConfigs (KIP-339).
@@ -126,7 +126,10 @@ fn merge(wanted: Vec<Wanted>, results: Vec<Result<(), Error>>) -> Vec<Altered> {
                 "the controller returned no result for this resource",
             ))
         };
-        results.next().unwrap_or_else(missing).map_err(|error| (error.code, error.message))
+        results
+            .next()
+            .unwrap_or_else(missing)
+            .map_err(|error| (admin_code(error.code), error.message))
     };
     let altered = |one: Wanted| Altered {
         resource_type: one.resource_type,

@@ -9,7 +9,7 @@ use thalweg_metadata_core::{Image, PartitionReference};
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, LogIndex, PartitionIndex};
 
-use crate::{Call, Member};
+use crate::{Call, Member, admin_code};
 
 /// Values of `election_type`.
 const PREFERRED: i8 = 0;
@@ -52,7 +52,9 @@ pub(crate) async fn elect_leaders<M: Member>(
                 ..Default::default()
             }
         }
-        Err(error) => ElectLeadersResponse { error_code: error.code.code(), ..Default::default() },
+        Err(error) => {
+            ElectLeadersResponse { error_code: admin_code(error.code).code(), ..Default::default() }
+        }
     }
 }
 
@@ -115,7 +117,7 @@ fn by_topic(elected: Vec<Elected>) -> Vec<ReplicaElectionResult> {
     for (PartitionReference { topic, partition }, result) in elected {
         let (error_code, error_message) = match result {
             Ok(()) => (ErrorCode::None.code(), None),
-            Err(error) => (error.code.code(), Some(KafkaString::from(error.message))),
+            Err(error) => (admin_code(error.code).code(), Some(KafkaString::from(error.message))),
         };
         let result = PartitionResult { partition_id: partition.0, error_code, error_message };
         topics.entry(topic).or_default().push(result);

@@ -7,7 +7,7 @@ use thalweg_metadata_core::{FEATURES, FeatureUpdate, Image};
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, LogIndex};
 
-use crate::{Call, Member};
+use crate::{Call, Member, admin_code};
 
 /// Values of `upgrade_type`.
 const UPGRADE: i8 = 1;
@@ -71,7 +71,9 @@ fn update(image: &Image, version: i16, wanted: FeatureUpdateKey) -> Result<Featu
 fn answer(names: &[KafkaString], updated: &Result<LogIndex, Error>) -> UpdateFeaturesResponse {
     let (error_code, error_message) = match updated {
         Ok(_) => (ErrorCode::None.code(), None),
-        Err(error) => (error.code.code(), Some(KafkaString::from(error.message.clone()))),
+        Err(error) => {
+            (admin_code(error.code).code(), Some(KafkaString::from(error.message.clone())))
+        }
     };
     let result = |feature: &KafkaString| UpdatableFeatureResult {
         feature: feature.clone(),

@@ -189,3 +189,12 @@ pub async fn answer<M: Member>(member: &M, context: &RequestContext, request: Re
         },
     }
 }
+
+/// The code for a failed administrative call. Kafka reports a controller that cannot be reached as a timeout, which its clients know
+/// as passing; Java's take BROKER_NOT_AVAILABLE as final, and librdkafka and Sarama take NETWORK_EXCEPTION so.
+fn admin_code(code: ErrorCode) -> ErrorCode {
+    match code {
+        ErrorCode::NetworkException | ErrorCode::BrokerNotAvailable => ErrorCode::RequestTimedOut,
+        code => code,
+    }
+}

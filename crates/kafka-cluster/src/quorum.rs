@@ -10,7 +10,7 @@ use thalweg_kafka::messages::{
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_types::{ErrorCode, NodeId, Uuid};
 
-use crate::{Call, Member};
+use crate::{Call, Member, admin_code};
 
 /// Kafka's name for the quorum's log, which has one partition.
 const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -28,7 +28,7 @@ pub(crate) async fn describe_quorum<M: Member>(
     match call.member.controller().describe_quorum().await {
         Ok(quorum) => described(&quorum, call.member.now_ms()),
         Err(error) => DescribeQuorumResponse {
-            error_code: error.code.code(),
+            error_code: admin_code(error.code).code(),
             error_message: Some(error.message.into()),
             ..Default::default()
         },
@@ -144,7 +144,7 @@ pub(crate) async fn unregister_broker<M: Member>(
             UnregisterBrokerResponse { error_message: None, ..Default::default() }
         }
         Err(error) => UnregisterBrokerResponse {
-            error_code: error.code.code(),
+            error_code: admin_code(error.code).code(),
             error_message: Some(error.message.into()),
             ..Default::default()
         },

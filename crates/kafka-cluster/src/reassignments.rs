@@ -19,7 +19,7 @@ use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, LogIndex, NodeId, PartitionIndex};
 
 use crate::metadata::node_numbers;
-use crate::{Call, Member};
+use crate::{Call, Member, admin_code};
 
 /// Moves of one call to the controller.
 const MOVES_PER_CALL: usize = 5_000;
@@ -56,7 +56,7 @@ pub(crate) async fn alter<M: Member>(
         }
         Err(error) => {
             return AlterPartitionReassignmentsResponse {
-                error_code: error.code.code(),
+                error_code: admin_code(error.code).code(),
                 error_message: Some(error.message.into()),
                 ..Default::default()
             };
@@ -72,7 +72,7 @@ pub(crate) async fn alter<M: Member>(
         {
             Some(Err(error)) => ReassignablePartitionResponse {
                 partition_index,
-                error_code: error.code.code(),
+                error_code: admin_code(error.code).code(),
                 error_message: Some(error.message.into()),
             },
             _ => ReassignablePartitionResponse {

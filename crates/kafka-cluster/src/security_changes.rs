@@ -5,7 +5,7 @@ use thalweg_metadata_core::access::{Altered, SecurityChange, SecurityRefusal};
 use thalweg_rpc::Error;
 use thalweg_types::ErrorCode;
 
-use crate::{Call, Member};
+use crate::{Call, Member, admin_code};
 
 /// One result for each item, in order. An item that is an error already keeps it.
 pub(crate) async fn alter<M: Member>(
@@ -32,7 +32,7 @@ pub(crate) async fn alter<M: Member>(
 pub(crate) fn told<T>(result: &Result<T, Error>) -> (i16, Option<KafkaString>) {
     match result {
         Ok(_) => (ErrorCode::None.code(), None),
-        Err(error) => (error.code.code(), Some(error.message.as_str().into())),
+        Err(error) => (admin_code(error.code).code(), Some(error.message.as_str().into())),
     }
 }
 

@@ -19,7 +19,7 @@ use thalweg_metadata_core::config::describe_new_topic;
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, NodeId, PartitionIndex, TopicId};
 
-use crate::{Call, Member};
+use crate::{Call, Member, admin_code};
 use thalweg_controller_client::{Created, NewPartitions, NewTopic, TopicSelector};
 
 /// First version of DeleteTopics that may name topics by id.
@@ -105,7 +105,7 @@ pub(crate) async fn delete_topics<M: Member>(
             Err(error) => DeletableTopicResult {
                 name: topic.name,
                 topic_id: topic.topic_id,
-                error_code: error.code.code(),
+                error_code: admin_code(error.code).code(),
                 error_message: Some(KafkaString::from(error.message)),
             },
         })
@@ -144,7 +144,7 @@ pub(crate) async fn create_partitions<M: Member>(
             Ok(()) => CreatePartitionsTopicResult { name, ..Default::default() },
             Err(error) => CreatePartitionsTopicResult {
                 name,
-                error_code: error.code.code(),
+                error_code: admin_code(error.code).code(),
                 error_message: Some(KafkaString::from(error.message)),
             },
         })
@@ -219,7 +219,7 @@ fn creatable_result<M: Member>(
         },
         Err(error) => CreatableTopicResult {
             name,
-            error_code: error.code.code(),
+            error_code: admin_code(error.code).code(),
             error_message: Some(KafkaString::from(error.message)),
             configs: None,
             ..Default::default()

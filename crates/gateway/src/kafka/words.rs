@@ -30,61 +30,119 @@ impl TopicRef<'_> {
     }
 }
 
-/// What is told of a change that was not, or not surely, made. Clients send again, by themselves, what may be in the log already only after
-/// codes that say so; and every code here that a client can do something about makes it try again.
+/// The code for a write that failed, or may have.
+///
+/// Clients differ in what they retry: librdkafka and Sarama give up on NETWORK_EXCEPTION, and Sarama also on BROKER_NOT_AVAILABLE. So
+/// a failure between gateway and broker becomes a code that all of them retry, and that is true about the outcome.
 pub(super) fn write_code(error: &Error) -> ErrorCode {
     use ErrorCode as Code;
     match (error.outcome, error.code) {
-        (
-            Outcome::Unknown,
-            code @ (Code::RequestTimedOut
-            | Code::NetworkException
-            | Code::NotEnoughReplicasAfterAppend),
-        ) => code,
+        (Outcome::Unknown, code @ Code::NotEnoughReplicasAfterAppend) => code,
         (Outcome::Unknown, _) => Code::RequestTimedOut,
-        // A bound of this gateway: what a broker without room says.
-        (_, Code::ThrottlingQuotaExceeded) => Code::KafkaStorageError,
-        (_, code) => placed(code),
+        // Overload. Clients back off after this code, and keep their metadata.
+        (_, Code::ThrottlingQuotaExceeded) => Code::NotEnoughReplicas,
+        // A broker answers its own clients with these.
+        (
+            _,
+            code @ (Code::CorruptMessage
+            | Code::UnknownTopicOrPartition
+            | Code::UnknownTopicId
+            | Code::NotEnoughReplicas
+            | Code::KafkaStorageError
+            | Code::ConcurrentTransactions
+            | Code::RequestTimedOut),
+        ) => code,
+        (_, code) => look_again_if_passing(code),
     }
 }
 
-/// What a reader is told.
+/// The code for a read that failed. Java's consumer throws on any code that it does not expect, even a retriable one.
 pub(super) fn read_code(error: &Error) -> ErrorCode {
+    use ErrorCode as Code;
     match error.code {
-        ErrorCode::RequestTimedOut => ErrorCode::NotLeaderOrFollower,
-        code => placed(code),
+        // A broker answers its own clients with these.
+        code @ (Code::CorruptMessage
+        | Code::UnknownTopicOrPartition
+        | Code::UnknownTopicId
+        | Code::InconsistentTopicId
+        | Code::ReplicaNotAvailable
+        | Code::KafkaStorageError
+        | Code::FencedLeaderEpoch
+        | Code::UnknownLeaderEpoch
+        | Code::OffsetNotAvailable) => code,
+        code => look_again_if_passing(code),
     }
 }
 
-/// That nobody could be reached is told by the code on which every client looks for the leader again; some are at a loss with the others.
-fn placed(code: ErrorCode) -> ErrorCode {
-    match code {
-        ErrorCode::LeaderNotAvailable
-        | ErrorCode::BrokerNotAvailable
-        | ErrorCode::NetworkException => ErrorCode::NotLeaderOrFollower,
-        code => code,
+/// After NOT_LEADER_OR_FOLLOWER every client refreshes its metadata and tries again.
+fn look_again_if_passing(code: ErrorCode) -> ErrorCode {
+    match code.is_retriable() || code == ErrorCode::BrokerNotAvailable {
+        true => ErrorCode::NotLeaderOrFollower,
+        false => code,
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use ErrorCode as Code;
+
     use super::*;
 
+    /// Retried after Produce by Java, librdkafka, Sarama and franz-go alike.
+    const ALL_PRODUCERS_RETRY: [Code; 7] = [
+        Code::CorruptMessage,
+        Code::UnknownTopicOrPartition,
+        Code::LeaderNotAvailable,
+        Code::NotLeaderOrFollower,
+        Code::RequestTimedOut,
+        Code::NotEnoughReplicas,
+        Code::NotEnoughReplicasAfterAppend,
+    ];
+
+    /// Retried after Fetch by the same four, without a word to the application.
+    const ALL_CONSUMERS_RETRY: [Code; 5] = [
+        Code::UnknownTopicOrPartition,
+        Code::NotLeaderOrFollower,
+        Code::ReplicaNotAvailable,
+        Code::FencedLeaderEpoch,
+        Code::UnknownLeaderEpoch,
+    ];
+
+    /// What `routes` and `rpc` make of a broker that is gone, slow, overloaded or no longer the leader.
+    const ON_THE_WAY: [Code; 6] = [
+        Code::NetworkException,
+        Code::BrokerNotAvailable,
+        Code::LeaderNotAvailable,
+        Code::NotLeaderOrFollower,
+        Code::RequestTimedOut,
+        Code::ThrottlingQuotaExceeded,
+    ];
+
     #[test]
-    fn what_may_have_happened_is_never_called_undone_and_the_other_way_round() {
-        for code in ErrorCode::ALL.iter().copied() {
-            let unknown = Error::new(code, "").outcome_unknown();
-            assert_eq!(write_code(&unknown).outcome(), Outcome::Unknown, "{code:?}");
+    fn a_write_that_may_have_happened_says_so_in_a_code_that_every_client_retries() {
+        for code in Code::ALL.iter().copied() {
+            let told = write_code(&Error::new(code, "").outcome_unknown());
+            assert_eq!(told.outcome(), Outcome::Unknown, "{code:?}");
+            assert!(ALL_PRODUCERS_RETRY.contains(&told), "{code:?} became {told:?}");
         }
-        for code in [
-            ErrorCode::LeaderNotAvailable,
-            ErrorCode::BrokerNotAvailable,
-            ErrorCode::NetworkException,
-            ErrorCode::NotLeaderOrFollower,
-        ] {
+    }
+
+    #[test]
+    fn every_client_retries_what_failed_on_the_way() {
+        let refused = |code| Error::new(code, "").not_applied();
+        for code in ON_THE_WAY.into_iter().chain([Code::FencedLeaderEpoch]) {
+            let (write, read) = (write_code(&refused(code)), read_code(&refused(code)));
+            assert!(ALL_PRODUCERS_RETRY.contains(&write), "{code:?} became {write:?}");
+            assert!(code == Code::RequestTimedOut || write.outcome() == Outcome::NotApplied);
+            assert!(ALL_CONSUMERS_RETRY.contains(&read), "{code:?} became {read:?}");
+        }
+    }
+
+    #[test]
+    fn a_final_refusal_keeps_its_code() {
+        for code in [Code::MessageTooLarge, Code::OffsetOutOfRange, Code::InvalidProducerEpoch] {
             let refused = Error::new(code, "").not_applied();
-            assert_eq!(write_code(&refused), ErrorCode::NotLeaderOrFollower, "{code:?}");
-            assert_eq!(read_code(&refused), ErrorCode::NotLeaderOrFollower, "{code:?}");
+            assert_eq!((write_code(&refused), read_code(&refused)), (code, code));
         }
     }
 }

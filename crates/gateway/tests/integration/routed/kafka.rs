@@ -220,10 +220,7 @@ async fn a_change_of_leader_is_hidden_and_a_lost_answer_is_not() {
     }
     let _dead = cluster.kill(2);
     let code = ErrorCode::from_code(plain.await.unwrap()[0].0).unwrap();
-    assert!(
-        matches!(code, ErrorCode::NetworkException | ErrorCode::RequestTimedOut),
-        "it may be there: {code:?}"
-    );
+    assert_eq!(code, ErrorCode::RequestTimedOut, "it may be there");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
