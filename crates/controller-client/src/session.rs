@@ -188,6 +188,12 @@ impl NodeSession {
         }
     }
 
+    /// Whether the lease holds now. That of a node that is leaving does not, because the controller lets it go without waiting.
+    pub fn has_lease(&self) -> bool {
+        !*self.shared.leaving.borrow()
+            && self.lease_until().is_some_and(|until| self.shared.now() < until)
+    }
+
     /// Tells whether a controller has answered within three quarters of the session timeout. It does not keep the session alive.
     pub fn contact(&self) -> impl Fn() -> bool + Send + Sync + use<> {
         let shared = Arc::clone(&self.shared);
@@ -362,13 +368,8 @@ impl<C: Calls> Keeper<C> {
         }
     }
 
-    /// Nothing that a gateway does is anybody else's while it lives: it needs no lease.
     fn interval(&self) -> Duration {
-        let SessionOptions { role, heartbeat_interval, return_timeout, .. } = self.options;
-        match role {
-            NodeRole::Gateway => heartbeat_interval,
-            _ => heartbeat_interval.min(return_timeout / RENEWALS),
-        }
+        self.options.heartbeat_interval.min(self.options.return_timeout / RENEWALS)
     }
 
     fn beat(&self, registered: Registered, want_shutdown: bool) -> Beat {

@@ -15,7 +15,7 @@ use thalweg_metadata_core::{Image, Record as Fact};
 use thalweg_metadata_feed::{Change, Feed};
 use thalweg_routes::ClientRef;
 use thalweg_types::access::Operation::Describe;
-use thalweg_types::{Caller, GroupId, Moment, OFFSETS_TOPIC, TopicId, TopicName, Uuid};
+use thalweg_types::{Caller, GroupId, Holder, Moment, OFFSETS_TOPIC, TopicId, TopicName, Uuid};
 
 use crate::tenant::{Assignment, Tenant};
 
@@ -33,9 +33,9 @@ pub(crate) struct Ask {
     pub(crate) request: core::Request,
 }
 
-/// Topics were made, have grown or are gone, or the rights to them have changed.
+/// Topics were made, have grown or are gone, the rights to them have changed, or a registration has ended.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct TopicsChanged;
+pub(crate) struct MetadataChanged;
 
 pub(crate) struct Hosted {
     groups: Groups,
@@ -75,12 +75,12 @@ impl Tenant for GroupTenant {
         NoOrders
     }
 
-    fn event_for(change: &Change) -> Option<TopicsChanged> {
-        concerns_topics(change).then_some(TopicsChanged)
+    fn event_for(change: &Change) -> Option<MetadataChanged> {
+        concerns_groups(change).then_some(MetadataChanged)
     }
 }
 
-fn concerns_topics(change: &Change) -> bool {
+fn concerns_groups(change: &Change) -> bool {
     match change {
         Change::Replaced { .. } => true,
         Change::Applied { records, .. } => records.iter().any(|record| {
@@ -90,6 +90,8 @@ fn concerns_topics(change: &Change) -> bool {
                     | Fact::PartitionRegistered { .. }
                     | Fact::TopicDeleted { .. }
                     | Fact::Security(_)
+                    | Fact::NodeRegistered(_)
+                    | Fact::NodeUnregistered { .. }
             )
         }),
     }
@@ -136,7 +138,7 @@ impl Hosted {
 impl Core for Hosted {
     type Request = Ask;
     type Response = core::Response;
-    type Event = TopicsChanged;
+    type Event = MetadataChanged;
     type Order = Infallible;
 
     fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord> {
@@ -160,8 +162,8 @@ impl Core for Hosted {
         ask: Ask,
         now: runtime::Now,
     ) -> runtime::Effects<core::Response> {
-        let Ask { client: ClientRef { id, host, caller }, fresh, request } = ask;
-        let client = Client { id: id.into(), host: host.into() };
+        let Ask { client: ClientRef { id, host, caller, claim }, fresh, request } = ask;
+        let client = Client { id: id.into(), host: host.into(), claim };
         let call = Call { token: core::Token(token.0), client, fresh, request };
         let topics = ImageTopics { image: self.feed.image(), caller: Some(&caller) };
         let effects = self.groups.handle(call, &topics, moment(now));
@@ -178,7 +180,7 @@ impl Core for Hosted {
 
     fn handle_event(
         &mut self,
-        TopicsChanged: TopicsChanged,
+        MetadataChanged: MetadataChanged,
         now: runtime::Now,
     ) -> runtime::Effects<core::Response> {
         let effects = self.groups.handle_metadata(&ImageTopics::of(&self.feed), moment(now));
@@ -284,5 +286,11 @@ impl Topics for ImageTopics<'_> {
         let GroupConfig { heartbeat_interval_ms, session_timeout_ms } =
             GroupConfig::of(&self.image, group);
         OwnTimes { heartbeat_interval_ms, session_timeout_ms }
+    }
+
+    /// A registration's epoch is its index in the metadata log, so an image that has come that far would show it.
+    fn has_ended(&self, Holder { node, epoch }: Holder) -> bool {
+        let is_known = u64::try_from(epoch.0).is_ok_and(|at| at <= self.image.position().index.0);
+        is_known && self.image.node(node).is_none_or(|node| node.broker_epoch != epoch)
     }
 }

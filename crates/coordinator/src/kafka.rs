@@ -122,6 +122,7 @@ fn client_of(context: &RequestContext) -> ClientRef {
         id: context.client_id.clone().unwrap_or_default(),
         host: host_of(context.peer.ip()).into(),
         caller: Arc::clone(&context.caller),
+        claim: None,
     }
 }
 
@@ -152,8 +153,7 @@ mod tests {
     use crate::testing;
 
     async fn code(coordinator: &Coordinator, version: i16, request: Request) -> ErrorCode {
-        let client =
-            ClientRef { id: "c".into(), host: "/127.0.0.1".into(), caller: Caller::local().into() };
+        let client = ClientRef::new("c", "/127.0.0.1", Caller::local().into());
         let code = match answer(coordinator, &client, version, request).await {
             Some(Response::JoinGroup(answer)) => answer.error_code,
             Some(Response::SyncGroup(answer)) => answer.error_code,

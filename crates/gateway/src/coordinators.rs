@@ -119,7 +119,7 @@ fn changes_something(request: &Request) -> bool {
 }
 
 pub(crate) fn non_member(context: &CallContext) -> ClientRef {
-    ClientRef { id: CLIENT_ID.into(), host: "".into(), caller: Arc::clone(&context.caller) }
+    ClientRef::new(CLIENT_ID, "", Arc::clone(&context.caller))
 }
 
 fn refused(key: CoordinatorKey<'_>, code: ErrorCode) -> Error {

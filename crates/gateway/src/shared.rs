@@ -6,6 +6,7 @@ use std::time::Duration;
 use thalweg_access::{Authorizer, Rights};
 use thalweg_audit::Recorder;
 use thalweg_client_core::partitioner::Rotation;
+use thalweg_controller_client::NodeSession;
 use thalweg_env::Clock;
 use thalweg_metadata_feed::Feed;
 use thalweg_proto::internal::controller::v1 as controller;
@@ -30,6 +31,8 @@ pub struct Parts<B> {
     pub authorizer: Authorizer,
     /// To the internal service of the active controller.
     pub controller: LeaderChannel,
+    /// The registration that the members of `Subscribe` are tied to.
+    pub session: Option<Arc<NodeSession>>,
     /// Gives a time to records that come without one.
     pub clock: Arc<dyn Clock>,
     pub metrics: Arc<Metrics>,
@@ -45,6 +48,7 @@ pub(crate) struct Shared<B> {
     pub(crate) controller: ControllerClient<LeaderChannel>,
     /// For the changes that the audit log records.
     pub(crate) audited: thalweg_controller_client::ControllerClient,
+    pub(crate) session: Option<Arc<NodeSession>>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: Arc<Metrics>,
     /// How long a stream of records waits for a partition's next leader.
@@ -72,6 +76,7 @@ impl<B: BrokerPort> Shared<B> {
             authorizer: parts.authorizer,
             controller,
             audited: audited.observed_by(Arc::new(parts.audit)),
+            session: parts.session,
             clock: parts.clock,
             metrics: parts.metrics,
             leader_wait_max,

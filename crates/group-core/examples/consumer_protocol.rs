@@ -151,7 +151,7 @@ impl Coordinator {
         };
         let call = Call {
             token: Token(self.calls),
-            client: Client { id: "client".into(), host: "/127.0.0.1".into() },
+            client: Client { id: "client".into(), host: "/127.0.0.1".into(), claim: None },
             fresh: Uuid::ZERO,
             request: Request::ConsumerHeartbeat(request),
         };

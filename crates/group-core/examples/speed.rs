@@ -66,7 +66,7 @@ impl Driver {
         self.last_token += 1;
         let call = Call {
             token: Token(self.last_token),
-            client: Client { id: "client".into(), host: "/127.0.0.1".into() },
+            client: Client { id: "client".into(), host: "/127.0.0.1".into(), claim: None },
             fresh: Uuid::from_bytes(u128::from(self.last_token).to_be_bytes()),
             request,
         };

@@ -112,6 +112,18 @@ impl Group {
         self.members.len()
     }
 
+    pub(crate) fn member_ids(&self) -> impl Iterator<Item = &MemberId> {
+        self.members.keys()
+    }
+
+    pub(crate) fn has_dynamic_member(&self, id: &MemberId) -> bool {
+        self.members.get(id).is_some_and(|member| !member.is_static())
+    }
+
+    pub(crate) fn is_collecting_joins(&self) -> bool {
+        matches!(self.state, State::PreparingRebalance(_))
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         matches!(self.state, State::Empty)
     }

@@ -3,6 +3,7 @@
 mod any;
 mod calls;
 mod cleanup;
+mod orphans;
 mod table;
 
 use std::collections::BTreeMap;
@@ -22,6 +23,8 @@ use crate::step::Step;
 use crate::topics::Topics;
 pub(crate) use any::AnyGroup;
 use cleanup::Cleanup;
+pub use orphans::HOLDER_SILENCE_MS;
+use orphans::Orphans;
 use table::GroupTable;
 
 /// The groups and offsets of one partition of `__consumer_offsets`.
@@ -34,6 +37,7 @@ pub struct Groups {
     /// Calls whose answer is still to come, and which group they wait for.
     waiting: BTreeMap<Token, GroupId>,
     cleanup: Cleanup,
+    orphans: Orphans,
     /// Since this core was made.
     rebalances: u64,
 }
@@ -60,6 +64,7 @@ impl Groups {
             alarms: Alarms::default(),
             waiting: BTreeMap::new(),
             cleanup: Cleanup::default(),
+            orphans: Orphans::default(),
             rebalances: 0,
         }
     }
@@ -96,6 +101,8 @@ impl Groups {
             group.start(&mut step);
             alarms.set(id, group.next_deadline());
         });
+        self.orphans.start(now.moment);
+        self.find_orphans(&mut step);
         self.offsets.see_topics(&mut step);
         self.cleanup.start(&config, now.moment);
         self.finish(step)
@@ -107,8 +114,11 @@ impl Groups {
         let mut step = Step::new(&config, topics, now);
         let token = call.token;
         let group = call.request.group().cloned();
+        let claimed = call.client.claimed_id();
         self.dispatch(&mut step, call);
         if let Some(group) = group {
+            claimed.iter().for_each(|member| self.orphans.heard_of(&group, member, &step));
+            self.remove_orphans(&group, &mut step);
             self.settle(&group);
             if step.effects.answers.iter().all(|(answered, _)| *answered != token) {
                 self.waiting.insert(token, group);
@@ -125,6 +135,7 @@ impl Groups {
             if let Some(group) = self.groups.get_mut(&id) {
                 group.handle_deadline(&mut step);
             }
+            self.remove_orphans(&id, &mut step);
             self.downgrade_if_classic(&id, &mut step);
             self.settle(&id);
         }
@@ -137,11 +148,12 @@ impl Groups {
         self.alarms.next().into_iter().chain(self.cleanup.next_at()).min()
     }
 
-    /// Topics were made, have grown or are gone.
+    /// Topics were made, have grown or are gone, or a node is gone.
     pub fn handle_metadata(&mut self, topics: &dyn Topics, now: Now) -> Effects {
         let config = Arc::clone(&self.config);
         let mut step = Step::new(&config, topics, now);
         self.groups.for_each_mut(|_, group| group.metadata_changed());
+        self.find_orphans(&mut step);
         self.offsets.see_topics(&mut step);
         self.purge(&mut step);
         self.finish(step)
@@ -215,7 +227,7 @@ impl Groups {
             }
             group => group.and_then(AnyGroup::next_deadline),
         };
-        self.alarms.set(id, next);
+        self.alarms.set(id, next.into_iter().chain(self.orphans.next_deadline(id)).min());
     }
 
     fn finish(&mut self, step: Step<'_>) -> Effects {

@@ -28,6 +28,7 @@
 //! | what happens to offsets in a transaction? | `offsets/transactions.rs`, `offsets/pending.rs` |
 //! | when does an offset expire? | `offsets/expiry.rs` |
 //! | who shall read what, by the consumer protocol? | `consumer.rs` has the map of the rules |
+//! | what happens to the members of a gateway that is gone? | `groups/orphans.rs` |
 //! | who gets a call, and what is said when there is no group? | `groups/calls.rs` |
 //! | what is refused for its size? | `config.rs` |
 //! | who reads what, where the members agree among themselves? | `classic.rs` in `client-core` |
@@ -50,7 +51,7 @@ mod topics;
 
 pub use config::{GroupConfig, ID_BYTES_MAX, Migration};
 pub use effects::{Effects, Now, Token};
-pub use groups::{Counts, Groups};
+pub use groups::{Counts, Groups, HOLDER_SILENCE_MS};
 pub use offsets::Guard;
 pub use record::Record;
 pub use request::{Call, Client, Request};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use thalweg_types::{
-    GenerationId, GroupId, InstanceId, LeaderEpoch, Marker, MemberEpoch, MemberId, Offset,
+    Claim, GenerationId, GroupId, InstanceId, LeaderEpoch, Marker, MemberEpoch, MemberId, Offset,
     PartitionIndex, ProducerEpoch, ProducerId, TopicId, TopicName, Uuid,
 };
 
@@ -30,6 +30,20 @@ pub struct Client {
     pub id: Arc<str>,
     /// Its address.
     pub host: Arc<str>,
+    /// Set when a gateway is the member for this client.
+    pub claim: Option<Claim>,
+}
+
+impl Client {
+    /// The id that a gateway has chosen for the member.
+    pub(crate) fn claimed_id(&self) -> Option<MemberId> {
+        self.claim.as_ref().map(|claim| claim.member.clone())
+    }
+
+    /// The members whose place a gateway may take: its own, if the answer to its join was lost, or the one that its client resumes.
+    pub(crate) fn predecessors(&self) -> impl Iterator<Item = &MemberId> {
+        self.claim.iter().flat_map(|claim| [Some(&claim.member), claim.predecessor()]).flatten()
+    }
 }
 
 /// Every call that is decided here.

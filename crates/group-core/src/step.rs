@@ -1,5 +1,7 @@
 //! One step of the core: what every rule may look at, and where it puts its effects.
 
+use thalweg_types::{Holder, MemberId};
+
 use crate::config::GroupConfig;
 use crate::effects::{Effects, Now, Token};
 use crate::record::Record;
@@ -19,6 +21,11 @@ pub(crate) struct Step<'a> {
 impl<'a> Step<'a> {
     pub(crate) fn new(config: &'a GroupConfig, topics: &'a dyn Topics, now: Now) -> Self {
         Self { config, topics, now, effects: Effects::default(), generations: 0 }
+    }
+
+    /// Whether a gateway held the member and is gone.
+    pub(crate) fn has_lost_its_holder(&self, member: &MemberId) -> bool {
+        Holder::of(member).is_some_and(|holder| self.topics.has_ended(holder))
     }
 
     /// To be stored. The caller has changed the state, or does so before it returns.

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use thalweg_types::{
-    GenerationId, GroupId, InstanceId, LeaderEpoch, MemberEpoch, MemberId, Moment, Offset,
-    PartitionIndex, Timestamp, TopicId, TopicName, Uuid,
+    Claim, GenerationId, GroupId, Holder, InstanceId, LeaderEpoch, MemberEpoch, MemberId, Moment,
+    Offset, PartitionIndex, Timestamp, TopicId, TopicName, Uuid,
 };
 
 use crate::request::{
@@ -22,7 +22,11 @@ use crate::{TopicFacts, Topics, record};
 pub(crate) const GROUP: &str = "group";
 
 #[derive(Debug, Default)]
-pub(crate) struct FakeTopics(pub(crate) BTreeMap<TopicName, TopicFacts>);
+pub(crate) struct FakeTopics {
+    topics: BTreeMap<TopicName, TopicFacts>,
+    /// Gateways that are gone.
+    pub(crate) ended: Vec<Holder>,
+}
 
 impl FakeTopics {
     pub(crate) fn with(topics: &[(&str, i32)]) -> Self {
@@ -35,25 +39,29 @@ impl FakeTopics {
 
     pub(crate) fn set(&mut self, name: &str, id: u128, partitions: i32) {
         let id = TopicId(Uuid::from_bytes(id.to_be_bytes()));
-        self.0.insert(TopicName::new(name).expect("valid"), TopicFacts { id, partitions });
+        self.topics.insert(TopicName::new(name).expect("valid"), TopicFacts { id, partitions });
     }
 
     pub(crate) fn remove(&mut self, name: &str) {
-        self.0.remove(name);
+        self.topics.remove(name);
     }
 }
 
 impl Topics for FakeTopics {
     fn topic(&self, name: &str) -> Option<TopicFacts> {
-        self.0.get(name).copied()
+        self.topics.get(name).copied()
     }
 
     fn name_of(&self, id: TopicId) -> Option<TopicName> {
-        self.0.iter().find(|(_, facts)| facts.id == id).map(|(name, _)| name.clone())
+        self.topics.iter().find(|(_, facts)| facts.id == id).map(|(name, _)| name.clone())
     }
 
     fn for_each_name(&self, visit: &mut dyn FnMut(&TopicName)) {
-        self.0.keys().for_each(visit);
+        self.topics.keys().for_each(visit);
+    }
+
+    fn has_ended(&self, holder: Holder) -> bool {
+        self.ended.contains(&holder)
     }
 }
 
@@ -115,11 +123,15 @@ impl World {
     }
 
     pub(crate) fn call(&mut self, request: Request) -> Token {
+        self.call_with(None, request)
+    }
+
+    pub(crate) fn call_with(&mut self, claim: Option<Claim>, request: Request) -> Token {
         self.last_token += 1;
         let token = Token(self.last_token);
         let call = Call {
             token,
-            client: Client { id: "client".into(), host: "/127.0.0.1".into() },
+            client: Client { id: "client".into(), host: "/127.0.0.1".into(), claim },
             fresh: Uuid::from_bytes(u128::from(self.last_token).to_be_bytes()),
             request,
         };

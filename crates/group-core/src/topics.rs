@@ -1,6 +1,6 @@
-//! What the rules need to know of the cluster: its topics, and what is set for single groups.
+//! What the rules need to know of the cluster: its topics, its gateways, and what is set for single groups.
 
-use thalweg_types::{GroupId, TopicId, TopicName};
+use thalweg_types::{GroupId, Holder, TopicId, TopicName};
 
 /// The topics at the time of a call. The shell implements it by its newest image.
 pub trait Topics {
@@ -15,6 +15,10 @@ pub trait Topics {
     /// What is set for this group alone. It may change between any two calls.
     fn own_times(&self, _group: &GroupId) -> OwnTimes {
         OwnTimes::default()
+    }
+    /// Whether this registration has ended. One that is not known yet has not.
+    fn has_ended(&self, _holder: Holder) -> bool {
+        false
     }
 }
 

@@ -339,8 +339,7 @@ mod tests {
 
     #[test]
     fn calls_and_answers_pass_unchanged() {
-        let client =
-            ClientRef { id: "c".into(), host: "/127.0.0.1".into(), caller: Caller::local().into() };
+        let client = ClientRef::new("c", "/127.0.0.1", Caller::local().into());
         let request = HeartbeatRequest { group_id: "g".into(), ..Default::default() };
         let wire = encode(&client, request.clone().into(), 4).unwrap();
         assert_eq!((wire.api_key, wire.api_version), (12, 4));

@@ -13,8 +13,8 @@ use thalweg_metadata_core::config::Entry;
 use thalweg_proto::admin::v1::ReplicaStatus;
 use thalweg_rpc::Error;
 use thalweg_types::{
-    Caller, CoordinatorKey, ErrorCode, IsolationLevel, LogIndex, Marker, NodeId, PartitionIndex,
-    ProducerEpoch, ProducerId, TopicName, TopicPartition,
+    Caller, Claim, CoordinatorKey, ErrorCode, IsolationLevel, LogIndex, Marker, NodeId,
+    PartitionIndex, ProducerEpoch, ProducerId, TopicName, TopicPartition,
 };
 
 use crate::calls::{
@@ -157,12 +157,22 @@ pub struct ClientRef {
     pub host: KafkaString,
     /// The identity and the listener of its connection.
     pub caller: Arc<Caller>,
+    /// Set when a gateway is the member for this client.
+    pub claim: Option<Claim>,
 }
 
 impl ClientRef {
+    pub fn new(
+        id: impl Into<KafkaString>,
+        host: impl Into<KafkaString>,
+        caller: Arc<Caller>,
+    ) -> Self {
+        Self { id: id.into(), host: host.into(), caller, claim: None }
+    }
+
     /// A node that calls on its own behalf, under this name.
     pub fn of_node(name: &str) -> Self {
-        Self { id: name.into(), host: KafkaString::default(), caller: Caller::local().into() }
+        Self::new(name, "", Caller::local().into())
     }
 }
 

@@ -14,6 +14,7 @@ pub mod container_run;
 pub mod containers;
 mod dice;
 pub mod documents;
+pub mod failover;
 mod folder;
 mod grpcurl;
 pub mod history;

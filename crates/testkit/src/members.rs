@@ -92,7 +92,7 @@ impl Member {
     }
 
     /// The partitions it owns by what it said so far.
-    fn owned(&self) -> BTreeSet<i32> {
+    pub fn owned(&self) -> BTreeSet<i32> {
         let mut owned = BTreeSet::new();
         for event in self.events() {
             match event.what {
@@ -155,7 +155,7 @@ fn parse_record(line: &str) -> Option<Event> {
 }
 
 /// Microseconds on the clock that the members use as well.
-fn now() -> u64 {
+pub(crate) fn now() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970");
     u64::try_from(since.as_micros()).expect("it is before the year 500,000")
 }

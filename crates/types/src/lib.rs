@@ -13,6 +13,7 @@ mod credential;
 mod epoch;
 mod error_code;
 mod group;
+mod holder;
 mod id;
 mod modes;
 mod name;
@@ -32,6 +33,7 @@ pub use epoch::{
 };
 pub use error_code::{ErrorCode, Outcome};
 pub use group::{GroupId, InstanceId, MemberId, coordinator_partition};
+pub use holder::{Claim, Holder};
 pub use id::{ClusterId, DirId, IncarnationId, NodeId};
 pub use modes::{Acks, CompressionType, Durability, IsolationLevel, TimestampType, UnknownMode};
 pub use offset::{LogIndex, Offset};

@@ -79,12 +79,13 @@ fn alive() -> BeatAnswer {
 
 /// A controller, the node's clock, which stands still, and its session.
 fn start(script: Script) -> (Controller, Arc<SimClock>, NodeSession) {
-    start_with(script, Duration::from_millis(5))
+    start_with(script, Duration::from_millis(5), Duration::from_secs(1))
 }
 
 fn start_with(
     script: Script,
     heartbeat_interval: Duration,
+    return_timeout: Duration,
 ) -> (Controller, Arc<SimClock>, NodeSession) {
     let controller = Controller(Arc::new(Mutex::new(script)));
     let clock = Arc::new(SimClock::new(Timestamp(0)));
@@ -97,7 +98,7 @@ fn start_with(
         rack: None,
         heartbeat_interval,
         session_timeout: Duration::from_millis(9_000),
-        return_timeout: Duration::from_millis(1_000),
+        return_timeout,
         clock: Arc::clone(&clock) as _,
     };
     let (feed, _) = Feed::manual(Image::default());
@@ -143,11 +144,15 @@ async fn a_lease_lasts_for_less_than_the_controller_waits_from_when_the_last_ans
     clock.advance_ms(500);
     until(|| session.lease_until() == Some(Moment(2_250))).await;
     assert_eq!(session.registered().await.unwrap().node_id, NodeId(7));
+    assert!(session.has_lease());
+    clock.advance_ms(750);
+    assert!(!session.has_lease());
 }
 
 #[tokio::test]
 async fn when_the_stream_ends_a_heartbeat_says_at_once_that_the_node_lives() {
-    let (controller, _clock, session) = start_with(Script::default(), Duration::from_secs(3_600));
+    let hour = Duration::from_secs(3_600);
+    let (controller, _clock, session) = start_with(Script::default(), hour, hour);
     becomes(&session, held(1)).await;
     until(|| controller.with(|script| !script.held.is_empty())).await;
     until(|| controller.beats() >= 1).await;

@@ -192,7 +192,7 @@ async fn two_tenants_are_served_side_by_side_each_on_its_own_topic() {
         idle().await;
     };
     let ask_groups = async || {
-        let client = ClientRef { id: "c".into(), host: "".into(), caller: Caller::local().into() };
+        let client = ClientRef::new("c", "", Caller::local().into());
         let request = group_core::Request::DescribeGroups(vec!["a".into()]);
         groups.ask("a", Ask { client, fresh: Uuid::ZERO, request }).await.map(drop)
     };

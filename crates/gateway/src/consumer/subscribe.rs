@@ -12,6 +12,7 @@
 
 mod classic;
 mod commits;
+mod holding;
 mod membership;
 mod options;
 mod positions;
@@ -36,6 +37,7 @@ use tonic::{Status, Streaming};
 
 use super::stream::unreadable;
 use crate::shared::{Shared, stopping_error};
+use holding::Holding;
 use membership::Membership;
 use options::Options;
 use proto::subscribe_request::Message;
@@ -84,14 +86,16 @@ async fn subscribe<B: BrokerPort>(
     let credit_bytes = start.credit_bytes;
     let options = Options::from_wire(start, Arc::clone(&context.caller))?;
     options.check_rights(shared.rights(&context)?)?;
-    let membership = Membership::start(Arc::clone(&shared), options.joining());
+    let holding = Holding::begin(shared.session.as_ref())?;
+    let membership = Membership::start(Arc::clone(&shared), options.joining(&holding));
     let group = options.group.clone();
-    let mut session = Session::new(Arc::clone(&shared), options, membership);
+    let mut session = Session::new(Arc::clone(&shared), options, membership, Arc::clone(&holding));
     session.grant(credit_bytes)?;
     let result = tokio::select! {
         () = messages.closed() => Ok(()),
         () = shared.stopped() => Err(stopping_error()),
         () = context.deadline.passed() => Err(too_late()),
+        error = holding.ended() => Err(error),
         result = session.run(&mut requests, messages) => result,
     };
     // What was acknowledged is not lost with the client.

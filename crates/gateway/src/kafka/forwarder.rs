@@ -32,6 +32,7 @@ impl<'a> Forwarder<'a> {
             // As Kafka shows it.
             host: KafkaString::from(format!("/{}", context.peer.ip())),
             caller: Arc::clone(&context.caller),
+            claim: None,
         };
         Self { backend, version: context.api_version, client }
     }

@@ -1,5 +1,7 @@
 //! What happens when nothing happens: silent members, promised ids nobody came for, phases that take too long.
 
+use std::collections::BTreeSet;
+
 use thalweg_types::{MemberId, Moment};
 
 use super::Group;
@@ -27,11 +29,14 @@ impl Group {
     fn expire_sessions(&mut self, step: &mut Step<'_>) {
         let now = step.now.moment;
         let silent = self.members.iter().filter(|(_, member)| member.is_expired(now));
-        let silent: Vec<MemberId> = silent.map(|(id, _)| id.clone()).collect();
-        if silent.is_empty() {
-            return;
+        let silent: BTreeSet<MemberId> = silent.map(|(id, _)| id.clone()).collect();
+        if !silent.is_empty() {
+            self.remove_members(&silent, step);
         }
-        silent.iter().for_each(|id| self.remove(step, id));
+    }
+
+    pub(crate) fn remove_members(&mut self, ids: &BTreeSet<MemberId>, step: &mut Step<'_>) {
+        ids.iter().for_each(|id| self.remove(step, id));
         self.rebalance_or_complete(step);
     }
 

@@ -47,13 +47,14 @@ impl Group {
     pub(crate) fn join(&mut self, step: &mut Step<'_>, mut joining: Joining) {
         joining.join.protocols = member::unique(&joining.join.protocols);
         let is_unknown = joining.join.member.is_empty();
-        if !self.has_room(step.config, &joining.join) {
+        let before = self.predecessor(&joining);
+        if !self.has_room(step.config, &joining.join, before.as_ref()) {
             self.turn_away(step, &joining);
         } else if !self.fits(&joining.join) {
             let member = joining.join.member.clone();
             self.refuse(step, joining.token, member, ErrorCode::InconsistentGroupProtocol);
         } else if is_unknown {
-            self.join_new(step, joining);
+            self.join_new(step, joining, before);
         } else if self.promised.contains_key(&joining.join.member) {
             self.join_promised(step, joining);
         } else {
@@ -61,13 +62,24 @@ impl Group {
         }
     }
 
+    /// The member whose place the caller takes: a static one is known by its name, and a gateway names the one that it resumes.
+    fn predecessor(&self, Joining { client, join, .. }: &Joining) -> Option<MemberId> {
+        match &join.instance {
+            Some(instance) => self.static_members.get(instance).cloned(),
+            None if join.member.is_empty() => {
+                let is_same =
+                    |id: &&MemberId| self.has_dynamic_member(id) && self.keeps_topics(id, join);
+                client.predecessors().find(is_same).cloned()
+            }
+            None => None,
+        }
+    }
+
     /// Kafka's rule: while members are called back those count that are back, so that a group above a lowered limit loses who is
     /// last. Ours besides: ids that were only promised, and all metadata together, are limited too.
-    fn has_room(&self, config: &GroupConfig, join: &Join) -> bool {
+    fn has_room(&self, config: &GroupConfig, join: &Join, before: Option<&MemberId>) -> bool {
         let members_max = config.group_members_max;
-        // A static member that returns is known by its name, and has its place.
-        let named = join.instance.as_ref().and_then(|name| self.static_members.get(name));
-        let known = self.members.get(named.unwrap_or(&join.member));
+        let known = self.members.get(before.unwrap_or(&join.member));
         if join.member.is_empty() && self.promised.len() >= members_max {
             return false;
         }
@@ -107,15 +119,17 @@ impl Group {
     }
 
     /// Somebody without an id.
-    fn join_new(&mut self, step: &mut Step<'_>, joining: Joining) {
+    fn join_new(&mut self, step: &mut Step<'_>, joining: Joining, before: Option<MemberId>) {
         let Joining { token, client, fresh, join } = &joining;
-        let id = member::make_id(client, join.instance.as_ref(), *fresh);
-        if let Some(instance) = &join.instance {
-            match self.static_members.get(instance).cloned() {
-                Some(old) => self.replace_static(step, joining, &old, id),
-                None => self.add(step, joining, id),
-            }
-        } else if join.requires_known_member {
+        let made = || member::make_id(client, join.instance.as_ref(), *fresh);
+        let id = client.claimed_id().unwrap_or_else(made);
+        if let Some(old) = before {
+            self.replace(step, joining, &old, id);
+        } else if self.members.contains_key(&id) {
+            // A gateway repeats a join whose answer was lost, with other topics by now.
+            self.update(step, &id, join, *token);
+            self.rebalance_or_complete(step);
+        } else if join.requires_known_member && join.instance.is_none() && client.claim.is_none() {
             let deadline = step.now.moment.saturating_add_ms(join.session_timeout_ms as u64);
             self.promised.insert(id.clone(), deadline);
             self.alarm.no_later_than(deadline);
@@ -199,17 +213,11 @@ impl Group {
         }
     }
 
-    /// A static member is back from a restart: it takes its own place, and whoever still speaks for its former life is fenced.
-    fn replace_static(
-        &mut self,
-        step: &mut Step<'_>,
-        joining: Joining,
-        old: &MemberId,
-        id: MemberId,
-    ) {
+    /// A static or resumed member takes the place of its former life, which is fenced.
+    fn replace(&mut self, step: &mut Step<'_>, joining: Joining, old: &MemberId, id: MemberId) {
         let Joining { token, client, join, .. } = joining;
         let leader_before = self.leader.clone();
-        self.rename_static(step, old, &id, client);
+        self.rename(step, old, &id, client);
         self.update(step, &id, &join, token);
         self.expire_later(step, &id);
         let is_settled = matches!(self.state, State::Stable(_));
@@ -225,13 +233,7 @@ impl Group {
     }
 
     /// The same member under another id.
-    fn rename_static(
-        &mut self,
-        step: &mut Step<'_>,
-        old: &MemberId,
-        id: &MemberId,
-        client: Client,
-    ) {
+    fn rename(&mut self, step: &mut Step<'_>, old: &MemberId, id: &MemberId, client: Client) {
         let Some(mut member) = self.take(old) else { return };
         let error = ErrorCode::FencedInstanceId;
         if let Some(token) = member.joining.take() {

@@ -34,7 +34,7 @@ impl Group {
         let protocol = self.protocol.clone().unwrap_or_default();
         let member = Member {
             instance: stored.instance.clone(),
-            client: Client { id: stored.client_id, host: stored.client_host },
+            client: Client { id: stored.client_id, host: stored.client_host, claim: None },
             protocols: vec![Protocol { name: protocol, metadata: stored.subscription }],
             session_timeout_ms,
             // The oldest versions did not store it.

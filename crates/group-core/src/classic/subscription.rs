@@ -8,10 +8,11 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use thalweg_types::TopicName;
+use thalweg_types::{MemberId, TopicName};
 
 use super::{CONSUMER_PROTOCOL_TYPE, Group};
 use crate::record::leading_texts;
+use crate::request::{Join, Protocol};
 
 /// Topics of one member's metadata; `None` when these bytes are something else.
 fn topics(metadata: &Bytes) -> Option<Vec<TopicName>> {
@@ -31,6 +32,12 @@ impl Group {
             subscribed.extend(topics(&member.metadata(protocol))?);
         }
         Some(subscribed)
+    }
+
+    /// Whether the join asks for the topics that the member has, so that its assignment still fits.
+    pub(super) fn keeps_topics(&self, id: &MemberId, join: &Join) -> bool {
+        let first = |protocols: &[Protocol]| topics(&protocols.first()?.metadata);
+        self.members.get(id).is_some_and(|known| first(&known.protocols) == first(&join.protocols))
     }
 
     /// Whether members consume topics, in contrast to those that share other work.

@@ -45,7 +45,8 @@ impl Group {
     ) -> Result<Joined, ErrorCode> {
         let given = &join.member;
         let before = join.instance.as_ref().and_then(|instance| self.static_member(instance));
-        let before = before.map(|(id, _)| id.clone());
+        let resumed = self.resumed(client, join.instance.as_ref()).filter(|_| given.is_empty());
+        let before = before.map(|(id, _)| id).or(resumed).cloned();
         if self.members.len() >= step.config.consumer_members_max
             && before.is_none()
             && !self.members.contains_key(given)
@@ -54,8 +55,12 @@ impl Group {
         }
         let favourite = join.protocols.first().filter(|_| self.shares_protocol(join));
         let favourite = favourite.ok_or(ErrorCode::InconsistentGroupProtocol)?;
-        let id = if given.is_empty() { MemberId::from(fresh.to_string()) } else { given.clone() };
-        if given.is_empty() && join.instance.is_none() && join.requires_known_member {
+        let id = match given.is_empty() {
+            true => client.claimed_id().unwrap_or_else(|| fresh.to_string().into()),
+            false => given.clone(),
+        };
+        let is_nameless = given.is_empty() && join.instance.is_none() && client.claim.is_none();
+        if is_nameless && join.requires_known_member {
             return Ok(Joined::refused(id, ErrorCode::MemberIdRequired));
         }
         let subscription = Subscription::decode(&favourite.metadata)

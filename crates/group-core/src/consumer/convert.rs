@@ -208,6 +208,7 @@ impl Group {
                 id: id.clone(),
                 instance: member.metadata.instance.clone(),
                 client: Client {
+                    claim: None,
                     id: member.metadata.client_id.clone(),
                     host: member.metadata.client_host.clone(),
                 },

@@ -195,6 +195,20 @@ impl Group {
         self.members.len()
     }
 
+    pub(crate) fn member_ids(&self) -> impl Iterator<Item = &MemberId> {
+        self.members.keys()
+    }
+
+    pub(crate) fn has_dynamic_member(&self, id: &MemberId) -> bool {
+        self.members.get(id).is_some_and(|member| member.instance().is_none())
+    }
+
+    /// The members that are there and have no partition.
+    pub(crate) fn idle_members(&self) -> impl Iterator<Item = &MemberId> {
+        let is_idle = |member: &Member| !member.is_away() && member.current.assigned.is_empty();
+        self.members.iter().filter(move |(_, member)| is_idle(member)).map(|(id, _)| id)
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.members.is_empty()
     }

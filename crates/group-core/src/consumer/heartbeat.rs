@@ -24,7 +24,7 @@ use crate::step::Step;
 enum Sender {
     Known,
     New,
-    /// A static member that comes back, under another member id than it had.
+    /// A static or resumed member that comes back, under another member id than it had.
     Returning {
         before: MemberId,
     },
@@ -70,7 +70,7 @@ impl Group {
             false => request.member.clone(),
         };
         let owned = request.owned.as_deref().map(PartitionSet::from);
-        let sender = self.check_sender(&id, request, owned.as_ref(), step)?;
+        let sender = self.check_sender(&id, request, client, owned.as_ref(), step)?;
         let wish = self.check_wish(&id, &sender, request, client)?;
         if let Some(wish) = &wish {
             Room::of_records(step.config.records_bytes_max).check(wish, step.topics)?;
@@ -128,10 +128,17 @@ impl Group {
         &self,
         id: &MemberId,
         request: &ConsumerHeartbeat,
+        client: &Client,
         owned: Option<&PartitionSet>,
         step: &Step<'_>,
     ) -> Result<Sender, Refusal> {
         let joins = request.member_epoch.0 == 0;
+        if joins
+            && !self.members.contains_key(id)
+            && let Some(before) = self.resumed(client, request.instance.as_ref())
+        {
+            return Ok(Sender::Returning { before: before.clone() });
+        }
         let members_max = step.config.consumer_members_max;
         if self.members.len() >= members_max && !self.members.contains_key(id) {
             let message = format!("group is full: at most {members_max} members");
@@ -142,7 +149,7 @@ impl Group {
             }
         }
         match &request.instance {
-            Some(instance) => self.check_static(id, instance, request, owned),
+            Some(instance) => self.check_static(id, instance, request, owned, step),
             None => match self.members.get(id) {
                 Some(member) => {
                     check_epoch(member, request.member_epoch, owned).map(|()| Sender::Known)
@@ -159,6 +166,7 @@ impl Group {
         instance: &InstanceId,
         request: &ConsumerHeartbeat,
         owned: Option<&PartitionSet>,
+        step: &Step<'_>,
     ) -> Result<Sender, Refusal> {
         let joins = request.member_epoch.0 == 0;
         let Some((before, member)) = self.static_member(instance) else {
@@ -178,13 +186,23 @@ impl Group {
         if before != id && self.members.contains_key(id) {
             return Err(fenced_instance(id, instance));
         }
-        if !member.is_away() && member.classic().is_none() {
+        if !member.is_away() && member.classic().is_none() && !step.has_lost_its_holder(before) {
             let message = format!(
                 "instance id {instance} is in use by another member that has not left the group"
             );
             return Err(Refusal::new(ErrorCode::UnreleasedInstanceId, message));
         }
         Ok(Sender::Returning { before: before.clone() })
+    }
+
+    /// The member whose place a gateway takes for its client.
+    pub(super) fn resumed<'a>(
+        &self,
+        client: &'a Client,
+        instance: Option<&InstanceId>,
+    ) -> Option<&'a MemberId> {
+        let is_same = |member: &Member| member.instance() == instance;
+        client.predecessors().find(|id| self.members.get(*id).is_some_and(is_same))
     }
 
     pub(super) fn static_member(&self, instance: &InstanceId) -> Option<(&MemberId, &Member)> {

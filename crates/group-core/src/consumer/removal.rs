@@ -61,7 +61,7 @@ impl Group {
     // ---- Removing ----
 
     /// Removes members, all with one new epoch of the group.
-    pub(super) fn remove_members(&mut self, ids: &BTreeSet<MemberId>, step: &mut Step<'_>) {
+    pub(crate) fn remove_members(&mut self, ids: &BTreeSet<MemberId>, step: &mut Step<'_>) {
         let mut is_any = false;
         for id in ids.iter().filter(|id| self.members.contains_key(*id)).collect::<Vec<_>>() {
             is_any = true;

@@ -1,8 +1,9 @@
 //! A group of either protocol: what can be asked of both.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use thalweg_types::{ErrorCode, GroupId, Moment, TopicName};
+use thalweg_types::{ErrorCode, GroupId, MemberId, Moment, TopicName};
 
 use crate::effects::Token;
 use crate::offsets::Expiry;
@@ -79,6 +80,37 @@ impl AnyGroup {
         match self {
             Self::Classic(group) => group.member_count(),
             Self::Consumer(group) => group.member_count(),
+        }
+    }
+
+    // ---- Orphans ----
+
+    pub(super) fn for_each_member(&self, visit: impl FnMut(&MemberId)) {
+        match self {
+            Self::Classic(group) => group.member_ids().for_each(visit),
+            Self::Consumer(group) => group.member_ids().for_each(visit),
+        }
+    }
+
+    pub(super) fn has_dynamic_member(&self, id: &MemberId) -> bool {
+        match self {
+            Self::Classic(group) => group.has_dynamic_member(id),
+            Self::Consumer(group) => group.has_dynamic_member(id),
+        }
+    }
+
+    /// Whether a member, other than the orphans, has nothing to read.
+    pub(super) fn waits_for_partitions(&self, is_orphan: impl Fn(&MemberId) -> bool) -> bool {
+        match self {
+            Self::Classic(group) => group.is_collecting_joins(),
+            Self::Consumer(group) => group.idle_members().any(|id| !is_orphan(id)),
+        }
+    }
+
+    pub(super) fn remove_members(&mut self, ids: &BTreeSet<MemberId>, step: &mut Step<'_>) {
+        match self {
+            Self::Classic(group) => group.remove_members(ids, step),
+            Self::Consumer(group) => group.remove_members(ids, step),
         }
     }
 

@@ -47,7 +47,7 @@ fn delete(world: &mut World, topic: &str) -> (ErrorCode, Option<ErrorCode>) {
 }
 
 fn id_of(world: &World, topic: &str) -> TopicId {
-    world.topics.0[topic].id
+    crate::Topics::topic(&world.topics, topic).unwrap().id
 }
 
 #[test]

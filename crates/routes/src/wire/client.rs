@@ -4,13 +4,15 @@ use std::sync::Arc;
 
 use thalweg_proto::internal::coordinator::v1::CallRequest;
 use thalweg_rpc::Error;
-use thalweg_types::{Caller, Identity};
+use thalweg_types::{Caller, Claim, Identity};
 
 use crate::port::ClientRef;
 
 /// A request in which only the client's fields are set.
 pub(crate) fn encode(client: &ClientRef) -> CallRequest {
     let Caller { listener, peer, identity } = &*client.caller;
+    let claim = client.claim.as_ref();
+    let resumed = claim.and_then(|claim| claim.resumes.as_ref());
     CallRequest {
         client_id: client.id.to_string(),
         client_host: client.host.to_string(),
@@ -18,6 +20,8 @@ pub(crate) fn encode(client: &ClientRef) -> CallRequest {
         groups: identity.groups.iter().map(ToString::to_string).collect(),
         listener: listener.to_string(),
         peer: peer.map(|peer| peer.to_string()).unwrap_or_default(),
+        claimed_member_id: claim.map(|claim| claim.member.to_string()).unwrap_or_default(),
+        resumed_member_id: resumed.map(ToString::to_string).unwrap_or_default(),
         ..CallRequest::default()
     }
 }
@@ -31,7 +35,10 @@ pub fn decode(request: &CallRequest) -> Result<ClientRef, Error> {
     identity.groups = request.groups.iter().map(|group| group.as_str().into()).collect();
     let peer = (!request.peer.is_empty()).then(|| request.peer.parse()).transpose();
     let peer = peer.map_err(|_| Error::invalid_request("peer must be an IP address and a port"))?;
+    let member = |id: &str| (!id.is_empty()).then(|| id.into());
+    let resumes = member(&request.resumed_member_id);
     Ok(ClientRef {
+        claim: member(&request.claimed_member_id).map(|member| Claim { member, resumes }),
         id: request.client_id.as_str().into(),
         host: request.client_host.as_str().into(),
         caller: Arc::new(Caller { listener: request.listener.as_str().into(), peer, identity }),
@@ -48,7 +55,8 @@ mod tests {
             let identity = Identity { groups: vec!["Group:ops".into()], ..Identity::user("ada") };
             let peer = peer.map(|peer| peer.parse().unwrap());
             let caller = Arc::new(Caller { listener: "outside".into(), peer, identity });
-            let client = ClientRef { id: "c".into(), host: "/h".into(), caller };
+            let claim = peer.map(|_| Claim { member: "new".into(), resumes: Some("old".into()) });
+            let client = ClientRef { claim, ..ClientRef::new("c", "/h", caller) };
             assert_eq!(decode(&encode(&client)), Ok(client));
         }
     }

@@ -74,7 +74,7 @@ impl Core for Hosted {
         // Tokens are never given twice, so this is as good as random.
         // In the low bits, which the version of a UUID does not overwrite.
         let fresh = Uuid::from_random_bits(u128::from(token.0));
-        let client = Client { id: "sim".into(), host: "/sim".into() };
+        let client = Client { id: "sim".into(), host: "/sim".into(), claim: None };
         let call = Call { token: core::Token(token.0), client, fresh, request };
         effects(self.0.handle(call, &Work, now(at)))
     }

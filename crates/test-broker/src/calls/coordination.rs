@@ -62,7 +62,8 @@ impl Cores for Asked<'_> {
             return groups::Response::refused(&request, code);
         }
         let id = self.context.client_id.clone().unwrap_or_default().into();
-        let client = Client { id, host: format!("/{}", self.context.peer.ip()).into() };
+        let client =
+            Client { id, host: format!("/{}", self.context.peer.ip()).into(), claim: None };
         let shared = &self.node.shared;
         let (token, answer) = shared.change(|state| state.ask_groups(client, request));
         let _waiting = Waiting(shared, token);

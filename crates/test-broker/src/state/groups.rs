@@ -61,7 +61,7 @@ impl State {
 
     /// For the broker's own calls, which never wait.
     pub(crate) fn ask_groups_now(&mut self, request: Request) -> Response {
-        let client = Client { id: "test-broker".into(), host: "/127.0.0.1".into() };
+        let client = Client { id: "test-broker".into(), host: "/127.0.0.1".into(), claim: None };
         self.ask_groups(client, request).1.try_recv().expect("only members wait for an answer")
     }
 

@@ -1,12 +1,13 @@
 """librdkafka on the command line; verbs and formats are those of ../README.md."""
 
+import itertools
 import os
 import signal
 import sys
 import threading
 import time
 
-from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicCollection, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicCollection, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, NewTopic
 
 from logins import logins
@@ -72,6 +73,27 @@ def produce(bootstrap, topic, partition, codec):
     server.join()
     if producer.flush(PATIENCE) or failures:
         raise KafkaException(failures[0] if failures else KafkaError(KafkaError._MSG_TIMED_OUT))
+
+
+def trickle(bootstrap: str, topic: str) -> None:
+    """No setting is changed: this is the producer that a user gets by default."""
+    producer = Producer({"bootstrap.servers": bootstrap})
+    is_done = threading.Event()
+    signal.signal(signal.SIGTERM, lambda *_: is_done.set())
+
+    def on_delivery(error: KafkaError | None, message: Message) -> None:
+        if error:
+            print("failed", error.name(), flush=True)
+        else:
+            print("delivered", message.partition(), message.offset(), round((message.latency() or 0) * 1000), flush=True)
+
+    for number in itertools.count():
+        producer.produce(topic, key=str(number), value=str(number), on_delivery=on_delivery)
+        producer.poll(0)
+        if is_done.wait(0.002):
+            break
+    if producer.flush(PATIENCE):
+        raise KafkaException(KafkaError(KafkaError._MSG_TIMED_OUT))
 
 
 def consume(bootstrap: str, topic: str, partition: str, start: str, count: str, fetch_bytes: str = "1048576") -> None:
@@ -250,7 +272,7 @@ def split_headers(text):
 VERBS = {
     "produce": produce, "consume": consume, "offsets": offsets, "create": create, "describe": describe,
     "configs": configs, "grow": grow, "delete": delete, "list": list_topics, "group": group, "transact": transact,
-    "logins": lambda _, topic: logins(TLS, topic),
+    "trickle": trickle, "logins": lambda _, topic: logins(TLS, topic),
 }
 
 if __name__ == "__main__":

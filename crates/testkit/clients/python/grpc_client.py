@@ -5,6 +5,7 @@ import sys
 
 import grpc
 
+from grpc_member import member
 from thalweg.admin.v1 import admin_pb2, admin_pb2_grpc
 from thalweg.common.v1 import common_pb2
 from thalweg.consumer.v1 import consumer_pb2, consumer_pb2_grpc
@@ -158,6 +159,8 @@ VERBS = {
 
 if __name__ == "__main__":
     try:
+        if sys.argv[2] == "group":
+            member(sys.argv[1].split(","), *sys.argv[3:])
         with grpc.insecure_channel(sys.argv[1]) as channel:
             VERBS[sys.argv[2]](channel, *sys.argv[3:])
     except grpc.RpcError as failure:

@@ -5,6 +5,7 @@ mod decommission;
 mod doctor;
 mod documents;
 mod every_node;
+mod failover;
 mod load;
 mod logs;
 mod nearest;

@@ -104,9 +104,14 @@ impl Composition for Gateway {
         let kafka =
             kafka.serve(kafka::options(&settings.gateway.kafka), backend, &feed, &machine)?;
         let grpc = listen(settings, grpc)?;
-        let gateway =
-            serve(settings, grpc, controllers, feed.clone(), brokers, coordinators, &machine)
-                .await?;
+        let cluster = Cluster {
+            controller: controllers,
+            feed: feed.clone(),
+            broker: brokers,
+            coordinators,
+            session: Arc::clone(&session),
+        };
+        let gateway = serve(settings, grpc, cluster, &machine).await?;
         let console = console::start(settings, &gateway, &feed, &machine, &operations);
         Operations::started(&machine);
         Ok(Self { session, kafka, console, gateway, audit, operations })
@@ -184,16 +189,24 @@ pub(super) fn listen(settings: &Settings, bound: TcpSocket) -> Result<TcpListene
     bound.listen(ACCEPT_BACKLOG).map_err(failed)
 }
 
+/// How the gRPC services reach the cluster.
+pub(super) struct Cluster<B> {
+    pub(super) controller: LeaderChannel,
+    pub(super) feed: Feed,
+    pub(super) broker: Arc<B>,
+    pub(super) coordinators: Arc<dyn CoordinatorPort>,
+    /// A registration that ends with this process.
+    pub(super) session: Arc<NodeSession>,
+}
+
 /// Serves the brokers behind a port over gRPC.
 pub(super) async fn serve(
     settings: &Settings,
     listener: TcpListener,
-    controller: impl Into<LeaderChannel>,
-    feed: Feed,
-    broker: Arc<impl BrokerPort>,
-    coordinators: Arc<dyn CoordinatorPort>,
+    cluster: Cluster<impl BrokerPort>,
     machine: &Machine,
 ) -> Result<GatewayHandle, StartError> {
+    let Cluster { controller, feed, broker, coordinators, session } = cluster;
     let grpc = &settings.gateway.grpc;
     let server = ServerOptions {
         name: Endpoint::PUBLIC.to_owned(),
@@ -216,7 +229,8 @@ pub(super) async fn serve(
         coordinators,
         authorizer: machine.authorizer(&feed),
         feed,
-        controller: controller.into(),
+        controller,
+        session: Some(session),
         clock: Arc::clone(&machine.clock),
         audit: machine.audit.clone(),
         metrics: Arc::new(Metrics::register(&machine.registry)),

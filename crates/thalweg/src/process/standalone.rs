@@ -135,16 +135,14 @@ impl Composition for Standalone {
         )?;
         let port = Arc::new(LocalBroker::new(Arc::clone(&broker)));
         let audit = audit::start(&machine, "standalone".into(), &feed, &client, Arc::clone(&port));
-        let gateway = gateway::serve(
-            settings,
-            addresses.grpc,
-            channel,
-            feed.clone(),
-            port,
+        let cluster = gateway::Cluster {
+            controller: channel.into(),
+            feed: feed.clone(),
+            broker: port,
             coordinators,
-            &machine,
-        )
-        .await?;
+            session,
+        };
+        let gateway = gateway::serve(settings, addresses.grpc, cluster, &machine).await?;
         let console = console::start(settings, &gateway, &feed, &machine, &operations);
         Operations::started(&machine);
         let coordination = Coordination { coordinator, streams, between };

@@ -234,6 +234,7 @@ impl<B: BrokerPort> Heart<B> {
                         Pulse::JoinAgain | Pulse::Lost => return Ok(()),
                     };
                 }
+                () = self.joining.holding.heartbeat_wanted() => next = Instant::now(),
                 _ = image_changed.changed() => {
                     self.take_known().await?;
                     let has_outgrown =
@@ -335,8 +336,12 @@ impl<B: BrokerPort> Heart<B> {
     // ---- Words ----
 
     async fn heartbeat(&mut self) -> Result<Pulse, Stop> {
+        let sent_at = Instant::now();
         match self.ask_heartbeat().await {
-            Ok(()) => Ok(Pulse::Fine),
+            Ok(()) => {
+                self.joining.holding.confirm(sent_at);
+                Ok(Pulse::Fine)
+            }
             Err(Refusal::Passing) => Ok(Pulse::Missed),
             Err(Refusal::JoinAgain | Refusal::NeedsId(_)) => Ok(Pulse::JoinAgain),
             Err(Refusal::Final(error)) => Err(Stop::Failed(error)),

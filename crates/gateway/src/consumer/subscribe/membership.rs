@@ -15,18 +15,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_env::{OsRandom, Random as _};
 use thalweg_kafka::messages::consumer_group_heartbeat::OwnedTopicPartitions;
 use thalweg_kafka::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, Response,
 };
 use thalweg_routes::{BrokerPort, ClientRef};
 use thalweg_rpc::Error;
-use thalweg_types::{CoordinatorKey, ErrorCode, TopicId, Uuid};
+use thalweg_types::{CoordinatorKey, ErrorCode, TopicId};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::classic;
+use super::holding::Holding;
 use crate::coordinators::{Call, ask_as, error_of, unexpected};
 use crate::groups::offsets::{Member, Name};
 use crate::shared::Shared;
@@ -44,6 +44,11 @@ pub(super) const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 pub(super) const HEARTBEAT_WAIT_MAX: Duration = Duration::from_secs(10);
 pub(super) const LEAVE_WAIT_MAX: Duration = Duration::from_secs(3);
 
+/// For this long a new member allows for a predecessor whose gateway has died unnoticed; the controllers take about a second. It retries
+/// if its instance id is in use, and heartbeats quickly while it has no partition.
+const TAKEOVER_WAIT: Duration = Duration::from_secs(3);
+const TAKEOVER_INTERVAL: Duration = Duration::from_millis(100);
+
 /// Changes told and not yet worked off: the next one waits until the delivery is through with those before.
 const CHANGES_AHEAD_MAX: usize = 4;
 
@@ -52,6 +57,7 @@ const CHANGES_AHEAD_MAX: usize = 4;
 pub(super) struct Joining {
     pub(super) group: String,
     pub(super) client: ClientRef,
+    pub(super) holding: Arc<Holding>,
     pub(super) topics: Vec<String>,
     pub(super) pattern: Option<String>,
     pub(super) instance_id: Option<String>,
@@ -111,9 +117,12 @@ impl Membership {
         let (changes_in, changes) = mpsc::channel(CHANGES_AHEAD_MAX);
         let (given_up, given_up_out) = mpsc::channel(1);
         let (leave, leaving) = mpsc::channel(1);
+        let claim = joining.client.claim.as_ref();
         let member_id = match &joining.protocol {
-            Protocol::Consumer { .. } => Uuid::from_random_bits(OsRandom.next_u128()).to_string(),
-            // The coordinator gives one.
+            Protocol::Consumer { .. } => {
+                claim.map(|claim| claim.member.to_string()).unwrap_or_default()
+            }
+            // The coordinator gives one: the claimed id, unless it is too old to know claims.
             Protocol::Classic(_) => String::new(),
         };
         let named = Member { member_id, epoch: JOINS, instance_id: joining.instance_id.clone() };
@@ -134,6 +143,7 @@ impl Membership {
                     is_full: true,
                     is_news: false,
                     interval: INTERVAL_DEFAULT,
+                    takeover_until: Instant::now() + TAKEOVER_WAIT,
                     changes: changes_in,
                     given_up: given_up_out,
                     revoking: None,
@@ -168,6 +178,7 @@ struct Heart<B> {
     /// What is owned has changed since it was said.
     is_news: bool,
     interval: Duration,
+    takeover_until: Instant,
     changes: mpsc::Sender<Change>,
     given_up: mpsc::Receiver<u64>,
     /// The revocation under way, and the number of the last one.
@@ -201,6 +212,7 @@ impl<B: BrokerPort> Heart<B> {
                         }
                     }
                 }
+                () = self.joining.holding.heartbeat_wanted() => next = Instant::now(),
                 // A topic that was assigned before its name was known here.
                 _ = image_changed.changed(), if self.wanted.is_some() && self.revoking.is_none() => {}
             }
@@ -218,8 +230,14 @@ impl<B: BrokerPort> Heart<B> {
     async fn heartbeat(&mut self) -> Result<Duration, Error> {
         let request = self.request();
         self.is_news = false;
+        let sent_at = Instant::now();
         match self.ask(request, HEARTBEAT_WAIT_MAX).await {
-            Ok(response) => self.take(response).await,
+            Ok(response) => {
+                if response.error_code == ErrorCode::None.code() {
+                    self.joining.holding.confirm(sent_at);
+                }
+                self.take(response).await
+            }
             Err(error) if is_passing(&error) => {
                 self.is_full = true;
                 Ok(FAILURE_PAUSE.min(self.interval))
@@ -234,6 +252,8 @@ impl<B: BrokerPort> Heart<B> {
         let rebalance_timeout_ms =
             i32::try_from(self.joining.rebalance_timeout.as_millis()).unwrap_or(i32::MAX);
         let topics = self.joining.topics.iter().map(|topic| topic.as_str().into()).collect();
+        // An empty one removes the pattern of a predecessor.
+        let pattern = self.joining.pattern.as_deref().unwrap_or_default();
         ConsumerGroupHeartbeatRequest {
             group_id: self.joining.group.as_str().into(),
             member_id: member.member_id.into(),
@@ -241,12 +261,7 @@ impl<B: BrokerPort> Heart<B> {
             instance_id: member.instance_id.map(Into::into),
             rebalance_timeout_ms: if is_full { rebalance_timeout_ms } else { -1 },
             subscribed_topic_names: is_full.then_some(topics),
-            subscribed_topic_regex: self
-                .joining
-                .pattern
-                .as_deref()
-                .filter(|_| is_full)
-                .map(Into::into),
+            subscribed_topic_regex: is_full.then(|| pattern.into()),
             server_assignor: self.assignor.as_deref().filter(|_| is_full).map(Into::into),
             topic_partitions: (is_full || self.is_news).then(|| self.owned_topics()),
             ..Default::default()
@@ -306,7 +321,8 @@ impl<B: BrokerPort> Heart<B> {
             });
             self.wanted = Some(wanted.collect());
         }
-        Ok(self.interval)
+        let is_idle = self.owned.is_empty() && Instant::now() < self.takeover_until;
+        Ok(if is_idle { TAKEOVER_INTERVAL } else { self.interval })
     }
 
     async fn refused(&mut self, error: Error) -> Result<Duration, Error> {
@@ -318,6 +334,9 @@ impl<B: BrokerPort> Heart<B> {
                 (self.wanted, self.is_full, self.revoking) = (None, true, None);
                 let _ = self.changes.send(lost).await;
                 Ok(Duration::ZERO)
+            }
+            ErrorCode::UnreleasedInstanceId if Instant::now() < self.takeover_until => {
+                Ok(TAKEOVER_INTERVAL)
             }
             _ if is_passing(&error) => {
                 self.is_full = true;

@@ -11,9 +11,10 @@ use thalweg_proto::consumer::v1 as proto;
 use thalweg_routes::ClientRef;
 use thalweg_rpc::Error;
 use thalweg_types::access::Operation::Read;
-use thalweg_types::{Caller, ErrorCode, IsolationLevel};
+use thalweg_types::{Caller, ErrorCode, IsolationLevel, MemberId};
 
 use super::classic::Terms;
+use super::holding::Holding;
 use super::membership::{Joining, Protocol};
 use crate::consumer::fetch;
 use crate::decode::Form;
@@ -21,7 +22,7 @@ use crate::groups::group_id;
 use crate::words;
 
 const TOPICS_MAX: usize = 1_000;
-/// Longest pattern, assignor, client and instance id.
+/// Longest pattern, assignor, client, instance and member id.
 const TEXT_BYTES_MAX: usize = 4_096;
 const MESSAGE_BYTES_DEFAULT: u32 = 1024 * 1024;
 const COMMIT_INTERVAL_MS: (u32, u32) = (5_000, 600_000);
@@ -53,6 +54,8 @@ pub(super) struct Options {
     topics: Vec<String>,
     pattern: Option<String>,
     instance_id: Option<String>,
+    /// The member that the client was on its previous stream.
+    resumes: Option<MemberId>,
     protocol: Protocol,
     pub(super) reset: Reset,
     pub(super) isolation: IsolationLevel,
@@ -86,10 +89,11 @@ impl Options {
         let host = caller.peer.map(|peer| peer.ip().to_string()).unwrap_or_default();
         Ok(Self {
             group: start.group_id,
-            client: ClientRef { id: client_id.into(), host: host.into(), caller },
+            client: ClientRef::new(client_id, host, caller),
             topics: start.topics,
             pattern,
             instance_id: text("instance_id", start.instance_id)?,
+            resumes: text("resume_member_id", start.resume_member_id)?.map(Into::into),
             protocol,
             reset: reset(start.offset_reset)?,
             isolation: words::isolation_level(start.isolation_level)?,
@@ -116,10 +120,12 @@ impl Options {
         self.topics.iter().try_for_each(|topic| rights.check(Read.on_topic(topic)))
     }
 
-    pub(super) fn joining(&self) -> Joining {
+    pub(super) fn joining(&self, holding: &Arc<Holding>) -> Joining {
+        let claim = Some(holding.claim(self.resumes.clone()));
         Joining {
             group: self.group.clone(),
-            client: self.client.clone(),
+            client: ClientRef { claim, ..self.client.clone() },
+            holding: Arc::clone(holding),
             topics: self.topics.clone(),
             pattern: self.pattern.clone(),
             instance_id: self.instance_id.clone(),

@@ -15,6 +15,7 @@ use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
 use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 
+use super::holding::Holding;
 use super::membership::{Change, Membership};
 use super::options::Options;
 use super::positions::{Found, Search};
@@ -36,6 +37,8 @@ const FETCH_PAUSE: Duration = Duration::from_millis(100);
 const COMMIT_WAIT_MAX: Duration = Duration::from_secs(10);
 /// Pause before a commit that partitions wait for to be read is tried again.
 const COMMIT_PAUSE: Duration = Duration::from_millis(250);
+/// How often records that may not be sent yet ([`Holding`]) are tried again.
+const DOUBT_PAUSE: Duration = Duration::from_millis(10);
 
 /// Notices that a client has not taken. One that lets so many lie does not read at all.
 const NOTICES_MAX: usize = 256;
@@ -46,6 +49,7 @@ pub(super) struct Session<B> {
     shared: Arc<Shared<B>>,
     options: Arc<Options>,
     membership: Membership,
+    holding: Arc<Holding>,
     /// The member's epoch as the client knows it; `None` while it is not in the group.
     told_epoch: Option<i32>,
     search: Search<B>,
@@ -66,7 +70,12 @@ pub(super) struct Session<B> {
 }
 
 impl<B: BrokerPort> Session<B> {
-    pub(super) fn new(shared: Arc<Shared<B>>, options: Options, membership: Membership) -> Self {
+    pub(super) fn new(
+        shared: Arc<Shared<B>>,
+        options: Options,
+        membership: Membership,
+        holding: Arc<Holding>,
+    ) -> Self {
         let now = Instant::now();
         let options = Arc::new(options);
         Self {
@@ -75,6 +84,7 @@ impl<B: BrokerPort> Session<B> {
             commit_at: now + options.commit_interval,
             options,
             membership,
+            holding,
             told_epoch: None,
             slots: Slots::default(),
             credit_bytes: 0,
@@ -102,9 +112,10 @@ impl<B: BrokerPort> Session<B> {
             self.rights()?;
             self.keep_time().await?;
             self.start_fetch();
-            let wake_at = self.wake_at();
-            let has_words =
-                !self.notices.is_empty() || (!self.in_hand.is_empty() && self.credit_bytes > 0);
+            let has_records = !self.in_hand.is_empty() && self.credit_bytes > 0;
+            let is_in_doubt = has_records && !self.holding.may_send();
+            let wake_at = self.wake_at(is_in_doubt);
+            let has_words = !self.notices.is_empty() || (has_records && !is_in_doubt);
             tokio::select! {
                 biased;
                 change = self.membership.changes.recv() => match change {
@@ -168,10 +179,11 @@ impl<B: BrokerPort> Session<B> {
         Ok(())
     }
 
-    fn wake_at(&self) -> Instant {
+    fn wake_at(&self, is_in_doubt: bool) -> Instant {
         let idle_at = self.heard_at + self.options.idle_wait;
         let wakes = [
             Some(self.commit_at),
+            is_in_doubt.then(|| Instant::now() + DOUBT_PAUSE),
             self.revocation.map(|(_, until)| until),
             self.slots.is_waiting().then_some(idle_at),
             (self.fetch_at > Instant::now()).then_some(self.fetch_at),
@@ -439,6 +451,10 @@ impl<B: BrokerPort> Session<B> {
     async fn next_words(&mut self) -> Result<Option<Told>, Error> {
         if let Some(notice) = self.notices.pop_front() {
             return Ok(Some(notice));
+        }
+        // The wait for the client may have outlasted the lease.
+        if !self.holding.may_send() {
+            return Ok(None);
         }
         let rights = self.rights()?;
         self.in_hand.iter().try_for_each(|hand| reading::check(rights, &hand.partition.topic))?;

@@ -266,6 +266,7 @@ impl Client {
         let name = TopicName::new("orders").unwrap();
         publisher.apply(position, vec![Record::TopicCreated { topic_id: TOPIC_ID, name }]);
         let parts = Parts {
+            session: None,
             audit: thalweg_audit::Recorder::new(Arc::new(thalweg_env::SystemClock::new())),
             broker: Arc::clone(&logs),
             coordinators: Arc::clone(&coordinator) as _,

@@ -110,7 +110,11 @@ impl CoreCoordinator {
         fresh[..8].copy_from_slice(&hosted.last_token.to_be_bytes());
         let call = Call {
             token,
-            client: Client { id: client.id.as_str().into(), host: client.host.as_str().into() },
+            client: Client {
+                id: client.id.as_str().into(),
+                host: client.host.as_str().into(),
+                claim: client.claim.clone(),
+            },
             fresh: Uuid::from_bytes(fresh),
             request,
         };
@@ -308,7 +312,7 @@ impl CoreCoordinator {
 }
 
 fn nobody() -> ClientRef {
-    ClientRef { id: "test".into(), host: "".into(), caller: Caller::local().into() }
+    ClientRef::new("test", "", Caller::local().into())
 }
 
 fn name(topic: request::TopicRef) -> thalweg_kafka::KafkaString {

@@ -91,6 +91,7 @@ impl Rig {
         let registry = Registry::new();
         let coordinator = Arc::new(MemoryCoordinator::default());
         let parts = Parts {
+            session: None,
             audit: thalweg_audit::Recorder::new(Arc::new(thalweg_env::SystemClock::new())),
             broker: Arc::clone(&broker),
             coordinators: coordinators(&feed, &coordinator),

@@ -79,6 +79,7 @@ async fn a_kafka_caller_reaches_the_coordinator() {
 async fn a_grpc_caller_reaches_the_coordinator() {
     let mut rig = Rig::start().await;
     let parts = Parts {
+        session: None,
         audit: thalweg_audit::Recorder::new(Arc::new(thalweg_env::SystemClock::new())),
         broker: Arc::clone(&rig.cluster.routed),
         coordinators: Arc::clone(&rig.coordinators) as _,

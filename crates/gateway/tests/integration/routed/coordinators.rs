@@ -30,8 +30,7 @@ async fn a_coordinator_that_cannot_be_reached_is_not_looked_for_without_end() {
     cluster.coordinate(7, 1);
     let controller = ControllerClient::new(channel("127.0.0.1:1").unwrap());
     let coordinators = RoutedCoordinators::new(cluster.feed(), controller);
-    let client =
-        ClientRef { id: "c".into(), host: "/127.0.0.1".into(), caller: Caller::local().into() };
+    let client = ClientRef::new("c", "/127.0.0.1", Caller::local().into());
     let request = HeartbeatRequest { group_id: "g".into(), ..Default::default() };
     let asked =
         timeout(PATIENCE, coordinators.call(CoordinatorKey::Group("g"), client, request.into(), 4));

@@ -56,8 +56,7 @@ async fn members_that_wait_for_each_other_keep_nobody_out() {
     let coordinators = Arc::new(RoutedCoordinators::new(cluster.feed(), controller));
     let call = |version: i16, request: Request| {
         let coordinators = Arc::clone(&coordinators);
-        let client =
-            ClientRef { id: "c".into(), host: "/127.0.0.1".into(), caller: Caller::local().into() };
+        let client = ClientRef::new("c", "/127.0.0.1", Caller::local().into());
         tokio::spawn(async move {
             let answer = coordinators.call(CoordinatorKey::Group("g"), client, request, version);
             timeout(PATIENCE, answer).await.expect("it takes less").unwrap()

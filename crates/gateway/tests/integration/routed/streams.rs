@@ -24,6 +24,7 @@ use crate::routed::cluster::{Cluster, PATIENCE};
 /// A gateway with no controller behind it: nothing here asks it.
 async fn gateway(cluster: &Cluster) -> (GatewayHandle, Channel) {
     let parts = Parts {
+        session: None,
         audit: thalweg_audit::Recorder::new(Arc::new(thalweg_env::SystemClock::new())),
         broker: Arc::clone(&cluster.routed),
         coordinators: Arc::new(NoCoordinators),

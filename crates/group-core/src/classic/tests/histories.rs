@@ -170,7 +170,7 @@ impl History {
         self.calls.insert(token, request.clone());
         let call = Call {
             token,
-            client: Client { id: "c".into(), host: "/127.0.0.1".into() },
+            client: Client { id: "c".into(), host: "/127.0.0.1".into(), claim: None },
             fresh: Uuid::from_bytes(u128::from(token.0).to_be_bytes()),
             request,
         };

@@ -126,7 +126,8 @@ fn shares_that_cannot_be_stored_are_refused() {
 
 #[test]
 fn a_long_client_id_makes_a_member_id_that_can_be_stored() {
-    let client = crate::Client { id: "ä".repeat(20_000).into(), host: "/127.0.0.1".into() };
+    let client =
+        crate::Client { id: "ä".repeat(20_000).into(), host: "/127.0.0.1".into(), claim: None };
     let fresh = thalweg_types::Uuid::ZERO;
     let id: MemberId = super::super::member::make_id(&client, None, fresh);
     assert!(id.as_str().len() < 300);

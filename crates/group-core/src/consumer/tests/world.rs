@@ -126,7 +126,7 @@ impl World {
     pub(super) fn send(&mut self, request: Request) -> (Token, Vec<Record>) {
         self.calls += 1;
         let token = Token(self.calls);
-        let client = Client { id: "client".into(), host: "/127.0.0.1".into() };
+        let client = Client { id: "client".into(), host: "/127.0.0.1".into(), claim: None };
         let fresh = Uuid::from_random_bits(u128::from(self.calls));
         let now = self.time();
         let call = Call { token, client, fresh, request };
