@@ -4,6 +4,7 @@
 mod diagnoses;
 mod examples;
 mod gateways;
+mod generated;
 mod groups;
 mod grpc;
 mod kafka;
