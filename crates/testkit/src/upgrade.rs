@@ -3,6 +3,7 @@
 
 mod securing;
 
+use std::cell::RefCell;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -30,7 +31,15 @@ pub enum Extent {
     Secured,
 }
 
-/// Starts a prepared cluster with the program `old` and upgrades it. `between` is called before the first process is replaced and after
+/// The release that an upgrade starts from.
+#[derive(Debug, Clone, Copy)]
+pub struct Release<'a> {
+    pub program: &'a Path,
+    /// Whether this build has feature levels that the release lacks. If not, a node can go back to the release at any time.
+    pub lacks_levels: bool,
+}
+
+/// Starts a prepared cluster with the release `old` and upgrades it. `between` is called before the first process is replaced and after
 /// each. The cluster has three brokers, a coordinator and two gateways.
 ///
 /// # Panics
@@ -39,9 +48,9 @@ pub enum Extent {
 pub fn rolling_upgrade(
     cluster: &mut Cluster,
     client: Client,
-    old: &Path,
+    old: Release<'_>,
     extent: Extent,
-    mut between: impl FnMut(&Cluster),
+    between: impl FnMut(&Cluster),
 ) -> Verdict {
     let new = program().expect("the cluster was prepared with it");
     let folder = tempfile::tempdir().expect("a temporary directory");
@@ -49,39 +58,49 @@ pub fn rolling_upgrade(
     let securing = Securing::new(&new, folder.path());
     let mut parties = cluster.parties();
     parties.sort_by_key(|party| matches!(party, Party::Gateway(_)));
-    parties.iter().for_each(|party| cluster.set_program(*party, old.to_owned()));
+    parties.iter().for_each(|party| cluster.set_program(*party, old.program.to_owned()));
     cluster.start_all();
     create_topic(cluster, 3);
     let target = Target { client, kafka: cluster.bootstrap(), grpc: cluster.grpc(1) };
     let (history, complaints) = Crowd::new(TOPIC).under(&target, |crowd| {
-        crowd.wait_for_all();
-        between(cluster);
-        let mut upgrade = |cluster: &mut Cluster, program: &Path, level: i16, round: Round| {
+        let between = RefCell::new(between);
+        let serve = |cluster: &Cluster| {
+            crowd.wait_for_all();
+            between.borrow_mut()(cluster);
+        };
+        serve(cluster);
+        let upgrade = |cluster: &mut Cluster, program: &Path, level: Option<i16>, round| {
             for party in &parties {
-                assert_level_waits_for(cluster, *party, level);
+                level.inspect(|level| assert_level_waits_for(cluster, *party, *level));
                 assert!(cluster.terminate(*party).success(), "{}", cluster.log(*party));
-                cluster.set_program(*party, program.to_owned());
                 securing.configure(cluster, *party, round);
-                cluster.restart(*party);
-                wait_in_sync(cluster);
-                crowd.wait_for_all();
-                between(cluster);
+                come_back(cluster, *party, program);
+                serve(cluster);
             }
         };
-        upgrade(cluster, &new, 1, Round::Migrate);
+        upgrade(cluster, &new, old.lacks_levels.then_some(1), Round::Migrate);
         let needs_level_1 = ["topic", "create", "kept", "--config", "cleanup.policy="];
-        let refusal = run(cluster, &needs_level_1).expect_failure();
-        assert!(refusal.contains(&format!("{FEATURE}=1")), "{refusal}");
-        let refusal = transact(cluster, client).expect_failure();
-        assert!(refusal.contains("transaction.version"), "{refusal}");
+        if old.lacks_levels {
+            let refusal = run(cluster, &needs_level_1).expect_failure();
+            assert!(refusal.contains(&format!("{FEATURE}=1")), "{refusal}");
+            let refusal = transact(cluster, client).expect_failure();
+            assert!(refusal.contains("transaction.version"), "{refusal}");
+        }
         finish_levels(cluster, 1);
         run(cluster, &needs_level_1).expect_success();
         assert_transactions_work(cluster, client);
         for party in [Party::Broker(1), Party::Coordinator(1)] {
-            // The old program does not know the settings.
-            cluster.unset(party);
-            assert_fails_to_start(cluster, party, old);
-            securing.configure(cluster, party, Round::Migrate);
+            if old.lacks_levels {
+                // The old program does not know the settings.
+                cluster.unset(party);
+                assert_fails_to_start(cluster, party, old.program);
+                securing.configure(cluster, party, Round::Migrate);
+            } else {
+                assert!(cluster.terminate(party).success(), "{}", cluster.log(party));
+                come_back(cluster, party, old.program);
+                serve(cluster);
+                assert!(cluster.terminate(party).success(), "{}", cluster.log(party));
+            }
             come_back(cluster, party, &new);
         }
         Securing::wait_until_migrated(cluster);
@@ -89,7 +108,7 @@ pub fn rolling_upgrade(
             return;
         }
 
-        upgrade(cluster, &next, 2, Round::Require);
+        upgrade(cluster, &next, Some(2), Round::Require);
         finish_levels(cluster, 2);
         for party in [Party::Broker(2), Party::Controller(1)] {
             assert_fails_to_start(cluster, party, &new);
@@ -171,9 +190,9 @@ fn assert_fails_to_start(cluster: &mut Cluster, party: Party, older: &Path) {
     assert!(log.contains("the cluster runs feature ") && log.contains(" at level "), "{log}");
 }
 
-/// The attempt has done the node no harm.
-fn come_back(cluster: &mut Cluster, party: Party, current: &Path) {
-    cluster.set_program(party, current.to_owned());
+/// Starts a stopped node with `program`, and waits until it has caught up.
+fn come_back(cluster: &mut Cluster, party: Party, program: &Path) {
+    cluster.set_program(party, program.to_owned());
     cluster.restart(party);
     wait_in_sync(cluster);
 }

@@ -11,6 +11,7 @@ mod listener;
 mod manual;
 mod other_clients;
 mod producer;
+mod released;
 mod security;
 mod suite;
 #[expect(dead_code, reason = "only its tests run, not its `main`")]

@@ -10,13 +10,13 @@ use std::process::Command;
 use thalweg_testkit::members::{Member, assert_commits_never_go_back, wait_until_read};
 use thalweg_testkit::network::Party;
 use thalweg_testkit::{
-    Client, Cluster, Extent, Folder, Library, Server, Shape, finish, rolling_upgrade, skip,
+    Client, Cluster, Extent, Folder, Library, Release, Server, Shape, finish, rolling_upgrade, skip,
 };
 
 use crate::offsets_topic::OFFSETS;
 use crate::offsets_topic::commits::Commits;
 
-const RELEASES: &[&str] = &["0.1.0"];
+const RELEASES: &[&str] = &["0.1.0", "0.2.0"];
 
 fn kept(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("releases").join(name)
@@ -47,7 +47,7 @@ fn has_programs(test: &str, programs: &[&str]) -> bool {
 #[test]
 fn what_earlier_releases_stored_opens_whole() {
     let test = "stored data of earlier releases";
-    if !has_programs(test, &["python3", "kcat", "zstd", "curl"]) {
+    if !has_programs(test, &["python3", "kcat", "zstd"]) {
         return;
     }
     let Some(server) = Server::start(test) else { return };
@@ -69,7 +69,7 @@ fn what_earlier_releases_offered_is_still_offered() {
     list.arg(kept("surface.py"))
         .arg(server.program())
         .arg(kept("../../.."))
-        .arg(server.http().to_string());
+        .args([server.http(), server.kafka()].map(|address| address.to_string()));
     let listed = finish(&mut list, b"").expect_success();
     let offered: BTreeSet<_> = listed.lines().collect();
     for release in RELEASES {
@@ -81,22 +81,22 @@ fn what_earlier_releases_offered_is_still_offered() {
 
 #[test]
 fn a_cluster_of_the_last_release_is_upgraded_under_load_and_loses_nothing() {
-    upgrade_under_load(Extent::ThisBuild);
+    upgrade_under_load("0.2.0", Extent::ThisBuild);
 }
 
 #[test]
 #[ignore = "two rolling restarts take minutes; part of make soak"]
-fn a_cluster_of_the_last_release_is_secured_under_load_and_loses_nothing() {
-    upgrade_under_load(Extent::Secured);
+fn a_cluster_of_the_first_release_is_upgraded_and_secured_under_load_and_loses_nothing() {
+    upgrade_under_load("0.1.0", Extent::Secured);
 }
 
-fn upgrade_under_load(extent: Extent) {
+fn upgrade_under_load(release: &str, extent: Extent) {
     let test = "a rolling upgrade";
     let place = tempfile::tempdir().expect("a folder");
-    let Some(old) = unpack_program(RELEASES.last().expect("a release"), place.path()) else {
-        return;
-    };
+    let Some(program) = unpack_program(release, place.path()) else { return };
+    let old = Release { program: &program, lacks_levels: release == "0.1.0" };
     let Some(client) = Client::find(Library::Librdkafka, test) else { return };
+    let Some(grpc) = Client::find(Library::PythonGrpc, test) else { return };
     let shape = Shape::new(3, 3, 2)
         .coordinators(1)
         .with("coordinator.groups.initial_rebalance_delay_ms", "0")
@@ -104,20 +104,25 @@ fn upgrade_under_load(extent: Extent) {
         .with("broker.default_replication_factor", "3");
     let Some(mut cluster) = Cluster::prepare(test, &shape) else { return };
 
-    // Beside the load, a group reads one more record at every stage.
-    let (mut group, mut stages) = (Vec::new(), 0);
+    // Beside the load, a group of each door reads one more record at every stage.
+    let (mut group, mut subscribers, mut stages) = (Vec::new(), Vec::new(), 0);
     let mut commits = None;
-    let verdict = rolling_upgrade(&mut cluster, client, &old, extent, |cluster| {
+    let verdict = rolling_upgrade(&mut cluster, client, old, extent, |cluster| {
         if group.is_empty() {
             finish(&mut cluster.command(&["topic", "create", "stages"]), b"").expect_success();
             group.push(Member::join(&client, cluster.bootstrap(), "stages", "readers", "range"));
+            // The second gateway will take logins only.
+            subscribers.push(Member::join(&grpc, cluster.grpc(1), "stages", "grpc", "consumer"));
             let commits = commits.insert(Commits::begin(cluster, cluster.kafka(1), 10));
             (0..40).for_each(|_| commits.round());
         }
         finish(&mut cluster.command(&["produce", "stages"]), b"next\n").expect_success();
-        assert_offsets_are_cleaned_once_no_broker_is_old(cluster, stages);
+        if old.lacks_levels {
+            assert_offsets_are_cleaned_once_no_broker_is_old(cluster, stages);
+        }
         stages += 1;
         wait_until_read(&group, 1, stages);
+        wait_until_read(&subscribers, 1, stages);
     });
 
     println!("{verdict}");

@@ -100,6 +100,23 @@ async fn every_record_is_applied_once_although_the_group_has_no_offsets() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_listener_goes_on_where_the_ledger_of_release_0_2_0_stands() {
+    let (broker, folder) = (broker_with(1, 20).await, tempfile::tempdir().unwrap());
+    let path = folder.path().join("ledger.db");
+    let released = "CREATE TABLE thalweg_offsets (
+        group_id TEXT NOT NULL, topic TEXT NOT NULL, partition_index INTEGER NOT NULL, claim INTEGER NOT NULL, next_offset INTEGER,
+        PRIMARY KEY (group_id, topic, partition_index))";
+    open(&path).execute_batch(released).unwrap();
+    let row = "INSERT INTO thalweg_offsets VALUES ('g', ?1, 0, 4, 17)";
+    open(&path).execute(row, [partition(0).topic.as_str()]).unwrap();
+
+    let _running = start(&broker, SqliteLedger::new(open(&path)).unwrap()).await;
+
+    until("all is committed", || committed(&broker) == 20).await;
+    assert_eq!(stored(&open(&path)), [17, 18, 19]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_listener_that_began_at_the_end_skips_nothing_while_the_database_is_down() {
     for takes_commits in [true, false] {
         let broker = broker_with(1, 2).await;
