@@ -3,7 +3,7 @@
 export PATH := $(PATH):$(HOME)/.cargo/bin
 
 .DEFAULT_GOAL := help
-.PHONY: help build dist run test check fix fuzz bench doc soak image up down test-containers
+.PHONY: help build dist run test check audit fix fuzz bench doc soak image up down test-containers
 
 help: ## Show this list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' Makefile
@@ -26,6 +26,9 @@ check: ## Check formatting, layers, lints and docs.
 	cargo xtask layers
 	cargo xtask tidy
 	scripts/build-all
+
+audit: ## Check third-party crates for vulnerabilities and licences.
+	scripts/audit
 
 fix: ## Format the code and apply clippy's suggestions.
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
