@@ -1,4 +1,4 @@
-# A whole cluster on one machine: three controllers, three brokers, two coordinators, a gateway, and the edge, which gives the gateways one address.
+# A whole cluster on one machine: three controllers, three brokers, two coordinators, two gateways, and the edge, which gives the gateways one address.
 #
 #   make up          builds the image, starts everything, waits until it serves
 #   make up SECURE=1 the same with TLS and logins (deploy/secure.yaml)
@@ -9,7 +9,7 @@
 # THALWEG_BIND=0.0.0.0. To scale brokers, coordinators and gateways:
 #
 #   scripts/scale-brokers 5
-#   scripts/cluster up --no-recreate --scale gateway=2
+#   scripts/cluster up --no-recreate --scale gateway=3
 #
 # Brokers share one volume. Each takes a directory in it that is not in use, so a recreated container finds its data under any host name.
 
@@ -87,6 +87,7 @@ services:
       # Advertise the edge's address. Clients inside the network can also connect to the brokers directly.
       THALWEG__GATEWAY__KAFKA__ADVERTISED_HOST: ${THALWEG_ADVERTISED_HOST:-127.0.0.1}
       THALWEG__GATEWAY__KAFKA__ADVERTISED_PORT: ${THALWEG_KAFKA_PORT:-9092}
+    scale: 2
     depends_on:
       broker: { condition: service_healthy }
       coordinator: { condition: service_healthy }

@@ -2,6 +2,7 @@
 //! scaled, restarted service by service, taken down and brought up again; and the judgement of what the clients were told and saw.
 
 mod clients;
+mod failover;
 mod figures;
 mod misfortunes;
 mod quick_start;
@@ -22,6 +23,7 @@ use crate::load::crowd::{Crowd, NOT_IDEMPOTENT, Target};
 use crate::process::finish;
 
 pub use clients::clients;
+pub use failover::failover;
 pub use figures::{Figures, figures};
 pub use misfortunes::misfortunes;
 pub use quick_start::quick_start;
@@ -44,6 +46,7 @@ pub enum Step {
     /// Its network is taken away, and given back.
     DisconnectBroker,
     KillController,
+    /// The only one.
     KillGateway,
     /// One of two dies, and stays dead for a while.
     KillOneOfTwoGateways,
@@ -154,7 +157,10 @@ fn take(containers: &Containers, step: Step) {
     match step {
         Step::KillBroker => kill_and_start(containers, "broker"),
         Step::KillController => kill_and_start(containers, "controller-1"),
-        Step::KillGateway => kill_and_start(containers, "gateway"),
+        Step::KillGateway => {
+            containers.up(&[("gateway", 1)]);
+            kill_and_start(containers, "gateway");
+        }
         Step::KillOneOfTwoGateways => {
             containers.up(&[("gateway", 2)]);
             let gateway = last(containers, "gateway");

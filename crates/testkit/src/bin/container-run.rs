@@ -4,6 +4,7 @@
 //! ```text
 //! container-run [PART...]
 //!   clients       every kind of client, through the published ports
+//!   failover      a broker and a gateway are killed under default clients, which must go on within two seconds
 //!   misfortunes   what goes wrong around a container, which says so and recovers
 //!   quick-start   the commands of docs/quickstart.md
 //!   secure        `make up SECURE=1`: users get in, strangers do not, and the scripts still work
@@ -11,7 +12,8 @@
 //!   figures       how long it takes; not among those that are run without a word
 //! ```
 //!
-//! Without a word the parts run in two lanes at once, each with a cluster of its own: they mostly wait.
+//! Without a word the parts run in two lanes at once, each with a cluster of its own: they mostly wait. Then `failover` runs alone, because
+//! it measures time.
 
 use std::env;
 use std::io::{BufRead as _, BufReader, pipe};
@@ -29,7 +31,7 @@ fn main() -> ExitCode {
     let image = env::var("THALWEG_IMAGE").unwrap_or_else(|_| "thalweg:latest".to_owned());
     let parts: Vec<String> = env::args().skip(1).collect();
     let is_well = match parts.is_empty() {
-        true => run_lanes(),
+        true => run_lanes() && run("failover", &image),
         false => parts.iter().all(|part| run(part, &image)),
     };
     if is_well { ExitCode::SUCCESS } else { ExitCode::FAILURE }
@@ -68,6 +70,10 @@ fn run(part: &str, image: &str) -> bool {
             container_run::clients(&containers());
             true
         }
+        "failover" => {
+            container_run::failover(&containers());
+            true
+        }
         "misfortunes" => {
             container_run::misfortunes(&containers());
             true
@@ -86,7 +92,10 @@ fn run(part: &str, image: &str) -> bool {
             true
         }
         _ => {
-            println!("no part of this name; there are: {}, figures", LANES.concat().join(", "));
+            println!(
+                "no part of this name; there are: {}, failover, figures",
+                LANES.concat().join(", ")
+            );
             false
         }
     };

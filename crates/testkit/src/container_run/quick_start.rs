@@ -1,4 +1,4 @@
-//! docs/quickstart.md, typed word for word, on this machine's usual ports; and that nothing is left when it says so.
+//! The README's first commands and docs/quickstart.md, typed word for word, on this machine's usual ports; and that nothing is left when it says so.
 
 use std::env;
 use std::fs;
@@ -47,6 +47,12 @@ pub fn quick_start(image: &str) {
     let directory = TempDir::new().expect("a temporary directory");
     fs::write(directory.path().join("compose.dev.yaml"), read("deploy/compose.dev.yaml"))
         .expect("it is writable");
+    let readme = blocks(&read("README.md")).into_iter().find(|block| block.has("compose"));
+    let printed = run(&readme.expect("the README starts a cluster"), image, &directory);
+    assert!(
+        printed.contains(r#""value": "aGVsbG8=""#),
+        "README.md: no record came back:\n{printed}"
+    );
     let blocks = blocks(&read("docs/quickstart.md"));
     for (words, _) in SHOWN {
         let is_run = |block: &Block| block.file.is_none() && block.text.contains(words);
@@ -57,7 +63,9 @@ pub fn quick_start(image: &str) {
             Some(file) => {
                 fs::write(directory.path().join(file), &block.text).expect("it is writable");
             }
-            None if block.language() == "sh" => run(&block, image, &directory),
+            None if block.language() == "sh" => {
+                assert_shown(&block, &run(&block, image, &directory));
+            }
             None => {}
         }
     }
@@ -71,7 +79,7 @@ pub fn quick_start(image: &str) {
     }
 }
 
-fn run(block: &Block, image: &str, directory: &TempDir) {
+fn run(block: &Block, image: &str, directory: &TempDir) -> String {
     let is_of_the_clone = block.text.contains("make ") || block.text.contains("scripts/");
     let root = repository();
     let place = if is_of_the_clone { root.as_path() } else { directory.path() };
@@ -90,7 +98,10 @@ fn run(block: &Block, image: &str, directory: &TempDir) {
         .env("THALWEG_PROJECT", PROJECT)
         .env("COMPOSE_PROJECT_NAME", PROJECT)
         .env("THALWEG_IMAGE", image);
-    let printed = finish_within(&mut command, b"", PATIENCE).expect_success();
+    finish_within(&mut command, b"", PATIENCE).expect_success()
+}
+
+fn assert_shown(block: &Block, printed: &str) {
     for (words, shown) in SHOWN.iter().filter(|(words, _)| block.text.contains(words)) {
         for text in *shown {
             assert!(

@@ -15,8 +15,8 @@ fn the_readme_writes_a_record_and_reads_it_back() {
 #[test]
 fn the_tour_of_the_command_line_shows_its_records_and_its_config() {
     let Some(shell) = Shell::open("the tour of the command line") else { return };
-    let commands =
-        script("docs/install.md", "standalone") + &script("docs/command-line.md", "tour");
+    let pages = [("install", "standalone"), ("command-line", "tour"), ("compaction", "compact")];
+    let commands = pages.map(|(page, tag)| script(&format!("docs/{page}.md"), tag)).concat();
     let printed = shell.run(&commands, &[]);
     for text in ["\nfirst\nsecond\n", r#""value":"second""#, "86400000"] {
         assert!(printed.contains(text), "{text:?} is not in:\n{printed}");
