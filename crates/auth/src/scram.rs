@@ -19,6 +19,7 @@ pub use server::Challenged;
 /// Kafka's default. Unknown users seem to have it too.
 pub const ITERATIONS_DEFAULT: u32 = 4096;
 
+/// The controller knows the credentials that were made here by this length.
 pub(crate) const SALT_BYTES: usize = 32;
 
 /// With a new random salt. Takes about a millisecond for every 4096 iterations.

@@ -12,7 +12,7 @@ use crate::scram::{ITERATIONS_DEFAULT, SALT_BYTES};
 pub trait Users: Send + Sync + 'static {
     fn credential(&self, name: &str, mechanism: ScramMechanism) -> Option<Arc<ScramCredential>>;
 
-    /// The same on all nodes of the cluster. `None` until the first user exists.
+    /// The same on all nodes of the cluster. `None` in a cluster that takes no passwords.
     fn salt_secret(&self) -> Option<Vec<u8>>;
 }
 

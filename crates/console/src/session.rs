@@ -18,7 +18,7 @@ const SESSION_MS_MAX: i64 = 12 * 3_600_000;
 pub(crate) struct SessionKey(LessSafeKey);
 
 impl SessionKey {
-    /// The secret is made with the first password. Until then anyone can derive the key, and all tickets are tokens, which end by themselves.
+    /// A cluster that takes no passwords has no secret. Anyone can derive the key then, and all tickets are tokens, which end by themselves.
     pub(crate) fn of(feed: &Feed) -> Self {
         feed.with_image(|image| Self::new(image.salt_secret().unwrap_or_default()))
     }

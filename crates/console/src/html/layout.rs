@@ -55,7 +55,7 @@ pub(crate) fn document(visit: Option<&Visit>, page: &Page) -> Markup {
 fn user(visit: &Visit) -> Markup {
     let identity = &visit.caller.identity;
     let name = text::name(identity.principal.strip_prefix("User:").unwrap_or(&identity.principal));
-    let has_users = || visit.shared.parts.feed.with_image(|image| image.salt_secret().is_some());
+    let has_users = || visit.shared.parts.feed.with_image(|image| image.users().next().is_some());
     html! {
         @match identity.proof {
             Proof::Password { .. } | Proof::Token => {

@@ -41,7 +41,7 @@ pub(super) async fn update(
             .iter()
             .any(|record| record.key() == Key::Feature(SECURITY_VERSION.into()))
         {
-            decision.records.extend(image.first_user_after(&decision.records, &policy));
+            decision.records.extend(image.security_after(&decision.records, &policy));
         }
         Ok(decision)
     };

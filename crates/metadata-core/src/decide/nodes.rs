@@ -94,13 +94,13 @@ impl Image {
                 let mut records = self.partitions_following_configs(policy);
                 // Partitions of a time when nobody was assigned any.
                 records.extend(self.coordinators_settled());
-                records.extend(self.first_user_after(&[], policy));
+                records.extend(self.security_after(&[], policy));
                 Decision { records, response: cluster_id }
             }
             None => {
                 let mut records = vec![Record::ClusterCreated { cluster_id: new_cluster_id }];
                 records.extend(Self::first_features());
-                records.extend(self.first_user_after(&records, policy));
+                records.extend(self.security_after(&records, policy));
                 Decision { records, response: new_cluster_id }
             }
         }

@@ -29,6 +29,10 @@ const RULES_SEARCHED_MAX: usize = 20 * ENTRIES_MAX;
 /// Each role costs a lookup in every first decision about its member.
 const ROLES_PER_MEMBER_MAX: usize = 100;
 
+/// Thalweg derives a credential for each mechanism from one password, with salts of this length. Kafka's tools and librdkafka set one
+/// mechanism at a time, with other lengths.
+const OWN_SALT_BYTES: usize = 32;
+
 type Facts = Result<Vec<SecurityFact>, SecurityRefusal>;
 
 /// A request while it is decided.
@@ -55,15 +59,24 @@ impl Image {
         Decision { records: draft.records, response }
     }
 
-    /// The facts that add the policy's first user as an admin, to be committed behind `records`. There are none if the user exists, or
-    /// while the feature is off. A new cluster also begins with authorization on.
-    pub fn first_user_after(&self, records: &[Record], policy: &Policy) -> Vec<Record> {
-        let Some(first) = policy.credentials.as_ref().and_then(|it| it.first_user.as_ref()) else {
+    /// The facts that begin security, to be committed behind `records`: the cluster's secret, and the policy's first user as an admin.
+    /// There are none for what exists, or while the feature is off. A new cluster with a first user also begins with authorization on.
+    pub fn security_after(&self, records: &[Record], policy: &Policy) -> Vec<Record> {
+        let is_on = self.with(records).feature_level(SECURITY_VERSION) > 0;
+        let Some(credentials) = policy.credentials.as_ref().filter(|_| is_on) else {
             return Vec::new();
         };
-        if self.has_user(&first.name) || self.with(records).feature_level(SECURITY_VERSION) == 0 {
-            return Vec::new();
-        }
+        let Some(first) = credentials.first_user.as_ref().filter(|it| !self.has_user(&it.name))
+        else {
+            // The console's sessions need it, also if all users have tokens.
+            let secret = SecurityFact::SaltSecretSet(credentials.new_salt_secret.clone());
+            return self
+                .salt_secret()
+                .is_none()
+                .then_some(Record::Security(secret))
+                .into_iter()
+                .collect();
+        };
         let Ok(mut facts) = self.credentials_set(&first.name, &first.credentials, policy) else {
             // A controller does not start with a first user that is invalid.
             return Vec::new();
@@ -96,7 +109,11 @@ impl Image {
                 validate::user(user)?;
                 let (user, mechanism) = (user.clone(), *mechanism);
                 match self.credential(&user, mechanism) {
-                    Some(_) => Ok(vec![SecurityFact::CredentialRemoved { user, mechanism }]),
+                    Some(_) => {
+                        let twins = self.twins_removed(&user, &[mechanism]);
+                        Ok([vec![SecurityFact::CredentialRemoved { user, mechanism }], twins]
+                            .concat())
+                    }
                     None => Err(SecurityRefusal::UnknownCredential { user, mechanism }),
                 }
             }
@@ -133,7 +150,21 @@ impl Image {
             mechanism: *mechanism,
             credential: Arc::new(credential.clone()),
         });
-        Ok(secret.map(SecurityFact::SaltSecretSet).into_iter().chain(set).collect())
+        let changed: Vec<_> = credentials.iter().map(|(mechanism, _)| *mechanism).collect();
+        let twins = self.twins_removed(user, &changed);
+        Ok(secret.map(SecurityFact::SaltSecretSet).into_iter().chain(set).chain(twins).collect())
+    }
+
+    /// S4: when a credential is replaced or deleted, those that Thalweg derived from the same password go too. They would still accept it.
+    fn twins_removed(&self, user: &str, changed: &[ScramMechanism]) -> Vec<SecurityFact> {
+        if changed.iter().all(|mechanism| self.credential(user, *mechanism).is_none()) {
+            return Vec::new();
+        }
+        let others = self.credentials(user).filter(|(mechanism, _)| !changed.contains(mechanism));
+        others
+            .filter(|(_, credential)| credential.salt.len() == OWN_SALT_BYTES)
+            .map(|(mechanism, _)| SecurityFact::CredentialRemoved { user: user.into(), mechanism })
+            .collect()
     }
 
     fn user_deleted(&self, user: &str) -> Facts {
@@ -215,6 +246,14 @@ impl Draft<'_> {
             self.rules_searched += self.image.access().search_cost(filter);
             let what = "rules compared with the filters of one request";
             at_most(self.rules_searched, RULES_SEARCHED_MAX, what)?;
+        }
+        // A request that deletes both credentials finds the second gone with the first.
+        if let SecurityChange::DeleteCredential { user, mechanism } = change {
+            let removed =
+                SecurityFact::CredentialRemoved { user: user.clone(), mechanism: *mechanism };
+            if self.records.last() == Some(&Record::Security(removed)) {
+                return Ok(Altered { is_changed: true, removed_rules: Vec::new() });
+            }
         }
         let facts = self.image.facts_of(change, self.policy)?;
         if !facts.is_empty() && self.image.feature_level(SECURITY_VERSION) < SECURITY_LEVEL.level {

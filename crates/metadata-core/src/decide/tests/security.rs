@@ -90,6 +90,38 @@ fn a_cluster_that_begins_with_a_first_user_begins_with_authorization_on() {
 }
 
 #[test]
+fn a_cluster_without_passwords_has_its_secret_from_the_first_start() {
+    let mut cluster = Cluster { policy: protected(None), ..Cluster::new() };
+    cluster.activate();
+    assert_eq!(cluster.image.salt_secret(), Some(&[251; 32][..]));
+    assert_eq!(cluster.image.security_after(&[], &cluster.policy), []);
+}
+
+#[test]
+fn a_credential_that_was_added_unasked_goes_with_the_one_that_is_changed() {
+    let own = |mechanism| {
+        let (mechanism, credential) = credential(mechanism, 1);
+        (mechanism, ScramCredential { salt: vec![1; 32], ..credential })
+    };
+    let set = |credentials| SetCredentials { user: "al".to_owned(), credentials };
+    let delete = || DeleteCredential { user: "al".to_owned(), mechanism: Sha256 };
+    for (changes, left) in [
+        (vec![set(vec![own(Sha256), own(Sha512)]), password("al", 2)], vec![Sha256]),
+        (vec![set(vec![own(Sha256), own(Sha512)]), delete()], vec![]),
+        // As in Kafka, the credentials that its tools set are independent.
+        (vec![set(vec![credential(Sha512, 1)]), password("al", 1), delete()], vec![Sha512]),
+        (vec![set(vec![own(Sha512)]), password("al", 2)], vec![Sha256, Sha512]),
+    ] {
+        let mut cluster = Cluster::secured();
+        for change in changes {
+            cluster.change(&user("root"), change).unwrap();
+        }
+        let found: Vec<_> = cluster.image.credentials("al").map(|(it, _)| it).collect();
+        assert_eq!(found, left);
+    }
+}
+
+#[test]
 fn a_first_user_is_added_later_without_changing_the_mode_or_an_existing_user() {
     let mut cluster = Cluster { policy: protected(None), ..Cluster::new() };
     cluster.change(&user("ANONYMOUS"), password("bob", 9)).unwrap();
@@ -115,7 +147,7 @@ fn an_upgraded_cluster_stores_nothing_of_security_until_the_level_is_raised() {
     }
     cluster.image.check_levels(&cluster.image.to_records()).unwrap();
 
-    let first_user = cluster.image.first_user_after(&level(1), &cluster.policy);
+    let first_user = cluster.image.security_after(&level(1), &cluster.policy);
     assert!(cluster.image.check_levels(&first_user).is_err());
     let records = [&level(1)[..], &first_user].concat();
     cluster.image.check_levels(&records).unwrap();

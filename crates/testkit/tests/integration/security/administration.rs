@@ -119,6 +119,25 @@ async fn every_kind_of_node_changes_rules_and_users_and_sees_its_change_at_once(
     }
 }
 
+#[tokio::test]
+async fn an_old_password_works_nowhere_once_kafka_s_call_has_changed_or_deleted_it() {
+    let Some(secure) = SecureServer::start("security::administration::old") else { return };
+    let mut admin = secure.log_in(ADMIN, ADMIN_PASSWORD).await;
+    for user in ["changed", "deleted"] {
+        let mut add = secure.command(ADMIN, ADMIN_PASSWORD, &["user", "add", user]);
+        finish(&mut add, b"old").expect_success();
+    }
+    let deletions = vec![deletion("deleted", ScramMechanism::Sha512.code())];
+    assert_eq!(alter_users(&mut admin, deletions, vec![upsertion("changed", "new")]).await, [0, 0]);
+    for (user, password, works) in
+        [("changed", "old", false), ("deleted", "old", false), ("changed", "new", true)]
+    {
+        let mut connection = secure.files.connect(secure.server.kafka()).await;
+        assert_eq!(connection.log_in(user, password).await.is_ok(), works, "{user} {password}");
+    }
+    assert_eq!(users(&mut admin).await, [ADMIN, "changed"]);
+}
+
 async fn rules_come_and_go(node: &mut Connection) {
     let creations = vec![
         AclCreation { operation: ANY, ..may_read("t") },
@@ -185,9 +204,9 @@ async fn every_right_on_the_cluster_makes_no_admin_and_the_first_user_is_never_r
     assert_eq!(response.responses[0].error_code, InvalidConfig.code());
 
     let admin = &mut secure.log_in(ADMIN, ADMIN_PASSWORD).await;
-    assert_eq!(alter_users(admin, vec![deletion(ADMIN, 2)], Vec::new()).await, [0]);
+    // Its other credential would go too.
     assert_eq!(
-        alter_users(admin, vec![deletion(ADMIN, 1)], Vec::new()).await,
+        alter_users(admin, vec![deletion(ADMIN, 2)], Vec::new()).await,
         [PolicyViolation.code()]
     );
     secure.set_password(ADMIN, "changed").await;
