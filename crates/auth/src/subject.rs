@@ -8,9 +8,14 @@
 
 use std::str::FromStr;
 
-use regex::bytes::{Regex, RegexBuilder};
+use regex::bytes::{Captures, Regex, RegexBuilder};
 
 use crate::Failure;
+
+const POSIX_CLASSES: [&str; 13] = [
+    "alnum", "alpha", "ascii", "blank", "cntrl", "digit", "graph", "lower", "print", "punct",
+    "space", "upper", "xdigit",
+];
 
 /// The default keeps every subject.
 #[derive(Debug, Clone)]
@@ -60,9 +65,10 @@ impl Rule {
         // As in Java, classes such as \w mean ASCII.
         let build = |pattern: &str| RegexBuilder::new(pattern).unicode(false).build();
         // Alone first: a stray parenthesis could otherwise escape the anchors.
-        let whole = build(pattern).and_then(|_| build(&format!("^(?:{pattern})$")));
+        let pattern = from_java(pattern);
+        let whole = build(&pattern).and_then(|_| build(&format!("^(?:{pattern})$")));
         let pattern = whole.map_err(|error| error.to_string())?;
-        let replacement = pieces(replacement, pattern.captures_len())?;
+        let replacement = pieces(replacement, &pattern)?;
         Ok((Self::Replace { pattern, replacement, case }, rest))
     }
 
@@ -84,6 +90,30 @@ impl Rule {
     }
 }
 
+/// Rewrites what Java's patterns have and the crate `regex` writes otherwise: POSIX classes, and a hyphen after a class in brackets.
+fn from_java(pattern: &str) -> String {
+    let escapes =
+        Regex::new(r"(?-u)\\(?:([pP])\{([A-Za-z]+)\}|[dDsSwW]|.)(-?)").expect("it is valid");
+    let rewritten = escapes.replace_all(pattern.as_bytes(), |found: &Captures<'_>| {
+        let hyphen = if found[3].is_empty() { "" } else { r"\-" };
+        match (found.get(2), found[0][1]) {
+            (Some(class), sign) => {
+                let class = String::from_utf8_lossy(class.as_bytes()).to_lowercase();
+                let not = if sign == b'P' { "^" } else { "" };
+                match POSIX_CLASSES.contains(&class.as_str()) {
+                    true => format!("[[:{not}{class}:]]{hyphen}").into_bytes(),
+                    false => found[0].to_vec(),
+                }
+            }
+            (None, class) if b"dDsSwW".contains(&class) => {
+                [&found[0][..2], hyphen.as_bytes()].concat()
+            }
+            (None, _) => found[0].to_vec(),
+        }
+    });
+    String::from_utf8_lossy(&rewritten).into_owned()
+}
+
 /// Splits at the first slash that has no backslash before it.
 fn until_slash(text: &str) -> Option<(&str, &str)> {
     let mut is_escaped = false;
@@ -94,15 +124,24 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
     })
 }
 
-fn pieces(replacement: &str, group_count: usize) -> Result<Vec<Piece>, String> {
+fn pieces(replacement: &str, pattern: &Regex) -> Result<Vec<Piece>, String> {
     let (mut pieces, mut characters) = (Vec::new(), replacement.chars());
     while let Some(character) = characters.next() {
         pieces.push(match character {
             '\\' => Piece::Literal(characters.next().unwrap_or('\\')),
             '$' => {
-                let number = characters.next().and_then(|digit| digit.to_digit(10));
-                let number = number.map(|number| number as usize).filter(|n| *n < group_count);
-                Piece::Group(number.ok_or("`$` must be followed by the number of a group")?)
+                let group = match characters.next() {
+                    Some('{') => {
+                        let name: String =
+                            characters.by_ref().take_while(|it| *it != '}').collect();
+                        pattern.capture_names().position(|known| known == Some(&name))
+                    }
+                    digit => digit.and_then(|it| it.to_digit(10)).map(|number| number as usize),
+                };
+                let group = group.filter(|number| *number < pattern.captures_len());
+                Piece::Group(
+                    group.ok_or("`$` must be followed by the number of a group, or its {name}")?,
+                )
             }
             other => Piece::Literal(other),
         });
@@ -151,6 +190,18 @@ mod tests {
         }
         for text in ["", "RULE:x/y/ , DEFAULT"] {
             assert_eq!(text.parse::<SubjectRules>().unwrap().name("CN=al").unwrap(), "CN=al");
+        }
+    }
+
+    #[test]
+    fn patterns_and_replacements_are_read_as_java_reads_them() {
+        for rule in [
+            r"RULE:^CN=([\w-.]+),.*$/$1/",
+            r"RULE:CN=(\p{Alnum}+-[\p{Lower}-.]+\P{Alpha}),O=\\p\{Alnum\}/$1/",
+            r"RULE:CN=(?<user>[^,]*),.*/${user}/",
+        ] {
+            let rules: SubjectRules = rule.parse().unwrap();
+            assert_eq!(rules.name(r"CN=a1-b.2,O=\p{Alnum}").unwrap(), "a1-b.2", "{rule}");
         }
     }
 

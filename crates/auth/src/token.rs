@@ -2,6 +2,7 @@
 //!
 //! The key decides the algorithm, never the token. Keys come only from the issuer's set, never from a token's header.
 
+mod claims;
 mod keys;
 mod signatures;
 #[cfg(test)]
@@ -12,6 +13,7 @@ use jsonwebtoken::errors::ErrorKind;
 use serde_json::Value;
 use thalweg_types::{Identity, Proof, Timestamp};
 
+pub use claims::PathError;
 pub use keys::{Keys, KeysError};
 
 use crate::failure::flaw;
@@ -55,9 +57,16 @@ pub enum TokenError {
     Claim(String),
     #[error("the token has more than {GROUPS_MAX} groups")]
     TooManyGroups,
+    #[error("the issuer has left the groups out of the token; have it send fewer groups, or roles")]
+    GroupsWithheld,
 }
 
 impl Expectations {
+    /// Refuses a claim's name that could never be found, so that no rule for a group lapses unnoticed.
+    pub fn check(&self) -> Result<(), PathError> {
+        self.groups_claim.iter().chain([&self.name_claim]).try_for_each(|it| claims::check(it))
+    }
+
     /// The identity ends when the token would no longer be accepted.
     pub fn verify(&self, token: &str, keys: &Keys, now: Timestamp) -> Result<Identity, TokenError> {
         let claims = self.signed_claims(token.trim(), keys)?;
@@ -68,7 +77,7 @@ impl Expectations {
         if claims.get("nbf").is_some() && time(&claims, "nbf")?.ms_since(now) > self.clock_skew_ms {
             return Err(TokenError::Early);
         }
-        let name = claim(&claims, &self.name_claim).and_then(Value::as_str).filter(is_name);
+        let name = claims::find(&claims, &self.name_claim).and_then(Value::as_str).filter(is_name);
         let name = name.ok_or_else(|| TokenError::Claim(self.name_claim.clone()))?;
         let groups = self.groups(&claims)?.into_iter().map(|name| format!("Group:{name}").into());
         let (groups, end) = (groups.collect(), Some(end));
@@ -102,10 +111,15 @@ impl Expectations {
     /// A group that cannot be read fails the login, because a rule may deny something to it.
     fn groups<'a>(&self, claims: &'a Value) -> Result<Vec<&'a str>, TokenError> {
         let Some(path) = self.groups_claim.as_deref() else { return Ok(Vec::new()) };
-        let groups: Option<Vec<_>> = match claim(claims, path) {
+        let groups: Option<Vec<_>> = match claims::find(claims, path) {
+            None | Some(Value::Null) if claims::is_withheld(claims, path) => {
+                return Err(TokenError::GroupsWithheld);
+            }
             None | Some(Value::Null) => Some(Vec::new()),
             // Only scopes are separated by blanks. Elsewhere a blank is part of a name.
-            Some(Value::String(scopes)) if matches!(path, "scope" | "scp") => {
+            Some(Value::String(scopes))
+                if matches!(path, "scope" | "scp" | "$.scope" | "$.scp") =>
+            {
                 Some(scopes.split_whitespace().collect())
             }
             Some(Value::String(group)) => Some(vec![group.as_str()]),
@@ -118,11 +132,6 @@ impl Expectations {
             _ => Err(TokenError::Claim(path.to_owned())),
         }
     }
-}
-
-/// A claim's name may itself contain dots, as a URL does. Otherwise they lead into nested objects.
-fn claim<'a>(claims: &'a Value, path: &str) -> Option<&'a Value> {
-    claims.get(path).or_else(|| path.split('.').try_fold(claims, |object, name| object.get(name)))
 }
 
 fn time(claims: &Value, name: &str) -> Result<Timestamp, TokenError> {

@@ -164,7 +164,7 @@ async fn a_certificate_is_named_by_the_rules_where_no_header_counts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unknown_key_causes_a_read_at_most_every_ten_seconds() {
+async fn a_token_that_fits_no_key_waits_for_a_new_read_and_those_are_a_second_apart() {
     let tokens = Tokens::new(Expectations {
         issuer: "issuer".to_owned(),
         audience: vec!["log".to_owned()],
@@ -172,30 +172,35 @@ async fn an_unknown_key_causes_a_read_at_most_every_ten_seconds() {
         groups_claim: None,
         clock_skew_ms: 0,
     });
-    // The n-th read finds only the key n, except that the third fails.
+    // The n-th read finds only the key n, except that the fourth fails and the fifth finds none.
     let reads = Arc::new(AtomicUsize::new(0));
     let (counted, x) = (Arc::clone(&reads), URL_SAFE_NO_PAD.encode([9; 32]));
     tokio::spawn(tokens.clone().watch(Duration::from_hours(1), move || {
         let n = counted.fetch_add(1, Ordering::SeqCst) + 1;
-        let keys = format!(r#"{{"keys":[{{"kty":"OKP","crv":"Ed25519","kid":"{n}","x":"{x}"}}]}}"#);
-        std::future::ready(if n == 3 { Err("down".to_owned()) } else { Ok(keys) })
+        let key = format!(r#"{{"kty":"OKP","crv":"Ed25519","kid":"{n}","x":"{x}"}}"#);
+        std::future::ready(match n {
+            4 => Err("down".to_owned()),
+            5 | 6 => Ok(r#"{"keys":[]}"#.to_owned()),
+            _ => Ok(format!(r#"{{"keys":[{key}]}}"#)),
+        })
     }));
     let verify = async |key: usize| {
         let header = URL_SAFE_NO_PAD.encode(format!(r#"{{"alg":"EdDSA","kid":"{key}"}}"#));
         let failure = tokens.verify(&format!("{header}.e30.AA"), &SystemClock::new()).await;
         (failure.unwrap_err(), reads.load(Ordering::SeqCst))
     };
+    let began = tokio::time::Instant::now();
+    sleep(Duration::from_millis(1)).await;
     // A wrong signature shows that the key was found.
-    let found = || Failure::Token(TokenError::Signature);
-    assert_eq!(verify(1).await, (found(), 1));
-    assert_eq!(verify(2).await, (TokenError::UnknownKey.into(), 1));
-    sleep(Duration::from_secs(11)).await;
-    assert_eq!(verify(2).await, (found(), 2));
-    sleep(Duration::from_secs(3601)).await;
-    assert_eq!(verify(2).await, (found(), 3));
-    assert!(matches!(verify(4).await, (Failure::Unavailable(_), 3)));
-    sleep(Duration::from_secs(11)).await;
-    assert_eq!((verify(4).await, tokens.is_refresh_failing()), ((found(), 4), false));
+    assert_eq!(verify(2).await, (TokenError::Signature.into(), 2));
+    // The key of that id may have changed, so it is read again.
+    assert_eq!(verify(2).await, (TokenError::UnknownKey.into(), 3));
+    assert!(began.elapsed() >= Duration::from_secs(2));
+    assert!(matches!(verify(9).await, (Failure::Unavailable(_), 4)));
+    assert!(matches!(verify(9).await, (Failure::Unavailable(_), 4)));
+    sleep(Duration::from_millis(10_500)).await;
+    assert_eq!(verify(3).await, (TokenError::UnknownKey.into(), 6));
+    assert!(!tokens.is_refresh_failing());
 }
 
 #[tokio::test]

@@ -1,19 +1,20 @@
-//! The token issuer's keys: read at intervals, and early when a token names one that is not known.
+//! The token issuer's keys: read at intervals, and early when a token does not fit the known ones.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_auth::Failure;
-use thalweg_auth::token::{Expectations, Keys, TokenError};
+use thalweg_auth::token::{Expectations, Keys, KeysError, TokenError};
 use thalweg_env::Clock;
 use thalweg_types::Identity;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
 /// Reads are at least this far apart, so that forged tokens cannot flood the issuer.
-const PAUSE: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_secs(1);
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(10);
 
-/// Leaves a client that waits for the keys half of its time to log in.
+/// With the pause, it leaves a client that waits for the keys some of its time to log in.
 const READ_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Verifies tokens while [`Self::watch`] runs. Cheap to clone.
@@ -32,8 +33,8 @@ struct State {
     keys: Arc<Keys>,
     /// Why the last read failed. The same reason is logged once.
     failure: Option<String>,
-    /// A read has just ended, and no other can begin yet.
-    is_pausing: bool,
+    reads_begun: u64,
+    reads_ended: u64,
 }
 
 impl Tokens {
@@ -50,13 +51,14 @@ impl Tokens {
     {
         let Shared { state, wanted, .. } = &*self.0;
         loop {
+            state.send_modify(|state| state.reads_begun += 1);
             let late = |_| Err(format!("no answer within {READ_TIME_MAX:?}"));
             let json = timeout(READ_TIME_MAX, read()).await.unwrap_or_else(late);
-            let keys = json.and_then(|json| Keys::parse(&json).map_err(|error| error.to_string()));
-            state.send_modify(|state| state.replace(keys));
-            sleep(PAUSE.min(interval)).await;
-            state.send_modify(|state| state.is_pausing = false);
-            if !self.is_refresh_failing() {
+            state.send_modify(|state| state.replace(json.and_then(|json| parse(&json))));
+            if self.is_refresh_failing() {
+                sleep(PAUSE_AFTER_FAILURE.min(interval)).await;
+            } else {
+                sleep(PAUSE.min(interval)).await;
                 let _ = timeout(interval.saturating_sub(PAUSE), wanted.notified()).await;
             }
         }
@@ -66,21 +68,22 @@ impl Tokens {
         self.0.state.borrow().failure.is_some()
     }
 
+    /// A token that no known key has signed is refused only after a read that began later than the login: the issuer may have just
+    /// changed its keys, with or without a new key id.
     pub(crate) async fn verify(&self, token: &str, clock: &dyn Clock) -> Result<Identity, Failure> {
+        use TokenError::{Algorithm, Signature, UnknownKey};
         let Shared { expectations, state, wanted } = &*self.0;
-        let mut known = state.borrow().clone();
-        let mut verdict = expectations.verify(token, &known.keys, clock.now());
-        if verdict == Err(TokenError::UnknownKey) && !known.is_pausing {
-            wanted.notify_one();
-            let mut changes = state.subscribe();
-            let is_read = |now: &State| now.is_pausing || !Arc::ptr_eq(&now.keys, &known.keys);
-            // The sender is in `self`, so the wait cannot fail.
-            let _ = changes.wait_for(is_read).await;
-            known = state.borrow().clone();
-            verdict = expectations.verify(token, &known.keys, clock.now());
+        let known = state.borrow().clone();
+        match expectations.verify(token, &known.keys, clock.now()) {
+            Err(UnknownKey | Signature | Algorithm) => wanted.notify_one(),
+            verdict => return Ok(verdict?),
         }
-        match verdict {
-            Err(TokenError::UnknownKey) if known.failure.is_some() => {
+        let is_read = |now: &State| now.reads_ended > known.reads_begun || now.failure.is_some();
+        // The sender is in `self`, so the wait cannot fail.
+        let _ = state.subscribe().wait_for(is_read).await;
+        let known = state.borrow().clone();
+        match expectations.verify(token, &known.keys, clock.now()) {
+            Err(UnknownKey | Signature | Algorithm) if known.failure.is_some() => {
                 Err(Failure::Unavailable("the token issuer's keys cannot be read"))
             }
             verdict => Ok(verdict?),
@@ -88,9 +91,17 @@ impl Tokens {
     }
 }
 
+/// A set without keys is the issuer's word that it has withdrawn them all.
+fn parse(json: &str) -> Result<Keys, String> {
+    match Keys::parse(json) {
+        Err(KeysError::NoneUsable) => Ok(Keys::default()),
+        keys => keys.map_err(|error| error.to_string()),
+    }
+}
+
 impl State {
     fn replace(&mut self, read: Result<Keys, String>) {
-        self.is_pausing = true;
+        self.reads_ended += 1;
         match read {
             Ok(keys) => {
                 if self.failure.take().is_some() || self.keys.count() != keys.count() {

@@ -1,5 +1,7 @@
 //! An issuer's public keys, read from a JSON Web Key Set (RFC 7517).
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, PublicKeyUse};
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey};
 use serde_json::Value;
@@ -64,7 +66,7 @@ impl Keys {
 
 impl Key {
     fn parse(json: &Value) -> Option<Self> {
-        let jwk: Jwk = serde_json::from_value(json.clone()).ok()?;
+        let jwk: Jwk = serde_json::from_value(unpadded(json)).ok()?;
         let possible: &[Algorithm] = match &jwk.algorithm {
             AlgorithmParameters::RSA(_) => AlgorithmFamily::Rsa.algorithms(),
             AlgorithmParameters::EllipticCurve(key) => match key.curve {
@@ -90,4 +92,18 @@ impl Key {
             public,
         })
     }
+}
+
+/// Some issuers write a key's numbers in plain base64, or a modulus with the zero byte that Java puts before it.
+fn unpadded(json: &Value) -> Value {
+    let mut json = json.clone();
+    for name in ["n", "e", "x", "y"] {
+        let Some(Value::String(text)) = json.get_mut(name) else { continue };
+        *text = text.trim_end_matches('=').replace('+', "-").replace('/', "_");
+        if let ("n", Ok(bytes)) = (name, URL_SAFE_NO_PAD.decode(&*text)) {
+            let zeros = bytes.iter().take_while(|byte| **byte == 0).count();
+            *text = URL_SAFE_NO_PAD.encode(&bytes[zeros..]);
+        }
+    }
+    json
 }

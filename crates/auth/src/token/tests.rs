@@ -1,7 +1,7 @@
 //! Tokens that must get in, and tokens that must not.
 
 use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use ring::hmac;
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use serde_json::json;
@@ -81,6 +81,55 @@ fn wrong_claims_are_refused_with_the_cause() {
     ] {
         assert_eq!(with(&changes), Err(error), "{changes}");
     }
+}
+
+fn groups(path: &str, changes: &Value) -> Result<Vec<String>, TokenError> {
+    let keys = Keys::parse(&json!({ "keys": [jwk(1)] }).to_string()).unwrap();
+    let expectations = Expectations { groups_claim: Some(path.to_owned()), ..expectations() };
+    expectations.check().unwrap();
+    let token = token(&json!({ "alg": "EdDSA" }), changes, by(1));
+    Ok(expectations.verify(&token, &keys, NOW)?.groups.iter().map(ToString::to_string).collect())
+}
+
+#[test]
+fn groups_are_found_in_the_usual_notations_and_others_are_refused_at_the_start() {
+    let claims = json!({ "a": { "b": ["x"], "my.app": { "roles": ["x"] } } });
+    for path in
+        ["a.b", "$.a.b", "$.a.b[*]", "a.my.app.roles", "$['a'][\"my.app\"].roles", "$.[a].[b]"]
+    {
+        assert_eq!(groups(path, &claims).unwrap(), ["Group:x"], "{path}");
+    }
+    for path in ["$.", "$..b", "$.a.*", "$.a[*].b", "$.a[0]", "$.a[?(@.b)]", "$['a'", "$['a','b']"]
+    {
+        let expectations = Expectations { groups_claim: Some(path.to_owned()), ..expectations() };
+        assert!(expectations.check().is_err(), "{path}");
+    }
+}
+
+#[test]
+fn a_token_whose_groups_were_left_out_is_refused() {
+    for withheld in [json!({ "_claim_names": { "groups": "src1" } }), json!({ "hasgroups": true })]
+    {
+        for path in ["groups", "$.groups"] {
+            assert_eq!(groups(path, &withheld), Err(TokenError::GroupsWithheld), "{withheld}");
+        }
+        assert_eq!(groups("roles", &withheld), Ok(Vec::new()));
+    }
+    assert_eq!(groups("groups", &json!({ "hasgroups": false })), Ok(Vec::new()));
+}
+
+#[test]
+fn a_modulus_may_be_padded() {
+    let mut samples: Value = include_str!("samples.json").parse().unwrap();
+    for key in samples["keys"].as_array_mut().unwrap() {
+        if let Some(modulus) = key["n"].as_str().map(|it| URL_SAFE_NO_PAD.decode(it).unwrap()) {
+            key["n"] = STANDARD.encode([&[0], &modulus[..]].concat()).into();
+        }
+    }
+    let keys = Keys::parse(&samples.to_string()).unwrap();
+    assert!(
+        expectations().verify(samples["tokens"]["RS256"].as_str().unwrap(), &keys, NOW).is_ok()
+    );
 }
 
 #[test]

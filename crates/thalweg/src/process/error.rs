@@ -21,6 +21,8 @@ pub(super) enum StartError {
     Tls(#[from] thalweg_tls::FileError),
     #[error("tls.principal_mapping_rules: {0}")]
     Subjects(#[from] thalweg_auth::subject::RulesError),
+    #[error("sasl.token: {0}")]
+    TokenClaim(#[from] thalweg_auth::token::PathError),
     #[error("sasl.token.keys: {location}: {reason}")]
     TokenKeys { location: thalweg_settings::KeysLocation, reason: String },
     #[error("controller: {0}")]

@@ -52,7 +52,7 @@ pub(super) fn authenticator(
     Ok(authenticator)
 }
 
-/// For the Kafka and gRPC listeners, before any login is required of them.
+/// For the listeners of clients, before any login is required of them.
 pub(super) fn policy(
     settings: &Settings,
     service: Service,
@@ -72,13 +72,15 @@ fn tokens(
     let Some(location) = &settings.keys else { return Ok(None) };
     let source = KeySource::open(location, settings.ca_file.clone())
         .map_err(|reason| StartError::TokenKeys { location: location.clone(), reason })?;
-    let tokens = Tokens::new(Expectations {
+    let expectations = Expectations {
         issuer: settings.issuer.clone(),
         audience: settings.audience.clone(),
         name_claim: settings.name_claim.clone(),
         groups_claim: Some(settings.groups_claim.clone()).filter(|claim| !claim.is_empty()),
         clock_skew_ms: settings.clock_skew_ms,
-    });
+    };
+    expectations.check()?;
+    let tokens = Tokens::new(expectations);
     let interval = Duration::from_millis(settings.refresh_interval_ms);
     tokio::spawn(tokens.clone().watch(interval, move || source.clone().read()));
     let reported = tokens.clone();
