@@ -63,6 +63,10 @@ impl Policy {
         self.strangers.is_some()
     }
 
+    pub fn has_proxies(&self) -> bool {
+        !self.proxies.is_empty()
+    }
+
     pub fn is_proxy(&self, peer: SocketAddr) -> bool {
         self.proxies.iter().any(|network| network.contains(&peer.ip().to_canonical()))
     }

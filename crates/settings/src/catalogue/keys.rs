@@ -813,7 +813,7 @@ pub const KEYS: &[Key] = &[
         "gateway.proxy_from",
         Kind::Networks,
         Default::Text(""),
-        "Proxies that may begin a Kafka or gRPC connection with a PROXY v2 header, which gives the \
+        "Proxies that may begin a connection with a PROXY v2 header, which gives the \
          client's address.",
     ),
     Key::new(
@@ -1008,7 +1008,7 @@ pub const KEYS: &[Key] = &[
         "edge.proxy_header",
         Kind::Boolean,
         Default::Boolean(false),
-        "Send each Kafka and gRPC client's address to the gateway in a PROXY v2 header. The \
+        "Send each client's address to the gateway in a PROXY v2 header. The \
          gateways must list the edge in `gateway.proxy_from`.",
     )
     .in_cluster_only(),

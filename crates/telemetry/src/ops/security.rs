@@ -88,7 +88,8 @@ impl Security {
         }
     }
 
-    async fn open(self, socket: TcpStream, peer: SocketAddr) -> Option<(Box<dyn Io>, Client)> {
+    async fn open(self, mut socket: TcpStream, peer: SocketAddr) -> Option<(Box<dyn Io>, Client)> {
+        let peer = self.policy.client_address(&mut socket, peer).await?;
         let stranger = self.policy.admit(Some(peer)).ok()?;
         let session = Arc::new(HttpSession::new(&self.policy, stranger));
         let mut connected = Caller::anonymous(NAME, Some(peer));

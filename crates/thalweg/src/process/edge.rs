@@ -48,10 +48,8 @@ impl Composition for Edge {
         let mut forwarders = Vec::with_capacity(listeners.len());
         for (name, listener, settings) in listeners {
             say(&format!("{name} listening on {}", listener.local_addr()?))?;
-            // The HTTP listener takes no header.
-            let names_client = edge.proxy_header && name != "http";
             let gateways =
-                Gateways::new(name, settings.gateways.clone(), names_client, metrics.clone());
+                Gateways::new(name, settings.gateways.clone(), edge.proxy_header, metrics.clone());
             check(&machine, name, gateways.are_reached());
             forwarders.push(Forwarder::start(listener, gateways, edge.connections_max));
         }

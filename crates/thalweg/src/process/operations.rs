@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use thalweg_login::Policy;
 use thalweg_settings::{Protocol, Service, Settings};
 use thalweg_telemetry::Readiness;
 use thalweg_telemetry::ops::{self, MayWatch, OpsHandle, Security};
@@ -81,11 +80,13 @@ impl Operations {
     }
 }
 
-/// `None` for plain HTTP that is open to all.
+/// `None` for plain HTTP that is open to all, with no proxy before it.
 fn security(settings: &Settings, machine: &Machine) -> Option<Security> {
-    let protocol = Some(settings.operations.protocol).filter(|it| *it != Protocol::Plaintext)?;
+    let (protocol, open) = (settings.operations.protocol, machine.policy.clone());
+    if protocol == Protocol::Plaintext && !open.has_proxies() {
+        return None;
+    }
     let tls = machine.tls_acceptor(Application::Http, CONNECTIONS_EXPECTED_MAX);
-    let open = Policy::new(machine.authenticator.clone());
     let watchers = Arc::clone(&machine.watchers);
     let has_right = move |caller: &Caller| {
         // An empty image has no rules, and so would allow everything.

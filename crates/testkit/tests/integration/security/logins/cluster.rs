@@ -19,6 +19,7 @@ struct Edge {
     process: Child,
     kafka: SocketAddr,
     grpc: SocketAddr,
+    http: SocketAddr,
 }
 
 impl Edge {
@@ -36,9 +37,9 @@ impl Edge {
         let lines =
             BufReader::new(process.stdout.as_mut().expect("piped")).lines().map_while(Result::ok);
         let mut addresses = lines.filter_map(|line| line.rsplit(' ').next()?.parse().ok());
-        let (kafka, grpc) =
-            addresses.next().zip(addresses.next()).expect("it says where it listens");
-        Self { process, kafka, grpc }
+        let [kafka, grpc, http] =
+            std::array::from_fn(|_| addresses.next().expect("it says where it listens"));
+        Self { process, kafka, grpc, http }
     }
 }
 
@@ -80,6 +81,25 @@ async fn assert_proxies(cluster: &Cluster, files: &Files, edge: &Edge) {
     }
 }
 
+/// The same for the console and the metrics.
+async fn assert_http_proxy(cluster: &mut Cluster, files: &Files) {
+    cluster.kill(Party::Gateway(1));
+    cluster.set(Party::Gateway(1), "operations.protocol", "SASL_SSL");
+    cluster.restart(Party::Gateway(1));
+    let edge = Edge::before(cluster, files);
+    let socket = connect_from("127.0.0.9", edge.http).await;
+    let stream = files.connector(Application::Http).connect("127.0.0.1", socket).await;
+    let login = basic(ADMIN, "wrong");
+    let request = format!("GET /metrics HTTP/1.1\r\nhost: a\r\nauthorization: {login}\r\n\r\n");
+    let mut stream = stream.expect("TLS");
+    stream.write_all(request.as_bytes()).await.expect("it is open");
+    stream.flush().await.expect("it is open");
+    let is_named = |line: &str| line.contains("login failed") && line.contains("peer=127.0.0.9:");
+    wait_until("a login over HTTP fails", || {
+        cluster.whole_log(Party::Gateway(1)).lines().any(is_named)
+    });
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_takes_logins_and_no_process_repeats_a_secret() {
     let test = "security::logins::cluster";
@@ -92,7 +112,7 @@ async fn every_node_takes_logins_and_no_process_repeats_a_secret() {
     {
         shape = shape.with(key, value);
     }
-    let Some(cluster) = Cluster::start(test, &shape) else { return };
+    let Some(mut cluster) = Cluster::start(test, &shape) else { return };
     let edge = Edge::before(&cluster, &files);
     let (token, admin) = (token("carol"), basic(ADMIN, ADMIN_PASSWORD));
 
@@ -127,4 +147,5 @@ async fn every_node_takes_logins_and_no_process_repeats_a_secret() {
         let leak = outputs.iter().flat_map(|text| text.lines()).find(|line| line.contains(secret));
         assert_eq!(leak, None);
     }
+    assert_http_proxy(&mut cluster, &files).await;
 }
