@@ -155,6 +155,9 @@ fn reason(error: &io::Error) -> Option<String> {
         Error::AlertReceived(AlertDescription::UnknownCA) => {
             "the client does not trust this server's certificate"
         }
+        Error::InvalidCertificate(error) if let Some(cause) = crate::unverifiable(error) => {
+            return Some(format!("the client's certificate {cause}"));
+        }
         other => return Some(other.to_string()),
     };
     Some(reason.to_owned())

@@ -33,6 +33,7 @@ pub(crate) struct Summary {
     pub(crate) not_after: Timestamp,
     /// It may sign other certificates.
     pub(crate) is_root: bool,
+    pub(crate) is_self_issued: bool,
 }
 
 impl Summary {
@@ -47,6 +48,7 @@ impl Summary {
             not_before: time(certificate.validity().not_before),
             not_after: time(certificate.validity().not_after),
             is_root: certificate.is_ca(),
+            is_self_issued: certificate.subject() == certificate.issuer(),
         })
     }
 }

@@ -133,6 +133,9 @@ impl From<io::Error> for ConnectError {
             Error::InvalidCertificate(error @ CertificateError::NotValidForNameContext { .. }) => {
                 Self::OtherHost(error.to_string())
             }
+            Error::InvalidCertificate(error) if let Some(cause) = crate::unverifiable(error) => {
+                Self::Other(format!("the server's certificate {cause}"))
+            }
             Error::AlertReceived(Alert::CertificateRequired) => Self::CertificateRequired,
             Error::AlertReceived(
                 alert @ (Alert::UnknownCA

@@ -34,12 +34,18 @@ pub use authority::{Authority, IssueError, Issued, Usage};
 pub use certificate::hosts_in;
 pub use connect::{ClientFiles, ConnectError, Connector};
 pub use handshakes::{Handshake, Handshakes};
-pub use node::{Node, NodeAcceptor, NodeFiles, NodeIdentity, NodeStream, Role, labelled_root};
+pub use node::{
+    Node, NodeAcceptor, NodeFiles, NodeIdentity, NodeStream, Role, labelled_root, roles_in,
+};
 pub use pem::{FileError, FileProblem};
 pub use reloads::Figures;
 pub use server::{ClientCertificates, Server, ServerFiles};
 pub use stream::ServerStream;
 pub use threads::HandshakeThreads;
+
+/// The usual recipe for Kafka's certificates names no extension, and OpenSSL before 3.2 then makes version 1.
+const MAKE_VERSION_3: &str =
+    "add `-extfile <(echo basicConstraints=CA:FALSE)` to the `openssl x509 -req` that signs it";
 
 /// What is spoken inside TLS.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,4 +92,24 @@ pub fn client_provider() -> Arc<CryptoProvider> {
 /// The TLS error inside an I/O error, if there is one.
 fn tls_error(error: &std::io::Error) -> Option<&rustls::Error> {
     error.get_ref()?.downcast_ref()
+}
+
+/// Why a peer's certificate is refused although Kafka would take it, and the cure. It completes "the certificate ...".
+fn unverifiable(error: &rustls::CertificateError) -> Option<String> {
+    // rustls passes most of these on as opaque errors of its verifier.
+    let name = format!("{error:?}");
+    Some(match () {
+        () if name.contains("UnsupportedCertVersion") => {
+            format!("is X.509 version 1, and version 3 is needed; {MAKE_VERSION_3}")
+        }
+        () if name.contains("CaUsedAsEndEntity") => {
+            "is marked as a root; make it with `openssl req \
+             -x509 -addext basicConstraints=CA:FALSE`"
+                .to_owned()
+        }
+        () if name.contains("UnsupportedSignatureAlgorithm") => "has a signature that cannot be \
+             verified; sign it with RSA, Ed25519, or P-256 or P-384 and `-sha256` or `-sha384`"
+            .to_owned(),
+        () => return None,
+    })
 }

@@ -35,7 +35,7 @@ use crate::pem::{FileError, FileProblem, Pem};
 use crate::reloads::{Figures, Reloads};
 pub use handshake::NodeAcceptor;
 use roots::Roots;
-pub use roots::labelled_root;
+pub use roots::{labelled_root, roles_in};
 pub use stream::NodeStream;
 
 /// A certificate that a node signs for itself is valid for this long before and after. With the daily renewal, clocks may differ by six

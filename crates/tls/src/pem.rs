@@ -15,7 +15,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 
 use crate::certificate::Summary;
-use crate::{IssueError, Role};
+use crate::{IssueError, MAKE_VERSION_3, Role};
 
 /// A system's bundle of all public roots has about 250 KiB.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
@@ -70,7 +70,7 @@ pub enum FileProblem {
          P-256 or P-384, or Ed25519"
     )]
     UnsupportedKey,
-    #[error("a certificate is damaged or is not X.509 version 3")]
+    #[error("a certificate is damaged or is not X.509 version 3; {MAKE_VERSION_3}")]
     BadCertificate,
     #[error("the private key does not match the first certificate in {}", .0.display())]
     KeyMismatch(PathBuf),
@@ -78,6 +78,8 @@ pub enum FileProblem {
     Expired(Timestamp),
     #[error("the certificate is not valid before {0}; check this machine's clock")]
     NotYetValid(Timestamp),
+    #[error("the intermediate certificate {subject} is valid only from {from} to {to}")]
+    Intermediate { subject: String, from: Timestamp, to: Timestamp },
     #[error("a key that signs certificates must be PKCS #8; convert it with `openssl pkey`")]
     KeyNotPkcs8,
     #[error("cannot write the file: {0}")]
@@ -116,7 +118,8 @@ impl Pem {
         Ok(Self { path: path.to_owned(), text: ascii.map(char::from).collect() })
     }
 
-    /// This file's certificates with the key in `key`, and a summary of the first certificate. It must be valid at `now`.
+    /// This file's certificates with the key in `key`, and a summary of the first certificate. The chain must be valid at `now`, and
+    /// its earliest end counts. Roots in it do not, because peers use their own copies.
     pub(crate) fn with_key(
         &self,
         key: &Self,
@@ -124,7 +127,7 @@ impl Pem {
     ) -> Result<(CertifiedKey, Summary), FileError> {
         let chain = self.certificates()?;
         let summary = chain.first().and_then(|first| Summary::of(first));
-        let summary = summary.ok_or_else(|| self.error(FileProblem::BadCertificate))?;
+        let mut summary = summary.ok_or_else(|| self.error(FileProblem::BadCertificate))?;
         let signer = crate::provider().key_provider.load_private_key(key.key()?);
         let signer = signer.map_err(|_| key.error(FileProblem::UnsupportedKey))?;
         let pair = CertifiedKey::new(chain, signer);
@@ -139,6 +142,15 @@ impl Pem {
         }
         if now < summary.not_before {
             return Err(self.error(FileProblem::NotYetValid(summary.not_before)));
+        }
+        let others = pair.cert.iter().skip(1).filter_map(|der| Summary::of(der));
+        for Summary { subject, not_before: from, not_after: to, .. } in
+            others.filter(|other| !other.is_self_issued)
+        {
+            if !(from..=to).contains(&now) {
+                return Err(self.error(FileProblem::Intermediate { subject, from, to }));
+            }
+            summary.not_after = summary.not_after.min(to);
         }
         Ok((pair, summary))
     }

@@ -15,7 +15,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use thalweg_settings::text::Wide;
-use thalweg_tls::{Authority, Node, NodeFiles, Role, labelled_root};
+use thalweg_tls::{Authority, Node, NodeFiles, Role, labelled_root, roles_in};
 
 use super::files::{self, NewFile, at};
 use super::{incomplete, root};
@@ -57,6 +57,13 @@ pub(super) fn take(step: RootsStep, directory: &Path) -> Result<(), Failure> {
 
 fn add(directory: &Path) -> Result<(), Failure> {
     let path = directory.join(ALL);
+    let known = roles_in(&path).map_err(incomplete)?;
+    if let Some(role) = Role::ALL.into_iter().find(|role| !known.contains(role)) {
+        return Err(Failure::Usage(format!(
+            "{ALL} has no root for the role {role}, so the new file would cut those nodes off; copy \
+             it from a running node"
+        )));
+    }
     let mut listed = fs::read(&path).map_err(at(&path))?;
     // The new roots are ASCII, which would garble a file in UTF-16.
     if let Some(text) = Wide::of(&listed).and_then(|wide| wide.decode(&listed)) {

@@ -48,6 +48,14 @@ pub fn labelled_root(role: Role, certificate: &str) -> String {
     format!("{LABEL} {role}\n{certificate}")
 }
 
+/// The role of each root in a file, expired or not.
+///
+/// # Errors
+/// If a node could not read the file.
+pub fn roles_in(path: &std::path::Path) -> Result<Vec<Role>, FileError> {
+    Ok(Roots::read(&Pem::read(path)?)?.roots.iter().map(|root| root.role).collect())
+}
+
 impl Roots {
     pub(super) fn read(file: &Pem) -> Result<Self, FileError> {
         let read = |(index, (label, der)): (usize, (&str, CertificateDer<'static>))| {

@@ -1,6 +1,6 @@
 //! PEM files as people save them, and the ones that cannot be used.
 
-use thalweg_tls::{Server, ServerFiles};
+use thalweg_tls::{Authority, Server, ServerFiles, Usage};
 
 use crate::{DAY, Folder, seconds};
 
@@ -68,6 +68,25 @@ fn a_certificate_must_be_valid_now() {
         let error = folder.load(false).unwrap_err().to_string();
         assert!(error.contains(cause), "{error}");
     }
+}
+
+#[test]
+fn the_whole_chain_must_be_valid_and_its_earliest_end_counts() {
+    let folder = Folder::new();
+    let pair = folder.server_pair(seconds(-DAY, 90 * DAY));
+    let with = |further: &str| {
+        folder.install(&pair);
+        folder.write("server.pem", format!("{}{further}", pair.certificate));
+        folder.load(false).map(|server| server.figures().expires_at)
+    };
+    let between = |validity| folder.authority.issue("between", Usage::Client, validity).unwrap();
+
+    let error = with(&between(seconds(-2 * DAY, -DAY)).certificate).unwrap_err().to_string();
+    assert!(error.contains("intermediate certificate CN=between is valid only"), "{error}");
+    let end = with(&between(seconds(-DAY, 5 * DAY)).certificate).unwrap();
+    assert!(seconds(4 * DAY, 6 * DAY).contains(&end));
+    let expired_root = Authority::new("old", seconds(-2 * DAY, -DAY)).unwrap();
+    assert!(seconds(89 * DAY, 91 * DAY).contains(&with(&expired_root.root().certificate).unwrap()));
 }
 
 #[test]

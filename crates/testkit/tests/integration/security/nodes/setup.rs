@@ -37,6 +37,17 @@ fn the_steps_to_new_roots_are_refused_out_of_order() {
     let listed = || fs::read_to_string(secrets.file("nodes.pem")).unwrap().matches("role:").count();
     assert!(step("switch").expect_failure().contains("run `--roots add`"));
     let old = fs::read(secrets.file("nodes.pem")).unwrap();
+    let first_root = String::from_utf8_lossy(&old)
+        .split_inclusive("END CERTIFICATE-----")
+        .next()
+        .unwrap()
+        .to_owned();
+    for (partial, cause) in [("", "the file is empty"), (&first_root, "would cut those nodes off")]
+    {
+        fs::remove_file(secrets.file("nodes.pem")).unwrap();
+        fs::write(secrets.file("nodes.pem"), partial).unwrap();
+        assert!(step("add").expect_failure().contains(cause));
+    }
     let in_utf16: Vec<_> = old.iter().flat_map(|byte| [*byte, 0]).collect();
     fs::remove_file(secrets.file("nodes.pem")).unwrap();
     fs::write(secrets.file("nodes.pem"), [&[0xff, 0xfe], &in_utf16[..]].concat()).unwrap();
