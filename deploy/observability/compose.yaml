@@ -14,7 +14,7 @@ services:
       - ./observability/prometheus.yaml:/etc/prometheus/prometheus.yaml:ro
       - ./observability/alerts.yaml:/etc/prometheus/alerts.yaml:ro
       - prometheus:/prometheus
-    ports: ["${THALWEG_BIND:-127.0.0.1}:${PROMETHEUS_PORT:-9090}:9090"]
+    ports: ["${THALWEG_OBSERVABILITY_BIND:-127.0.0.1}:${PROMETHEUS_PORT:-9090}:9090"]
 
   grafana:
     image: ${GRAFANA_IMAGE:-grafana/grafana:12.1.0}
@@ -26,7 +26,7 @@ services:
     volumes:
       - ./observability/grafana/provisioning:/etc/grafana/provisioning:ro
       - ./observability/grafana/dashboards:/etc/grafana/dashboards:ro
-    ports: ["${THALWEG_BIND:-127.0.0.1}:${GRAFANA_PORT:-3000}:3000"]
+    ports: ["${THALWEG_OBSERVABILITY_BIND:-127.0.0.1}:${GRAFANA_PORT:-3000}:3000"]
     depends_on: [prometheus]
 
 volumes:

@@ -3,8 +3,7 @@
 use std::fmt::{Display, Write as _};
 
 use maud::{Markup, Render, html};
-
-use crate::html::text::is_hidden;
+use thalweg_notation::hidden::is_hidden;
 
 /// A command with a longer word is left out.
 const WORD_BYTES_MAX: usize = 4096;

@@ -58,7 +58,11 @@ pub(crate) fn run(command: impl Future<Output = Result<(), Failure>>) -> ExitCod
         Err(failure) if failure.is_closed_pipe() => ExitCode::SUCCESS,
         Err(failure) => {
             let failure = wrong_port::explain(failure);
-            eprintln!("thalweg: {failure}");
+            // A message may repeat what another client has called itself.
+            eprintln!(
+                "thalweg: {}",
+                thalweg_notation::hidden::escaped(&failure.to_string(), &['\n', '\t'])
+            );
             ExitCode::from(failure.exit_code())
         }
     }

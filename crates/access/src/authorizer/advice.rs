@@ -11,6 +11,8 @@ use thalweg_types::access::{Operation, ResourceType, Right};
 /// A longer name would not leave the command whole within the message of a gRPC error.
 const NAME_BYTES_MAX: usize = 255;
 
+const UUID_BYTES: usize = 36;
+
 /// The command that grants `right` to `principal` and nothing more; `None` if there is no such command.
 pub fn allow_command(principal: &str, right: Right<'_>) -> Option<String> {
     // In a rule, these stand for all names.
@@ -18,6 +20,29 @@ pub fn allow_command(principal: &str, right: Right<'_>) -> Option<String> {
         return None;
     }
     command("allow", principal, right.operation, right.resource, right.name)
+}
+
+/// The command that lets a producer use this transactional id. Frameworks end their ids with a counter or a UUID, so such an id gets a
+/// rule for its prefix.
+pub(super) fn transact_command(principal: &str, id: &str) -> Option<String> {
+    let mut stem = id.trim_end_matches(|it: char| it.is_ascii_digit() || it == '-');
+    // Kafka Streams puts a UUID before the counter.
+    let starts = id.char_indices().map(|(at, _)| at);
+    let mut uuids = starts.filter(|at| id.get(*at..*at + UUID_BYTES).is_some_and(is_uuid));
+    if let Some(at) = uuids.next() {
+        stem = &id[..at];
+    }
+    let prefix = id.get(..stem.len() + usize::from(id[stem.len()..].starts_with('-')))?;
+    match stem.is_empty() || prefix == id {
+        true => allow_command(principal, Operation::Write.on_transactional_id(id)),
+        false => allow_command(principal, Operation::Write.on_transactional_id(prefix))
+            .map(|command| command + " --prefix"),
+    }
+}
+
+fn is_uuid(text: &str) -> bool {
+    let is_hex = |part: &str| part.bytes().all(|byte| byte.is_ascii_hexdigit());
+    text.split('-').map(str::len).eq([8, 4, 4, 4, 12]) && text.split('-').all(is_hex)
 }
 
 /// The command that removes a rule that denies.
@@ -97,6 +122,20 @@ mod tests {
         assert_eq!(command(Operation::Write.on_topic("a.b")), format!("{start} Write --topic a.b"));
         assert_eq!(command(Operation::Read.on_group("-g")), format!("{start} Read --group=-g"));
         assert_eq!(command(Operation::Alter.on_cluster()), format!("{start} Alter --cluster"));
+    }
+
+    #[test]
+    fn a_generated_transactional_id_gets_a_rule_for_its_prefix() {
+        for (id, named) in [
+            ("billing", "billing"),
+            ("7", "7"),
+            ("tx-0", "tx- --prefix"),
+            ("flink-3-1842", "flink- --prefix"),
+            ("app-3f1c2a9e-77b0-4c1d-9e55-0a1b2c3d4e5f-1", "app- --prefix"),
+        ] {
+            let expected = format!("thalweg acl allow User:a Write --transactional-id {named}");
+            assert_eq!(transact_command("User:a", id), Some(expected));
+        }
     }
 
     #[test]

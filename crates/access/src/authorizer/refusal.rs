@@ -7,7 +7,7 @@ use thalweg_rpc::Error;
 use thalweg_types::access::{Operation, ResourceType, Right};
 use thalweg_types::{ErrorCode, Identity, TopicId};
 
-use super::advice::{allow_command, remove_command};
+use super::advice::{allow_command, remove_command, transact_command};
 
 /// Longest part of a client's name for a resource that is repeated.
 const NAME_BYTES_MAX: usize = 255;
@@ -29,6 +29,16 @@ impl Refusal {
                 format!("refused by the rule: {deny}"),
                 remove_command(deny).map(|command| format!("; to remove the rule: {command}")),
             ),
+            // A producer meets Describe first, when it looks for its coordinator. Write includes that.
+            None if right.resource == ResourceType::TransactionalId
+                && matches!(right.operation, Operation::Describe | Operation::Write) =>
+            {
+                (
+                    "no rule allows it".to_owned(),
+                    transact_command(&identity.principal, right.name)
+                        .map(|command| format!("; to allow its transactions: {command}")),
+                )
+            }
             None => (
                 "no rule allows it".to_owned(),
                 allow_command(&identity.principal, right)

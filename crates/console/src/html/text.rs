@@ -2,27 +2,14 @@
 
 use jiff::Timestamp;
 use maud::{Markup, html};
-use thalweg_notation::amounts;
+use thalweg_notation::{amounts, hidden};
 
 /// Longer names are cut. Topic names are at most this long.
 const NAME_CHARACTERS_MAX: usize = 249;
 
-/// Characters that are invisible, or that reorder the text around them.
-pub(crate) fn is_hidden(character: char) -> bool {
-    character.is_control()
-        || matches!(character, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
-}
-
 /// Writes hidden characters as escapes, except line breaks and tabs.
 pub(crate) fn visible(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
-    for character in text.chars() {
-        match is_hidden(character) && !matches!(character, '\n' | '\t') {
-            true => shown.extend(character.escape_default()),
-            false => shown.push(character),
-        }
-    }
-    shown
+    hidden::escaped(text, &['\n', '\t'])
 }
 
 /// One line of bounded length.

@@ -4,7 +4,6 @@ import queue
 import sys
 
 import grpc
-
 from grpc_member import member
 from thalweg.admin.v1 import admin_pb2, admin_pb2_grpc
 from thalweg.common.v1 import common_pb2

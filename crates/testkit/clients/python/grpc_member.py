@@ -8,7 +8,6 @@ import time
 from typing import NoReturn
 
 import grpc
-
 from thalweg.consumer.v1 import consumer_pb2, consumer_pb2_grpc
 
 PROTOCOLS = {"consumer": consumer_pb2.GROUP_PROTOCOL_CONSUMER, "range": consumer_pb2.GROUP_PROTOCOL_CLASSIC}

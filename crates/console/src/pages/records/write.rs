@@ -2,12 +2,12 @@
 
 use maud::html;
 use serde_json::json;
+use thalweg_notation::hidden::is_hidden;
 use thalweg_proto::common::v1::Header;
 use thalweg_proto::producer::v1 as proto;
 
 use crate::command::Command;
 use crate::html::payload::Payload;
-use crate::html::text::is_hidden;
 use crate::html::{Page, widgets};
 use crate::pages::{Changed, topic};
 use crate::problem::Problem;

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use jiff::Timestamp as Instant;
 use serde::ser::{Serialize, SerializeMap, Serializer};
+use thalweg_notation::hidden;
 use thalweg_record::{Record, RecordHeader};
 use thalweg_types::{Offset, Timestamp};
 
@@ -170,18 +171,10 @@ fn bytes_entry<M: SerializeMap>(
     }
 }
 
-/// Text that cannot upset a terminal: control characters and broken UTF-8 are shown, not sent.
+/// Text that cannot upset a terminal: hidden characters and broken UTF-8 are shown, not sent.
 pub(crate) fn text(bytes: Option<&[u8]>) -> String {
     let Some(bytes) = bytes else { return "null".to_owned() };
-    let mut shown = String::with_capacity(bytes.len());
-    for character in String::from_utf8_lossy(bytes).chars() {
-        if character.is_control() {
-            shown.extend(character.escape_default());
-        } else {
-            shown.push(character);
-        }
-    }
-    shown
+    hidden::escaped(&String::from_utf8_lossy(bytes), &[])
 }
 
 pub(crate) fn shortened(text: &str) -> String {
