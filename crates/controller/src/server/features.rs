@@ -41,7 +41,11 @@ pub(super) async fn update(
             .iter()
             .any(|record| record.key() == Key::Feature(SECURITY_VERSION.into()))
         {
-            decision.records.extend(image.security_after(&decision.records, &policy));
+            // Without a first user, the secret waits for the next active controller. Until then a node of release 0.1.0 that is started by
+            // mistake can still read the metadata, and so says why it must not run.
+            if policy.credentials.as_ref().is_some_and(|it| it.first_user.is_some()) {
+                decision.records.extend(image.security_after(&decision.records, &policy));
+            }
         }
         Ok(decision)
     };
