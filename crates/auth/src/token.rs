@@ -117,9 +117,7 @@ impl Expectations {
             }
             None | Some(Value::Null) => Some(Vec::new()),
             // Only scopes are separated by blanks. Elsewhere a blank is part of a name.
-            Some(Value::String(scopes))
-                if matches!(path, "scope" | "scp" | "$.scope" | "$.scp") =>
-            {
+            Some(Value::String(scopes)) if claims::is_scope(path) => {
                 Some(scopes.split_whitespace().collect())
             }
             Some(Value::String(group)) => Some(vec![group.as_str()]),

@@ -30,14 +30,22 @@ pub(super) fn find<'a>(claims: &'a Value, path: &str) -> Option<&'a Value> {
 /// Whether the issuer says that it has left the claim out, as Entra ID does with more than 200 groups. `_claim_names` is from OpenID
 /// Connect Core, section 5.6.2.
 pub(super) fn is_withheld(claims: &Value, path: &str) -> bool {
-    let names = steps(path).unwrap_or_else(|| vec![path]);
-    let first = names.first().copied().unwrap_or_default();
+    let first = names(path).first().copied().unwrap_or_default();
     let elsewhere = &claims["_claim_names"];
     let is_elsewhere = |name| elsewhere.get(name).is_some();
     let has_groups = claims.get("hasgroups").is_some_and(|has| *has != false && *has != "false");
     is_elsewhere(first)
         || first.split('.').next().is_some_and(is_elsewhere)
         || (first == "groups" && has_groups)
+}
+
+pub(super) fn is_scope(path: &str) -> bool {
+    matches!(names(path)[..], ["scope" | "scp"])
+}
+
+/// A setting that is not JSONPath counts as one name.
+fn names(path: &str) -> Vec<&str> {
+    steps(path).unwrap_or_else(|| vec![path])
 }
 
 fn is_json_path(path: &str) -> bool {

@@ -107,6 +107,15 @@ fn groups_are_found_in_the_usual_notations_and_others_are_refused_at_the_start()
 }
 
 #[test]
+fn only_scopes_are_split_at_blanks_in_every_notation() {
+    let claims = json!({ "scope": "a b", "scp": "a b", "team": "a b" });
+    for path in ["scope", "scp", "$.scope", "$['scope']", "$.[scp]", "$.scp[*]"] {
+        assert_eq!(groups(path, &claims).unwrap(), ["Group:a", "Group:b"], "{path}");
+    }
+    assert_eq!(groups("$.team", &claims).unwrap(), ["Group:a b"]);
+}
+
+#[test]
 fn a_token_whose_groups_were_left_out_is_refused() {
     for withheld in [json!({ "_claim_names": { "groups": "src1" } }), json!({ "hasgroups": true })]
     {
