@@ -1,8 +1,8 @@
 //! The log dir's checkpoint: how far each log's segments hold what the journal holds.
 //!
-//! One file for all logs of the dir, replaced as a whole after every pass of writing behind. It is a cache: recovery without it scans
-//! the last segment of each log and replays all of the journal, and comes to the same result. With it, recovery looks only at what
-//! is newer. It is one frame (see `frame.rs`), whose payload is, little-endian:
+//! One file for all logs of the dir, replaced as a whole after every pass of writing behind, and when high watermarks have moved.
+//! Recovery without it scans the last segment of each log and replays all of the journal, and finds the same records. With it, recovery
+//! looks only at what is newer. It is one frame (see `frame.rs`), whose payload is, little-endian:
 //!
 //! ```text
 //! version 1 | logs 4 |
@@ -38,6 +38,7 @@ pub(crate) struct LogCheckpoint {
     /// Everything the journal says about this log below this stream position is in the folder or in this entry.
     pub(crate) covered_position: u64,
     pub(crate) log_start: Offset,
+    /// May lie beyond `active`, among flushed records that only the journal has.
     pub(crate) high_watermark: Offset,
     /// The newest the log was told of, even when it wrote nothing.
     pub(crate) leader_epoch: LeaderEpoch,

@@ -19,6 +19,7 @@ use crate::layout::{self, StorageMeta};
 use crate::log::Log;
 
 mod background;
+mod checkpoints;
 mod create;
 mod pace;
 mod presence;

@@ -438,6 +438,8 @@ impl Log {
             let mut state = self.state.lock();
             let log_end = state.core.offsets().log_end();
             state.core.flushed(log_end);
+            // It may lie among the batches that only the journal had.
+            state.core.follow_high_watermark(files.checkpoint.high_watermark.min(log_end));
             // The journal may have added batches that a leader had cleaned.
             let compaction = state.core.compaction();
             state.core.set_compaction(compaction);
@@ -495,12 +497,22 @@ impl Log {
 
     /// As the leader: everything below `to` is durable on every in-sync replica. `to` must not be above the durable end.
     pub fn advance_high_watermark(&self, to: Offset) {
-        self.state.lock().core.advance_high_watermark(to);
+        self.progress(&mut self.state.lock(), |core| core.advance_high_watermark(to));
     }
 
     /// As a follower: the leader says that everything below `to` is committed.
     pub fn follow_high_watermark(&self, to: Offset) {
-        self.state.lock().core.follow_high_watermark(to);
+        self.progress(&mut self.state.lock(), |core| core.follow_high_watermark(to));
+    }
+
+    /// Moves the high watermark or the recovery point. A checkpoint is due if more records are now both committed and flushed.
+    fn progress(&self, state: &mut State, change: impl FnOnce(&mut PartitionLog)) {
+        let storable = |offsets: LogOffsets| offsets.high_watermark().min(offsets.recovery_point());
+        let before = storable(state.core.offsets());
+        change(&mut state.core);
+        if storable(state.core.offsets()) > before {
+            self.shared.note_high_watermark();
+        }
     }
 
     /// The newest leader epoch the log was told of; [`LeaderEpoch::NONE`] before the first.
@@ -546,7 +558,7 @@ impl Log {
             return None;
         }
         let before = state.core.offsets().recovery_point();
-        state.core.flushed(end_offset);
+        self.progress(&mut state, |core| core.flushed(end_offset));
         let offsets = state.core.offsets();
         (offsets.recovery_point() > before).then_some(offsets.durable_end())
     }

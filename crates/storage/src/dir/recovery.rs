@@ -154,6 +154,7 @@ fn shared(options: &LogDirOptions, volume: Option<Box<dyn fs::Volume>>) -> Share
         failure_reported: AtomicBool::new(false),
         room_wanted: AtomicBool::new(false),
         doomed: Mutex::new(Vec::new()),
+        high_watermark_moved: AtomicBool::new(false),
         flush_wanted: AtomicBool::new(false),
         write_wanted: AtomicBool::new(false),
         waiting: Waiting::default(),

@@ -52,6 +52,8 @@ pub(crate) struct Shared {
     pub(super) room_wanted: AtomicBool,
     /// Segments that retention gave up; their files go when a checkpoint that does not need them is durable.
     pub(super) doomed: Mutex<Vec<(TopicIdPartition, Arc<Segment>)>>,
+    /// A log has a higher high watermark to store than the checkpoint has.
+    pub(super) high_watermark_moved: AtomicBool,
     pub(super) flush_wanted: AtomicBool,
     pub(super) write_wanted: AtomicBool,
     /// Who waits for the segment writer to let go of something.
@@ -118,6 +120,14 @@ impl Shared {
         if over || written.switched || self.tail_budget.unwritten_bytes() > self.tail_bytes_max / 2
         {
             self.wake_writer();
+        }
+    }
+
+    /// Asks for a checkpoint soon. The caller holds the state of the log whose high watermark has moved.
+    pub(crate) fn note_high_watermark(&self) {
+        // Every commit comes here. Reading first spares the threads a contended write.
+        if !self.high_watermark_moved.load(Ordering::Acquire) {
+            self.high_watermark_moved.store(true, Ordering::Release);
         }
     }
 

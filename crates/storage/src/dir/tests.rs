@@ -36,6 +36,7 @@ mod timestamps;
 mod transacting;
 mod transactions;
 mod truncation;
+mod watermarks;
 
 #[derive(Debug, Default)]
 pub(crate) struct Heard {
@@ -94,6 +95,21 @@ impl Bench {
 
     pub(crate) fn open(&self) -> LogDir {
         LogDir::open(self.options.clone()).unwrap()
+    }
+
+    /// Lets time pass, and does each second what the dir's threads would.
+    pub(super) fn idle(&self, dir: &LogDir, seconds: u32) {
+        for _ in 0..seconds {
+            self.clock.advance_ms(1_000);
+            while dir.step_flush().unwrap() {}
+            loop {
+                match dir.step_write_behind() {
+                    Ok(true) => {}
+                    Ok(false) | Err(StorageError::NoSpace) => break,
+                    Err(error) => panic!("{error}"),
+                }
+            }
+        }
     }
 }
 

@@ -11,10 +11,8 @@ use thalweg_types::{Offset, TopicIdPartition};
 
 use super::presence::Presence;
 use super::{Inner, TimedFlush};
-use crate::checkpoint::{self, LogCheckpoint};
 use crate::error::{DirFailed, StorageError, WriteError};
 use crate::journal::Group;
-use crate::layout;
 use crate::log::{BeingCut, Log, Unsynced};
 use crate::parallel::in_parallel;
 use crate::segment::Segment;
@@ -135,6 +133,8 @@ pub(super) struct Writing {
     /// Passes that are still to sync each file by itself.
     alone_passes: u32,
     presence: Presence,
+    /// When, on the monotonic clock, the last attempt to write the checkpoint began.
+    pub(super) checkpointed_at_ns: u64,
 }
 
 impl Inner {
@@ -148,9 +148,14 @@ impl Inner {
         let journal = self.shared.journal();
         let is_short = self.shared.is_short();
         let target = if is_short { u64::MAX } else { journal.write_behind_target() };
-        if is_short || !self.is_put_off(target, &mut writing) {
-            done |= self.write_behind_noting_space(target, &mut writing)?;
-        }
+        let passed = if is_short || !self.is_put_off(target, &mut writing) {
+            self.write_behind_noting_space(target, &mut writing)
+        } else {
+            Ok(false)
+        };
+        // Also after a pass that found no space: this needs far less.
+        done |= self.step_high_watermarks(&mut writing)?;
+        done |= passed?;
         if !self.shared.room.is_low() {
             self.shared.ballast.replenish();
             done |= journal.prepare_ahead(self.next_piece()).unwrap_or_else(|error| {
@@ -206,6 +211,7 @@ impl Inner {
         let _hurry = self.shared.hurry();
         let mut writing = self.writing.lock();
         self.write_behind_noting_space(u64::MAX, &mut writing)?;
+        self.store_high_watermarks(&mut writing)?;
         self.shared.report_room();
         Ok(())
     }
@@ -245,9 +251,12 @@ impl Inner {
             }
         }
         if !written.is_empty() || has_doomed {
-            let checkpoints = match self.write_checkpoint(&logs) {
+            let checkpoints = match self.write_checkpoint(writing) {
                 Ok(checkpoints) => checkpoints,
-                Err(error) => return self.give_up_pass(error, doomed),
+                Err(error) => {
+                    let error = self.shared.classify("write the checkpoint", error);
+                    return self.give_up_pass(error.into(), doomed);
+                }
             };
             for checkpoint in &checkpoints {
                 if let Some(log) = written.get(&checkpoint.id) {
@@ -324,18 +333,6 @@ impl Inner {
     fn next_piece(&self) -> impl FnMut() -> usize {
         let mut pacer = self.shared.pacer();
         move || pacer.next_piece()
-    }
-
-    fn write_checkpoint(&self, logs: &[Arc<Log>]) -> Result<Vec<LogCheckpoint>, StorageError> {
-        let present = logs.iter().filter(|log| !log.is_deleted());
-        let mut logs: Vec<_> = present.filter_map(|log| log.checkpoint()).collect();
-        logs.extend(self.suspect_checkpoints.lock().values().cloned());
-        let path = self.shared.path.join(layout::CHECKPOINT);
-        let contents = checkpoint::encode(&logs);
-        // However far this gets on a full disk: old or new, what is there is whole and true.
-        fs::replace_whole(&*self.shared.fs, &path, &contents)
-            .map_err(|error| self.shared.classify("write the checkpoint", error))?;
-        Ok(logs)
     }
 
     fn remove_doomed(

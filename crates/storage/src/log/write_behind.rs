@@ -186,7 +186,11 @@ impl Log {
     /// What the dir's checkpoint may say of this log now; `None` before the first writing behind after a start without one.
     pub(crate) fn checkpoint(&self) -> Option<LogCheckpoint> {
         let files = self.files.lock();
-        files.is_checkpointed.then(|| files.checkpoint.clone())
+        let offsets = self.offsets();
+        // A crash may take unflushed records, and uncommitted ones may then get their offsets.
+        let flushed_end = offsets.recovery_point().max(files.checkpoint.active.next_offset);
+        let high_watermark = offsets.high_watermark().min(flushed_end);
+        files.is_checkpointed.then(|| LogCheckpoint { high_watermark, ..files.checkpoint.clone() })
     }
 
     fn collect(&self, state: &State, files: &Files) -> Work {

@@ -88,10 +88,14 @@ pub(super) fn open(
     if names.iter().any(|name| name == layout::SUSPECT) {
         return Err(FolderError::damaged(id, noted_reason(&*shared.fs, path)?));
     }
-    // An entry that covers nothing since the creation is an earlier folder's, or says no more than an empty folder.
-    let checkpoint = checkpoints
-        .and_then(|checkpoints| checkpoints.get(&id))
-        .filter(|checkpoint| checkpoint.covered_position > created_position);
+    // An entry that covers nothing since the creation is an earlier folder's, or says no more than an empty folder, unless its high
+    // watermark is ahead of it. The journal then had frames after the covered position, so no later folder was created there.
+    let is_ours = |it: &&LogCheckpoint| {
+        let is_ahead = it.high_watermark > it.active.next_offset;
+        it.covered_position > created_position
+            || (it.covered_position == created_position && is_ahead)
+    };
+    let checkpoint = checkpoints.and_then(|checkpoints| checkpoints.get(&id)).filter(is_ours);
     let is_newer = |(cut, _): &(LogCheckpoint, bool)| {
         checkpoint.is_none_or(|checkpoint| checkpoint.covered_position < cut.covered_position)
     };

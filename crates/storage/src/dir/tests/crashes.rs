@@ -23,6 +23,8 @@ struct Model {
     /// A batch whose append failed for an unknown reason: it may be there, right after the others.
     maybe: Option<BytesMut>,
     flushed_end: Offset,
+    /// The high watermark is never above this.
+    committed_end: Offset,
     log_start: Offset,
     next_sequence: i32,
     epoch: i32,
@@ -100,6 +102,7 @@ impl Model {
 
     fn settle(&mut self) {
         self.flushed_end = self.end();
+        self.committed_end = self.committed_end.clamp(self.log_start, self.end());
         let producers = self.producers();
         let newest = producers.values().next().and_then(|(_, batches)| batches.last().copied());
         self.next_sequence = newest.map_or(0, |batch| batch.last_sequence.0 + 1);
@@ -156,7 +159,8 @@ impl World {
         match self.below(44) {
             0..=23 => self.append(dir, &log, partition),
             24..=29 => self.flush(dir),
-            30..=33 => dir.step_write_behind().map(|_| ()).map_err(|_| ()),
+            30 => self.write_behind_after(dir, 0),
+            31..=33 => self.write_behind_after(dir, 8_000),
             34 => dir.write_all_behind().map_err(|_| ()),
             35 | 36 => self.retain(&log, partition),
             37 => self.delete_records(&log, partition),
@@ -229,8 +233,15 @@ impl World {
             assert_eq!(offsets.recovery_point(), model.end());
             model.flushed_end = offsets.recovery_point();
             log.advance_high_watermark(offsets.durable_end());
+            model.committed_end = offsets.durable_end();
         }
         Ok(())
+    }
+
+    /// One step of the segment writer, after time has passed.
+    fn write_behind_after(&self, dir: &LogDir, ms: u32) -> Result<(), ()> {
+        self.bench.clock.advance_ms(ms);
+        dir.step_write_behind().map(drop).map_err(drop)
     }
 
     fn retain(&mut self, log: &Log, partition: i32) -> Result<(), ()> {
@@ -352,6 +363,7 @@ impl World {
                     log.configure(config);
                     verify_log(model, &log, crash, durability);
                     log.advance_high_watermark(log.offsets().log_end());
+                    model.committed_end = model.end();
                 }
             }
         }
@@ -424,6 +436,7 @@ fn verify_log(model: &mut Model, log: &Log, crash: Crash, durability: Durability
         "{start} {}",
         model.log_start
     );
+    assert!(offsets.high_watermark() <= model.committed_end, "{offsets:?} commits too much");
     check_batches(model, log);
     let producers = log.inspect(|core| summary(core.producers()));
     assert_eq!(producers, model.producers(), "{offsets:?} {:?} {}", model.base, model.log_start);

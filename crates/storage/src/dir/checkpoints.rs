@@ -1,0 +1,64 @@
+//! Writing the dir's checkpoint: after a pass of the segment writer, or only because a high watermark has moved.
+//!
+//! A follower needs its high watermark after a crash, to refuse a leader that has lost committed records (G-HW). Passes can be hours
+//! apart on a quiet dir. So the checkpoint is also written without one: one file for all logs, and no segment is touched.
+
+use std::io;
+use std::sync::atomic::Ordering;
+
+use rustix::io::Errno;
+use thalweg_env::fs;
+
+use super::Inner;
+use super::work::Writing;
+use crate::checkpoint::{self, LogCheckpoint};
+use crate::error::DirFailed;
+use crate::layout;
+
+/// The least time from any checkpoint to one for high watermarks alone. The segment writer rests as long when it has nothing to do.
+const INTERVAL_NS: u64 = 1_000_000_000;
+
+impl Inner {
+    /// [`Inner::store_high_watermarks`], if the interval is over.
+    pub(super) fn step_high_watermarks(&self, writing: &mut Writing) -> Result<bool, DirFailed> {
+        let waited_ns = self.shared.clock.monotonic_ns().saturating_sub(writing.checkpointed_at_ns);
+        if waited_ns < INTERVAL_NS { Ok(false) } else { self.store_high_watermarks(writing) }
+    }
+
+    /// Writes the checkpoint if a high watermark has moved. Says whether it did.
+    pub(super) fn store_high_watermarks(&self, writing: &mut Writing) -> Result<bool, DirFailed> {
+        if !self.shared.high_watermark_moved.load(Ordering::Acquire) {
+            return Ok(false);
+        }
+        self.shared.check_health()?;
+        match self.write_checkpoint(writing) {
+            Ok(_) => Ok(true),
+            // No acknowledgement depends on it, so it can wait for the next interval.
+            Err(error) if fs::is_out_of_space(&error) || is_out_of_files(&error) => Ok(false),
+            Err(error) => Err(self.shared.fail("write the checkpoint", error)),
+        }
+    }
+
+    /// Returns what it has written.
+    pub(super) fn write_checkpoint(&self, writing: &mut Writing) -> io::Result<Vec<LogCheckpoint>> {
+        let shared = &self.shared;
+        writing.checkpointed_at_ns = shared.clock.monotonic_ns();
+        // Before the logs are listed and read: a later move is for the next checkpoint.
+        let has_moved = shared.high_watermark_moved.swap(false, Ordering::AcqRel);
+        let logs: Vec<_> = self.logs.read().values().cloned().collect();
+        let present = logs.iter().filter(|log| !log.is_deleted());
+        let mut logs: Vec<_> = present.filter_map(|log| log.checkpoint()).collect();
+        logs.extend(self.suspect_checkpoints.lock().values().cloned());
+        let path = shared.path.join(layout::CHECKPOINT);
+        // However far this gets on a full disk: old or new, what is there is whole and true.
+        let written = fs::replace_whole(&*shared.fs, &path, &checkpoint::encode(&logs));
+        if written.is_err() {
+            shared.high_watermark_moved.fetch_or(has_moved, Ordering::AcqRel);
+        }
+        written.map(|()| logs)
+    }
+}
+
+fn is_out_of_files(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
+}
