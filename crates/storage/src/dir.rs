@@ -21,6 +21,7 @@ use crate::log::Log;
 mod background;
 mod checkpoints;
 mod create;
+mod erasure;
 mod pace;
 mod presence;
 mod reclaim;

@@ -15,7 +15,8 @@
 //! meets a file that is half one generation and half another, and files leave strictly oldest first.
 //!
 //! Behind a generation's frames lie remains of earlier ones, and in them what producers sent. A producer could send what looks like a frame. So
-//! frames carry, in place of their generation's number, a *key* that only the file's header tells and nobody can guess.
+//! frames carry, in place of their generation's number, a *key* that only the file's header tells and nobody can guess. `journal/erase.rs`
+//! removes the remains after a log has erased records.
 //!
 //! Flushing is group commit without timers: [`Journal::begin_flush`] takes what has gathered, the caller syncs, the next group gathers
 //! meanwhile. Which logs a group covers, and up to which offset, is noted when their frames are appended.
@@ -37,6 +38,7 @@ use thalweg_types::Offset;
 use crate::frame;
 
 mod entry;
+mod erase;
 mod flush;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
@@ -45,9 +47,11 @@ mod space;
 mod stage;
 
 pub(crate) use entry::{Entry, EntryKind};
+pub(crate) use erase::Erasing;
 pub(crate) use recovery::{Found, FoundEntry, scan};
 
 use entry::{FILE_HEADER, FileHeader};
+use erase::Remains;
 use flush::Gathering;
 pub(crate) use flush::Group;
 use space::{PREWRITE_BYTES, create_file};
@@ -115,6 +119,8 @@ struct Inner {
     in_preparation_bytes: u64,
     next_file_number: u64,
     next_generation: u64,
+    /// Earlier generations began before the last [`Journal::mark_stale`].
+    first_fresh_generation: u64,
     /// Frames that are not in the active file yet; `None` while appends write to it themselves.
     stage: Option<Stage>,
     /// Whether the active file holds a batch that nobody waits to be flushed.
@@ -143,6 +149,7 @@ struct FileSlot {
     number: u64,
     file: Arc<dyn File>,
     bytes: u64,
+    remains: Remains,
 }
 
 /// Where a frame was written.
@@ -206,6 +213,7 @@ impl Journal {
                 in_preparation_bytes: 0,
                 next_file_number,
                 next_generation: active.number + 1,
+                first_fresh_generation: active.number,
                 stage: Some(Stage::new(Arc::clone(&active.slot.file), FILE_HEADER_BYTES)),
                 holds_unawaited: false,
                 gathering: Gathering::default(),
@@ -349,7 +357,8 @@ impl Journal {
             Some(at) => inner.free.swap_remove(at),
             None => self.create_in_a_hurry(inner)?,
         };
-        let ended = inner.active.clone();
+        let mut ended = inner.active.clone();
+        ended.slot.remains = inner.active_remains();
         let base_position = ended.base_position + ended.slot.bytes;
         let active = Generation::new(self.key, inner.next_generation, slot, base_position);
         let header = FileHeader {
@@ -438,7 +447,10 @@ impl Inner {
             let blank = &BLANK_PAGE[..page_padding(at, at + bytes, self.active.slot.bytes)];
             let [header, payload, attachment, padding] = parts;
             let mut slices = [header, payload, attachment, padding, blank].map(IoSlice::new);
-            self.active.slot.file.write_all_vectored_at(&mut slices, at)?;
+            let slot = &mut self.active.slot;
+            // A write that fails may leave a part of its batch behind the stream's end.
+            let written = slot.file.write_all_vectored_at(&mut slices, at);
+            written.inspect_err(|_| slot.remains = Remains::unknown(slot.bytes))?;
         }
         self.position += bytes;
         Ok(())

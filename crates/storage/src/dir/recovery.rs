@@ -21,6 +21,7 @@ use thalweg_types::{
 use super::background::Background;
 use super::pace::Waiting;
 use super::space::Room;
+use super::work::Writing;
 use super::{Inner, LogDirOptions, Shared, Suspect};
 use crate::checkpoint::{self, LogCheckpoint};
 use crate::error::OpenError;
@@ -117,7 +118,7 @@ pub(super) fn open(options: LogDirOptions) -> Result<Inner, OpenError> {
         session: Mutex::new(None),
         meta: Mutex::new(meta),
         flushing: Mutex::default(),
-        writing: Mutex::default(),
+        writing: Mutex::new(Writing::new(options.clock.monotonic_ns())),
         trash: Mutex::new(trash),
         reclaimable: Mutex::default(),
         clean_ends_file: Mutex::default(),
@@ -155,6 +156,7 @@ fn shared(options: &LogDirOptions, volume: Option<Box<dyn fs::Volume>>) -> Share
         room_wanted: AtomicBool::new(false),
         doomed: Mutex::new(Vec::new()),
         high_watermark_moved: AtomicBool::new(false),
+        has_erased: AtomicBool::new(false),
         flush_wanted: AtomicBool::new(false),
         write_wanted: AtomicBool::new(false),
         waiting: Waiting::default(),

@@ -54,6 +54,8 @@ pub(crate) struct Shared {
     pub(super) doomed: Mutex<Vec<(TopicIdPartition, Arc<Segment>)>>,
     /// A log has a higher high watermark to store than the checkpoint has.
     pub(super) high_watermark_moved: AtomicBool,
+    /// A log has erased records since the last sweep of the journal began.
+    pub(super) has_erased: AtomicBool,
     pub(super) flush_wanted: AtomicBool,
     pub(super) write_wanted: AtomicBool,
     /// Who waits for the segment writer to let go of something.
@@ -129,6 +131,11 @@ impl Shared {
         if !self.high_watermark_moved.load(Ordering::Acquire) {
             self.high_watermark_moved.store(true, Ordering::Release);
         }
+    }
+
+    /// A log has given up records. The journal may still have copies, which a sweep overwrites.
+    pub(crate) fn note_erasure(&self) {
+        self.has_erased.store(true, Ordering::Release);
     }
 
     pub(crate) fn wake_flusher(&self) {
@@ -289,6 +296,7 @@ impl Shared {
 
     pub(crate) fn doom(&self, id: TopicIdPartition, segments: impl Iterator<Item = Arc<Segment>>) {
         self.doomed.lock().extend(segments.map(|segment| (id, segment)));
+        self.note_erasure();
         self.wake_writer();
     }
 }

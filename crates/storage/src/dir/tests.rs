@@ -22,6 +22,7 @@ use crate::chunk::Chunk;
 mod compaction;
 mod crashes;
 mod damage;
+mod erasure;
 mod faults;
 mod full_disk;
 mod keyed;
@@ -101,7 +102,7 @@ impl Bench {
     pub(super) fn idle(&self, dir: &LogDir, seconds: u32) {
         for _ in 0..seconds {
             self.clock.advance_ms(1_000);
-            while dir.step_flush().unwrap() {}
+            while matches!(dir.step_flush(), Ok(true)) {}
             loop {
                 match dir.step_write_behind() {
                     Ok(true) => {}

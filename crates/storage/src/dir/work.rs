@@ -9,6 +9,7 @@ use std::time::Duration;
 use thalweg_env::fs;
 use thalweg_types::{Offset, TopicIdPartition};
 
+use super::erasure::Sweep;
 use super::presence::Presence;
 use super::{Inner, TimedFlush};
 use crate::error::{DirFailed, StorageError, WriteError};
@@ -135,6 +136,14 @@ pub(super) struct Writing {
     presence: Presence,
     /// When, on the monotonic clock, the last attempt to write the checkpoint began.
     pub(super) checkpointed_at_ns: u64,
+    sweep: Option<Sweep>,
+}
+
+impl Writing {
+    /// Of a dir that was opened at this time of the monotonic clock.
+    pub(super) fn new(now_ns: u64) -> Self {
+        Self { sweep: Some(Sweep { begun_ns: now_ns }), ..Self::default() }
+    }
 }
 
 impl Inner {
@@ -142,6 +151,7 @@ impl Inner {
         let mut writing = self.writing.lock();
         self.shared.check_health()?;
         self.check_presence(&mut writing.presence)?;
+        let _hurry = self.hurry_for(writing.sweep);
         // First, because it makes space for the rest.
         let mut done = self.empty_trash();
         self.shared.measure_space();
@@ -153,10 +163,7 @@ impl Inner {
         } else {
             Ok(false)
         };
-        // Also after a pass that found no space: this needs far less.
-        done |= self.step_high_watermarks(&mut writing)?;
-        done |= passed?;
-        if !self.shared.room.is_low() {
+        if passed.is_ok() && !self.shared.room.is_low() {
             self.shared.ballast.replenish();
             done |= journal.prepare_ahead(self.next_piece()).unwrap_or_else(|error| {
                 // Not needed for anything acknowledged; appends create files or are throttled.
@@ -164,6 +171,10 @@ impl Inner {
                 false
             });
         }
+        // Also after a pass that found no space: these need little or none.
+        done |= self.step_high_watermarks(&mut writing)?;
+        done |= self.step_sweep(&mut writing.sweep)?;
+        done |= passed?;
         self.evict();
         self.shared.report_room();
         Ok(done)
@@ -330,7 +341,7 @@ impl Inner {
         Err(error)
     }
 
-    fn next_piece(&self) -> impl FnMut() -> usize {
+    pub(super) fn next_piece(&self) -> impl FnMut() -> usize {
         let mut pacer = self.shared.pacer();
         move || pacer.next_piece()
     }

@@ -7,7 +7,7 @@ use std::path::Path;
 use thalweg_env::fs::{Fs, OpenMode};
 
 use super::entry::{self, Entry, FILE_HEADER, FREE_FILE, FileHeader, MARK};
-use super::{FILE_HEADER_BYTES, FileSlot, Generation, HEADER_COPY_BYTES};
+use super::{FILE_HEADER_BYTES, FileSlot, Generation, HEADER_COPY_BYTES, Remains};
 use crate::error::OpenError;
 use crate::frame::{self, Frame, ScanOptions};
 
@@ -160,7 +160,7 @@ fn read_headers(fs: &dyn Fs, dir: &Path) -> io::Result<Files> {
         file.read_exact_at(&mut start, 0)?;
         let (first, second) = start.split_at(HEADER_COPY_BYTES);
         let contents = read_header(first).or_else(|| read_header(second));
-        files.add(FileSlot { number, file, bytes }, contents);
+        files.add(FileSlot { number, file, bytes, remains: Remains::unknown(bytes) }, contents);
     }
     Ok(files)
 }

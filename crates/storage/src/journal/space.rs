@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use thalweg_env::fs::{BLOCK_BYTES, BlockBuffer, File, Fs, OpenMode, is_out_of_space};
 
 use super::entry::FREE_FILE;
-use super::{FileSlot, Generation, HEADER_COPY_BYTES, Journal};
+use super::erase::zero_leftover;
+use super::{FileSlot, Generation, HEADER_COPY_BYTES, Journal, Remains};
 use crate::frame;
 use crate::log::failed_sync;
 
@@ -75,7 +76,8 @@ impl Journal {
                 inner.live.push_front(generation);
                 return Err(error);
             }
-            let slot = self.grown(generation.slot, &mut next_piece)?;
+            let mut slot = self.grown(generation.slot, &mut next_piece)?;
+            zero_leftover(&mut slot, &mut next_piece)?;
             let mut inner = self.inner.lock();
             inner.in_preparation_bytes -= freed_bytes;
             inner.free.push(slot);
@@ -162,11 +164,11 @@ pub(super) fn create_file(
         let _ = fs.remove_file(&path);
         return Err(error);
     }
-    Ok(FileSlot { number, file, bytes })
+    Ok(FileSlot { number, file, bytes, remains: Remains::NONE })
 }
 
 /// Writes zeros from `position` on, rounded down to whole blocks, to `end`.
-fn fill(
+pub(super) fn fill(
     file: &dyn File,
     position: u64,
     end: u64,

@@ -186,6 +186,7 @@ impl Log {
             return Err(StorageError::Unknown(self.id));
         }
         state.tail.clear(&self.shared.tail_budget);
+        self.shared.note_erasure();
         let segments = std::mem::take(&mut state.segments).into_values();
         Ok(segments.inspect(|segment| segment.abandon()).collect())
     }

@@ -193,6 +193,7 @@ impl Rewrite {
         let carried_out = shared.ballast.spend_on(|| swap::carry_out(log.place(), &decision));
         carried_out.map_err(|error| shared.fail("swap segments", error))?;
         self.publish(decision.state, end);
+        shared.note_erasure();
         Ok(self.finished.iter().map(|facts| facts.size_bytes).sum())
     }
 

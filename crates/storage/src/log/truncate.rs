@@ -315,6 +315,7 @@ impl Log {
         state.unindexed = unindexed(state.segments.get(&active_base));
         self.note_epochs(&checkpoint)?;
         state.tail.truncate(log_end, &self.shared.tail_budget);
+        self.shared.note_erasure();
         state.core = core;
         state.begun_with.clear();
         state.truncated_at = written.end_position;

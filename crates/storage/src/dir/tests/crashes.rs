@@ -628,6 +628,32 @@ fn crowded_script(world: &mut World, dir: &LogDir) -> Result<(), ()> {
     Ok(())
 }
 
+/// A script of sweeps, with flushed and unflushed appends between their steps.
+fn sweeping_script(world: &mut World, dir: &LogDir) -> Result<(), ()> {
+    world.create(dir, 0)?;
+    let log = dir.log(&id(0)).ok_or(())?;
+    for count in [24, 2] {
+        world.create(dir, 1)?;
+        (0..count).try_for_each(|_| world.append(dir, &log, 0))?;
+        world.delete(dir, 1)?;
+        for step in 0..8 {
+            world.append(dir, &log, 0)?;
+            if step % 2 == 0 {
+                world.flush(dir)?;
+            }
+            world.write_behind_after(dir, 8_000)?;
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn power_may_go_at_every_single_operation_of_sweeps() {
+    for promise in [Promise::Fsync, Promise::Replicated] {
+        cut_everywhere(sweeping_script, promise, 150, 1);
+    }
+}
+
 #[test]
 fn power_may_go_at_every_single_operation_with_many_producers() {
     cut_everywhere(crowded_script, Promise::Fsync, 150, 1);
