@@ -273,7 +273,14 @@ impl Replay {
             }
         }
         let open = |(name, path): &(TopicPartition, PathBuf)| {
-            folder::open(&self.shared, self.checkpoints.as_ref(), name, path, self.was_clean)
+            // Opening may rebuild indexes, and a start must succeed on a full disk (D5).
+            let checkpoints = self.checkpoints.as_ref();
+            let open = || match folder::open(&self.shared, checkpoints, name, path, self.was_clean)
+            {
+                Err(folder::FolderError::Io(error)) => Err(error),
+                opened => Ok(opened),
+            };
+            self.shared.ballast.spend_on(open)?
         };
         let opened = in_parallel(&folders, self.shared.workers, open)?;
         for ((name, _), opened) in folders.into_iter().zip(opened) {

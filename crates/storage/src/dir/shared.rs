@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Condvar, Mutex};
-use thalweg_env::fs::{Ballast, Fs, Volume, is_out_of_space};
+use thalweg_env::fs::{Ballast, Fs, Volume, check_present, is_out_of_space};
 use thalweg_env::{Clock, Random};
 use thalweg_types::TopicIdPartition;
 
@@ -77,6 +77,11 @@ impl Shared {
 
     /// Ends this dir's service; the first reason stays.
     pub(crate) fn fail(&self, operation: &'static str, error: io::Error) -> DirFailed {
+        // A write may stumble over a removed dir before anybody has looked for it.
+        let error = match error.kind() {
+            io::ErrorKind::NotFound => check_present(&*self.fs, &self.path).err().unwrap_or(error),
+            _ => error,
+        };
         let failed = DirFailed { path: self.path.clone(), operation, source: Arc::new(error) };
         if self.failed.set(failed.clone()).is_ok() {
             tracing::error!(

@@ -106,7 +106,7 @@ pub(super) fn open(
     let place = cut::Place { fs: &shared.fs, open_files: &shared.open_files, folder: path };
     let mut compaction = compaction::State::default();
     if names.iter().any(|name| swap::owns(name)) {
-        let recovered = shared.ballast.spend_on(|| swap::recover(place, &names))?;
+        let recovered = swap::recover(place, &names)?;
         compaction =
             recovered.ok_or_else(|| FolderError::damaged(id, "the compaction file is damaged"))?;
         names = list_files(shared, path)?;
