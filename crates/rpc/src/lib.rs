@@ -40,7 +40,9 @@ pub use deadline::{Deadline, deadline_of};
 pub use dialer::Dialer;
 pub use error::{Error, LeaderHint};
 pub use leader::{InvalidEndpoints, LeaderChannel, LeaderOptions};
-pub use limits::{MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, STREAMS_PER_CONNECTION_MAX};
+pub use limits::{
+    HEADER_LIST_BYTES_MAX, MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, STREAMS_PER_CONNECTION_MAX,
+};
 pub use memory::{MemoryConnector, MemoryIncoming, memory_listener};
 pub use routes::Routes;
 pub use server::{Server, ServerHandle, ServerOptions};

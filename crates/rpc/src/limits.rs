@@ -15,7 +15,10 @@ pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 pub(crate) const FRAME_BYTES_MAX: u32 = 256 * 1024;
 
 /// Largest list of request headers: a few authentication tokens, not a bomb.
-pub(crate) const HEADER_LIST_BYTES_MAX: u32 = 16 * 1024;
+pub const HEADER_LIST_BYTES_MAX: u32 = 16 * 1024;
+
+/// Up to this size a server still reads a list, so that it can refuse the call with the cause. HTTP/2 itself can only answer 431.
+pub(crate) const HEADER_LIST_READ_BYTES_MAX: u32 = 64 * 1024;
 
 /// Calls one connection may have open at a time. Whoever has more of them that wait needs more connections.
 pub const STREAMS_PER_CONNECTION_MAX: u32 = 1024;

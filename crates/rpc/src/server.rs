@@ -17,7 +17,7 @@ use tonic::transport::server::{Connected, TcpIncoming};
 
 use crate::accept::{Connection, Gate};
 use crate::limits::{
-    CONNECTION_WINDOW_BYTES, FRAME_BYTES_MAX, HEADER_LIST_BYTES_MAX, KEEP_ALIVE_INTERVAL,
+    CONNECTION_WINDOW_BYTES, FRAME_BYTES_MAX, HEADER_LIST_READ_BYTES_MAX, KEEP_ALIVE_INTERVAL,
     KEEP_ALIVE_TIMEOUT, PENDING_RESETS_MAX, STREAM_WINDOW_BYTES, STREAMS_PER_CONNECTION_MAX,
 };
 use crate::memory::{MemoryConnector, memory_listener};
@@ -193,7 +193,7 @@ fn builder() -> tonic::transport::Server {
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_frame_size(FRAME_BYTES_MAX)
         .max_concurrent_streams(STREAMS_PER_CONNECTION_MAX)
-        .http2_max_header_list_size(HEADER_LIST_BYTES_MAX)
+        .http2_max_header_list_size(HEADER_LIST_READ_BYTES_MAX)
         .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
         .http2_max_local_error_reset_streams(Some(PENDING_RESETS_MAX))
         .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))

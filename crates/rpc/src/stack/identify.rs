@@ -21,6 +21,10 @@ use tower::{Layer, Service, ServiceExt as _};
 
 use super::{Answer, CallService, HEALTH_PATH, refusal};
 use crate::error::Error;
+use crate::limits::HEADER_LIST_BYTES_MAX;
+
+/// What HTTP/2 counts for a header besides its name and value (RFC 9113, 6.5.2).
+const HEADER_OVERHEAD_BYTES: usize = 32;
 
 #[derive(Debug, Clone, Copy)]
 pub struct IdentifyLayer;
@@ -57,6 +61,10 @@ impl<S: CallService> Service<Request<Body>> for Identified<S> {
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        // Refused without a login's delay, so that a stranger cannot make the server hold large headers.
+        if let Some(error) = oversized(&request) {
+            return Either::Right(Box::pin(async { Ok(refusal(error)) }));
+        }
         let header = request.headers_mut().remove(AUTHORIZATION);
         let session = request.extensions_mut().remove::<Arc<HttpSession>>();
         let session = session.filter(|_| !request.uri().path().starts_with(HEALTH_PATH));
@@ -75,6 +83,28 @@ impl<S: CallService> Service<Request<Body>> for Identified<S> {
             Ok(expiring(inner.oneshot(request).await?, &caller, session.authenticator()))
         }))
     }
+}
+
+/// The refusal of a call whose headers are too large. The usual cause is a token with many groups.
+fn oversized(request: &Request<Body>) -> Option<Error> {
+    let (headers, uri) = (request.headers(), request.uri());
+    let listed = headers.iter().map(|(name, value)| name.as_str().len() + value.len());
+    let target =
+        [uri.authority().map(|it| it.as_str()), uri.path_and_query().map(|it| it.as_str())];
+    let sizes = listed.chain(target.into_iter().flatten().map(str::len));
+    let bytes: usize = sizes.map(|bytes| bytes + HEADER_OVERHEAD_BYTES).sum();
+    if bytes <= HEADER_LIST_BYTES_MAX as usize {
+        return None;
+    }
+    let cause = format!("the headers have {bytes} bytes, and the limit is {HEADER_LIST_BYTES_MAX}");
+    let error = match headers.get(AUTHORIZATION).is_some_and(|login| login.len() > bytes / 2) {
+        true => Error::new(
+            ErrorCode::SaslAuthenticationFailed,
+            format!("the token is too large for gRPC: {cause}; have its issuer send fewer claims"),
+        ),
+        false => Error::invalid_request(cause),
+    };
+    Some(error.not_applied())
 }
 
 fn refused(failure: &Failure) -> Error {

@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use thalweg_rpc::HEADER_LIST_BYTES_MAX;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -21,6 +22,14 @@ impl Authorization {
             None => return Ok(Self(None)),
             Some(Login::Password { user, password }) => {
                 format!("Basic {}", STANDARD.encode(format!("{user}:{}", password.expose())))
+            }
+            // Far beyond the limit, a server can no longer name the cause.
+            Some(Login::Token(token)) if token.expose().len() > HEADER_LIST_BYTES_MAX as usize => {
+                return Err(Failure::Usage(format!(
+                    "the token is too large for gRPC: it has {} bytes, and the limit for all \
+                     headers is {HEADER_LIST_BYTES_MAX}; have its issuer send fewer claims",
+                    token.expose().len()
+                )));
             }
             Some(Login::Token(token)) => format!("Bearer {}", token.expose()),
         };
