@@ -148,7 +148,9 @@ fn reason(error: &io::Error) -> Option<String> {
         Error::InvalidMessage(
             InvalidMessage::InvalidContentType | InvalidMessage::UnknownProtocolVersion,
         ) => "the client does not speak TLS",
-        Error::NoCertificatesPresented => "the client sent no certificate, and one is required",
+        Error::NoCertificatesPresented => {
+            "the client sent no certificate, and one is required; a client with a P-521 key sends none"
+        }
         Error::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
         ) => "the client's certificate is not signed by a trusted root",

@@ -52,9 +52,12 @@ impl Tls {
             (None, None) => builder.with_no_client_auth(),
             (None, Some(key)) => return Err(key.problem("is set, but no ssl.certificate is")),
             // One file may hold both.
-            (Some(own), key) => builder
-                .with_client_auth_cert(own.certificates()?, key.as_ref().unwrap_or(&own).key()?)
-                .map_err(|error| own.problem("cannot be used with its key").caused_by(error))?,
+            (Some(own), key) => {
+                let key = key.as_ref().unwrap_or(&own);
+                builder
+                    .with_client_auth_cert(own.certificates()?, key.key()?)
+                    .map_err(|error| unusable(&own, key, error))?
+            }
         };
         Ok(Some(Self(TlsConnector::from(Arc::new(config)))))
     }
@@ -87,15 +90,73 @@ pub(crate) fn tls_error(address: &Address, error: &io::Error) -> Option<Error> {
         InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
             "has a certificate that no trusted root signed: set ssl.ca.location".into()
         }
-        InvalidCertificate(problem) => format!("has an unacceptable certificate: {problem}"),
+        InvalidCertificate(problem) => match unverifiable(problem) {
+            Some(cause) => format!("has a certificate that {cause}"),
+            None => format!("has an unacceptable certificate: {problem}"),
+        },
         AlertReceived(AlertDescription::CertificateRequired) => {
             "requires a client certificate: set ssl.certificate.location".into()
+        }
+        AlertReceived(
+            alert @ (AlertDescription::BadCertificate
+            | AlertDescription::CertificateExpired
+            | AlertDescription::CertificateUnknown
+            | AlertDescription::DecryptError
+            | AlertDescription::UnknownCA
+            | AlertDescription::UnsupportedCertificate),
+        ) => format!(
+"refused the TLS connection ({alert:?}): it rejects the client certificate, and its log \
+             names the cause"
+),
+        AlertReceived(AlertDescription::HandshakeFailure) => {
+            "refused the TLS connection (HandshakeFailure): it may require a client certificate, or \
+             have a key or ciphers that this client lacks, such as P-521"
+                .into()
         }
         AlertReceived(alert) => format!("refused the TLS connection: {alert:?}"),
         InvalidMessage(_) => "does not speak TLS".into(),
         other => format!("failed in TLS: {other}"),
     };
     Some(Error::new(Operation::Connect, ErrorKind::Tls, format!("{address} {what}")))
+}
+
+/// Why the client's own certificate and key cannot be used.
+fn unusable(own: &Pem, key: &Pem, error: rustls::Error) -> Error {
+    let known = match &error {
+        rustls::Error::InvalidCertificate(problem) => {
+            unverifiable(problem).map(|it| own.problem(it))
+        }
+        // rustls has no error of its own for a key that it cannot load.
+        rustls::Error::General(_) => Some(key.problem(
+            "has a key that is damaged or of an unsupported kind: use RSA of 2048 to 4096 bits, \
+             ECDSA P-256 or P-384, or Ed25519",
+        )),
+        _ => None,
+    };
+    known.unwrap_or_else(|| own.problem("cannot be used with its key").caused_by(error))
+}
+
+/// Why rustls refuses a certificate that other Kafka clients take, and the cure. It completes "the certificate ...".
+fn unverifiable(problem: &CertificateError) -> Option<&'static str> {
+    const CAUSES: [(&str, &str); 3] = [
+        (
+            "UnsupportedCertVersion",
+            "is X.509 version 1, and version 3 is needed: add `-extfile <(echo \
+             basicConstraints=CA:FALSE)` to the `openssl x509 -req` that signs it",
+        ),
+        (
+            "CaUsedAsEndEntity",
+            "is marked as a root: make it with `openssl req -x509 -addext basicConstraints=CA:FALSE`",
+        ),
+        (
+            "UnsupportedSignatureAlgorithm",
+            "has a signature that cannot be verified: sign it with RSA, Ed25519, or P-256 or P-384 \
+             and `-sha256` or `-sha384`",
+        ),
+    ];
+    // rustls passes most of these on as opaque errors of its verifier.
+    let text = format!("{problem:?}");
+    CAUSES.into_iter().find_map(|(name, cause)| text.contains(name).then_some(cause))
 }
 
 fn system_roots() -> Result<Pem, Error> {

@@ -2,6 +2,7 @@
 
 mod administration;
 mod audit;
+mod certificates;
 mod commands;
 mod logins;
 mod nodes;

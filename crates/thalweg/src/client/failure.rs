@@ -120,7 +120,7 @@ fn advice(error: &ConnectError) -> Option<&'static str> {
         ConnectError::OtherHost(_) => "use one of the certificate's names in --bootstrap",
         ConnectError::CertificateRequired => "name one with --cert and --key",
         ConnectError::CertificateRejected(_) => {
-            "it must be a client certificate from a root in the server's tls.client_ca_file"
+            "it must come from a root in tls.client_ca_file, and the server's log names the cause"
         }
         ConnectError::OtherRole { .. } | ConnectError::Other(_) => return None,
     })
