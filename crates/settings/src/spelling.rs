@@ -2,13 +2,16 @@
 
 use crate::catalogue::{KEYS, Key, PREFIX};
 
-/// The known key a misspelt one most probably means: the fewest edits, if they are few.
+/// The known key a misspelt one most probably means: the one that Kafka calls so, or the fewest edits, if they are few.
 pub(crate) fn nearest(path: &str) -> Option<&'static str> {
     const EDITS_MAX: usize = 4;
     if path.len() > 120 {
         return None;
     }
     let path = &path.to_lowercase();
+    if let Some(key) = KEYS.iter().find(|key| key.broker_config == Some(path)) {
+        return Some(key.path);
+    }
     let same_last = |key: &&Key| {
         let last = |path: &str| path.rsplit('.').next().unwrap_or_default().to_owned();
         last(key.path) == last(path)
@@ -41,5 +44,10 @@ mod tests {
             assert_eq!(nearest(typed), Some("broker.log.segment_bytes"), "{typed}");
         }
         assert_eq!(nearest("completely.different"), None);
+    }
+
+    #[test]
+    fn kafkas_name_leads_to_the_key_that_sets_it() {
+        assert_eq!(nearest("connections.max.reauth.ms"), Some("sasl.session_ms"));
     }
 }

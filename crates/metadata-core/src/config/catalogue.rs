@@ -162,6 +162,9 @@ pub(super) const BROKER: &[Definition] = configs! {
         "Default of the topic config of the same name.";
     "connections.max.idle.ms" Long Some("600000"), Allowed::Range(1, LONG_MAX), [], ReadOnly,
         "Time after which an idle connection is closed, in milliseconds.";
+    "connections.max.reauth.ms" Long Some("0"), Allowed::Range(0, LONG_MAX), [], ReadOnly,
+        "Time after which a SASL connection must log in again, in milliseconds; 0 sets no limit. \
+         The setting sasl.session_ms changes it.";
     "controlled.shutdown.enable" Boolean Some("true"), Allowed::Any, [], ReadOnly,
         "Whether a broker transfers its partition leaderships before it shuts down.";
     "cordoned.log.dirs" List None, Allowed::Among(&["*"]), [], Dynamic,

@@ -117,7 +117,8 @@ pub const KEYS: &[Key] = &[
         365 * DAY_MS,
         "Time after which a Kafka connection must log in again. 0 means only when its token or \
          certificate expires.",
-    ),
+    )
+    .sets("connections.max.reauth.ms"),
     Key::new(
         "sasl.allow_cleartext",
         Kind::Boolean,

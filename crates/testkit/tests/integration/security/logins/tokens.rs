@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use ring::hmac;
 use serde_json::json;
+use thalweg_kafka::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+use thalweg_testkit::finish;
+use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD};
 use thalweg_tls::{Acceptor, Application, ServerFiles};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
@@ -34,6 +37,8 @@ async fn forged_foreign_and_expired_tokens_are_refused_with_the_cause() {
         (with(json!({ "exp": null })), "`exp`"),
         (with(json!({ "exp": Issuer::now() - 1 })), "expired"),
         (with(json!({ "nbf": Issuer::now() + 600 })), "not valid yet"),
+        (with(json!({ "hasgroups": true })), "left the groups out"),
+        (with(json!({ "_claim_names": { "groups": "elsewhere" } })), "left the groups out"),
         (format!("\"{}\"", token("admin")), "quotes"),
     ] {
         let mut connection = begin(&secure, "OAUTHBEARER").await;
@@ -66,6 +71,48 @@ async fn connections_and_streams_end_with_their_token() {
     tokio::time::sleep(Duration::from_millis(100)).await;
     assert_eq!(reason(&who(&channel, &header).await.unwrap_err()), "the token has expired");
     assert!(!is_served(&mut connection).await);
+}
+
+#[tokio::test]
+async fn a_token_too_large_for_grpc_is_refused_with_the_cause_and_works_over_kafka() {
+    let Some(secure) = shared("security::logins::large") else { return };
+    // Base64 makes four bytes of three.
+    let of_size = |kib: usize| ISSUER.token("carol", &json!({ "more": "x".repeat(kib * 768) }));
+    let channel = secure.files.channel(secure.server.grpc());
+    for kib in [16, 60] {
+        let refused = who(&channel, &format!("Bearer {}", of_size(kib))).await.unwrap_err();
+        assert!(reason(&refused).starts_with("the token is too large for gRPC"), "{refused}");
+    }
+    who(&channel, &format!("Bearer {}", of_size(15))).await.unwrap();
+    let mut other = Request::new(WhoAmIRequest {});
+    other.metadata_mut().insert("baggage", "x".repeat(20_000).parse().unwrap());
+    let refused = SecurityClient::new(channel).who_am_i(other).await.unwrap_err();
+    assert!(refused.message().contains("the limit is 16384"), "{refused}");
+
+    let file = secure.files.write("large.token", &of_size(20));
+    let mut whoami = secure.command("unused", "unused", &["whoami", "--token-file", &file]);
+    assert!(finish(&mut whoami, b"").expect_failure().contains("too large for gRPC"));
+    let mut connection = begin(&secure, "OAUTHBEARER").await;
+    assert_eq!(connection.authenticate(&message(&of_size(20))).await.unwrap(), "");
+}
+
+#[tokio::test]
+async fn a_session_lasts_for_connections_max_reauth_ms_or_until_its_token_expires() {
+    let test = "security::logins::reauth";
+    let Some(secure) = start(test, &[("sasl.session_ms", "600000")]) else { return };
+    for (token_s, session_s) in [(3600, 600), (300, 300)] {
+        let token = ISSUER.token("carol", &json!({ "exp": Issuer::now() + token_s }));
+        let request = SaslAuthenticateRequest { auth_bytes: message(&token).into() };
+        let answer: SaslAuthenticateResponse =
+            begin(&secure, "OAUTHBEARER").await.call(2, request).await.unwrap();
+        let expected = (session_s - 60) * 1000..=session_s * 1000;
+        assert!(expected.contains(&answer.session_lifetime_ms), "{answer:?}");
+    }
+    let mut describe =
+        secure.command(ADMIN, ADMIN_PASSWORD, &["config", "describe", "broker", "1"]);
+    let configs = finish(describe.arg("--all"), b"").expect_success();
+    let row = configs.lines().find(|row| row.contains("connections.max.reauth.ms"));
+    assert!(row.is_some_and(|row| row.contains("600000")), "{configs}");
 }
 
 /// Answers every request with the keys of the issuer that `current` names, or with an error for 0.
