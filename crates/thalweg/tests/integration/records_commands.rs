@@ -97,6 +97,9 @@ fn the_json_of_consume_is_produced_again_as_it_was() {
     let all = shell.ok("consume t --output json");
     shell.run("produce copy --create-topic --input json", all.as_bytes()).expect_success();
     assert_eq!(shell.ok("consume copy --output json").replace("copy", "t"), all);
+    let in_seconds = "{\"value\": \"x\", \"timestamp_ms\": 1700000000}\n".repeat(2);
+    let said = shell.run("produce t --input json", in_seconds.as_bytes()).stderr;
+    assert_eq!(said.matches("looks like seconds").count(), 1, "{said}");
     for (line, reason) in [
         (r#"{"id": 1}"#, "unknown field"),
         (r#"{"key": "k"}"#, "`value` is missing"),

@@ -1,5 +1,7 @@
 //! Lines to records, by the format of the input.
 
+use std::ops::Range;
+
 use memchr::memmem;
 use thalweg_client::Header;
 
@@ -8,6 +10,9 @@ use super::outlet::{Line, Outlet, Stopped};
 use super::text::Text;
 use crate::cli::{InputFormat, Produce, values};
 
+/// As seconds, these are the years from 1973 on. As milliseconds, they are the first months of 1970.
+const LIKELY_SECONDS: Range<i64> = 100_000_000..10_000_000_000;
+
 pub(super) struct Records {
     format: InputFormat,
     key_separator: Option<memmem::Finder<'static>>,
@@ -15,6 +20,7 @@ pub(super) struct Records {
     headers: Vec<values::Header>,
     text: Text,
     line_number: u64,
+    has_warned_of_seconds: bool,
     outlet: Outlet,
 }
 
@@ -27,6 +33,7 @@ impl Records {
             headers: arguments.headers.clone(),
             text: Text::default(),
             line_number: 1,
+            has_warned_of_seconds: false,
             outlet,
         }
     }
@@ -51,6 +58,13 @@ impl Records {
             InputFormat::Json => {
                 let json::Record { timestamp, key, value, headers } =
                     json::parse(content).map_err(Stopped::BadLine)?;
+                let is_seconds = timestamp.is_some_and(|time| LIKELY_SECONDS.contains(&time.0));
+                if is_seconds && !std::mem::replace(&mut self.has_warned_of_seconds, true) {
+                    eprintln!(
+                        "thalweg: line {number} has a `timestamp_ms` that looks like seconds; it \
+                         is sent as a time in 1970, so retention may delete the record at once"
+                    );
+                }
                 let own =
                     headers.iter().map(|(name, value)| Header { name, value: value.as_deref() });
                 let headers: Vec<_> = own.chain(common).collect();
