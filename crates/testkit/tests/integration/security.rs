@@ -341,6 +341,23 @@ fn clients_of_a_cluster_stay_on_the_listener_that_they_came_in_on() {
 }
 
 #[test]
+fn publishing_the_cluster_leaves_prometheus_and_grafana_on_loopback() {
+    let published = |file: &str| {
+        let text = read(&format!("deploy/{file}.yaml"));
+        let mappings = text.split('"').filter(|it| it.contains("_PORT:-") && it.starts_with("${"));
+        // Compose expands variables as a shell does.
+        let mut shell = Command::new("/bin/sh");
+        shell.env_clear().env("THALWEG_BIND", "0.0.0.0");
+        shell.args(["-c", &format!("echo {}", mappings.collect::<Vec<_>>().join(" "))]);
+        (text.matches("ports:").count(), succeed(shell, ""))
+    };
+    assert!(published("compose").1.contains("0.0.0.0:9092:9092"));
+    let on_loopback = "127.0.0.1:9090:9090 127.0.0.1:3000:3000\n".to_owned();
+    assert_eq!(published("observability/compose"), (2, on_loopback));
+    assert_eq!(published("observability/secure").0, 0);
+}
+
+#[test]
 fn a_silent_client_cannot_hold_up_a_shutdown() {
     let test = "security::shutdown";
     let Some(secrets) = Secrets::new(test) else { return };

@@ -95,6 +95,7 @@ fn an_operator_manages_users_and_rights() {
     passwords_work_as_people_save_them(&terminal);
     refusals_name_the_command_that_helps(&terminal);
     a_rehearsal_suggests_what_kafka_clients_need(&terminal);
+    a_transactional_producer_works_after_one_piece_of_advice(&terminal);
     a_deleted_user_leaves_no_rights_behind(&terminal);
     a_refused_deletion_leaves_every_credential(&terminal);
 
@@ -195,6 +196,21 @@ fn a_rehearsal_suggests_what_kafka_clients_need(terminal: &Terminal) {
     assert_eq!(terminal.json("acl mode on"), json!({ "mode": "on" }));
     work("enforced\n");
     terminal.refused("ann", "topic delete orders", "failed");
+}
+
+fn a_transactional_producer_works_after_one_piece_of_advice(terminal: &Terminal) {
+    let SecureServer { server, files } = &terminal.0;
+    let produce = |id: &str| {
+        let mut kcat = files.kcat(server.kafka(), "security::transactional", "ann", PASSWORD)?;
+        kcat.args(["-P", "-t", "orders", "-X", &format!("transactional.id={id}")]);
+        Some(finish(&mut kcat, b"paid\n"))
+    };
+    let Some(refused) = produce("billing-0") else { return };
+    // kcat puts the error's code behind the server's message.
+    terminal.follow_advice(&refused.expect_failure().replace(" (", "\n"));
+    // The program's next instance has another id.
+    produce("billing-1").expect("it was found").expect_success();
+    produce("shipping-0").expect("it was found").expect_failure();
 }
 
 fn a_deleted_user_leaves_no_rights_behind(terminal: &Terminal) {
