@@ -53,6 +53,7 @@ fn describe(change: &SecurityChange) -> (&'static str, String) {
         SecurityChange::AddMember(added) => ("add-member", membership(added)),
         SecurityChange::RemoveMember(removed) => ("remove-member", membership(removed)),
         SecurityChange::SetMode(mode) => ("set-mode", mode.to_string()),
+        SecurityChange::SetUnnamedOpen(is_open) => ("set-allow-everyone", is_open.to_string()),
         SecurityChange::AlterQuotas { entity, rates, .. } => {
             let rates = rates.iter().map(|(kind, rate)| match rate {
                 Some(rate) => format!("{kind}={rate}"),

@@ -45,7 +45,7 @@ impl<'a> Suggestions<'a> {
         let identity = Identity { groups, ..Identity::named(self.principal) };
         let host = event.host.parse().ok();
         let denied_by = match self.access.decide(&identity, host, right) {
-            Verdict::Admin | Verdict::Allowed(_) => return,
+            Verdict::Admin | Verdict::Allowed(_) | Verdict::Open => return,
             _ if allows_idempotence(self.access, &identity, host, right) => return,
             Verdict::Denied(rule) => Some(Rule::clone(&rule)),
             Verdict::NoRule => None,

@@ -12,7 +12,8 @@ mod wire;
 use std::sync::Arc;
 
 use thalweg_login::Authenticator;
-use thalweg_metadata_core::access::{Altered, Rule, SecurityChange};
+use thalweg_metadata_core::access::{Altered, Rule, SecurityChange, SecurityFact};
+use thalweg_metadata_core::{Image, Record};
 use thalweg_proto::security::v1 as proto;
 use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error, context_of};
@@ -121,16 +122,20 @@ impl<B: BrokerPort> proto::security_server::Security for SecurityService<B> {
         &self,
         _: Request<proto::DescribeAuthorizationRequest>,
     ) -> Answer<proto::DescribeAuthorizationResponse> {
-        let mode = wire::mode_of(&self.shared.feed.image());
-        Ok(Response::new(proto::DescribeAuthorizationResponse { mode }))
+        let image = self.shared.feed.image();
+        Ok(Response::new(proto::DescribeAuthorizationResponse {
+            mode: wire::mode_of(&image),
+            allow_everyone_if_no_acl_found: image.access().is_unnamed_open(),
+        }))
     }
 
     async fn set_authorization(
         &self,
         request: Request<proto::SetAuthorizationRequest>,
     ) -> Answer<proto::SetAuthorizationResponse> {
-        let previous_mode = wire::mode_of(&self.shared.feed.image());
-        let change = SecurityChange::SetMode(wire::mode(request.get_ref().mode)?);
+        let image = self.shared.feed.image();
+        let previous_mode = wire::mode_of(&image);
+        let change = authorization_change(&image, request.get_ref())?;
         alter_one(&self.shared, change, &context_of(&request)).await?;
         Ok(Response::new(proto::SetAuthorizationResponse { previous_mode }))
     }
@@ -171,6 +176,22 @@ impl<B: BrokerPort> proto::security_server::Security for SecurityService<B> {
         alter_one(&self.shared, quotas::change(request.into_inner())?, &context).await?;
         Ok(Response::new(proto::AlterQuotasResponse {}))
     }
+}
+
+fn authorization_change(
+    image: &Image,
+    request: &proto::SetAuthorizationRequest,
+) -> Result<SecurityChange, Error> {
+    let Some(is_open) = request.allow_everyone_if_no_acl_found else {
+        return Ok(SecurityChange::SetMode(wire::mode(request.mode)?));
+    };
+    if request.mode != 0 {
+        return Err(Error::invalid_request("set mode or allow_everyone_if_no_acl_found, not both"));
+    }
+    // A controller of release 0.2.0 could not read the change, and so could not say what it needs.
+    let checked = image.check_levels(&[Record::Security(SecurityFact::UnnamedOpenSet(is_open))]);
+    checked.map_err(|error| Error::new(error.code(), error.to_string()).not_applied())?;
+    Ok(SecurityChange::SetUnnamedOpen(is_open))
 }
 
 /// One result for each change. Returns once this node has applied them.

@@ -5,7 +5,8 @@
 //! 1. A member of the role `admin` may do everything.
 //! 2. A matching rule that denies refuses.
 //! 3. A matching rule that allows permits. Read, Write, Delete and Alter include Describe; AlterConfigs includes DescribeConfigs.
-//! 4. Everything else is refused.
+//! 4. With `allow.everyone.if.no.acl.found`, a resource that no rule of any principal names is open.
+//! 5. Everything else is refused.
 //!
 //! A client's rules are those of its principal, its groups, the roles of either, and `User:*`. Rules are kept by principal and then by
 //! name, so a decision looks only at those that name the resource.
@@ -49,6 +50,9 @@ pub const EVERYONE: &str = "User:*";
 /// As a literal name in a rule: every resource of its type.
 pub const WILDCARD: &str = "*";
 
+/// Kafka's name for opening the resources that no rule names.
+pub const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
+
 /// Stores the audit log. See [`Image::is_audit_topic`](crate::Image::is_audit_topic).
 pub const AUDIT_TOPIC: &str = "__audit";
 
@@ -56,14 +60,16 @@ pub const AUDIT_TOPIC: &str = "__audit";
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Access {
     mode: Mode,
+    is_unnamed_open: bool,
     /// By principal. No set is empty.
     rules: SharedMap<Arc<str>, Arc<Rules>>,
-    rule_count: usize,
+    /// The same rules in one set, to find out whether any names a resource.
+    all_rules: Rules,
     /// Each with the principal of its role, `Role:NAME`.
     memberships: SharedMap<Membership, Arc<str>>,
 }
 
-/// The rules of one principal.
+/// Rules in order of the resources that they name.
 type Rules = SharedMap<Arc<Rule>, ()>;
 
 /// Whether rules are enforced, in the whole cluster.
@@ -90,6 +96,11 @@ impl Access {
         self.mode
     }
 
+    /// Whether [`ALLOW_EVERYONE`] is on.
+    pub fn is_unnamed_open(&self) -> bool {
+        self.is_unnamed_open
+    }
+
     /// What the rules say, whatever the mode. If the address is unknown, a rule that names a host can deny but not allow.
     pub fn decide(
         &self,
@@ -110,7 +121,11 @@ impl Access {
                 }
             }
         }
-        allowing.map_or(Verdict::NoRule, |rule| Verdict::Allowed(Arc::clone(rule)))
+        match allowing {
+            Some(rule) => Verdict::Allowed(Arc::clone(rule)),
+            None if self.is_open(right.resource, right.name) => Verdict::Open,
+            None => Verdict::NoRule,
+        }
     }
 
     /// Whether there is any name, in use or not, on which [`Self::decide`] allows the operation (KIP-679).
@@ -132,6 +147,7 @@ impl Access {
         });
         // No rule's name has a control character, so only a rule that denies the whole prefix denies these names.
         self.is_admin(identity)
+            || self.is_open(resource, "\0")
             || allowing.any(|rule| match rule.pattern {
                 Pattern::Literal if rule.name == WILDCARD => allows("\0"),
                 Pattern::Literal => allows(&rule.name),
@@ -154,11 +170,11 @@ impl Access {
     }
 
     pub fn rule_count(&self) -> usize {
-        self.rule_count
+        self.all_rules.len()
     }
 
     pub fn has_rule(&self, rule: &Rule) -> bool {
-        self.rules.get(rule.principal.as_str()).is_some_and(|rules| rules.get(rule).is_some())
+        self.all_rules.get(rule).is_some()
     }
 
     /// In order of member, then of role.
@@ -187,7 +203,7 @@ impl Access {
     pub(crate) fn search_cost(&self, filter: &RuleFilter) -> usize {
         match &filter.principal {
             Some(_) => self.searched_by(filter).count(),
-            None => self.rule_count,
+            None => self.rule_count(),
         }
     }
 
@@ -207,6 +223,11 @@ impl Access {
             ),
             _ => Box::new(own.flat_map(all)),
         }
+    }
+
+    /// As in Kafka, any rule closes its resource, whatever its principal, host, operation and permission.
+    fn is_open(&self, resource: ResourceType, name: &str) -> bool {
+        self.is_unnamed_open && naming(&self.all_rules, resource, name).next().is_none()
     }
 
     fn memberships_of<'a>(
@@ -229,12 +250,16 @@ impl Access {
         self.mode = mode;
     }
 
+    pub(crate) fn set_unnamed_open(&mut self, is_open: bool) {
+        self.is_unnamed_open = is_open;
+    }
+
     pub(crate) fn add_rule(&mut self, rule: &Rule) {
         if self.has_rule(rule) {
             return;
         }
-        self.rule_count += 1;
         let shared = Arc::new(rule.clone());
+        self.all_rules.insert(Arc::clone(&shared), ());
         match self.rules.get_mut(rule.principal.as_str()) {
             Some(rules) => Arc::make_mut(rules).insert(shared, ()),
             None => {
@@ -247,9 +272,8 @@ impl Access {
 
     pub(crate) fn remove_rule(&mut self, rule: &Rule) {
         let Some(rules) = self.rules.get_mut(rule.principal.as_str()) else { return };
-        let count_before = rules.len();
         Arc::make_mut(rules).remove(rule);
-        self.rule_count -= count_before - rules.len();
+        self.all_rules.remove(rule);
         if rules.is_empty() {
             self.rules.remove(rule.principal.as_str());
         }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, LazyLock};
 
+use crate::access::{ALLOW_EVERYONE, SecurityFact};
 use crate::record::Record;
 
 /// A feature this build knows.
@@ -27,9 +28,11 @@ pub struct Feature {
 pub const GROUP_VERSION: &str = "group.version";
 
 /// Users, rules, roles and quotas. Release 0.1.0 cannot read their facts, and would enforce nothing.
+///
+/// Level 2 allows [`ALLOW_EVERYONE`], whose fact release 0.2.0 cannot read.
 pub const SECURITY_VERSION: &str = "security.version";
 
-pub(crate) const SECURITY_LEVEL: RequiredLevel = RequiredLevel {
+const SECURITY_LEVEL: RequiredLevel = RequiredLevel {
     feature: SECURITY_VERSION,
     level: 1,
     subject: "changing users, rules, roles or quotas",
@@ -68,8 +71,8 @@ pub const FEATURES: &[Feature] = &[
     Feature {
         name: SECURITY_VERSION,
         level_min: 0,
-        level_max: 1,
-        level_default: 1,
+        level_max: 2,
+        level_default: 2,
         is_reversible: false,
     },
     Feature {
@@ -156,6 +159,9 @@ impl Record {
                     level: 1,
                     subject: "an empty cleanup policy",
                 })
+            }
+            Self::Security(SecurityFact::UnnamedOpenSet(_)) => {
+                Some(RequiredLevel { feature: SECURITY_VERSION, level: 2, subject: ALLOW_EVERYONE })
             }
             Self::Security(_) => Some(SECURITY_LEVEL),
             Self::ClusterCreated { .. }

@@ -15,6 +15,12 @@ pub enum Problem {
     /// No key is called this.
     #[error("unknown key `{key}` ({origin}){}", nearest.map(|near| format!("; did you mean `{near}`?")).unwrap_or_default())]
     UnknownKey { key: String, origin: Source, nearest: Option<&'static str> },
+    /// Kafka reads this from each node's file. Here all nodes must decide alike.
+    #[error(
+        "`allow.everyone.if.no.acl.found` ({0}) is not a setting of one node: remove it, and run \
+         `thalweg acl mode --allow-everyone-if-no-acl-found true`"
+    )]
+    AllowEveryone(Source),
     /// The value is outside what the key allows.
     #[error("`{key}` = {value} ({origin}) is not allowed: expected {allowed}")]
     BadValue { key: &'static str, value: String, origin: Source, allowed: String },

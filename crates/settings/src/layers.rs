@@ -251,7 +251,9 @@ fn check_all(raw: &Raw, problems: &mut Vec<Problem>) -> BTreeMap<&'static str, (
     let mut values = BTreeMap::new();
     for (path, (value, source)) in raw {
         let Some(key) = catalogue::find(path) else {
-            if !is_empty_section(path, value) {
+            if path == "allow.everyone.if.no.acl.found" {
+                problems.push(Problem::AllowEveryone(source.clone()));
+            } else if !is_empty_section(path, value) {
                 problems.push(Problem::UnknownKey {
                     key: path.chars().take(120).collect(),
                     origin: source.clone(),

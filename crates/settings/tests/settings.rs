@@ -62,6 +62,14 @@ fn defaults_follow_the_memory_and_leave_what_is_set_valid() {
 }
 
 #[test]
+fn kafkas_line_that_opens_resources_is_refused_with_the_command() {
+    let config = file("allow.everyone.if.no.acl.found = true\n");
+    let loaded = with_data_dir().file(Some(config.path().to_owned())).load(Service::Standalone);
+    let said = loaded.unwrap_err().to_string();
+    assert!(said.contains("thalweg acl mode --allow-everyone-if-no-acl-found true"), "{said}");
+}
+
+#[test]
 fn each_layer_overrides_the_one_below_it() {
     let config = file(
         "[broker.log]\nsegment_bytes = 2000000\nretention_ms = 1000\nindex_interval_bytes = 100\n",

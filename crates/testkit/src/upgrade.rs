@@ -35,8 +35,10 @@ pub enum Extent {
 #[derive(Debug, Clone, Copy)]
 pub struct Release<'a> {
     pub program: &'a Path,
-    /// Whether this build has feature levels that the release lacks. If not, a node can go back to the release at any time.
+    /// Whether this build has feature levels that the release lacks. Once they are raised, no node can go back to it.
     pub lacks_levels: bool,
+    /// Release 0.1.0, which has no level 1 and does not know the settings of security.
+    pub is_first: bool,
 }
 
 /// Starts a prepared cluster with the release `old` and upgrades it. `between` is called before the first process is replaced and after
@@ -78,30 +80,37 @@ pub fn rolling_upgrade(
                 serve(cluster);
             }
         };
-        upgrade(cluster, &new, old.lacks_levels.then_some(1), Round::Migrate);
+        upgrade(cluster, &new, old.is_first.then_some(1), Round::Migrate);
         let needs_level_1 = ["topic", "create", "kept", "--config", "cleanup.policy="];
-        if old.lacks_levels {
+        if old.is_first {
             let refusal = run(cluster, &needs_level_1).expect_failure();
             assert!(refusal.contains(&format!("{FEATURE}=1")), "{refusal}");
             let refusal = transact(cluster, client).expect_failure();
             assert!(refusal.contains("transaction.version"), "{refusal}");
+        } else {
+            for party in [Party::Broker(1), Party::Coordinator(1)] {
+                for program in [old.program, &new] {
+                    assert!(cluster.terminate(party).success(), "{}", cluster.log(party));
+                    come_back(cluster, party, program);
+                    serve(cluster);
+                }
+            }
         }
+        let needs_security_2 = ["acl", "mode", "--allow-everyone-if-no-acl-found", "false"];
+        let refusal = run(cluster, &needs_security_2).expect_failure();
+        assert!(refusal.contains("security.version=2"), "{refusal}");
         finish_levels(cluster, 1);
+        run(cluster, &needs_security_2).expect_success();
         run(cluster, &needs_level_1).expect_success();
         assert_transactions_work(cluster, client);
-        for party in [Party::Broker(1), Party::Coordinator(1)] {
-            if old.lacks_levels {
-                // The old program does not know the settings.
+        if old.lacks_levels {
+            for party in [Party::Broker(1), Party::Coordinator(1)] {
+                // The old program may not know the settings.
                 cluster.unset(party);
                 assert_fails_to_start(cluster, party, old.program);
                 securing.configure(cluster, party, Round::Migrate);
-            } else {
-                assert!(cluster.terminate(party).success(), "{}", cluster.log(party));
-                come_back(cluster, party, old.program);
-                serve(cluster);
-                assert!(cluster.terminate(party).success(), "{}", cluster.log(party));
+                come_back(cluster, party, &new);
             }
-            come_back(cluster, party, &new);
         }
         Securing::wait_until_migrated(cluster);
         if extent == Extent::ThisBuild {

@@ -224,6 +224,7 @@ fn any_fact() -> impl Strategy<Value = SecurityFact> {
         3 => rule.prop_map(SecurityFact::RuleRemoved),
         1 => Just(SecurityFact::MemberAdded(member())),
         1 => Just(SecurityFact::MemberRemoved(member())),
+        1 => any::<bool>().prop_map(SecurityFact::UnnamedOpenSet),
     ]
 }
 

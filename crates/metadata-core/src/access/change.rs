@@ -31,6 +31,8 @@ pub enum SecurityChange {
     AddMember(Membership),
     RemoveMember(Membership),
     SetMode(Mode),
+    /// Sets [`ALLOW_EVERYONE`](super::ALLOW_EVERYONE).
+    SetUnnamedOpen(bool),
     AlterQuotas {
         entity: QuotaEntity,
         /// `None` removes the quota.

@@ -9,6 +9,7 @@
 //!  3 member role                                                             a membership
 //!  4 mechanism[1] user                                                       a credential
 //!  5 kind[1] (type name)+                                                    a quota; a default's name is empty
+//!  6                                                                         that resources without a rule are open
 //! ```
 
 use std::fmt;
@@ -16,12 +17,14 @@ use std::sync::Arc;
 
 use thalweg_types::{ScramCredential, ScramMechanism};
 
-use super::{Membership, Mode, QuotaEntity, QuotaKind, Rate, Rule};
+use super::{ALLOW_EVERYONE, Membership, Mode, QuotaEntity, QuotaKind, Rate, Rule};
 
 /// A fact that needs level 1 of `security.version`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SecurityFact {
     ModeSet(Mode),
+    /// Whether resources that no rule names are open. Needs level 2.
+    UnnamedOpenSet(bool),
     /// Written once, with the cluster's first credential.
     SaltSecretSet(SaltSecret),
     RuleAdded(Rule),
@@ -54,6 +57,7 @@ pub enum SecurityKey {
     Membership(Membership),
     Credential(String, ScramMechanism),
     Quota(QuotaEntity, QuotaKind),
+    UnnamedOpen,
 }
 
 /// Lets every node invent the same salt for an unknown user, so that a login does not show who exists. `Debug` hides it (S8).
@@ -64,6 +68,7 @@ impl SecurityFact {
     pub fn key(&self) -> SecurityKey {
         match self {
             Self::ModeSet(_) => SecurityKey::Mode,
+            Self::UnnamedOpenSet(_) => SecurityKey::UnnamedOpen,
             Self::SaltSecretSet(_) => SecurityKey::SaltSecret,
             Self::RuleAdded(rule) | Self::RuleRemoved(rule) => {
                 SecurityKey::Rule(Box::new(rule.clone()))
@@ -107,6 +112,7 @@ impl SecurityKey {
                     push_texts(bytes, &[part, name.as_deref().unwrap_or_default()]);
                 }
             }
+            Self::UnnamedOpen => bytes.push(6),
         }
     }
 }
@@ -123,6 +129,7 @@ impl fmt::Display for SecurityFact {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = match self {
             Self::ModeSet(mode) => format!("authorization set to {mode}"),
+            Self::UnnamedOpenSet(is_open) => format!("{ALLOW_EVERYONE} set to {is_open}"),
             Self::SaltSecretSet(_) => "salt secret created".to_owned(),
             Self::RuleAdded(rule) => format!("rule added: {rule}"),
             Self::RuleRemoved(rule) => format!("rule removed: {rule}"),

@@ -28,6 +28,7 @@ const OPERATIONS: &[Operation] = &[
 struct Model {
     rules: BTreeSet<Rule>,
     memberships: BTreeSet<Membership>,
+    is_unnamed_open: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -38,6 +39,7 @@ enum Step {
     RemoveThisRule(Rule),
     AddMember(Membership),
     RemoveMember(Membership),
+    SetUnnamedOpen(bool),
 }
 
 #[derive(Debug, Clone)]
@@ -71,6 +73,10 @@ impl Model {
                 self.memberships.remove(&membership);
                 SecurityFact::MemberRemoved(membership)
             }
+            Step::SetUnnamedOpen(is_open) => {
+                self.is_unnamed_open = is_open;
+                SecurityFact::UnnamedOpenSet(is_open)
+            }
         })
     }
 
@@ -87,22 +93,28 @@ impl Model {
         if principals.contains(&"Role:admin".to_owned()) {
             return vec![Verdict::Admin];
         }
-        let matching = |permission, operations: &[Operation]| {
-            let rules = self.rules.iter().filter(|rule| {
-                let has_name = match rule.pattern {
+        let names_it = |rule: &Rule| {
+            rule.resource == *resource
+                && match rule.pattern {
                     Pattern::Literal => rule.name == name || rule.name == "*",
                     Pattern::Prefix => name.starts_with(&rule.name),
-                };
+                }
+        };
+        if self.is_unnamed_open && !self.rules.iter().any(names_it) {
+            return vec![Verdict::Open];
+        }
+        let matching = |permission, operations: &[Operation]| {
+            let rules = self.rules.iter().filter(|rule| {
                 let has_host = match (rule.host.as_str(), address.map(|it| it.to_string())) {
                     ("*", _) => true,
                     (_, None) => permission == Permission::Deny,
                     ("10.0.0.0/8", Some(address)) => address.starts_with("10."),
                     (host, Some(address)) => host == address,
                 };
-                (rule.resource, rule.permission) == (*resource, permission)
+                rule.permission == permission
                     && principals.contains(&rule.principal)
                     && operations.contains(&rule.operation)
-                    && has_name
+                    && names_it(rule)
                     && has_host
             });
             rules.cloned().map(Arc::new).collect::<Vec<_>>()
@@ -150,6 +162,7 @@ fn any_step() -> impl Strategy<Value = Step> {
         1 => any_rule().prop_map(Step::RemoveThisRule),
         1 => membership().prop_map(Step::AddMember),
         1 => membership().prop_map(Step::RemoveMember),
+        2 => any::<bool>().prop_map(Step::SetUnnamedOpen),
     ]
 }
 
@@ -175,7 +188,8 @@ proptest! {
 
     #[test]
     fn decisions_agree_with_a_search_of_all_rules_while_rules_come_and_go(
-        first in prop::collection::vec(any_rule(), 0..120),
+        // Many rules leave no resource unnamed.
+        first in prop_oneof![0..6usize, 0..120usize].prop_flat_map(|count| prop::collection::vec(any_rule(), count)),
         steps in prop::collection::vec((any_step(), any_question()), 40),
     ) {
         let (mut model, mut image, mut stored) = (Model::default(), Image::default(), BTreeMap::new());

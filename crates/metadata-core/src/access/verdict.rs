@@ -5,7 +5,7 @@ use std::sync::Arc;
 use thalweg_types::Identity;
 use thalweg_types::access::Right;
 
-use super::{ADMIN_ROLE, Rule};
+use super::{ADMIN_ROLE, ALLOW_EVERYONE, Rule};
 
 /// What [`Access::decide`](super::Access::decide) returns.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -13,6 +13,8 @@ pub enum Verdict {
     /// The client has the role `admin`, so no rule counts.
     Admin,
     Allowed(Arc<Rule>),
+    /// Allowed, because no rule names the resource and [`ALLOW_EVERYONE`] is on.
+    Open,
     Denied(Arc<Rule>),
     /// Refused, because no rule matches.
     NoRule,
@@ -20,14 +22,14 @@ pub enum Verdict {
 
 impl Verdict {
     pub fn is_allowed(&self) -> bool {
-        matches!(self, Self::Admin | Self::Allowed(_))
+        matches!(self, Self::Admin | Self::Allowed(_) | Self::Open)
     }
 
     /// The rule that decided, if one did.
     pub fn rule(&self) -> Option<&Rule> {
         match self {
             Self::Allowed(rule) | Self::Denied(rule) => Some(rule),
-            Self::Admin | Self::NoRule => None,
+            Self::Admin | Self::Open | Self::NoRule => None,
         }
     }
 
@@ -37,6 +39,9 @@ impl Verdict {
         match self {
             Self::Admin => format!("{principal} may {right}: it has the role {ADMIN_ROLE}"),
             Self::Allowed(rule) => format!("{principal} may {right}, by the rule: {rule}"),
+            Self::Open => {
+                format!("{principal} may {right}: no rule names it, and {ALLOW_EVERYONE} is true")
+            }
             Self::Denied(rule) => format!("{principal} may not {right}, by the rule: {rule}"),
             Self::NoRule => {
                 let missing = Rule::allowing(principal, right);

@@ -37,7 +37,7 @@ const KAFKA_TUNING: &str = "No effect: it tunes a thread pool or buffer of Apach
 const NOT_PREALLOCATED: &str = "No effect: segment files grow as they are written.";
 const THROTTLED_UNLISTED: &str =
     "No effect: the throttled rates apply to every replica that is catching up.";
-const WITHOUT_LOGIN: &str = "No effect: SASL is not supported.";
+const WITHOUT_LOGIN: &str = "No effect: a node logs in nowhere with SASL.";
 const WITHOUT_TIERS: &str = "No effect: tiered storage is not supported.";
 
 macro_rules! configs {
@@ -139,7 +139,7 @@ pub(super) const BROKER: &[Definition] = configs! {
     "advertised.listeners" List None, Allowed::Any, [], ReadOnly,
         "The addresses that this node advertises to Kafka clients.";
     "authorizer.class.name" String Some(""), Allowed::Any, [], ReadOnly,
-        "Empty: authorization is not supported, so all requests are allowed.";
+        "Always empty: the authorizer is built in, and `thalweg acl mode` turns it on.";
     "auto.create.topics.enable" Boolean Some("true"), Allowed::Any, [], ReadOnly,
         "Whether a metadata request for an unknown topic creates it.";
     "auto.leader.rebalance.enable" Boolean Some("false"), Allowed::Any, [], ReadOnly,

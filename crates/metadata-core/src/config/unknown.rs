@@ -21,6 +21,10 @@ const UNSUPPORTED: &[(&[&str], &str)] = &[
         ],
         "TLS and SASL are set in each node's settings, and super users are the members of the role admin",
     ),
+    (
+        &[crate::access::ALLOW_EVERYONE],
+        "an admin sets it with `thalweg acl mode --allow-everyone-if-no-acl-found true`",
+    ),
     (&["remote.", "follower.fetch.last.tiered."], NO_TIERS),
     (&["transaction.two.phase."], "Thalweg has no two-phase commit (KIP-939)"),
     (

@@ -1,8 +1,8 @@
 //! Changes of users, rules, roles, quotas and the mode.
 //!
 //! The node that a client asks has checked its right on the cluster (S7). This file guards the role `admin`, which no rule can grant.
-//! While authorization is on, only an admin may change the mode, the members of that role, or an admin's password. So a client with
-//! Alter on the cluster can write any rule, as in Kafka, but cannot become an admin or lock the admins out.
+//! While authorization is on, only an admin may change the mode, what holds without a rule, the members of that role, or an admin's
+//! password. So a client with Alter on the cluster can write any rule, as in Kafka, but cannot become an admin or lock the admins out.
 
 mod validate;
 
@@ -15,8 +15,7 @@ use crate::access::{
     ADMIN_ROLE, Altered, ENTRIES_MAX, Membership, Mode, QuotaEntity, QuotaKind, Requester,
     SecurityChange, SecurityFact, SecurityRefusal,
 };
-use crate::error::Error;
-use crate::features::{SECURITY_LEVEL, SECURITY_VERSION};
+use crate::features::SECURITY_VERSION;
 use crate::image::Image;
 use crate::record::Record;
 
@@ -129,6 +128,9 @@ impl Image {
             SecurityChange::SetMode(mode) => {
                 unless(access.mode() == *mode, SecurityFact::ModeSet(*mode))
             }
+            SecurityChange::SetUnnamedOpen(it) => {
+                unless(access.is_unnamed_open() == *it, SecurityFact::UnnamedOpenSet(*it))
+            }
             SecurityChange::AlterQuotas { entity, rates, validate_only } => {
                 let facts = self.quotas_set(entity, rates)?;
                 Ok(if *validate_only { Vec::new() } else { facts })
@@ -193,6 +195,7 @@ impl Image {
     fn reserved_action(&self, fact: &SecurityFact) -> Option<&'static str> {
         match fact {
             SecurityFact::ModeSet(_) => Some("change the authorization mode"),
+            SecurityFact::UnnamedOpenSet(_) => Some("open or close resources that no rule names"),
             SecurityFact::MemberAdded(it) | SecurityFact::MemberRemoved(it) => {
                 (it.role == ADMIN_ROLE).then_some("change the members of that role")
             }
@@ -256,12 +259,10 @@ impl Draft<'_> {
             }
         }
         let facts = self.image.facts_of(change, self.policy)?;
-        if !facts.is_empty() && self.image.feature_level(SECURITY_VERSION) < SECURITY_LEVEL.level {
-            return Err(Error::LevelTooLow(SECURITY_LEVEL));
-        }
+        let records: Vec<_> = facts.iter().cloned().map(Record::Security).collect();
+        self.image.check_levels(&records)?;
         at_most(self.records.len() + facts.len(), FACTS_PER_REQUEST_MAX, "changes in one request")?;
         facts.iter().try_for_each(|fact| self.image.check_room(fact))?;
-        let records: Vec<_> = facts.iter().cloned().map(Record::Security).collect();
         self.check_admins(&facts, &records)?;
         self.image.take_in(&records);
         self.records.extend(records);

@@ -21,7 +21,7 @@ pub(super) struct Security {
 }
 
 impl Image {
-    /// Another [`Arc`] only after a rule, a membership or the mode has changed, or after a snapshot.
+    /// Another [`Arc`] only after something that decisions depend on has changed, or after a snapshot.
     pub fn access(&self) -> &Arc<Access> {
         &self.security.access
     }
@@ -85,6 +85,7 @@ impl Security {
         let access = &mut self.access;
         match fact {
             SecurityFact::ModeSet(mode) => Arc::make_mut(access).set_mode(*mode),
+            SecurityFact::UnnamedOpenSet(it) => Arc::make_mut(access).set_unnamed_open(*it),
             SecurityFact::RuleAdded(rule) => Arc::make_mut(access).add_rule(rule),
             SecurityFact::RuleRemoved(rule) => Arc::make_mut(access).remove_rule(rule),
             SecurityFact::MemberAdded(it) => Arc::make_mut(access).add_membership(it),
@@ -109,6 +110,9 @@ impl Security {
             // A cluster that never used security must have no such fact in its snapshots.
             SecurityKey::Mode => {
                 (access.mode() != Mode::Off).then_some(SecurityFact::ModeSet(access.mode()))
+            }
+            SecurityKey::UnnamedOpen => {
+                access.is_unnamed_open().then_some(SecurityFact::UnnamedOpenSet(true))
             }
             SecurityKey::SaltSecret => self.salt_secret.clone().map(SecurityFact::SaltSecretSet),
             SecurityKey::Rule(rule) => {
@@ -137,6 +141,7 @@ impl Security {
             .chain(self.access.memberships().cloned().map(SecurityKey::Membership))
             .chain(credentials.map(|(user, mechanism)| SecurityKey::Credential(user, mechanism)))
             .chain(self.quotas.iter().map(|(it, kind, _)| SecurityKey::Quota(it.clone(), kind)))
+            .chain([SecurityKey::UnnamedOpen])
     }
 
     fn credential(&self, user: &str, mechanism: ScramMechanism) -> Option<&Arc<ScramCredential>> {

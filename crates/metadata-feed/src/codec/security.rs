@@ -20,6 +20,7 @@ use super::decode::invalid;
 pub(super) fn fact_to_proto(fact: &SecurityFact) -> proto::SecurityFact {
     let fact = match fact.clone() {
         SecurityFact::ModeSet(mode) => Fact::ModeSet(mode_to_proto(mode)),
+        SecurityFact::UnnamedOpenSet(is_open) => Fact::UnnamedOpenSet(is_open),
         SecurityFact::SaltSecretSet(it) => Fact::SaltSecretSet(secret(&it.0)),
         SecurityFact::RuleAdded(rule) => Fact::RuleAdded(rule_to_proto(&rule)),
         SecurityFact::RuleRemoved(rule) => Fact::RuleRemoved(rule_to_proto(&rule)),
@@ -44,6 +45,7 @@ pub(super) fn fact_to_proto(fact: &SecurityFact) -> proto::SecurityFact {
 pub(super) fn fact_from_proto(fact: proto::SecurityFact) -> Result<SecurityFact, DecodeError> {
     Ok(match present("security", fact.fact)? {
         Fact::ModeSet(mode) => SecurityFact::ModeSet(mode_from_proto(mode)?),
+        Fact::UnnamedOpenSet(is_open) => SecurityFact::UnnamedOpenSet(is_open),
         Fact::SaltSecretSet(proto::Secret { value }) => match value[..].try_into() {
             Ok(bytes) => SecurityFact::SaltSecretSet(SaltSecret(bytes)),
             Err(_) => return Err(invalid("salt_secret", format!("{} bytes", value.len()))),

@@ -54,6 +54,7 @@ fn change_to_proto(change: SecurityChange) -> proto::SecurityChange {
         SecurityChange::AddMember(it) => Change::AddMember(membership_to_proto(it)),
         SecurityChange::RemoveMember(it) => Change::RemoveMember(membership_to_proto(it)),
         SecurityChange::SetMode(mode) => Change::SetMode(mode_to_proto(mode)),
+        SecurityChange::SetUnnamedOpen(is_open) => Change::SetUnnamedOpen(is_open),
         SecurityChange::AlterQuotas { entity, rates, validate_only } => {
             let rates = rates.into_iter().map(rate_to_proto).collect();
             Change::AlterQuotas(AlterQuotas {
@@ -85,6 +86,7 @@ fn change_from_proto(change: proto::SecurityChange) -> Result<SecurityChange, De
         Change::AddMember(it) => SecurityChange::AddMember(membership_from_proto(it)),
         Change::RemoveMember(it) => SecurityChange::RemoveMember(membership_from_proto(it)),
         Change::SetMode(mode) => SecurityChange::SetMode(mode_from_proto(mode)?),
+        Change::SetUnnamedOpen(is_open) => SecurityChange::SetUnnamedOpen(is_open),
         Change::AlterQuotas(AlterQuotas { entity, rates, validate_only }) => {
             let rates = rates.into_iter().map(rate_from_proto).collect::<Result<_, _>>()?;
             SecurityChange::AlterQuotas {

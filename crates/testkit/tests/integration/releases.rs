@@ -94,7 +94,7 @@ fn upgrade_under_load(release: &str, extent: Extent) {
     let test = "a rolling upgrade";
     let place = tempfile::tempdir().expect("a folder");
     let Some(program) = unpack_program(release, place.path()) else { return };
-    let old = Release { program: &program, lacks_levels: release == "0.1.0" };
+    let old = Release { program: &program, lacks_levels: true, is_first: release == "0.1.0" };
     let Some(client) = Client::find(Library::Librdkafka, test) else { return };
     let Some(grpc) = Client::find(Library::PythonGrpc, test) else { return };
     let shape = Shape::new(3, 3, 2)
@@ -117,7 +117,7 @@ fn upgrade_under_load(release: &str, extent: Extent) {
             (0..40).for_each(|_| commits.round());
         }
         finish(&mut cluster.command(&["produce", "stages"]), b"next\n").expect_success();
-        if old.lacks_levels {
+        if old.is_first {
             assert_offsets_are_cleaned_once_no_broker_is_old(cluster, stages);
         }
         stages += 1;

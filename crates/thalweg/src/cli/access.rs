@@ -143,9 +143,14 @@ Exit code: 0 if the rules allow everything asked, otherwise 1.")]
     /// Show or set whether rules are enforced.
     #[command(after_help = "Examples:
   thalweg acl mode
-  thalweg acl mode on")]
+  thalweg acl mode on
+  thalweg acl mode on --allow-everyone-if-no-acl-found true")]
     Mode {
         mode: Option<Mode>,
+        /// Whether a resource that no rule names is open to every client, as with Kafka's config
+        /// of this name.
+        #[arg(long, value_name = "BOOL")]
+        allow_everyone_if_no_acl_found: Option<bool>,
         #[command(flatten)]
         output: Output,
     },

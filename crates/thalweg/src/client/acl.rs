@@ -31,7 +31,9 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Acl) -> Result<(), Failu
         }
         Acl::Explain(arguments) => explain(&server, &arguments).await,
         Acl::Suggest(arguments) => suggest(&server, arguments).await,
-        Acl::Mode { mode: wanted, output } => mode(&server, wanted, output.format).await,
+        Acl::Mode { mode: wanted, allow_everyone_if_no_acl_found, output } => {
+            mode(&server, wanted, allow_everyone_if_no_acl_found, output.format).await
+        }
     }
 }
 
@@ -183,23 +185,51 @@ async fn suggest(server: &Server, arguments: Suggest) -> Result<(), Failure> {
     Ok(output::write(output.format, &facts.collect::<Vec<_>>(), &heading, rows.collect())?)
 }
 
-async fn mode(server: &Server, wanted: Option<Mode>, format: OutputFormat) -> Result<(), Failure> {
+async fn mode(
+    server: &Server,
+    wanted: Option<Mode>,
+    allow_everyone: Option<bool>,
+    format: OutputFormat,
+) -> Result<(), Failure> {
     let mut client = server.security();
-    let mode = match wanted {
-        Some(Mode::Off) => proto::Mode::Off,
-        Some(Mode::Rehearse) => proto::Mode::Rehearse,
-        Some(Mode::On) => proto::Mode::On,
-        None => {
-            let request = proto::DescribeAuthorizationRequest {};
-            server.answer(client.describe_authorization(request).await)?.mode()
-        }
-    };
-    if wanted.is_some() {
-        let request = proto::SetAuthorizationRequest { mode: mode.into() };
+    let wanted = wanted.map(|mode| match mode {
+        Mode::Off => proto::Mode::Off,
+        Mode::Rehearse => proto::Mode::Rehearse,
+        Mode::On => proto::Mode::On,
+    });
+    // In this order, no client that depends on open resources is refused in between.
+    let changes = [
+        allow_everyone.map(|_| (proto::Mode::Unspecified, allow_everyone)),
+        wanted.map(|mode| (mode, None)),
+    ];
+    for (mode, allow_everyone_if_no_acl_found) in changes.into_iter().flatten() {
+        let request =
+            proto::SetAuthorizationRequest { mode: mode.into(), allow_everyone_if_no_acl_found };
         server.answer(client.set_authorization(request).await)?;
     }
-    let name = mode_name(mode);
-    Ok(output::write(format, &json!({ "mode": name }), &["mode"], vec![vec![name.to_owned()]])?)
+    let request = proto::DescribeAuthorizationRequest {};
+    let now = server.answer(client.describe_authorization(request).await)?;
+    let (name, is_open) = (mode_name(now.mode()), now.allow_everyone_if_no_acl_found);
+    let facts = json!({ "mode": name, "allow_everyone_if_no_acl_found": is_open });
+    let row = vec![name.to_owned(), if is_open { "everyone" } else { "admins" }.to_owned()];
+    output::write(format, &facts, &["mode", "without a rule"], vec![row])?;
+    if is_open {
+        warn_if_cluster_is_open(server).await?;
+    }
+    Ok(())
+}
+
+/// The role `admin` needs no rule, so a cluster often has none that names it.
+async fn warn_if_cluster_is_open(server: &Server) -> Result<(), Failure> {
+    let resource_type = ResourceType::Cluster.code().into();
+    let request = proto::ListRulesRequest { resource_type, ..Default::default() };
+    if server.answer(server.security().list_rules(request).await)?.rules.is_empty() {
+        eprintln!(
+            "thalweg: no rule names the cluster, so every client may change rules and users; to \
+             close it: thalweg acl allow Role:admin all --cluster"
+        );
+    }
+    Ok(())
 }
 
 fn warn_unless_enforced(mode: proto::Mode) {

@@ -14,7 +14,7 @@ use super::*;
 use crate::SECURITY_VERSION;
 use crate::access::SecurityChange::{
     AddMember, AddRule, AlterQuotas, DeleteCredential, DeleteUser, RemoveMember, RemoveRules,
-    SetCredentials, SetMode,
+    SetCredentials, SetMode, SetUnnamedOpen,
 };
 use crate::access::{
     FirstUser, Membership, Mode, NAME_BYTES_MAX, Pattern, QuotaEntity, QuotaKind, Requester, Rule,
@@ -157,6 +157,21 @@ fn an_upgraded_cluster_stores_nothing_of_security_until_the_level_is_raised() {
 }
 
 #[test]
+fn resources_without_a_rule_open_only_at_level_2_and_leave_no_fact_once_closed() {
+    let level = |level| [Record::FeatureSet { name: SECURITY_VERSION.to_owned(), level }];
+    let (mut cluster, root) = (Cluster::secured(), user("root"));
+    cluster.commit(&level(1));
+    assert_eq!(cluster.change(&root, SetUnnamedOpen(true)), Err(UnsupportedVersion));
+
+    cluster.commit(&level(2));
+    let closed = cluster.image.to_records();
+    assert_eq!(cluster.change(&root, SetUnnamedOpen(true)), Ok(true));
+    assert_eq!(cluster.change(&root, SetUnnamedOpen(true)), Ok(false));
+    assert_eq!(cluster.change(&root, SetUnnamedOpen(false)), Ok(true));
+    assert_eq!(cluster.image.to_records(), closed);
+}
+
+#[test]
 fn passwords_need_a_protected_network_and_rules_do_not() {
     let mut cluster = Cluster::new();
     assert_eq!(cluster.change(&user("a"), password("a", 1)), Err(PolicyViolation));
@@ -185,6 +200,7 @@ fn alter_on_the_cluster_reaches_neither_the_mode_nor_the_admins() {
     for change in [
         SetMode(Mode::Off),
         SetMode(Mode::Rehearse),
+        SetUnnamedOpen(true),
         AddMember(admin("User:bob")),
         RemoveMember(admin("User:CN=ops")),
         password("root", 2),

@@ -40,6 +40,7 @@ pub(super) fn one_of_each() -> impl Iterator<Item = Record> {
     let address = QuotaEntity::Address(Some([10, 0, 0, 1].into()));
     let facts = [
         SecurityFact::ModeSet(Mode::Rehearse),
+        SecurityFact::UnnamedOpenSet(true),
         SecurityFact::SaltSecretSet(SaltSecret([SECRET; 32])),
         SecurityFact::RuleAdded(rule()),
         SecurityFact::RuleRemoved(rule()),
@@ -66,8 +67,9 @@ pub(super) fn one_of_each() -> impl Iterator<Item = Record> {
 fn keys_keep_their_stored_form() {
     let rule = b"\x0b\x02\x03\x04\x04\x02\0\0\0\x01g\0\0\0\x06User:a\0\0\0\x03::1";
     let (member, credential) = (b"\x0b\x03\0\0\0\x06User:a\0\0\0\x01r", b"\x0b\x04\x02\0\0\0\x01a");
-    let expected: [&[u8]; 10] = [
+    let expected: [&[u8]; 11] = [
         b"\x0b\0",
+        b"\x0b\x06",
         b"\x0b\x01",
         rule,
         rule,
@@ -109,6 +111,7 @@ fn every_change_survives_the_way_through_a_message() {
         SecurityChange::AddMember(membership()),
         SecurityChange::RemoveMember(membership()),
         SecurityChange::SetMode(Mode::Off),
+        SecurityChange::SetUnnamedOpen(false),
         SecurityChange::AlterQuotas { entity: entity(), rates, validate_only: true },
     ];
     let identity = Identity { groups: vec!["Group:g".into()], ..Identity::user("a") };

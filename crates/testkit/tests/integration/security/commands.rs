@@ -193,7 +193,10 @@ fn a_rehearsal_suggests_what_kafka_clients_need(terminal: &Terminal) {
     assert_eq!(suggested, ["Read orders", "Write orders", "Read billing"]);
     terminal.json("acl suggest ann --apply");
     assert_eq!(terminal.json("acl suggest ann"), json!([]));
-    assert_eq!(terminal.json("acl mode on"), json!({ "mode": "on" }));
+    assert_eq!(
+        terminal.json("acl mode on"),
+        json!({ "mode": "on", "allow_everyone_if_no_acl_found": false })
+    );
     work("enforced\n");
     terminal.refused("ann", "topic delete orders", "failed");
 }
@@ -228,4 +231,56 @@ fn a_refused_deletion_leaves_every_credential(terminal: &Terminal) {
     let before = terminal.json("user list");
     terminal.refused(ADMIN, "user delete admin --keep-rights", "would leave no admin");
     assert_eq!(terminal.json("user list"), before);
+}
+
+#[test]
+fn an_admin_opens_what_no_rule_names_and_any_rule_closes_it() {
+    let test = "security::open";
+    let Some(server) = SecureServer::start(test) else { return };
+    let terminal = Terminal(server);
+    let allow_everyone = |value| format!("acl mode --allow-everyone-if-no-acl-found {value}");
+    for line in [
+        "user add ann",
+        "topic create free",
+        "topic create pay.cards",
+        "topic create salaries",
+        "acl allow Role:payers write --topic pay. --prefix",
+        "acl deny bob delete --topic salaries --host 192.0.2.1",
+    ] {
+        terminal.run(ADMIN, line).expect_success();
+    }
+    terminal.refused("ann", "produce free", "no rule allows it");
+    terminal.refused(ADMIN, "config set cluster allow.everyone.if.no.acl.found=true", "acl mode");
+
+    let warning = terminal.run(ADMIN, &allow_everyone(true)).stderr;
+    terminal.run("ann", "user list").expect_success();
+    terminal.refused("ann", &allow_everyone(false), "only a member of the role admin");
+    terminal.follow_advice(&warning);
+    terminal.refused("ann", "user list", "lacks Describe on the cluster");
+    assert_eq!(terminal.run(ADMIN, "acl mode").stderr, "");
+
+    terminal.run("ann", "produce free").expect_success();
+    terminal.refused("ann", "produce pay.cards", "no rule allows it");
+    let explained = terminal.run("ann", "acl explain ann read --topic free").expect_success();
+    assert!(explained.contains("no rule names it"), "{explained}");
+    let SecureServer { server, files } = &terminal.0;
+    let kcat = || files.kcat(server.kafka(), test, "ann", PASSWORD);
+    if let Some((mut list, mut produce)) = kcat().zip(kcat()) {
+        let listed = finish(list.arg("-L"), b"").expect_success();
+        let shown = ["free", "pay.cards", "salaries"].map(|topic| listed.contains(topic));
+        assert_eq!(shown, [true, false, false], "{listed}");
+        produce.args(["-P", "-t", "free", "-X", "enable.idempotence=true"]);
+        finish(&mut produce, b"open\n").expect_success();
+    }
+
+    terminal.json("acl allow bob read --topic *");
+    terminal.refused("ann", "produce free", "no rule allows it");
+    terminal.json("acl remove bob read --topic *");
+    terminal.run("ann", "produce free").expect_success();
+    terminal.json(&allow_everyone(false));
+    terminal.refused("ann", "produce free", "no rule allows it");
+    wait_until("the refusal and both changes are in the audit log", || {
+        let events = terminal.run(ADMIN, "audit list").expect_success();
+        events.matches("set-allow-everyone").count() == 3
+    });
 }
