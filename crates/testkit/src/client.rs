@@ -87,7 +87,7 @@ impl Client {
                 // Without a word from Java when it is missing or of another version.
                 let classes = directory.join("java/client.jsa");
                 command.arg(format!("-XX:SharedArchiveFile={}", classes.display()));
-                command.args(["-Xshare:auto", "-cp"]);
+                command.args(["-Xshare:auto", "-Xlog:disable", "-cp"]);
                 command.arg(format!("{0}/java/client.jar:{0}/java/lib/*", directory.display()));
                 command.arg("Client");
                 command
