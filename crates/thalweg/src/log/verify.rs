@@ -15,6 +15,11 @@ pub(super) fn run(arguments: &LogVerify) -> Result<Verdict, Failure> {
     let path = &arguments.path;
     let expected = "neither a partition directory nor a data directory";
     let (log_dir, folders) = match target(path, expected)? {
+        // The partition's number is in the folder's name, which `.` lacks.
+        Target::Folder(folder) if folder.file_name().is_none() => {
+            let folder = folder.canonicalize().map_err(|_| Failure::Nowhere { path: folder })?;
+            (parent(&folder), vec![folder])
+        }
         Target::Folder(folder) => (parent(&folder), vec![folder]),
         Target::LogDir(dir) => {
             let folders = inspect::partition_folders(&RealFs, &dir).map_err(Failure::read(&dir))?;
