@@ -88,6 +88,8 @@ impl Client {
 }
 
 /// Reads header and body. An ApiVersions request of an unknown version comes out as one of version 0 whose question keeps that version.
+///
+/// Bytes after the body are ignored, as Kafka does: librdkafka and kafka-go send some with several requests.
 pub(super) fn parse(frame: BytesMut, apis: &ApiTable) -> Result<Parsed, Refused> {
     let Some(&[key0, key1, version0, version1, c0, c1, c2, c3]) = frame.first_chunk::<8>() else {
         return Err(Refused::Api(-1));
@@ -114,19 +116,7 @@ pub(super) fn parse(frame: BytesMut, apis: &ApiTable) -> Result<Parsed, Refused>
     let mut reader = Reader::new(frame);
     let header = RequestHeader::decode(header_version, &mut reader).map_err(malformed)?;
     let request = Request::decode(key, version, &mut reader).map_err(malformed)?;
-    if !is_all_topics_of_librdkafka(&request, version, reader.remaining()) {
-        reader.finish().map_err(malformed)?;
-    }
     Ok(Parsed { question, client_id: header.client_id, request })
-}
-
-/// librdkafka asks for all topics with four bytes of zeros where flexible versions have one for "no list" (librdkafka #5049), so that
-/// three bytes too many follow. The flags between are misread by that; they mean nothing without a list.
-fn is_all_topics_of_librdkafka(request: &Request, version: i16, left_bytes: usize) -> bool {
-    let Request::Metadata(metadata) = request else { return false };
-    version >= ApiKey::Metadata.request_flexible_from()
-        && metadata.topics.is_none()
-        && left_bytes == 3
 }
 
 /// The answer with its header and length, ready to be sent.
@@ -230,7 +220,7 @@ mod tests {
 
     /// As librdkafka 2.16 sends it.
     #[test]
-    fn librdkafkas_question_for_all_topics_is_understood_and_other_surplus_is_not() {
+    fn librdkafkas_question_for_all_topics_is_understood_despite_its_surplus_bytes() {
         let header = b"\x00\x03\x00\x0d\x00\x00\x00\x03\x00\x07rdkafka\x00";
         let apis = ApiTable::of(&[ApiKey::Metadata]);
         let read = |body: &[u8]| {
@@ -239,9 +229,7 @@ mod tests {
         };
         let all = read(&[0, 0, 0, 0, 1, 0, 0]).expect("understood");
         assert!(matches!(all, Request::Metadata(request) if request.topics.is_none()));
-        for surplus in [&[0, 0, 0, 0, 1, 0, 0, 0][..], &[0, 0, 0, 0, 1], &[1, 0, 0, 0, 1, 0, 0]] {
-            assert!(matches!(read(surplus), Err(Refused::Malformed { .. })), "{surplus:?}");
-        }
+        assert!(matches!(read(&[0, 0]), Err(Refused::Malformed { .. })));
     }
 
     #[test]

@@ -662,13 +662,11 @@ fn unknown_calls_and_versions_close_the_connection_after_earlier_answers() {
 fn malformed_requests_close_the_connection() {
     let served = serve(|_| {});
     let client_id_too_long = [&[0x7f, 0xff][..], &[b'x'; 100]].concat();
-    let bodies: [(i16, &[u8]); 5] = [
+    let bodies: [(i16, &[u8]); 4] = [
         (0, &[]),
         (0, &client_id_too_long),
         // More topics than the frame can hold.
         (0, &[0xff, 0xff, 0x7f, 0xff, 0xff, 0xff]),
-        // Left over bytes.
-        (0, &[0xff, 0xff, 0, 0, 0, 0, 0]),
         // Header of version 1 where version 2 is due: its tagged fields are missing.
         (9, &[0xff, 0xff, 1, 0, 0]),
     ];
@@ -677,7 +675,7 @@ fn malformed_requests_close_the_connection() {
         socket.write_all(&raw(3, version, body)).expect("writes");
         assert_closed(&mut socket);
     }
-    assert_eq!(served.handle.counters().snapshot().requests_malformed, 5);
+    assert_eq!(served.handle.counters().snapshot().requests_malformed, 4);
     served.assert_serves();
 }
 

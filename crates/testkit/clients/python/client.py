@@ -8,7 +8,15 @@ import threading
 import time
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicCollection, TopicPartition
-from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, NewTopic
+from confluent_kafka.admin import (
+    AdminClient,
+    ConfigResource,
+    NewPartitions,
+    NewTopic,
+    ScramCredentialInfo,
+    ScramMechanism,
+    UserScramCredentialUpsertion,
+)
 from logins import logins
 from transactor import Transactor
 
@@ -93,6 +101,15 @@ def trickle(bootstrap: str, topic: str) -> None:
             break
     if producer.flush(PATIENCE):
         raise KafkaException(KafkaError(KafkaError._MSG_TIMED_OUT))
+
+
+def backlog(bootstrap: str, topic: str, count: str) -> None:
+    """With default settings, so it is not idempotent."""
+    producer = Producer({"bootstrap.servers": bootstrap})
+    producer.list_topics(topic)
+    for number in range(int(count)):
+        producer.produce(topic, str(number).ljust(1000), partition=0)
+    producer.flush()
 
 
 def consume(bootstrap: str, topic: str, partition: str, start: str, count: str, fetch_bytes: str = "1048576") -> None:
@@ -251,6 +268,12 @@ def delete(bootstrap, topic):
     print("deleted")
 
 
+def add_user(bootstrap: str, name: str, password: str) -> None:
+    info = ScramCredentialInfo(ScramMechanism.SCRAM_SHA_512, 4096)
+    upsertion = UserScramCredentialUpsertion(name, info, password.encode())
+    admin(bootstrap, lambda client: client.alter_user_scram_credentials([upsertion]))
+
+
 def list_topics(bootstrap):
     for name in sorted(AdminClient({"bootstrap.servers": bootstrap}).list_topics(timeout=PATIENCE).topics):
         print(name)
@@ -271,7 +294,7 @@ def split_headers(text):
 VERBS = {
     "produce": produce, "consume": consume, "offsets": offsets, "create": create, "describe": describe,
     "configs": configs, "grow": grow, "delete": delete, "list": list_topics, "group": group, "transact": transact,
-    "trickle": trickle, "logins": lambda _, topic: logins(TLS, topic),
+    "trickle": trickle, "backlog": backlog, "add-user": add_user, "logins": lambda _, topic: logins(TLS, topic),
 }
 
 if __name__ == "__main__":

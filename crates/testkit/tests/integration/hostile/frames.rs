@@ -187,10 +187,13 @@ fn headers() -> Vec<Case> {
     };
     vec![
         Case::closes("B8", "header 1 before a body that wants 2", request(9, &id(b"x"), &all)),
-        Case::closes(
+        // Its extra byte makes the count 0, and the rest surplus (B14).
+        Case::new(
             "B8",
             "header 2 before a body that wants 1",
             request(4, &[&id(b"x")[..], &[0]].concat(), &plain),
+            described_4,
+            "an empty answer",
         ),
         Case::closes("B8", "header 0: no client id at all", request(4, &[], &plain)),
         Case::new(

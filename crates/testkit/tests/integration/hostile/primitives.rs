@@ -142,7 +142,8 @@ fn tags() -> Vec<Case> {
         closing.into_iter().map(|(name, tags)| Case::closes("B13", name, tagged(tags))).collect();
     let plain = body(metadata_request(&[VICTIM]), 4);
     let with_tags = frame_of(METADATA_KEY, 4, &[&plain[..], &[1, 5, 0]].concat());
-    cases.push(Case::closes("B13", "tagged fields in a version that has none", with_tags));
+    let input = "tagged fields in a version that has none";
+    cases.push(Case::new("B13", input, with_tags, described_4, "NONE"));
 
     let highest = tagged(&[1, 0xff, 0xff, 0xff, 0xff, 0x0f, 1, 7]);
     let answer = "an empty answer";
@@ -157,19 +158,15 @@ fn surplus() -> Vec<Case> {
     let longer = |bytes: Vec<u8>, more: usize| [bytes, vec![0; more]].concat();
     let plain = body(metadata_request(&[VICTIM]), 4);
     let flexible = body(metadata_request(&[VICTIM]), METADATA);
-    let produce = body(produce_request(VICTIM, &[&one_record()]), PRODUCE);
+    let produce = body(produce_request("no-such-topic", &[&one_record()]), PRODUCE);
+    let plain = frame_of(METADATA_KEY, 4, &longer(plain, 1));
+    let flexible = frame_of(METADATA_KEY, METADATA, &longer(flexible, 1000));
+    let produce = frame_of(PRODUCE_KEY, PRODUCE, &longer(produce, 1));
+    let unknown = "UNKNOWN_TOPIC_OR_PARTITION";
     vec![
-        Case::closes("B14", "a byte too many", frame_of(METADATA_KEY, 4, &longer(plain, 1))),
-        Case::closes(
-            "B14",
-            "1,000 bytes too many after tagged fields",
-            frame_of(METADATA_KEY, METADATA, &longer(flexible, 1000)),
-        ),
-        Case::closes(
-            "B14",
-            "a byte too many after a valid Produce",
-            frame_of(PRODUCE_KEY, PRODUCE, &longer(produce, 1)),
-        ),
+        Case::new("B14", "a byte too many", plain, described_4, "NONE"),
+        Case::new("B14", "1,000 bytes too many after tagged fields", flexible, described, "NONE"),
+        Case::new("B14", "a byte too many after a Produce", produce, produced, unknown),
     ]
 }
 

@@ -19,7 +19,7 @@ use thalweg_testkit::documents::Shell;
 use thalweg_testkit::network::Party;
 use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, Files, SecureServer};
 use thalweg_testkit::wire::Connection;
-use thalweg_testkit::{Cluster, KafkaTools, Operator as _, Shape, finish};
+use thalweg_testkit::{Client, Cluster, KafkaTools, Library, Operator as _, Server, Shape, finish};
 use thalweg_types::ErrorCode::{
     self, ClusterAuthorizationFailed, DuplicateResource, InvalidConfig, InvalidRequest,
     PolicyViolation, ResourceNotFound, SecurityDisabled, UnacceptableCredential,
@@ -280,4 +280,13 @@ async fn kafka_acls_and_kafka_configs_manage_rules_users_and_quotas() {
     let described = configs("--describe --user alice");
     let shown = ["SCRAM-SHA-256=iterations=8192", "request_percentage=12.5", "producer_byte_rate"];
     assert_eq!(shown.map(|it| described.contains(it)), [true, true, false], "{described}");
+}
+
+/// Its request has a surplus byte (B14).
+#[test]
+fn librdkafka_adds_a_user() {
+    let Some(client) = Client::find(Library::Librdkafka, "librdkafka's user") else { return };
+    let Some(server) = Server::start("librdkafka's user") else { return };
+    client.run(server.kafka(), "add-user", &["alice", "a long password"]).expect_success();
+    assert!(server.ok("user list").contains("alice"));
 }
