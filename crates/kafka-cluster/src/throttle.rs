@@ -24,6 +24,9 @@ use thalweg_metadata_core::access::QuotaKind::{
     ConsumerBytes, ControllerMutations, ProducerBytes, RequestTime,
 };
 
+/// Bytes per second. Above it the kernel's largest receive buffer, 6 MiB by default, is read in a few seconds.
+const SLOW_PRODUCER_RATE: f64 = 2e6;
+
 /// A node's meters, as its Kafka listeners ask them.
 #[derive(Debug)]
 pub struct KafkaQuotas(pub Meters);
@@ -82,6 +85,10 @@ impl Throttle for Metered {
             }
             reply
         })
+    }
+
+    fn is_slow_producer(&self) -> bool {
+        self.account.rate(ProducerBytes).is_some_and(|rate| rate < SLOW_PRODUCER_RATE)
     }
 
     fn pause(&self, next: Option<i16>) -> Duration {

@@ -38,6 +38,9 @@ pub trait Throttle: Send + Sync {
         handle: Handle,
     ) -> Answering;
 
+    /// Whether its quota is so low that a full socket buffer would take many seconds to read.
+    fn is_slow_producer(&self) -> bool;
+
     /// For how long nothing is to be read, given the API key of the next request if that has arrived. Asked again afterwards.
     fn pause(&self, next: Option<i16>) -> Duration;
 }

@@ -45,6 +45,11 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> ServerStream<IO> {
         &self.identity
     }
 
+    /// The connection that it runs on.
+    pub fn transport(&self) -> &IO {
+        self.stream.get_ref().0.get_ref()
+    }
+
     /// A writer does not poll the timer, which would take the reader's place in it.
     fn writer(&mut self) -> io::Result<Pin<&mut TlsStream<BufReader<IO>>>> {
         match &self.expiry {

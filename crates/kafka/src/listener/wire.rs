@@ -2,12 +2,14 @@
 //!
 //! A socket is read straight into the request's buffer. Any other stream has a buffer of its own, which costs one copy.
 
+use std::any::Any;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use thalweg_tls::Acceptor;
+use socket2::SockRef;
+use thalweg_tls::{Acceptor, ServerStream};
 use thalweg_types::Identity;
 use tokio::io::{AsyncBufRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -16,9 +18,9 @@ use tokio::net::TcpStream;
 ///
 /// It must buffer reads, because the listener waits for bytes to arrive before it reserves memory for them. It may buffer writes: the
 /// listener flushes. The listener closes it by dropping it.
-pub trait ByteStream: AsyncBufRead + AsyncWrite + Send + 'static {}
+pub trait ByteStream: AsyncBufRead + AsyncWrite + Send + Any {}
 
-impl<T: AsyncBufRead + AsyncWrite + Send + 'static> ByteStream for T {}
+impl<T: AsyncBufRead + AsyncWrite + Send + Any> ByteStream for T {}
 
 pub(super) enum Wire<Socket = TcpStream> {
     Plain(Socket),
@@ -51,6 +53,20 @@ impl Wire {
         match self {
             Self::Plain(socket) => socket.local_addr().ok(),
             Self::Stream(_) => None,
+        }
+    }
+
+    /// Keeps the kernel from accepting much more than `bytes` that we have not read.
+    pub(super) fn limit_unread(&self, bytes: usize) {
+        let socket = match self {
+            Self::Plain(socket) => Some(socket),
+            Self::Stream(stream) => {
+                let stream: &dyn Any = &**stream;
+                stream.downcast_ref::<ServerStream<TcpStream>>().map(ServerStream::transport)
+            }
+        };
+        if let Some(Err(error)) = socket.map(|it| SockRef::from(it).set_recv_buffer_size(bytes)) {
+            tracing::debug!(%error, "cannot limit a socket's receive buffer");
         }
     }
 

@@ -12,10 +12,15 @@ use crate::backend::{Backend, RequestContext};
 use crate::messages::{ApiKey, Request};
 use crate::throttle::{Handle, Throttle};
 
+/// A client's timeout runs while its requests wait in our socket. If megabytes could wait there, it would send them again, and a
+/// producer without idempotence would store them twice. This is the size of Kafka's receive buffer.
+const UNREAD_BYTES_MAX: usize = 100 * 1024;
+
 pub(super) struct Throttling {
     client_id: Option<KafkaString>,
     throttle: Arc<dyn Throttle>,
     pause: Option<Pin<Box<Sleep>>>,
+    is_buffer_limited: bool,
 }
 
 impl<B: Backend> Connection<B> {
@@ -38,8 +43,12 @@ impl<B: Backend> Connection<B> {
         let known = self.throttling.take().filter(|it| it.client_id == context.client_id);
         let throttling = self.throttling.insert(known.unwrap_or_else(|| {
             let (client_id, throttle) = (context.client_id.clone(), quotas.throttle(&context));
-            Box::new(Throttling { client_id, throttle, pause: None })
+            Box::new(Throttling { client_id, throttle, pause: None, is_buffer_limited: false })
         }));
+        if !throttling.is_buffer_limited && throttling.throttle.is_slow_producer() {
+            throttling.is_buffer_limited = true;
+            self.wire.limit_unread(UNREAD_BYTES_MAX);
+        }
         let handle: Handle = Box::new(handle);
         Arc::clone(&throttling.throttle).answer(context, request, request_bytes, handle)
     }

@@ -11,7 +11,7 @@ use thalweg_record::BatchBuilder;
 use thalweg_testkit::cluster::get;
 use thalweg_testkit::documents::script;
 use thalweg_testkit::wire::Connection;
-use thalweg_testkit::{Operator as _, Server, finish};
+use thalweg_testkit::{Client, Library, Operator as _, Server, finish};
 use thalweg_types::{CompressionType, ErrorCode, Timestamp};
 
 use crate::hostile::words::{fetch_request, metadata_request, new_topic, produce_request};
@@ -59,6 +59,19 @@ async fn every_kind_of_quota_holds_its_clients_and_no_others() {
     for line in script("docs/quotas.md", "quotas").lines() {
         server.ok(&line.replace("thalweg ", "").replace('\'', ""));
     }
+}
+
+/// The backlog takes twice the client's request timeout.
+#[test]
+#[ignore = "takes two minutes"]
+fn a_producer_without_idempotence_stores_its_backlog_once_under_a_quota() {
+    let Some(client) = Client::find(Library::Librdkafka, "a backlog") else { return };
+    let Some(server) = Server::start("a backlog") else { return };
+    server.ok("topic create t --partitions 1");
+    server.ok("quota set --for-client-id rdkafka producer_byte_rate=100kB");
+    assert!(client.command(server.kafka(), "backlog", &["t", "12000"]).status().unwrap().success());
+    let stored = server.ok("consume t --from earliest");
+    assert!(stored.lines().map(|line| line.trim().parse::<u32>().unwrap()).eq(0..12_000));
 }
 
 /// A client that ignores throttle times, with all its requests in the socket.
