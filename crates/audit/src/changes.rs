@@ -2,6 +2,7 @@
 
 use thalweg_controller_client::ChangeObserver;
 use thalweg_metadata_core::access::{Altered, Membership, SecurityChange};
+use thalweg_proto::admin::v1::Recovery;
 use thalweg_proto::internal::controller::v1::UncleanElection;
 use thalweg_rpc::Error;
 use thalweg_types::{Caller, Outcome};
@@ -36,6 +37,18 @@ impl ChangeObserver for Recorder {
             name.topic, name.partition
         );
         self.record_change(caller, "unclean-election", &detail);
+    }
+
+    fn recovered(&self, caller: &Caller, recovery: &Recovery) {
+        let Recovery { source, settings_changed, doubtful, .. } = recovery;
+        if self.is_in_use() {
+            let detail = format!(
+                "metadata taken from broker {source}; {settings_changed} settings changed; {} \
+                 partitions may lack records",
+                doubtful.len()
+            );
+            self.record_change(caller, "recover", &detail);
+        }
     }
 }
 

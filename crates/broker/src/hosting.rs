@@ -240,6 +240,7 @@ impl Reconciler {
                 | Record::FeatureSet { .. }
                 | Record::VoterRetired { .. }
                 | Record::Security(_)
+                | Record::LineageSet(_)
                 | Record::TopicDeleted { .. }
                 | Record::ProducerIdsAllocated { .. } => {}
             }
@@ -344,8 +345,8 @@ impl Reconciler {
                     partition = %log.topic_partition(),
                     %id,
                     path = %path.display(),
-                    "partition is not in the cluster metadata; its files were moved aside and can \
-                     be removed"
+                    "partition is not assigned to this broker; its files were moved aside. They \
+                     can be removed if the topic was deleted or the replica was moved"
                 ),
                 Err(error) => {
                     tracing::error!(
@@ -355,6 +356,25 @@ impl Reconciler {
                 }
             }
         }
+    }
+
+    /// C7: a recovery did not compare this disk's logs, so their leader epochs do not say where they part from the leaders'. Only those stay
+    /// that the cluster counts on. After an error nothing may be served.
+    pub(crate) fn set_sidelined_aside(&self, image: &Image) -> Result<(), StorageError> {
+        for log in self.log_dir.logs() {
+            let is_counted_on = image.partition_by_id(log.id()).is_some_and(|state| {
+                state.isr.contains(&self.node_id) || state.elr.contains(&self.node_id)
+            });
+            if !is_counted_on {
+                let path = self.log_dir.set_aside(&log.id())?;
+                tracing::warn!(
+                    partition = %log.topic_partition(), path = %path.display(),
+                    "log is from another history than the one that the cluster recovered; its files \
+                     were moved aside and may hold records that no other replica has"
+                );
+            }
+        }
+        Ok(())
     }
 
     fn follow_partition(

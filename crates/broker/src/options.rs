@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use thalweg_metadata_core::{Endpoint, StaticConfigs};
 use thalweg_types::IncarnationId;
+use tokio::sync::watch;
 
 #[derive(Debug, Clone)]
 pub struct BrokerOptions {
@@ -14,6 +15,10 @@ pub struct BrokerOptions {
     pub rack: Option<String>,
     /// The log dir may be empty although another one was at this address.
     pub accept_empty_dir: bool,
+    /// There can be no other broker, so a recovery has nothing to choose and needs no operator.
+    pub recovers_alone: bool,
+    /// Tells why the controllers do not register this broker yet.
+    pub refusal: watch::Sender<Option<String>>,
     /// Broker configs from the settings, under Kafka's names: the defaults of topic configs.
     pub static_configs: StaticConfigs,
     /// Whether asking for the metadata of a topic may create it (`auto.create.topics.enable`).
@@ -61,6 +66,8 @@ impl BrokerOptions {
             endpoints,
             rack: None,
             accept_empty_dir: false,
+            recovers_alone: false,
+            refusal: watch::Sender::default(),
             static_configs: StaticConfigs::default(),
             auto_create_topics: true,
             fetch_bytes_max: Self::FETCH_BYTES_MAX,

@@ -52,7 +52,7 @@ use leading::Link;
 pub(crate) use leading::{Lacking, NextPush, OwnedPush};
 use lines::Lines;
 pub(crate) use lines::{LineBudget, TransactionalBatch};
-pub(crate) use reading::View;
+pub(crate) use reading::{View, holding_of};
 pub(crate) use transactions::{Offered, Question, Step};
 use waiters::{AckPosition, AckVerdict, AckWaiters, Reached};
 

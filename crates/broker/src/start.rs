@@ -7,17 +7,19 @@
 //!
 //! The disk decides who this node is (R13): an id is written once, and a directory that belongs to another cluster or node is refused.
 
+mod registration;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_env::Clock;
-use thalweg_metadata_core::Image;
+use thalweg_metadata_core::{Descent, Image};
 use thalweg_metadata_feed::Feed;
 use thalweg_replication_core::{Identity, Timing};
 use thalweg_routes::Verifier;
 use thalweg_rpc::Error;
 use thalweg_storage::{LogDir, StorageError, StorageMeta};
-use thalweg_types::{BrokerEpoch, ClusterId, ErrorCode, LogIndex, NodeId};
+use thalweg_types::{BrokerEpoch, ClusterId, LogIndex, NodeId};
 
 use crate::admission::Admission;
 use crate::blocking::spawn_blocking;
@@ -31,11 +33,7 @@ use crate::partition::{Hub, Lease, LineBudget};
 use crate::producer_ids::ProducerIds;
 use crate::replication::ReplicationService;
 use crate::tasks::{Session, Tasks};
-use thalweg_controller_client::{ControllerClient, Registered, Registering};
-
-/// Between two tries to register while no controller can take it, and between two lines that say so.
-const REGISTER_INTERVAL: Duration = Duration::from_millis(200);
-const REGISTER_TOLD_INTERVAL: Duration = Duration::from_secs(30);
+use thalweg_controller_client::{ControllerClient, Registered};
 
 /// Between two heartbeats while the broker waits to be unfenced.
 const UNFENCE_INTERVAL: Duration = Duration::from_millis(5);
@@ -61,8 +59,14 @@ pub enum StartError {
     Refused(Error),
     #[error("the controller has not unfenced this broker; check the controller's log for errors")]
     StillFenced,
-    #[error("storage.meta could not be written: {0}")]
+    #[error("the log directory cannot be used: {0}")]
     Meta(#[from] StorageError),
+    #[error(
+        "the metadata does not show this broker's registration: a copy of its disk has registered \
+         too, or a controller has another history than the active one. Check the controllers' \
+         logs, then start it again"
+    )]
+    NotInMetadata,
     #[error("the metadata feed ended before the broker finished starting")]
     FeedEnded,
     #[error("broker startup was interrupted")]
@@ -90,7 +94,15 @@ impl Broker {
         let Parts { mut options, log_dir, events, feed, controller, verifier, metrics, clock } =
             parts;
         let meta = log_dir.meta();
-        let registered = register(&controller, &options, &log_dir).await?;
+        let (registered, copy) =
+            registration::register((&controller, &feed), &options, &log_dir).await?;
+        if registered.has_gone_back {
+            tracing::warn!(
+                "this disk is older than the broker's last session: it was restored from a copy. \
+                 Its replicas catch up from the others. For a partition that has no other, see \
+                 `thalweg cluster elect --unclean`"
+            );
+        }
         adopt(&log_dir, meta, registered)?;
         log_dir.begin_session(registered.broker_epoch);
         let configs = std::mem::take(&mut options.static_configs);
@@ -115,7 +127,12 @@ impl Broker {
         );
         let registered_at = index_of(registered.broker_epoch);
         let image = feed.wait_for(registered_at).await.map_err(|_| StartError::FeedEnded)?;
-        let reconciler = without_strays(reconciler, image).await?;
+        if image.node(registered.node_id).is_none_or(|it| it.incarnation != options.incarnation) {
+            return Err(StartError::NotInMetadata);
+        }
+        let is_sidelined = image.descent(meta.node_id, copy.seen()) == Descent::Sidelined;
+        drop(copy);
+        let reconciler = without_strays(reconciler, image, is_sidelined).await?;
         let admission =
             Admission::new(Arc::clone(&log_dir), Arc::clone(&events), options.room_patience);
         let admission = Arc::new(admission);
@@ -163,42 +180,6 @@ fn hub(
     Hub::new(me, timing, lease, clock, Arc::clone(&events.trace))
 }
 
-async fn register(
-    controller: &ControllerClient,
-    options: &BrokerOptions,
-    log_dir: &LogDir,
-) -> Result<Registered, StartError> {
-    let meta = log_dir.meta();
-    let registering = Registering {
-        role: thalweg_metadata_core::NodeRole::Broker,
-        dir_id: meta.dir_id,
-        incarnation: options.incarnation,
-        cluster_id: meta.cluster_id,
-        node_id: meta.node_id,
-        accept_empty_dir: options.accept_empty_dir,
-        previous_broker_epoch: log_dir.clean_session(),
-        endpoints: options.endpoints.clone(),
-        rack: options.rack.clone(),
-        suspect: log_dir.suspects().iter().filter_map(|suspect| suspect.id).collect(),
-    };
-    let mut told_at: Option<tokio::time::Instant> = None;
-    loop {
-        let error = match controller.register(registering.clone()).await {
-            Ok(registered) => return Ok(registered),
-            Err(error) => error,
-        };
-        // The last life of this broker may not have been missed yet, and controllers may come later than their brokers.
-        if !error.retriable && error.code != ErrorCode::DuplicateBrokerRegistration {
-            return Err(StartError::Refused(error));
-        }
-        if told_at.is_none_or(|at| at.elapsed() >= REGISTER_TOLD_INTERVAL) {
-            told_at = Some(tokio::time::Instant::now());
-            tracing::warn!(%error, "broker cannot register with the controller; retrying");
-        }
-        tokio::time::sleep(REGISTER_INTERVAL).await;
-    }
-}
-
 /// Writes the identity to an empty disk, and compares it on any other.
 fn adopt(log_dir: &LogDir, meta: StorageMeta, registered: Registered) -> Result<(), StartError> {
     let Registered { cluster_id, node_id, .. } = registered;
@@ -226,12 +207,16 @@ fn adopt(log_dir: &LogDir, meta: StorageMeta, registered: Registered) -> Result<
 async fn without_strays(
     reconciler: Reconciler,
     image: Arc<Image>,
+    is_sidelined: bool,
 ) -> Result<Reconciler, StartError> {
     let work = move || {
         reconciler.set_strays_aside(&image);
-        reconciler
+        if is_sidelined {
+            reconciler.set_sidelined_aside(&image)?;
+        }
+        Ok(reconciler)
     };
-    spawn_blocking(work).await.map_err(|_| StartError::Interrupted)
+    spawn_blocking(work).await.map_err(|_| StartError::Interrupted)?
 }
 
 async fn unfence(session: &Session, tasks: &Tasks) -> Result<(), StartError> {

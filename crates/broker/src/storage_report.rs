@@ -40,11 +40,14 @@ impl Broker {
                 Some(failure) => vec![failure.to_string()],
                 None => unhosted.map(|reason| reason.to_string()).collect(),
             };
+            let halted = hosted.all().into_iter().filter(|partition| partition.has_halted());
+            let halted = halted.map(|it| format!("{}:{}", it.name().topic, it.name().partition));
             let (troubled_replicas, troubled_replicas_left_out) = maintained.troubled();
             BrokerStorage {
                 log_dir: log_dirs::absolute(log_dir.path()),
                 failed,
                 problems,
+                halted: halted.take(PROBLEMS_MAX).collect(),
                 troubled_replicas,
                 troubled_replicas_left_out,
                 total_bytes,

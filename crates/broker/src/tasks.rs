@@ -1,6 +1,7 @@
 //! What goes on in a broker without anybody asking: following the metadata, heartbeats, retention, repairs.
 
 mod hold;
+mod voters;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,10 +22,12 @@ use crate::admission::Admission;
 use crate::blocking::spawn_blocking;
 use crate::hosting::{Hosted, Reconciler};
 use crate::log_events::LogEvents;
+use crate::metadata_copy::MetadataCopy;
 use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
 use crate::partition::Hub;
 use crate::replication::{self, Repairs};
+pub use voters::remembered_voters;
 
 /// After a heartbeat that was not heard.
 const BEAT_RETRY_WAIT: Duration = Duration::from_millis(100);
@@ -77,6 +80,7 @@ impl Session {
             node_id: self.node_id,
             broker_epoch: self.broker_epoch,
             applied,
+            seen: self.feed.with_image(Image::seen),
             disk_full: *self.events.disk_low().borrow(),
             log_dir_failed: self.events.log_dir_failed(),
             want_shutdown: self.shutdown.is_wanted.load(Ordering::Acquire),
@@ -146,13 +150,14 @@ impl Tasks {
             metrics.clone(),
         ));
         metrics.maintenance.observe(&log_dir, Arc::clone(&clock));
+        let remembering = voters::remember(session.controller.voters(), Arc::clone(&log_dir));
         let gauges = (log_dir, metrics.clone());
         let beating = beat(session.clone(), reconciled.clone(), gauges, disk_low(), times);
         let mut running = replicate(session, &hosted, (admission, metrics));
         let retaining = retain(hosted, clock, disk_low(), options.retention_check_interval);
         let holding = hold::hold_session(session.clone(), registered);
         running.extend([tokio::spawn(following), tokio::spawn(beating), tokio::spawn(retaining)]);
-        running.extend([tokio::spawn(holding), tokio::spawn(flushing)]);
+        running.extend([tokio::spawn(holding), tokio::spawn(flushing), tokio::spawn(remembering)]);
         running.push(tokio::spawn(Arc::clone(&repairs).run()));
         running.push(tokio::spawn(Arc::clone(&session.events.trace).log_forever()));
         Self { reconciled, repairs, running: Mutex::new(running) }
@@ -218,10 +223,12 @@ async fn follow(
     metrics: Metrics,
     progress: watch::Sender<LogIndex>,
 ) {
+    let mut copy = MetadataCopy::new(Arc::clone(&reconciler.log_dir));
     let reconciler = Arc::new(reconciler);
     let mut image = Arc::<Image>::default();
     loop {
         let is_creating = reconciler.hosted.backlog.has_uncreated();
+        let has_failed = reconciler.has_failed() || copy.has_failed();
         let change = tokio::select! {
             biased;
             change = changes.next() => match change {
@@ -230,7 +237,7 @@ async fn follow(
             },
             () = std::future::ready(()), if is_creating => None,
             // A full disk may have room by now.
-            () = tokio::time::sleep(HOSTING_RETRY_INTERVAL), if reconciler.has_failed() => None,
+            () = tokio::time::sleep(HOSTING_RETRY_INTERVAL), if has_failed => None,
         };
         if let Some(change) = &change {
             image = Arc::clone(change.image());
@@ -240,20 +247,29 @@ async fn follow(
         // Creating and deleting logs waits for the disk.
         let work = move || {
             match &change {
-                Some(change) => take_over(&worker, change),
+                Some(change) => {
+                    copy.record(change);
+                    take_over(&worker, change);
+                }
                 None if is_creating => {}
-                None => worker.retry(&image),
+                None => {
+                    copy.catch_up(&image);
+                    worker.retry(&image);
+                }
             }
             // Changes do not wait for the logs that earlier ones asked for.
             if change.is_none() || !is_creating {
                 worker.create_next(&image);
             }
+            copy
         };
-        let worked = spawn_blocking(work).await;
-        if let Err(error) = worked {
-            tracing::error!(%error, %index, "broker failed to apply metadata");
-            return;
-        }
+        copy = match spawn_blocking(work).await {
+            Ok(copy) => copy,
+            Err(error) => {
+                tracing::error!(%error, %index, "broker failed to apply metadata");
+                return;
+            }
+        };
         let count = reconciler.hosted.count();
         metrics.partitions.set(i64::try_from(count.partitions).unwrap_or(i64::MAX));
         metrics.leaders.set(i64::try_from(count.leaders).unwrap_or(i64::MAX));

@@ -1,6 +1,7 @@
 //! What operators ask the controller, as their Kafka calls arrive here: moves, elections, nodes, the quorum.
 
 use thalweg_metadata_core::{FeatureUpdate, PartitionReference, Reassign};
+use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_rpc::Error;
 use thalweg_types::{Caller, LogIndex, NodeId};
@@ -78,6 +79,31 @@ impl ControllerClient {
             Ok(answer)
         })
         .await
+    }
+
+    /// Plans or executes a recovery for an operator (C7).
+    pub async fn call_recovery(
+        &self,
+        caller: &Caller,
+        request: tonic::Request<admin::RecoverRequest>,
+    ) -> Result<proto::RecoverResponse, Error> {
+        let observer = self.observer.clone().filter(|_| request.get_ref().execute);
+        let (mut client, caller) = (self.client.clone(), caller.clone());
+        crate::observer::to_the_end(async move {
+            let answer = client.recover(request).await?.into_inner();
+            if let Some((observer, recovery)) = observer.zip(answer.recovery.as_ref()) {
+                observer.recovered(&caller, recovery);
+            }
+            Ok(answer)
+        })
+        .await
+    }
+
+    /// Executes a recovery that waits for every broker and moves no record aside.
+    pub async fn recover_now(&self) -> Result<(), Error> {
+        let request = admin::RecoverRequest { execute: true, ..Default::default() };
+        self.client.clone().recover(request).await?;
+        Ok(())
     }
 
     /// Raises or lowers the levels of features, all or none; returns the metadata log index at which they hold.

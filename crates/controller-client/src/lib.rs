@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use thalweg_metadata_core::{ConfigTarget, Endpoint, NodeRole};
+use thalweg_metadata_core::{ConfigTarget, DiskPast, Endpoint, NodeRole, Seen};
 use thalweg_metadata_feed::codec;
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_proto::internal::controller::v1::controller_client;
@@ -24,6 +24,7 @@ use thalweg_types::{
     BrokerEpoch, ClusterId, DirId, ErrorCode, IncarnationId, LogIndex, NodeId, PartitionIndex,
     TopicId, TopicIdPartition, Uuid,
 };
+use tokio::sync::watch;
 
 pub use heartbeat_log::HeartbeatLog;
 pub use observer::ChangeObserver;
@@ -33,7 +34,10 @@ pub use session::{NodeSession, SessionOptions, Standing};
 #[derive(Debug, Clone)]
 pub struct ControllerClient {
     client: controller_client::ControllerClient<LeaderChannel>,
+    channel: LeaderChannel,
     dialer: Dialer,
+    voters: watch::Sender<Vec<String>>,
+    outlived: watch::Sender<Option<Error>>,
     observer: Option<Arc<dyn ChangeObserver>>,
 }
 
@@ -53,6 +57,10 @@ pub struct Registering {
     pub rack: Option<String>,
     /// Replicas whose data cannot be trusted to be complete.
     pub suspect: BTreeSet<TopicIdPartition>,
+    /// `None` without a disk.
+    pub past: Option<DiskPast>,
+    /// Of a broker that waits for a recovery.
+    pub stock: Option<proto::Stock>,
 }
 
 /// A node's sign of life.
@@ -62,6 +70,8 @@ pub struct Beat {
     pub broker_epoch: BrokerEpoch,
     /// Metadata up to here has been taken over.
     pub applied: LogIndex,
+    /// Of the node's latest image.
+    pub seen: Seen,
     pub disk_full: bool,
     pub log_dir_failed: bool,
     /// It wants to stop: what it leads is given to others (R12).
@@ -86,6 +96,8 @@ pub struct Registered {
     pub cluster_id: ClusterId,
     pub node_id: NodeId,
     pub broker_epoch: BrokerEpoch,
+    /// Its disk is from before its last session (R20).
+    pub has_gone_back: bool,
 }
 
 /// The answer to a call about several items: one result each, in the order asked.
@@ -174,9 +186,23 @@ impl ControllerClient {
     pub fn new(channel: impl Into<LeaderChannel>) -> Self {
         let channel: LeaderChannel = channel.into();
         let dialer = channel.dialer();
-        let client = controller_client::ControllerClient::new(channel);
+        let client = controller_client::ControllerClient::new(channel.clone());
         // New topics are answered with all of their configs, and one call may make thousands.
-        Self { client: client.max_decoding_message_size(MESSAGE_BYTES_MAX), dialer, observer: None }
+        let client = client.max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let (voters, outlived) = Default::default();
+        Self { client, channel, dialer, voters, outlived, observer: None }
+    }
+
+    /// The addresses of the voters, as heartbeats tell them. Calls try them without being asked.
+    pub fn voters(&self) -> watch::Receiver<Vec<String>> {
+        self.voters.subscribe()
+    }
+
+    /// Resolves when a heartbeat is refused because the controllers went back in time (C6). An image never goes back, so the process must end.
+    pub async fn outlived(&self) -> Error {
+        let mut outlived = self.outlived.subscribe();
+        let refusal = outlived.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
+        refusal.expect("the sender lives as long as this client")
     }
 
     /// A node reaches all other nodes as it reaches the controllers.
@@ -202,12 +228,23 @@ impl ControllerClient {
             rack: node.rack,
             features: codec::features_to_proto(&thalweg_metadata_feed::own_features()),
             suspect: node.suspect.iter().map(replicas::topic_id_partition).collect(),
+            past: node.past.map(|past| proto::DiskPast {
+                incarnations: past
+                    .incarnations
+                    .iter()
+                    .map(|id| codec::uuid_to_proto(id.0))
+                    .collect(),
+                seen: Some(codec::seen_to_proto(past.seen)),
+                follows: past.follows.map(|id| codec::uuid_to_proto(id.0)),
+            }),
+            stock: node.stock,
         };
         let answer = self.client.clone().register_node(request).await?.into_inner();
         Ok(Registered {
             cluster_id: ClusterId(uuid(&answer.cluster_id)?),
             node_id: NodeId(answer.node_id),
             broker_epoch: BrokerEpoch(answer.broker_epoch),
+            has_gone_back: answer.has_gone_back,
         })
     }
 
@@ -220,8 +257,19 @@ impl ControllerClient {
             want_shutdown: beat.want_shutdown,
             disk_full: beat.disk_full,
             log_dir_failed: beat.log_dir_failed,
+            seen: Some(codec::seen_to_proto(beat.seen)),
         };
-        let answer = self.client.clone().heartbeat(request).await?.into_inner();
+        let answer = self.client.clone().heartbeat(request).await.map_err(Error::from);
+        let answer = answer.inspect_err(|error| {
+            if error.code == ErrorCode::StaleControllerEpoch {
+                self.outlived.send_replace(Some(error.clone()));
+            }
+        });
+        let answer = answer?.into_inner();
+        if *self.voters.borrow() != answer.voters {
+            self.channel.learn(&answer.voters);
+            self.voters.send_replace(answer.voters);
+        }
         Ok(BeatAnswer {
             fenced: answer.fenced,
             may_shut_down: answer.may_shut_down,

@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 
 use thalweg_metadata_core::access::{Altered, SecurityChange};
+use thalweg_proto::admin::v1::Recovery;
 use thalweg_proto::internal::controller::v1::UncleanElection;
 use thalweg_rpc::Error;
 use thalweg_types::{Caller, ErrorCode};
@@ -13,6 +14,9 @@ pub trait ChangeObserver: Debug + Send + Sync {
 
     /// Only for an election that took place.
     fn elected_unclean(&self, caller: &Caller, election: &UncleanElection);
+
+    /// Only for a recovery that was executed.
+    fn recovered(&self, caller: &Caller, recovery: &Recovery);
 }
 
 /// Runs a call in a task of its own, so that a client cannot hide its change by hanging up.

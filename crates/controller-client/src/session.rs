@@ -125,6 +125,8 @@ struct Keeper<C> {
 enum End {
     Forgotten,
     Replaced,
+    /// It has seen metadata that the controllers lack (C6).
+    Outlived(Error),
     Left,
 }
 
@@ -168,14 +170,22 @@ impl NodeSession {
         match decided.as_deref() {
             Ok(Standing::Held(registered)) => Ok(*registered),
             Ok(Standing::Refused(error)) => Err(error.clone()),
-            Ok(Standing::Replaced) => Err(Error::new(
-                ErrorCode::DuplicateBrokerRegistration,
-                "another process has registered with this node's identity",
-            )),
+            Ok(Standing::Replaced) => Err(replaced()),
             Ok(Standing::Registering | Standing::Left) | Err(_) => Err(Error::new(
                 ErrorCode::BrokerIdNotRegistered,
                 "the node's session with the controller has ended",
             )),
+        }
+    }
+
+    /// Resolves when the node can never have a session again, unless it has left.
+    pub async fn lost(&self) -> Error {
+        let mut standing = self.standing();
+        let is_lost = |now: &Standing| matches!(now, Standing::Refused(_) | Standing::Replaced);
+        match standing.wait_for(is_lost).await.map(|now| now.clone()) {
+            Ok(Standing::Refused(error)) => error,
+            Ok(_) => replaced(),
+            Err(_left) => std::future::pending().await,
         }
     }
 
@@ -270,6 +280,10 @@ impl<C: Calls> Keeper<C> {
                     self.standing.send_replace(Standing::Replaced);
                     return;
                 }
+                End::Outlived(error) => {
+                    self.standing.send_replace(Standing::Refused(error));
+                    return;
+                }
                 End::Left => {
                     self.standing.send_replace(Standing::Left);
                     return;
@@ -312,6 +326,8 @@ impl<C: Calls> Keeper<C> {
             endpoints: self.options.endpoints.clone(),
             rack: self.options.rack.clone(),
             suspect: BTreeSet::new(),
+            past: None,
+            stock: None,
         }
     }
 
@@ -350,6 +366,7 @@ impl<C: Calls> Keeper<C> {
                     ErrorCode::BrokerIdNotRegistered if is_leaving => return End::Left,
                     ErrorCode::BrokerIdNotRegistered => return End::Forgotten,
                     ErrorCode::StaleBrokerEpoch => return End::Replaced,
+                    ErrorCode::StaleControllerEpoch => return End::Outlived(error),
                     _ => {
                         log.failed(&error);
                         RETRY_WAIT.min(self.options.heartbeat_interval)
@@ -373,10 +390,12 @@ impl<C: Calls> Keeper<C> {
     }
 
     fn beat(&self, registered: Registered, want_shutdown: bool) -> Beat {
+        let seen = self.feed.image().seen();
         Beat {
             node_id: registered.node_id,
             broker_epoch: registered.broker_epoch,
-            applied: self.feed.image().position().index,
+            applied: seen.index,
+            seen,
             disk_full: false,
             log_dir_failed: false,
             want_shutdown,
@@ -395,6 +414,11 @@ impl<C: Calls> Keeper<C> {
         let until = trusted_until(at, self.options.session_timeout);
         self.shared.contact_until.store(until.0, Ordering::Relaxed);
     }
+}
+
+fn replaced() -> Error {
+    let message = "another process has registered with this node's id";
+    Error::new(ErrorCode::DuplicateBrokerRegistration, message)
 }
 
 fn trusted_until(start: Moment, timeout: Duration) -> Moment {

@@ -6,6 +6,7 @@ pub mod fuzzing;
 mod hold;
 mod peers;
 mod quorum;
+mod recovery;
 mod replicas;
 mod security;
 mod translate;
@@ -13,8 +14,8 @@ mod unclean;
 mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use thalweg_env::{Clock, Random};
@@ -22,6 +23,8 @@ use thalweg_metadata_core::{
     Decision, Error as Refusal, Heartbeat, Image, LostDisk, Policy, RegisterNode, Sender,
 };
 use thalweg_metadata_feed::Feed;
+use thalweg_metadata_feed::codec::stock_from_proto;
+use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_proto::internal::controller::v1::controller_server::Controller;
 use thalweg_raft::{ChangeError, Leadership, Quorum};
@@ -29,13 +32,13 @@ use thalweg_rpc::Error as RpcError;
 use thalweg_rpc::nodes::node_of;
 use thalweg_rpc::{Dialer, LeaderHint};
 use thalweg_types::{
-    BrokerEpoch, ErrorCode, LeaderEpoch, LogIndex, NodeId, PartitionIndex, TopicId, TopicName,
-    TopicPartition, Uuid,
+    BrokerEpoch, ErrorCode, LeaderEpoch, LogIndex, Moment, NodeId, PartitionIndex, TopicId,
+    TopicName, TopicPartition, Uuid,
 };
 use tokio::sync::watch as stop;
 use tonic::{Request, Response, Status};
 
-use crate::error::CallError;
+use crate::error::{CallError, unreadable};
 use crate::machine::State;
 use crate::task::Calls;
 use translate::ToDetail as _;
@@ -52,6 +55,8 @@ pub struct Server {
     random: Arc<dyn Random>,
     clock: Arc<dyn Clock>,
     dialer: Dialer,
+    /// The way to a standalone node's broker, which has no internal listener.
+    pub(crate) own_broker: Arc<OnceLock<tonic::transport::Channel>>,
     policy: Arc<Policy>,
     /// Brokers that said with their last heartbeat that their disk is full. Kept in memory: a broker says it again every few seconds.
     full: Arc<Mutex<BTreeSet<NodeId>>>,
@@ -59,6 +64,7 @@ pub struct Server {
     failed: Arc<Mutex<BTreeSet<NodeId>>>,
     /// Sessions whose nodes were asked to stop. Kept in memory: who asks does so until the node is gone.
     stop_requests: Arc<Mutex<BTreeMap<NodeId, BrokerEpoch>>>,
+    stocks: recovery::Stocks,
     /// Held while a voter is added or a feature level changes, because each checks the other.
     compatibility: Arc<tokio::sync::Mutex<()>>,
     /// Numbers the streams that hold sessions.
@@ -86,10 +92,12 @@ impl Server {
             random,
             clock,
             dialer,
+            own_broker: Arc::default(),
             policy,
             full: Arc::default(),
             failed: Arc::default(),
             stop_requests: Arc::default(),
+            stocks: recovery::Stocks::default(),
             compatibility: Arc::default(),
             holds: Arc::default(),
             in_touch,
@@ -162,12 +170,17 @@ impl Controller for Server {
         &self,
         request: Request<proto::RegisterNodeRequest>,
     ) -> Result<Response<proto::RegisterNodeResponse>, Status> {
-        let sender = sender_of(&request);
-        let request = RegisterNode { sender, ..translate::register_node(request.into_inner())? };
-        let role = request.role;
+        let (sender, mut request) = (sender_of(&request), request.into_inner());
+        let stock = request.stock.take();
+        let request = RegisterNode { sender, ..translate::register_node(request)? };
+        let stock = stock.map(|stock| stock_from_proto(request.clone(), stock)).transpose();
+        let stock = stock.map_err(|error| unreadable(&error))?;
+        let (role, stocks) = (request.role, self.stocks.clone());
         let decided = self.calls.decide_in_session(move |image, sessions, now| {
             sessions.check_registration(image, &request, now)?;
+            stocks.check_registration(image, (&request, stock), now)?;
             let decision = image.decide_register_node(&request)?;
+            stocks.forget(request.dir_id);
             // A process that is registered already stays what it is.
             if !decision.records.is_empty() {
                 sessions.expect(image, &request, now);
@@ -180,6 +193,13 @@ impl Controller for Server {
         let registered = translate::registered(index, registered);
         let (node_id, broker_epoch) = (registered.node_id, registered.broker_epoch);
         tracing::info!(%node_id, %role, %broker_epoch, "node registration accepted");
+        if registered.has_gone_back {
+            tracing::warn!(
+                %node_id,
+                "broker's disk is older than its last session; none of its replicas may lead until \
+                 it has caught up"
+            );
+        }
         if let Some(LostDisk { node_id: lost, address, replicas }) = predecessor {
             tracing::warn!(
                 %node_id, %lost, %address, replicas,
@@ -199,6 +219,8 @@ impl Controller for Server {
         let node_id = NodeId(request.node_id);
         let broker_epoch = BrokerEpoch(request.broker_epoch);
         let heartbeat = translate::heartbeat(&request);
+        let seen = translate::seen(request.seen.as_ref())?;
+        recovery::check_seen(self, seen).await.map_err(|error| self.status(error))?;
         let decided = self.calls.decide_in_session(move |image, sessions, now| {
             image.check_certificate(node_id, sender)?;
             let others_applied = sessions.others_applied(image, heartbeat.node_id);
@@ -226,6 +248,7 @@ impl Controller for Server {
             may_shut_down: answer.may_shut_down,
             index: index.0,
             shutdown_requested: self.is_asked_to_stop(node_id, broker_epoch),
+            voters: quorum::voter_endpoints(self.quorum.describe()),
         }))
     }
 
@@ -275,11 +298,17 @@ impl Controller for Server {
         &self,
         request: Request<proto::WatchMetadataRequest>,
     ) -> Result<Response<watch::Watch>, Status> {
-        let applied = request.into_inner().applied.unwrap_or_default();
-        let from = LogIndex(applied.index);
+        let proto::WatchMetadataRequest { applied, seen } = request.into_inner();
+        let from = LogIndex(applied.unwrap_or_default().index);
         if self.state.history.lock().is_behind(from) {
             // Another controller may have it.
             return Err(self.with_hint(watch::ahead(from)));
+        }
+        let continued = self.state.feed.image().check_seen(translate::seen(seen.as_ref())?);
+        if let Err(refusal) = continued {
+            // This one may be the controller of another history, so the caller is sent on.
+            let code = ErrorCode::NotController;
+            return Err(self.with_hint(RpcError::new(code, refusal.to_string()).not_applied()));
         }
         if !*self.in_touch.borrow() {
             return Err(watch::alone().into());
@@ -395,6 +424,13 @@ impl Controller for Server {
         unclean::elect(self, request.into_inner()).await.map(Response::new)
     }
 
+    async fn recover(
+        &self,
+        request: Request<admin::RecoverRequest>,
+    ) -> Result<Response<proto::RecoverResponse>, Status> {
+        recovery::recover(self, request.into_inner()).await.map(Response::new)
+    }
+
     async fn alter_configs(
         &self,
         request: Request<proto::AlterConfigsRequest>,
@@ -450,7 +486,12 @@ impl Controller for Server {
         _: Request<proto::DescribeQuorumRequest>,
     ) -> Result<Response<proto::DescribeQuorumResponse>, Status> {
         let state = self.quorum.describe();
-        Ok(Response::new(quorum::described(self.quorum.own().node_id, state, self.clock.now())))
+        let now = Moment(self.clock.monotonic_ns() / 1_000_000);
+        let ahead = self.stocks.ahead(&self.state.feed.image(), now);
+        Ok(Response::new(proto::DescribeQuorumResponse {
+            brokers_ahead: ahead.into_iter().map(|node| node.0).collect(),
+            ..quorum::described(self.quorum.own().node_id, state, self.clock.now())
+        }))
     }
 
     async fn add_voter(

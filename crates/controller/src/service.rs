@@ -11,8 +11,8 @@ use thalweg_metadata_core::{Image, Policy, SessionTiming, StaticConfigs, Support
 use thalweg_metadata_feed::{Feed, own_features};
 use thalweg_proto::internal::controller::v1::controller_server::ControllerServer;
 use thalweg_proto::internal::raft::v1::raft_server::RaftServer;
-use thalweg_raft::{Leadership, Quorum, QuorumOptions, Voter};
-use thalweg_rpc::Dialer;
+use thalweg_raft::{Contradicted, Leadership, Quorum, QuorumOptions, Voter};
+use thalweg_rpc::{Dialer, REQUEST_BYTES_MAX};
 use thalweg_types::{ClusterId, DirId, NodeId, Uuid};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -25,9 +25,6 @@ use crate::machine::Machine;
 use crate::server::Server;
 use crate::task::{Active, Calls};
 use crate::transport::{GrpcTransport, MESSAGE_BYTES_MAX};
-
-/// Largest request that is read: many topics with manual assignments.
-const REQUEST_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// How long a shutdown waits for the decision under way.
 const LAST_DECISION_TIME_MAX: Duration = Duration::from_secs(2);
@@ -130,6 +127,8 @@ pub enum StartError {
     Incompatible(thalweg_metadata_core::Error),
     #[error("security.first_user cannot be used: {0}")]
     FirstUser(SecurityRefusal),
+    #[error(transparent)]
+    Contradicted(#[from] Contradicted),
 }
 
 /// A running controller. Dropping it stops it without waiting.
@@ -187,7 +186,7 @@ impl Controller {
         let credentials = options.credential_policy().map_err(StartError::FirstUser)?;
         let (machine, state) = Machine::new(options.features);
         let is_alone = options.voters.is_empty();
-        let transport = GrpcTransport::new(options.dialer.clone());
+        let transport = GrpcTransport::new(options.dialer.clone(), state.feed.clone());
         let quorum = match is_alone {
             true => Quorum::start(options.quorum, machine).await?,
             false => Quorum::open(options.quorum, machine, transport).await?,
@@ -247,6 +246,11 @@ async fn take_up_work(calls: &Calls) -> Result<(), CallError> {
 }
 
 impl Handle {
+    /// Tells a standalone node's controller how to ask its broker before an unclean election.
+    pub fn connect_own_broker(&self, channel: tonic::transport::Channel) {
+        self.server.own_broker.get_or_init(|| channel);
+    }
+
     /// The gRPC service `thalweg.internal.controller.v1.Controller`.
     pub fn service(&self) -> ControllerServer<Server> {
         ControllerServer::new(self.server.clone()).max_decoding_message_size(REQUEST_BYTES_MAX)
@@ -265,12 +269,20 @@ impl Handle {
         }
         let mut leadership = self.quorum.leadership();
         let decided = leadership.wait_for(|now| *now != Leadership::Undecided).await;
-        match decided.map(|now| *now) {
-            Ok(Leadership::Stopped) | Err(_) => {
+        match (decided.map(|now| *now), *self.quorum.contradiction().borrow()) {
+            (_, Some(contradicted)) => Err(contradicted.into()),
+            (Ok(Leadership::Stopped) | Err(_), None) => {
                 Err(StartError::Activation("the quorum member has stopped".to_owned()))
             }
-            Ok(_) => Ok(()),
+            (Ok(_), None) => Ok(()),
         }
+    }
+
+    /// Resolves when this controller has left its quorum, whose leader has another history (C8).
+    pub async fn contradicted(&self) -> Contradicted {
+        let mut contradiction = self.quorum.contradiction();
+        let found = contradiction.wait_for(Option::is_some).await.ok().and_then(|it| *it);
+        found.expect("the quorum lives as long as this handle")
     }
 
     /// What part it has in the quorum, for whoever watches it from outside.

@@ -14,7 +14,7 @@ use thalweg_metadata_core::{
 };
 use thalweg_metadata_feed::encode_record;
 use thalweg_raft::{Leadership, PROPOSAL_BYTES_MAX, ProposeError, Quorum};
-use thalweg_types::{ClusterId, LogIndex, Moment, Uuid};
+use thalweg_types::{LogIndex, Moment, Uuid};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::error::CallError;
@@ -43,7 +43,15 @@ struct At<'a> {
 /// A decision made: what to commit, and whom to tell the outcome.
 struct Decided {
     records: Vec<Record>,
+    commit: Commit,
     answer: Answer,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Commit {
+    Together,
+    /// In as many entries as they need. The last entry is a full one.
+    InParts,
 }
 
 type Answer = Box<dyn FnOnce(Result<LogIndex, CallError>) + Send>;
@@ -90,6 +98,23 @@ impl Calls {
         R: Send + 'static,
         F: FnOnce(&Image, &mut Sessions, Moment) -> Result<Decision<R>, Refusal> + Send + 'static,
     {
+        self.call(Commit::Together, decide).await
+    }
+
+    /// The same, for a decision of any size that can be made again if it is cut short.
+    pub(crate) async fn decide_in_parts<R, F>(&self, decide: F) -> Result<(LogIndex, R), CallError>
+    where
+        R: Send + 'static,
+        F: FnOnce(&Image, &mut Sessions, Moment) -> Result<Decision<R>, Refusal> + Send + 'static,
+    {
+        self.call(Commit::InParts, decide).await
+    }
+
+    async fn call<R, F>(&self, commit: Commit, decide: F) -> Result<(LogIndex, R), CallError>
+    where
+        R: Send + 'static,
+        F: FnOnce(&Image, &mut Sessions, Moment) -> Result<Decision<R>, Refusal> + Send + 'static,
+    {
         let (sender, receiver) = oneshot::channel();
         let call: Call = Box::new(move |at| {
             // A caller that went away does not want to know.
@@ -97,10 +122,12 @@ impl Calls {
             match at.and_then(|At { image, sessions, now }| Ok(decide(image, sessions, now)?)) {
                 Ok(Decision { records, response }) => Decided {
                     records,
+                    commit,
                     answer: Box::new(move |outcome| tell(outcome.map(|index| (index, response)))),
                 },
                 Err(error) => Decided {
                     records: Vec::new(),
+                    commit,
                     answer: Box::new(move |outcome| tell(outcome.and(Err(error)))),
                 },
             }
@@ -196,14 +223,10 @@ impl Active {
             return if self.quorum.is_confirmed() { Ok(()) } else { Err(CallError::Unconfirmed) };
         }
         self.quorum.ensure_linearizable().await?;
-        let new_cluster_id = ClusterId(Uuid::from_random_bits(self.random.next_u128()));
-        let decision = self.state.feed.image().decide_activate(new_cluster_id, &self.policy);
-        self.state.feed.image().check_levels(&decision.records)?;
+        let random = Uuid::from_random_bits(self.random.next_u128());
+        let decision = self.state.feed.image().decide_begin_tenure(random, &self.policy);
         // Facts about one partition each: of very many, some may come later than others.
-        for facts in proposals(decision.records.iter().map(encode_record)) {
-            self.quorum.propose(facts).await?;
-        }
-        log_security_changes(&decision.records);
+        self.commit(&decision.records, Commit::InParts).await?;
         if let Err(error) = self.quorum.announce_endpoint().await {
             tracing::warn!(%error, "cannot announce this controller's address to the quorum");
         }
@@ -241,7 +264,7 @@ impl Active {
         let expired = self.sessions.take_expired(&self.state.feed.image(), self.now());
         for node_id in expired {
             let fenced = match self.state.feed.image().decide_fence(node_id) {
-                Ok(decision) => self.commit(&decision.records).await,
+                Ok(decision) => self.commit(&decision.records, Commit::Together).await,
                 Err(refusal) => Err(refusal.into()),
             };
             match fenced {
@@ -263,8 +286,8 @@ impl Active {
         let now = self.now();
         let image = self.state.feed.image();
         let at = At { image: &image, sessions: &mut self.sessions, now };
-        let Decided { records, answer } = call(Ok(at));
-        let outcome = self.commit(&records).await;
+        let Decided { records, commit, answer } = call(Ok(at));
+        let outcome = self.commit(&records, commit).await;
         if let Err(CallError::Uncommitted(ProposeError::OutcomeUnknown { .. })) = &outcome {
             // Whatever became of it must be in the image before the next decision.
             self.active_epoch = None;
@@ -272,14 +295,17 @@ impl Active {
         answer(outcome);
     }
 
-    async fn commit(&self, records: &[Record]) -> Result<LogIndex, CallError> {
+    async fn commit(&self, records: &[Record], commit: Commit) -> Result<LogIndex, CallError> {
+        let mut index = self.state.feed.image().position().index;
         if records.is_empty() {
-            return Ok(self.state.feed.image().position().index);
+            return Ok(index);
         }
         // Decisions check this for each item. One that forgets must not stop the nodes that cannot read its facts.
         self.state.feed.image().check_levels(records)?;
         let facts = records.iter().map(encode_record).collect();
-        let index = self.quorum.propose(facts).await?;
+        for facts in if commit == Commit::InParts { proposals(facts) } else { vec![facts] } {
+            index = self.quorum.propose(facts).await?;
+        }
         log_security_changes(records);
         Ok(index)
     }
@@ -293,19 +319,17 @@ fn log_security_changes(records: &[Record]) {
     }
 }
 
-/// Spreads facts that need not be committed together over as many proposals as they need, in their order.
-fn proposals(facts: impl Iterator<Item = Bytes>) -> Vec<Vec<Bytes>> {
-    let mut proposals: Vec<Vec<Bytes>> = Vec::new();
-    let mut size_bytes = 0;
-    for fact in facts {
-        size_bytes += fact.len();
-        match proposals.last_mut() {
-            Some(last) if size_bytes <= PROPOSAL_BYTES_MAX => last.push(fact),
-            _ => {
-                size_bytes = fact.len();
-                proposals.push(vec![fact]);
-            }
-        }
+/// Spreads facts over as many proposals as they need, in their order. The last ones stay together.
+fn proposals(mut facts: Vec<Bytes>) -> Vec<Vec<Bytes>> {
+    let mut proposals = Vec::new();
+    while !facts.is_empty() {
+        let mut size_bytes = 0;
+        let fitting = facts.iter().rev().take_while(|fact| {
+            size_bytes += fact.len();
+            size_bytes <= PROPOSAL_BYTES_MAX
+        });
+        let first = facts.len() - fitting.count().max(1);
+        proposals.insert(0, facts.split_off(first));
     }
     proposals
 }
@@ -322,11 +346,11 @@ mod tests {
     fn more_facts_than_one_proposal_takes_are_spread_over_several() {
         let fact = Bytes::from(vec![0; PROPOSAL_BYTES_MAX / 4]);
         let counts = |fact_count| {
-            let proposals = proposals(std::iter::repeat_n(fact.clone(), fact_count));
+            let proposals = proposals(vec![fact.clone(); fact_count]);
             proposals.iter().map(Vec::len).collect::<Vec<_>>()
         };
         assert_eq!(counts(0), [0; 0]);
         assert_eq!(counts(4), [4]);
-        assert_eq!(counts(9), [4, 4, 1]);
+        assert_eq!(counts(9), [1, 4, 4]);
     }
 }

@@ -10,6 +10,8 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::stream;
 use parking_lot::Mutex;
+use thalweg_metadata_feed::Feed;
+use thalweg_metadata_feed::codec::lineage_to_proto;
 use thalweg_proto::internal::raft::v1 as proto;
 use thalweg_proto::internal::raft::v1::install_snapshot_request::{Message, Start};
 use thalweg_proto::internal::raft::v1::raft_client::RaftClient;
@@ -33,13 +35,15 @@ const PIECES_READY_MAX: usize = 4;
 #[derive(Debug, Clone)]
 pub(crate) struct GrpcTransport {
     dialer: Dialer,
+    /// This controller's applied state.
+    feed: Feed,
     /// By endpoint. Voters are few, and their addresses change rarely.
     channels: Arc<Mutex<HashMap<String, Channel>>>,
 }
 
 impl GrpcTransport {
-    pub(crate) fn new(dialer: Dialer) -> Self {
-        Self { dialer, channels: Arc::default() }
+    pub(crate) fn new(dialer: Dialer, feed: Feed) -> Self {
+        Self { dialer, feed, channels: Arc::default() }
     }
 
     fn client(&self, endpoint: &str) -> Result<RaftClient<Channel>, TransportError> {
@@ -67,6 +71,12 @@ impl Transport for GrpcTransport {
         deadline: Duration,
     ) -> Result<proto::AppendEntriesResponse, TransportError> {
         let mut client = self.client(&target.peer.endpoint)?;
+        let image = self.feed.image();
+        let request = proto::AppendEntriesRequest {
+            lineage: Some(lineage_to_proto(image.lineage())),
+            applied_index: image.position().index.0,
+            ..request
+        };
         within(deadline, client.append_entries(timed(request, deadline))).await
     }
 

@@ -150,7 +150,7 @@ fn added_bytes(
 }
 
 /// Every topic with its partitions.
-async fn topics(
+pub async fn topics(
     admin: &mut AdminClient<impl Transport>,
 ) -> Result<Vec<proto::TopicDescription>, Status> {
     let mut topics = Vec::new();

@@ -11,6 +11,6 @@ mod finding;
 pub mod limits;
 mod rules;
 
-pub use facts::{Facts, Transport, Watched, gather};
+pub use facts::{Facts, Transport, Watched, gather, topics};
 pub use finding::{Finding, Severity};
 pub use rules::judge;

@@ -8,6 +8,7 @@ mod features;
 mod groups;
 mod maintenance;
 mod page;
+mod recovery;
 mod storage;
 mod transactions;
 mod unclean;
@@ -208,6 +209,14 @@ impl<B: BrokerPort> proto::admin_server::Admin for AdminService<B> {
     ) -> Result<Response<proto::ElectUncleanLeadersResponse>, Status> {
         let context = context_of(&request);
         Ok(Response::new(unclean::elect(&self.0, request.into_inner(), &context).await?))
+    }
+
+    async fn recover(
+        &self,
+        request: Request<proto::RecoverRequest>,
+    ) -> Result<Response<proto::RecoverResponse>, Status> {
+        let context = context_of(&request);
+        Ok(Response::new(recovery::recover(&self.0, request.into_inner(), &context).await?))
     }
 
     async fn shut_down_broker(

@@ -24,6 +24,7 @@ use crate::pace::WORK_TIME;
 use crate::panics::{self, Panics};
 use crate::replicas::Compared;
 use crate::report::{Ended, Report};
+use crate::restore::Restore;
 use crate::rot::Rot;
 use crate::run::{NOTE_EVERY, TIME_MAX, images, simulation, unless_powerless};
 use crate::traffic::{self, Record};
@@ -39,8 +40,8 @@ fn client(number: u32) -> String {
     format!("client-{number}")
 }
 
-/// Runs a seed, with a bug planted or without.
-pub fn run_cluster(seed: u64, bug: Option<Mutant>) -> Report {
+/// Runs a seed, with a bug planted or without. If it `restores` a broker from a copy, no bits flip, which the copy would bring back.
+pub fn run_cluster(seed: u64, bug: Option<Mutant>, restores: bool) -> Report {
     let _plant = bug.map(Plant::new);
     let _simulation = Simulation::begin(seed);
     let _network = Network::begin(network::dial());
@@ -51,13 +52,15 @@ pub fn run_cluster(seed: u64, bug: Option<Mutant>) -> Report {
     let mut sim = simulation(seed);
     let machines = add_machines(&mut sim, seed, &seen);
     for number in 1..=CLIENTS {
-        sim.client(client(number), work(number, record.clone(), offsets.clone()));
+        sim.client(client(number), work(number, restores, record.clone(), offsets.clone()));
     }
     sim.client(LAST, read_all(record.clone(), offsets.clone()));
     let clients = (1..=CLIENTS).map(client).collect();
     let mut rot = Rot::new(seed, &machines);
     let mut nemesis = Nemesis::new(seed, machines, clients, seen.trace.clone());
-    let driven = drive(&mut sim, &mut nemesis, &mut rot, &seen);
+    let mut restore = restores.then(|| Restore::new(seed));
+    let driven = drive(&mut sim, &mut nemesis, (&mut rot, restore.as_mut()), &seen);
+    let restored = u8::from(restore.is_some_and(|it| it.is_done()));
     let simulated = sim.elapsed();
     drop(sim);
     let verdict = checker::check(&record.history());
@@ -77,7 +80,7 @@ pub fn run_cluster(seed: u64, bug: Option<Mutant>) -> Report {
     let (flipped, repaired) = (rot.flip_count, seen.repaired_count());
     let figures = figures(&verdict, compared, &record, &offsets);
     Ended { seed, trace, faults, simulated, violation }
-        .with(format!("{figures}, {flipped} flipped, {repaired} repaired"))
+        .with(format!("{figures}, {flipped} flipped, {repaired} repaired, {restored} restored"))
 }
 
 fn figures(
@@ -137,9 +140,14 @@ fn bootstrap() -> Bootstrap {
     Bootstrap((1..=BROKERS).map(brokers::name).chain(coordinators).collect())
 }
 
-async fn work(number: u32, record: Record, offsets: groups::History) -> turmoil::Result {
+async fn work(
+    number: u32,
+    restores: bool,
+    record: Record,
+    offsets: groups::History,
+) -> turmoil::Result {
     if number == 1 {
-        tokio::try_join!(topics::create(&record.trace), topics::configure_scrubbers())?;
+        tokio::try_join!(topics::create(&record.trace, restores), topics::configure_scrubbers())?;
     }
     topics::await_created().await?;
     let bootstrap = bootstrap();
@@ -168,7 +176,7 @@ async fn read_all(record: Record, offsets: groups::History) -> turmoil::Result {
 fn drive(
     sim: &mut Sim<'_>,
     nemesis: &mut Nemesis,
-    rot: &mut Rot,
+    (rot, mut restore): (&mut Rot, Option<&mut Restore>),
     seen: &Seen,
 ) -> Result<Compared, String> {
     let mut noted = Duration::ZERO;
@@ -182,7 +190,10 @@ fn drive(
         }
         if now < WORK_TIME {
             nemesis.act(sim);
-            rot.act(now, seen);
+            match &mut restore {
+                Some(restore) => restore.act(sim, nemesis, seen).map_err(|it| it.to_string())?,
+                None => rot.act(now, seen),
+            }
         } else if !has_healed {
             has_healed = true;
             nemesis.heal(sim);

@@ -6,7 +6,7 @@
 //!
 //! [`run_cluster`] has three controllers, three brokers and two coordinators. Its clients produce and fetch over gRPC and the Kafka protocol
 //! (`traffic`) and take part in groups (`groups`). Brokers compact one of their topics (`table`) and the offsets topic, and repair
-//! flipped bits (`rot`). [`run_quorum`] has the controllers alone, with a node and a client that creates topics.
+//! flipped bits (`rot`), or one of them is restored from a copy (`restore`). [`run_quorum`] has the controllers alone, with a node and a client that creates topics.
 //!
 //! The same seed is the same run, in a process of its own: libraries draw chance from the operating system, and count through a process's
 //! life, so the program below has its own `getrandom` and runs one seed. [`Report::trace`] has every outcome, every fault and how far every
@@ -30,6 +30,7 @@ mod pace;
 mod panics;
 mod replicas;
 mod report;
+mod restore;
 mod rot;
 mod run;
 mod table;

@@ -25,15 +25,18 @@ struct Arguments {
     /// A bug to plant in the services, by its name.
     #[arg(long, value_parser = bug, conflicts_with = "quorum")]
     bug: Option<Mutant>,
+    /// A broker's disk is copied, and put back later.
+    #[arg(long, conflicts_with = "quorum")]
+    restore: bool,
     /// Everything that happens.
     #[arg(long)]
     trace: bool,
 }
 
 fn main() -> ExitCode {
-    let Arguments { seed, quorum, bug, trace } = Arguments::parse();
+    let Arguments { seed, quorum, bug, restore, trace } = Arguments::parse();
     CHANCE.store(seed, Ordering::Relaxed);
-    let report = if quorum { run_quorum(seed) } else { run_cluster(seed, bug) };
+    let report = if quorum { run_quorum(seed) } else { run_cluster(seed, bug, restore) };
     if trace {
         report.trace.iter().for_each(|line| println!("{line}"));
     }

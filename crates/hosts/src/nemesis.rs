@@ -146,6 +146,17 @@ impl Nemesis {
         self.down.push((machine, now + self.between(200, 5_000)));
     }
 
+    /// Ends a machine with a disk for `time` from now on, also if it is down already. Returns the disk, which works meanwhile.
+    pub(crate) fn cut_power_for(&mut self, sim: &mut Sim<'_>, name: &str, time: Duration) -> SimFs {
+        let machine = self.machines.iter().position(|it| it.name == name).expect("a machine");
+        let (disk, now) = (self.machines[machine].disk.clone().expect("a disk"), sim.elapsed());
+        self.crash(sim, machine, now, true);
+        self.down.iter_mut().filter(|(down, _)| *down == machine).for_each(|it| it.1 = now + time);
+        disk.restart_after_power_cut();
+        disk.clear_faults();
+        disk
+    }
+
     /// In good order.
     fn stop(&mut self, now: Duration) {
         let able: Vec<_> = self.machines.iter().filter(|it| it.stop.is_some()).collect();

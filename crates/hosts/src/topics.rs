@@ -69,7 +69,7 @@ impl Topic {
         [STATE.name, OFFSETS.name].contains(&self.name)
     }
 
-    fn wanted(&self) -> proto::NewTopic {
+    fn wanted(&self, replicas_min: i32) -> proto::NewTopic {
         let configs =
             CONFIGS.iter().chain(if self.is_compacted() { COMPACTED_CONFIGS } else { &[] });
         let entry = |&(name, value): &(&str, &str)| proto::ConfigEntry {
@@ -79,20 +79,23 @@ impl Topic {
         proto::NewTopic {
             name: self.name.to_owned(),
             partition_count: self.partitions,
-            replication_factor: self.replicas,
+            replication_factor: self.replicas.max(replicas_min),
             configs: configs.map(entry).collect(),
             ..Default::default()
         }
     }
 }
 
-/// Creates them, as soon as there are brokers enough.
-pub(crate) async fn create(trace: &Trace) -> turmoil::Result {
+/// Creates them, as soon as there are brokers enough. A run that `restores` a broker has no lone replicas, which would lose records.
+pub(crate) async fn create(trace: &Trace, restores: bool) -> turmoil::Result {
+    let replicas_min = if restores { 3 } else { 1 };
     let mut client = ControllerClient::new(controllers(endpoints())?);
     for topic in every() {
         loop {
-            let request =
-                proto::CreateTopicsRequest { topics: vec![topic.wanted()], validate_only: false };
+            let request = proto::CreateTopicsRequest {
+                topics: vec![topic.wanted(replicas_min)],
+                validate_only: false,
+            };
             let error = match client.create_topics(request).await {
                 Ok(answer) => answer
                     .into_inner()

@@ -94,6 +94,9 @@ catalogue! {
     M44 "A swap removes its sources before its decision is durable.",
     M45 "An unfinished copy continues from a leader that has erased less.",
     M46 "A leader goes on pushing to a follower after it has cleaned what the follower lacks.",
+    M47 "A disk that has missed a session of its broker stays eligible.",
+    M48 "Controllers that went back in time admit a node that has seen later metadata.",
+    M49 "A recovery goes on with the leader epochs of the restored controllers.",
 }
 
 /// Whether the given bug is planted on this thread: a rule's condition, or'ed or and'ed with its absence. Constant `false` in the

@@ -14,6 +14,7 @@ mod leaders;
 mod nodes;
 mod producer_ids;
 mod reassignment;
+mod recovery;
 mod security;
 mod topics;
 
@@ -22,9 +23,10 @@ pub use balancing::{BalanceLimits, Balanced, Pause};
 pub use configs::{AlterConfigs, AlteredResource, ConfigAlteration, ConfigChange, ConfigTarget};
 pub use features::{FeatureUpdate, QuorumSupport};
 pub use leaders::{Candidate, ElectUnclean, ElectedUnclean, PartitionReference};
-pub use nodes::{Heartbeat, HeartbeatAnswer, LostDisk, RegisterNode, Registered};
+pub use nodes::{DiskPast, Heartbeat, HeartbeatAnswer, LostDisk, RegisterNode, Registered};
 pub use producer_ids::{PRODUCER_ID_BLOCK_COUNT, ProducerIdBlock};
 pub use reassignment::{OngoingReassignment, Reassign};
+pub use recovery::{LogHolding, Recover, RecoveredPartition, Recovery, Stock};
 pub use topics::{
     CreatePartitions, CreateTopic, CreatedTopic, GrowTopic, PARTITIONS_PER_REQUEST_MAX,
     PARTITIONS_PER_TOPIC_MAX, RemovedTopic, TopicReference,

@@ -35,6 +35,8 @@ pub enum Error {
     StaleBrokerEpoch { node_id: NodeId, given: BrokerEpoch, current: BrokerEpoch },
     #[error("another process has an active session as node {0}")]
     SessionHeld(NodeId),
+    #[error("node {0} has had a later session, which this process has not heard of yet")]
+    LateRegistration(NodeId),
     #[error(
         "node {0} is registered with another certificate. If it has lost its key or changed its \
          certificate's names, run `thalweg cluster unregister-broker {0}` and start it again"
@@ -50,6 +52,41 @@ pub enum Error {
         .0.node_id, .0.address, .0.replicas, .0.node_id
     )]
     DiskMissing(LostDisk),
+    #[error(
+        "this broker has seen later metadata than the controllers hold: they were restored from \
+         an older copy. It serves nothing and changes no log. Start all brokers, then run `thalweg \
+         cluster recover`"
+    )]
+    DiskAhead,
+    #[error(
+        "the controllers were restored from an older copy, and brokers {} have later metadata. No \
+         broker is admitted meanwhile. Start all brokers, then run `thalweg cluster recover`",
+        ids(.0)
+    )]
+    RecoveryPending(Vec<NodeId>),
+    #[error(
+        "this node has seen later metadata than the controllers hold: they were restored from an \
+         older copy. Restart all brokers, coordinators and gateways, then run `thalweg cluster \
+         recover`"
+    )]
+    NodeOutlivedMetadata,
+    #[error(
+        "brokers {} are not waiting for the recovery, and their disks may hold records that no \
+         other has. Start them, or restart them if they run. Leave out a broker whose disk is lost \
+         with --without ID",
+        ids(.0)
+    )]
+    BrokersNotWaiting(Vec<NodeId>),
+    #[error(
+        "two disks claim node id {0}, because the restored controllers gave it out again. Stop the \
+         broker that was added after the restore, and start it later with an empty directory"
+    )]
+    NodeIdShared(NodeId),
+    #[error(
+        "some brokers ran on the restored metadata. Their logs will be moved aside, and records \
+         that only those have will leave their topics. See the plan, then add --accept-data-loss"
+    )]
+    RecoveryMovesRecords,
     #[error("node ids are exhausted")]
     NodeIdsExhausted,
     #[error("producer ids are exhausted")]
@@ -204,6 +241,10 @@ pub enum Holdout {
     Node(NodeRole, NodeId),
 }
 
+fn ids(nodes: &[NodeId]) -> String {
+    nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ")
+}
+
 impl Holdout {
     fn list(all: &[Self]) -> String {
         let shown: Vec<_> = all.iter().take(HOLDOUTS_SHOWN_MAX).map(Self::to_string).collect();
@@ -221,11 +262,19 @@ impl Error {
             Self::ForeignCluster { .. } => ErrorCode::InconsistentClusterId,
             Self::NoCluster => ErrorCode::NotController,
             Self::InvalidRegistration(_) | Self::DiskMissing(_) => ErrorCode::InvalidRegistration,
+            Self::DiskAhead | Self::RecoveryPending(_) | Self::NodeOutlivedMetadata => {
+                ErrorCode::StaleControllerEpoch
+            }
+            Self::BrokersNotWaiting(_) | Self::NodeIdShared(_) | Self::RecoveryMovesRecords => {
+                ErrorCode::PolicyViolation
+            }
             Self::UnknownNode(_) => ErrorCode::BrokerIdNotRegistered,
             Self::StaleBrokerEpoch { .. } => ErrorCode::StaleBrokerEpoch,
             Self::NodeIdsExhausted => ErrorCode::InvalidRegistration,
             Self::AnotherSender(_) => ErrorCode::ClusterAuthorizationFailed,
-            Self::SessionHeld(_) => ErrorCode::DuplicateBrokerRegistration,
+            Self::SessionHeld(_) | Self::LateRegistration(_) => {
+                ErrorCode::DuplicateBrokerRegistration
+            }
             Self::NodeIsLive(_) | Self::InvalidProposal(_) => ErrorCode::InvalidRequest,
             Self::UnknownPartition { .. } => ErrorCode::UnknownTopicOrPartition,
             Self::NoReassignmentInProgress => ErrorCode::NoReassignmentInProgress,

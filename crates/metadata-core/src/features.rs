@@ -44,11 +44,15 @@ const SECURITY_LEVEL: RequiredLevel = RequiredLevel {
 /// |---|---|
 /// | 0 | everything that release 0.1.0 understands |
 /// | 1 | an empty cleanup policy, which 0.1.0 reads as `delete`; see also [`COMPACTION_LEVEL`] |
+/// | 2 | see [`LINEAGE_LEVEL`] |
 pub const THALWEG_VERSION: &str = "thalweg.version";
 
 /// The level of [`THALWEG_VERSION`] for holes in users' topics and for erasing tombstones. Release 0.1.0 would serve the holes to consumers,
 /// and its followers could miss a deletion.
 pub const COMPACTION_LEVEL: i16 = 1;
+
+/// The level of [`THALWEG_VERSION`] for the [`Lineage`](crate::Lineage). A broker that supports it also records its sessions (R20).
+pub const LINEAGE_LEVEL: i16 = 2;
 
 /// Transactions. Release 0.1.0 cannot follow a log that holds one, so there is no way back.
 ///
@@ -78,8 +82,8 @@ pub const FEATURES: &[Feature] = &[
     Feature {
         name: THALWEG_VERSION,
         level_min: 0,
-        level_max: 1,
-        level_default: 1,
+        level_max: 2,
+        level_default: 2,
         is_reversible: false,
     },
     Feature {
@@ -164,6 +168,11 @@ impl Record {
                 Some(RequiredLevel { feature: SECURITY_VERSION, level: 2, subject: ALLOW_EVERYONE })
             }
             Self::Security(_) => Some(SECURITY_LEVEL),
+            Self::LineageSet(_) => Some(RequiredLevel {
+                feature: THALWEG_VERSION,
+                level: LINEAGE_LEVEL,
+                subject: "recording the history of the metadata",
+            }),
             Self::ClusterCreated { .. }
             | Self::NodeIdAllocated { .. }
             | Self::NodeRegistered(_)

@@ -5,6 +5,7 @@
 
 mod coordinators;
 mod features;
+mod lineage;
 mod parts;
 mod security;
 mod voters;
@@ -20,6 +21,7 @@ use thalweg_types::{
 
 use crate::features::SupportedFeatures;
 use crate::key::Key;
+use crate::lineage::Lineage;
 use crate::record::{ConfigResource, Endpoint, LeaderRecovery, NodeRole, Record};
 use crate::sender::Fingerprint;
 use security::Security;
@@ -46,6 +48,7 @@ pub struct Image {
     /// In the quorum's own id space.
     retired_voters: Arc<BTreeSet<u64>>,
     security: Security,
+    lineage: Arc<Lineage>,
 }
 
 /// Where in the metadata log an image or fact stands.
@@ -148,6 +151,7 @@ impl Default for Image {
             features: Arc::default(),
             retired_voters: Arc::default(),
             security: Security::default(),
+            lineage: Arc::default(),
         }
     }
 }
@@ -209,6 +213,9 @@ impl Image {
             Record::ConfigRemoved { resource, name } => self.remove_config(resource, name),
             Record::FeatureSet { name, level } => self.set_feature(name, *level),
             Record::Security(fact) => self.security.apply(fact),
+            Record::LineageSet(lineage) => {
+                self.lineage = Arc::new(lineage.committed_at(position.index));
+            }
             Record::VoterRetired { voter_id } => self.retire_voter(*voter_id),
             Record::ProducerIdsAllocated { next_producer_id } => {
                 self.next_producer_id = *next_producer_id;
@@ -292,6 +299,8 @@ impl Image {
                 .contains(voter_id)
                 .then_some(Record::VoterRetired { voter_id: *voter_id }),
             Key::Security(key) => self.security.fact_at(key).map(Record::Security),
+            Key::Lineage => (*self.lineage != Lineage::default())
+                .then(|| Record::LineageSet(Lineage::clone(&self.lineage))),
             Key::Coordinator(id) => self.coordinators.get(id).map(|c| c.to_record(*id)),
             Key::ProducerIds => {
                 (self.next_producer_id > ProducerId(0)).then_some(Record::ProducerIdsAllocated {
@@ -310,7 +319,7 @@ impl Image {
         }
     }
 
-    fn keys(&self) -> Vec<Key> {
+    pub(crate) fn keys(&self) -> Vec<Key> {
         let configs = self.configs.iter().flat_map(|(resource, entries)| {
             entries.keys().map(|name| Key::Config(resource.clone(), name.clone()))
         });
@@ -326,6 +335,7 @@ impl Image {
             .chain(self.features.keys().cloned().map(Key::Feature))
             .chain(self.retired_voters.iter().copied().map(Key::RetiredVoter))
             .chain(self.security.keys().map(Key::Security))
+            .chain([Key::Lineage])
             .collect()
     }
 

@@ -15,6 +15,7 @@
 //!  9 name                         the level of a feature
 //! 10 voter_id[8]                  a controller's id that is not used again
 //! 11 ...                          security: see `access/fact.rs`
+//! 12                              the lineage
 //! ```
 
 use thalweg_types::{DirId, NodeId, TopicId, TopicIdPartition};
@@ -36,6 +37,7 @@ pub enum Key {
     Feature(String),
     RetiredVoter(u64),
     Security(SecurityKey),
+    Lineage,
 }
 
 impl Key {
@@ -65,6 +67,7 @@ impl Key {
                 bytes.extend(name.as_bytes());
             }
             Self::ProducerIds => bytes.push(7),
+            Self::Lineage => bytes.push(12),
             Self::Coordinator(id) => {
                 bytes.push(8);
                 push_partition(&mut bytes, id);

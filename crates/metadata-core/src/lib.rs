@@ -20,6 +20,8 @@
 //! | R10, R19 | what a change of configs means for partitions | `decide/configs.rs` |
 //! | R12 | controlled shutdown | `decide/nodes.rs`, [`Sessions::others_applied`] |
 //! | R13 | registration, damaged replicas | `decide/nodes.rs`, [`Sessions::check_registration`] |
+//! | R20 | a broker's disk that went back in time | `decide/nodes.rs` |
+//! | C6, C7 | controllers that went back in time | `lineage.rs`, `decide/recovery.rs` |
 //! | R14 | unclean election by command; preferred leaders | `decide/leaders.rs` |
 //! | | which coordinator has which partition of an internal topic | `decide/coordinators.rs` |
 //! | | features: what the whole cluster can do | `features.rs`, `decide/features.rs` |
@@ -36,6 +38,7 @@ mod error;
 mod features;
 mod image;
 mod key;
+mod lineage;
 mod placement;
 mod record;
 mod sender;
@@ -46,19 +49,20 @@ pub use config::{StaticConfigs, TopicConfig};
 pub use decide::{
     AlterConfigs, AlterPartition, AlteredResource, BalanceLimits, Balanced, Candidate,
     ConfigAlteration, ConfigChange, ConfigTarget, CreatePartitions, CreateTopic, CreatedTopic,
-    Decision, ElectUnclean, ElectedUnclean, FeatureUpdate, GrowTopic, Heartbeat, HeartbeatAnswer,
-    ItemResult, LostDisk, OngoingReassignment, PARTITIONS_PER_REQUEST_MAX,
-    PARTITIONS_PER_TOPIC_MAX, PRODUCER_ID_BLOCK_COUNT, PartitionReference, Pause, Policy,
-    ProducerIdBlock, QuorumSupport, Reassign, RegisterNode, Registered, RemovedTopic,
-    TopicReference,
+    Decision, DiskPast, ElectUnclean, ElectedUnclean, FeatureUpdate, GrowTopic, Heartbeat,
+    HeartbeatAnswer, ItemResult, LogHolding, LostDisk, OngoingReassignment,
+    PARTITIONS_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX, PRODUCER_ID_BLOCK_COUNT,
+    PartitionReference, Pause, Policy, ProducerIdBlock, QuorumSupport, Reassign, Recover,
+    RecoveredPartition, Recovery, RegisterNode, Registered, RemovedTopic, Stock, TopicReference,
 };
 pub use error::{Error, FeatureRefusal, Holdout};
 pub use features::{
-    COMPACTION_LEVEL, FEATURES, Feature, GROUP_VERSION, RequiredLevel, SECURITY_VERSION,
-    SupportedFeatures, THALWEG_VERSION, TRANSACTION_VERSION,
+    COMPACTION_LEVEL, FEATURES, Feature, GROUP_VERSION, LINEAGE_LEVEL, RequiredLevel,
+    SECURITY_VERSION, SupportedFeatures, THALWEG_VERSION, TRANSACTION_VERSION,
 };
 pub use image::{Coordinator, Image, Node, Partition, Position, Topic};
 pub use key::Key;
+pub use lineage::{Descent, Lineage, Seen, TENURES_MAX, Tenure};
 pub use placement::{StayReason, Staying};
 pub use record::{ConfigResource, Endpoint, LeaderRecovery, NodeRole, Record, Registration};
 pub use sender::{Fingerprint, Sender};

@@ -15,6 +15,7 @@ use crate::access::SecurityFact;
 use crate::features::SupportedFeatures;
 use crate::image::Partition;
 use crate::key::Key;
+use crate::lineage::Lineage;
 use crate::sender::Fingerprint;
 
 /// One fact.
@@ -100,6 +101,8 @@ pub enum Record {
         next_producer_id: ProducerId,
     },
     Security(SecurityFact),
+    /// The whole history, whenever a tenure begins and after a recovery.
+    LineageSet(Lineage),
 }
 
 /// One uptime session of a node.
@@ -191,6 +194,7 @@ impl Record {
             Self::VoterRetired { voter_id } => Key::RetiredVoter(*voter_id),
             Self::ProducerIdsAllocated { .. } => Key::ProducerIds,
             Self::Security(fact) => Key::Security(fact.key()),
+            Self::LineageSet(_) => Key::Lineage,
         }
     }
 

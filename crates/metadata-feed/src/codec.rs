@@ -5,8 +5,10 @@
 
 mod decode;
 mod encode;
+mod lineage;
 mod security;
 mod security_change;
+mod stock;
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -21,8 +23,10 @@ pub use decode::{
 pub use encode::{
     endpoint_to_proto, features_to_proto, node_role_to_proto, partition_to_proto, record_to_proto,
 };
+pub use lineage::{lineage_from_proto, lineage_to_proto, seen_from_proto, seen_to_proto};
 pub use security::{rule_from_proto, rule_to_proto};
 pub use security_change::{security_request_from_proto, security_request_to_proto};
+pub use stock::{apply_facts, facts_to_proto, stock_from_proto, stock_to_proto};
 
 /// The bytes or message are not a fact that this build knows.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

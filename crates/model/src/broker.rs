@@ -27,7 +27,9 @@ pub(crate) enum Health {
     Good,
     /// Damage was found, and the log is kept for what can be read of it.
     Damaged,
-    /// It was damaged, and has begun anew.
+    /// It went back in time, and no process has run on it since.
+    Restored,
+    /// It was damaged or restored, and has begun anew.
     Renewed,
 }
 
@@ -51,6 +53,9 @@ impl Broker {
     pub(crate) fn start(&mut self, broker_epoch: BrokerEpoch) {
         let applied = u64::try_from(broker_epoch.0).unwrap_or(0).saturating_sub(1);
         let sessions = BTreeMap::new();
+        if self.health == Health::Restored {
+            self.health = Health::Renewed;
+        }
         self.process = Some(Process { broker_epoch, applied, replica: None, sessions });
     }
 
@@ -91,9 +96,9 @@ impl Broker {
         replica.map_or(LeaderEpoch::NONE, Replica::epoch)
     }
 
-    /// The damage has not been found yet.
+    /// Its loss has not been found yet.
     pub(crate) fn is_down_damaged(&self) -> bool {
-        self.process.is_none() && self.health == Health::Damaged
+        self.process.is_none() && matches!(self.health, Health::Damaged | Health::Restored)
     }
 
     /// Whom it follows.

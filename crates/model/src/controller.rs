@@ -10,14 +10,17 @@ use std::sync::Arc;
 use thalweg_invariants::EPOCHS;
 use thalweg_metadata_core::{
     AlterConfigs, AlterPartition, Candidate, ConfigAlteration, ConfigChange, ConfigTarget,
-    CreateTopic, ElectUnclean, Endpoint, Heartbeat, Image, LeaderRecovery, NodeRole, Partition,
-    PartitionReference, Policy, Position, Reassign, Record, RegisterNode, SupportedFeatures,
+    CreateTopic, DiskPast, ElectUnclean, Endpoint, Heartbeat, Image, LeaderRecovery, NodeRole,
+    Partition, PartitionReference, Policy, Position, Reassign, Record, RegisterNode,
+    SupportedFeatures,
 };
 use thalweg_replication_core as core;
 use thalweg_types::{
     BrokerEpoch, ClusterId, DirId, Durability, IncarnationId, LeaderEpoch, LogIndex, NodeId,
     PartitionIndex, TopicId, TopicIdPartition, Uuid,
 };
+
+use crate::broker::Health;
 
 const TOPIC: &str = "t";
 
@@ -147,7 +150,9 @@ impl Controller {
     // ---- What brokers ask ----
 
     /// A process begins, after no clean shutdown; its session.
-    pub(crate) fn register(&mut self, node: NodeId, is_damaged: bool) -> BrokerEpoch {
+    pub(crate) fn register(&mut self, node: NodeId, health: Health) -> BrokerEpoch {
+        let follows = self.image.last_incarnation(dir_id(node));
+        let incarnations = follows.filter(|_| health != Health::Restored).into_iter().collect();
         let incarnation = u128::from(self.index());
         let request = RegisterNode {
             role: NodeRole::Broker,
@@ -165,7 +170,8 @@ impl Controller {
             rack: None,
             features: SupportedFeatures::known(),
             sender: None,
-            suspect: is_damaged.then(partition_id).into_iter().collect(),
+            past: Some(DiskPast { incarnations, follows, ..DiskPast::default() }),
+            suspect: (health == Health::Damaged).then(partition_id).into_iter().collect(),
         };
         let decision = self.image.decide_register_node(&request).expect("a good registration");
         self.commit(&decision.records);

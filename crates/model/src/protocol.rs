@@ -226,6 +226,8 @@ impl Protocol {
         }
         let may_decay = spent.damages < scope.damages && broker.log.flushed > 0;
         steps.extend(may_decay.then_some(Step::Crash(at, Loss::Damaged)));
+        let may_go_back = spent.restores < scope.restores && broker.log.flushed > 0;
+        steps.extend(may_go_back.then_some(Step::Crash(at, Loss::Restored)));
         let may_lie = spent.lies < scope.lies && broker.log.flushed > 0;
         steps.extend(may_lie.then_some(Step::Crash(at, Loss::Flushed)));
     }
@@ -276,6 +278,7 @@ impl State {
                 match loss {
                     Loss::Flushed => self.spent.lies += 1,
                     Loss::Damaged => self.spent.damages += 1,
+                    Loss::Restored => self.spent.restores += 1,
                     Loss::Nothing | Loss::Unflushed => self.spent.crashes += 1,
                 }
                 self.crash(at, loss, scope);

@@ -36,6 +36,8 @@ pub struct Scope {
     pub durability_changes: u8,
     /// Processes that end, and whose next life finds the log damaged from its beginning.
     pub damages: u8,
+    /// Processes that end, and whose disk is put back as it was before its first session.
+    pub restores: u8,
     /// Unclean elections by an operator, when nobody leads.
     pub unclean: u8,
     /// Of the partition when it is made: the first so many brokers.
@@ -71,6 +73,7 @@ impl Scope {
         minimum_changes: 0,
         durability_changes: 0,
         damages: 0,
+        restores: 0,
         unclean: 0,
         replicas: 3,
         moves: &[],
@@ -297,6 +300,16 @@ pub const QUICK: &[Scope] = &[
         damages: 1,
         begin: TWO,
         reaches: &[COMMITTED_LATER, NOBODY_LEADS, ANEW],
+        ..Scope::NONE
+    },
+    // A copy of a disk is put back where it may be the only one left: it waits for the other (R20).
+    Scope {
+        name: "restore",
+        records: 2,
+        fences: 1,
+        restores: 1,
+        begin: TWO,
+        reaches: &[COMMITTED_LATER, NOBODY_LEADS],
         ..Scope::NONE
     },
     // A replica is replaced while the leader changes.

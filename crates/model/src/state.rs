@@ -41,6 +41,7 @@ pub(crate) struct Spent {
     pub(crate) minimum_changes: u8,
     pub(crate) durability_changes: u8,
     pub(crate) damages: u8,
+    pub(crate) restores: u8,
     pub(crate) unclean: u8,
     pub(crate) moves: u8,
 }
@@ -56,6 +57,8 @@ pub enum Loss {
     Flushed,
     /// The machine goes on, and the next process finds that nothing of it can be read.
     Damaged,
+    /// The disk is put back as it was before the first session.
+    Restored,
 }
 
 pub(crate) fn position(node: NodeId) -> usize {
@@ -69,7 +72,7 @@ impl State {
         let mut controller = Controller::new();
         let brokers = nodes.map(|node| {
             let mut broker = Broker::new(node);
-            let broker_epoch = controller.register(node, false);
+            let broker_epoch = controller.register(node, Health::Good);
             controller.heartbeat(node, broker_epoch, u64::MAX);
             broker.start(broker_epoch);
             Shared::new(broker)
@@ -182,6 +185,10 @@ impl State {
                     broker.log.recover(0, 0);
                     broker.health = Health::Damaged;
                 }
+                Loss::Restored => {
+                    broker.log.recover(0, 0);
+                    broker.health = Health::Restored;
+                }
             }
         });
         if loss == Loss::Flushed {
@@ -192,8 +199,7 @@ impl State {
 
     pub(crate) fn start(&mut self, at: usize) {
         let (node, health) = (self.brokers[at].node, self.brokers[at].health);
-        let is_damaged = health == Health::Damaged;
-        let broker_epoch = self.controller.edit(|controller| controller.register(node, is_damaged));
+        let broker_epoch = self.controller.edit(|controller| controller.register(node, health));
         self.brokers[at].edit(|broker| broker.start(broker_epoch));
     }
 

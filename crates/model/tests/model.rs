@@ -30,6 +30,7 @@ const BUGS: &[(Mutant, &str)] = &[
     (Mutant::M26, "lie"),
     (Mutant::M28, "failover"),
     (Mutant::M30, "damage-of-two"),
+    (Mutant::M47, "restore"),
 ];
 
 /// The same for transactions, with the invariant that each bug breaks first.

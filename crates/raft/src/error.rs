@@ -197,3 +197,15 @@ pub enum PeerError {
     #[error("this quorum member has stopped: {0}")]
     Stopped(String),
 }
+
+/// A member has stopped, because its leader's history is not its own (C8).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "controller {leader} leads with another history of the metadata than this controller has \
+     applied: a majority was restored from older copies and started without the others. This \
+     disk is unchanged. To keep the leader's history, replace this voter (`thalweg cluster \
+     remove-voter`, then `add-voter`), and run `thalweg cluster recover`"
+)]
+pub struct Contradicted {
+    pub leader: u64,
+}

@@ -24,7 +24,7 @@ mod snapshot;
 mod suite;
 mod types;
 
-pub use error::{PeerError, ProposeError, ReadError, StartError};
+pub use error::{Contradicted, PeerError, ProposeError, ReadError, StartError};
 pub use identity::{Identity, read as identity_at};
 pub use kv::{KvError, KvKind, MemoryKv, MetaKv, SledKv};
 pub use log::LogCounters;

@@ -90,6 +90,10 @@ impl LogStore {
         LogExtent { purged: contents.purged(), last: contents.last(), vote: contents.vote() }
     }
 
+    pub(crate) fn log_id_at(&self, index: u64) -> Option<LogId> {
+        self.contents.read().read(index..=index).first().map(|entry| entry.log_id)
+    }
+
     /// What to do about a log whose facts are more than `bytes_max`; see [`Contents::relief`].
     pub(crate) fn relief(&self, snapshot: Option<u64>, bytes_max: usize) -> Option<Relief> {
         self.contents.read().relief(snapshot, bytes_max)

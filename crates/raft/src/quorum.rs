@@ -5,6 +5,7 @@
 //! and only then does [`Leadership`] say so.
 
 mod change;
+mod contradiction;
 mod engine;
 mod form;
 mod open;
@@ -32,7 +33,7 @@ use tokio::time::Instant;
 
 use self::engine::{Engine, Metrics};
 use crate::apply::Progress;
-use crate::error::{ProposeError, ReadError, StartError};
+use crate::error::{Contradicted, ProposeError, ReadError, StartError};
 use crate::kv::{KvHandle, KvKind, KvThread};
 use crate::log::{LogCounters, LogWriter};
 use crate::machine::StateMachine;
@@ -166,6 +167,7 @@ pub struct Quorum {
     /// When the leader was last heard of.
     heard: parking_lot::Mutex<Option<Instant>>,
     leadership: watch::Receiver<Leadership>,
+    contradiction: watch::Sender<Option<Contradicted>>,
     in_flight: Semaphore,
     counters: Arc<LogCounters>,
     threads: parking_lot::Mutex<Option<Threads>>,
@@ -234,6 +236,7 @@ impl Quorum {
             refused: parking_lot::Mutex::default(),
             election_timeout: options.election_timeout,
             heard: parking_lot::Mutex::new(None),
+            contradiction: watch::Sender::default(),
             engine: engine::new(raft, transport, opened.log, options.log_bytes_max),
             own,
             in_flight: Semaphore::new(PROPOSALS_IN_FLIGHT_MAX),
@@ -400,6 +403,8 @@ fn config(options: &QuorumOptions) -> Result<Arc<Config>, StartError> {
         enable_pre_vote: Some(true),
         // A restarted leader goes through an election and a new term: only that proves what was committed (C3).
         enable_leader_restore: Some(false),
+        // A voter that was restored from a copy is sent what it has lost. The leader would otherwise stop at the sight of it.
+        allow_log_reversion: Some(true),
         ..Config::default()
     };
     config.validate().map(Arc::new).map_err(|error| StartError::Engine(error.to_string()))

@@ -85,6 +85,8 @@ pub struct BrokerStorage {
     pub failed: bool,
     /// Why it failed, or why some topics are not hosted.
     pub problems: Vec<String>,
+    /// Replicas that keep committed records which their leader lacks (G-HW), as `topic:partition`.
+    pub halted: Vec<String>,
     /// Replicas that have or had damage, or that cannot be compacted; the worst first.
     pub troubled_replicas: Vec<ReplicaStatus>,
     pub troubled_replicas_left_out: u32,

@@ -87,6 +87,7 @@ enum Kind {
 struct Several {
     dialer: Dialer,
     options: LeaderOptions,
+    /// Those that it began with.
     endpoints: Vec<String>,
     known: Mutex<Known>,
 }
@@ -95,7 +96,9 @@ struct Several {
 struct Known {
     /// Where the next call goes.
     current: String,
-    /// Which of the endpoints is asked when that does not help.
+    /// The endpoints that it began with, then those that it has learnt.
+    round: Vec<String>,
+    /// Which of the round is asked when that does not help.
     next: usize,
     channels: HashMap<String, Channel>,
 }
@@ -132,8 +135,16 @@ impl LeaderChannel {
         for endpoint in &endpoints {
             channels.insert(endpoint.clone(), dialer.channel(endpoint, Role::Controller)?);
         }
-        let known = Mutex::new(Known { current, next: 0, channels });
+        let known = Mutex::new(Known { current, round: endpoints.clone(), next: 0, channels });
         Ok(Self(Kind::Several(Arc::new(Several { dialer, options, endpoints, known }))))
+    }
+
+    /// Asks these too from now on, instead of those that it learnt before. The first ones stay, because they may be other names of the same nodes.
+    pub fn learn(&self, endpoints: &[String]) {
+        let Kind::Several(several) = &self.0 else { return };
+        let new = endpoints.iter().filter(|endpoint| !several.endpoints.contains(endpoint));
+        let round = several.endpoints.iter().chain(new.take(CHANNELS_MAX / 2));
+        several.known.lock().round = round.cloned().collect();
     }
 
     /// How this node reaches the controllers, and so how it reaches all other nodes.
@@ -208,7 +219,7 @@ impl Several {
             // A round of tries that led nowhere, or a hint that may be going in circles.
             let pause = match was_told {
                 true => tries > 1,
-                false => tries % self.endpoints.len() == 0,
+                false => tries % self.known.lock().round.len() == 0,
             };
             let waited = if pause { jittered(wait) } else { Duration::ZERO };
             if Instant::now() + waited >= end {
@@ -280,8 +291,8 @@ impl Several {
         }
         // Unless another call has found a better one meanwhile.
         if known.current == from {
-            known.next = (known.next + 1) % self.endpoints.len();
-            known.current = self.endpoints[known.next].clone();
+            known.next = (known.next + 1) % known.round.len();
+            known.current = known.round[known.next].clone();
         }
         false
     }

@@ -4,6 +4,7 @@
 //! registration is applied; a failed flush is the end of the process; a replica of which nothing is known is set aside, and deleted only
 //! when a committed fact says so; a stream from a follower counts only until a newer one from it is there.
 
+mod backups;
 mod cleaner;
 mod cuts;
 mod holds;
@@ -47,6 +48,7 @@ pub(crate) struct Broker {
     pub(crate) life: u64,
     pub(crate) is_up: bool,
     pub(crate) disk: Disk,
+    backup: Option<Disk>,
     incarnation: IncarnationId,
     /// `None` until it is registered.
     session: Option<(NodeId, BrokerEpoch)>,
@@ -82,6 +84,7 @@ pub(crate) struct Broker {
 }
 
 /// What outlives the process.
+#[derive(Clone)]
 pub(crate) struct Disk {
     dir_id: DirId,
     node: Option<NodeId>,
@@ -90,6 +93,10 @@ pub(crate) struct Disk {
     marker: Option<BrokerEpoch>,
     /// A marker whose removal was not flushed: it is there again after a loss of power.
     removed_marker: Option<BrokerEpoch>,
+    /// The latest first.
+    incarnations: Vec<IncarnationId>,
+    /// The last that the broker acted on.
+    metadata: Image,
     pub(crate) logs: BTreeMap<TopicIdPartition, DiskLog>,
 }
 
@@ -161,8 +168,11 @@ impl Broker {
                 cluster: None,
                 marker: None,
                 removed_marker: None,
+                incarnations: Vec::new(),
+                metadata: Image::default(),
                 logs: BTreeMap::new(),
             },
+            backup: None,
             incarnation: IncarnationId(Uuid::ZERO),
             session: None,
             proof: None,

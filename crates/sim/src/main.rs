@@ -8,8 +8,8 @@ use clap::{Parser, Subcommand};
 use thalweg_invariants::Mutant;
 use thalweg_sim::{
     Crash, Named, Report, Totals, run_compacted_seed, run_coordinated_seed, run_crash,
-    run_early_seed, run_named, run_seed, run_transactional_crash, run_transactional_seed,
-    run_with_bug, seeds_to_find,
+    run_early_seed, run_named, run_restored_seed, run_seed, run_transactional_crash,
+    run_transactional_seed, run_with_bug, seeds_to_find,
 };
 
 #[derive(Parser)]
@@ -40,6 +40,9 @@ enum Command {
         /// With transactions.
         #[arg(long, conflicts_with_all = ["coordinated", "compacted"])]
         transactional: bool,
+        /// With brokers that are restored from copies.
+        #[arg(long, conflicts_with_all = ["coordinated", "compacted", "transactional"])]
+        restored: bool,
     },
     /// Run one seed, with everything that happens if asked.
     Replay {
@@ -64,6 +67,9 @@ enum Command {
         /// With transactions.
         #[arg(long, conflicts_with_all = ["coordinated", "compacted"])]
         transactional: bool,
+        /// With brokers that are restored from copies.
+        #[arg(long, conflicts_with_all = ["coordinated", "compacted", "transactional"])]
+        restored: bool,
     },
     /// Play every named script.
     Scripts {
@@ -101,11 +107,13 @@ fn main() -> ExitCode {
     // What a run finds is reported by the run; the default hook would print a panic of its own for each.
     std::panic::set_hook(Box::new(|_| {}));
     match Arguments::parse().command {
-        Command::Run { seeds, seconds, from, coordinated, compacted, transactional } => {
+        Command::Run { seeds, seconds, from, coordinated, compacted, transactional, restored } => {
             let one = if coordinated {
                 run_coordinated_seed
             } else if compacted {
                 run_compacted_seed
+            } else if restored {
+                run_restored_seed
             } else if transactional {
                 run_transactional_seed
             } else {
@@ -122,6 +130,7 @@ fn main() -> ExitCode {
             coordinated,
             compacted,
             transactional,
+            restored,
         } => {
             let bug = bug.and_then(|name| Mutant::ALL.iter().find(|bug| bug.name() == name));
             let script = script.and_then(|name| Named::ALL.iter().find(|s| s.name() == name));
@@ -132,6 +141,7 @@ fn main() -> ExitCode {
                 (None, None) if coordinated => run_coordinated_seed(seed, trace),
                 (None, None) if compacted => run_compacted_seed(seed, trace),
                 (None, None) if transactional => run_transactional_seed(seed, trace),
+                (None, None) if restored => run_restored_seed(seed, trace),
                 (None, None) => run_seed(seed, trace),
             };
             println!("{report:#?}");

@@ -2,7 +2,9 @@
 
 use thalweg_coordinator_runtime::{LogEnds, Refusal, Token};
 use thalweg_log_core::Continuation;
-use thalweg_metadata_core::{Candidate, HoldId, Image, ProducerIdBlock, Reassign, RegisterNode};
+use thalweg_metadata_core::{
+    Candidate, HoldId, Image, ProducerIdBlock, Reassign, RegisterNode, Stock,
+};
 use thalweg_replication_core::{AlterOutcome, Answer, Handshake, Proposal, Report};
 use thalweg_types::{
     AbortedRange, Acks, BrokerEpoch, CoordinatorEpoch, Durability, ErrorCode, LeaderEpoch,
@@ -158,6 +160,8 @@ pub(crate) enum Admin {
         partition_epoch: PartitionEpoch,
         candidates: Vec<Candidate>,
     },
+    /// With what the waiting brokers have.
+    Recover(Vec<Stock>),
 }
 
 #[derive(Debug, Clone)]

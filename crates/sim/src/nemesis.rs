@@ -138,6 +138,9 @@ impl Sim {
         if self.plan.later.wishes && rng.chance(250) {
             self.later_wish(&mut rng);
         }
+        if self.plan.later.restores && rng.chance(500) {
+            self.back_up_or_restore(rng.index(self.brokers.len()));
+        }
         if self.plan.later.repeats && rng.chance(200) {
             self.env.network.repeats = rng.below(200);
         }

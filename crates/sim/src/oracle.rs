@@ -317,6 +317,11 @@ impl Oracle {
         }
     }
 
+    /// The metadata went back in time, and its indexes are used again.
+    pub(crate) fn forget_replacements(&mut self) {
+        self.replaced_at.clear();
+    }
+
     /// R11: who is sure of its session after it was replaced knows of it.
     pub(crate) fn check_sure(&mut self, sure: Option<(NodeId, BrokerEpoch)>, applied: LogIndex) {
         let Some((node, _)) = sure else { return };

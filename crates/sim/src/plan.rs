@@ -99,6 +99,8 @@ pub(crate) struct Later {
     pub(crate) reads_anywhere: bool,
     /// Replicas that catch up are pushed to at a rate.
     pub(crate) throttles: bool,
+    /// Disks are copied and put back, and controllers open tenures.
+    pub(crate) restores: bool,
 }
 
 impl Plan {
@@ -226,6 +228,13 @@ impl Plan {
         plan
     }
 
+    /// With brokers that are restored from copies.
+    pub(crate) fn restored(seed: u64) -> Self {
+        let mut plan = Self::random(seed);
+        plan.later.restores = true;
+        plan
+    }
+
     /// A random plan with more of what a planted bug needs to show.
     pub(crate) fn biased(seed: u64, bug: Mutant) -> Self {
         let mut plan = Self::random(seed);
@@ -274,6 +283,7 @@ impl Plan {
             later: Later {
                 old_positions: stage.old_positions,
                 throttles: stage.is_compacted,
+                restores: stage.restores,
                 ..Later::default()
             },
             script: Some(script),

@@ -40,6 +40,10 @@ pub(crate) struct Quorum {
     term: u64,
     policy: Policy,
     cluster_id: ClusterId,
+    /// Off in the runs whose seeds were kept before there were tenures.
+    pub(crate) has_tenures: bool,
+    /// How many entries the controllers' copies have.
+    backup: usize,
     /// Was under way when its proposer died, and may have reached a majority.
     orphan: Option<Vec<Record>>,
     leaderless_since: Option<Time>,
@@ -98,6 +102,8 @@ impl Quorum {
             term: 0,
             policy: Policy::default(),
             cluster_id: ClusterId(Uuid::from_random_bits(rng.bits_128())),
+            has_tenures: false,
+            backup: 0,
             orphan: None,
             leaderless_since: None,
             elect_after: 0,
@@ -248,6 +254,23 @@ impl Quorum {
             env.note(|| format!("controller {at} starts"));
             self.controllers[at].is_up = true;
         }
+    }
+
+    pub(crate) fn back_up(&mut self) {
+        self.backup = self.log.len();
+    }
+
+    /// All controllers start from their copies. No other node may run.
+    pub(crate) fn restore(&mut self, env: &mut Env) {
+        env.fault(|| "the controllers are restored from copies".to_owned());
+        self.log.truncate(self.backup);
+        self.history.truncate(self.backup);
+        self.image = self.history.last().cloned().unwrap_or_default();
+        self.orphan = None;
+        for controller in &mut self.controllers {
+            (controller.image, controller.active) = (self.image.clone(), None);
+        }
+        env.oracle.forget_replacements();
     }
 
     pub(crate) fn is_up(&self, at: usize) -> bool {

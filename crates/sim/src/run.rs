@@ -75,6 +75,11 @@ pub fn run_compacted_seed(seed: u64, is_tracing: bool) -> Report {
     run_plan(seed, Plan::compacted(seed), is_tracing)
 }
 
+/// Runs a seed with brokers that are restored from copies.
+pub fn run_restored_seed(seed: u64, is_tracing: bool) -> Report {
+    run_plan(seed, Plan::restored(seed), is_tracing)
+}
+
 /// Runs a seed with transactions.
 pub fn run_transactional_seed(seed: u64, is_tracing: bool) -> Report {
     run_plan(seed, Plan::transactional(seed), is_tracing)
@@ -143,6 +148,8 @@ pub fn run_with_bug(seed: u64, bug: Mutant, is_tracing: bool) -> Report {
         Mutant::M41 => run_named(seed, Named::UncleanBelowCleanEnd, is_tracing),
         Mutant::M42 | Mutant::M43 | Mutant::M46 => run_compacted_seed(seed, is_tracing),
         Mutant::M45 => run_named(seed, Named::CopyThroughFailovers, is_tracing),
+        Mutant::M47 => run_named(seed, Named::RestoredBroker, is_tracing),
+        Mutant::M48 | Mutant::M49 => run_named(seed, Named::RestoredControllers, is_tracing),
         _ => run_plan(seed, Plan::biased(seed, bug), is_tracing),
     }
 }

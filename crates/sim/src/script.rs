@@ -11,6 +11,7 @@ mod grouped;
 mod named;
 mod networks;
 mod processes;
+mod restores;
 mod transactions;
 
 use thalweg_types::Durability;
@@ -43,6 +44,8 @@ pub(crate) struct Stage {
     pub(crate) is_compacted: bool,
     /// High watermarks that a log notes down are old.
     pub(crate) old_positions: bool,
+    /// Disks go back in time.
+    pub(crate) restores: bool,
     /// With coordinators and groups.
     pub(crate) groups: Groups,
 }
@@ -56,6 +59,7 @@ impl Stage {
         is_small: false,
         is_compacted: false,
         old_positions: false,
+        restores: false,
         groups: Groups::None,
     };
 }

@@ -73,7 +73,8 @@ impl Sim {
         }
         env.at(SECOND, Event::Nemesis);
         env.at(plan.faults_until, Event::Heal);
-        let quorum = Quorum::new(seed);
+        let mut quorum = Quorum::new(seed);
+        quorum.has_tenures = plan.later.restores;
         let mut sim = Self {
             env,
             brokers,

@@ -22,6 +22,7 @@ mod background;
 mod checkpoints;
 mod create;
 mod erasure;
+mod notes;
 mod pace;
 mod presence;
 mod reclaim;
@@ -33,6 +34,7 @@ mod work;
 
 pub(crate) use background::Throttle;
 pub use create::NewLog;
+pub use notes::Note;
 pub(crate) use shared::Shared;
 pub use space::{DiskSpace, Reserve};
 

@@ -9,6 +9,7 @@
 //!   scrub                            progress of the scrubber (ours, see scrub/progress.rs)
 //!   journal/00000001.journal ...     (ours, see journal.rs)
 //!   ballast/                         space for a start on a full disk; holds nothing
+//!   cluster/                         the broker's sessions, metadata and controllers (ours, see dir/notes.rs)
 //!   <topic>-<partition>/
 //!     partition.metadata             topic id, in Kafka's format
 //!     leader-epoch-checkpoint        epochs, in Kafka's format
@@ -35,6 +36,7 @@ pub(crate) const CHECKPOINT: &str = "checkpoint";
 pub(crate) const CLEAN_SHUTDOWN: &str = "clean-shutdown";
 pub(crate) const JOURNAL_DIR: &str = "journal";
 pub(crate) const BALLAST_DIR: &str = "ballast";
+pub const NOTES_DIR: &str = "cluster";
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 pub(crate) const EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 pub(crate) const TRUNCATION: &str = "truncation";

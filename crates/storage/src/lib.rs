@@ -49,11 +49,12 @@ pub use chunk::{Chunk, FileRange, FileSlice, ReadSlice};
 pub use clean::{Activity, CleanerConfig, CleanerScope, CompactionStatus, RoundReport};
 pub use damage::{Damage, DamagedRange};
 pub use dir::{
-    DiskSpace, LogDir, LogDirOptions, LogObserver, NewLog, NoObserver, Reserve, Suspect, TimedFlush,
+    DiskSpace, LogDir, LogDirOptions, LogObserver, NewLog, NoObserver, Note, Reserve, Suspect,
+    TimedFlush,
 };
 pub use error::{
     AppendError, DirFailed, OpenError, ReadError, RewriteError, StorageError, WriteError,
 };
-pub use layout::StorageMeta;
+pub use layout::{NOTES_DIR, StorageMeta};
 pub use log::{Appended, Log, Repair, Retained, TimedOffset};
 pub use scrub::{ScrubConfig, ScrubStatus};

@@ -42,6 +42,8 @@ pub struct Shape {
 #[derive(Debug)]
 pub struct Cluster {
     members: BTreeMap<Party, Member>,
+    /// Controllers that were replaced. They keep their ports, which the other nodes are still given.
+    retired: BTreeMap<Party, Member>,
     network: Network,
     directory: TempDir,
     settings: Vec<(String, String)>,
@@ -54,6 +56,21 @@ struct Member {
     node: Node,
     /// By the name under which the process tells its listener.
     proxies: Arc<BTreeMap<&'static str, Proxy>>,
+}
+
+impl Member {
+    fn new(party: Party, network: &Network, program: PathBuf, logs: &TempDir) -> Self {
+        let proxies = listeners(party).iter().map(|name| (*name, network.proxy(party)));
+        let proxies = Arc::new(proxies.collect::<BTreeMap<_, _>>());
+        let opened = Arc::clone(&proxies);
+        let on_address = move |listener: &str, address| {
+            if let Some(proxy) = opened.get(listener) {
+                proxy.open(address);
+            }
+        };
+        let node = Node::new(party.to_string(), program, logs.path().to_owned(), on_address);
+        Self { node, proxies }
+    }
 }
 
 impl Shape {
@@ -159,31 +176,36 @@ impl Cluster {
         };
         let directory = tempfile::tempdir().expect("a temporary directory");
         let network = Network::new();
-        let member = |party: Party| {
-            let proxies = listeners(party).iter().map(|name| (*name, network.proxy(party)));
-            let proxies = Arc::new(proxies.collect::<BTreeMap<_, _>>());
-            let opened = Arc::clone(&proxies);
-            let on_address = move |listener: &str, address| {
-                if let Some(proxy) = opened.get(listener) {
-                    proxy.open(address);
-                }
-            };
-            let logs = directory.path().to_owned();
-            let node = Node::new(party.to_string(), program.clone(), logs, on_address);
-            (party, Member { node, proxies })
-        };
+        let member = |party| (party, Member::new(party, &network, program.clone(), &directory));
         let members = shape.parties().into_iter().map(member).collect();
         let Shape { settings, own_settings, is_direct, .. } = shape.clone();
-        Some(Self { members, network, directory, settings, own_settings, is_direct })
+        let retired = BTreeMap::new();
+        Some(Self { members, retired, network, directory, settings, own_settings, is_direct })
     }
 
-    pub(crate) fn start_all(&mut self) {
+    /// Starts all processes, none of which runs, and waits until each is ready.
+    pub fn start_all(&mut self) {
         for party in self.parties() {
             self.spawn(party);
         }
         for party in self.parties() {
             self.wait_ready(party);
         }
+    }
+
+    /// Prepares a controller with the next number in the place of one that does not run, and returns it. Brokers, coordinators and gateways go on
+    /// being started with the addresses of the first controllers.
+    ///
+    /// # Panics
+    /// When there is no such controller.
+    pub fn replace_controller(&mut self, old: usize) -> usize {
+        let number = self.controllers().into_iter().max().unwrap_or(old) + 1;
+        let (old, new) = (Party::Controller(old), Party::Controller(number));
+        let retired = self.members.remove(&old).expect("it is a controller");
+        let program = retired.node.program().to_owned();
+        self.members.insert(new, Member::new(new, &self.network, program, &self.directory));
+        self.retired.insert(old, retired);
+        number
     }
 
     /// Another program for one process, from its next start on.
@@ -266,7 +288,13 @@ impl Cluster {
                 arguments.push(format!("--node-id={number}"));
             }
             _ => {
-                let controllers: Vec<_> = voters.map(|(_, address)| address.to_string()).collect();
+                let all = self.retired.keys().copied().chain(self.parties());
+                let mut first: Vec<_> =
+                    all.filter(|it| matches!(it, Party::Controller(_))).collect();
+                first.sort_unstable();
+                first.truncate(self.controllers().len());
+                let controllers: Vec<_> =
+                    first.iter().map(|it| self.internal(*it).to_string()).collect();
                 arguments.push(format!("--controllers={}", controllers.join(",")));
             }
         }
@@ -609,7 +637,8 @@ impl Cluster {
     }
 
     fn member(&self, party: Party) -> &Member {
-        self.members.get(&party).unwrap_or_else(|| panic!("there is no {party}"))
+        let member = self.members.get(&party).or_else(|| self.retired.get(&party));
+        member.unwrap_or_else(|| panic!("there is no {party}"))
     }
 
     fn node(&self, party: Party) -> &Node {

@@ -125,6 +125,27 @@ pub fn cluster_loop(cluster: &mut Cluster, client: Client, plan: Plan) -> Report
     Report { seed, troubles, verdict: check(&history), complaints }
 }
 
+/// Takes `steps` while all kinds of clients write and read a topic of three replicas. The steps get a function that waits until every producer
+/// has been served for a while.
+///
+/// # Panics
+/// When a record that was acknowledged or read is lost, repeated or out of order, or a client gives up.
+pub fn under_load(
+    cluster: &mut Cluster,
+    client: Client,
+    steps: impl FnOnce(&mut Cluster, &dyn Fn()),
+) {
+    create_topic(cluster, 3);
+    let target = Target { client, kafka: cluster.bootstrap(), grpc: cluster.grpc(1) };
+    let (history, complaints) = Crowd::new(TOPIC).under(&target, |crowd| {
+        crowd.wait_for_all();
+        steps(cluster, &|| crowd.wait_for_all());
+        crowd.wait_for_all();
+    });
+    check(&history).expect_sound();
+    assert!(complaints.is_empty(), "a client gave up: {}", complaints.join("\n"));
+}
+
 /// A majority of the replicas has what is acknowledged.
 pub(crate) fn create_topic(cluster: &Cluster, replicas: usize) {
     let (partitions, replicas_text) = (PARTITIONS.to_string(), replicas.to_string());

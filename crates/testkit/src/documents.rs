@@ -64,7 +64,8 @@ pub fn blocks(document: &str) -> Vec<Block> {
     let mut open: Option<Block> = None;
     let mut before = "";
     for (line, number) in document.lines().zip(1..) {
-        match (open.take(), line.strip_prefix("```")) {
+        // A block in a list is indented.
+        match (open.take(), line.trim_start().strip_prefix("```")) {
             (None, Some(info)) => {
                 let file = before.strip_prefix('`').and_then(|rest| rest.strip_suffix("`:"));
                 let file = file.map(str::to_owned);

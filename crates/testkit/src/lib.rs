@@ -41,7 +41,7 @@ pub mod wire;
 pub use apache_kafka::ApacheKafka;
 pub use client::{Client, Library, browser, kcat};
 pub use cluster::{Cluster, Shape};
-pub use cluster_loop::{Plan, cluster_loop};
+pub use cluster_loop::{Plan, cluster_loop, under_load};
 pub use container_run::Step;
 pub use dice::Dice;
 pub use folder::Folder;

@@ -22,6 +22,9 @@ use securing::{Round, Securing};
 
 const FEATURE: &str = "thalweg.version";
 
+/// This build's highest level of it.
+const LEVEL: i16 = 2;
+
 /// How far an upgrade goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Extent {
@@ -99,7 +102,7 @@ pub fn rolling_upgrade(
         let needs_security_2 = ["acl", "mode", "--allow-everyone-if-no-acl-found", "false"];
         let refusal = run(cluster, &needs_security_2).expect_failure();
         assert!(refusal.contains("security.version=2"), "{refusal}");
-        finish_levels(cluster, 1);
+        finish_levels(cluster, LEVEL);
         run(cluster, &needs_security_2).expect_success();
         run(cluster, &needs_level_1).expect_success();
         assert_transactions_work(cluster, client);
@@ -117,8 +120,8 @@ pub fn rolling_upgrade(
             return;
         }
 
-        upgrade(cluster, &next, Some(2), Round::Require);
-        finish_levels(cluster, 2);
+        upgrade(cluster, &next, Some(LEVEL + 1), Round::Require);
+        finish_levels(cluster, LEVEL + 1);
         for party in [Party::Broker(2), Party::Controller(1)] {
             assert_fails_to_start(cluster, party, &new);
             come_back(cluster, party, &next);

@@ -7,6 +7,7 @@
 use std::cmp::Reverse;
 
 use thalweg_log_core::{EpochEnd, LogOffsets, PartitionLog};
+use thalweg_metadata_core::LogHolding;
 use thalweg_replication_core::Fitness;
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
@@ -23,15 +24,6 @@ pub(crate) struct View {
     pub(crate) is_current: bool,
     /// Otherwise this is a follower's, and the leader may know more.
     pub(crate) is_leaders: bool,
-}
-
-/// What a replica has, whoever leads.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Holding {
-    /// Of the last record below `durable_end`.
-    pub(crate) last_epoch: LeaderEpoch,
-    pub(crate) durable_end: Offset,
-    pub(crate) high_watermark: Offset,
 }
 
 impl Partition {
@@ -90,7 +82,7 @@ impl Partition {
     /// # Errors
     ///
     /// It may not lead at all (R9).
-    pub(crate) fn holding(&self) -> Result<Holding, Error> {
+    pub(crate) fn holding(&self) -> Result<LogHolding, Error> {
         let fitness = self.inner.lock().replica.fitness();
         match fitness {
             Fitness::Fit => Ok(self.log.inspect(holding_of)),
@@ -103,16 +95,20 @@ impl Partition {
             )),
         }
     }
+
+    pub(crate) fn has_halted(&self) -> bool {
+        self.inner.lock().replica.fitness() == Fitness::HaltedDiverged
+    }
 }
 
-fn holding_of(log: &PartitionLog) -> Holding {
+pub(crate) fn holding_of(log: &PartitionLog) -> LogHolding {
     let (offsets, epochs) = (log.offsets(), log.epochs());
     let durable_end = offsets.durable_end();
     let last = Offset(durable_end.0 - 1);
     let of_last = (durable_end > offsets.log_start()).then(|| epochs.epoch_at(last)).flatten();
     // Retention may have left nothing but the place where the log goes on, and whose it was.
     let of_end = || (durable_end > Offset::ZERO).then(|| epochs.epoch_at(durable_end)).flatten();
-    Holding {
+    LogHolding {
         last_epoch: of_last.or_else(of_end).unwrap_or(LeaderEpoch::NONE),
         durable_end,
         high_watermark: offsets.high_watermark(),

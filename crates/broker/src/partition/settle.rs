@@ -140,8 +140,9 @@ impl Entered<'_> {
         let Halt { leader, leader_epoch, cut, high_watermark, .. } = halt;
         tracing::error!(
             partition = %name, %leader, %leader_epoch, %cut, %high_watermark,
-            "leader's log conflicts with records committed on this replica; the replica has halted \
-             and keeps its records; compare the replicas before deleting anything"
+            "leader lacks records that are committed on this replica, perhaps because its disk was \
+             restored from a snapshot; the replica has halted and keeps its records; run `thalweg \
+             doctor`"
         );
         let fitness = thalweg_replication_core::Fitness::HaltedDiverged;
         hub.unfit.put((*id, fitness));

@@ -46,6 +46,7 @@ impl Calls for Controller {
                     cluster_id: ClusterId::ZERO,
                     node_id: NodeId(7),
                     broker_epoch: BrokerEpoch(script.registered),
+                    has_gone_back: false,
                 })
             }
         })
@@ -123,7 +124,12 @@ async fn becomes(session: &NodeSession, wanted: Standing) {
 
 fn held(broker_epoch: i64) -> Standing {
     let (cluster_id, node_id) = (ClusterId::ZERO, NodeId(7));
-    Standing::Held(Registered { cluster_id, node_id, broker_epoch: BrokerEpoch(broker_epoch) })
+    Standing::Held(Registered {
+        cluster_id,
+        node_id,
+        broker_epoch: BrokerEpoch(broker_epoch),
+        has_gone_back: false,
+    })
 }
 
 #[tokio::test]

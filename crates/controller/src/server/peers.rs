@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use thalweg_metadata_feed::codec::{features_to_proto, uuid_to_proto};
+use thalweg_metadata_core::Image;
+use thalweg_metadata_feed::codec::{features_to_proto, lineage_from_proto, uuid_to_proto};
 use thalweg_proto::internal::raft::v1 as proto;
 use thalweg_proto::internal::raft::v1::install_snapshot_request::Message;
 use thalweg_proto::internal::raft::v1::raft_server::Raft;
 use thalweg_raft::PeerError;
 use thalweg_rpc::nodes::node_of;
 use thalweg_rpc::{Error as RpcError, NodeIdentity};
-use thalweg_types::ErrorCode;
+use thalweg_types::{ErrorCode, LogIndex};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -26,6 +27,9 @@ impl Raft for Server {
     ) -> Result<Response<proto::AppendEntriesResponse>, Status> {
         let (node, mut request) = (node_of(&request), request.into_inner());
         stamp(&mut request.envelope, node);
+        if has_another_history(&self.state.feed.image(), &request)? {
+            return Err(status(self.quorum.contradicted_by(request.envelope.as_ref()).await));
+        }
         answer(self.quorum.serve_append_entries(request).await)
     }
 
@@ -88,6 +92,15 @@ impl Raft for Server {
             ..who
         }))
     }
+}
+
+/// C8: of two applied states, one is a successor of the other. Log ids cannot show that: a restored voter may be elected for a term that it has
+/// led before.
+fn has_another_history(own: &Image, request: &proto::AppendEntriesRequest) -> Result<bool, Status> {
+    let Some(lineage) = &request.lineage else { return Ok(false) };
+    let theirs = lineage_from_proto(lineage).map_err(|error| unreadable(&error.to_string()))?;
+    let end = LogIndex(request.applied_index);
+    Ok(!theirs.contains(end, own.seen()) && !own.has_passed(theirs.seen_at(end)))
 }
 
 /// The sender's fingerprint is what its connection has proved, whatever the message says (S6).

@@ -22,7 +22,14 @@ pub(super) fn described(
         members: state.members.into_iter().map(member).collect(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         now_ms: now.0,
+        brokers_ahead: Vec::new(),
     }
+}
+
+/// None in a quorum that nobody else has to reach.
+pub(super) fn voter_endpoints(state: QuorumState) -> Vec<String> {
+    let voters = state.members.into_iter().filter(|member| member.is_voter);
+    voters.map(|voter| voter.member.peer.endpoint).filter(|it| !it.is_empty()).collect()
 }
 
 fn member(state: MemberState) -> proto::QuorumMember {

@@ -1,16 +1,20 @@
 //! Between messages and the metadata core's requests and answers.
 
+use bytes::Bytes;
 use thalweg_metadata_core::config::Entry;
 use thalweg_metadata_core::{
     AlterConfigs, ConfigAlteration, ConfigChange, ConfigTarget, CreatePartitions, CreateTopic,
-    CreatedTopic, Error as Refusal, FeatureUpdate, GrowTopic, Heartbeat, ItemResult, RegisterNode,
-    Registered, RemovedTopic, TopicReference,
+    CreatedTopic, DiskPast, Error as Refusal, FeatureUpdate, GrowTopic, Heartbeat, ItemResult,
+    RegisterNode, Registered, RemovedTopic, Seen, TopicReference,
 };
+use thalweg_metadata_feed::DecodeError;
 use thalweg_metadata_feed::codec::{
-    endpoint_from_proto, features_from_proto, node_role_from_proto, uuid_from_proto, uuid_to_proto,
+    endpoint_from_proto, features_from_proto, node_role_from_proto, seen_from_proto,
+    uuid_from_proto, uuid_to_proto,
 };
 use thalweg_proto::common::v1::ErrorDetail;
 use thalweg_proto::internal::controller::v1 as proto;
+use thalweg_proto::internal::metadata::v1 as metadata;
 use thalweg_rpc::Error as RpcError;
 use thalweg_types::{
     BrokerEpoch, ClusterId, DirId, ErrorCode, IncarnationId, LogIndex, NodeId, PartitionIndex,
@@ -54,18 +58,36 @@ pub(super) fn register_node(request: proto::RegisterNodeRequest) -> Result<Regis
             features: features_from_proto(&request.features)?,
             sender: None,
             suspect: suspect.collect::<Result<_, _>>()?,
+            past: request.past.as_ref().map(disk_past).transpose()?,
         })
     };
     check_count(request.suspect.len())?;
     check_count(request.features.len())?;
     check_count(request.endpoints.len())?;
+    check_count(request.past.as_ref().map_or(0, |past| past.incarnations.len()))?;
     read().map_err(|error| unreadable(&error).into())
+}
+
+fn disk_past(past: &proto::DiskPast) -> Result<DiskPast, DecodeError> {
+    let incarnation = |id: &Bytes| uuid_from_proto("incarnation", id).map(IncarnationId);
+    Ok(DiskPast {
+        incarnations: past.incarnations.iter().map(incarnation).collect::<Result<_, _>>()?,
+        follows: past.follows.as_ref().map(incarnation).transpose()?,
+        seen: past.seen.as_ref().map(seen_from_proto).transpose()?.unwrap_or_default(),
+    })
+}
+
+/// A release up to 0.2.0 does not say, and is believed.
+pub(super) fn seen(seen: Option<&metadata::Seen>) -> Result<Seen, Status> {
+    let seen = seen.map(seen_from_proto).transpose().map_err(|error| unreadable(&error))?;
+    Ok(seen.unwrap_or_default())
 }
 
 pub(super) fn registered(index: LogIndex, registered: Registered) -> proto::RegisterNodeResponse {
     proto::RegisterNodeResponse {
         cluster_id: uuid_to_proto(registered.cluster_id.0),
         node_id: registered.node_id.0,
+        has_gone_back: registered.has_gone_back,
         broker_epoch: match registered.broker_epoch {
             Some(epoch) => epoch.0,
             None => i64::try_from(index.0).unwrap_or(i64::MAX),

@@ -19,10 +19,11 @@ use thalweg_metadata_feed::codec::uuid_to_proto;
 use thalweg_proto::internal::broker::v1 as broker;
 use thalweg_proto::internal::broker::v1::broker_client::BrokerClient;
 use thalweg_proto::internal::controller::v1 as proto;
-use thalweg_rpc::{Dialer, Error as RpcError, Role};
+use thalweg_rpc::{Error as RpcError, Role};
 use thalweg_types::{
     BrokerEpoch, ErrorCode, LeaderEpoch, LogIndex, NodeId, Offset, PartitionEpoch, TopicIdPartition,
 };
+use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use super::Server;
@@ -47,8 +48,8 @@ struct Leaderless {
 struct Survey {
     /// In the order of the request; `None`: nobody has to be asked to refuse it.
     partitions: Vec<Option<Leaderless>>,
-    /// Addresses of the brokers that have replicas of them, or why a broker cannot be asked.
-    brokers: BTreeMap<NodeId, Result<String, RpcError>>,
+    /// Addresses of the brokers that have replicas of them, if they have one, or why a broker cannot be asked.
+    brokers: BTreeMap<NodeId, Result<Option<String>, RpcError>>,
     /// At which nobody leads them.
     index: LogIndex,
 }
@@ -72,7 +73,7 @@ pub(super) async fn elect(
     let look =
         move |image: &Image| Ok(Decision { records: Vec::new(), response: survey(image, &asked) });
     let (_, survey) = server.calls.decide(look).await.map_err(|error| server.status(error))?;
-    let replies = ask(&server.dialer, &survey).await;
+    let replies = ask(server, &survey).await;
     let wanted: Vec<_> = references
         .iter()
         .zip(&survey.partitions)
@@ -126,25 +127,27 @@ fn survey(image: &Image, references: &[PartitionReference]) -> Survey {
     Survey { partitions, brokers, index: image.position().index }
 }
 
-fn address(image: &Image, id: NodeId) -> Result<String, RpcError> {
-    let unreachable = |what: &str| RpcError::new(ErrorCode::BrokerNotAvailable, what).not_applied();
+fn address(image: &Image, id: NodeId) -> Result<Option<String>, RpcError> {
     let node = image.node(id).ok_or_else(|| unreachable("the broker is not registered"))?;
     if !node.is_live() {
         return Err(unreachable("the broker is not live"));
     }
-    let endpoint = node.endpoint(Endpoint::INTERNAL);
-    Ok(endpoint.ok_or_else(|| unreachable("the broker has no internal listener"))?.address())
+    Ok(node.endpoint(Endpoint::INTERNAL).map(Endpoint::address))
+}
+
+fn unreachable(why: &str) -> RpcError {
+    RpcError::new(ErrorCode::BrokerNotAvailable, why).not_applied()
 }
 
 // ---- Asking ---------------------------------------------------------------------------------------------------------------------
 
-async fn ask(dialer: &Dialer, survey: &Survey) -> Replies {
+async fn ask(server: &Server, survey: &Survey) -> Replies {
     let each = survey.brokers.iter().map(|(node, address)| async move {
         let here = survey.partitions.iter().flatten().filter(|it| it.replicas.contains(node));
         let ids: Vec<_> = here.map(|leaderless| leaderless.id).collect();
-        let answer = match address {
-            Ok(address) => ask_one(dialer, address, *node, &ids, survey.index).await,
-            Err(error) => Err(error.clone()),
+        let answer = match address.clone().and_then(|it| channel(server, it.as_deref())) {
+            Ok(channel) => ask_one(channel, *node, &ids, survey.index).await,
+            Err(error) => Err(error),
         };
         let found = answer.unwrap_or_else(|error| vec![Err(error); ids.len()]);
         ids.into_iter().zip(found).map(|(id, found)| ((id, *node), found)).collect::<Vec<_>>()
@@ -152,17 +155,20 @@ async fn ask(dialer: &Dialer, survey: &Survey) -> Replies {
     join_all(each).await.into_iter().flatten().collect()
 }
 
+fn channel(server: &Server, address: Option<&str>) -> Result<Channel, RpcError> {
+    let Some(address) = address else {
+        let own = server.own_broker.get().cloned();
+        return own.ok_or_else(|| unreachable("the broker has no internal listener"));
+    };
+    server.dialer.channel(address, Role::Broker).map_err(|error| unreachable(&error.to_string()))
+}
+
 async fn ask_one(
-    dialer: &Dialer,
-    address: &str,
+    channel: Channel,
     node: NodeId,
     ids: &[TopicIdPartition],
     index: LogIndex,
 ) -> Result<Vec<Result<Found, RpcError>>, RpcError> {
-    let unreachable =
-        |error: String| RpcError::new(ErrorCode::BrokerNotAvailable, error).not_applied();
-    let channel =
-        dialer.channel(address, Role::Broker).map_err(|error| unreachable(error.to_string()))?;
     let name = |id: &TopicIdPartition| broker::ReplicaName {
         topic_id: uuid_to_proto(id.topic_id.0),
         partition: id.partition.0,
@@ -181,9 +187,7 @@ async fn ask_one(
         .map_err(|status| RpcError::from(status).not_applied())?
         .into_inner();
     if answer.replicas.len() != ids.len() {
-        return Err(unreachable(
-            "the broker responded with the wrong number of replicas".to_owned(),
-        ));
+        return Err(unreachable("the broker responded with the wrong number of replicas"));
     }
     let broker_epoch = BrokerEpoch(answer.broker_epoch);
     Ok(answer.replicas.into_iter().map(|state| found(node, broker_epoch, state)).collect())

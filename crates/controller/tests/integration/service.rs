@@ -13,7 +13,7 @@ use bytes::Bytes;
 use thalweg_controller::{Controller, ControllerOptions, Handle};
 use thalweg_controller_client::NewTopic;
 use thalweg_env::{OsRandom, Random as _, fs::RealFs};
-use thalweg_metadata_core::{Image, StaticConfigs};
+use thalweg_metadata_core::{Image, Key, StaticConfigs};
 use thalweg_metadata_feed::codec::features_to_proto;
 use thalweg_metadata_feed::{Change, Feed, FeedOptions, own_features};
 use thalweg_proto::internal::controller::v1 as proto;
@@ -81,6 +81,7 @@ impl Life {
             applied_index: u64::try_from(node.broker_epoch).unwrap(),
             want_shutdown: false,
             disk_full,
+            seen: None,
             log_dir_failed: false,
         };
         self.client.heartbeat(heartbeat).await.unwrap().into_inner()
@@ -142,7 +143,13 @@ async fn a_restart_keeps_topics_ids_and_the_cluster() {
 
     let mut life = Life::start(dir.path()).await;
     assert_eq!(life.handle.cluster_id(), cluster_id);
-    assert_eq!(life.handle.feed().image().to_records(), before.to_records());
+    // Each tenure adds to the lineage, and skips producer ids.
+    let lasting = |image: &Image| {
+        let mut records = image.to_records();
+        records.retain(|it| !matches!(it.key(), Key::Lineage | Key::ProducerIds));
+        records
+    };
+    assert_eq!(lasting(&life.handle.feed().image()), lasting(&before));
 
     let again = life.join(1).await;
     assert_eq!(again.node_id, first.node_id, "the disk is the same");
@@ -160,7 +167,7 @@ async fn a_restart_keeps_topics_ids_and_the_cluster() {
     let allocate =
         proto::AllocateProducerIdsRequest { broker_epoch: again.broker_epoch, ..allocate };
     let block = life.client.allocate_producer_ids(allocate).await.unwrap().into_inner();
-    assert_eq!(block.first_producer_id, 1000);
+    assert!(block.first_producer_id >= 1000);
     life.stop().await;
 }
 
@@ -369,7 +376,7 @@ async fn a_feed_outlives_the_controller_and_goes_on_with_the_next_one() {
 
 fn watch_from(index: u64) -> proto::WatchMetadataRequest {
     let applied = metadata::Position { index, controller_epoch: 1 };
-    proto::WatchMetadataRequest { applied: Some(applied) }
+    proto::WatchMetadataRequest { applied: Some(applied), seen: None }
 }
 
 async fn first_event(client: &mut ControllerClient<Channel>, from: u64) -> Event {

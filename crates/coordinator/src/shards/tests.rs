@@ -168,6 +168,7 @@ fn held() -> Standing {
         cluster_id: ClusterId::ZERO,
         node_id: NODE,
         broker_epoch: BrokerEpoch(1),
+        has_gone_back: false,
     })
 }
 

@@ -65,8 +65,8 @@ fn presence(facts: &Facts, findings: &mut Vec<Finding>) {
         findings.push(Finding::error(
             "brokers",
             format!("offline brokers with replicas: {}", named(&missed)),
-            "restart them; if their disks are lost, run `thalweg cluster reassign --empty-broker \
-             ID`, then `thalweg cluster unregister-broker ID`",
+            "restart them; if a disk is lost, start its broker once with --accept-empty-dir, then \
+             run `thalweg cluster decommission ID --wait`",
         ));
     }
     let empty = brokers(&|node| node.fenced && node.replica_count == 0);
@@ -128,6 +128,19 @@ fn storage(broker: &proto::BrokerStorage, findings: &mut Vec<Finding>) {
             "fix the cause and restart the broker; other in-sync replicas take over until then",
         ));
         return;
+    }
+    if !broker.halted.is_empty() {
+        findings.push(Finding::error(
+            "restore",
+            format!(
+                "broker {id} has committed records that their leader lacks: {}",
+                named(&broker.halted)
+            ),
+            format!(
+                "the leader's disk went back in time: stop that broker, restart broker {id}, then \
+                 run `thalweg cluster elect --unclean --all`"
+            ),
+        ));
     }
     for problem in &broker.problems {
         let advice = "fix the cause; the broker retries every second";

@@ -14,8 +14,8 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
         findings.push(Finding::error(
             "offline",
             format!("{} partitions have no leader: {}", offline.len(), named(&offline)),
-            "start the brokers that hold them; if those are permanently lost, see `thalweg cluster \
-             elect --unclean`",
+            "start the brokers that hold them; if their disks are lost or were restored from \
+             copies, see `thalweg cluster elect --unclean --all`",
         ));
     }
     let below = health.below_minimum.saturating_sub(health.without_leader);

@@ -27,6 +27,17 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
             return;
         }
     };
+    if !quorum.brokers_ahead.is_empty() {
+        findings.push(Finding::error(
+            "restore",
+            format!(
+                "the controllers were restored from an older copy: brokers {} have seen later \
+                 metadata, and no broker can start",
+                named(&quorum.brokers_ahead)
+            ),
+            "start all brokers, restart those that run, then run `thalweg cluster recover`",
+        ));
+    }
     let Some(leader) = quorum.leader_id else {
         findings.push(Finding::error(
             CHECK,
@@ -51,7 +62,8 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
              failures",
             named(&lagging)
         );
-        let advice = "check their logs, disks and network; restart those that are down";
+        let advice = "check their logs, disks and network; restart those that are down. Replace one \
+                      whose disk is lost with `thalweg cluster remove-voter` and `add-voter`";
         match may_fail {
             0 => Finding::error(CHECK, what, advice),
             _ => Finding::warning(CHECK, what, advice),
@@ -70,7 +82,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
                  voter fewer",
                 voters.len()
             ),
-            "add a voter, or remove one",
+            "run `thalweg cluster add-voter` or `thalweg cluster remove-voter`",
         )
     } else {
         let count = voters.len();

@@ -18,7 +18,7 @@ use crate::words;
 const PARTITIONS_MAX: usize = 10_000;
 
 /// Brokers of one plan.
-const BROKERS_MAX: usize = 1_000;
+pub(super) const BROKERS_MAX: usize = 1_000;
 
 /// Moves of one plan.
 const MOVES_MAX: u32 = 10_000;
@@ -51,6 +51,7 @@ pub(super) async fn describe_quorum<B: BrokerPort>(
         committed_index: quorum.committed_index,
         answering_id: quorum.answering_id,
         members: quorum.members.into_iter().map(member).collect(),
+        brokers_ahead: quorum.brokers_ahead,
     })
 }
 

@@ -80,6 +80,7 @@ fn described(
         log_dir: storage.log_dir,
         failed: storage.failed,
         problems: storage.problems,
+        halted: storage.halted,
         troubled_replicas: storage.troubled_replicas,
         troubled_replicas_left_out: storage.troubled_replicas_left_out,
         total_bytes: storage.total_bytes,

@@ -129,6 +129,7 @@ mod tests {
             log_dir: "/data/logs".to_owned(),
             failed: false,
             problems: Vec::new(),
+            halted: Vec::new(),
             troubled_replicas: Vec::new(),
             troubled_replicas_left_out: 0,
             total_bytes: Some(100),

@@ -78,6 +78,7 @@ const ADMIN: &[(&str, Row)] = &[
     ("Reassign", ALTER_CLUSTER),
     ("ElectPreferredLeaders", ALTER_CLUSTER),
     ("ElectUncleanLeaders", ALTER_CLUSTER),
+    ("Recover", ALTER_CLUSTER),
     ("ShutDownBroker", ALTER_CLUSTER),
     ("UpdateFeatures", ALTER_CLUSTER),
     ("UnregisterBroker", ALTER_CLUSTER),

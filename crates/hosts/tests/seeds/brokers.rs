@@ -54,6 +54,13 @@ fn what_all_in_sync_replicas_acknowledged_outlives_crashes_power_cuts_and_partit
     assert!(repaired > count, "hardly any damage was repaired");
 }
 
+#[test]
+fn a_broker_that_is_restored_from_a_copy_loses_nothing() {
+    let all = running::run_all(1..=2, Duration::MAX, &["--restore"]);
+    all.iter().for_each(Ran::expect_sound);
+    assert!(all.iter().any(|ran| ran.figure("restored") == 1), "no disk was put back");
+}
+
 /// The first seed that finds a planted bug, in the words of `found`.
 fn expect_found(bug: &str, found: &[&str]) {
     for seed in 1..=SEEDS_TO_FIND {

@@ -65,6 +65,26 @@ pub enum SecurityKey {
 pub struct SaltSecret(pub [u8; 32]);
 
 impl SecurityFact {
+    /// The fact that removes what this one sets. `None` for a removal, and for the secret, which stays.
+    pub(crate) fn undone(self) -> Option<Self> {
+        match self {
+            Self::ModeSet(_) => Some(Self::ModeSet(Mode::Off)),
+            Self::UnnamedOpenSet(_) => Some(Self::UnnamedOpenSet(false)),
+            Self::RuleAdded(rule) => Some(Self::RuleRemoved(rule)),
+            Self::MemberAdded(membership) => Some(Self::MemberRemoved(membership)),
+            Self::CredentialSet { user, mechanism, .. } => {
+                Some(Self::CredentialRemoved { user, mechanism })
+            }
+            Self::QuotaSet { entity, kind, .. } => {
+                Some(Self::QuotaSet { entity, kind, rate: None })
+            }
+            Self::SaltSecretSet(_)
+            | Self::RuleRemoved(_)
+            | Self::MemberRemoved(_)
+            | Self::CredentialRemoved { .. } => None,
+        }
+    }
+
     pub fn key(&self) -> SecurityKey {
         match self {
             Self::ModeSet(_) => SecurityKey::Mode,

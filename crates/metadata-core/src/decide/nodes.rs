@@ -1,16 +1,18 @@
-//! Nodes: registration, heartbeats, fencing (R13, and the controller's side of R12).
+//! Nodes: registration, heartbeats, fencing (R13, R20, and the controller's side of R12).
 
 use std::collections::BTreeSet;
 
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::{
     BrokerEpoch, ClusterId, DirId, Durability, IncarnationId, LogIndex, NodeId, TopicIdPartition,
+    Uuid,
 };
 
 use super::{Decision, Policy};
 use crate::error::Error;
-use crate::features::SupportedFeatures;
+use crate::features::{LINEAGE_LEVEL, SupportedFeatures, THALWEG_VERSION};
 use crate::image::{Image, Node};
+use crate::lineage::{Descent, Seen};
 use crate::record::{Endpoint, NodeRole, Record, Registration};
 use crate::sender::Sender;
 
@@ -40,6 +42,18 @@ pub struct RegisterNode {
     pub sender: Option<Sender>,
     /// Replicas whose data on this disk cannot be trusted to be complete.
     pub suspect: BTreeSet<TopicIdPartition>,
+    /// `None` from a node without a disk, and from releases up to 0.2.0.
+    pub past: Option<DiskPast>,
+}
+
+/// What a broker's disk remembers, which tells whether it or the controllers went back in time.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct DiskPast {
+    /// The latest processes that ran on it. Each was written down before it asked to be registered.
+    pub incarnations: Vec<IncarnationId>,
+    pub seen: Seen,
+    /// The node's last process according to the metadata that this one has received.
+    pub follows: Option<IncarnationId>,
 }
 
 /// A broker's disk that is not where it was.
@@ -59,6 +73,8 @@ pub struct Registered {
     pub cluster_id: ClusterId,
     /// `None`: the log index at which the decision's facts are committed.
     pub broker_epoch: Option<BrokerEpoch>,
+    /// Its disk has missed a session, so none of its replicas stays eligible (R20).
+    pub has_gone_back: bool,
 }
 
 /// A node is alive.
@@ -82,6 +98,22 @@ pub struct HeartbeatAnswer {
 }
 
 impl Image {
+    /// [`Self::decide_activate`], in a new tenure. `random` is its id, and that of a new cluster.
+    pub fn decide_begin_tenure(&self, random: Uuid, policy: &Policy) -> Decision<ClusterId> {
+        let mut decision = self.decide_activate(ClusterId(random), policy);
+        let records = &mut decision.records;
+        let tenure = Record::LineageSet(self.lineage().continued_by(random));
+        if self.cluster_id().is_none() {
+            records.push(tenure);
+            return decision;
+        }
+        records.extend(self.producer_ids_scattered(random));
+        if self.feature_level(THALWEG_VERSION) >= LINEAGE_LEVEL {
+            records.insert(0, tenure);
+        }
+        decision
+    }
+
     /// The first decision of an active controller: makes the cluster if there is none, and brings partitions in line with the settings
     /// it was started with. `new_cluster_id` is used at most once in a cluster's life.
     pub fn decide_activate(
@@ -129,12 +161,11 @@ impl Image {
         &self,
         request: &RegisterNode,
     ) -> Result<Decision<Registered>, Error> {
-        let cluster_id = self.cluster_id().ok_or(Error::NoCluster)?;
-        if let Some(given) = request.cluster_id.filter(|given| *given != cluster_id) {
-            return Err(Error::ForeignCluster { given, own: cluster_id });
+        let cluster_id = self.check_applicant(request)?;
+        let seen = request.past.as_ref().map(|past| past.seen);
+        if seen.is_some_and(|seen| self.descent(request.node_id, seen) == Descent::Ahead) {
+            return Err(Error::DiskAhead);
         }
-        request.check()?;
-        self.check_build(&request.features)?;
         let mut records = Vec::new();
         let node_id = match self.node_id_of(request.dir_id) {
             Some(node_id) => {
@@ -142,9 +173,11 @@ impl Image {
                 let known = self.node(node_id).filter(|_| !mutant!(Mutant::M33));
                 if let Some(node) = known.filter(|node| node.incarnation == request.incarnation) {
                     let broker_epoch = Some(node.broker_epoch);
-                    let response = Registered { node_id, cluster_id, broker_epoch };
+                    let has_gone_back = false;
+                    let response = Registered { node_id, cluster_id, broker_epoch, has_gone_back };
                     return Ok(Decision { records: Vec::new(), response });
                 }
+                self.check_not_late(request, node_id)?;
                 records.extend(self.partitions_left_by(request, node_id));
                 node_id
             }
@@ -155,22 +188,34 @@ impl Image {
                 node_id
             }
         };
-        records.push(Record::NodeRegistered(Registration {
-            node_id,
-            role: request.role,
-            dir_id: request.dir_id,
-            incarnation: request.incarnation,
-            broker_epoch: None,
-            endpoints: request.endpoints.clone(),
-            rack: request.rack.clone(),
-            features: request.features.clone(),
-            fingerprint: request.sender.map(|sender| sender.fingerprint),
-            fenced: true,
-            shutting_down_at: None,
-        }));
+        records.push(Record::NodeRegistered(request.as_node(node_id)));
         let records = self.with_coordinators(records);
-        let response = Registered { node_id, cluster_id, broker_epoch: None };
+        let has_gone_back = self.has_gone_back(request, node_id);
+        let response = Registered { node_id, cluster_id, broker_epoch: None, has_gone_back };
         Ok(Decision { records, response })
+    }
+
+    /// Refuses a node that cannot belong to this cluster, whatever its past.
+    pub fn check_applicant(&self, request: &RegisterNode) -> Result<ClusterId, Error> {
+        let cluster_id = self.cluster_id().ok_or(Error::NoCluster)?;
+        if let Some(given) = request.cluster_id.filter(|given| *given != cluster_id) {
+            return Err(Error::ForeignCluster { given, own: cluster_id });
+        }
+        request.check()?;
+        self.check_build(&request.features)?;
+        Ok(cluster_id)
+    }
+
+    /// R20: whether the disk is from before the node's last session. A session under a release up to 0.2.0 left only the marker of its end.
+    pub(super) fn has_gone_back(&self, request: &RegisterNode, node_id: NodeId) -> bool {
+        let Some((last, past)) = self.node(node_id).zip(request.past.as_ref()) else {
+            return false;
+        };
+        let has_missed = match last.features.levels(THALWEG_VERSION).contains(&LINEAGE_LEVEL) {
+            true => !past.incarnations.contains(&last.incarnation),
+            false => request.previous_broker_epoch.is_some_and(|epoch| epoch < last.broker_epoch),
+        };
+        has_missed && !mutant!(Mutant::M47)
     }
 
     /// Unfences a node that has applied its own registration; takes leadership from one that wants to stop.
@@ -306,9 +351,23 @@ impl Image {
                 "node {node_id} is registered as {}, not as {}",
                 node.role, request.role
             )),
+            Some(node) if node.dir_id != request.dir_id => {
+                refuse(format!("node id {node_id} went back to another disk in a recovery"))
+            }
             Some(_) => self.check_certificate(node_id, request.sender),
             // An operator has unregistered it, so it may come with a new key.
             None => Ok(()),
+        }
+    }
+
+    /// A request that its own successor has overtaken lacks the last session too, but must not cost the node its eligibility. Only a process
+    /// that still runs can have heard of that session.
+    fn check_not_late(&self, request: &RegisterNode, node_id: NodeId) -> Result<(), Error> {
+        let follows = request.past.as_ref().and_then(|past| past.follows);
+        let has_heard = follows == self.node(node_id).map(|last| last.incarnation);
+        match self.has_gone_back(request, node_id) && !has_heard {
+            true => Err(Error::LateRegistration(node_id)),
+            false => Ok(()),
         }
     }
 
@@ -338,20 +397,38 @@ impl Image {
 
     /// R13.4: the last session is over, so the node leaves every in-sync set. It stays eligible where what it acknowledged must still be
     /// on its disk: with `fsync` always, otherwise after a clean shutdown, and where there is no other replica that could know better.
+    /// A disk that went back in time stays eligible nowhere (R20).
     fn partitions_left_by(&self, request: &RegisterNode, node_id: NodeId) -> Vec<Record> {
         let last_session = self.node(node_id).map(|node| node.broker_epoch);
         let clean = last_session.is_some() && request.previous_broker_epoch == last_session;
+        let is_current = !self.has_gone_back(request, node_id);
         self.partitions_without(node_id, |topic_id, partition, state| {
             let flushed =
                 state.durability == Durability::Fsync && !state.unproven.contains(&node_id);
             let proven = clean || flushed || state.replicas.len() == 1 || mutant!(Mutant::M12);
             let suspect = request.suspect.contains(&TopicIdPartition { topic_id, partition });
-            proven && (!suspect || mutant!(Mutant::M30))
+            is_current && proven && (!suspect || mutant!(Mutant::M30))
         })
     }
 }
 
 impl RegisterNode {
+    pub(super) fn as_node(&self, node_id: NodeId) -> Registration {
+        Registration {
+            node_id,
+            role: self.role,
+            dir_id: self.dir_id,
+            incarnation: self.incarnation,
+            broker_epoch: None,
+            endpoints: self.endpoints.clone(),
+            rack: self.rack.clone(),
+            features: self.features.clone(),
+            fingerprint: self.sender.map(|sender| sender.fingerprint),
+            fenced: true,
+            shutting_down_at: None,
+        }
+    }
+
     fn check(&self) -> Result<(), Error> {
         let refuse = |reason: &str| Err(Error::InvalidRegistration(reason.to_owned()));
         let named = |text: &str| !text.is_empty() && text.len() <= NAME_BYTES_MAX;

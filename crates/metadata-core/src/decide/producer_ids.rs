@@ -1,6 +1,6 @@
 //! Producer ids: given out in blocks, so that brokers rarely have to ask.
 
-use thalweg_types::{BrokerEpoch, NodeId, ProducerId};
+use thalweg_types::{BrokerEpoch, NodeId, ProducerId, Uuid};
 
 use super::Decision;
 use crate::error::Error;
@@ -18,6 +18,15 @@ pub struct ProducerIdBlock {
 }
 
 impl Image {
+    /// Skips up to a million blocks. If all disks were restored, no node can tell, but producers that outlived them still use the ids that were
+    /// given out since the copy. A new producer with the same id would have its batches taken for repetitions.
+    pub(super) fn producer_ids_scattered(&self, random: Uuid) -> Option<Record> {
+        let [.., high, middle, low] = *random.as_bytes();
+        let blocks = i64::from(u32::from_be_bytes([0, high & 0x0f, middle, low]));
+        let next = self.next_producer_id().0.checked_add(blocks * PRODUCER_ID_BLOCK_COUNT)?;
+        Some(Record::ProducerIdsAllocated { next_producer_id: ProducerId(next) })
+    }
+
     pub fn decide_allocate_producer_ids(
         &self,
         node_id: NodeId,

@@ -23,6 +23,7 @@ mod moves;
 mod nodes;
 mod properties;
 mod reassignment;
+mod recovery;
 mod security;
 mod topics;
 
@@ -204,6 +205,7 @@ fn broker(disk: u32) -> RegisterNode {
         rack: None,
         features: SupportedFeatures::known(),
         sender: None,
+        past: None,
         suspect: BTreeSet::new(),
     }
 }

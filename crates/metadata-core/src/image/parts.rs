@@ -30,7 +30,7 @@ impl Node {
         }
     }
 
-    pub(super) fn registration(&self) -> Registration {
+    pub(crate) fn registration(&self) -> Registration {
         Registration {
             node_id: self.id,
             role: self.role,

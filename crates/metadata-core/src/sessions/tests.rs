@@ -34,6 +34,7 @@ fn registration(disk: u8, process: u8) -> RegisterNode {
         rack: None,
         features: SupportedFeatures::known(),
         sender: None,
+        past: None,
         suspect: BTreeSet::new(),
     }
 }

@@ -10,7 +10,7 @@ use thalweg_types::{
     LogIndex, NodeId, PartitionEpoch, PartitionIndex, ProducerId, TopicId, TopicName,
 };
 
-use super::{DecodeError, security, uuid_from_proto};
+use super::{DecodeError, lineage_from_proto, security, uuid_from_proto};
 
 pub fn record_from_proto(record: proto::Record) -> Result<Record, DecodeError> {
     let fact = record.fact.ok_or(DecodeError::Missing { field: "fact" })?;
@@ -57,6 +57,7 @@ pub fn record_from_proto(record: proto::Record) -> Result<Record, DecodeError> {
             Record::ConfigRemoved { resource: config_resource(fact.resource)?, name: fact.name }
         }
         Fact::Security(fact) => Record::Security(security::fact_from_proto(fact)?),
+        Fact::LineageSet(fact) => Record::LineageSet(lineage_from_proto(&fact)?),
         Fact::VoterRetired(fact) => Record::VoterRetired { voter_id: fact.voter_id },
         Fact::FeatureSet(fact) => {
             let level = i16::try_from(fact.level).ok().filter(|level| *level >= 0);

@@ -7,7 +7,7 @@ use thalweg_metadata_core::{
 use thalweg_proto::internal::metadata::v1::{self as proto, record::Fact};
 use thalweg_types::{Durability, NodeId};
 
-use super::{security, uuid_to_proto};
+use super::{lineage_to_proto, security, uuid_to_proto};
 
 pub fn record_to_proto(record: &Record) -> proto::Record {
     let fact = match record {
@@ -70,6 +70,7 @@ pub fn record_to_proto(record: &Record) -> proto::Record {
             name: name.clone(),
         }),
         Record::Security(fact) => Fact::Security(security::fact_to_proto(fact)),
+        Record::LineageSet(lineage) => Fact::LineageSet(lineage_to_proto(lineage)),
         Record::VoterRetired { voter_id } => {
             Fact::VoterRetired(proto::VoterRetired { voter_id: *voter_id })
         }

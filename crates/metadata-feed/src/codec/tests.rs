@@ -1,7 +1,8 @@
 //! Every fact survives the way through bytes; bytes that are no fact are refused.
 
 use thalweg_metadata_core::{
-    ConfigResource, Endpoint, LeaderRecovery, NodeRole, Partition, Registration, SupportedFeatures,
+    ConfigResource, Endpoint, LeaderRecovery, Lineage, NodeRole, Partition, Registration, Seen,
+    SupportedFeatures, Tenure,
 };
 use thalweg_types::{
     BrokerEpoch, ClusterId, CoordinatorEpoch, DirId, Durability, IncarnationId, LeaderEpoch,
@@ -102,6 +103,14 @@ fn one_of_each() -> Vec<Record> {
         },
         Record::ConfigRemoved { resource: ConfigResource::Broker(NodeId(0)), name },
         Record::VoterRetired { voter_id: 3 },
+        Record::LineageSet(Lineage {
+            tenures: vec![
+                Tenure { id: Uuid::from_bytes([1; 16]), first: Some(LogIndex(4)) },
+                Tenure { id: Uuid::from_bytes([2; 16]), first: None },
+            ],
+            recoveries: 1,
+            compared: vec![(NodeId(3), Seen { index: LogIndex(9), ..Seen::default() })],
+        }),
         Record::FeatureSet { name: "group.version".to_owned(), level: 1 },
         Record::FeatureSet { name: "group.version".to_owned(), level: 0 },
         Record::ProducerIdsAllocated { next_producer_id: ProducerId(2000) },

@@ -9,7 +9,9 @@ use thalweg_types::LogIndex;
 use tonic::Status;
 
 use super::{FeedOptions, Publisher};
-use crate::codec::{DecodeError, position_from_proto, position_to_proto, record_from_proto};
+use crate::codec::{
+    DecodeError, position_from_proto, position_to_proto, record_from_proto, seen_to_proto,
+};
 
 /// Largest message of the stream that is read: one entry of the log, at most 8 MiB, and its framing.
 pub const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -63,8 +65,11 @@ async fn follow_stream(
     client: &mut ControllerClient<LeaderChannel>,
     publisher: &Publisher,
 ) -> Result<(), Ended> {
-    let applied = publisher.image().position();
-    let request = WatchMetadataRequest { applied: Some(position_to_proto(applied)) };
+    let (applied, seen) = (publisher.image().position(), publisher.image().seen());
+    let request = WatchMetadataRequest {
+        applied: Some(position_to_proto(applied)),
+        seen: Some(seen_to_proto(seen)),
+    };
     let failed = |status: Status| Ended::Failed(RpcError::from(status));
     let mut stream = client.watch_metadata(request).await.map_err(failed)?.into_inner();
     publisher.trouble.send_replace(None);

@@ -107,6 +107,8 @@ pub(super) fn append_entries_request(
         previous: optional_log_id_to_proto(request.prev_log_id.as_ref()),
         entries: request.entries.iter().map(entry_to_proto).collect(),
         leader_committed: optional_log_id_to_proto(request.leader_commit.as_ref()),
+        // The rest is the owner's, whose transport adds it.
+        ..Default::default()
     }
 }
 

@@ -23,7 +23,7 @@ use crate::error::{PeerError, ProposeError, ReadError, StartError};
 use crate::log::{LogStore, Relief};
 use crate::machine::StateMachine;
 use crate::network::{Member, Transport, TransportError};
-use crate::types::{Facts, Peer, Snapshot, TypeConfig, Vote};
+use crate::types::{Facts, LogId, Peer, Snapshot, TypeConfig, Vote};
 
 /// How long a snapshot on request waits for one that is being built, and how often it then asks again.
 const SNAPSHOT_TRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -60,6 +60,8 @@ pub(super) trait Engine: Send + Sync {
     fn elect(&self) -> BoxFuture<'_, Result<(), StartError>>;
     /// Time since a majority last confirmed this leader; `None` if it is none.
     fn unconfirmed_for(&self) -> Option<Duration>;
+    /// `None` if the log has no such entry, or no more.
+    fn log_id_at(&self, index: u64) -> Option<LogId>;
 
     fn change(&self, change: Change) -> BoxFuture<'_, Result<(), ChangeError>>;
     fn transfer_leadership(&self, target: u64) -> BoxFuture<'_, Result<(), ChangeError>>;
@@ -233,6 +235,10 @@ impl<M: StateMachine, T: Transport> Engine for Running<M, T> {
 
     fn unconfirmed_for(&self) -> Option<Duration> {
         Some(self.raft.as_leader().ok()?.last_quorum_acked()?.elapsed())
+    }
+
+    fn log_id_at(&self, index: u64) -> Option<LogId> {
+        self.log.log_id_at(index)
     }
 
     fn change(&self, change: Change) -> BoxFuture<'_, Result<(), ChangeError>> {

@@ -65,8 +65,11 @@ impl Quorum {
         &self,
         request: proto::AppendEntriesRequest,
     ) -> Result<proto::AppendEntriesResponse, PeerError> {
-        self.check(request.envelope.as_ref())?;
+        let source = self.check(request.envelope.as_ref())?;
         let request = convert::read_append_entries(request)?;
+        if self.is_contradicted_by(&request) {
+            return Err(self.stop_contradicted(source.node_id).await);
+        }
         let response = self.engine.append_entries(request).await?;
         *self.heard.lock() = Some(Instant::now());
         Ok(convert::write_append_response(response))
@@ -173,7 +176,7 @@ impl Quorum {
     }
 
     /// Returns the sender.
-    fn check(&self, envelope: Option<&proto::Envelope>) -> Result<Member, PeerError> {
+    pub(super) fn check(&self, envelope: Option<&proto::Envelope>) -> Result<Member, PeerError> {
         let missing = |what: &str| PeerError::Unreadable(format!("{what} of a message is missing"));
         let envelope = envelope.ok_or_else(|| missing("the envelope"))?;
         let read = |peer: Option<&proto::Peer>, what| {

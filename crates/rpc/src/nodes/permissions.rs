@@ -45,6 +45,7 @@ const ROWS: &[(&str, &[Role])] = &[
     // Kafka clients have no request for these.
     ("controller.v1.Controller/RequestShutdown", &[Gateway]),
     ("controller.v1.Controller/PlanMoves", &[Gateway]),
+    ("controller.v1.Controller/Recover", &[Gateway]),
     ("controller.v1.Controller/AddVoter", &[Gateway]),
     ("controller.v1.Controller/RemoveVoter", &[Gateway]),
     ("controller.v1.Controller/TransferLeadership", &[Gateway]),

@@ -26,6 +26,7 @@ impl Broker {
         self.life += 1;
         self.incarnation = IncarnationId(Uuid::from_random_bits(self.rng.bits_128()));
         self.session = None;
+        self.note_incarnation();
         self.image = Image::default();
         self.contact = ControllerLease::new(SESSION_MS, RETURN_MS);
         self.lease = Lease::Ended;
@@ -111,6 +112,8 @@ impl Broker {
             self.disk.dir_id = DirId(Uuid::from_random_bits(self.rng.bits_128()));
             self.disk.node = None;
             self.disk.cluster = None;
+            self.disk.incarnations.clear();
+            self.disk.metadata = Image::default();
         }
     }
 
@@ -168,10 +171,10 @@ impl Broker {
         self.ask(env, Asked::Heartbeat { sent_at }, ask);
     }
 
-    fn register(&mut self, env: &mut Env) {
+    pub(super) fn registration(&self) -> RegisterNode {
         let suspect = self.stray.iter().filter(|(_, (_, fitness))| *fitness != Fitness::Fit);
         let port = u16::try_from(self.host + 1).unwrap_or(u16::MAX);
-        let request = RegisterNode {
+        RegisterNode {
             role: NodeRole::Broker,
             dir_id: self.disk.dir_id,
             incarnation: self.incarnation,
@@ -188,10 +191,14 @@ impl Broker {
             rack: None,
             features: SupportedFeatures::known(),
             sender: None,
+            past: Some(self.past()),
             suspect: suspect.map(|(id, _)| *id).collect(),
-        };
+        }
+    }
+
+    fn register(&mut self, env: &mut Env) {
         self.asked.retain(|_, asked| !matches!(asked, Asked::Register));
-        self.ask(env, Asked::Register, Ask::Register(Box::new(request)));
+        self.ask(env, Asked::Register, Ask::Register(Box::new(self.registration())));
         if self.rng.chance(500) {
             self.try_another_controller();
         }

@@ -72,6 +72,7 @@ impl Broker {
         if !self.is_ready() {
             return;
         }
+        self.disk.metadata = self.image.clone();
         let mut changed = news.changed;
         if news.all || !news.was_ready {
             changed.extend(self.known_partitions());
@@ -98,6 +99,7 @@ impl Broker {
     pub(super) fn registered(&mut self, env: &mut Env) {
         self.disk.cluster = self.disk.cluster.or_else(|| self.image.cluster_id());
         if self.is_ready() {
+            self.disk.metadata = self.image.clone();
             for id in self.known_partitions() {
                 self.update(env, id);
             }

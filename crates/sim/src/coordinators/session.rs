@@ -48,6 +48,7 @@ impl Coordinator {
             rack: None,
             features: SupportedFeatures::known(),
             sender: None,
+            past: None,
             suspect: std::collections::BTreeSet::new(),
         }
     }

@@ -30,13 +30,29 @@ impl Sim {
             && others.count() > 0
     }
 
+    fn may_destroy_disk(&self, host: Host) -> bool {
+        let mut ids = self.partitions().into_iter();
+        self.nemesis.damaged.is_empty() && ids.all(|id| self.may_destroy(id, &[host]))
+    }
+
+    /// F47: copies the disk of a broker that is down, or puts the copy back.
+    pub(super) fn back_up_or_restore(&mut self, host: Host) {
+        let broker = &self.brokers[host];
+        if broker.is_up && broker.has_backup() && self.may_destroy_disk(host) {
+            self.nemesis.damage(host);
+            self.brokers[host].restore(&mut self.env);
+            self.start_later(host);
+        } else {
+            self.brokers[host].back_up();
+        }
+    }
+
     /// Damages a replica, or takes a whole disk.
     pub(super) fn destroy(&mut self, host: Host) {
-        let ids = self.partitions();
-        if !self.nemesis.damaged.is_empty() || !ids.iter().all(|id| self.may_destroy(*id, &[host]))
-        {
+        if !self.may_destroy_disk(host) {
             return;
         }
+        let ids = self.partitions();
         self.nemesis.damage(host);
         if self.nemesis.rng.chance(350) {
             self.env.fault(|| format!("broker {host} gets an empty disk"));

@@ -4,9 +4,9 @@ use thalweg_metadata_core::{
     AlterConfigs, AlterPartition, ConfigAlteration, ConfigChange, ConfigTarget, CreateTopic, Error,
     Heartbeat, HeartbeatAnswer, Image, Record, TopicReference,
 };
-use thalweg_metadata_core::{ElectUnclean, PartitionReference};
+use thalweg_metadata_core::{ElectUnclean, PartitionReference, Recover};
 use thalweg_replication_core::{AlterOutcome, Proposal};
-use thalweg_types::{BrokerEpoch, Durability, Moment, PartitionIndex, TopicIdPartition};
+use thalweg_types::{BrokerEpoch, Durability, Moment, PartitionIndex, TopicIdPartition, Uuid};
 
 use super::{Active, Flight, Quorum, Work, answer};
 use crate::env::{Env, Event, ms};
@@ -30,6 +30,11 @@ impl Quorum {
             let Some(work) = active.waiting.pop_front() else { return };
             let now = Moment(ms(env.now));
             let (asker, decided) = match work {
+                Work::Activate if self.has_tenures => {
+                    let random = Uuid::from_random_bits(self.rng.bits_128());
+                    let decision = controller.image.decide_begin_tenure(random, &self.policy);
+                    (None, Ok((decision.records, Told::Done)))
+                }
                 Work::Activate => {
                     let decision = controller.image.decide_activate(self.cluster_id, &self.policy);
                     (None, Ok((decision.records, Told::Done)))
@@ -209,6 +214,11 @@ fn administer(
             let mut decision = image.decide_reassign(std::slice::from_ref(request), policy);
             decision.response.pop().transpose()?;
             Ok((decision.records, Told::Done))
+        }
+        Admin::Recover(stocks) => {
+            let request = Recover { execute: true, ..Recover::default() };
+            let stocks: Vec<_> = stocks.iter().collect();
+            Ok((image.decide_recover(&request, &stocks, policy)?.records, Told::Done))
         }
         Admin::Preferred => Ok((image.decide_elect_all_preferred().records, Told::Done)),
         Admin::Unclean { topic, partition_epoch, candidates } => {

@@ -4,7 +4,8 @@ use thalweg_types::Durability;
 use thalweg_types::TransactionProtocol::{V1, V2};
 
 use super::{
-    Script, Stage, compaction, disks, elections, grouped, networks, processes, transactions,
+    Script, Stage, compaction, disks, elections, grouped, networks, processes, restores,
+    transactions,
 };
 use crate::network::SECOND;
 use crate::plan::Groups;
@@ -120,6 +121,10 @@ catalogue! {
     LyingLeader => disks::lying_leader,
     /// The same where an unclean election once marked the partition, and all that followed is of that epoch.
     LyingAfterUnclean => disks::lying_after_unclean,
+    /// F47: the last broker in sync is restored from a copy, and starts first.
+    RestoredBroker => restores::restored_broker,
+    /// F48: all controllers are restored from copies, and recover from the brokers.
+    RestoredControllers => restores::restored_controllers,
     /// F36, of groups: the coordinator is killed while members join, while one fetches its share, and while they commit.
     CoordinatorGone => grouped::coordinator_gone,
     /// F36, of groups: the coordinator stands still or is cut off, is replaced, and goes on as if nothing had been.
@@ -176,6 +181,7 @@ impl Named {
             | Self::RebootedJoiner
             | Self::PageCacheRestart => in_memory,
             Self::NewLeaderBehind => Stage { old_positions: true, ..usual },
+            Self::RestoredBroker | Self::RestoredControllers => Stage { restores: true, ..usual },
             Self::Retention => Stage { is_small: true, ..usual },
             Self::AwayPastHorizon
             | Self::UncleanBelowCleanEnd

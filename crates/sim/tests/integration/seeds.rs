@@ -3,7 +3,9 @@
 #![expect(clippy::print_stdout, reason = "the figures of a run are part of its result")]
 
 use thalweg_invariants::Mutant;
-use thalweg_sim::{Named, Totals, run_early_seed, run_named, run_seed, seeds_to_find};
+use thalweg_sim::{
+    Named, Totals, run_early_seed, run_named, run_restored_seed, run_seed, seeds_to_find,
+};
 
 /// Seeds that failed once, in the mix of then.
 const EARLY_REGRESSIONS: &[u64] = &[
@@ -39,6 +41,14 @@ fn hundreds_of_seeds_lose_nothing() {
     assert!(totals.follower_reads > 10 * totals.seeds, "hardly anything was read from followers");
     assert!(totals.held_back > totals.seeds, "hardly anything was held back");
     assert!(totals.faults > 20 * totals.seeds, "hardly anything went wrong");
+}
+
+#[test]
+fn brokers_that_are_restored_from_copies_lose_nothing() {
+    for seed in 1..=40 {
+        let violation = run_restored_seed(seed, false).violation;
+        assert_eq!(violation, None, "thalweg-sim replay {seed} --restored --trace");
+    }
 }
 
 #[test]

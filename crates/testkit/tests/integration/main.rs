@@ -19,6 +19,7 @@ mod hostile;
 mod installation;
 mod likeness;
 mod offsets_topic;
+mod recovery;
 mod releases;
 mod security;
 mod streams;

@@ -40,6 +40,35 @@ pub(crate) enum Cluster {
         #[command(flatten)]
         output: Output,
     },
+    /// Add a running controller to the metadata quorum.
+    #[command(after_help = "Example:
+  thalweg cluster add-voter 4 controller-4:9190
+
+Start the controller first, with a new id and an empty data directory. List it
+and the present voters in its --voters. The command returns when it has caught
+up and votes.")]
+    AddVoter {
+        #[arg(value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
+        controller_id: u64,
+        /// Where the other controllers reach its internal listener.
+        #[arg(value_name = "HOST:PORT")]
+        address: String,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Remove a controller from the metadata quorum permanently.
+    #[command(after_help = "Example:
+  thalweg cluster remove-voter 3
+
+The id can never be used again.")]
+    RemoveVoter {
+        #[arg(value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
+        controller_id: u64,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Show or execute the recovery after controllers were restored from older copies.
+    Recover(Recover),
     /// Show or execute a plan that balances replicas and leaders across brokers.
     Rebalance(Rebalance),
     /// Move partitions to other brokers.
@@ -117,6 +146,7 @@ Replicas still assigned to the broker stay assigned and count as missing.")]
   thalweg cluster elect orders:0 orders:1
   thalweg cluster elect --unclean orders:0
   thalweg cluster elect --unclean --accept-data-loss orders:0
+  thalweg cluster elect --unclean --all
 
 If no partitions are given, elects the preferred leader wherever it is in sync
 but is not the current leader.
@@ -127,13 +157,43 @@ PERMANENTLY LOST, even if those replicas return. If they might return, wait for
 them instead. Without --accept-data-loss, the command only shows the state of
 each replica and which one would be elected.")]
 pub(crate) struct Elect {
-    #[arg(value_name = "TOPIC:PARTITION", required_if_eq("unclean", "true"))]
+    #[arg(value_name = "TOPIC:PARTITION", group = "which")]
     pub(crate) partitions: Vec<Partition>,
     /// Allow an out-of-sync replica to become leader if no other is available.
-    #[arg(long)]
+    #[arg(long, requires = "which")]
     pub(crate) unclean: bool,
+    /// Hold the unclean election for every partition that has no leader.
+    #[arg(long, group = "which", requires = "unclean")]
+    pub(crate) all: bool,
     /// Run the unclean election, losing any records that the new leaders lack.
     #[arg(long, requires = "unclean")]
+    pub(crate) accept_data_loss: bool,
+    #[command(flatten)]
+    pub(crate) output: Output,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  thalweg cluster recover
+  thalweg cluster recover --execute
+  thalweg cluster recover --without 3 --execute
+
+A broker that has seen later metadata than the controllers hold does not serve,
+and the others wait with it. This command takes the metadata back from the
+broker that has seen most: topics, replicas, configs, users and rules. Each
+partition goes on from its best log. No log is deleted.
+
+Without --execute, the command only shows the plan. It is safe to interrupt and
+run again.")]
+pub(crate) struct Recover {
+    /// Execute the plan.
+    #[arg(long)]
+    pub(crate) execute: bool,
+    /// Do not wait for this broker, because its disk is lost; may be repeated.
+    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(1..))]
+    pub(crate) without: Vec<i32>,
+    /// Move aside the logs of brokers that ran on the restored metadata.
+    #[arg(long, requires = "execute")]
     pub(crate) accept_data_loss: bool,
     #[command(flatten)]
     pub(crate) output: Output,

@@ -6,8 +6,10 @@ mod log_dirs;
 mod nodes;
 mod reassign;
 mod rebalance;
+mod recover;
 mod stop;
 mod unclean;
+mod voters;
 
 use serde::Serialize;
 use thalweg_proto::admin::v1 as proto;
@@ -25,6 +27,13 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Cluster) -> Result<(), F
         Cluster::Nodes { output } => nodes::list(&server, output.format).await,
         Cluster::LogDirs { output } => log_dirs::run(&server, output.format).await,
         Cluster::Quorum { output } => nodes::quorum(&server, output.format).await,
+        Cluster::AddVoter { controller_id, address, output } => {
+            voters::add(&server, (controller_id, address), output.format).await
+        }
+        Cluster::RemoveVoter { controller_id, output } => {
+            voters::remove(&server, controller_id, output.format).await
+        }
+        Cluster::Recover(arguments) => recover::run(&server, arguments).await,
         Cluster::Rebalance(arguments) => rebalance::run(&server, arguments).await,
         Cluster::Reassign(arguments) => reassign::run(&server, arguments).await,
         Cluster::Reassignments { output } => reassign::list(&server, output.format).await,
@@ -72,14 +81,27 @@ async fn describe(server: &Server) -> Result<proto::DescribeClusterResponse, Fai
     Ok(response.into_inner())
 }
 
+/// The partitions that have no leader, each with its replicas.
+async fn leaderless(server: &Server) -> Result<Vec<(proto::TopicPartition, Vec<i32>)>, Failure> {
+    let topics = thalweg_doctor::topics(&mut server.admin()).await;
+    let mut found = Vec::new();
+    for topic in topics.map_err(|status| server.failed(status))? {
+        for one in topic.partitions.into_iter().filter(|one| one.leader < 0) {
+            let name =
+                proto::TopicPartition { topic: topic.name.clone(), partition: one.partition };
+            found.push((name, one.replicas));
+        }
+    }
+    Ok(found)
+}
+
 /// A plan leaves the replicas of dead brokers where they are, unless those are `leaving`.
 async fn warn_of_gone_brokers(server: &Server, leaving: &[i32]) -> Result<(), Failure> {
     for proto::Node { node_id, fenced, replica_count, .. } in describe(server).await?.nodes {
         if fenced && replica_count > 0 && !leaving.contains(&node_id) {
             eprintln!(
                 "thalweg: broker {node_id} is offline and holds {replica_count} replicas. Restart \
-                 it, or remove it: `thalweg cluster reassign --empty-broker {node_id} --wait`, \
-                 then `thalweg cluster unregister-broker {node_id}`"
+                 it, or remove it: `thalweg cluster decommission {node_id} --wait`"
             );
         }
     }

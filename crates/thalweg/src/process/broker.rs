@@ -10,7 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_audit::Writer;
-use thalweg_broker::{BrokerOptions, InternalService, InternalStreams, LogEvents, Parts};
+use thalweg_broker::{
+    BrokerOptions, InternalService, InternalStreams, LogEvents, Parts, remembered_voters,
+};
+use thalweg_controller_client::ControllerClient;
 use thalweg_kafka::listener::{Bound, ListenerHandle};
 use thalweg_metadata_core::{Endpoint, StaticConfigs};
 use thalweg_metadata_feed::{Feed, FeedOptions, controllers_through};
@@ -37,6 +40,7 @@ pub(super) struct Broker {
     streams: InternalStreams,
     internal: ServerHandle,
     broker: Arc<thalweg_broker::Broker>,
+    controller: ControllerClient,
     audit: Writer,
     operations: Operations,
     /// Where its data directory is one of several: held until the broker is closed.
@@ -64,6 +68,7 @@ impl Composition for Broker {
         let configs = StaticConfigs::new(loaded.broker_configs())?;
         let events = LogEvents::new();
         let controllers = controllers_through(Dialer::new(nodes.clone()), endpoints(settings))?;
+        controllers.learn(&remembered_voters(&*machine.fs, &logs.path));
         let feed = Feed::start(controllers.clone(), FeedOptions::default());
         machine.check_metadata(&feed);
         machine.know_users(&feed);
@@ -96,12 +101,25 @@ impl Composition for Broker {
         let node = format!("broker-{}", broker.node_id());
         let audit = audit::start_routed(&machine, node, &feed, &controller);
         Operations::started(&machine);
-        Ok(Self { kafka, streams, internal, broker, audit, operations, slot: logs.slot })
+        Ok(Self {
+            kafka,
+            streams,
+            internal,
+            broker,
+            controller,
+            audit,
+            operations,
+            slot: logs.slot,
+        })
     }
 
     async fn stop_requested(&self) -> &'static str {
         self.broker.shutdown_requested().await;
         "requested by an operator"
+    }
+
+    async fn failed(&self) -> String {
+        self.controller.outlived().await.message
     }
 
     async fn shutdown(self) {
@@ -142,6 +160,7 @@ pub(super) fn options(
     BrokerOptions {
         rack: Some(broker.rack.clone()).filter(|rack| !rack.is_empty()),
         accept_empty_dir: broker.accept_empty_dir,
+        refusal: machine.check_registration(),
         static_configs: configs,
         auto_create_topics: broker.auto_create_topics,
         fetch_bytes_max: broker.fetch_bytes_max,

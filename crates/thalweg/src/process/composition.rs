@@ -24,6 +24,11 @@ pub(super) trait Composition: Sized {
         std::future::pending()
     }
 
+    /// Resolves when the process cannot go on, and says why. It is then shut down, and exits with an error.
+    fn failed(&self) -> impl Future<Output = String> {
+        std::future::pending()
+    }
+
     /// From the outside in: first nobody is let in any more, then what was let in is finished, then it is closed. Health and metrics are
     /// there to the end.
     async fn shutdown(self);
@@ -40,6 +45,8 @@ enum Error {
     Start(#[from] StartError),
     #[error("shutdown did not finish within {0:?} (operations.shutdown_timeout_ms)")]
     Stop(Duration),
+    #[error("{0}")]
+    Failed(String),
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -103,21 +110,25 @@ async fn serve<C: Composition>(loaded: &Loaded) -> Result<(), Error> {
     tracing::info!("process started and is ready");
 
     let why = tokio::select! {
-        name = &mut stop => name,
-        who = services.stop_requested() => who,
+        name = &mut stop => Ok(name),
+        who = services.stop_requested() => Ok(who),
+        failure = services.failed() => Err(Error::Failed(failure)),
     };
-    tracing::info!(why, "process is shutting down");
+    match &why {
+        Ok(why) => tracing::info!(why, "process is shutting down"),
+        Err(error) => tracing::error!(%error, "process cannot go on and is shutting down"),
+    }
     let patience = Duration::from_millis(loaded.settings.operations.shutdown_timeout_ms);
     tokio::time::timeout(patience, services.shutdown()).await.map_err(|_| Error::Stop(patience))?;
     tracing::info!("process shutdown complete");
-    Ok(())
+    why.map(|_| ())
 }
 
 impl Error {
     fn exit_code(&self) -> u8 {
         match self {
             Self::Settings(_) | Self::Logs(_) => 2,
-            Self::Start(_) | Self::Stop(_) | Self::Io(_) => 1,
+            Self::Start(_) | Self::Stop(_) | Self::Failed(_) | Self::Io(_) => 1,
         }
     }
 }

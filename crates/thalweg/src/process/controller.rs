@@ -78,6 +78,10 @@ impl Composition for Controller {
         Ok(Self { controller, internal, operations })
     }
 
+    async fn failed(&self) -> String {
+        self.controller.contradicted().await.to_string()
+    }
+
     async fn shutdown(self) {
         self.operations.stopping();
         // Ends the streams that the server would otherwise wait for.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_audit::Writer;
+use thalweg_controller_client::NodeSession;
 use thalweg_coordinator::{CALLS_MAX, InternalService, KafkaBackend};
 use thalweg_kafka::listener::{Bound, ListenerHandle, ListenerOptions};
 use thalweg_metadata_core::{Endpoint, StaticConfigs};
@@ -37,6 +38,7 @@ pub(super) struct Coordinator {
     kafka: ListenerHandle,
     internal: ServerHandle,
     coordinator: Arc<thalweg_coordinator::Coordinator>,
+    session: Arc<NodeSession>,
     audit: Writer,
     operations: Operations,
 }
@@ -88,7 +90,11 @@ impl Composition for Coordinator {
         let node = format!("coordinator-{}", registered.node_id);
         let audit = audit::start_routed(&machine, node, &feed, &controller);
         Operations::started(&machine);
-        Ok(Self { kafka, internal, coordinator, audit, operations })
+        Ok(Self { kafka, internal, coordinator, session, audit, operations })
+    }
+
+    async fn failed(&self) -> String {
+        self.session.lost().await.message
     }
 
     async fn shutdown(self) {

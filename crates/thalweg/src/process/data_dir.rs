@@ -142,7 +142,7 @@ pub(super) fn of_controller(path: &Path) -> Result<PathBuf, DataDirError> {
 
 /// Makes the folder for its owner only, because the metadata holds the hashes of passwords. One that exists keeps its mode: backups may
 /// depend on it.
-fn private(folder: PathBuf) -> Result<PathBuf, DataDirError> {
+pub(super) fn private(folder: PathBuf) -> Result<PathBuf, DataDirError> {
     let made = DirBuilder::new().mode(0o700).create(&folder);
     match made.and_then(|()| File::open(folder.join(".."))?.sync_all()) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(unusable(&folder, error)),

@@ -117,6 +117,10 @@ impl Composition for Gateway {
         Ok(Self { session, kafka, console, gateway, audit, operations })
     }
 
+    async fn failed(&self) -> String {
+        self.session.lost().await.message
+    }
+
     async fn shutdown(self) {
         self.operations.stopping();
         // Kafka clients are shown the others from now on.

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use thalweg_broker::LogEvents;
 use thalweg_env::fs::Ballast;
 use thalweg_settings::Settings;
-use thalweg_storage::{LogDir, LogDirOptions, Reserve};
+use thalweg_storage::{LogDir, LogDirOptions, NOTES_DIR, Reserve};
 
-use super::data_dir::DataDirError;
+use super::data_dir::{self, DataDirError};
 use super::error::StartError;
 use super::machine::Machine;
 
@@ -39,6 +39,8 @@ pub(super) async fn open(
     let opened = tokio::task::spawn_blocking(move || LogDir::open(options)).await;
     let log_dir =
         opened.map_err(io::Error::other)?.map_err(|error| DataDirError::not_opened(logs, error))?;
+    // The broker's copy of the metadata holds the hashes of passwords too.
+    data_dir::private(logs.join(NOTES_DIR))?;
     for suspect in log_dir.suspects() {
         tracing::error!(
             partition = %suspect.name,

@@ -16,6 +16,7 @@ use thalweg_settings::{Service, Settings};
 use thalweg_telemetry::{Readiness, Registry};
 use thalweg_tls::{Acceptor, Application, HandshakeThreads};
 use thalweg_types::LogIndex;
+use tokio::sync::watch;
 
 use super::error::StartError;
 use super::logins;
@@ -182,6 +183,13 @@ impl Machine {
             NodeStanding::Replaced => Err("another process has registered as this node".to_owned()),
             NodeStanding::Left => Err("this node has left the cluster".to_owned()),
         });
+    }
+
+    /// A broker that waits to be registered tells why through the result.
+    pub(super) fn check_registration(&self) -> watch::Sender<Option<String>> {
+        let (sender, refusal) = watch::channel(None);
+        self.readiness.check("registration", move || refusal.borrow().clone().map_or(Ok(()), Err));
+        sender
     }
 
     pub(super) fn check_broker(&self, broker: &Arc<Broker>) {

@@ -15,7 +15,7 @@
 use std::sync::Arc;
 
 use thalweg_audit::Writer;
-use thalweg_broker::{Broker, InternalService, InternalStreams, LogEvents, Parts};
+use thalweg_broker::{Broker, BrokerOptions, InternalService, InternalStreams, LogEvents, Parts};
 use thalweg_console::Console;
 use thalweg_controller::{Controller, ControllerOptions};
 use thalweg_coordinator::{Coordinator, KafkaBackend};
@@ -93,7 +93,10 @@ impl Composition for Standalone {
         let identity = coordination::identity_beside(log_dir.meta().dir_id);
         let coordinators = Arc::new(LocalCoordinator::default());
         let broker = Broker::start(Parts {
-            options: broker::options(settings, configs.clone(), endpoints, &machine),
+            options: BrokerOptions {
+                recovers_alone: true,
+                ..broker::options(settings, configs.clone(), endpoints, &machine)
+            },
             log_dir,
             events,
             feed: feed.clone(),
@@ -109,16 +112,14 @@ impl Composition for Standalone {
         let (service, streams) = InternalService::new(Arc::clone(&broker));
         let (between, connector) =
             Server::new(ServerOptions::default()).serve_in_memory(Routes::new().with(service));
+        let to_broker = channel_in_memory(connector);
+        controller.connect_own_broker(to_broker.clone());
         let (coordinator, session) = coordination::start(
             settings,
             &machine,
             &feed,
             &client,
-            RoutedBrokers::local(
-                feed.clone(),
-                channel_in_memory(connector),
-                RoutedOptions::default(),
-            ),
+            RoutedBrokers::local(feed.clone(), to_broker, RoutedOptions::default()),
             Node { configs, identity, endpoints: addresses.kafka.endpoints() },
         );
         coordinators.connect(&coordinator);

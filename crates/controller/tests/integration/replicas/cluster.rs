@@ -81,6 +81,7 @@ impl Cluster {
             want_shutdown,
             disk_full: false,
             log_dir_failed: false,
+            seen: None,
         };
         self.client.heartbeat(heartbeat).await.unwrap().into_inner()
     }

@@ -320,6 +320,7 @@ impl BrokerPort for MemoryBroker {
             log_dir: "/memory".to_owned(),
             failed: false,
             problems: Vec::new(),
+            halted: Vec::new(),
             troubled_replicas: Vec::new(),
             troubled_replicas_left_out: 0,
             total_bytes: Some(1_000),

@@ -342,6 +342,13 @@ impl proto::controller_server::Controller for MemoryController {
         Err(Status::unimplemented("there are no replicas here"))
     }
 
+    async fn recover(
+        &self,
+        _: Request<thalweg_proto::admin::v1::RecoverRequest>,
+    ) -> Result<Response<proto::RecoverResponse>, Status> {
+        Err(Status::unimplemented("there are no replicas here"))
+    }
+
     async fn alter_configs(
         &self,
         request: Request<proto::AlterConfigsRequest>,

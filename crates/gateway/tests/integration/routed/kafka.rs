@@ -41,6 +41,7 @@ pub(crate) fn backend_with(
         cluster_id: ClusterId::default(),
         node_id: NodeId(ME),
         broker_epoch: BrokerEpoch(1),
+        has_gone_back: false,
     };
     let parts = KafkaParts {
         brokers: Arc::clone(&cluster.routed),

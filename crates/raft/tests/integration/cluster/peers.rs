@@ -84,6 +84,7 @@ async fn entries_that_do_not_follow_each_other_are_refused() {
         previous,
         entries: vec![entry(8, 5), entry(9, 6)],
         leader_committed: None,
+        ..Default::default()
     };
     for (why, entries) in [
         ("a gap", vec![entry(9, 5)]),

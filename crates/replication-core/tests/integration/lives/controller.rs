@@ -98,6 +98,7 @@ impl Controller {
             rack: None,
             features: SupportedFeatures::known(),
             sender: None,
+            past: None,
             suspect: suspect.then(partition_id).into_iter().collect(),
         };
         let decision = self.image.decide_register_node(&request).expect("a good registration");

@@ -13,7 +13,7 @@ use serde_json::json;
 use thalweg_proto::admin::v1 as proto;
 use tokio::time::{Instant, sleep};
 
-use super::{describe, reassign, stop};
+use super::{describe, leaderless, reassign, stop};
 use crate::cli::cluster::Decommission;
 use crate::client::{Failure, Server, output};
 
@@ -22,6 +22,12 @@ const CORDON_CONFIG: &str = "cordoned.log.dirs";
 
 /// Between two looks at moves that somebody else has begun.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Between two looks for moves that have nothing to copy from. An election takes less, so two looks in a row tell a loss from a restart.
+const STUCK_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Partitions that one message names.
+const NAMED_MAX: usize = 10;
 
 pub(super) async fn run(server: &Server, arguments: Decommission) -> Result<(), Failure> {
     let leaving: BTreeSet<i32> = arguments.node_ids.iter().copied().collect();
@@ -36,8 +42,33 @@ pub(super) async fn run(server: &Server, arguments: Decommission) -> Result<(), 
         return super::write_results(arguments.output.format, "moving", results);
     }
     let left = || arguments.timeout.0.saturating_sub(began.elapsed());
-    while replicas(server, &leaving).await? > 0 {
-        let moves = plan(server, &leaving).await?;
+    tokio::select! {
+        emptied = empty(server, &arguments, &leaving, left) => emptied?,
+        stuck = until_stuck(server, &leaving) => return Err(stuck?),
+    }
+    let mut rows = Vec::with_capacity(leaving.len());
+    for node_id in leaving {
+        if !arguments.keep_running {
+            stop::stop(server, node_id, left().max(POLL_INTERVAL)).await?;
+            stop::forget(server, node_id).await?;
+        }
+        let result = if arguments.keep_running { "empty" } else { "gone" };
+        rows.push((node_id, result));
+    }
+    let facts: Vec<_> =
+        rows.iter().map(|(id, result)| json!({ "node_id": id, "result": result })).collect();
+    let rows = rows.iter().map(|(id, result)| vec![id.to_string(), (*result).to_owned()]);
+    Ok(output::write(arguments.output.format, &facts, &["broker", "result"], rows.collect())?)
+}
+
+async fn empty(
+    server: &Server,
+    arguments: &Decommission,
+    leaving: &BTreeSet<i32>,
+    left: impl Fn() -> Duration,
+) -> Result<(), Failure> {
+    while replicas(server, leaving).await? > 0 {
+        let moves = plan(server, leaving).await?;
         let results = reassign::begin(server, &moves).await?;
         if let Some(refused) = results.iter().find_map(|result| result.error.clone()) {
             return Err(Failure::refused("reassignment".to_owned(), refused));
@@ -56,19 +87,31 @@ pub(super) async fn run(server: &Server, arguments: Decommission) -> Result<(), 
             sleep(POLL_INTERVAL).await;
         }
     }
-    let mut rows = Vec::with_capacity(leaving.len());
-    for node_id in leaving {
-        if !arguments.keep_running {
-            stop::stop(server, node_id, left().max(POLL_INTERVAL)).await?;
-            stop::forget(server, node_id).await?;
+    Ok(())
+}
+
+/// Resolves when partitions of these brokers have no leader to be copied from. The other moves go on without the command.
+async fn until_stuck(server: &Server, leaving: &BTreeSet<i32>) -> Result<Failure, Failure> {
+    let mut before = BTreeSet::new();
+    loop {
+        let theirs = leaderless(server).await?.into_iter();
+        let theirs = theirs.filter(|(_, replicas)| replicas.iter().any(|id| leaving.contains(id)));
+        let now: BTreeSet<_> =
+            theirs.map(|(it, _)| format!("{}:{}", it.topic, it.partition)).collect();
+        let stuck: Vec<_> = now.intersection(&before).map(String::as_str).collect();
+        if !stuck.is_empty() {
+            let more = if stuck.len() > NAMED_MAX { " and more" } else { "" };
+            return Ok(Failure::Incomplete(format!(
+                "{} cannot move, because no live broker is known to have all records: {}{more}. \
+                 Start a broker that has them; or give the missing records up with `thalweg \
+                 cluster elect --unclean --all`; or delete the topics. Then run this command again",
+                output::counted(stuck.len() as u64, "partition"),
+                stuck[..stuck.len().min(NAMED_MAX)].join(", ")
+            )));
         }
-        let result = if arguments.keep_running { "empty" } else { "gone" };
-        rows.push((node_id, result));
+        before = now;
+        sleep(STUCK_INTERVAL).await;
     }
-    let facts: Vec<_> =
-        rows.iter().map(|(id, result)| json!({ "node_id": id, "result": result })).collect();
-    let rows = rows.iter().map(|(id, result)| vec![id.to_string(), (*result).to_owned()]);
-    Ok(output::write(arguments.output.format, &facts, &["broker", "result"], rows.collect())?)
 }
 
 /// They are brokers, and those that stay can take every replica: nothing is begun that could only end halfway.

@@ -4,23 +4,29 @@ use serde_json::{Value, json};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::Error;
 
-use super::{ids, named};
+use super::{ids, leaderless, named};
 use crate::cli::cluster::Elect;
 use crate::client::{Failure, Server, output};
 
+/// The most that a gateway takes.
+const PARTITIONS_PER_CALL: usize = 1_000;
+
 pub(super) async fn elect(server: &Server, arguments: &Elect) -> Result<(), Failure> {
     let accept_data_loss = arguments.accept_data_loss;
-    let request = proto::ElectUncleanLeadersRequest {
-        partitions: arguments.partitions.iter().map(named).collect(),
-        validate_only: !accept_data_loss,
-        accept_data_loss,
+    let partitions: Vec<_> = match arguments.all {
+        true => leaderless(server).await?.into_iter().map(|(name, _)| name).collect(),
+        false => arguments.partitions.iter().map(named).collect(),
     };
-    let response = server
-        .admin()
-        .elect_unclean_leaders(request)
-        .await
-        .map_err(|status| server.failed(status))?;
-    let elections = response.into_inner().elections;
+    let mut elections = Vec::new();
+    for partitions in partitions.chunks(PARTITIONS_PER_CALL) {
+        let request = proto::ElectUncleanLeadersRequest {
+            partitions: partitions.to_vec(),
+            validate_only: !accept_data_loss,
+            accept_data_loss,
+        };
+        let response = server.admin().elect_unclean_leaders(request).await;
+        elections.extend(response.map_err(|status| server.failed(status))?.into_inner().elections);
+    }
     let facts: Vec<_> = elections.iter().map(election_facts).collect();
     let rows = elections.iter().map(|election| row(election, accept_data_loss));
     let heading = ["topic", "partition", "result", "replicas"];
@@ -29,7 +35,7 @@ pub(super) async fn elect(server: &Server, arguments: &Elect) -> Result<(), Fail
     if failed > 0 {
         return Err(Failure::Partly { failed, asked: elections.len() });
     }
-    match accept_data_loss {
+    match accept_data_loss || elections.is_empty() {
         true => Ok(()),
         false => Err(Failure::Usage(
             "nothing was changed: add --accept-data-loss to elect the leaders above and \

@@ -621,6 +621,13 @@ impl Admin for LogServer {
         Err(Status::unimplemented("not needed"))
     }
 
+    async fn recover(
+        &self,
+        _: Request<admin::RecoverRequest>,
+    ) -> Result<Response<admin::RecoverResponse>, Status> {
+        Err(Status::unimplemented("not needed"))
+    }
+
     async fn shut_down_broker(
         &self,
         _: Request<admin::ShutDownBrokerRequest>,

@@ -245,7 +245,7 @@ fn cluster() -> Vec<Call> {
         ("Admin", describe, "DescribeStorage DescribeQuorum ListReassignments PlanReassignment"),
         ("Security", describe, "ListUsers ListRules ListRoles DescribeAuthorization"),
         ("Admin", alter, "AddVoter RemoveVoter Reassign ElectPreferredLeaders UpdateFeatures"),
-        ("Admin", alter, "ElectUncleanLeaders AbortHangingTransaction"),
+        ("Admin", alter, "ElectUncleanLeaders Recover AbortHangingTransaction"),
         ("Security", alter, "SetPassword DeleteUser AddRules RemoveRules AlterRole"),
         ("Security", alter, "SetAuthorization"),
         ("Security", DescribeConfigs.on_cluster(), "DescribeQuotas"),

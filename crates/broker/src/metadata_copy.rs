@@ -1,0 +1,78 @@
+//! The broker's copy of the metadata on its own disk. It shows that the controllers went back in time (C6), and they recover from it (C7).
+//!
+//! A change is written down before the broker acts on it. The first entry of the note is a whole image and each later one the facts of one
+//! change, both as `internal.metadata.v1.Facts`.
+
+use std::sync::Arc;
+
+use prost::Message as _;
+use thalweg_metadata_core::Image;
+use thalweg_metadata_feed::Change;
+use thalweg_metadata_feed::codec::{apply_facts, facts_to_proto};
+use thalweg_proto::internal::metadata::v1::Facts;
+use thalweg_storage::{LogDir, Note, StorageError};
+
+/// Changes may take this much, or as much as the image, before the image is written anew.
+const CHANGES_BYTES_MIN: usize = 256 * 1024;
+
+#[derive(Debug)]
+pub(crate) struct MetadataCopy {
+    log_dir: Arc<LogDir>,
+    /// What further changes may take. `None`: the file lacks a change, or was not written yet.
+    room_bytes: Option<usize>,
+    has_failed: bool,
+}
+
+impl MetadataCopy {
+    /// What was written down last; the default if nothing was. Waits for the disk.
+    pub(crate) fn read(log_dir: &LogDir) -> Result<Image, StorageError> {
+        let mut image = Image::default();
+        for entry in log_dir.read_note(Note::Metadata)? {
+            let facts = Facts::decode(entry).ok();
+            if facts.is_none_or(|facts| apply_facts(&mut image, facts).is_err()) {
+                tracing::warn!("this release cannot read all of the broker's copy of the metadata");
+                break;
+            }
+        }
+        Ok(image)
+    }
+
+    pub(crate) fn new(log_dir: Arc<LogDir>) -> Self {
+        Self { log_dir, room_bytes: None, has_failed: false }
+    }
+
+    /// Whether [`Self::catch_up`] has something to do.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.has_failed
+    }
+
+    /// A failure does not stop the broker: on a full disk it must still delete topics, and it takes no records anyway. Waits for the disk.
+    pub(crate) fn record(&mut self, change: &Change) {
+        if let (Change::Applied { image, records }, Some(room_bytes)) = (change, self.room_bytes) {
+            let entry = facts_to_proto(image.position(), records).encode_to_vec();
+            self.room_bytes = room_bytes.checked_sub(entry.len());
+            if self.room_bytes.is_some() && self.log_dir.append_note(Note::Metadata, &entry).is_ok()
+            {
+                return;
+            }
+        }
+        self.replace(change.image());
+    }
+
+    /// Tries again after a failure. `image` is that of the last change.
+    pub(crate) fn catch_up(&mut self, image: &Image) {
+        if self.has_failed {
+            self.replace(image);
+        }
+    }
+
+    fn replace(&mut self, image: &Image) {
+        let entry = facts_to_proto(image.position(), &image.to_records()).encode_to_vec();
+        let replaced = self.log_dir.replace_note(Note::Metadata, &entry);
+        if let (Err(error), false) = (&replaced, self.has_failed) {
+            tracing::warn!(%error, "cannot write the broker's copy of the metadata; will retry");
+        }
+        self.has_failed = replaced.is_err();
+        self.room_bytes = replaced.ok().map(|()| entry.len().max(CHANGES_BYTES_MIN));
+    }
+}

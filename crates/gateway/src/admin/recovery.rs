@@ -1,0 +1,26 @@
+//! Recovery after the controllers were restored from older copies: the active controller does it, and this node audits it.
+
+use std::time::Duration;
+
+use thalweg_proto::admin::v1 as proto;
+use thalweg_routes::BrokerPort;
+use thalweg_rpc::{CallContext, Error};
+
+use super::cluster::BROKERS_MAX;
+use crate::shared::{Shared, on_behalf};
+use crate::words;
+
+/// Every partition changes.
+const RECOVERY_TIME_MAX: Duration = Duration::from_secs(120);
+
+pub(super) async fn recover<B: BrokerPort>(
+    shared: &Shared<B>,
+    request: proto::RecoverRequest,
+    context: &CallContext,
+) -> Result<proto::RecoverResponse, Error> {
+    words::at_most("the number of brokers in without", request.without.len(), BROKERS_MAX)?;
+    let call = on_behalf(request, context.deadline, RECOVERY_TIME_MAX);
+    let answer = shared.audited.call_recovery(&context.caller, call).await?;
+    shared.see(answer.index, context.deadline).await;
+    Ok(proto::RecoverResponse { recovery: answer.recovery })
+}

@@ -1,0 +1,143 @@
+//! The facts that make an image say what a recovery's source says.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use thalweg_types::{CoordinatorEpoch, NodeId, TopicIdPartition, TopicName};
+
+use super::{EPOCHS_SKIPPED, Inventory};
+use crate::features::{LINEAGE_LEVEL, THALWEG_VERSION};
+use crate::image::{Image, Topic};
+use crate::key::Key;
+use crate::record::{ConfigResource, NodeRole, Record, Registration};
+
+#[derive(Default)]
+pub(super) struct Topics {
+    pub(super) records: Vec<Record>,
+    pub(super) restored: Vec<TopicName>,
+    pub(super) removed: Vec<TopicName>,
+}
+
+impl Image {
+    /// Feature levels, users, rules and quotas, and the ids that are taken for ever.
+    pub(super) fn settings_as_in(&self, source: &Self) -> Vec<Record> {
+        let mut levels = BTreeMap::from([(THALWEG_VERSION, LINEAGE_LEVEL)]);
+        for (name, level) in source.features() {
+            levels.entry(name).and_modify(|own| *own = level.max(*own)).or_insert(level);
+        }
+        let raised = levels.into_iter().filter(|(name, level)| *level > self.feature_level(name));
+        let raised = raised.map(|(name, level)| Record::FeatureSet { name: name.into(), level });
+        let is_meant = |key: &Key| matches!(key, Key::Security(_));
+        let is_taken = |key: &Key| matches!(key, Key::NodeId(_) | Key::RetiredVoter(_));
+        let mut records: Vec<_> = raised.collect();
+        records.extend(self.differing_in(source, |key| is_meant(key) || is_taken(key)));
+        // Last, so that nothing is allowed for a moment which neither history allows.
+        records.extend(self.lacking_in(source, is_meant));
+        records
+    }
+
+    /// The configs of the topics that only this image has stay as they are.
+    pub(super) fn configs_as_in(&self, source: &Self) -> Vec<Record> {
+        let is_meant = |key: &Key| match key {
+            Key::Config(ConfigResource::Topic(id), _) => source.topic_by_id(*id).is_some(),
+            key => matches!(key, Key::Config(..)),
+        };
+        let mut records = self.differing_in(source, is_meant);
+        records.extend(self.lacking_in(source, is_meant));
+        records
+    }
+
+    /// The facts of `source` that this image lacks or has otherwise.
+    fn differing_in(&self, source: &Self, is_meant: impl Fn(&Key) -> bool) -> Vec<Record> {
+        let keys = source.keys().into_iter().filter(is_meant);
+        let differing = |key: Key| {
+            source.record_at(&key).filter(|it| self.record_at(&key).as_ref() != Some(it))
+        };
+        keys.filter_map(differing).collect()
+    }
+
+    /// The removals of what only this image has.
+    fn lacking_in(&self, source: &Self, is_meant: impl Fn(&Key) -> bool) -> Vec<Record> {
+        let keys = self.keys().into_iter().filter(is_meant);
+        let own = keys.filter(|key| source.record_at(key).is_none());
+        own.filter_map(|key| match self.record_at(&key)? {
+            Record::ConfigSet { resource, name, .. } => {
+                Some(Record::ConfigRemoved { resource, name })
+            }
+            Record::Security(fact) => fact.undone().map(Record::Security),
+            _ => None,
+        })
+        .collect()
+    }
+
+    /// A topic that the source lacks was deleted since the copy, or made since the restore. It stays if a broker has a log of it, unless its
+    /// name is needed. The brokers learn of a removal before they start, so they move its logs aside and delete nothing (C5).
+    pub(super) fn topics_as_in(&self, inventory: &Inventory<'_>) -> Topics {
+        let source = inventory.source;
+        let logs = inventory.stocks.values().flat_map(|stock| stock.logs.keys());
+        let held: BTreeSet<_> = logs.map(|id| id.topic_id).collect();
+        let mut topics = Topics::default();
+        for topic in self.topics().filter(|topic| source.topic_by_id(topic.id).is_none()) {
+            if !held.contains(&topic.id) || source.topic(topic.name.as_str()).is_some() {
+                topics.records.push(Record::TopicDeleted { topic_id: topic.id });
+                topics.removed.push(topic.name.clone());
+            }
+        }
+        for topic in source.topics() {
+            let Topic { id: topic_id, name, partitions } = Topic::clone(topic);
+            let known = self.topic_by_id(topic_id);
+            if known.is_none() {
+                topics.records.push(Record::TopicCreated { topic_id, name: name.clone() });
+                topics.restored.push(name);
+            }
+            let added = partitions.into_iter().skip(known.map_or(0, |it| it.partitions.len()));
+            topics.records.extend(added.map(|(partition, state)| Record::PartitionRegistered {
+                topic_id,
+                partition,
+                state: state.without_leader(),
+            }));
+        }
+        topics
+    }
+
+    /// Nodes without data whose id the source has for a broker.
+    pub(super) fn displaced_by(&self, inventory: &Inventory<'_>) -> Vec<NodeId> {
+        let is_broker = |id: &NodeId| {
+            inventory.stocks.contains_key(id)
+                || inventory.source.node(*id).is_some_and(|node| node.role == NodeRole::Broker)
+        };
+        let nodes = self.nodes().filter(|node| !node.role.keeps_data());
+        nodes.map(|node| node.id).filter(is_broker).collect()
+    }
+
+    /// Logs remember the epoch of the last coordinator that wrote to them, and refuse an older one.
+    pub(super) fn coordinators_anew(&self, inventory: &Inventory<'_>) -> Vec<Record> {
+        let mut records = Vec::new();
+        for topic in self.topics().filter(|topic| topic.name.is_internal()) {
+            for partition in topic.partitions.keys().copied() {
+                let id = TopicIdPartition { topic_id: topic.id, partition };
+                let known = inventory.images().chain([self]).filter_map(|it| it.coordinator_of(id));
+                let last = known.map(|it| it.epoch.0).max().unwrap_or(0);
+                let epoch = CoordinatorEpoch(last.saturating_add(EPOCHS_SKIPPED));
+                let (topic_id, node) = (topic.id, None);
+                records.push(Record::CoordinatorAssigned { topic_id, partition, node, epoch });
+            }
+        }
+        records.extend(self.with(&records).coordinators_settled());
+        records
+    }
+
+    /// Registers the waiting processes, and the source's other brokers as fenced.
+    pub(super) fn brokers_as_in(&self, inventory: &Inventory<'_>) -> Vec<Record> {
+        let away = inventory.source.nodes().filter(|node| {
+            node.role == NodeRole::Broker && !inventory.stocks.contains_key(&node.id)
+        });
+        let away = away.map(|node| Registration {
+            broker_epoch: None,
+            fenced: true,
+            shutting_down_at: None,
+            ..node.registration()
+        });
+        let waiting = inventory.stocks.iter().map(|(id, it)| it.registration.as_node(*id));
+        away.chain(waiting).map(Record::NodeRegistered).collect()
+    }
+}

@@ -1,0 +1,89 @@
+//! Which history the metadata has, so that one that went back in time is told from the one that a node has seen (C6).
+//!
+//! Controllers that are restored from copies give the same log indexes to other facts, so an index alone says nothing. But they always begin
+//! with an election, and each active controller opens a *tenure* with a random id. Two histories therefore part where a tenure begins:
+//!
+//! ```text
+//!  tenure a ──── tenure b ──┬── tenure b goes on ── tenure c      what the brokers saw
+//!                     copy  └── tenure x                          what the restored controllers write
+//! ```
+
+use thalweg_types::{LogIndex, NodeId, Uuid};
+
+/// Tenures that are remembered. A node that has slept through more is believed.
+pub const TENURES_MAX: usize = 128;
+
+/// The history of an image.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Lineage {
+    /// Oldest first. Empty until the cluster has the feature level.
+    pub tenures: Vec<Tenure>,
+    /// How often the metadata was taken back from a broker (C7).
+    pub recoveries: u32,
+    /// The disks whose logs the last recovery compared, each with what it had seen then.
+    pub compared: Vec<(NodeId, Seen)>,
+}
+
+/// The time of one active controller.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Tenure {
+    pub id: Uuid,
+    /// `None`: the log index at which this fact is committed, which its author could not know.
+    pub first: Option<LogIndex>,
+}
+
+/// How far a node has followed the metadata, and in which history. The default is a node that has seen nothing.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Seen {
+    pub recoveries: u32,
+    /// `None`: before the first one.
+    pub tenure: Option<Uuid>,
+    pub index: LogIndex,
+}
+
+/// What a broker's disk is to the controllers' history.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Descent {
+    Known,
+    /// It has seen metadata that the controllers lack.
+    Ahead,
+    /// A recovery went on without it. Its logs may have other records under the same leader epochs.
+    Sidelined,
+}
+
+impl Lineage {
+    /// The mark of whoever has applied this history up to `index`.
+    pub fn seen_at(&self, index: LogIndex) -> Seen {
+        Seen { recoveries: self.recoveries, tenure: self.tenures.last().map(|it| it.id), index }
+    }
+
+    /// Whether this history, which ends at `end`, has passed through `seen`.
+    pub fn contains(&self, end: LogIndex, seen: Seen) -> bool {
+        let own = self.tenures.iter().rposition(|tenure| Some(tenure.id) == seen.tenure);
+        let next = match own {
+            Some(own) => own + 1,
+            None if seen.tenure.is_none() || self.tenures.len() >= TENURES_MAX => 0,
+            None => return false,
+        };
+        match self.tenures.get(next).and_then(|tenure| tenure.first) {
+            Some(first) => seen.index < first,
+            None => seen.index <= end,
+        }
+    }
+
+    /// This history, continued by the tenure `id`.
+    pub(crate) fn continued_by(&self, id: Uuid) -> Self {
+        let mut next = self.clone();
+        next.tenures.push(Tenure { id, first: None });
+        next.tenures.drain(..next.tenures.len().saturating_sub(TENURES_MAX));
+        next
+    }
+
+    pub(crate) fn committed_at(&self, index: LogIndex) -> Self {
+        let mut committed = self.clone();
+        for tenure in &mut committed.tenures {
+            tenure.first.get_or_insert(index);
+        }
+        committed
+    }
+}

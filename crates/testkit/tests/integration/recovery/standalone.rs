@@ -1,0 +1,60 @@
+//! What one server can do by itself: export a topic, go back to a copy, have a directory repaired.
+
+use thalweg_testkit::{Folder, Server};
+
+use super::*;
+
+#[test]
+fn a_topic_is_exported_and_imported() {
+    let Some(server) = Server::start_with("export and import", &SMALL_DISKS) else { return };
+    server.ok("topic create orders --partitions 2");
+    server.ok("topic create orders-restored --partitions 2");
+    let written = write(&server, "orders", "order");
+    let directory = tempfile::tempdir().unwrap();
+    for tag in ["export", "import"] {
+        follow_in(&server, (tag, directory.path()), &[]).expect_success();
+    }
+    assert_eq!(read(&server, "orders-restored"), written);
+}
+
+#[test]
+fn metadata_that_is_older_than_the_logs_is_recovered_without_an_operator() {
+    let Some(mut server) = Server::start_with("older metadata", &SMALL_DISKS) else { return };
+    let metadata = server.data_directory().join("metadata");
+    server.terminate();
+    copy(&server, "back-up", &metadata);
+    server.restart();
+    server.ok("topic create late --partitions 1");
+    let mut written = write(&server, "late", "before");
+    server.kill();
+    copy(&server, "restore", &metadata);
+    server.restart();
+
+    written.extend(write(&server, "late", "after"));
+    assert_eq!(read(&server, "late"), written);
+}
+
+#[test]
+fn a_directory_with_a_missing_segment_is_repaired() {
+    let Some(mut server) = Server::start_with("a repair", &SMALL_DISKS) else { return };
+    server.ok("topic create orders --partitions 1");
+    let mut written = write(&server, "orders", "first");
+    server.terminate();
+    server.restart();
+    // These are only in the journal.
+    written.extend(write(&server, "orders", "second"));
+    server.kill();
+    let folder = Folder::new(&server.data_directory(), "orders", 0);
+    let (segment, elsewhere) = (folder.files(".log").remove(0), folder.path().with_extension("x"));
+    std::fs::rename(&segment, &elsewhere).unwrap();
+    server.restart();
+    assert!(folder.path().join("suspect").exists(), "{}", server.log());
+    server.terminate();
+
+    std::fs::rename(&elsewhere, &segment).unwrap();
+    follow(&server, "repair", &[("PARTITION_DIR", &folder.path())]).expect_success();
+    server.restart();
+    follow(&server, "unclean", &[]).expect_success();
+    written.extend(write(&server, "orders", "third"));
+    assert_eq!(read(&server, "orders"), written);
+}
