@@ -211,8 +211,10 @@ async fn mode(
     let now = server.answer(client.describe_authorization(request).await)?;
     let (name, is_open) = (mode_name(now.mode()), now.allow_everyone_if_no_acl_found);
     let facts = json!({ "mode": name, "allow_everyone_if_no_acl_found": is_open });
-    let row = vec![name.to_owned(), if is_open { "everyone" } else { "admins" }.to_owned()];
-    output::write(format, &facts, &["mode", "without a rule"], vec![row])?;
+    // Scripts read the table, so it has a second column only where an admin has opened resources.
+    let columns = if is_open { 2 } else { 1 };
+    let row = [name, "everyone"].map(str::to_owned)[..columns].to_vec();
+    output::write(format, &facts, &["mode", "without a rule"][..columns], vec![row])?;
     if is_open {
         warn_if_cluster_is_open(server).await?;
     }

@@ -278,6 +278,7 @@ fn an_admin_opens_what_no_rule_names_and_any_rule_closes_it() {
     terminal.json("acl remove bob read --topic *");
     terminal.run("ann", "produce free").expect_success();
     terminal.json(&allow_everyone(false));
+    assert_eq!(terminal.run(ADMIN, "acl mode").expect_success(), "MODE\non\n");
     terminal.refused("ann", "produce free", "no rule allows it");
     wait_until("the refusal and both changes are in the audit log", || {
         let events = terminal.run(ADMIN, "audit list").expect_success();
