@@ -1,5 +1,5 @@
 # Alert rules. docs/operations.md explains each alert and its fix.
-# Each alert has cases in crates/testkit/tests/integration/alerts.
+# Each alert has cases in crates/testing/testkit/tests/integration/alerts.
 
 groups:
   - name: thalweg

@@ -1,0 +1,233 @@
+//! What the documents say of a cluster is so: the examples of docs/grpc.md run, and docs/operations.md, the alerts and the dashboard name the
+//! metrics there are.
+
+use std::collections::BTreeSet;
+use std::io::{BufRead as _, BufReader};
+use std::net::{SocketAddr, TcpStream};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+use thalweg_testkit::documents::{blocks, read};
+use thalweg_testkit::network::Party;
+use thalweg_testkit::{Client, Cluster, Grpcurl, Library, Shape, finish, sample};
+
+/// The address in the documents.
+const WRITTEN_ADDRESS: &str = "127.0.0.1:50051";
+
+/// Longer than gateways take from one look at the groups to the next.
+const FIGURES_PATIENCE: Duration = Duration::from_secs(120);
+
+fn shape() -> Shape {
+    Shape::new(1, 1, 1).coordinators(1).with("broker.offsets_topic_partitions", "2")
+}
+
+/// Names as `package.Service/Method`.
+fn public_methods() -> BTreeSet<String> {
+    let mut methods = BTreeSet::new();
+    for service in ["admin", "consumer", "producer", "security"] {
+        let source = read(&format!("proto/thalweg/{service}/v1/{service}.proto"));
+        let mut name = String::new();
+        for line in source.lines().map(str::trim) {
+            if let Some(rest) = line.strip_prefix("service ") {
+                name = rest.trim_end_matches(" {").to_owned();
+            }
+            if let Some((method, _)) = line.strip_prefix("rpc ").and_then(|r| r.split_once('(')) {
+                methods.insert(format!("thalweg.{service}.v1.{name}/{method}"));
+            }
+        }
+    }
+    methods
+}
+
+#[test]
+fn every_call_has_an_example_that_runs() {
+    let _alone = crate::cluster::alone();
+    let test = "examples of the gRPC document";
+    let document = read("docs/grpc.md");
+    let titles = document.lines().filter_map(|line| line.strip_prefix("### `")?.strip_suffix('`'));
+    let described: BTreeSet<String> = titles.map(str::to_owned).collect();
+    assert_eq!(described, public_methods(), "sections of docs/grpc.md against the protobuf files");
+
+    let Some(cluster) = Cluster::start(test, &shape()) else { return };
+    let address = cluster.grpc(1);
+    if Grpcurl::find(address, test).is_none() {
+        return;
+    }
+    for block in blocks(&document).iter().filter(|block| block.language() == "sh") {
+        let example = block.text.replace(WRITTEN_ADDRESS, &address.to_string());
+        assert_ne!(example, block.text, "line {}: no address to replace", block.line);
+        let finished = finish(
+            Command::new("bash").args(["-euo", "pipefail", "-c", &example]).env(
+                "PATH",
+                format!(
+                    "{}/../../../target/clients:{}",
+                    env!("CARGO_MANIFEST_DIR"),
+                    std::env::var("PATH").unwrap_or_default()
+                ),
+            ),
+            b"",
+        );
+        let answer = String::from_utf8_lossy(&finished.stdout).into_owned();
+        let was_understood = if block.has("may-refuse") {
+            // The server has read the request, and has its own opinion.
+            finished.status.success() || finished.stderr.contains("  Code: ")
+        } else {
+            finished.status.success() && !answer.contains("\"error\": {")
+        };
+        let nonsense = ["Unimplemented", "InvalidArgument"];
+        let is_nonsense = nonsense.iter().any(|code| finished.stderr.contains(code));
+        assert!(
+            was_understood && !is_nonsense,
+            "docs/grpc.md, line {}:\n{example}\n{answer}\n{}",
+            block.line,
+            finished.stderr
+        );
+    }
+}
+
+/// A `thalweg edge` before the cluster's gateway; ends when dropped.
+struct Edge {
+    process: Child,
+    http: SocketAddr,
+}
+
+impl Edge {
+    fn start(cluster: &Cluster) -> Self {
+        let closed = "127.0.0.1:1".to_owned();
+        let mut command = cluster.command(&["edge", "--http-address", "127.0.0.1:0"]);
+        for (listener, gateway) in [
+            ("KAFKA", cluster.gateway_kafka(1).to_string()),
+            ("GRPC", cluster.grpc(1).to_string()),
+            ("HTTP", closed),
+        ] {
+            command
+                .env(format!("THALWEG__EDGE__{listener}__ADDRESS"), "127.0.0.1:0")
+                .env(format!("THALWEG__EDGE__{listener}__GATEWAYS"), gateway);
+        }
+        let mut process =
+            command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("it starts");
+        let lines = BufReader::new(process.stdout.take().expect("it is piped")).lines();
+        let mut told = Vec::new();
+        for line in lines {
+            let line = line.expect("it writes UTF-8");
+            if line == "ready" {
+                break;
+            }
+            if let Some((name, address)) = line.split_once(" listening on ") {
+                told.push((name.to_owned(), address.parse().expect("an address")));
+            }
+        }
+        let of = |name: &str| {
+            let mut addresses = told.iter().filter(|(known, _)| known == name);
+            addresses.next_back().unwrap_or_else(|| panic!("{name} is not in {told:?}")).1
+        };
+        // Nobody takes this one; so there is something to count.
+        let first_http = told.iter().find(|(name, _)| name == "http").expect("it is told").1;
+        let untaken = TcpStream::connect(first_http).expect("it is accepted");
+        drop(untaken);
+        Self { process, http: of("http") }
+    }
+}
+
+impl Drop for Edge {
+    fn drop(&mut self) {
+        // It may have ended by itself.
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+/// Names under which samples of these metrics are found.
+fn sample_names(metrics: &str) -> BTreeSet<String> {
+    let names = metrics.lines().filter(|line| !line.starts_with('#'));
+    names.filter_map(|line| line.split([' ', '{']).next()).map(str::to_owned).collect()
+}
+
+/// Names by which people call these metrics: a histogram is one, not three.
+fn spoken_names(metrics: &str) -> BTreeSet<String> {
+    let types = metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
+    let named = types.map(|(name, kind)| match kind {
+        "counter" => format!("{name}_total"),
+        _ => name.to_owned(),
+    });
+    named.collect()
+}
+
+/// Everything in a text that looks like a metric of ours, or of a process.
+fn mentioned(text: &str) -> BTreeSet<String> {
+    let is_part = |character: char| character.is_ascii_alphanumeric() || character == '_';
+    let words = text.split(|character| !is_part(character));
+    let is_metric = |word: &&str| word.starts_with("thalweg_") || word.starts_with("process_");
+    words.filter(is_metric).map(str::to_owned).collect()
+}
+
+/// Does a little of everything that is counted.
+fn use_it(cluster: &Cluster, grpcurl: &Grpcurl, client: &Client) {
+    let call = |method: &str, request| grpcurl.call(method, &request);
+    let records = json!({ "records": [{ "value": "aGVsbG8=" }] });
+    let written =
+        json!({ "topic": "seen", "partition": 0, "records": records, "createTopic": true });
+    call("thalweg.producer.v1.Producer/Produce", written);
+    // Refused, which is counted by the reason.
+    let elsewhere =
+        json!({ "topic": "seen", "partition": 0, "records": records, "expectedOffset": 7 });
+    grpcurl.try_call("thalweg.producer.v1.Producer/Produce", &elsewhere).expect_failure();
+    let offset = json!({ "topic": "seen", "partition": 0, "offset": 0 });
+    call("thalweg.consumer.v1.Consumer/Commit", json!({ "groupId": "g", "offsets": [offset] }));
+    call("thalweg.admin.v1.Admin/CompactTopic", json!({ "topic": "__consumer_offsets" }));
+    client.produce(cluster.gateway_kafka(1), "seen", 0, "none", &sample(5));
+}
+
+#[test]
+fn every_metric_is_described_and_what_is_described_exists() {
+    let _alone = crate::cluster::alone();
+    let test = "metrics of the operations document";
+    let Some(client) = Client::find(Library::Librdkafka, test) else { return };
+    let Some(cluster) = Cluster::start(test, &shape()) else { return };
+    let Some(grpcurl) = Grpcurl::find(cluster.grpc(1), test) else { return };
+    let edge = Edge::start(&cluster);
+    use_it(&cluster, &grpcurl, &client);
+
+    let parties =
+        [Party::Controller(1), Party::Broker(1), Party::Coordinator(1), Party::Gateway(1)];
+    let end = Instant::now() + FIGURES_PATIENCE;
+    let told = loop {
+        let mut told: String = parties.iter().map(|party| cluster.metrics(*party)).collect();
+        told.push_str(&thalweg_testkit::cluster::get(edge.http, "/metrics").expect("it answers"));
+        if told.contains("\nthalweg_gateway_group_lag_seconds{")
+            && told.contains("\nthalweg_broker_compaction_last_round_seconds{")
+            && told.contains("\nthalweg_edge_connections_unreachable_total{")
+        {
+            break told;
+        }
+        assert!(Instant::now() < end, "figures are missing that take time:\n{told}");
+        std::thread::sleep(Duration::from_millis(500));
+    };
+
+    let operations = read("docs/operations.md");
+    let rows = operations.lines().filter_map(|line| line.strip_prefix("| `")?.split_once("` |"));
+    let described: BTreeSet<String> = rows.map(|(name, _)| name.to_owned()).collect();
+    assert_eq!(described, spoken_names(&told), "docs/operations.md against /metrics");
+
+    let mut known = sample_names(&told);
+    // Only processes with TLS or logins have these. The tests of security and of the alerts look for them.
+    known.extend(mentioned(&(read("docs/security.md") + &read("docs/logins.md"))));
+    for file in ["alerts.yaml", "grafana/dashboards/thalweg.json"] {
+        let used = mentioned(&read(&format!("deploy/observability/{file}")));
+        assert!(!used.is_empty());
+        let unknown: Vec<_> = used.difference(&known).collect();
+        assert!(unknown.is_empty(), "{file}: nobody tells {unknown:?}");
+    }
+}
+
+#[test]
+fn every_alert_is_explained() {
+    let named = |text: &str, prefix: &str| -> BTreeSet<String> {
+        let names = text.lines().filter_map(|line| line.trim().strip_prefix(prefix));
+        names.filter(|name| name.starts_with("Thalweg")).map(str::to_owned).collect()
+    };
+    let rules = named(&read("deploy/observability/alerts.yaml"), "- alert: ");
+    assert!(!rules.is_empty());
+    assert_eq!(rules, named(&read("docs/operations.md"), "#### "));
+}

@@ -1,0 +1,92 @@
+//! The console in a real browser. The steps are in `clients/browser`; these tests start the servers for them.
+//!
+//! With `UPDATE_DOCS=1`, the pictures that the browser takes replace those in `docs/console`.
+
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::json;
+use thalweg_testkit::network::Party;
+use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, Files, Issuer, SecureServer};
+use thalweg_testkit::{Cluster, Server, Shape, browser, finish};
+
+fn run(mut script: Command, program: &Command, arguments: &[String]) {
+    let scratch = tempfile::tempdir().expect("a temporary directory");
+    let pictures = match std::env::var_os("UPDATE_DOCS") {
+        Some(_) => Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/console"),
+        None => scratch.path().to_owned(),
+    };
+    script.arg("--program").arg(program.get_program()).arg("--pictures").arg(pictures);
+    print!("{}", finish(script.args(arguments), &[]).expect_success());
+}
+
+#[test]
+fn a_person_goes_through_every_page_of_a_cluster() {
+    let test = "console::tour";
+    let Some(script) = browser("tour.py", test) else { return };
+    let shape = Shape::new(1, 3, 1)
+        .coordinators(1)
+        .direct()
+        .with("broker.offsets_topic_partitions", "1")
+        .with("broker.transactions_topic_partitions", "1");
+    let Some(cluster) = Cluster::start(test, &shape) else { return };
+    let arguments = [
+        format!("--console=http://{}", cluster.http(Party::Gateway(1))),
+        format!("--grpc={}", cluster.grpc(1)),
+        format!("--kafka={}", cluster.bootstrap()),
+        format!("--broker-pid={}", cluster.process_id(Party::Broker(3))),
+    ];
+    run(script, &cluster.command(&[]), &arguments);
+}
+
+#[test]
+fn bad_input_stays_text_within_bounds() {
+    bad_input("console::bad_input", 300);
+}
+
+#[test]
+#[ignore = "makes 5,000 partitions; `make soak` runs it"]
+fn a_topic_of_5000_partitions_stays_within_bounds() {
+    bad_input("console::wide_topic", 5000);
+}
+
+fn bad_input(test: &str, partition_count: u32) {
+    let Some(script) = browser("bad_input.py", test) else { return };
+    let settings =
+        [("broker.offsets_topic_partitions", "1"), ("broker.transactions_topic_partitions", "1")];
+    let Some(server) = Server::start_with(test, &settings) else { return };
+    let arguments = [
+        format!("--console=http://{}", server.http()),
+        format!("--grpc={}", server.grpc()),
+        format!("--kafka={}", server.kafka()),
+        format!("--partitions={partition_count}"),
+    ];
+    run(script, &server.command(&[]), &arguments);
+}
+
+#[test]
+fn a_page_acts_as_the_user_who_has_logged_in() {
+    let test = "console::logins";
+    let (Some(script), Some(files)) = (browser("logins.py", test), Files::new(test)) else {
+        return;
+    };
+    let password = files.write("admin.password", ADMIN_PASSWORD);
+    let keys = files.write("keys.json", &Issuer(1).keys());
+    let own = [("operations.protocol", "SASL_SSL"), ("sasl.token.keys", &keys)];
+    let settings = [&own[..], &Issuer::SETTINGS].concat();
+    let Some(secure) = SecureServer::start_with(test, files, &settings) else { return };
+    // Enough groups to need more than one cookie.
+    let groups: Vec<_> = (0..200).map(|number| format!("department-{number:020}")).collect();
+    let token = |issuer: Issuer| issuer.token("carol", &json!({ "groups": groups }));
+    let arguments = [
+        format!("--console=https://{}", secure.server.http()),
+        format!("--grpc=https://{}", secure.server.grpc()),
+        format!("--ca={}", secure.files.path("ca.pem")),
+        format!("--admin={ADMIN}"),
+        format!("--password-file={password}"),
+        format!("--token={}", token(Issuer(1))),
+        format!("--foreign-token={}", token(Issuer(2))),
+        format!("--certificate={}", secure.files.path("client-alice.pem")),
+    ];
+    run(script, &secure.server.command(&[]), &arguments);
+}

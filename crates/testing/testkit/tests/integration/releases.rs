@@ -1,0 +1,146 @@
+//! The promises to users of earlier releases: what they stored opens, what they call is there, and a cluster is upgraded and secured while it serves.
+//! `releases/README.md` says what is kept of each release.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use thalweg_testkit::members::{Member, assert_commits_never_go_back, wait_until_read};
+use thalweg_testkit::network::Party;
+use thalweg_testkit::{
+    Client, Cluster, Extent, Folder, Library, Release, Server, Shape, finish, rolling_upgrade, skip,
+};
+
+use crate::offsets_topic::OFFSETS;
+use crate::offsets_topic::commits::Commits;
+
+const RELEASES: &[&str] = &["0.1.0", "0.2.0"];
+
+fn kept(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("releases").join(name)
+}
+
+/// Unpacks the program of a release into `folder`.
+pub(crate) fn unpack_program(release: &str, folder: &Path) -> Option<PathBuf> {
+    // Nothing can install old programs, so their absence is no skip that fails a run; scripts/test names it.
+    let Some(programs) = std::env::var_os("THALWEG_RELEASES") else {
+        eprintln!("not run without THALWEG_RELEASES: see {}", kept("README.md").display());
+        return None;
+    };
+    let packed =
+        Path::new(&programs).join(format!("{release}/thalweg-{}.zst", std::env::consts::ARCH));
+    let program = folder.join("thalweg");
+    finish(Command::new("zstd").arg("-d").arg(packed).arg("-o").arg(&program), b"")
+        .expect_success();
+    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("our own file");
+    Some(program)
+}
+
+/// Records a skip for the first program that is missing.
+fn has_programs(test: &str, programs: &[&str]) -> bool {
+    let missing = programs.iter().find(|name| Command::new(name).arg("-V").output().is_err());
+    missing.inspect(|name| skip(test, &format!("{name} is not installed"))).is_none()
+}
+
+#[test]
+fn what_earlier_releases_stored_opens_whole() {
+    let test = "stored data of earlier releases";
+    if !has_programs(test, &["python3", "kcat", "zstd"]) {
+        return;
+    }
+    let Some(server) = Server::start(test) else { return };
+    for release in RELEASES {
+        let mut check = Command::new(kept("check-fixture.sh"));
+        let checked = finish(check.arg(kept(release)).arg(server.program()), b"");
+        let said = String::from_utf8_lossy(&checked.stdout);
+        assert!(checked.status.success(), "{release}: {said}{}", checked.stderr);
+    }
+}
+
+#[test]
+fn what_earlier_releases_offered_is_still_offered() {
+    let test = "the surface of earlier releases";
+    let Some(server) = Server::start(test).filter(|_| has_programs(test, &["python3"])) else {
+        return;
+    };
+    let mut list = Command::new("python3");
+    list.arg(kept("surface.py"))
+        .arg(server.program())
+        .arg(kept("../../../.."))
+        .args([server.http(), server.kafka()].map(|address| address.to_string()));
+    let listed = finish(&mut list, b"").expect_success();
+    let offered: BTreeSet<_> = listed.lines().collect();
+    for release in RELEASES {
+        let promised = fs::read_to_string(kept(release).join("surface.txt")).unwrap();
+        let gone: Vec<_> = promised.lines().filter(|line| !offered.contains(line)).collect();
+        assert!(gone.is_empty(), "{release} offered, and this build does not: {gone:#?}");
+    }
+}
+
+#[test]
+fn a_cluster_of_the_last_release_is_upgraded_under_load_and_loses_nothing() {
+    upgrade_under_load("0.2.0", Extent::ThisBuild);
+}
+
+#[test]
+#[ignore = "two rolling restarts take minutes; part of make soak"]
+fn a_cluster_of_the_first_release_is_upgraded_and_secured_under_load_and_loses_nothing() {
+    upgrade_under_load("0.1.0", Extent::Secured);
+}
+
+fn upgrade_under_load(release: &str, extent: Extent) {
+    let test = "a rolling upgrade";
+    let place = tempfile::tempdir().expect("a folder");
+    let Some(program) = unpack_program(release, place.path()) else { return };
+    let old = Release { program: &program, lacks_levels: true, is_first: release == "0.1.0" };
+    let Some(client) = Client::find(Library::Librdkafka, test) else { return };
+    let Some(grpc) = Client::find(Library::PythonGrpc, test) else { return };
+    let shape = Shape::new(3, 3, 2)
+        .coordinators(1)
+        .with("coordinator.groups.initial_rebalance_delay_ms", "0")
+        .with("broker.offsets_topic_partitions", "2")
+        .with("broker.default_replication_factor", "3");
+    let Some(mut cluster) = Cluster::prepare(test, &shape) else { return };
+
+    // Beside the load, a group of each door reads one more record at every stage.
+    let (mut group, mut subscribers, mut stages) = (Vec::new(), Vec::new(), 0);
+    let mut commits = None;
+    let verdict = rolling_upgrade(&mut cluster, client, old, extent, |cluster| {
+        if group.is_empty() {
+            finish(&mut cluster.command(&["topic", "create", "stages"]), b"").expect_success();
+            group.push(Member::join(&client, cluster.bootstrap(), "stages", "readers", "range"));
+            // The second gateway will take logins only.
+            subscribers.push(Member::join(&grpc, cluster.grpc(1), "stages", "grpc", "consumer"));
+            let commits = commits.insert(Commits::begin(cluster, cluster.kafka(1), 10));
+            (0..40).for_each(|_| commits.round());
+        }
+        finish(&mut cluster.command(&["produce", "stages"]), b"next\n").expect_success();
+        if old.is_first {
+            assert_offsets_are_cleaned_once_no_broker_is_old(cluster, stages);
+        }
+        stages += 1;
+        wait_until_read(&group, 1, stages);
+        wait_until_read(&subscribers, 1, stages);
+    });
+
+    println!("{verdict}");
+    verdict.expect_sound();
+    assert!(verdict.acknowledged > 200, "{verdict}");
+    group[0].leave();
+    assert_commits_never_go_back(&group);
+    commits.expect("there was a stage").assert_kept(cluster.kafka(1));
+}
+
+fn assert_offsets_are_cleaned_once_no_broker_is_old(cluster: &Cluster, upgraded: i64) {
+    for broker in cluster.brokers() {
+        let folder = Folder::new(&cluster.data_directory(Party::Broker(broker)), OFFSETS, 0);
+        // The controllers are upgraded first, then the brokers.
+        if upgraded < (cluster.controllers().len() + cluster.brokers().len()) as i64 {
+            assert_eq!(folder.clean_end(), 0, "only {upgraded} nodes are upgraded");
+        } else {
+            folder.wait_clean_to(1);
+        }
+    }
+}
