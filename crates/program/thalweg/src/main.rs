@@ -1,16 +1,4 @@
-//! The one binary: `thalweg standalone` runs the system, `thalweg controller`, `broker`, `coordinator` and `gateway` parts of it, `thalweg log` looks at its
-//! files, every other command is a client of it over gRPC.
-//!
-//! Here: the allocator, the command line, the exit code. 0 = done, 1 = failed, 2 = wrong usage or configuration.
-
-use std::process::ExitCode;
-
-mod cli;
-mod client;
-mod doctor;
-mod log;
-mod process;
-mod security;
+//! The one program. It chooses the allocator; `thalweg-cli` does the rest.
 
 /// glibc's allocator is several times slower on concurrent large buffers, which is what batches are.
 #[cfg(feature = "jemalloc")]
@@ -37,49 +25,6 @@ pub static ALLOCATOR_OPTIONS: &[u8; 104] =
     b"cache_oblivious:false,narenas:1,lg_extent_max_active_fit:20,\
       dirty_decay_ms:30000,background_thread:true\0";
 
-fn main() -> ExitCode {
-    let cli = match cli::Cli::read() {
-        Ok(cli) => cli,
-        Err(reason) => {
-            eprintln!("thalweg: {reason}");
-            return ExitCode::from(2);
-        }
-    };
-    match cli.command {
-        cli::Command::Standalone(arguments) => process::standalone(&arguments),
-        cli::Command::Controller(arguments) => process::controller(&arguments),
-        cli::Command::Broker(arguments) => process::broker(&arguments),
-        cli::Command::Coordinator(arguments) => process::coordinator(&arguments),
-        cli::Command::Gateway(arguments) => process::gateway(&arguments),
-        cli::Command::Edge(arguments) => process::edge(&arguments),
-        cli::Command::Completions { shell } => {
-            cli::write_completions(shell);
-            ExitCode::SUCCESS
-        }
-        cli::Command::Health(arguments) => client::health::run(&arguments),
-        cli::Command::Doctor(arguments) => client::run(doctor::run(&cli.bootstrap, arguments)),
-        cli::Command::Security(command) => client::run(security::run(command)),
-        cli::Command::Log(command) => log::run(command),
-        cli::Command::Topic(command) => client::run(client::topic::run(&cli.bootstrap, command)),
-        cli::Command::Cluster(command) => {
-            client::run(client::cluster::run(&cli.bootstrap, command))
-        }
-        cli::Command::Group(command) => client::run(client::group::run(&cli.bootstrap, command)),
-        cli::Command::Txn(command) => client::run(client::txn::run(&cli.bootstrap, command)),
-        cli::Command::Config(command) => client::run(client::config::run(&cli.bootstrap, command)),
-        cli::Command::User(command) => client::run(client::user::run(&cli.bootstrap, command)),
-        cli::Command::Acl(command) => client::run(client::acl::run(&cli.bootstrap, command)),
-        cli::Command::Role(command) => client::run(client::role::run(&cli.bootstrap, command)),
-        cli::Command::Quota(command) => client::run(client::quota::run(&cli.bootstrap, command)),
-        cli::Command::Audit(command) => client::run(client::audit::run(&cli.bootstrap, command)),
-        cli::Command::Whoami(output) => {
-            client::run(client::user::whoami(&cli.bootstrap, output.format))
-        }
-        cli::Command::Produce(arguments) => {
-            client::run(client::produce::run(&cli.bootstrap, arguments))
-        }
-        cli::Command::Consume(arguments) => {
-            client::run(client::consume::run(&cli.bootstrap, arguments))
-        }
-    }
+fn main() -> std::process::ExitCode {
+    thalweg_cli::run()
 }

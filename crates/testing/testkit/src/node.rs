@@ -1,6 +1,6 @@
 //! One process of the system: started, killed, stopped in its tracks, started again on the same data.
 //!
-//! What it says on standard output is read as it comes: a line for each listener, and `ready` (see `thalweg/src/process.rs`). Standard
+//! What it says on standard output is read as it comes: a line for each listener, and `ready` (see `node/src.rs`). Standard
 //! error goes to a file per start.
 
 use std::collections::BTreeMap;

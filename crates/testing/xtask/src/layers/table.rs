@@ -346,6 +346,8 @@ pub(super) const CRATES: &[Crate] = &[
     },
     // Tools.
     Crate { name: "thalweg", layer: Layer::Tools, never: &[], never_named: &[] },
+    Crate { name: "node", layer: Layer::Tools, never: &[], never_named: &[] },
+    Crate { name: "cli", layer: Layer::Tools, never: &[], never_named: &[] },
     Crate { name: "sim", layer: Layer::Tools, never: &[], never_named: &[] },
     Crate {
         name: "model",

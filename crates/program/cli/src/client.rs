@@ -1,0 +1,208 @@
+//! The client commands: what they share.
+
+use std::collections::BTreeMap;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use thalweg_proto::admin::v1 as admin;
+use thalweg_proto::admin::v1::admin_client::AdminClient;
+use thalweg_proto::security::v1::security_client::SecurityClient;
+use thalweg_rpc::MESSAGE_BYTES_MAX;
+use thalweg_tls::{Application, ClientFiles, Connector};
+use thalweg_types::ErrorCode;
+use tokio::runtime;
+
+use crate::arguments::values::Bootstrap;
+
+pub(crate) mod acl;
+pub(crate) mod audit;
+pub(crate) mod cluster;
+pub(crate) mod config;
+pub(crate) mod consume;
+pub(crate) mod group;
+pub(crate) mod health;
+pub(crate) mod output;
+pub(crate) mod produce;
+pub(crate) mod quota;
+pub(crate) mod role;
+pub(crate) mod topic;
+pub(crate) mod txn;
+pub(crate) mod user;
+
+mod authorization;
+mod failure;
+mod link;
+mod wrong_port;
+
+use authorization::{Authorization, Channel};
+pub(crate) use failure::Failure;
+
+/// How long a topic just made may be without leaders before a command gives up on it.
+const LEADER_WAIT: Duration = Duration::from_secs(10);
+const LEADER_POLL: Duration = Duration::from_millis(50);
+
+/// Runs a command to its end and turns the outcome into an exit code.
+pub(crate) fn run(command: impl Future<Output = Result<(), Failure>>) -> ExitCode {
+    let outcome =
+        runtime::Builder::new_multi_thread().enable_all().build().map_err(Failure::from).and_then(
+            |runtime| {
+                let outcome = runtime.block_on(command);
+                // A reader may sit in a read of standard input that never returns.
+                runtime.shutdown_background();
+                outcome
+            },
+        );
+    match outcome {
+        Ok(()) => ExitCode::SUCCESS,
+        // Whoever read our output has had enough (`| head`).
+        Err(failure) if failure.is_closed_pipe() => ExitCode::SUCCESS,
+        Err(failure) => {
+            let failure = wrong_port::explain(failure);
+            // A message may repeat what another client has called itself.
+            eprintln!(
+                "thalweg: {}",
+                thalweg_notation::hidden::escaped(&failure.to_string(), &['\n', '\t'])
+            );
+            ExitCode::from(failure.exit_code())
+        }
+    }
+}
+
+/// Names the coordinators whose `things` are missing from a list, and fails if there are any.
+fn all_coordinators_listed(
+    things: &str,
+    unreached: &[admin::UnreachedCoordinator],
+) -> Result<(), Failure> {
+    for missing in unreached {
+        let error = missing.error.clone().map(thalweg_rpc::Error::from_detail);
+        let error = error.map(|error| error.to_string()).unwrap_or_default();
+        eprintln!("thalweg: cannot list the {things} of coordinator {}: {error}", missing.node_id);
+    }
+    match unreached.len() {
+        0 => Ok(()),
+        count => Err(Failure::Incomplete(format!("{count} coordinators did not respond"))),
+    }
+}
+
+/// The system as a client sees it.
+#[derive(Debug, Clone)]
+pub(crate) struct Server {
+    uri: String,
+    channel: Channel,
+    is_anonymous: bool,
+}
+
+impl Server {
+    /// Opens no connection yet; the first call does.
+    pub(crate) fn at(bootstrap: &Bootstrap) -> Result<Self, Failure> {
+        let Bootstrap { uri, files, login } = bootstrap;
+        let channel = match uri.strip_prefix("http://") {
+            Some(_) if *files == ClientFiles::default() => thalweg_rpc::channel(uri),
+            // Certificates show that TLS is meant, so nothing is sent without it.
+            Some(address) => {
+                return Err(Failure::Usage(format!(
+                    "--ca and --cert need TLS; use --bootstrap https://{address}"
+                )));
+            }
+            None => {
+                let tls = Connector::load(files, Application::Grpc);
+                thalweg_rpc::channel_tls(
+                    uri,
+                    tls.map_err(|error| Failure::Usage(error.to_string()))?,
+                )
+            }
+        };
+        let channel = channel.map_err(|error| Failure::Usage(error.to_string()))?;
+        let channel = Channel::new(channel, Authorization::of(login.as_ref())?);
+        Ok(Self {
+            uri: uri.clone(),
+            channel,
+            is_anonymous: login.is_none() && files.certificate_and_key.is_none(),
+        })
+    }
+
+    pub(crate) fn channel(&self) -> Channel {
+        self.channel.clone()
+    }
+
+    pub(crate) fn admin(&self) -> AdminClient<Channel> {
+        AdminClient::new(self.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    pub(crate) fn security(&self) -> SecurityClient<Channel> {
+        SecurityClient::new(self.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    /// A failed call, told with the address it went to.
+    pub(crate) fn failed(&self, status: tonic::Status) -> Failure {
+        match Failure::from_status(&self.uri, status) {
+            Failure::Refused { what, mut error }
+                if self.is_anonymous && error.code == ErrorCode::SaslAuthenticationFailed =>
+            {
+                error.message.push_str("; log in with --user, --token-file or --profile");
+                Failure::Refused { what, error }
+            }
+            failure => failure,
+        }
+    }
+
+    pub(crate) fn answer<T>(
+        &self,
+        result: tonic::Result<tonic::Response<T>>,
+    ) -> Result<T, Failure> {
+        result.map(tonic::Response::into_inner).map_err(|status| self.failed(status))
+    }
+
+    /// The log directory of every live broker, with the size of each replica.
+    pub(crate) async fn storage(&self) -> Result<Vec<admin::BrokerStorage>, Failure> {
+        let request = admin::DescribeStorageRequest { node_ids: Vec::new(), sizes: true };
+        let response =
+            self.admin().describe_storage(request).await.map_err(|status| self.failed(status))?;
+        Ok(response.into_inner().brokers)
+    }
+
+    /// Bytes of the largest replica, by topic and partition.
+    pub(crate) async fn partition_sizes(&self) -> Result<BTreeMap<(String, i32), u64>, Failure> {
+        let mut sizes = BTreeMap::new();
+        for size in self.storage().await?.into_iter().flat_map(|broker| broker.replicas) {
+            let name = size.partition.unwrap_or_default();
+            let largest = sizes.entry((name.topic, name.partition)).or_default();
+            *largest = size.size_bytes.max(*largest);
+        }
+        Ok(sizes)
+    }
+
+    /// Partitions, replicas and configs of one topic.
+    pub(crate) async fn describe_topic(
+        &self,
+        name: &str,
+    ) -> Result<admin::TopicDescription, Failure> {
+        let request =
+            admin::DescribeTopicsRequest { names: vec![name.to_owned()], topic_ids: Vec::new() };
+        let response =
+            self.admin().describe_topics(request).await.map_err(|status| self.failed(status))?;
+        match response.into_inner().topics.into_iter().next() {
+            Some(admin::TopicDescription { error: Some(error), .. }) => {
+                Err(Failure::refused(format!("topic {name}"), error))
+            }
+            Some(topic) => Ok(topic),
+            None => Err(Failure::Protocol(format!("no result for topic {name}"))),
+        }
+    }
+
+    /// Describes a topic once every partition has a leader: right after its creation it takes a moment.
+    pub(crate) async fn describe_led_topic(
+        &self,
+        name: &str,
+    ) -> Result<admin::TopicDescription, Failure> {
+        let waiting_since = tokio::time::Instant::now();
+        loop {
+            let topic = self.describe_topic(name).await?;
+            let led = topic.partitions.iter().all(|partition| partition.leader >= 0);
+            if led || waiting_since.elapsed() > LEADER_WAIT {
+                return Ok(topic);
+            }
+            tokio::time::sleep(LEADER_POLL).await;
+        }
+    }
+}

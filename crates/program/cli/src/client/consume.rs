@@ -1,0 +1,93 @@
+//! `thalweg consume`: records from the client's consumer to standard output.
+//!
+//! The consumer fetches ahead within a fixed memory. A slow reader of the output therefore stops the fetching.
+
+mod last;
+mod member;
+mod plan;
+mod printer;
+mod reading;
+pub(crate) mod render;
+mod subscription;
+
+use thalweg_client::ConsumerBuilder;
+
+use crate::arguments::values::{Bootstrap, StartAt};
+use crate::arguments::{Consume, Isolation};
+use crate::client::link::{Link, Purpose};
+use crate::client::{Failure, Server};
+use printer::Printer;
+use reading::{Reading, Source};
+
+/// What the cluster calls this command.
+const CLIENT_ID: &str = "thalweg-consume";
+
+/// Bytes that are fetched ahead.
+const MEMORY_BYTES: u64 = 64 * 1024 * 1024;
+
+/// Most bytes of one partition in one response; a larger batch comes alone.
+const PARTITION_BYTES: u32 = 4 * 1024 * 1024;
+
+/// Records between two flushes of the output.
+const POLL_RECORDS: &str = "10000";
+
+pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Consume) -> Result<(), Failure> {
+    if let Some(group) = &arguments.group {
+        check_group_start(arguments.from)?;
+        if arguments.kafka.addresses.is_none() {
+            return subscription::run(&Server::at(bootstrap)?, &arguments, group).await;
+        }
+    }
+    let purpose = Purpose {
+        client_id: CLIENT_ID,
+        topic: &arguments.topic,
+        creates_topic: false,
+        writing: None,
+    };
+    let link = Link::open(bootstrap, &arguments.kafka, purpose).await?;
+    match &arguments.group {
+        Some(group) => member::run(&link.client, &arguments, group).await,
+        None => link.run(Box::pin(read(&link, &arguments))).await,
+    }
+}
+
+async fn read(link: &Link, arguments: &Consume) -> Result<(), Failure> {
+    let source = Source { client: &link.client, arguments };
+    let plan = plan::make(source, link.partition_count).await?;
+    if plan.values().all(|range| range.is_empty()) || arguments.count == Some(0) {
+        return Ok(());
+    }
+    let mut printer = Printer::begin(arguments)?;
+    let mut reading = Reading::open(source, plan).await?;
+    while !printer.has_enough()
+        && let Some(records) = reading.next().await?
+    {
+        printer.print_all(&records)?;
+    }
+    Ok(())
+}
+
+fn check_group_start(from: StartAt) -> Result<(), Failure> {
+    if matches!(from, StartAt::Earliest | StartAt::Latest) {
+        return Ok(());
+    }
+    let message = "with --group, --from must be earliest or latest and applies only to \
+                   partitions without a committed offset; to change committed offsets, use \
+                   `thalweg group reset`";
+    Err(Failure::Usage(message.to_owned()))
+}
+
+/// The settings that are the same with and without a group.
+fn configured(consumer: ConsumerBuilder, arguments: &Consume) -> Result<ConsumerBuilder, Failure> {
+    let isolation = match arguments.isolation {
+        Isolation::ReadUncommitted => "read_uncommitted",
+        Isolation::ReadCommitted => "read_committed",
+    };
+    Ok(consumer
+        .set("isolation.level", isolation)?
+        .set("client.rack", arguments.rack.as_deref().unwrap_or_default())?
+        .set("fetch.memory.bytes", &MEMORY_BYTES.to_string())?
+        .set("max.partition.fetch.bytes", &PARTITION_BYTES.to_string())?
+        .set("max.poll.records", POLL_RECORDS)?
+        .set("allow.auto.create.topics", "false")?)
+}

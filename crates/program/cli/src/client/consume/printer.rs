@@ -1,0 +1,52 @@
+//! Standard output, and how many more records it takes.
+
+use std::io::{self, BufWriter, Write as _};
+
+use thalweg_client::Record;
+
+use super::render::{Renderer, Shown};
+use crate::arguments::Consume;
+
+/// Output gathered before it is written.
+const BUFFER_BYTES: usize = 1024 * 1024;
+
+pub(super) struct Printer {
+    renderer: Renderer,
+    out: BufWriter<io::Stdout>,
+    /// Records still to be written; `None` sets no bound.
+    left: Option<u64>,
+}
+
+impl Printer {
+    /// Writes the heading, if the format has one.
+    pub(super) fn begin(arguments: &Consume) -> io::Result<Self> {
+        let (renderer, mut out) =
+            (Renderer::new(arguments), BufWriter::with_capacity(BUFFER_BYTES, io::stdout()));
+        renderer.begin(&mut out)?;
+        out.flush()?;
+        Ok(Self { renderer, out, left: arguments.count })
+    }
+
+    pub(super) fn has_enough(&self) -> bool {
+        self.left == Some(0)
+    }
+
+    pub(super) fn print(&mut self, partition: i32, record: &Shown<'_>) -> io::Result<()> {
+        self.left = self.left.map(|left| left.saturating_sub(1));
+        self.renderer.record(&mut self.out, partition, record)
+    }
+
+    /// Prints and flushes. Returns the records that were beyond `--count`.
+    pub(super) fn print_all<'a>(&mut self, mut records: &'a [Record]) -> io::Result<&'a [Record]> {
+        while !self.has_enough()
+            && let Some(record) = records.split_off_first()
+        {
+            self.print(record.partition.partition.0, &record.into())?;
+        }
+        self.flush().map(|()| records)
+    }
+
+    pub(super) fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
+    }
+}

@@ -1,0 +1,251 @@
+//! Records as bytes on standard output.
+
+use std::io::{self, Write};
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use jiff::Timestamp as Instant;
+use serde::ser::{Serialize, SerializeMap, Serializer};
+use thalweg_notation::hidden;
+use thalweg_record::{Record, RecordHeader};
+use thalweg_types::{Offset, Timestamp};
+
+use crate::arguments::{Consume, RecordFormat};
+
+/// Characters of a key in the table; the value, which stands last, is never cut.
+const KEY_COLUMN: usize = 16;
+
+/// Writes one record after another in the form asked for.
+#[derive(Debug)]
+pub(super) enum Renderer {
+    /// Value and delimiter, with the key in front if a separator is given. Null is written as nothing.
+    Raw {
+        key_separator: Option<Vec<u8>>,
+        delimiter: Vec<u8>,
+    },
+    /// One object for each line. Bytes that are no UTF-8 stand in base64 under the name with `_base64`.
+    Json {
+        topic: String,
+    },
+    Table,
+}
+
+/// What is shown of a record, from the client or straight from a batch.
+pub(crate) struct Shown<'a> {
+    offset: Offset,
+    timestamp: Timestamp,
+    key: Option<&'a [u8]>,
+    value: Option<&'a [u8]>,
+    headers: Vec<RecordHeader<'a>>,
+}
+
+impl<'a> From<&Record<'a>> for Shown<'a> {
+    fn from(record: &Record<'a>) -> Self {
+        let Record { offset, timestamp, key, value, ref headers } = *record;
+        Self { offset, timestamp, key, value, headers: headers.clone().collect() }
+    }
+}
+
+impl<'a> From<&'a thalweg_client::Record> for Shown<'a> {
+    fn from(record: &'a thalweg_client::Record) -> Self {
+        let headers =
+            record.headers.iter().map(|it| RecordHeader { key: it.name, value: it.value });
+        Self {
+            offset: record.offset,
+            timestamp: record.timestamp,
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: headers.collect(),
+        }
+    }
+}
+
+impl Renderer {
+    pub(super) fn new(arguments: &Consume) -> Self {
+        match arguments.output {
+            RecordFormat::Raw => Self::Raw {
+                key_separator: arguments.key_separator.clone().map(|text| text.0),
+                delimiter: match arguments.no_delimiter {
+                    true => Vec::new(),
+                    false => arguments.delimiter.0.clone(),
+                },
+            },
+            RecordFormat::Json => Self::Json { topic: arguments.topic.to_string() },
+            RecordFormat::Table => Self::Table,
+        }
+    }
+
+    /// What stands above the first record.
+    pub(super) fn begin(&self, out: &mut impl Write) -> io::Result<()> {
+        match self {
+            Self::Table => writeln!(
+                out,
+                "{:<9}  {:>12}  {:<24}  {:<KEY_COLUMN$}  VALUE",
+                "PARTITION", "OFFSET", "TIMESTAMP", "KEY"
+            ),
+            Self::Raw { .. } | Self::Json { .. } => Ok(()),
+        }
+    }
+
+    pub(super) fn record(
+        &self,
+        out: &mut impl Write,
+        partition: i32,
+        record: &Shown<'_>,
+    ) -> io::Result<()> {
+        match self {
+            Self::Raw { key_separator, delimiter } => {
+                if let Some(separator) = key_separator {
+                    out.write_all(record.key.unwrap_or_default())?;
+                    out.write_all(separator)?;
+                }
+                out.write_all(record.value.unwrap_or_default())?;
+                out.write_all(delimiter)
+            }
+            Self::Json { topic } => {
+                serde_json::to_writer(&mut *out, &Facts { topic, partition, record })?;
+                out.write_all(b"\n")
+            }
+            Self::Table => {
+                writeln!(
+                    out,
+                    "{partition:<9}  {:>12}  {:<24}  {:<KEY_COLUMN$}  {}",
+                    record.offset,
+                    time(record.timestamp),
+                    shortened(&text(record.key)),
+                    text(record.value)
+                )?;
+                record.headers.iter().try_for_each(|header| {
+                    writeln!(out, "    header {}: {}", text(Some(header.key)), text(header.value))
+                })
+            }
+        }
+    }
+}
+
+/// A record as a JSON object, its members in the order a reader looks for them.
+pub(crate) struct Facts<'a> {
+    pub(crate) topic: &'a str,
+    pub(crate) partition: i32,
+    pub(crate) record: &'a Shown<'a>,
+}
+
+/// A header of a record as a JSON object.
+struct HeaderFacts<'a>(RecordHeader<'a>);
+
+impl Serialize for Facts<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(None)?;
+        map.serialize_entry("topic", self.topic)?;
+        map.serialize_entry("partition", &self.partition)?;
+        map.serialize_entry("offset", &self.record.offset.0)?;
+        map.serialize_entry("timestamp_ms", &self.record.timestamp.0)?;
+        bytes_entry(&mut map, ["key", "key_base64"], self.record.key)?;
+        bytes_entry(&mut map, ["value", "value_base64"], self.record.value)?;
+        let headers: Vec<_> = self.record.headers.iter().copied().map(HeaderFacts).collect();
+        map.serialize_entry("headers", &headers)?;
+        map.end()
+    }
+}
+
+impl Serialize for HeaderFacts<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(None)?;
+        bytes_entry(&mut map, ["key", "key_base64"], Some(self.0.key))?;
+        bytes_entry(&mut map, ["value", "value_base64"], self.0.value)?;
+        map.end()
+    }
+}
+
+/// Null, text, or base64 under the second name.
+fn bytes_entry<M: SerializeMap>(
+    map: &mut M,
+    [name, base64_name]: [&str; 2],
+    bytes: Option<&[u8]>,
+) -> Result<(), M::Error> {
+    match bytes {
+        None => map.serialize_entry(name, &()),
+        Some(bytes) => match str::from_utf8(bytes) {
+            Ok(text) => map.serialize_entry(name, text),
+            Err(_) => map.serialize_entry(base64_name, &BASE64_STANDARD.encode(bytes)),
+        },
+    }
+}
+
+/// Text that cannot upset a terminal: hidden characters and broken UTF-8 are shown, not sent.
+pub(crate) fn text(bytes: Option<&[u8]>) -> String {
+    let Some(bytes) = bytes else { return "null".to_owned() };
+    hidden::escaped(&String::from_utf8_lossy(bytes), &[])
+}
+
+pub(crate) fn shortened(text: &str) -> String {
+    if text.chars().count() <= KEY_COLUMN {
+        return text.to_owned();
+    }
+    text.chars().take(KEY_COLUMN - 3).chain("...".chars()).collect()
+}
+
+pub(crate) fn time(timestamp: Timestamp) -> String {
+    match Instant::from_millisecond(timestamp.0) {
+        Ok(instant) if timestamp != Timestamp::NONE => format!("{instant:.3}"),
+        _ => "none".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+    use thalweg_record::{BatchBuilder, DecompressLimits, records};
+    use thalweg_types::CompressionType;
+
+    use super::*;
+
+    fn rendered(renderer: &Renderer, key: Option<&[u8]>, value: Option<&[u8]>) -> Vec<u8> {
+        let header = RecordHeader { key: b"h", value: Some(b"\xff\x00") };
+        let mut builder = BatchBuilder::new(CompressionType::None);
+        builder.push(Timestamp(1500), key, value, &[header]).unwrap();
+        let batch = builder.finish().unwrap();
+        let decoded = records(&batch, &DecompressLimits::default()).unwrap();
+        let record = decoded.iter().next().unwrap().unwrap();
+        let mut out = Vec::new();
+        renderer.begin(&mut out).unwrap();
+        renderer.record(&mut out, 2, &Shown::from(&record)).unwrap();
+        out
+    }
+
+    #[test]
+    fn raw_output_is_the_value_byte_for_byte() {
+        let raw = Renderer::Raw { key_separator: None, delimiter: b"\n".to_vec() };
+        assert_eq!(rendered(&raw, Some(b"k"), Some(b"\x00\xffv\r")), b"\x00\xffv\r\n");
+        assert_eq!(rendered(&raw, None, None), b"\n");
+        let keyed = Renderer::Raw { key_separator: Some(b"=".to_vec()), delimiter: Vec::new() };
+        assert_eq!(rendered(&keyed, Some(b"k"), Some(b"v")), b"k=v");
+    }
+
+    #[test]
+    fn json_output_tells_null_from_empty_and_keeps_bytes_that_are_no_text() {
+        let line = rendered(&Renderer::Json { topic: "t".to_owned() }, None, Some(b"\xfe"));
+        let facts: Value = serde_json::from_slice(&line).unwrap();
+        assert_eq!(
+            facts,
+            json!({
+                "topic": "t", "partition": 2, "offset": 0, "timestamp_ms": 1500,
+                "key": null, "value_base64": "/g==",
+                "headers": [{ "key": "h", "value_base64": "/wA=" }],
+            })
+        );
+        let line = rendered(&Renderer::Json { topic: "t".to_owned() }, Some(b""), Some(b"\"\n"));
+        assert!(String::from_utf8(line).unwrap().contains(r#""key":"","value":"\"\n""#));
+    }
+
+    #[test]
+    fn the_table_shows_control_characters_instead_of_sending_them() {
+        let text = rendered(&Renderer::Table, Some(&[b'k'; 40]), Some(b"a\x1b[2J\nb"));
+        let text = String::from_utf8(text).unwrap();
+        let row = text.lines().nth(1).unwrap();
+        assert_eq!(
+            row,
+            "2                     0  1970-01-01T00:00:01.500Z  kkkkkkkkkkkkk...  a\\u{1b}[2J\\nb"
+        );
+        assert_eq!(text.lines().skip(2).collect::<Vec<_>>(), ["    header h: \u{fffd}\\u{0}"]);
+    }
+}

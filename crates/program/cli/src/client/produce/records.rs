@@ -1,0 +1,109 @@
+//! Lines to records, by the format of the input.
+
+use std::ops::Range;
+
+use memchr::memmem;
+use thalweg_client::Header;
+
+use super::json;
+use super::outlet::{Line, Outlet, Stopped};
+use super::text::Text;
+use crate::arguments::{InputFormat, Produce, values};
+
+/// As seconds, these are the years from 1973 on. As milliseconds, they are the first months of 1970.
+const LIKELY_SECONDS: Range<i64> = 100_000_000..10_000_000_000;
+
+pub(super) struct Records {
+    format: InputFormat,
+    key_separator: Option<memmem::Finder<'static>>,
+    /// Of every record, behind its own.
+    headers: Vec<values::Header>,
+    text: Text,
+    line_number: u64,
+    has_warned_of_seconds: bool,
+    outlet: Outlet,
+}
+
+impl Records {
+    pub(super) fn new(arguments: &Produce, outlet: Outlet) -> Self {
+        let separator = arguments.key_separator.as_ref();
+        Self {
+            format: arguments.input,
+            key_separator: separator.map(|text| memmem::Finder::new(&text.0).into_owned()),
+            headers: arguments.headers.clone(),
+            text: Text::default(),
+            line_number: 1,
+            has_warned_of_seconds: false,
+            outlet,
+        }
+    }
+
+    /// Takes a line without its newline, which the last one may lack.
+    pub(super) fn push(&mut self, bytes: &[u8], had_newline: bool) -> Result<(), Stopped> {
+        let number = self.line_number;
+        let content = match self.format {
+            InputFormat::Raw => bytes,
+            InputFormat::Text | InputFormat::Json => {
+                self.text.content(number, bytes).map_err(Stopped::BadLine)?
+            }
+        };
+        let common = self.headers.iter().map(|header| Header {
+            name: header.name.as_bytes(),
+            value: Some(header.value.as_bytes()),
+        });
+        let input_bytes = bytes.len() as u64 + u64::from(had_newline);
+        let line = Line { number, input_bytes, ..Line::default() };
+        match self.format {
+            InputFormat::Json if content.trim_ascii().is_empty() => {}
+            InputFormat::Json => {
+                let json::Record { timestamp, key, value, headers } =
+                    json::parse(content).map_err(Stopped::BadLine)?;
+                let is_seconds = timestamp.is_some_and(|time| LIKELY_SECONDS.contains(&time.0));
+                if is_seconds && !std::mem::replace(&mut self.has_warned_of_seconds, true) {
+                    eprintln!(
+                        "thalweg: line {number} has a `timestamp_ms` that looks like seconds; it \
+                         is sent as a time in 1970, so retention may delete the record at once"
+                    );
+                }
+                let own =
+                    headers.iter().map(|(name, value)| Header { name, value: value.as_deref() });
+                let headers: Vec<_> = own.chain(common).collect();
+                self.outlet.push(&Line {
+                    timestamp,
+                    key: key.as_deref(),
+                    value: value.as_deref(),
+                    headers: &headers,
+                    ..line
+                })?;
+            }
+            // An empty file, saved with a byte-order mark.
+            InputFormat::Text if content.is_empty() && !had_newline => {}
+            InputFormat::Text | InputFormat::Raw => {
+                if self.format == InputFormat::Text {
+                    self.text.warn_if_odd(number, content);
+                }
+                let (key, value) = self.split_key(content);
+                let headers: Vec<_> = common.collect();
+                self.outlet.push(&Line { key, value: Some(value), headers: &headers, ..line })?;
+            }
+        }
+        self.line_number += 1;
+        Ok(())
+    }
+
+    pub(super) fn flush(&mut self) -> Result<(), Stopped> {
+        self.outlet.flush()
+    }
+
+    /// Of the line that is being read, counted from 1.
+    pub(super) fn line_number(&self) -> u64 {
+        self.line_number
+    }
+
+    fn split_key<'a>(&self, line: &'a [u8]) -> (Option<&'a [u8]>, &'a [u8]) {
+        let Some(separator) = &self.key_separator else { return (None, line) };
+        let Some(end) = separator.find(line) else { return (None, line) };
+        let (key, rest) = line.split_at(end);
+        (Some(key), rest.get(separator.needle().len()..).unwrap_or_default())
+    }
+}

@@ -1,0 +1,73 @@
+//! The command line. `standalone`, `controller`, `broker`, `coordinator`, `gateway` and `edge` run a node.
+//!
+//! | module | job |
+//! |---|---|
+//! | `arguments` | what can be typed, and its help |
+//! | `client` | the commands that call a cluster |
+//! | `doctor` | checks of a cluster or of this machine |
+//! | `log` | the files of a data directory, without a server |
+//! | `security` | certificates |
+
+use std::process::ExitCode;
+
+use thalweg_settings::Service;
+
+use crate::arguments::{Cli, Command, write_completions};
+
+mod arguments;
+mod client;
+mod doctor;
+mod log;
+mod security;
+
+/// Runs the command in the arguments of this process. Exit codes: 0 done, 1 failed, 2 wrong usage or configuration.
+pub fn run() -> ExitCode {
+    let cli = match Cli::read() {
+        Ok(cli) => cli,
+        Err(reason) => {
+            eprintln!("thalweg: {reason}");
+            return ExitCode::from(2);
+        }
+    };
+    match cli.command {
+        Command::Standalone(node) => {
+            thalweg_node::run(Service::Standalone, node.layers(), node.common.print_config)
+        }
+        Command::Controller(node) => {
+            thalweg_node::run(Service::Controller, node.layers(), node.common.print_config)
+        }
+        Command::Broker(node) => {
+            thalweg_node::run(Service::Broker, node.layers(), node.common.print_config)
+        }
+        Command::Coordinator(node) => {
+            thalweg_node::run(Service::Coordinator, node.layers(), node.common.print_config)
+        }
+        Command::Gateway(node) => {
+            thalweg_node::run(Service::Gateway, node.layers(), node.common.print_config)
+        }
+        Command::Edge(node) => {
+            thalweg_node::run(Service::Edge, node.layers(), node.common.print_config)
+        }
+        Command::Completions { shell } => {
+            write_completions(shell);
+            ExitCode::SUCCESS
+        }
+        Command::Health(arguments) => client::health::run(&arguments),
+        Command::Doctor(arguments) => client::run(doctor::run(&cli.bootstrap, arguments)),
+        Command::Security(command) => client::run(security::run(command)),
+        Command::Log(command) => log::run(command),
+        Command::Topic(command) => client::run(client::topic::run(&cli.bootstrap, command)),
+        Command::Cluster(command) => client::run(client::cluster::run(&cli.bootstrap, command)),
+        Command::Group(command) => client::run(client::group::run(&cli.bootstrap, command)),
+        Command::Txn(command) => client::run(client::txn::run(&cli.bootstrap, command)),
+        Command::Config(command) => client::run(client::config::run(&cli.bootstrap, command)),
+        Command::User(command) => client::run(client::user::run(&cli.bootstrap, command)),
+        Command::Acl(command) => client::run(client::acl::run(&cli.bootstrap, command)),
+        Command::Role(command) => client::run(client::role::run(&cli.bootstrap, command)),
+        Command::Quota(command) => client::run(client::quota::run(&cli.bootstrap, command)),
+        Command::Audit(command) => client::run(client::audit::run(&cli.bootstrap, command)),
+        Command::Whoami(output) => client::run(client::user::whoami(&cli.bootstrap, output.format)),
+        Command::Produce(arguments) => client::run(client::produce::run(&cli.bootstrap, arguments)),
+        Command::Consume(arguments) => client::run(client::consume::run(&cli.bootstrap, arguments)),
+    }
+}

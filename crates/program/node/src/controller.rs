@@ -1,0 +1,146 @@
+//! A controller in a process of its own: one of the voters.
+//!
+//! ```text
+//!   address bound ─► metadata log opened ─► served to the other voters ─► quorum found, or made ─► a leader is known
+//! ```
+//!
+//! It is served before it has a part in the quorum, because that is how the voters find each other; who asks it to decide anything
+//! meanwhile is sent elsewhere.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use thalweg_auth::scram::{ITERATIONS_DEFAULT, credential_from_password};
+use thalweg_controller::{Balancing, ControllerOptions, Handle, Voter};
+use thalweg_env::fs::Ballast;
+use thalweg_metadata_core::access::FirstUser;
+use thalweg_metadata_core::{BalanceLimits, StaticConfigs};
+use thalweg_rpc::{Dialer, Routes, Server, ServerHandle, ServerOptions};
+use thalweg_settings::{InternalTls, Loaded, SecretError, SecretSource, Service, Settings};
+use thalweg_types::{NodeId, ScramMechanism};
+use tokio::net::TcpListener;
+
+use super::data_dir;
+use super::error::StartError;
+use super::machine::Machine;
+use super::node::{Announce, Composition};
+use super::nodes;
+use super::operations::Operations;
+
+/// Streams of watchers end with the controller; what else is under way is short.
+const DRAIN_TIME_MAX: Duration = Duration::from_secs(2);
+
+pub(super) struct Controller {
+    controller: Handle,
+    internal: ServerHandle,
+    operations: Operations,
+}
+
+const SERVICE: Service = Service::Controller;
+
+#[async_trait(?Send)]
+impl Composition for Controller {
+    async fn start(loaded: &Loaded, announce: Announce<'_>) -> Result<Self, StartError> {
+        let settings = &loaded.settings;
+        let machine = Machine::new(settings, SERVICE)?;
+        nodes::report_open_listeners(settings, SERVICE, &machine.registry);
+        let metadata = data_dir::of_controller(&settings.controller.data_dir)?;
+        let nodes = nodes::start(settings, SERVICE, Some(&metadata), &machine.registry)?;
+        let address = settings.controller.internal.address;
+        let listen = |source| StartError::Listen { what: "internal gRPC", address, source };
+        let listener = TcpListener::bind(address).await.map_err(listen)?;
+        let operations = Operations::serve(settings, &machine).await?;
+        announce("internal", listener.local_addr()?)?;
+        operations.announce(announce)?;
+
+        let configs = StaticConfigs::new(loaded.broker_configs())?;
+        let mut options =
+            one_of_the_voters(settings, options(settings, metadata, &machine, configs)?);
+        options.accepts_credentials = settings.security.internal == InternalTls::Require
+            || address.ip().to_canonical().is_loopback();
+        options.quorum.fingerprint = nodes.as_ref().map(|tls| tls.node().identity().fingerprint);
+        options.dialer = Dialer::new(nodes.clone());
+        let controller = thalweg_controller::Controller::start(options).await?;
+        machine.check_quorum(controller.standing());
+        machine.know_users(&controller.feed());
+        let routes = Routes::new().with(controller.service()).with(controller.peer_service());
+        let internal = Server::new(ServerOptions {
+            nodes,
+            drain_time_max: DRAIN_TIME_MAX,
+            ..ServerOptions::default()
+        })
+        .serve_on(listener, routes)?;
+        if let Err(refused) = controller.join().await {
+            controller.shutdown().await;
+            return Err(refused.into());
+        }
+        Operations::started(&machine);
+        Ok(Self { controller, internal, operations })
+    }
+
+    async fn failed(&self) -> String {
+        self.controller.contradicted().await.to_string()
+    }
+
+    async fn shutdown(self: Box<Self>) {
+        self.operations.stopping();
+        // Ends the streams that the server would otherwise wait for.
+        self.controller.shutdown().await;
+        self.internal.shutdown().await;
+        self.operations.shutdown().await;
+    }
+}
+
+/// What a controller needs in any process.
+pub(super) fn options(
+    settings: &Settings,
+    metadata: PathBuf,
+    machine: &Machine,
+    configs: StaticConfigs,
+) -> Result<ControllerOptions, StartError> {
+    let mut options =
+        ControllerOptions::new(metadata, Arc::clone(&machine.fs), Arc::clone(&machine.random));
+    options.configs = configs;
+    options.clock = Arc::clone(&machine.clock);
+    options.session_timeout = Duration::from_millis(settings.broker.session_timeout_ms);
+    options.return_timeout = Duration::from_millis(settings.broker.return_timeout_ms);
+    options.balancing = balancing(&settings.controller.balance);
+    options.quorum.ballast_bytes = Ballast::USUAL_BYTES;
+    options.quorum.snapshot_after_entries = settings.controller.snapshot_after_entries;
+    let source = settings.security.first_user.as_ref();
+    options.first_user = source.map(first_user).transpose().map_err(StartError::FirstUser)?;
+    Ok(options)
+}
+
+/// With a credential for each mechanism. The password itself is not kept.
+fn first_user(source: &SecretSource) -> Result<FirstUser, SecretError> {
+    let login = source.read()?.name_and_password();
+    let (name, password) =
+        login.map_err(|problem| SecretError { origin: source.clone(), problem })?;
+    let credentials = ScramMechanism::ALL.map(|mechanism| {
+        (mechanism, credential_from_password(mechanism, password.expose(), ITERATIONS_DEFAULT))
+    });
+    Ok(FirstUser { name, credentials: credentials.into() })
+}
+
+fn balancing(settings: &thalweg_settings::Balance) -> Option<Balancing> {
+    let &thalweg_settings::Balance { leaders, replicas, moves_max, interval_ms } = settings;
+    let limits = BalanceLimits { leaders, replicas, moves_max };
+    let interval = Duration::from_millis(interval_ms);
+    (leaders || replicas).then_some(Balancing { interval, limits })
+}
+
+fn one_of_the_voters(settings: &Settings, options: ControllerOptions) -> ControllerOptions {
+    let own = settings.controller.node_id;
+    let voter = |voter: &thalweg_settings::Voter| Voter {
+        node_id: u64::try_from(voter.node_id).unwrap_or_default(),
+        endpoint: voter.endpoint.to_string(),
+    };
+    let voters: Vec<Voter> = settings.controller.voters.iter().map(voter).collect();
+    // The settings were refused if it were none of them.
+    let is_own = |voter: &&Voter| u64::try_from(own).is_ok_and(|own| voter.node_id == own);
+    let endpoint = voters.iter().find(is_own).map(|voter| voter.endpoint.clone());
+    options.one_of(NodeId(own), endpoint.unwrap_or_default(), voters)
+}

@@ -1,0 +1,288 @@
+//! The public edge, over gRPC beside a broker, and over gRPC and the Kafka protocol in a process of its own.
+//!
+//! ```text
+//!   addresses taken ─► a controller found: the metadata is known ─► registered ─► listening: clients served
+//! ```
+//!
+//! It keeps nothing, so any number of them serve one cluster. Without the metadata it waits, and says in its readiness what for; clients
+//! are refused meanwhile, so that they, or the edge for them, go to another one. Kafka clients are shown gateways by what these have
+//! registered: a gateway that stops leaves first, so that they go elsewhere.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use thalweg_audit::Writer;
+use thalweg_console::Console;
+use thalweg_controller_client::{NodeSession, SessionOptions};
+use thalweg_gateway::{
+    Advertised, GatewayHandle, GatewayOptions, KafkaBackend, KafkaOptions, KafkaParts, Metrics,
+    Parts, register_cluster_figures,
+};
+use thalweg_kafka::listener::{Bound, ListenerHandle};
+use thalweg_metadata_core::{Endpoint, NodeRole, StaticConfigs};
+use thalweg_metadata_feed::{Feed, FeedOptions, controllers_through};
+use thalweg_routes::{
+    BrokerPort, CoordinatorPort, RoutedBrokers, RoutedCoordinators, RoutedOptions,
+};
+use thalweg_rpc::{Dialer, LeaderChannel, ServerOptions};
+use thalweg_settings::{Loaded, Service, Settings};
+use thalweg_tls::Application;
+use thalweg_types::{DirId, IncarnationId, LogIndex, Uuid};
+use tokio::net::{TcpListener, TcpSocket};
+use tokio::time::timeout;
+
+use super::audit;
+use super::broker::endpoints;
+use super::console;
+use super::error::StartError;
+use super::kafka;
+use super::machine::Machine;
+use super::node::{Announce, Composition};
+use super::nodes;
+use super::operations::Operations;
+
+/// How long a gateway that stops waits for the controllers to forget it. Its session ends by itself otherwise.
+const LEAVE_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// Connections that wait in the kernel for being accepted.
+const ACCEPT_BACKLOG: u32 = 1024;
+
+pub(super) struct Gateway {
+    session: Arc<NodeSession>,
+    kafka: ListenerHandle,
+    console: Option<Console>,
+    gateway: GatewayHandle,
+    audit: Writer,
+    operations: Operations,
+}
+
+const SERVICE: Service = Service::Gateway;
+
+#[async_trait(?Send)]
+impl Composition for Gateway {
+    async fn start(loaded: &Loaded, announce: Announce<'_>) -> Result<Self, StartError> {
+        let settings = &loaded.settings;
+        let machine = Machine::new(settings, SERVICE)?;
+        nodes::report_open_listeners(settings, SERVICE, &machine.registry);
+        let nodes = nodes::start(settings, SERVICE, None, &machine.registry)?;
+        let kafka = kafka::Listeners::bind(settings, SERVICE, Bound::refusing)?;
+        let grpc = bind(settings)?;
+        let operations = Operations::serve(settings, &machine).await?;
+        kafka.announce(announce)?;
+        announce("grpc", grpc.local_addr()?)?;
+        operations.announce(announce)?;
+
+        let controllers = controllers_through(Dialer::new(nodes), endpoints(settings))?;
+        let feed = Feed::start(controllers.clone(), FeedOptions::default());
+        machine.check_metadata(&feed);
+        machine.know_users(&feed);
+        // The feed goes on for as long as it is held here.
+        let _ = feed.wait_for(LogIndex(1)).await;
+
+        let routed = RoutedOptions { dialer: controllers.dialer(), ..RoutedOptions::default() };
+        let brokers = Arc::new(RoutedBrokers::new(feed.clone(), routed));
+        let client = audit::controller(&machine, controllers.clone());
+        let coordinators = Arc::new(RoutedCoordinators::new(feed.clone(), client.clone()));
+        let options = session_options(settings, kafka.endpoints(), &machine);
+        let session = Arc::new(NodeSession::start(client.clone(), feed.clone(), options));
+        let registered = session.registered().await.map_err(StartError::Registration)?;
+        let node = format!("gateway-{}", registered.node_id);
+        let audit = audit::start(&machine, node, &feed, &client, Arc::clone(&brokers));
+        machine.check_session(&session);
+        machine.authorizer(&feed).require_contact(session.contact());
+        let parts = KafkaParts {
+            brokers: Arc::clone(&brokers),
+            coordinators: Arc::clone(&coordinators) as _,
+            feed: feed.clone(),
+            controller: client,
+            standing: session.standing(),
+            advertised: Advertised { endpoints: kafka.endpoints(), rack: rack(settings) },
+            clock: Arc::clone(&machine.clock),
+            random: Arc::clone(&machine.random),
+        };
+        let configs = StaticConfigs::new(loaded.broker_configs())?;
+        let backend = KafkaBackend::new(parts, kafka_options(settings, configs));
+        let kafka =
+            kafka.serve(kafka::options(&settings.gateway.kafka), backend, &feed, &machine)?;
+        let grpc = listen(settings, grpc)?;
+        let cluster = Cluster {
+            controller: controllers,
+            feed: feed.clone(),
+            broker: brokers,
+            coordinators,
+            session: Arc::clone(&session),
+        };
+        let gateway = serve(settings, grpc, cluster, &machine).await?;
+        let console = console::start(settings, &gateway, &feed, &machine, &operations);
+        Operations::started(&machine);
+        Ok(Self { session, kafka, console, gateway, audit, operations })
+    }
+
+    async fn failed(&self) -> String {
+        self.session.lost().await.message
+    }
+
+    async fn shutdown(self: Box<Self>) {
+        self.operations.stopping();
+        // Kafka clients are shown the others from now on.
+        if timeout(LEAVE_TIME_MAX, self.session.leave()).await.is_err() {
+            tracing::warn!("controller did not confirm the gateway's shutdown in time");
+        }
+        self.kafka.shutdown().await;
+        tracing::debug!("Kafka listener stopped");
+        drop(self.console);
+        self.gateway.shutdown().await;
+        self.audit.close().await;
+        self.operations.shutdown().await;
+    }
+}
+
+fn session_options(
+    settings: &Settings,
+    endpoints: Vec<Endpoint>,
+    machine: &Machine,
+) -> SessionOptions {
+    let gateway = &settings.gateway;
+    let random = || Uuid::from_random_bits(machine.random.next_u128());
+    SessionOptions {
+        role: NodeRole::Gateway,
+        // Nothing is kept under it: every process is a node of its own.
+        identity: DirId(random()),
+        incarnation: IncarnationId(random()),
+        endpoints,
+        rack: rack(settings),
+        heartbeat_interval: Duration::from_millis(gateway.heartbeat_interval_ms),
+        session_timeout: Duration::from_millis(gateway.session_timeout_ms),
+        return_timeout: Duration::from_millis(settings.broker.return_timeout_ms),
+        clock: Arc::clone(&machine.clock),
+    }
+}
+
+fn kafka_options(settings: &Settings, static_configs: StaticConfigs) -> KafkaOptions {
+    let gateway = &settings.gateway;
+    KafkaOptions {
+        auto_create_topics: gateway.auto_create_topics,
+        static_configs,
+        fetch_bytes_max: gateway.fetch_bytes_max,
+        // What is left is for other answers.
+        fetch_memory_bytes_max: gateway.kafka.unsent_bytes_max / 4 * 3,
+        fetch_sessions_max: gateway.fetch_sessions_max,
+    }
+}
+
+fn rack(settings: &Settings) -> Option<String> {
+    Some(settings.gateway.rack.clone()).filter(|rack| !rack.is_empty())
+}
+
+/// Takes the address. Clients are refused until somebody listens.
+pub(super) fn bind(settings: &Settings) -> Result<TcpSocket, StartError> {
+    let address = settings.gateway.grpc.address;
+    let bound = || {
+        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+        // A restart must not wait for connections of the former life to time out.
+        socket.set_reuseaddr(true)?;
+        socket.bind(address)?;
+        Ok(socket)
+    };
+    bound().map_err(|source| StartError::Listen { what: "gRPC", address, source })
+}
+
+/// Clients that connect from now on wait until they are served.
+pub(super) fn listen(settings: &Settings, bound: TcpSocket) -> Result<TcpListener, StartError> {
+    let address = settings.gateway.grpc.address;
+    let failed = |source| StartError::Listen { what: "gRPC", address, source };
+    bound.listen(ACCEPT_BACKLOG).map_err(failed)
+}
+
+/// How the gRPC services reach the cluster.
+pub(super) struct Cluster<B> {
+    pub(super) controller: LeaderChannel,
+    pub(super) feed: Feed,
+    pub(super) broker: Arc<B>,
+    pub(super) coordinators: Arc<dyn CoordinatorPort>,
+    /// A registration that ends with this process.
+    pub(super) session: Arc<NodeSession>,
+}
+
+/// Serves the brokers behind a port over gRPC.
+pub(super) async fn serve(
+    settings: &Settings,
+    listener: TcpListener,
+    cluster: Cluster<impl BrokerPort>,
+    machine: &Machine,
+) -> Result<GatewayHandle, StartError> {
+    let Cluster { controller, feed, broker, coordinators, session } = cluster;
+    let grpc = &settings.gateway.grpc;
+    let server = ServerOptions {
+        name: Endpoint::PUBLIC.to_owned(),
+        tls: machine
+            .tls_acceptor(Application::Grpc, grpc.connections_max)
+            .filter(|_| grpc.protocol.has_tls()),
+        policy: Some(match grpc.protocol.has_sasl() {
+            true => machine.policy.clone().with_login(grpc.connections_max),
+            false => machine.policy.clone(),
+        }),
+        connections_max: grpc.connections_max,
+        connections_per_ip_max: grpc.connections_per_ip_max,
+        calls_max: grpc.calls_max,
+        request_bytes_max: grpc.request_bytes_max,
+        ..ServerOptions::default()
+    };
+    register_cluster_figures(&machine.registry, feed.clone());
+    let parts = Parts {
+        broker,
+        coordinators,
+        authorizer: machine.authorizer(&feed),
+        feed,
+        controller,
+        session: Some(session),
+        clock: Arc::clone(&machine.clock),
+        audit: machine.audit.clone(),
+        metrics: Arc::new(Metrics::register(&machine.registry)),
+    };
+    let options = GatewayOptions {
+        server,
+        lag_interval: Duration::from_millis(settings.gateway.group_lag_interval_ms),
+        ..GatewayOptions::default()
+    };
+    Ok(thalweg_gateway::Gateway::serve_on(listener, options, parts).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::ErrorKind;
+
+    use thalweg_settings::Layers;
+    use tokio::net::TcpStream;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn clients_are_refused_while_no_controller_is_found() {
+        // Free a moment ago.
+        let ports = [(); 3].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+        let [kafka, grpc, http] = ports.map(|port| port.local_addr().unwrap().to_string());
+        let loaded = Layers::new()
+            .flag("cluster.controllers", "--controllers", Some("127.0.0.1:1"))
+            .flag("gateway.kafka.address", "--kafka-address", Some(&*kafka))
+            .flag("gateway.grpc.address", "--grpc-address", Some(&*grpc))
+            .flag("operations.address", "--http-address", Some(&*http))
+            .load(Service::Gateway)
+            .unwrap();
+        let look = async {
+            // Served once all addresses are taken.
+            while TcpStream::connect(&http).await.is_err() {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+            for address in [kafka, grpc] {
+                let refused = TcpStream::connect(&address).await.unwrap_err();
+                assert_eq!(refused.kind(), ErrorKind::ConnectionRefused, "{address}");
+            }
+        };
+        tokio::select! {
+            started = Gateway::start(&loaded, &|_, _| Ok(())) => panic!("it ended: {:?}", started.err()),
+            () = look => {}
+        }
+    }
+}

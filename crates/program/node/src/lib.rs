@@ -1,0 +1,36 @@
+//! The services wired into nodes: all four in one (`standalone`), one each, or the edge. A test starts one with [`Node::start`].
+//!
+//! | read | for |
+//! |---|---|
+//! | `process` | what a process adds to a node: settings, logs, signals, exit code |
+//! | `standalone`, `controller`, `broker`, `coordinator`, `gateway`, `edge` | which parts run in it, in which order they start and stop |
+//! | the others | the parts: a machine, listeners, data directories |
+
+mod audit;
+mod broker;
+mod broker_port;
+mod console;
+mod controller;
+mod coordination;
+mod coordinator;
+mod data_dir;
+mod edge;
+mod error;
+mod gateway;
+mod kafka;
+mod kafka_metrics;
+mod log_dir;
+mod logins;
+mod machine;
+mod node;
+mod nodes;
+mod operations;
+mod process;
+mod standalone;
+mod tls;
+
+pub use data_dir::{DataDirError, LOGS_DIR, METADATA_DIR};
+pub use error::StartError;
+pub use node::{Announce, Node};
+pub use nodes::load_node_tls;
+pub use process::run;

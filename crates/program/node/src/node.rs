@@ -1,0 +1,84 @@
+//! A running node of any kind, without what belongs to the process: it reads no signal, sets up no log and prints nothing.
+
+use std::io;
+use std::net::SocketAddr;
+
+use async_trait::async_trait;
+use parking_lot::Mutex;
+use thalweg_settings::{Loaded, Service};
+
+use super::error::StartError;
+use super::{broker, controller, coordinator, edge, gateway, standalone};
+
+/// Gets each listener's name and address as soon as it is bound, which can be long before the node is ready. An error ends the start.
+pub type Announce<'a> = &'a dyn Fn(&str, SocketAddr) -> io::Result<()>;
+
+/// The services of one kind of node.
+#[async_trait(?Send)]
+pub(super) trait Composition {
+    async fn start(loaded: &Loaded, announce: Announce<'_>) -> Result<Self, StartError>
+    where
+        Self: Sized;
+
+    async fn stop_requested(&self) -> &'static str {
+        std::future::pending().await
+    }
+
+    async fn failed(&self) -> String {
+        std::future::pending().await
+    }
+
+    async fn shutdown(self: Box<Self>);
+}
+
+/// A node that is ready. Dropping it stops it without waiting.
+pub struct Node {
+    services: Box<dyn Composition>,
+    listeners: Vec<(String, SocketAddr)>,
+}
+
+impl Node {
+    /// Returns when the node is ready. Dropping the future stops what has started so far. The current tokio runtime does the work.
+    pub async fn start(
+        service: Service,
+        loaded: &Loaded,
+        announce: Announce<'_>,
+    ) -> Result<Self, StartError> {
+        let listeners = Mutex::new(Vec::new());
+        let announce = &|name: &str, address| {
+            listeners.lock().push((name.to_owned(), address));
+            announce(name, address)
+        };
+        let services: Box<dyn Composition> = match service {
+            Service::Standalone => Box::new(standalone::Standalone::start(loaded, announce).await?),
+            Service::Controller => Box::new(controller::Controller::start(loaded, announce).await?),
+            Service::Broker => Box::new(broker::Broker::start(loaded, announce).await?),
+            Service::Coordinator => {
+                Box::new(coordinator::Coordinator::start(loaded, announce).await?)
+            }
+            Service::Gateway => Box::new(gateway::Gateway::start(loaded, announce).await?),
+            Service::Edge => Box::new(edge::Edge::start(loaded, announce).await?),
+        };
+        Ok(Self { services, listeners: listeners.into_inner() })
+    }
+
+    /// The address of the listener with this name, such as `kafka`, `grpc`, `internal` or `http`.
+    pub fn address(&self, listener: &str) -> Option<SocketAddr> {
+        self.listeners.iter().find(|(name, _)| name == listener).map(|(_, address)| *address)
+    }
+
+    /// Resolves when the cluster asks this node to stop, with the reason.
+    pub async fn stop_requested(&self) -> &'static str {
+        self.services.stop_requested().await
+    }
+
+    /// Resolves when the node cannot go on, with the reason. It must then be shut down.
+    pub async fn failed(&self) -> String {
+        self.services.failed().await
+    }
+
+    /// Stops accepting requests, finishes those it has accepted, then closes its files. Health and metrics are served to the end.
+    pub async fn shutdown(self) {
+        self.services.shutdown().await;
+    }
+}

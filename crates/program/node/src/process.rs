@@ -1,0 +1,122 @@
+//! A node as a whole process: settings, logs, signals, exit code.
+//!
+//! Standard output carries one line for each listener and then `ready`, for scripts that start it. Logs go to standard error.
+
+use std::io::{self, Write as _};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use thalweg_settings::{Layers, Loaded, LogFormat, Service, SettingsError, memory_limit};
+use thalweg_telemetry::{InitLogsError, init_logs};
+use tokio::runtime;
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::error::StartError;
+use super::node::Node;
+
+/// Why the process ended otherwise than it was asked to.
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error(transparent)]
+    Settings(#[from] SettingsError),
+    #[error(transparent)]
+    Logs(#[from] InitLogsError),
+    #[error(transparent)]
+    Start(#[from] StartError),
+    #[error("shutdown did not finish within {0:?} (operations.shutdown_timeout_ms)")]
+    Stop(Duration),
+    #[error("{0}")]
+    Failed(String),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// Runs `service` until a signal asks it to end. With `print_config` it only prints the settings.
+pub fn run(service: Service, layers: Layers, print_config: bool) -> ExitCode {
+    match load_and_serve(service, layers, print_config) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("thalweg: {error}");
+            ExitCode::from(error.exit_code())
+        }
+    }
+}
+
+fn load_and_serve(service: Service, layers: Layers, print_config: bool) -> Result<(), Error> {
+    let warnings = layers.warnings();
+    let loaded = layers.memory(memory_limit()).load(service);
+    if print_config || loaded.is_err() {
+        warnings.iter().for_each(|warning| eprintln!("thalweg: {warning}"));
+    }
+    let loaded = loaded?;
+    if print_config {
+        print!("{loaded}");
+        return Ok(());
+    }
+    let operations = &loaded.settings.operations;
+    let format = match operations.log_format {
+        LogFormat::Text => thalweg_telemetry::LogFormat::Text,
+        LogFormat::Json => thalweg_telemetry::LogFormat::Json,
+    };
+    init_logs(format, &operations.log_filter)?;
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    let runtime = runtime::Builder::new_multi_thread().enable_all().build()?;
+    let outcome = runtime.block_on(serve(service, &loaded));
+    // Whatever is left has been given its time.
+    runtime.shutdown_background();
+    outcome
+}
+
+async fn serve(service: Service, loaded: &Loaded) -> Result<(), Error> {
+    // Before anything else, so that a signal during a long start is not lost.
+    let (mut terminate, mut interrupt) =
+        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let stop = async {
+        tokio::select! {
+            _ = terminate.recv() => "SIGTERM",
+            _ = interrupt.recv() => "SIGINT",
+        }
+    };
+    tokio::pin!(stop);
+
+    let announce = |name: &str, address| say(&format!("{name} listening on {address}"));
+    let node = tokio::select! {
+        node = Node::start(service, loaded, &announce) => node?,
+        name = &mut stop => {
+            tracing::info!(signal = name, "process stopped before startup finished");
+            return Ok(());
+        }
+    };
+    say("ready")?;
+    tracing::info!("process started and is ready");
+
+    let why = tokio::select! {
+        name = &mut stop => Ok(name),
+        who = node.stop_requested() => Ok(who),
+        failure = node.failed() => Err(Error::Failed(failure)),
+    };
+    match &why {
+        Ok(why) => tracing::info!(why, "process is shutting down"),
+        Err(error) => tracing::error!(%error, "process cannot go on and is shutting down"),
+    }
+    let patience = Duration::from_millis(loaded.settings.operations.shutdown_timeout_ms);
+    tokio::time::timeout(patience, node.shutdown()).await.map_err(|_| Error::Stop(patience))?;
+    tracing::info!("process shutdown complete");
+    why.map(|_| ())
+}
+
+/// One line on standard output, at once.
+fn say(line: &str) -> io::Result<()> {
+    let mut out = io::stdout().lock();
+    writeln!(out, "{line}")?;
+    out.flush()
+}
+
+impl Error {
+    fn exit_code(&self) -> u8 {
+        match self {
+            Self::Settings(_) | Self::Logs(_) => 2,
+            Self::Start(_) | Self::Stop(_) | Self::Failed(_) | Self::Io(_) => 1,
+        }
+    }
+}

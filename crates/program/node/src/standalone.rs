@@ -1,0 +1,245 @@
+//! The whole system in one process.
+//!
+//! The services are wired as in a cluster, only closer: controller and broker talk gRPC, over a pipe in memory instead of TCP, and the
+//! gateway calls the broker directly instead of over the network. Nothing in them knows the difference.
+//!
+//! ```text
+//!   addresses bound ─► log directory opened (recovery), controller ─► metadata feed ─► broker registered, unfenced
+//!                                                                                          ├─► Kafka listener
+//!                                                                                          └─► gateway
+//! ```
+//!
+//! All addresses are taken first: a port that is in use ends the start before anything has been written, the broker can register
+//! the port it will really have, and clients that connect early wait instead of being refused.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use thalweg_audit::Writer;
+use thalweg_broker::{Broker, BrokerOptions, InternalService, InternalStreams, LogEvents, Parts};
+use thalweg_console::Console;
+use thalweg_controller::{Controller, ControllerOptions};
+use thalweg_coordinator::{Coordinator, KafkaBackend};
+use thalweg_gateway::GatewayHandle;
+use thalweg_kafka::listener::{Bound, ListenerHandle};
+use thalweg_metadata_core::{Endpoint, StaticConfigs};
+use thalweg_metadata_feed::{Feed, FeedOptions};
+use thalweg_routes::{RoutedBrokers, RoutedOptions, RoutedVerifier};
+use thalweg_rpc::{Routes, Server, ServerHandle, ServerOptions, channel_in_memory};
+use thalweg_settings::{Loaded, Service, Settings};
+use thalweg_storage::LogDir;
+use tokio::net::TcpListener;
+
+use super::audit;
+use super::broker_port::LocalBroker;
+use super::coordination::{self, BothBackends, LocalCoordinator, Node};
+use super::data_dir::StandaloneDir;
+use super::error::StartError;
+use super::machine::Machine;
+use super::node::{Announce, Composition};
+use super::operations::Operations;
+use super::{broker, console, controller, gateway, kafka, log_dir, nodes};
+
+/// Everything that runs.
+pub(super) struct Standalone {
+    console: Option<Console>,
+    gateway: GatewayHandle,
+    kafka: ListenerHandle,
+    coordination: Coordination,
+    broker: Arc<Broker>,
+    /// Serves the controller's calls in memory.
+    internal: ServerHandle,
+    controller: thalweg_controller::Handle,
+    audit: Writer,
+    operations: Operations,
+}
+
+struct Coordination {
+    coordinator: Arc<Coordinator>,
+    /// From the coordinator to the broker.
+    streams: InternalStreams,
+    between: ServerHandle,
+}
+
+/// Addresses taken, nothing served yet.
+struct Addresses {
+    kafka: kafka::Listeners,
+    grpc: TcpListener,
+}
+
+const SERVICE: Service = Service::Standalone;
+
+#[async_trait(?Send)]
+impl Composition for Standalone {
+    async fn start(loaded: &Loaded, announce: Announce<'_>) -> Result<Self, StartError> {
+        let settings = &loaded.settings;
+        let machine = Machine::new(settings, SERVICE)?;
+        nodes::report_open_listeners(settings, SERVICE, &machine.registry);
+        let data_dir = StandaloneDir::examine(&*machine.fs, &settings.standalone.data_dir)?;
+        let (addresses, operations) = listen(settings, &machine, announce).await?;
+
+        let configs = StaticConfigs::new(loaded.broker_configs())?;
+        let events = LogEvents::new();
+        let (controller, log_dir) =
+            open_data_dir(settings, &data_dir, &machine, &configs, &events).await?;
+        machine.check_metadata_log(controller.standing());
+        let (internal, connector) = Server::new(ServerOptions::default())
+            .serve_in_memory(Routes::new().with(controller.service()));
+        let channel = channel_in_memory(connector);
+        let feed = Feed::start(channel.clone(), FeedOptions::default());
+        machine.check_metadata(&feed);
+        machine.know_users(&feed);
+        let client = audit::controller(&machine, channel.clone());
+
+        let endpoints = endpoints(settings, &addresses)?;
+        let identity = coordination::identity_beside(log_dir.meta().dir_id);
+        let coordinators = Arc::new(LocalCoordinator::default());
+        let broker = Broker::start(Parts {
+            options: BrokerOptions {
+                recovers_alone: true,
+                ..broker::options(settings, configs.clone(), endpoints, &machine)
+            },
+            log_dir,
+            events,
+            feed: feed.clone(),
+            controller: client.clone(),
+            verifier: Arc::new(RoutedVerifier::new(Arc::clone(&coordinators) as _)),
+            metrics: machine.registry.register(thalweg_broker::Metrics::register),
+            clock: Arc::clone(&machine.clock),
+        })
+        .await?;
+        machine.check_broker(&broker);
+
+        // The coordinator reaches its partitions as it would in a cluster, and clients reach it where they reach the broker.
+        let (service, streams) = InternalService::new(Arc::clone(&broker));
+        let (between, connector) =
+            Server::new(ServerOptions::default()).serve_in_memory(Routes::new().with(service));
+        let to_broker = channel_in_memory(connector);
+        controller.connect_own_broker(to_broker.clone());
+        let (coordinator, session) = coordination::start(
+            settings,
+            &machine,
+            &feed,
+            &client,
+            RoutedBrokers::local(feed.clone(), to_broker, RoutedOptions::default()),
+            Node { configs, identity, endpoints: addresses.kafka.endpoints() },
+        );
+        coordinators.connect(&coordinator);
+        session.registered().await.map_err(StartError::Registration)?;
+        let backend = BothBackends::new(
+            kafka::backend(&broker, Arc::clone(&coordinators) as _, &machine),
+            KafkaBackend::new(Arc::clone(&coordinator)),
+        );
+        let kafka = addresses.kafka.serve(
+            kafka::options(&settings.broker.kafka),
+            backend,
+            &feed,
+            &machine,
+        )?;
+        let port = Arc::new(LocalBroker::new(Arc::clone(&broker)));
+        let audit = audit::start(&machine, "standalone".into(), &feed, &client, Arc::clone(&port));
+        let cluster = gateway::Cluster {
+            controller: channel.into(),
+            feed: feed.clone(),
+            broker: port,
+            coordinators,
+            session,
+        };
+        let gateway = gateway::serve(settings, addresses.grpc, cluster, &machine).await?;
+        let console = console::start(settings, &gateway, &feed, &machine, &operations);
+        Operations::started(&machine);
+        let coordination = Coordination { coordinator, streams, between };
+        Ok(Self {
+            console,
+            gateway,
+            kafka,
+            coordination,
+            broker,
+            internal,
+            controller,
+            audit,
+            operations,
+        })
+    }
+
+    async fn shutdown(self: Box<Self>) {
+        self.operations.stopping();
+        drop(self.console);
+        self.gateway.shutdown().await;
+        tracing::debug!("gateway stopped");
+        self.kafka.shutdown().await;
+        tracing::debug!("Kafka listener stopped");
+        self.audit.close().await;
+        let Coordination { coordinator, streams, between } = self.coordination;
+        coordinator.stop();
+        drop(coordinator);
+        streams.close();
+        between.shutdown().await;
+        tracing::debug!("coordinator stopped");
+        self.broker.shutdown().await;
+        tracing::debug!("broker stopped");
+        drop(self.broker);
+        // Ends the streams that the server would otherwise wait for.
+        self.controller.shutdown().await;
+        self.internal.shutdown().await;
+        tracing::debug!("controller stopped");
+        self.operations.shutdown().await;
+    }
+}
+
+/// Takes all addresses and announces them.
+async fn listen(
+    settings: &Settings,
+    machine: &Machine,
+    announce: Announce<'_>,
+) -> Result<(Addresses, Operations), StartError> {
+    let kafka = kafka::Listeners::bind(settings, Service::Standalone, Bound::new)?;
+    let grpc = gateway::listen(settings, gateway::bind(settings)?)?;
+    let operations = Operations::serve(settings, machine).await?;
+    kafka.announce(announce)?;
+    announce("grpc", grpc.local_addr()?)?;
+    operations.announce(announce)?;
+    Ok((Addresses { kafka, grpc }, operations))
+}
+
+fn endpoints(settings: &Settings, addresses: &Addresses) -> Result<Vec<Endpoint>, StartError> {
+    let mut endpoints = addresses.kafka.endpoints();
+    endpoints.push(Endpoint {
+        listener: Endpoint::PUBLIC.to_owned(),
+        host: settings.broker.kafka.advertised_host.clone(),
+        port: addresses.grpc.local_addr()?.port(),
+    });
+    Ok(endpoints)
+}
+
+/// Controller and log directory. The metadata is asked whose it is before records that may be another cluster's are touched; in a new
+/// directory the logs come first, so that metadata without logs can only be a loss.
+async fn open_data_dir(
+    settings: &Settings,
+    data_dir: &StandaloneDir,
+    machine: &Machine,
+    configs: &StaticConfigs,
+    events: &Arc<LogEvents>,
+) -> Result<(thalweg_controller::Handle, Arc<LogDir>), StartError> {
+    let options =
+        controller::options(settings, data_dir.metadata.clone(), machine, configs.clone())?;
+    // The controller is reached only in memory.
+    let options = ControllerOptions { accepts_credentials: true, ..options };
+    let open_logs = || log_dir::open(settings, &data_dir.logs, machine, Arc::clone(events));
+    if !data_dir.is_adopted() {
+        let log_dir = open_logs().await?;
+        return Ok((Controller::start(options).await?, log_dir));
+    }
+    let controller = Controller::start(options).await?;
+    let opened = match data_dir.require_cluster(controller.cluster_id()) {
+        Ok(()) => open_logs().await,
+        Err(foreign) => Err(foreign.into()),
+    };
+    match opened {
+        Ok(log_dir) => Ok((controller, log_dir)),
+        Err(error) => {
+            controller.shutdown().await;
+            Err(error)
+        }
+    }
+}
