@@ -40,20 +40,19 @@ pub struct Writer {
 }
 
 /// What a writer needs of its node.
-#[derive(Debug)]
-pub struct WriterParts<B> {
+pub struct WriterParts {
     /// Such as `broker-2`.
     pub node: String,
     /// Random.
     pub chain_id: u64,
     pub feed: Feed,
     pub controller: ControllerClient,
-    pub brokers: Arc<B>,
+    pub brokers: Arc<dyn BrokerPort>,
 }
 
 impl Writer {
     /// Must be called within a tokio runtime.
-    pub fn start<B: BrokerPort>(recorder: Recorder, parts: WriterParts<B>) -> Self {
+    pub fn start(recorder: Recorder, parts: WriterParts) -> Self {
         let chain = Chain::new(parts.node.clone(), parts.chain_id);
         // Before the feature is raised, the name may belong to a client's topic.
         let feed = parts.feed.clone();
@@ -130,7 +129,7 @@ async fn deliver<F: Future<Output = Result<(), Error>>>(
     }
 }
 
-async fn write<B: BrokerPort>(parts: Arc<WriterParts<B>>, batch: BytesMut) -> Result<(), Error> {
+async fn write(parts: Arc<WriterParts>, batch: BytesMut) -> Result<(), Error> {
     let call = ProduceCall {
         topic: TopicName::new(AUDIT_TOPIC).expect("the name is valid"),
         partition: PartitionIndex(0),
@@ -147,7 +146,7 @@ async fn write<B: BrokerPort>(parts: Arc<WriterParts<B>>, batch: BytesMut) -> Re
     parts.brokers.produce(call).await.map(drop)
 }
 
-async fn create_topic<B>(parts: &WriterParts<B>) -> Result<(), Error> {
+async fn create_topic(parts: &WriterParts) -> Result<(), Error> {
     let topics = vec![NewTopic::with_defaults(AUDIT_TOPIC)];
     let answer = parts.controller.create_topics(topics, false).await?;
     // If the feed has ended, the write fails.

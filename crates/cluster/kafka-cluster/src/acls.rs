@@ -21,8 +21,8 @@ use thalweg_rpc::Error;
 use thalweg_types::ErrorCode;
 use thalweg_types::access::{Operation, ResourceType};
 
+use crate::Call;
 use crate::security_changes::{alter, told};
-use crate::{Call, Member};
 
 /// In a filter: every resource type, operation or permission.
 const ANY: i8 = 1;
@@ -49,10 +49,7 @@ pub(crate) fn describe_acls(image: &Image, request: DescribeAclsRequest) -> Desc
     DescribeAclsResponse { throttle_time_ms: 0, error_code, error_message, resources }
 }
 
-pub(crate) async fn create_acls<M: Member>(
-    call: &Call<'_, M>,
-    request: CreateAclsRequest,
-) -> CreateAclsResponse {
+pub(crate) async fn create_acls(call: &Call<'_>, request: CreateAclsRequest) -> CreateAclsResponse {
     let enabled = enabled(&call.member.image());
     let change = |it| enabled.clone().and_then(|()| rule(it)).map(SecurityChange::AddRule);
     let results = alter(call, request.creations.iter().map(change).collect()).await;
@@ -62,10 +59,7 @@ pub(crate) async fn create_acls<M: Member>(
     CreateAclsResponse { throttle_time_ms: 0, results: results.collect() }
 }
 
-pub(crate) async fn delete_acls<M: Member>(
-    call: &Call<'_, M>,
-    request: DeleteAclsRequest,
-) -> DeleteAclsResponse {
+pub(crate) async fn delete_acls(call: &Call<'_>, request: DeleteAclsRequest) -> DeleteAclsResponse {
     let enabled = enabled(&call.member.image());
     let filters = request.filters.into_iter().map(|it| enabled.clone().and_then(|()| filter(it)));
     let filters: Vec<_> = filters.collect();

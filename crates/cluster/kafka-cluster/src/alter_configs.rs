@@ -16,7 +16,7 @@ use thalweg_types::ErrorCode;
 
 use crate::broker_configs::definition;
 use crate::configs::{BROKER_LOGGER, target};
-use crate::{Call, Member, Refusal, admin_code, loggers};
+use crate::{Call, Refusal, admin_code, loggers};
 use thalweg_controller_client::{Alteration, ConfigEdit};
 
 /// Numbers of the operations of IncrementalAlterConfigs (KIP-339).
@@ -40,8 +40,8 @@ struct Wanted {
     alteration: Result<Alteration, Refusal>,
 }
 
-pub(crate) async fn alter_configs<M: Member>(
-    call: &Call<'_, M>,
+pub(crate) async fn alter_configs(
+    call: &Call<'_>,
     request: AlterConfigsRequest,
 ) -> AlterConfigsResponse {
     let wanted = request.resources.into_iter().map(Wanted::whole).collect();
@@ -61,8 +61,8 @@ pub(crate) async fn alter_configs<M: Member>(
     }
 }
 
-pub(crate) async fn incremental_alter_configs<M: Member>(
-    call: &Call<'_, M>,
+pub(crate) async fn incremental_alter_configs(
+    call: &Call<'_>,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
     let (local, stored): (Vec<_>, Vec<_>) = request
@@ -95,11 +95,7 @@ pub(crate) async fn incremental_alter_configs<M: Member>(
 }
 
 /// Asks the controller for everything that can be asked of it, in one call.
-async fn alter<M: Member>(
-    call: &Call<'_, M>,
-    wanted: Vec<Wanted>,
-    validate_only: bool,
-) -> Vec<Altered> {
+async fn alter(call: &Call<'_>, wanted: Vec<Wanted>, validate_only: bool) -> Vec<Altered> {
     let mut asked: Vec<_> =
         wanted.iter().filter_map(|one| one.alteration.as_ref().ok()).cloned().collect();
     for alteration in &mut asked {

@@ -17,8 +17,8 @@ use thalweg_metadata_core::access::{QuotaEntity, QuotaKind, SecurityChange, Secu
 use thalweg_rpc::Error;
 use thalweg_types::ErrorCode;
 
+use crate::Call;
 use crate::security_changes::{alter, refused, told};
-use crate::{Call, Member};
 
 // Values of `match_type`.
 const EXACT: i8 = 0;
@@ -57,8 +57,8 @@ pub(crate) fn describe_client_quotas(
     DescribeClientQuotasResponse { throttle_time_ms: 0, error_code, error_message, entries }
 }
 
-pub(crate) async fn alter_client_quotas<M: Member>(
-    call: &Call<'_, M>,
+pub(crate) async fn alter_client_quotas(
+    call: &Call<'_>,
     request: AlterClientQuotasRequest,
 ) -> AlterClientQuotasResponse {
     let mut seen = BTreeSet::new();

@@ -10,7 +10,7 @@ use thalweg_metadata_core::ConfigTarget;
 use thalweg_metadata_core::config::{Entry, Source, SourcedValue, describe_broker, topic_config};
 use thalweg_types::{ErrorCode, NodeId};
 
-use crate::{Call, Member, Refusal, loggers};
+use crate::{Call, Refusal, loggers};
 
 /// Kafka's numbers for what a config can belong to.
 pub(crate) const TOPIC: i8 = 2;
@@ -19,8 +19,8 @@ pub(crate) const BROKER_LOGGER: i8 = 8;
 pub(crate) const CLIENT_METRICS: i8 = 16;
 pub(crate) const GROUP: i8 = 32;
 
-pub(crate) async fn describe_configs<M: Member>(
-    call: &Call<'_, M>,
+pub(crate) async fn describe_configs(
+    call: &Call<'_>,
     request: &DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
     let mut results = Vec::with_capacity(request.resources.len());
@@ -40,8 +40,8 @@ pub(crate) async fn describe_configs<M: Member>(
     DescribeConfigsResponse { results, ..Default::default() }
 }
 
-async fn describe<M: Member>(
-    call: &Call<'_, M>,
+async fn describe(
+    call: &Call<'_>,
     resource: &DescribeConfigsResource,
     request: &DescribeConfigsRequest,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
@@ -61,10 +61,7 @@ async fn describe<M: Member>(
     Ok(configs)
 }
 
-async fn entries<M: Member>(
-    call: &Call<'_, M>,
-    target: &ConfigTarget,
-) -> Result<Vec<Entry>, Refusal> {
+async fn entries(call: &Call<'_>, target: &ConfigTarget) -> Result<Vec<Entry>, Refusal> {
     let image = call.member.image();
     let view = call.view(&image);
     if *target == ConfigTarget::Broker(view.me()) {

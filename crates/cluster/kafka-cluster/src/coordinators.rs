@@ -9,7 +9,7 @@ use thalweg_kafka::messages::find_coordinator::Coordinator;
 use thalweg_kafka::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use thalweg_types::{CoordinatorKey, ErrorCode, NodeId, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 
-use crate::{Call, Member, TRANSACTIONS_OFF, View};
+use crate::{Call, TRANSACTIONS_OFF, View};
 
 /// First version that asks for several coordinators at once (KIP-699).
 pub(crate) const MANY_KEYS_SINCE: i16 = 4;
@@ -26,8 +26,8 @@ const NO_COORDINATOR: &str = "no coordinator is currently available for this key
 const FINAL: ErrorCode = ErrorCode::ClusterAuthorizationFailed;
 const NO_SHARE_GROUPS: &str = "Thalweg does not support share groups";
 
-pub(crate) async fn find_coordinator<M: Member>(
-    call: &Call<'_, M>,
+pub(crate) async fn find_coordinator(
+    call: &Call<'_>,
     request: FindCoordinatorRequest,
 ) -> FindCoordinatorResponse {
     let version = call.context.api_version;
@@ -66,7 +66,7 @@ pub(crate) async fn find_coordinator<M: Member>(
 }
 
 /// Once there is somebody to write to it. What fails is answered by the image afterwards: nobody coordinates the key.
-async fn make_topic<M: Member>(call: &Call<'_, M>, topic: &str) {
+async fn make_topic(call: &Call<'_>, topic: &str) {
     let image = call.member.image();
     if image.topic(topic).is_some() || image.live_coordinators().next().is_none() {
         return;

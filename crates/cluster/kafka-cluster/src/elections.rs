@@ -9,7 +9,7 @@ use thalweg_metadata_core::{Image, PartitionReference};
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, LogIndex, PartitionIndex};
 
-use crate::{Call, Member, admin_code};
+use crate::{Call, admin_code};
 
 /// Values of `election_type`.
 const PREFERRED: i8 = 0;
@@ -22,8 +22,8 @@ const UNCLEAN_PER_CALL: usize = 1_000;
 /// What became of the election of one partition.
 type Elected = (PartitionReference, Result<(), Error>);
 
-pub(crate) async fn elect_leaders<M: Member>(
-    call: &Call<'_, M>,
+pub(crate) async fn elect_leaders(
+    call: &Call<'_>,
     request: ElectLeadersRequest,
 ) -> ElectLeadersResponse {
     let named: Option<Vec<_>> = request.topic_partitions.map(|topics| {
@@ -75,8 +75,8 @@ fn everything(image: &Image, election_type: i8) -> Vec<PartitionReference> {
     topics.collect()
 }
 
-async fn elect_preferred<M: Member>(
-    call: &Call<'_, M>,
+async fn elect_preferred(
+    call: &Call<'_>,
     wanted: &[PartitionReference],
 ) -> Result<Vec<Elected>, Error> {
     let mut elected = Vec::with_capacity(wanted.len());
@@ -91,8 +91,8 @@ async fn elect_preferred<M: Member>(
 }
 
 /// R14: who asks for this has chosen to go on with what is left; what that is, the controller finds out and says in its log.
-async fn elect_unclean<M: Member>(
-    call: &Call<'_, M>,
+async fn elect_unclean(
+    call: &Call<'_>,
     wanted: Vec<PartitionReference>,
 ) -> Result<Vec<Elected>, Error> {
     let wanted: Vec<_> = wanted.into_iter().collect::<BTreeSet<_>>().into_iter().collect();

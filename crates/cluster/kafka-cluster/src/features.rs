@@ -7,7 +7,7 @@ use thalweg_metadata_core::{FEATURES, FeatureUpdate, Image};
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, LogIndex};
 
-use crate::{Call, Member, admin_code};
+use crate::{Call, admin_code};
 
 /// Values of `upgrade_type`.
 const UPGRADE: i8 = 1;
@@ -32,8 +32,8 @@ pub fn features(image: &Image) -> Features {
     }
 }
 
-pub(crate) async fn update_features<M: Member>(
-    call: &Call<'_, M>,
+pub(crate) async fn update_features(
+    call: &Call<'_>,
     request: UpdateFeaturesRequest,
 ) -> UpdateFeaturesResponse {
     let (member, version) = (call.member, call.context.api_version);

@@ -35,6 +35,8 @@ mod view;
 
 use std::sync::Arc;
 
+use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use thalweg_controller_client::ControllerClient;
 use thalweg_kafka::messages::{
     DescribeLogDirsResponse, ListGroupsResponse, ListTransactionsResponse,
@@ -60,6 +62,7 @@ pub use view::{Listed, View};
 pub type Refusal = (ErrorCode, String);
 
 /// The node that answers.
+#[async_trait]
 pub trait Member: Send + Sync {
     /// The cluster as this node knows it.
     fn image(&self) -> Arc<Image>;
@@ -70,7 +73,7 @@ pub trait Member: Send + Sync {
     fn controller(&self) -> &ControllerClient;
 
     /// Waits, within bounds, until this node goes by the metadata up to `index`.
-    fn served(&self, index: LogIndex) -> impl Future<Output = ()> + Send;
+    async fn served(&self, index: LogIndex);
 
     /// Why this node cannot host its replicas of a topic, if it has any and cannot.
     fn hosting_failure(&self, _topic: &str) -> Option<Error> {
@@ -84,30 +87,27 @@ pub trait Member: Send + Sync {
     fn settings(&self) -> &StaticConfigs;
 
     /// The log directories that this node describes to clients of a listener, as it names them, each with its broker.
-    fn log_dirs(&self, _listener: &str) -> impl Future<Output = Vec<(NodeId, String)>> + Send {
-        async { Vec::new() }
+    async fn log_dirs(&self, _listener: &str) -> Vec<(NodeId, String)> {
+        Vec::new()
     }
 
     /// Every config of a resource, set or not.
-    fn describe_configs(
-        &self,
-        target: &ConfigTarget,
-    ) -> impl Future<Output = Result<Vec<Entry>, Refusal>> + Send;
+    async fn describe_configs(&self, target: &ConfigTarget) -> Result<Vec<Entry>, Refusal>;
 
     /// A producer id that nobody else has or had.
-    fn new_producer_id(&self) -> impl Future<Output = Result<ProducerId, Error>> + Send;
+    async fn new_producer_id(&self) -> Result<ProducerId, Error>;
 
     /// Milliseconds since 1970.
     fn now_ms(&self) -> i64;
 }
 
 /// One request at one node.
-struct Call<'a, M> {
-    member: &'a M,
+struct Call<'a> {
+    member: &'a dyn Member,
     context: &'a RequestContext,
 }
 
-impl<M: Member> Call<'_, M> {
+impl Call<'_> {
     /// The cluster as seen through the listener that was asked.
     fn view<'a>(&'a self, image: &'a Image) -> View<'a> {
         self.member.view(image, &self.context.caller.listener)
@@ -115,7 +115,16 @@ impl<M: Member> Call<'_, M> {
 }
 
 /// Answers any call that the node does not serve itself. For those about records, groups and transactions, the client is sent elsewhere.
-pub async fn answer<M: Member>(member: &M, context: &RequestContext, request: Request) -> Reply {
+#[inline(never)]
+pub fn answer<'a>(
+    member: &'a dyn Member,
+    context: &'a RequestContext,
+    request: Request,
+) -> BoxFuture<'a, Reply> {
+    Box::pin(dispatch(member, context, request))
+}
+
+async fn dispatch(member: &dyn Member, context: &RequestContext, request: Request) -> Reply {
     let (call, version) = (&Call { member, context }, context.api_version);
     match request {
         Request::Metadata(request) => metadata::metadata(call, request).await.into(),

@@ -8,10 +8,10 @@ use thalweg_kafka::messages::alter_replica_log_dirs::{
 use thalweg_kafka::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 use thalweg_types::{ErrorCode, PartitionIndex};
 
-use crate::{Call, Member};
+use crate::Call;
 
 pub(crate) async fn alter_replica_log_dirs(
-    call: &Call<'_, impl Member>,
+    call: &Call<'_>,
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
     let log_dirs = call.member.log_dirs(&call.context.caller.listener).await;

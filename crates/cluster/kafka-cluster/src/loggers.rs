@@ -5,13 +5,13 @@ use thalweg_kafka::messages::describe_configs::DescribeConfigsResourceResult;
 use thalweg_telemetry::{log_levels, set_log_levels};
 use thalweg_types::ErrorCode;
 
-use crate::{Call, Member, Refusal};
+use crate::{Call, Refusal};
 
 /// Kafka's number of this source of configs.
 const DYNAMIC_BROKER_LOGGER: i8 = 6;
 
 pub(crate) fn describe(
-    call: &Call<'_, impl Member>,
+    call: &Call<'_>,
     node: &str,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
     check_node(call, node)?;
@@ -25,7 +25,7 @@ pub(crate) fn describe(
 }
 
 pub(crate) fn alter(
-    call: &Call<'_, impl Member>,
+    call: &Call<'_>,
     node: &str,
     edits: Vec<(String, ConfigEdit)>,
     validate_only: bool,
@@ -43,7 +43,7 @@ pub(crate) fn alter(
         .map_err(|error| (ErrorCode::InvalidConfig, error.to_string()))
 }
 
-fn check_node(call: &Call<'_, impl Member>, node: &str) -> Result<(), Refusal> {
+fn check_node(call: &Call<'_>, node: &str) -> Result<(), Refusal> {
     let me = call.view(&call.member.image()).me();
     if node.parse() == Ok(me.0) {
         return Ok(());

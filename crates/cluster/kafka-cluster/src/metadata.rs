@@ -18,17 +18,14 @@ use thalweg_kafka::{KafkaString, Permit};
 use thalweg_metadata_core::{Image, Partition, Topic};
 use thalweg_types::{ErrorCode, NodeId, PartitionIndex, TopicId, TopicName};
 
-use crate::{Call, Listed, Member, Resource, View};
+use crate::{Call, Listed, Resource, View};
 
 /// The endpoint type that a client asks DescribeCluster for: brokers are 1, controllers 2 (KIP-919).
 const ENDPOINT_BROKERS: i8 = 1;
 
 const REFUSED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
 
-pub(crate) async fn metadata<M: Member>(
-    call: &Call<'_, M>,
-    request: MetadataRequest,
-) -> MetadataResponse {
+pub(crate) async fn metadata(call: &Call<'_>, request: MetadataRequest) -> MetadataResponse {
     let version = call.context.api_version;
     let topics = match request.topics {
         // Version 0 could not say "all" in any other way.
@@ -66,8 +63,8 @@ pub(crate) async fn metadata<M: Member>(
     }
 }
 
-pub(crate) fn describe_cluster<M: Member>(
-    call: &Call<'_, M>,
+pub(crate) fn describe_cluster(
+    call: &Call<'_>,
     request: &DescribeClusterRequest,
 ) -> DescribeClusterResponse {
     if request.endpoint_type != ENDPOINT_BROKERS {
@@ -114,10 +111,7 @@ fn each_once(mut wanted: Vec<MetadataRequestTopic>) -> Vec<MetadataRequestTopic>
 
 /// Creates the topics that are asked for by a valid name and do not exist. What fails is answered by the image afterwards: the topic
 /// is simply not there. Returns those that the client may see but not create.
-async fn create_missing<M: Member>(
-    call: &Call<'_, M>,
-    wanted: &[MetadataRequestTopic],
-) -> HashSet<String> {
+async fn create_missing(call: &Call<'_>, wanted: &[MetadataRequestTopic]) -> HashSet<String> {
     let (image, permit) = (call.member.image(), &call.context.permit);
     let (missing, forbidden): (Vec<TopicName>, Vec<TopicName>) = wanted
         .iter()

@@ -3,10 +3,10 @@
 use thalweg_kafka::messages::InitProducerIdResponse;
 use thalweg_types::ErrorCode;
 
+use crate::Call;
 use crate::refused::no_producer_id;
-use crate::{Call, Member};
 
-pub(crate) async fn init_producer_id<M: Member>(call: &Call<'_, M>) -> InitProducerIdResponse {
+pub(crate) async fn init_producer_id(call: &Call<'_>) -> InitProducerIdResponse {
     match call.member.new_producer_id().await {
         Ok(id) => {
             InitProducerIdResponse { producer_id: id.0, producer_epoch: 0, ..Default::default() }

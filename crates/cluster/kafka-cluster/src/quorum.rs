@@ -10,7 +10,7 @@ use thalweg_kafka::messages::{
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_types::{ErrorCode, NodeId, Uuid};
 
-use crate::{Call, Member, admin_code};
+use crate::{Call, admin_code};
 
 /// Kafka's name for the quorum's log, which has one partition.
 const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -18,8 +18,8 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Name of the listener of controllers, as Kafka's own configurations have it.
 const CONTROLLER_LISTENER: &str = "CONTROLLER";
 
-pub(crate) async fn describe_quorum<M: Member>(
-    call: &Call<'_, M>,
+pub(crate) async fn describe_quorum(
+    call: &Call<'_>,
     request: DescribeQuorumRequest,
 ) -> DescribeQuorumResponse {
     if !asks_for_metadata(&request.topics) {
@@ -134,8 +134,8 @@ fn uuid(bytes: &[u8]) -> Uuid {
     bytes.try_into().map(Uuid::from_bytes).unwrap_or_default()
 }
 
-pub(crate) async fn unregister_broker<M: Member>(
-    call: &Call<'_, M>,
+pub(crate) async fn unregister_broker(
+    call: &Call<'_>,
     request: &UnregisterBrokerRequest,
 ) -> UnregisterBrokerResponse {
     match call.member.controller().unregister_node(NodeId(request.broker_id)).await {

@@ -19,13 +19,13 @@ use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, LogIndex, NodeId, PartitionIndex};
 
 use crate::metadata::node_numbers;
-use crate::{Call, Member, admin_code};
+use crate::{Call, admin_code};
 
 /// Moves of one call to the controller.
 const MOVES_PER_CALL: usize = 5_000;
 
-pub(crate) async fn alter<M: Member>(
-    call: &Call<'_, M>,
+pub(crate) async fn alter(
+    call: &Call<'_>,
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
     let image = call.member.image();

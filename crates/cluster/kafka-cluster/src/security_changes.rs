@@ -6,11 +6,11 @@ use thalweg_metadata_core::access::{Altered, SecurityChange, SecurityRefusal};
 use thalweg_rpc::Error;
 use thalweg_types::ErrorCode;
 
-use crate::{Call, Member, admin_code};
+use crate::{Call, admin_code};
 
 /// One result for each item, in order. An item that is an error already keeps it.
-pub(crate) async fn alter<M: Member>(
-    call: &Call<'_, M>,
+pub(crate) async fn alter(
+    call: &Call<'_>,
     items: Vec<Result<SecurityChange, Error>>,
 ) -> Vec<Result<Altered, Error>> {
     let changes: Vec<_> = items.iter().flatten().take(FACTS_PER_REQUEST_MAX).cloned().collect();

@@ -19,7 +19,7 @@ use thalweg_metadata_core::config::describe_new_topic;
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, NodeId, PartitionIndex, TopicId};
 
-use crate::{Call, Member, admin_code};
+use crate::{Call, admin_code};
 use thalweg_controller_client::{Created, NewPartitions, NewTopic, TopicSelector};
 
 /// First version of DeleteTopics that may name topics by id.
@@ -28,8 +28,8 @@ pub(crate) const DELETE_BY_ID_SINCE: i16 = 6;
 /// Names and values, as the client gave them.
 type Configs = Vec<(String, Option<String>)>;
 
-pub(crate) async fn create_topics<M: Member>(
-    call: &Call<'_, M>,
+pub(crate) async fn create_topics(
+    call: &Call<'_>,
     request: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
     let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
@@ -63,8 +63,8 @@ pub(crate) async fn create_topics<M: Member>(
     CreateTopicsResponse { topics: topics.collect(), ..Default::default() }
 }
 
-pub(crate) async fn delete_topics<M: Member>(
-    call: &Call<'_, M>,
+pub(crate) async fn delete_topics(
+    call: &Call<'_>,
     request: DeleteTopicsRequest,
 ) -> DeleteTopicsResponse {
     let version = call.context.api_version;
@@ -113,8 +113,8 @@ pub(crate) async fn delete_topics<M: Member>(
     DeleteTopicsResponse { responses: responses.collect(), ..Default::default() }
 }
 
-pub(crate) async fn create_partitions<M: Member>(
-    call: &Call<'_, M>,
+pub(crate) async fn create_partitions(
+    call: &Call<'_>,
     request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
     let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
@@ -152,11 +152,7 @@ pub(crate) async fn create_partitions<M: Member>(
     CreatePartitionsResponse { results, ..Default::default() }
 }
 
-fn unless_unhosted<T>(
-    call: &Call<'_, impl Member>,
-    topic: &str,
-    result: Result<T, Error>,
-) -> Result<T, Error> {
+fn unless_unhosted<T>(call: &Call<'_>, topic: &str, result: Result<T, Error>) -> Result<T, Error> {
     result.and_then(|done| call.member.hosting_failure(topic).map_or(Ok(done), Err))
 }
 
@@ -203,8 +199,8 @@ fn nodes(ids: &[i32]) -> Vec<NodeId> {
     ids.iter().copied().map(NodeId).collect()
 }
 
-fn creatable_result<M: Member>(
-    call: &Call<'_, M>,
+fn creatable_result(
+    call: &Call<'_>,
     name: KafkaString,
     result: Result<(Created, Configs), Error>,
 ) -> CreatableTopicResult {
@@ -229,8 +225,8 @@ fn creatable_result<M: Member>(
 }
 
 /// The configs that the new topic has, or would have if it was only validated (KIP-525).
-fn effective_configs<M: Member>(
-    call: &Call<'_, M>,
+fn effective_configs(
+    call: &Call<'_>,
     created: &Created,
     configs: &Configs,
 ) -> Vec<CreatableTopicConfigs> {

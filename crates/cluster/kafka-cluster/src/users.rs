@@ -19,8 +19,8 @@ use thalweg_metadata_core::access::{SecurityChange, SecurityRefusal};
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, ScramMechanism};
 
+use crate::Call;
 use crate::security_changes::{alter, refused, told};
-use crate::{Call, Member};
 
 /// No user named means all.
 pub(crate) fn describe_credentials(
@@ -40,8 +40,8 @@ pub(crate) fn describe_credentials(
     DescribeUserScramCredentialsResponse { results: results.collect(), ..Default::default() }
 }
 
-pub(crate) async fn alter_credentials<M: Member>(
-    call: &Call<'_, M>,
+pub(crate) async fn alter_credentials(
+    call: &Call<'_>,
     request: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
     let deletions = request.deletions.iter().map(|it| (it.name.clone(), deletion(it)));

@@ -23,6 +23,7 @@ mod reads;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use futures_util::future::join_all;
 use thalweg_kafka::fetch::FetchMemory;
 use thalweg_metadata_core::ConfigTarget;
@@ -158,6 +159,7 @@ impl RoutedBrokers {
     }
 }
 
+#[async_trait]
 impl BrokerPort for RoutedBrokers {
     async fn produce(&self, call: ProduceCall) -> Result<Produced, Error> {
         self.produce_to(None, call).await

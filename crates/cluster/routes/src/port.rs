@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 
 use thalweg_kafka::{KafkaString, Request, Response};
@@ -24,6 +25,7 @@ use crate::maintenance::MaintenanceCall;
 use crate::transactions::{MarkerAuthor, PartitionProducers, ProducerFilter};
 
 /// The brokers of a cluster.
+#[async_trait]
 pub trait BrokerPort: Send + Sync + 'static {
     /// Appends one batch. The first poll of the future hands it over: of two calls for one partition, the one polled first is
     /// appended first. With `Acks::None` the future resolves after that, without offsets (`Offset::NONE`).
@@ -31,23 +33,20 @@ pub trait BrokerPort: Send + Sync + 'static {
     /// Other producers' batches may pass a transactional batch that waits for its coordinator. Such a batch is refused, definitely, with
     /// `NOT_ENOUGH_REPLICAS` if it may be sent again, `TRANSACTION_ABORTABLE` if its transaction must be aborted, and
     /// `INVALID_PRODUCER_EPOCH` or `INVALID_PRODUCER_ID_MAPPING` if its producer is fenced.
-    fn produce(&self, call: ProduceCall) -> impl Future<Output = Result<Produced, Error>> + Send;
+    async fn produce(&self, call: ProduceCall) -> Result<Produced, Error>;
 
     /// Reads from several partitions, waiting for `min_bytes` at most `max_wait`. An error of one partition is in its place in the
     /// answer (and ends the wait); answers come in the order of the call.
-    fn fetch(
-        &self,
-        call: FetchCall,
-    ) -> impl Future<Output = Result<Vec<FetchedPartition>, Error>> + Send;
+    async fn fetch(&self, call: FetchCall) -> Result<Vec<FetchedPartition>, Error>;
 
     /// Finds an offset; `None` if no record matches.
-    fn list_offset(
+    async fn list_offset(
         &self,
         topic: TopicName,
         partition: PartitionIndex,
         at: OffsetQuery,
         isolation: IsolationLevel,
-    ) -> impl Future<Output = Result<Option<ListedOffset>, Error>> + Send;
+    ) -> Result<Option<ListedOffset>, Error>;
 
     /// Ends a transaction in one partition. Resolves when the marker is committed there, also if it was written before (X4). Follows
     /// leader changes for a limited time. Calling again does no harm.
@@ -60,61 +59,46 @@ pub trait BrokerPort: Send + Sync + 'static {
     /// | `INVALID_REQUEST`, `INVALID_TOPIC_EXCEPTION` | Nobody may write this marker, or none to this topic. |
     /// | `INVALID_TXN_STATE` | The author is an operator, and the producer has no open transaction there. |
     /// | any other | Call again. |
-    fn write_marker(
+    async fn write_marker(
         &self,
         at: TopicPartition,
         marker: Marker,
         author: MarkerAuthor,
-    ) -> impl Future<Output = Result<(), Error>> + Send;
+    ) -> Result<(), Error>;
 
     /// The producers of partitions, from their leaders, in the order of the call.
-    fn describe_producers(
+    async fn describe_producers(
         &self,
         partitions: Vec<TopicPartition>,
         filter: ProducerFilter,
-    ) -> impl Future<Output = Vec<Result<PartitionProducers, Error>>> + Send;
+    ) -> Vec<Result<PartitionProducers, Error>>;
 
     /// Every config of a resource, set or not; those of a broker are known to that broker alone.
-    fn describe_configs(
-        &self,
-        target: ConfigTarget,
-    ) -> impl Future<Output = Result<Vec<Entry>, Error>> + Send;
+    async fn describe_configs(&self, target: ConfigTarget) -> Result<Vec<Entry>, Error>;
 
     /// Waits, for a limited time, until the live brokers have applied the metadata up to `index`.
-    fn served(&self, index: LogIndex) -> impl Future<Output = ()> + Send;
+    async fn served(&self, index: LogIndex);
 
     /// Why a broker in this process cannot host a topic that the metadata has from `index` on, if it cannot. Waits until it has tried.
-    fn hosting_failure(
-        &self,
-        _topic: &str,
-        _index: LogIndex,
-    ) -> impl Future<Output = Option<Error>> + Send {
-        std::future::ready(None)
+    async fn hosting_failure(&self, _topic: &str, _index: LogIndex) -> Option<Error> {
+        None
     }
 
     /// Describes a broker's log directory and process; with `sizes` also the size of each replica.
-    fn describe_storage(
-        &self,
-        broker: NodeId,
-        sizes: bool,
-    ) -> impl Future<Output = Result<BrokerStorage, Error>> + Send;
+    async fn describe_storage(&self, broker: NodeId, sizes: bool) -> Result<BrokerStorage, Error>;
 
     /// Starts work on a broker's replicas without waiting for it. Returns their state just before, in the order of the call.
-    fn maintain_replicas(
+    async fn maintain_replicas(
         &self,
         broker: NodeId,
         call: MaintenanceCall,
-    ) -> impl Future<Output = Result<Vec<ReplicaStatus>, Error>> + Send;
+    ) -> Result<Vec<ReplicaStatus>, Error>;
 
     /// A new identity for an idempotent producer.
-    fn init_producer(
-        &self,
-    ) -> impl Future<Output = Result<(ProducerId, ProducerEpoch), Error>> + Send;
+    async fn init_producer(&self) -> Result<(ProducerId, ProducerEpoch), Error>;
 }
 
 /// The coordinators of a cluster. Calls and answers are Kafka's messages.
-///
-/// Used as a trait object, unlike [`BrokerPort`]: boxing a future is cheap compared with a group call.
 pub trait CoordinatorPort: Send + Sync + 'static {
     /// Asks the coordinator of `key`. A call of a group's member may be answered as late as its rebalance ends; dropping the future
     /// withdraws it. Refusals of the coordinator itself, `NOT_COORDINATOR` among them, are in the response; the error says that none came.

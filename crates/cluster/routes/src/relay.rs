@@ -11,6 +11,7 @@ mod turns;
 use std::fmt;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use thalweg_kafka::{Reply, Request, RequestContext};
 use thalweg_kafka_cluster::{Member, is_transaction_call};
 use thalweg_metadata_core::Image;
@@ -37,9 +38,19 @@ impl Relay {
     }
 
     /// Answers a request that it [takes](Self::takes). `member` is the node that was asked.
-    pub async fn answer(
+    #[inline(never)]
+    pub fn answer<'a>(
+        &'a self,
+        member: &'a dyn Member,
+        context: &'a RequestContext,
+        request: Request,
+    ) -> BoxFuture<'a, Reply> {
+        Box::pin(self.forward(member, context, request))
+    }
+
+    async fn forward(
         &self,
-        member: &impl Member,
+        member: &dyn Member,
         context: &RequestContext,
         request: Request,
     ) -> Reply {

@@ -14,6 +14,7 @@ use crate::codec::KafkaString;
 use crate::fetch::Hurry;
 use crate::messages::{ApiKey, Request, Response};
 use crate::permit::Permit;
+use crate::throttle::Answering;
 
 /// Who asks what, and where. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -101,6 +102,36 @@ pub trait Backend: Send + Sync + 'static {
         context: RequestContext,
         request: Request,
     ) -> impl Future<Output = Reply> + Send;
+}
+
+/// A [`Backend`] as a trait object, so that the listener is compiled once. Only here is a request's future boxed: backends that wrap
+/// each other cost no further allocation.
+pub(crate) trait DynBackend: Send + Sync {
+    fn apis(&self) -> &ApiTable;
+
+    fn features(&self) -> Features;
+
+    fn is_short_of_memory(&self) -> bool;
+
+    fn handle(self: Arc<Self>, context: RequestContext, request: Request) -> Answering;
+}
+
+impl<B: Backend> DynBackend for B {
+    fn apis(&self) -> &ApiTable {
+        Backend::apis(self)
+    }
+
+    fn features(&self) -> Features {
+        Backend::features(self)
+    }
+
+    fn is_short_of_memory(&self) -> bool {
+        Backend::is_short_of_memory(self)
+    }
+
+    fn handle(self: Arc<Self>, context: RequestContext, request: Request) -> Answering {
+        Box::pin(async move { Backend::handle(&self, context, request).await })
+    }
 }
 
 /// Polls all of them in their order before it waits for any. Where the first poll of each takes its place in a queue, all of a request have theirs

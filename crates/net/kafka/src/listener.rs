@@ -44,7 +44,7 @@ use tokio::task::JoinSet;
 pub use counters::{Counters, CountersSnapshot};
 pub use wire::ByteStream;
 
-use crate::backend::Backend;
+use crate::backend::{Backend, DynBackend};
 use crate::throttle::Quotas;
 use accept::Acceptor;
 use memory::RequestMemory;
@@ -171,8 +171,8 @@ impl ListenerHandle {
 }
 
 /// What all connections of a listener share.
-struct Shared<B> {
-    backend: Arc<B>,
+struct Shared {
+    backend: Arc<dyn DynBackend>,
     options: ListenerOptions,
     counters: Arc<Counters>,
     log_limit: LogLimit,
@@ -197,9 +197,9 @@ struct Accepted {
 }
 
 /// Binds the address and starts the threads; returns when clients can connect.
-pub fn start<B: Backend>(
+pub fn start(
     options: ListenerOptions,
-    backend: Arc<B>,
+    backend: Arc<impl Backend>,
 ) -> Result<ListenerHandle, StartError> {
     Bound::new(options.address)?.start(options, backend)
 }
@@ -210,9 +210,9 @@ pub fn start<B: Backend>(
 /// # Panics
 ///
 /// When called outside a tokio runtime.
-pub fn start_local<B: Backend, S: ByteStream>(
+pub fn start_local<S: ByteStream>(
     options: ListenerOptions,
-    backend: Arc<B>,
+    backend: Arc<impl Backend>,
     incoming: impl Stream<Item = (S, SocketAddr)> + Send + 'static,
 ) -> ListenerHandle {
     let entrance = Arc::new(Entrance { name: options.name.clone(), tls: None, policy: None });
@@ -259,10 +259,10 @@ impl Bound {
     }
 
     /// Starts the threads; `options.address` has been dealt with.
-    pub fn start<B: Backend>(
+    pub fn start(
         self,
         options: ListenerOptions,
-        backend: Arc<B>,
+        backend: Arc<impl Backend>,
     ) -> Result<ListenerHandle, StartError> {
         let listener =
             Listener { name: options.name.clone(), bound: self, tls: None, policy: None };
@@ -271,10 +271,18 @@ impl Bound {
 }
 
 /// Serves all of `listeners` on one set of threads. They replace `options.name` and `options.address`.
-pub fn start_several<B: Backend>(
+pub fn start_several(
     listeners: Vec<Listener>,
     options: ListenerOptions,
-    backend: Arc<B>,
+    backend: Arc<impl Backend>,
+) -> Result<ListenerHandle, StartError> {
+    start_threads(listeners, options, backend)
+}
+
+fn start_threads(
+    listeners: Vec<Listener>,
+    options: ListenerOptions,
+    backend: Arc<dyn DynBackend>,
 ) -> Result<ListenerHandle, StartError> {
     let local_addr = listeners.first().map_or(options.address, |first| first.bound.local_addr);
     let mut sockets = Vec::with_capacity(listeners.len());
@@ -298,11 +306,11 @@ pub fn start_several<B: Backend>(
 }
 
 /// Connects the parts of a listener. None of them runs yet.
-fn assemble<B>(
+fn assemble(
     local_addr: SocketAddr,
     options: ListenerOptions,
-    backend: Arc<B>,
-) -> (ListenerHandle, Acceptor, Vec<EventLoop<B>>) {
+    backend: Arc<dyn DynBackend>,
+) -> (ListenerHandle, Acceptor, Vec<EventLoop>) {
     let (stop, stopped) = watch::channel(false);
     let (ending, ended) = mpsc::channel(1);
     let counters = Arc::new(Counters::default());
@@ -342,15 +350,15 @@ fn bind(address: SocketAddr) -> io::Result<Socket> {
 }
 
 /// Serves a share of the connections, on a thread of its own or as a task.
-struct EventLoop<B> {
+struct EventLoop {
     inbox: mpsc::Receiver<Accepted>,
-    shared: Arc<Shared<B>>,
+    shared: Arc<Shared>,
     stopped: watch::Receiver<bool>,
     /// Dropped when the loop ends.
     _ending: mpsc::Sender<()>,
 }
 
-impl<B: Backend> EventLoop<B> {
+impl EventLoop {
     /// One loop of a listener also runs `accept`.
     async fn serve(mut self, accept: Option<impl Future<Output = ()> + Send + 'static>) {
         let mut connections = JoinSet::new();

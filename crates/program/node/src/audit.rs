@@ -21,7 +21,7 @@ pub(super) fn start(
     node: String,
     feed: &Feed,
     controller: &ControllerClient,
-    brokers: Arc<impl BrokerPort>,
+    brokers: Arc<dyn BrokerPort>,
 ) -> Writer {
     let (feed, controller) = (feed.clone(), controller.clone());
     let parts =

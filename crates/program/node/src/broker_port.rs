@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use thalweg_broker::error::{AppendError, FetchError, ProduceError, Unknown};
 use thalweg_broker::fetch::{self, list_offset};
 use thalweg_broker::{Broker, Condition, Partition, TopicRef};
@@ -55,6 +56,7 @@ impl LocalBroker {
     }
 }
 
+#[async_trait]
 impl BrokerPort for LocalBroker {
     async fn produce(&self, call: ProduceCall) -> Result<Produced, Error> {
         let ProduceCall {

@@ -88,7 +88,7 @@ impl Composition for Gateway {
         let session = Arc::new(NodeSession::start(client.clone(), feed.clone(), options));
         let registered = session.registered().await.map_err(StartError::Registration)?;
         let node = format!("gateway-{}", registered.node_id);
-        let audit = audit::start(&machine, node, &feed, &client, Arc::clone(&brokers));
+        let audit = audit::start(&machine, node, &feed, &client, Arc::clone(&brokers) as _);
         machine.check_session(&session);
         machine.authorizer(&feed).require_contact(session.contact());
         let parts = KafkaParts {
@@ -196,10 +196,10 @@ pub(super) fn listen(settings: &Settings, bound: TcpSocket) -> Result<TcpListene
 }
 
 /// How the gRPC services reach the cluster.
-pub(super) struct Cluster<B> {
+pub(super) struct Cluster {
     pub(super) controller: LeaderChannel,
     pub(super) feed: Feed,
-    pub(super) broker: Arc<B>,
+    pub(super) broker: Arc<dyn BrokerPort>,
     pub(super) coordinators: Arc<dyn CoordinatorPort>,
     /// A registration that ends with this process.
     pub(super) session: Arc<NodeSession>,
@@ -209,7 +209,7 @@ pub(super) struct Cluster<B> {
 pub(super) async fn serve(
     settings: &Settings,
     listener: TcpListener,
-    cluster: Cluster<impl BrokerPort>,
+    cluster: Cluster,
     machine: &Machine,
 ) -> Result<GatewayHandle, StartError> {
     let Cluster { controller, feed, broker, coordinators, session } = cluster;

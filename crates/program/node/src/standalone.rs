@@ -137,7 +137,8 @@ impl Composition for Standalone {
             &machine,
         )?;
         let port = Arc::new(LocalBroker::new(Arc::clone(&broker)));
-        let audit = audit::start(&machine, "standalone".into(), &feed, &client, Arc::clone(&port));
+        let audit =
+            audit::start(&machine, "standalone".into(), &feed, &client, Arc::clone(&port) as _);
         let cluster = gateway::Cluster {
             controller: channel.into(),
             feed: feed.clone(),

@@ -88,9 +88,8 @@ impl Backend for KafkaBackend {
             Request::DescribeProducers(request) => {
                 producers::describe_producers(broker, request).await.into()
             }
-            // Boxed, so that produce requests and fetches do not carry its size.
             request if is_relayed(broker, &request) => {
-                Box::pin(self.relay.answer(broker, context, request)).await
+                self.relay.answer(broker, context, request).await
             }
             request => kafka_cluster::answer(broker, context, request).await,
         }

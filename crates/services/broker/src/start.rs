@@ -12,6 +12,7 @@ mod registration;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use thalweg_env::Clock;
 use thalweg_metadata_core::{Descent, Image};
 use thalweg_metadata_feed::Feed;
@@ -90,7 +91,12 @@ pub struct Parts {
 
 impl Broker {
     /// Registers, for which it waits as long as no controller takes it, and returns when every partition led here is served.
-    pub async fn start(parts: Parts) -> Result<Arc<Self>, StartError> {
+    #[inline(never)]
+    pub fn start(parts: Parts) -> BoxFuture<'static, Result<Arc<Self>, StartError>> {
+        Box::pin(Self::register_and_host(parts))
+    }
+
+    async fn register_and_host(parts: Parts) -> Result<Arc<Self>, StartError> {
         let Parts { mut options, log_dir, events, feed, controller, verifier, metrics, clock } =
             parts;
         let meta = log_dir.meta();

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use thalweg_env::fs::Fs;
 use thalweg_env::{Clock, Random, SystemClock};
 use thalweg_metadata_core::access::{CredentialPolicy, FirstUser, SaltSecret, SecurityRefusal};
@@ -182,7 +183,12 @@ impl StandingWatch {
 impl Controller {
     /// Starts the controller. A quorum of one takes up work, a new directory as a new cluster, and calls can be served on return. One of
     /// several returns at once: it must be served for the others to find it, and takes part when [`Handle::join`] has ended.
-    pub async fn start(options: ControllerOptions) -> Result<Handle, StartError> {
+    #[inline(never)]
+    pub fn start(options: ControllerOptions) -> BoxFuture<'static, Result<Handle, StartError>> {
+        Box::pin(Self::open_quorum(options))
+    }
+
+    async fn open_quorum(options: ControllerOptions) -> Result<Handle, StartError> {
         let credentials = options.credential_policy().map_err(StartError::FirstUser)?;
         let (machine, state) = Machine::new(options.features);
         let is_alone = options.voters.is_empty();
@@ -263,7 +269,12 @@ impl Handle {
 
     /// Returns when this controller has a part in a quorum, which it makes with the others if there is none, and a leader is known. Until
     /// then its services must be served, and after an error the controller must be shut down. Waits as long as it takes.
-    pub async fn join(&self) -> Result<(), StartError> {
+    #[inline(never)]
+    pub fn join(&self) -> BoxFuture<'_, Result<(), StartError>> {
+        Box::pin(self.form_and_await_leader())
+    }
+
+    async fn form_and_await_leader(&self) -> Result<(), StartError> {
         if !self.voters.is_empty() {
             self.quorum.form(&self.voters).await?;
         }
@@ -306,7 +317,12 @@ impl Handle {
     }
 
     /// Ends the watchers' streams, refuses further calls, lets the decision under way finish, and closes the quorum's files.
-    pub async fn shutdown(self) {
+    #[inline(never)]
+    pub fn shutdown(self) -> BoxFuture<'static, ()> {
+        Box::pin(self.finish_and_close())
+    }
+
+    async fn finish_and_close(self) {
         let Self { server, quorum, stopping, mut task, .. } = self;
         stopping.send_replace(true);
         drop(server);

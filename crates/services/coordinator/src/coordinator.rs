@@ -5,6 +5,7 @@ mod transactions;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use thalweg_controller_client::{ControllerClient, NewTopic, NodeSession, Standing};
 use thalweg_coordinator_runtime::Lease;
@@ -145,13 +146,14 @@ impl Coordinator {
     }
 
     /// Answers a Kafka call about groups or transactions on behalf of `client`; `None` for every other call.
-    pub async fn answer(
-        &self,
-        client: &ClientRef,
+    #[inline(never)]
+    pub fn answer<'a>(
+        &'a self,
+        client: &'a ClientRef,
         version: i16,
         request: thalweg_kafka::Request,
-    ) -> Option<thalweg_kafka::Response> {
-        crate::kafka::answer(self, client, version, request).await
+    ) -> BoxFuture<'a, Option<thalweg_kafka::Response>> {
+        Box::pin(crate::kafka::answer(self, client, version, request))
     }
 
     /// For the only coordinator of a process: waits, within bounds, until it serves the key. The first time, its topic is made.

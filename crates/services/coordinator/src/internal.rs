@@ -18,7 +18,6 @@ use tonic::{Request, Response, Status};
 
 use crate::coordinator::Coordinator;
 use crate::group_markers;
-use crate::kafka::answer;
 
 /// Calls at a time that the listener this is mounted on should take. Every member that waits for others behind a broker or gateway is one.
 pub const CALLS_MAX: usize = 48 * 1024;
@@ -88,7 +87,7 @@ impl proto::coordinator_server::Coordinator for InternalService {
         }
         let _place = self.place_for(&request)?;
         let response =
-            answer(&self.coordinator, &client, version, request).await.ok_or_else(|| {
+            self.coordinator.answer(&client, version, request).await.ok_or_else(|| {
                 Error::invalid_request(format!("API key {api_key} needs a transactional id here"))
             })?;
         let mut writer = Writer::new();

@@ -55,7 +55,7 @@ impl Backend for KafkaBackend {
     async fn handle(self: &Arc<Self>, context: RequestContext, request: Request) -> Reply {
         if is_coordinated(&request) {
             let client = client_of(&context);
-            return match answer(&self.coordinator, &client, context.api_version, request).await {
+            return match self.coordinator.answer(&client, context.api_version, request).await {
                 Some(response) => Reply::Response(response),
                 None => Reply::Close,
             };

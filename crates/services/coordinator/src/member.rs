@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use thalweg_controller_client::ControllerClient;
 use thalweg_kafka_cluster::{Member, Refusal, View};
 use thalweg_metadata_core::config::{Entry, StaticConfigs};
@@ -17,6 +18,7 @@ use crate::coordinator::Coordinator;
 /// Longest wait for this node's metadata. One that takes longer is behind for everybody.
 const SERVED_WAIT_MAX: Duration = Duration::from_secs(5);
 
+#[async_trait]
 impl Member for Coordinator {
     fn image(&self) -> Arc<Image> {
         self.feed.image()

@@ -16,7 +16,6 @@ mod unclean;
 use std::sync::Arc;
 
 use thalweg_proto::admin::v1 as proto;
-use thalweg_routes::BrokerPort;
 use thalweg_routes::maintenance::Maintenance;
 use thalweg_rpc::context_of;
 use thalweg_types::access::Operation::{Alter, Delete, Describe};
@@ -30,10 +29,10 @@ pub(crate) use describe::count_partitions;
 const TOPICS_MAX: usize = 1_000;
 
 /// Implements `thalweg.admin.v1.Admin`.
-pub(crate) struct AdminService<B>(pub(crate) Arc<Shared<B>>);
+pub(crate) struct AdminService(pub(crate) Arc<Shared>);
 
 #[tonic::async_trait]
-impl<B: BrokerPort> proto::admin_server::Admin for AdminService<B> {
+impl proto::admin_server::Admin for AdminService {
     async fn create_topics(
         &self,
         request: Request<proto::CreateTopicsRequest>,

@@ -14,7 +14,6 @@ use std::sync::Arc;
 
 use futures_util::stream::BoxStream;
 use thalweg_proto::consumer::v1 as proto;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::context_of;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -23,10 +22,10 @@ use crate::shared::Shared;
 pub(crate) use commit::check_commit;
 
 /// Implements `thalweg.consumer.v1.Consumer`.
-pub(crate) struct ConsumerService<B>(pub(crate) Arc<Shared<B>>);
+pub(crate) struct ConsumerService(pub(crate) Arc<Shared>);
 
 #[tonic::async_trait]
-impl<B: BrokerPort> proto::consumer_server::Consumer for ConsumerService<B> {
+impl proto::consumer_server::Consumer for ConsumerService {
     async fn fetch(
         &self,
         request: Request<proto::FetchRequest>,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use thalweg_kafka::messages::{Request, Response};
 use thalweg_proto::admin::v1 as proto;
-use thalweg_routes::{BrokerPort, ClientRef};
+use thalweg_routes::ClientRef;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{CoordinatorKey, ErrorCode, NodeId, Outcome};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -27,8 +27,8 @@ pub(crate) const ANSWER_WAIT_MAX: Duration = Duration::from_secs(30);
 const CLIENT_ID: &str = "thalweg-gateway";
 
 /// Asks the coordinator of `key` for a caller that is not a member, and goes on asking while it only says that it is not the one, or not ready yet.
-pub(crate) async fn ask<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(crate) async fn ask(
+    shared: &Shared,
     key: CoordinatorKey<'_>,
     request: impl Into<Request>,
     version: i16,
@@ -39,8 +39,8 @@ pub(crate) async fn ask<B: BrokerPort>(
 }
 
 /// Asks every live coordinator once.
-pub(crate) async fn ask_each<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(crate) async fn ask_each(
+    shared: &Shared,
     request: impl Into<Request>,
     version: i16,
     context: &CallContext,
@@ -76,8 +76,8 @@ impl Answer {
 }
 
 /// Like [`ask`], for any client; an answer may take `answer_wait_max`.
-pub(crate) async fn ask_as<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(crate) async fn ask_as(
+    shared: &Shared,
     call: Call<'_>,
     answer_wait_max: Duration,
 ) -> Result<Answer, Error> {

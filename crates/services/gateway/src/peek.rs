@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use thalweg_routes::{Bounds, BrokerPort, FetchCall, FetchPartition, Wanted};
+use thalweg_routes::{Bounds, FetchCall, FetchPartition, Wanted};
 use thalweg_rpc::Error;
 use thalweg_types::{IsolationLevel, LeaderEpoch, Offset, Timestamp};
 
@@ -22,8 +22,8 @@ pub(crate) struct First {
     pub(crate) age_ms: Option<i64>,
 }
 
-pub(crate) async fn first_record<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(crate) async fn first_record(
+    shared: &Shared,
     name: &Name,
     mut from: Offset,
     isolation: IsolationLevel,

@@ -16,7 +16,6 @@ use std::sync::Arc;
 
 use futures_util::stream::BoxStream;
 use thalweg_proto::producer::v1 as proto;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error, context_of};
 use thalweg_types::access::Operation::Write;
 use tonic::{Request, Response, Status, Streaming};
@@ -27,7 +26,7 @@ use batches::Part;
 use order::Order;
 
 /// Implements `thalweg.producer.v1.Producer`.
-pub(crate) struct ProducerService<B>(pub(crate) Arc<Shared<B>>);
+pub(crate) struct ProducerService(pub(crate) Arc<Shared>);
 
 /// A request turned into batches that can be handed to brokers.
 struct Plan {
@@ -38,7 +37,7 @@ struct Plan {
 }
 
 #[tonic::async_trait]
-impl<B: BrokerPort> proto::producer_server::Producer for ProducerService<B> {
+impl proto::producer_server::Producer for ProducerService {
     async fn produce(
         &self,
         request: Request<proto::ProduceRequest>,
@@ -102,8 +101,8 @@ impl<B: BrokerPort> proto::producer_server::Producer for ProducerService<B> {
 }
 
 /// Everything that comes before the first byte is handed over; an error here means nothing was applied.
-async fn plan<B: BrokerPort>(
-    shared: &Shared<B>,
+async fn plan(
+    shared: &Shared,
     request: proto::ProduceRequest,
     context: &CallContext,
 ) -> Result<Plan, Error> {

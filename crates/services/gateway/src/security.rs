@@ -15,7 +15,6 @@ use thalweg_login::Authenticator;
 use thalweg_metadata_core::access::{Altered, Rule, SecurityChange, SecurityFact};
 use thalweg_metadata_core::{Image, Record};
 use thalweg_proto::security::v1 as proto;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error, context_of};
 use thalweg_types::ErrorCode;
 use tonic::{Request, Response, Status};
@@ -26,8 +25,8 @@ use crate::shared::Shared;
 const CHANGES_MAX: usize = 1_000;
 
 /// Implements `thalweg.security.v1.Security`.
-pub(crate) struct SecurityService<B> {
-    pub(crate) shared: Arc<Shared<B>>,
+pub(crate) struct SecurityService {
+    pub(crate) shared: Arc<Shared>,
     /// Knows who may send a password. Without one, nobody may.
     pub(crate) authenticator: Option<Authenticator>,
 }
@@ -35,7 +34,7 @@ pub(crate) struct SecurityService<B> {
 type Answer<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
-impl<B: BrokerPort> proto::security_server::Security for SecurityService<B> {
+impl proto::security_server::Security for SecurityService {
     async fn who_am_i(
         &self,
         request: Request<proto::WhoAmIRequest>,
@@ -195,8 +194,8 @@ fn authorization_change(
 }
 
 /// One result for each change. Returns once this node has applied them.
-async fn alter<B: BrokerPort>(
-    shared: &Shared<B>,
+async fn alter(
+    shared: &Shared,
     changes: Vec<SecurityChange>,
     context: &CallContext,
 ) -> Result<Vec<Result<Altered, Error>>, Error> {
@@ -205,8 +204,8 @@ async fn alter<B: BrokerPort>(
     Ok(answer.items)
 }
 
-async fn alter_one<B: BrokerPort>(
-    shared: &Shared<B>,
+async fn alter_one(
+    shared: &Shared,
     change: SecurityChange,
     context: &CallContext,
 ) -> Result<Altered, Error> {

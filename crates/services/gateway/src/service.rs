@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use thalweg_access::Authorizer;
 use thalweg_login::Authenticator;
 use thalweg_metadata_core::Endpoint;
@@ -12,7 +13,6 @@ use thalweg_proto::admin::v1::admin_server::AdminServer;
 use thalweg_proto::consumer::v1::consumer_server::ConsumerServer;
 use thalweg_proto::producer::v1::producer_server::ProducerServer;
 use thalweg_proto::security::v1::security_server::SecurityServer;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::{
     MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, Routes, Server, ServerHandle, ServerOptions,
 };
@@ -79,19 +79,28 @@ pub struct GatewayHandle {
 
 impl Gateway {
     /// Binds `address` (port 0: any free one) and serves there. Must be called within a tokio runtime, which then does the work.
-    pub async fn serve<B: BrokerPort>(
+    pub async fn serve(
         address: SocketAddr,
         options: GatewayOptions,
-        parts: Parts<B>,
+        parts: Parts,
     ) -> Result<GatewayHandle, StartError> {
         Self::serve_on(TcpListener::bind(address).await?, options, parts).await
     }
 
     /// Serves on a listener that is already bound.
-    pub async fn serve_on<B: BrokerPort>(
+    #[inline(never)]
+    pub fn serve_on(
         listener: TcpListener,
         options: GatewayOptions,
-        parts: Parts<B>,
+        parts: Parts,
+    ) -> BoxFuture<'static, Result<GatewayHandle, StartError>> {
+        Box::pin(Self::start_services(listener, options, parts))
+    }
+
+    async fn start_services(
+        listener: TcpListener,
+        options: GatewayOptions,
+        parts: Parts,
     ) -> Result<GatewayHandle, StartError> {
         let local_addr = listener.local_addr()?;
         let (stopping, stopped) = watch::channel(false);
@@ -137,10 +146,7 @@ impl GatewayHandle {
 }
 
 /// The public services, each with the limits and compressions of the edge.
-fn services<B: BrokerPort>(
-    shared: &Arc<Shared<B>>,
-    authenticator: Option<Authenticator>,
-) -> Routes {
+fn services(shared: &Arc<Shared>, authenticator: Option<Authenticator>) -> Routes {
     let producer = ProducerServer::new(ProducerService(Arc::clone(shared)))
         .max_decoding_message_size(REQUEST_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)

@@ -23,8 +23,8 @@ use controller::controller_client::ControllerClient;
 const OWN_CHANGE_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The parts a gateway is made of.
-pub struct Parts<B> {
-    pub broker: Arc<B>,
+pub struct Parts {
+    pub broker: Arc<dyn BrokerPort>,
     pub coordinators: Arc<dyn CoordinatorPort>,
     /// The metadata this node follows.
     pub feed: Feed,
@@ -40,8 +40,8 @@ pub struct Parts<B> {
     pub audit: Recorder,
 }
 
-pub(crate) struct Shared<B> {
-    pub(crate) broker: Arc<B>,
+pub(crate) struct Shared {
+    pub(crate) broker: Arc<dyn BrokerPort>,
     pub(crate) coordinators: Arc<dyn CoordinatorPort>,
     pub(crate) feed: Feed,
     pub(crate) authorizer: Authorizer,
@@ -59,9 +59,9 @@ pub(crate) struct Shared<B> {
     pub(crate) stopping: watch::Receiver<bool>,
 }
 
-impl<B: BrokerPort> Shared<B> {
+impl Shared {
     pub(crate) fn new(
-        parts: Parts<B>,
+        parts: Parts,
         leader_wait_max: Duration,
         stopping: watch::Receiver<bool>,
     ) -> Self {

@@ -36,7 +36,7 @@ use super::unsent::{UnsentShare, has_small_answer};
 use super::wire::Wire;
 use super::write_queue::WriteQueue;
 use super::{Accepted, Shared};
-use crate::backend::{Backend, Reply};
+use crate::backend::Reply;
 use crate::fetch::Hurry;
 use crate::messages::{ApiKey, Request};
 use throttling::Throttling;
@@ -52,8 +52,8 @@ const GATHERED_BYTES_MAX: usize = 256 * 1024;
 
 type Answer = BoxFuture<'static, Reply>;
 
-struct Connection<B> {
-    shared: Arc<Shared<B>>,
+struct Connection {
+    shared: Arc<Shared>,
     wire: Wire,
     client: Client,
     /// `None` on a listener without SASL.
@@ -137,9 +137,9 @@ fn poll_answer(answer: &mut Answer, key: ApiKey, wakers: Wakers<'_>) -> Poll<Rep
 }
 
 /// Serves the connection to its end.
-pub(super) async fn serve<B: Backend>(
+pub(super) async fn serve(
     accepted: Accepted,
-    shared: Arc<Shared<B>>,
+    shared: Arc<Shared>,
     mut stopped: watch::Receiver<bool>,
 ) {
     let Accepted { entrance, wire, peer, number, mut place } = accepted;
@@ -218,7 +218,7 @@ pub(super) async fn serve<B: Backend>(
     }
 }
 
-impl<B: Backend> Connection<B> {
+impl Connection {
     /// Ready when the connection is to be closed: everything answered, or broken.
     fn poll(&mut self, wakers: Wakers<'_>) -> Poll<io::Result<()>> {
         let context = &mut Context::from_waker(wakers.home);

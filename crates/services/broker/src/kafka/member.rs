@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use thalweg_controller_client::ControllerClient;
 use thalweg_kafka_cluster::{Member, Refusal, View};
 use thalweg_metadata_core::config::{Entry, StaticConfigs};
@@ -12,6 +13,7 @@ use thalweg_types::{LogIndex, NodeId, ProducerId};
 use super::log_dirs::absolute;
 use crate::broker::Broker;
 
+#[async_trait]
 impl Member for Broker {
     fn image(&self) -> Arc<Image> {
         Self::image(self)

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use thalweg_access::{NamedTopic, Rights};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::access::Operation::{Alter, Delete};
 use thalweg_types::{LogIndex, TopicId, Uuid};
@@ -30,8 +29,8 @@ const PARTITIONS_MAX: u32 = 10_000;
 /// The controller's way of saying "by default".
 const DEFAULT: i32 = -1;
 
-pub(super) async fn create_topics<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn create_topics(
+    shared: &Shared,
     request: proto::CreateTopicsRequest,
     context: &CallContext,
 ) -> Result<proto::CreateTopicsResponse, Error> {
@@ -75,8 +74,8 @@ pub(super) async fn create_topics<B: BrokerPort>(
     Ok(proto::CreateTopicsResponse { topics: refused.among(topics) })
 }
 
-pub(super) async fn delete_topics<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn delete_topics(
+    shared: &Shared,
     request: proto::DeleteTopicsRequest,
     context: &CallContext,
 ) -> Result<proto::DeleteTopicsResponse, Error> {
@@ -131,8 +130,8 @@ fn take_undeletable(
     ))
 }
 
-pub(super) async fn create_partitions<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn create_partitions(
+    shared: &Shared,
     request: proto::CreatePartitionsRequest,
     context: &CallContext,
 ) -> Result<proto::CreatePartitionsResponse, Error> {
@@ -177,10 +176,7 @@ pub(super) async fn create_partitions<B: BrokerPort>(
 }
 
 /// Who leads the quorum; `None` if that cannot be learnt now.
-pub(super) async fn active_controller<B: BrokerPort>(
-    shared: &Shared<B>,
-    context: &CallContext,
-) -> Option<u64> {
+pub(super) async fn active_controller(shared: &Shared, context: &CallContext) -> Option<u64> {
     let call = on_behalf(controller::DescribeQuorumRequest {}, context.deadline, QUESTION_TIME_MAX);
     match shared.controller.clone().describe_quorum(call).await {
         Ok(answer) => answer.into_inner().leader_id,

@@ -6,7 +6,6 @@ use std::time::Duration;
 use thalweg_metadata_core::Image;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{PartitionIndex, Uuid};
 
@@ -28,8 +27,8 @@ const VOTER_TIME_MAX: Duration = Duration::from_secs(120);
 
 // ---- Quorum ---------------------------------------------------------------------------------------------------------------------
 
-pub(super) async fn describe_quorum<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn describe_quorum(
+    shared: &Shared,
     context: &CallContext,
 ) -> Result<proto::DescribeQuorumResponse, Error> {
     let call = on_behalf(controller::DescribeQuorumRequest {}, context.deadline, CHANGE_TIME_MAX);
@@ -55,8 +54,8 @@ pub(super) async fn describe_quorum<B: BrokerPort>(
     })
 }
 
-pub(super) async fn add_voter<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn add_voter(
+    shared: &Shared,
     request: proto::AddVoterRequest,
     context: &CallContext,
 ) -> Result<proto::AddVoterResponse, Error> {
@@ -70,8 +69,8 @@ pub(super) async fn add_voter<B: BrokerPort>(
     Ok(proto::AddVoterResponse {})
 }
 
-pub(super) async fn remove_voter<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn remove_voter(
+    shared: &Shared,
     request: proto::RemoveVoterRequest,
     context: &CallContext,
 ) -> Result<proto::RemoveVoterResponse, Error> {
@@ -83,8 +82,8 @@ pub(super) async fn remove_voter<B: BrokerPort>(
 
 // ---- Replicas -------------------------------------------------------------------------------------------------------------------
 
-pub(super) async fn reassign<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn reassign(
+    shared: &Shared,
     request: proto::ReassignRequest,
     context: &CallContext,
 ) -> Result<proto::ReassignResponse, Error> {
@@ -144,8 +143,8 @@ pub(super) fn list_reassignments(
     Ok(proto::ListReassignmentsResponse { reassignments: ongoing.collect() })
 }
 
-pub(super) async fn plan_reassignment<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn plan_reassignment(
+    shared: &Shared,
     request: proto::PlanReassignmentRequest,
     context: &CallContext,
 ) -> Result<proto::PlanReassignmentResponse, Error> {
@@ -170,8 +169,8 @@ pub(super) async fn plan_reassignment<B: BrokerPort>(
     })
 }
 
-pub(super) async fn elect_preferred_leaders<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn elect_preferred_leaders(
+    shared: &Shared,
     request: proto::ElectPreferredLeadersRequest,
     context: &CallContext,
 ) -> Result<proto::ElectPreferredLeadersResponse, Error> {
@@ -211,8 +210,8 @@ pub(super) fn named(
 
 // ---- Nodes ----------------------------------------------------------------------------------------------------------------------
 
-pub(super) async fn shut_down_broker<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn shut_down_broker(
+    shared: &Shared,
     request: proto::ShutDownBrokerRequest,
     context: &CallContext,
 ) -> Result<proto::ShutDownBrokerResponse, Error> {
@@ -222,8 +221,8 @@ pub(super) async fn shut_down_broker<B: BrokerPort>(
     Ok(proto::ShutDownBrokerResponse { broker_epoch: answer.broker_epoch })
 }
 
-pub(super) async fn unregister_broker<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn unregister_broker(
+    shared: &Shared,
     request: proto::UnregisterBrokerRequest,
     context: &CallContext,
 ) -> Result<proto::UnregisterBrokerResponse, Error> {

@@ -7,7 +7,6 @@ use thalweg_metadata_core::ConfigTarget;
 use thalweg_metadata_core::config::{Entry, Kind, Source, SourcedValue};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::access::Operation::{self, AlterConfigs, DescribeConfigs};
 use thalweg_types::{LogIndex, NodeId};
@@ -21,8 +20,8 @@ const ITEMS_MAX: usize = 1_000;
 /// Longest time a change may take.
 const CHANGE_TIME_MAX: Duration = Duration::from_secs(30);
 
-pub(super) async fn describe<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn describe(
+    shared: &Shared,
     request: proto::DescribeConfigsRequest,
     context: &CallContext,
 ) -> Result<proto::DescribeConfigsResponse, Error> {
@@ -43,8 +42,8 @@ pub(super) async fn describe<B: BrokerPort>(
     Ok(proto::DescribeConfigsResponse { resources })
 }
 
-pub(super) async fn alter<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn alter(
+    shared: &Shared,
     request: proto::AlterConfigsRequest,
     context: &CallContext,
 ) -> Result<proto::AlterConfigsResponse, Error> {
@@ -75,8 +74,8 @@ pub(super) async fn alter<B: BrokerPort>(
 }
 
 /// Has the controller decide, and waits until its decision is in force here.
-async fn ask<B: BrokerPort>(
-    shared: &Shared<B>,
+async fn ask(
+    shared: &Shared,
     resources: Vec<controller::ConfigAlteration>,
     validate_only: bool,
     context: &CallContext,

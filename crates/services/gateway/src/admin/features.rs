@@ -6,7 +6,6 @@ use thalweg_metadata_core::{FEATURES, Image};
 use thalweg_metadata_feed::own_features;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
 
 use super::changes::CHANGE_TIME_MAX;
@@ -34,8 +33,8 @@ pub(super) fn describe(image: &Image) -> proto::DescribeFeaturesResponse {
     }
 }
 
-pub(super) async fn update<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn update(
+    shared: &Shared,
     request: proto::UpdateFeaturesRequest,
     context: &CallContext,
 ) -> Result<proto::UpdateFeaturesResponse, Error> {

@@ -5,7 +5,6 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 use thalweg_kafka_cluster::HIDDEN_TOPICS;
 use thalweg_proto::admin::v1 as proto;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::ErrorCode;
 use thalweg_types::access::Operation::{self, Delete, Describe, Read};
@@ -32,8 +31,8 @@ const CALLS_IN_FLIGHT_MAX: usize = 8;
 const WATCH_MS_DEFAULT: u32 = 12_000;
 const WATCH_MS_MAX: u32 = 60_000;
 
-pub(super) async fn list<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn list(
+    shared: &Shared,
     request: proto::ListGroupsRequest,
     context: &CallContext,
 ) -> Result<proto::ListGroupsResponse, Error> {
@@ -68,8 +67,8 @@ fn known<T: TryFrom<i32>>(field: &str, value: i32) -> Result<(), Error> {
     }
 }
 
-pub(super) async fn describe<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn describe(
+    shared: &Shared,
     request: proto::DescribeGroupsRequest,
     context: &CallContext,
 ) -> Result<proto::DescribeGroupsResponse, Error> {
@@ -87,8 +86,8 @@ pub(super) async fn describe<B: BrokerPort>(
     Ok(proto::DescribeGroupsResponse { groups })
 }
 
-async fn describe_one<B: BrokerPort>(
-    shared: &Shared<B>,
+async fn describe_one(
+    shared: &Shared,
     id: &str,
     context: &CallContext,
 ) -> Result<proto::GroupDescription, Error> {
@@ -106,8 +105,8 @@ async fn describe_one<B: BrokerPort>(
     }
 }
 
-fn allowed_group<'a, B: BrokerPort>(
-    shared: &Shared<B>,
+fn allowed_group<'a>(
+    shared: &Shared,
     context: &CallContext,
     operation: Operation,
     id: &'a str,
@@ -117,8 +116,8 @@ fn allowed_group<'a, B: BrokerPort>(
     Ok(group)
 }
 
-pub(super) async fn lag<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn lag(
+    shared: &Shared,
     request: proto::GroupLagRequest,
     context: &CallContext,
 ) -> Result<proto::GroupLagResponse, Error> {
@@ -140,8 +139,8 @@ pub(super) async fn lag<B: BrokerPort>(
     Ok(proto::GroupLagResponse { groups })
 }
 
-pub(super) async fn diagnose<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn diagnose(
+    shared: &Shared,
     request: proto::DiagnoseGroupRequest,
     context: &CallContext,
 ) -> Result<proto::DiagnoseGroupResponse, Error> {
@@ -153,8 +152,8 @@ pub(super) async fn diagnose<B: BrokerPort>(
     diagnosis::diagnose(shared, group, Duration::from_millis(watch_ms.into()), context).await
 }
 
-pub(super) async fn reset<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn reset(
+    shared: &Shared,
     request: proto::ResetGroupOffsetsRequest,
     context: &CallContext,
 ) -> Result<proto::ResetGroupOffsetsResponse, Error> {
@@ -183,8 +182,8 @@ fn checked_target(to: Option<To>) -> Result<To, Error> {
     Err(Error::invalid_request(wrong))
 }
 
-pub(super) async fn delete<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn delete(
+    shared: &Shared,
     request: proto::DeleteGroupsRequest,
     context: &CallContext,
 ) -> Result<proto::DeleteGroupsResponse, Error> {

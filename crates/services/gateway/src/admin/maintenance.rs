@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use futures_util::stream::{self, StreamExt as _};
 use thalweg_proto::admin::v1::ReplicaStatus;
-use thalweg_routes::BrokerPort;
 use thalweg_routes::maintenance::{Maintenance, MaintenanceCall};
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, NodeId, PartitionIndex};
@@ -14,8 +13,8 @@ use crate::shared::{Shared, unknown_topic};
 use crate::words;
 
 /// Returns every replica, by partition and broker. The replicas of a broker that fails carry its error.
-pub(super) async fn run<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn run(
+    shared: &Shared,
     topic: &str,
     partition: Option<i32>,
     maintenance: Maintenance,
@@ -44,8 +43,8 @@ pub(super) async fn run<B: BrokerPort>(
 }
 
 /// Drops nothing while a broker of the partition does not respond, because it may have the records.
-pub(super) async fn drop_damaged<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn drop_damaged(
+    shared: &Shared,
     topic: &str,
     partition: Option<i32>,
 ) -> Result<Vec<ReplicaStatus>, Error> {
@@ -63,8 +62,8 @@ pub(super) async fn drop_damaged<B: BrokerPort>(
     run(shared, topic, partition, Maintenance::DropDamaged).await
 }
 
-fn calls<B>(
-    shared: &Shared<B>,
+fn calls(
+    shared: &Shared,
     topic: &str,
     partition: Option<i32>,
     maintenance: Maintenance,
@@ -88,8 +87,8 @@ fn calls<B>(
     Ok(calls)
 }
 
-async fn ask<B: BrokerPort>(
-    shared: &Shared<B>,
+async fn ask(
+    shared: &Shared,
     broker: NodeId,
     call: MaintenanceCall,
 ) -> Result<Vec<ReplicaStatus>, Error> {

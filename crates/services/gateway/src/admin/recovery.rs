@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use thalweg_proto::admin::v1 as proto;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
 
 use super::cluster::BROKERS_MAX;
@@ -13,8 +12,8 @@ use crate::words;
 /// Every partition changes.
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(120);
 
-pub(super) async fn recover<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn recover(
+    shared: &Shared,
     request: proto::RecoverRequest,
     context: &CallContext,
 ) -> Result<proto::RecoverResponse, Error> {

@@ -3,7 +3,7 @@
 use futures_util::stream::{self, StreamExt as _};
 use thalweg_metadata_core::{Image, NodeRole};
 use thalweg_proto::admin::v1 as proto;
-use thalweg_routes::{BrokerPort, BrokerStorage};
+use thalweg_routes::BrokerStorage;
 use thalweg_rpc::Error;
 use thalweg_types::{NodeId, TopicPartition};
 
@@ -16,8 +16,8 @@ const BROKERS_MAX: usize = 1_000;
 /// Brokers asked at a time.
 pub(super) const ASKED_AT_ONCE: usize = 32;
 
-pub(super) async fn describe<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn describe(
+    shared: &Shared,
     request: proto::DescribeStorageRequest,
 ) -> Result<proto::DescribeStorageResponse, Error> {
     words::at_most("the number of node_ids", request.node_ids.len(), BROKERS_MAX)?;
@@ -45,7 +45,7 @@ fn wanted(image: &Image, named: &[i32]) -> Vec<(NodeId, bool)> {
     ids.into_iter().map(|id| (id, is_broker(id))).collect()
 }
 
-async fn ask<B: BrokerPort>(shared: &Shared<B>, id: NodeId, sizes: bool) -> proto::BrokerStorage {
+async fn ask(shared: &Shared, id: NodeId, sizes: bool) -> proto::BrokerStorage {
     let asked_ns = shared.clock.monotonic_ns();
     let answer = shared.broker.describe_storage(id, sizes).await;
     let (now_ms, answered_ns) = (shared.clock.now().0, shared.clock.monotonic_ns());

@@ -7,7 +7,6 @@ use futures_util::{StreamExt as _, stream};
 use thalweg_access::Rights;
 use thalweg_metadata_core::Image;
 use thalweg_proto::admin::v1 as proto;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::access::Operation::{Describe, Read, Write};
 use thalweg_types::{ProducerId, TopicName, TopicPartition};
@@ -27,8 +26,8 @@ const CALLS_IN_FLIGHT_MAX: usize = 8;
 const BLOCKING_MAX: usize = 1_000;
 const UNREACHED_MAX: usize = 100;
 
-pub(super) async fn list<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn list(
+    shared: &Shared,
     request: proto::ListTransactionsRequest,
     context: &CallContext,
 ) -> Result<proto::ListTransactionsResponse, Error> {
@@ -49,8 +48,8 @@ pub(super) async fn list<B: BrokerPort>(
     Ok(proto::ListTransactionsResponse { transactions, next_page_token, unreached })
 }
 
-pub(super) async fn describe<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn describe(
+    shared: &Shared,
     request: proto::DescribeTransactionsRequest,
     context: &CallContext,
 ) -> Result<proto::DescribeTransactionsResponse, Error> {
@@ -68,8 +67,8 @@ pub(super) async fn describe<B: BrokerPort>(
     Ok(proto::DescribeTransactionsResponse { transactions })
 }
 
-async fn describe_one<B: BrokerPort>(
-    shared: &Shared<B>,
+async fn describe_one(
+    shared: &Shared,
     id: &str,
     context: &CallContext,
 ) -> Result<proto::TransactionDescription, Error> {
@@ -87,8 +86,8 @@ fn visible(
     transaction
 }
 
-pub(super) async fn list_blocking<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn list_blocking(
+    shared: &Shared,
     request: proto::ListBlockingTransactionsRequest,
     context: &CallContext,
 ) -> Result<proto::ListBlockingTransactionsResponse, Error> {
@@ -146,8 +145,8 @@ fn left_out(count: usize, max: usize) -> u32 {
     u32::try_from(count.saturating_sub(max)).unwrap_or(u32::MAX)
 }
 
-pub(super) async fn abort<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn abort(
+    shared: &Shared,
     request: proto::AbortTransactionRequest,
     context: &CallContext,
 ) -> Result<proto::AbortTransactionResponse, Error> {
@@ -161,8 +160,8 @@ pub(super) async fn abort<B: BrokerPort>(
     Ok(proto::AbortTransactionResponse { transaction: Some(visible(rights, transaction)) })
 }
 
-pub(super) async fn abort_hanging<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn abort_hanging(
+    shared: &Shared,
     request: proto::AbortHangingTransactionRequest,
     context: &CallContext,
 ) -> Result<proto::AbortHangingTransactionResponse, Error> {

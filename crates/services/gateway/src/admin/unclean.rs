@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
 
 use super::cluster::named;
@@ -17,8 +16,8 @@ const PARTITIONS_MAX: usize = 1_000;
 /// Every replica is asked before.
 const ELECTION_TIME_MAX: Duration = Duration::from_secs(30);
 
-pub(super) async fn elect<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn elect(
+    shared: &Shared,
     request: proto::ElectUncleanLeadersRequest,
     context: &CallContext,
 ) -> Result<proto::ElectUncleanLeadersResponse, Error> {

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use thalweg_proto::consumer::v1 as proto;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::Offset;
 use thalweg_types::access::Operation::Describe;
@@ -19,8 +18,8 @@ use crate::words;
 /// Longest text kept with an offset that is passed on; the cluster's own limit is usually lower, and answered per partition.
 const METADATA_BYTES_MAX: usize = i16::MAX as usize;
 
-pub(super) async fn commit<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn commit(
+    shared: &Shared,
     request: proto::CommitRequest,
     context: &CallContext,
 ) -> Result<proto::CommitResponse, Error> {
@@ -57,8 +56,8 @@ pub(crate) fn check_commit(
     Ok((member, positions))
 }
 
-pub(super) async fn committed<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn committed(
+    shared: &Shared,
     request: proto::CommittedOffsetsRequest,
     context: &CallContext,
 ) -> Result<proto::CommittedOffsetsResponse, Error> {
@@ -90,8 +89,8 @@ pub(super) async fn committed<B: BrokerPort>(
 }
 
 /// The offsets of the named partitions, or all that the caller may see.
-async fn visible_offsets<B: BrokerPort>(
-    shared: &Shared<B>,
+async fn visible_offsets(
+    shared: &Shared,
     group: &str,
     mut names: Vec<Name>,
     require_stable: bool,

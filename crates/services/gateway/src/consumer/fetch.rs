@@ -4,9 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use thalweg_proto::consumer::v1 as proto;
-use thalweg_routes::{
-    Bounds, BrokerPort, FetchCall, FetchPartition, Fetched, FetchedPartition, Wanted,
-};
+use thalweg_routes::{Bounds, FetchCall, FetchPartition, Fetched, FetchedPartition, Wanted};
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{LeaderEpoch, Offset};
 
@@ -25,8 +23,8 @@ pub(super) const WAIT_MS_MAX: u32 = 60_000;
 /// Time left to send an answer home when the caller's deadline ends a wait.
 const ANSWER_MARGIN: Duration = Duration::from_millis(20);
 
-pub(super) async fn fetch<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn fetch(
+    shared: &Shared,
     request: proto::FetchRequest,
     context: &CallContext,
 ) -> Result<proto::FetchResponse, Error> {

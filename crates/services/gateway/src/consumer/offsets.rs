@@ -3,7 +3,7 @@
 use futures_util::{StreamExt as _, stream};
 use thalweg_access::Rights;
 use thalweg_proto::consumer::v1 as proto;
-use thalweg_routes::{BrokerPort, ListedOffset, OffsetQuery};
+use thalweg_routes::{ListedOffset, OffsetQuery};
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::access::Operation::Describe;
 use thalweg_types::{IsolationLevel, LeaderEpoch, PartitionIndex, Timestamp, TopicName};
@@ -15,8 +15,8 @@ use crate::words;
 /// Partitions asked for at the same time.
 const QUERIES_IN_FLIGHT_MAX: usize = 64;
 
-pub(super) async fn list<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn list(
+    shared: &Shared,
     request: proto::ListOffsetsRequest,
     context: &CallContext,
 ) -> Result<proto::ListOffsetsResponse, Error> {
@@ -29,8 +29,8 @@ pub(super) async fn list<B: BrokerPort>(
     Ok(proto::ListOffsetsResponse { offsets })
 }
 
-async fn answer<B: BrokerPort>(
-    shared: &Shared<B>,
+async fn answer(
+    shared: &Shared,
     rights: Rights<'_>,
     query: proto::OffsetQuery,
     isolation: IsolationLevel,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use thalweg_access::Rights;
-use thalweg_routes::{BrokerPort, FetchCall, FetchedPartition};
+use thalweg_routes::{FetchCall, FetchedPartition};
 use thalweg_rpc::Error;
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{Caller, TopicName};
@@ -13,8 +13,8 @@ use crate::rights::Refused;
 use crate::shared::Shared;
 
 /// One result for each partition, in the order of the call.
-pub(super) async fn read<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn read(
+    shared: &Shared,
     caller: &Caller,
     mut call: FetchCall,
 ) -> Result<Vec<FetchedPartition>, Error> {

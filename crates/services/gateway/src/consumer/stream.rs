@@ -17,7 +17,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use thalweg_access::Rights;
 use thalweg_proto::consumer::v1 as proto;
-use thalweg_routes::{Bounds, BrokerPort, FetchCall, FetchPartition, FetchedPartition};
+use thalweg_routes::{Bounds, FetchCall, FetchPartition, FetchedPartition};
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{Caller, ErrorCode, IsolationLevel, PartitionIndex, TopicName};
 use tokio::sync::mpsc;
@@ -46,8 +46,8 @@ type Messages = mpsc::Sender<Result<proto::FetchStreamResponse, Status>>;
 
 /// The messages of one stream. The work is done in a task of its own until the client is gone, the deadline has passed, or nothing
 /// is left to follow.
-pub(super) fn records<B: BrokerPort>(
-    shared: Arc<Shared<B>>,
+pub(super) fn records(
+    shared: Arc<Shared>,
     requests: Streaming<proto::FetchStreamRequest>,
     context: CallContext,
 ) -> BoxStream<'static, Result<proto::FetchStreamResponse, Status>> {
@@ -71,8 +71,8 @@ pub(super) fn records<B: BrokerPort>(
     ReceiverStream::new(stream).boxed()
 }
 
-async fn follow<B: BrokerPort>(
-    shared: &Shared<B>,
+async fn follow(
+    shared: &Shared,
     caller: &Caller,
     mut requests: Streaming<proto::FetchStreamRequest>,
     messages: &Messages,
@@ -206,9 +206,9 @@ impl Reader {
     }
 
     /// Asks the brokers for records, taking in credit meanwhile. `None`: the brokers' answer is not needed any more.
-    async fn ask<B: BrokerPort>(
+    async fn ask(
         &mut self,
-        shared: &Shared<B>,
+        shared: &Shared,
         caller: &Caller,
         credit: &mut Credit,
     ) -> Result<Option<Vec<FetchedPartition>>, Error> {

@@ -27,7 +27,6 @@ use std::time::Duration;
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use thalweg_proto::consumer::v1 as proto;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::ErrorCode;
 use tokio::sync::mpsc;
@@ -52,8 +51,8 @@ const LAST_COMMIT_WAIT_MAX: Duration = Duration::from_secs(5);
 type Messages = mpsc::Sender<Result<proto::SubscribeResponse, Status>>;
 
 /// The messages of one stream. The member leaves when the stream ends, however it ends.
-pub(super) fn records<B: BrokerPort>(
-    shared: Arc<Shared<B>>,
+pub(super) fn records(
+    shared: Arc<Shared>,
     requests: Streaming<proto::SubscribeRequest>,
     context: CallContext,
 ) -> BoxStream<'static, Result<proto::SubscribeResponse, Status>> {
@@ -67,8 +66,8 @@ pub(super) fn records<B: BrokerPort>(
     ReceiverStream::new(stream).boxed()
 }
 
-async fn subscribe<B: BrokerPort>(
-    shared: Arc<Shared<B>>,
+async fn subscribe(
+    shared: Arc<Shared>,
     mut requests: impl Stream<Item = Result<proto::SubscribeRequest, Status>> + Unpin,
     context: CallContext,
     messages: &Messages,

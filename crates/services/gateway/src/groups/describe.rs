@@ -8,7 +8,6 @@ use thalweg_kafka::messages::{
     Response,
 };
 use thalweg_proto::admin::v1 as proto;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{CoordinatorKey, ErrorCode, NodeId};
 
@@ -29,10 +28,7 @@ pub(crate) struct Listed {
 }
 
 /// What there is, in order of the ids.
-pub(crate) async fn list<B: BrokerPort>(
-    shared: &Shared<B>,
-    context: &CallContext,
-) -> Result<Listed, Error> {
+pub(crate) async fn list(shared: &Shared, context: &CallContext) -> Result<Listed, Error> {
     let answers = ask_each(shared, ListGroupsRequest::default(), LIST_VERSION, context).await?;
     let mut listed = Listed { groups: Vec::new(), unreached: Vec::new() };
     for (node_id, answer) in answers {
@@ -63,8 +59,8 @@ fn listing(response: Response) -> Result<Vec<proto::GroupListing>, Error> {
 }
 
 /// One group. As Kafka's tools do it: to those who ask for consumer groups, one of the classic type is not there.
-pub(crate) async fn describe<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(crate) async fn describe(
+    shared: &Shared,
     group: &str,
     context: &CallContext,
 ) -> Result<proto::GroupDescription, Error> {
@@ -90,8 +86,8 @@ pub(crate) async fn describe<B: BrokerPort>(
 }
 
 /// Deletes one group.
-pub(crate) async fn delete<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(crate) async fn delete(
+    shared: &Shared,
     group: &str,
     context: &CallContext,
 ) -> Result<(), Error> {

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use thalweg_proto::admin::v1 as proto;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
 use tokio::time::{Instant, sleep_until};
 
@@ -32,8 +31,8 @@ struct Watched {
     time: Duration,
 }
 
-pub(crate) async fn diagnose<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(crate) async fn diagnose(
+    shared: &Shared,
     group: &str,
     time: Duration,
     context: &CallContext,

@@ -11,7 +11,6 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
 use thalweg_proto::admin::v1 as proto;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Deadline, Error};
 use thalweg_types::Caller;
 use tokio::time::{Instant, sleep};
@@ -94,7 +93,7 @@ impl Figures {
 }
 
 /// Looks every `interval` until the gateway stops.
-pub(crate) async fn keep<B: BrokerPort>(shared: Arc<Shared<B>>, interval: Duration) {
+pub(crate) async fn keep(shared: Arc<Shared>, interval: Duration) {
     loop {
         tokio::select! {
             () = shared.stopped() => return,
@@ -110,8 +109,8 @@ pub(crate) async fn keep<B: BrokerPort>(shared: Arc<Shared<B>>, interval: Durati
 }
 
 /// The lag of the first groups, and how many others there are.
-async fn look<B: BrokerPort>(
-    shared: &Shared<B>,
+async fn look(
+    shared: &Shared,
     context: &CallContext,
 ) -> Result<(BTreeMap<Labels, TopicLag>, usize), Error> {
     let listed = describe::list(shared, context).await?;

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 use futures_util::{StreamExt as _, stream};
 use thalweg_proto::admin::v1 as proto;
-use thalweg_routes::{BrokerPort, Fetched, OffsetQuery};
+use thalweg_routes::{Fetched, OffsetQuery};
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::access::Operation::Describe;
 use thalweg_types::{ErrorCode, IsolationLevel, Offset, PartitionIndex, TopicName};
@@ -43,8 +43,8 @@ pub(crate) struct Ends {
 }
 
 /// Like [`visible_lag`], with the transactions that hold back its partitions.
-pub(crate) async fn lag_with_holders<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(crate) async fn lag_with_holders(
+    shared: &Shared,
     group: &str,
     with_time: bool,
     context: &CallContext,
@@ -65,8 +65,8 @@ pub(crate) async fn lag_with_holders<B: BrokerPort>(
 }
 
 /// The lag of one group in the topics that the caller may describe.
-pub(crate) async fn visible_lag<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(crate) async fn visible_lag(
+    shared: &Shared,
     group: &str,
     with_time: bool,
     context: &CallContext,
@@ -76,8 +76,8 @@ pub(crate) async fn visible_lag<B: BrokerPort>(
 }
 
 /// The lag of one group in the topics that count.
-pub(crate) async fn lag<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(crate) async fn lag(
+    shared: &Shared,
     group: &str,
     with_time: bool,
     counts: impl Fn(&str) -> bool,
@@ -165,8 +165,8 @@ fn view(committed: i64, ends: Ends) -> (IsolationLevel, Offset) {
 // ------------------------------------------------------------------- Positions
 
 /// Where logs begin and end. They are looked up by a read near an offset that is probably there.
-pub(crate) async fn ends<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(crate) async fn ends(
+    shared: &Shared,
     names: Vec<(Name, i64)>,
 ) -> BTreeMap<Name, Result<Ends, Error>> {
     let mut found = BTreeMap::new();
@@ -208,8 +208,8 @@ fn is_out_of_range(found: &BTreeMap<Name, Result<Ends, Error>>, name: &Name) -> 
     matches!(found.get(name), Some(Err(error)) if error.code == ErrorCode::OffsetOutOfRange)
 }
 
-async fn listed_ends<B: BrokerPort>(
-    shared: &Shared<B>,
+async fn listed_ends(
+    shared: &Shared,
     topic: TopicName,
     partition: PartitionIndex,
 ) -> Result<Ends, Error> {
@@ -240,8 +240,8 @@ fn ends_of(fetched: &Fetched) -> Ends {
 // ------------------------------------------------------------------- First unread records
 
 /// Lets the lag begin at the first unread record, and adds that record's age.
-async fn add_times<B: BrokerPort>(
-    shared: &Shared<B>,
+async fn add_times(
+    shared: &Shared,
     rows: &mut BTreeMap<Name, proto::PartitionLag>,
     ends: &BTreeMap<Name, Result<Ends, Error>>,
 ) {

@@ -7,7 +7,7 @@ use thalweg_kafka::messages::offset_commit::{
 };
 use thalweg_kafka::messages::offset_fetch::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use thalweg_kafka::messages::{OffsetCommitRequest, OffsetFetchRequest, Response};
-use thalweg_routes::{BrokerPort, ClientRef};
+use thalweg_routes::ClientRef;
 use thalweg_rpc::{CallContext, Deadline, Error};
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{CoordinatorKey, ErrorCode};
@@ -55,8 +55,8 @@ impl Position {
 }
 
 /// Commits what the client may, and tells what became of each partition.
-pub(crate) async fn commit<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(crate) async fn commit(
+    shared: &Shared,
     group: &str,
     client: ClientRef,
     member: Member,
@@ -77,8 +77,8 @@ pub(crate) async fn commit<B: BrokerPort>(
 }
 
 /// Partitions that are missing in the coordinator's answer are errors.
-async fn send_commit<B: BrokerPort>(
-    shared: &Shared<B>,
+async fn send_commit(
+    shared: &Shared,
     group: &str,
     client: ClientRef,
     member: Member,
@@ -153,8 +153,8 @@ fn refusal(group: &str, (topic, partition): &Name) -> String {
 }
 
 /// What is kept for `names`, or for everything when there are none: then only what is there is in the answer.
-pub(crate) async fn committed<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(crate) async fn committed(
+    shared: &Shared,
     group: &str,
     names: Option<Vec<Name>>,
     require_stable: bool,

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, stream};
 use thalweg_proto::admin::v1 as proto;
-use thalweg_routes::{BrokerPort, OffsetQuery};
+use thalweg_routes::OffsetQuery;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::access::Operation::{Describe, Read};
 use thalweg_types::{ErrorCode, IsolationLevel, Offset, Timestamp};
@@ -28,8 +28,8 @@ const NAMED_MEMBERS_MAX: usize = 3;
 
 type Row = proto::ResetPartition;
 
-pub(crate) async fn reset<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(crate) async fn reset(
+    shared: &Shared,
     group: &str,
     scopes: Vec<proto::ResetScope>,
     to: To,
@@ -72,11 +72,7 @@ pub(crate) async fn reset<B: BrokerPort>(
 }
 
 /// A group that is not there has no members either: its offsets are set for readers to come.
-async fn check_empty<B: BrokerPort>(
-    shared: &Shared<B>,
-    group: &str,
-    context: &CallContext,
-) -> Result<(), Error> {
+async fn check_empty(shared: &Shared, group: &str, context: &CallContext) -> Result<(), Error> {
     let members = match describe::describe(shared, group, context).await {
         Ok(description) => description.members,
         Err(error) if error.code == ErrorCode::GroupIdNotFound => return Ok(()),
@@ -101,10 +97,7 @@ async fn check_empty<B: BrokerPort>(
     Err(Error::new(ErrorCode::NonEmptyGroup, message).not_applied())
 }
 
-fn in_scope<B: BrokerPort>(
-    shared: &Shared<B>,
-    scopes: Vec<proto::ResetScope>,
-) -> Result<BTreeSet<Name>, Error> {
+fn in_scope(shared: &Shared, scopes: Vec<proto::ResetScope>) -> Result<BTreeSet<Name>, Error> {
     let mut names = BTreeSet::new();
     let mut topics = BTreeSet::new();
     for scope in scopes {
@@ -132,8 +125,8 @@ fn in_scope<B: BrokerPort>(
 }
 
 /// Where one partition shall be read on: always within its log.
-async fn target<B: BrokerPort>(
-    shared: &Shared<B>,
+async fn target(
+    shared: &Shared,
     (topic, partition): &Name,
     to: To,
     previous: Option<i64>,
@@ -169,8 +162,8 @@ fn row((topic, partition): Name, previous: Option<i64>, target: Result<i64, Erro
     }
 }
 
-async fn commit<B: BrokerPort>(
-    shared: &Shared<B>,
+async fn commit(
+    shared: &Shared,
     group: &str,
     mut rows: Vec<Row>,
     context: &CallContext,

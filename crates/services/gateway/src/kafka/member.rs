@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use thalweg_controller_client::ControllerClient;
 use thalweg_kafka_cluster::{Listed, Member, Refusal, View};
 use thalweg_metadata_core::config::Entry;
@@ -13,6 +14,7 @@ use thalweg_types::{LogIndex, NodeId, ProducerId};
 
 use super::{Advertised, KafkaBackend, log_dirs};
 
+#[async_trait]
 impl Member for KafkaBackend {
     fn image(&self) -> Arc<Image> {
         self.parts.feed.image()

@@ -7,7 +7,6 @@ use thalweg_client_core::partitioner;
 use thalweg_proto::common::v1::Header;
 use thalweg_proto::producer::v1 as proto;
 use thalweg_record::{BatchBuilder, BatchError, BatchHeader, RecordHeader};
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::Error;
 use thalweg_types::{
     CompressionType, ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,
@@ -46,8 +45,8 @@ struct Recipe {
 }
 
 /// The batches of a request, in order of the partition.
-pub(super) async fn build<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn build(
+    shared: &Shared,
     order: &Order,
     load: Load,
     partition_count: u32,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use futures_util::future::join_all;
 use thalweg_proto::producer::v1 as proto;
-use thalweg_routes::{BrokerPort, ProduceCall, Produced, Transaction};
+use thalweg_routes::{ProduceCall, Produced, Transaction};
 use thalweg_rpc::{Deadline, Error, RECORD_MESSAGES_MAX};
 use thalweg_types::{Acks, ErrorCode, Offset, Outcome, PartitionIndex, TopicName};
 use tokio::time::Instant;
@@ -20,8 +20,8 @@ use crate::transactions::errors;
 const NEW_TOPIC_RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// Where the batches of one plan go, all the same way.
-struct Delivery<B> {
-    shared: Arc<Shared<B>>,
+struct Delivery {
+    shared: Arc<Shared>,
     topic: TopicName,
     acks: Acks,
     timeout: Duration,
@@ -31,8 +31,8 @@ struct Delivery<B> {
 }
 
 /// Hands every batch over at the first poll; resolves when all have been answered.
-pub(super) async fn deliver<B: BrokerPort>(
-    shared: Arc<Shared<B>>,
+pub(super) async fn deliver(
+    shared: Arc<Shared>,
     plan: Plan,
     deadline: Deadline,
 ) -> Result<proto::ProduceResponse, Error> {
@@ -58,7 +58,7 @@ pub(super) async fn deliver<B: BrokerPort>(
     Ok(proto::ProduceResponse { topic: delivery.topic.to_string(), partitions })
 }
 
-impl<B: BrokerPort> Delivery<B> {
+impl Delivery {
     async fn deliver_part(&self, mut part: Part) -> (Part, Result<Produced, Error>) {
         let batch = std::mem::take(&mut part.batch);
         self.shared.metrics.produced_records.inc_by(part.record_count.into());

@@ -13,7 +13,6 @@ use futures_util::stream::{BoxStream, FuturesOrdered};
 use futures_util::{FutureExt as _, StreamExt as _};
 use prost::Message as _;
 use thalweg_proto::producer::v1 as proto;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -37,8 +36,8 @@ type Answers = mpsc::Sender<Result<proto::ProduceStreamResponse, Status>>;
 
 /// The answers to a stream of requests. The work goes on in a task of its own until the client is gone, the deadline has passed, or
 /// everything has been answered.
-pub(super) fn answers<B: BrokerPort>(
-    shared: Arc<Shared<B>>,
+pub(super) fn answers(
+    shared: Arc<Shared>,
     requests: Streaming<proto::ProduceRequest>,
     context: CallContext,
 ) -> BoxStream<'static, Result<proto::ProduceStreamResponse, Status>> {
@@ -66,8 +65,8 @@ pub(super) fn answers<B: BrokerPort>(
     ReceiverStream::new(stream).boxed()
 }
 
-struct Pipeline<B> {
-    shared: Arc<Shared<B>>,
+struct Pipeline {
+    shared: Arc<Shared>,
     context: CallContext,
     /// Unanswered requests, oldest first.
     delivering: FuturesOrdered<Delivering>,
@@ -77,7 +76,7 @@ struct Pipeline<B> {
     answered_count: u64,
 }
 
-impl<B: BrokerPort> Pipeline<B> {
+impl Pipeline {
     /// Ends well when the client has closed its side and has all its answers.
     async fn run(
         mut self,

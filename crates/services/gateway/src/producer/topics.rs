@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use thalweg_proto::internal::controller::v1 as controller;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{ErrorCode, TopicName};
 
@@ -17,8 +16,8 @@ const CREATE_TIME_MAX: Duration = Duration::from_secs(15);
 const DEFAULT: i32 = -1;
 
 /// Partitions of the topic (at least 1), and whether it was created just now.
-pub(super) async fn partition_count<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn partition_count(
+    shared: &Shared,
     order: &Order,
     context: &CallContext,
 ) -> Result<(u32, bool), Error> {
@@ -46,11 +45,7 @@ pub(super) async fn partition_count<B: BrokerPort>(
     }
 }
 
-async fn create<B: BrokerPort>(
-    shared: &Shared<B>,
-    topic: &TopicName,
-    context: &CallContext,
-) -> Result<(), Error> {
+async fn create(shared: &Shared, topic: &TopicName, context: &CallContext) -> Result<(), Error> {
     let request = controller::CreateTopicsRequest {
         topics: vec![controller::NewTopic {
             name: topic.to_string(),

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use thalweg_audit::{Entry, Suggestions, Verifier};
 use thalweg_metadata_core::access::AUDIT_TOPIC;
 use thalweg_proto::security::v1 as proto;
-use thalweg_routes::{BrokerPort, OffsetQuery};
+use thalweg_routes::OffsetQuery;
 use thalweg_rpc::Error;
 use thalweg_types::IsolationLevel::ReadUncommitted;
 use thalweg_types::{ErrorCode, Offset, PartitionIndex, Timestamp};
@@ -24,8 +24,8 @@ const PAGE_SIZE_DEFAULT: u32 = 1_000;
 const PAGE_SIZE_MAX: u32 = 10_000;
 
 /// The records that were committed when it began.
-struct Scan<'a, B> {
-    shared: &'a Shared<B>,
+struct Scan<'a> {
+    shared: &'a Shared,
     next: Offset,
     end: Offset,
 }
@@ -36,8 +36,8 @@ struct Entries {
     last_sequences: HashMap<String, u64>,
 }
 
-pub(super) async fn list<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn list(
+    shared: &Shared,
     request: proto::ListAuditEventsRequest,
 ) -> Result<proto::ListAuditEventsResponse, Error> {
     let proto::ListAuditEventsRequest { since_ms, principal, kinds, page_size, page_token } =
@@ -74,9 +74,7 @@ pub(super) async fn list<B: BrokerPort>(
     Ok(proto::ListAuditEventsResponse { events, next_page_token })
 }
 
-pub(super) async fn verify<B: BrokerPort>(
-    shared: &Shared<B>,
-) -> Result<proto::VerifyAuditResponse, Error> {
+pub(super) async fn verify(shared: &Shared) -> Result<proto::VerifyAuditResponse, Error> {
     let mut scan = Scan::since(shared, 0).await?;
     let mut verifier = Verifier::new(scan.next);
     while let Some(records) = scan.read().await? {
@@ -101,8 +99,8 @@ pub(super) async fn verify<B: BrokerPort>(
     })
 }
 
-pub(super) async fn suggest<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn suggest(
+    shared: &Shared,
     request: proto::SuggestRulesRequest,
 ) -> Result<proto::SuggestRulesResponse, Error> {
     let proto::SuggestRulesRequest { principal, since_ms } = request;
@@ -147,9 +145,9 @@ fn event(offset: Offset, entry: Entry) -> proto::AuditEvent {
     }
 }
 
-impl<'a, B: BrokerPort> Scan<'a, B> {
+impl<'a> Scan<'a> {
     /// From the first record that was written at `since_ms` or later. Empty if nothing was ever recorded.
-    async fn since(shared: &'a Shared<B>, since_ms: i64) -> Result<Self, Error> {
+    async fn since(shared: &'a Shared, since_ms: i64) -> Result<Self, Error> {
         let image = shared.feed.image();
         if !image.is_audit_topic(AUDIT_TOPIC) || image.topic(AUDIT_TOPIC).is_none() {
             return Ok(Self { shared, next: Offset(0), end: Offset(0) });

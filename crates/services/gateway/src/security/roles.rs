@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use thalweg_metadata_core::Image;
 use thalweg_metadata_core::access::{Membership, NAME_BYTES_MAX, SecurityChange};
 use thalweg_proto::security::v1 as proto;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
 
 use super::{CHANGES_MAX, wire};
@@ -21,8 +20,8 @@ pub(super) fn list(image: &Image) -> proto::ListRolesResponse {
     proto::ListRolesResponse { roles: roles.collect() }
 }
 
-pub(super) async fn alter<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn alter(
+    shared: &Shared,
     request: proto::AlterRoleRequest,
     context: &CallContext,
 ) -> Result<proto::AlterRoleResponse, Error> {

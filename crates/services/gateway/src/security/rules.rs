@@ -8,7 +8,6 @@ use thalweg_metadata_core::access::{
     NAME_BYTES_MAX, PatternFilter, Rule, RuleFilter, SecurityChange,
 };
 use thalweg_proto::security::v1 as proto;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::access::Operation;
 use thalweg_types::{Caller, Identity};
@@ -36,8 +35,8 @@ pub(super) fn list(
 }
 
 /// A rule that cannot be read fails the whole call, and nothing is changed.
-pub(super) async fn change<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn change(
+    shared: &Shared,
     rules: Vec<proto::Rule>,
     change: fn(Rule) -> SecurityChange,
     context: &CallContext,
@@ -52,8 +51,8 @@ pub(super) async fn change<B: BrokerPort>(
     Ok(results.collect())
 }
 
-pub(super) fn explain<B>(
-    shared: &Shared<B>,
+pub(super) fn explain(
+    shared: &Shared,
     request: &proto::ExplainRequest,
     caller: &Caller,
 ) -> Result<proto::ExplainResponse, Error> {

@@ -7,7 +7,6 @@ use thalweg_login::Authenticator;
 use thalweg_metadata_core::access::{RuleFilter, SecurityChange};
 use thalweg_metadata_core::{Image, Policy};
 use thalweg_proto::security::v1 as proto;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{Caller, ErrorCode, Identity, Proof, SCRAM_ITERATIONS, ScramMechanism};
 
@@ -47,8 +46,8 @@ pub(super) fn list(image: &Image) -> proto::ListUsersResponse {
     proto::ListUsersResponse { users: users.collect() }
 }
 
-pub(super) async fn set_password<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn set_password(
+    shared: &Shared,
     request: proto::SetPasswordRequest,
     context: &CallContext,
 ) -> Result<proto::SetPasswordResponse, Error> {
@@ -70,8 +69,8 @@ pub(super) async fn set_password<B: BrokerPort>(
 }
 
 /// The rules go last: if the user cannot be deleted, it keeps everything.
-pub(super) async fn delete<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn delete(
+    shared: &Shared,
     request: proto::DeleteUserRequest,
     context: &CallContext,
 ) -> Result<proto::DeleteUserResponse, Error> {

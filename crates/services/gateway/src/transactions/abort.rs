@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use thalweg_metadata_core::{Coordinator, Image};
 use thalweg_proto::admin::v1 as proto;
-use thalweg_routes::{BrokerPort, MarkerAuthor};
+use thalweg_routes::MarkerAuthor;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{
     CoordinatorEpoch, CoordinatorKey, ErrorCode, Marker, ProducerId, TRANSACTIONS_TOPIC,
@@ -29,8 +29,8 @@ const PROBES_IN_FLIGHT_MAX: usize = 16;
 const PROBE_IDS_PER_PARTITION_MAX: usize = 100;
 
 /// The transaction of `id`, if it can still be aborted.
-pub(crate) async fn find_ongoing<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(crate) async fn find_ongoing(
+    shared: &Shared,
     id: &str,
     context: &CallContext,
 ) -> Result<proto::TransactionDescription, Error> {
@@ -46,8 +46,8 @@ pub(crate) async fn find_ongoing<B: BrokerPort>(
 }
 
 /// Aborts this transaction, and no later one of another epoch.
-pub(crate) async fn abort_ongoing<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(crate) async fn abort_ongoing(
+    shared: &Shared,
     transaction: &proto::TransactionDescription,
     context: &CallContext,
 ) -> Result<(), Error> {
@@ -70,8 +70,8 @@ pub(crate) async fn abort_ongoing<B: BrokerPort>(
 // ------------------------------------------------------------------- Hanging
 
 /// The producer's open transaction in the partition, if it is certain that no coordinator knows it.
-pub(crate) async fn find_hanging<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(crate) async fn find_hanging(
+    shared: &Shared,
     at: &TopicPartition,
     producer_id: ProducerId,
     context: &CallContext,
@@ -112,8 +112,8 @@ pub(crate) async fn find_hanging<B: BrokerPort>(
     Err(Error::new(ErrorCode::CoordinatorNotAvailable, message))
 }
 
-pub(crate) async fn abort_hanging<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(crate) async fn abort_hanging(
+    shared: &Shared,
     at: TopicPartition,
     transaction: &proto::BlockingTransaction,
 ) -> Result<(), Error> {
@@ -134,8 +134,8 @@ pub(crate) async fn abort_hanging<B: BrokerPort>(
 ///
 /// A coordinator lists only the partitions that it knows to be its own, so a list may silently miss one that is moving. It does not if this
 /// gives the same assignments before and after it.
-async fn serving_coordinators<B: BrokerPort>(
-    shared: &Shared<B>,
+async fn serving_coordinators(
+    shared: &Shared,
     context: &CallContext,
 ) -> Result<Vec<Option<Coordinator>>, Error> {
     let ids = probe_ids(&shared.feed.image());

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, stream};
 use thalweg_proto::admin::v1 as proto;
-use thalweg_routes::{BrokerPort, ProducerFilter};
+use thalweg_routes::ProducerFilter;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::access::Operation::Describe;
 use thalweg_types::{ErrorCode, IsolationLevel, Offset, TopicPartition};
@@ -37,7 +37,7 @@ pub(crate) fn places<'a>(names: impl IntoIterator<Item = (&'a str, i32)>) -> Vec
     BTreeSet::from_iter(names).into_iter().filter_map(place).collect()
 }
 
-pub(crate) async fn open<B: BrokerPort>(shared: &Shared<B>, places: Vec<TopicPartition>) -> Open {
+pub(crate) async fn open(shared: &Shared, places: Vec<TopicPartition>) -> Open {
     let mut open = Open::default();
     let image = shared.feed.image();
     // A call would wait for their next leaders, and this is asked when a cluster is in trouble.
@@ -73,8 +73,8 @@ pub(crate) async fn open<B: BrokerPort>(shared: &Shared<B>, places: Vec<TopicPar
 }
 
 /// Like [`with_owners`], but an owner that the caller may not describe stays unknown.
-pub(crate) async fn with_visible_owners<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(crate) async fn with_visible_owners(
+    shared: &Shared,
     open: Vec<BlockingTransaction>,
     context: &CallContext,
 ) -> Vec<BlockingTransaction> {
@@ -90,8 +90,8 @@ pub(crate) async fn with_visible_owners<B: BrokerPort>(
 }
 
 /// Adds owners and ages, and leaves out the transactions that have ended meanwhile. The order changes.
-pub(crate) async fn with_owners<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(crate) async fn with_owners(
+    shared: &Shared,
     open: Vec<BlockingTransaction>,
     context: &CallContext,
 ) -> Vec<BlockingTransaction> {
@@ -122,8 +122,8 @@ pub(crate) async fn with_owners<B: BrokerPort>(
 }
 
 /// The unfinished transactions of these producers, and whether all coordinators have answered.
-async fn unfinished<B: BrokerPort>(
-    shared: &Shared<B>,
+async fn unfinished(
+    shared: &Shared,
     producer_ids: BTreeSet<i64>,
     context: &CallContext,
 ) -> (BTreeMap<i64, proto::TransactionDescription>, bool) {
@@ -144,8 +144,8 @@ async fn unfinished<B: BrokerPort>(
 }
 
 /// Those of `unknown` that are still open. They hang if `is_certain` that no coordinator knows them.
-async fn without_owner<B: BrokerPort>(
-    shared: &Shared<B>,
+async fn without_owner(
+    shared: &Shared,
     unknown: Vec<BlockingTransaction>,
     is_certain: bool,
 ) -> Vec<BlockingTransaction> {
@@ -169,10 +169,7 @@ async fn without_owner<B: BrokerPort>(
     stream::iter(looks).buffered(CALLS_IN_FLIGHT_MAX).collect().await
 }
 
-async fn with_age<B: BrokerPort>(
-    shared: &Shared<B>,
-    one: BlockingTransaction,
-) -> BlockingTransaction {
+async fn with_age(shared: &Shared, one: BlockingTransaction) -> BlockingTransaction {
     let (name, from) = ((one.topic.clone(), one.partition), Offset(one.first_offset));
     let first = peek::first_record(shared, &name, from, IsolationLevel::ReadUncommitted).await;
     BlockingTransaction { open_ms: first.ok().and_then(|first| first.age_ms), ..one }

@@ -11,7 +11,6 @@ use thalweg_kafka::messages::{
     EndTxnRequest, InitProducerIdRequest, Response, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 use thalweg_proto::producer::v1 as proto;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::access::Operation::{Read, Write};
 use thalweg_types::{CoordinatorKey, ErrorCode, ProducerEpoch, ProducerId, TransactionResult};
@@ -35,8 +34,8 @@ const TIMEOUT_MS_DEFAULT: i32 = 60_000;
 
 type Producer = (ProducerId, ProducerEpoch);
 
-pub(crate) async fn init<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(crate) async fn init(
+    shared: &Shared,
     request: proto::InitProducerRequest,
     context: &CallContext,
 ) -> Result<Producer, Error> {
@@ -77,8 +76,8 @@ pub(crate) async fn init<B: BrokerPort>(
 
 // ------------------------------------------------------------------- Offsets
 
-pub(crate) async fn add_offsets<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(crate) async fn add_offsets(
+    shared: &Shared,
     request: proto::AddOffsetsRequest,
     context: &CallContext,
 ) -> Result<(), Error> {
@@ -169,8 +168,8 @@ fn why_refused(code: ErrorCode) -> Option<&'static str> {
 // ------------------------------------------------------------------- End
 
 /// Returns the producer of the next transaction.
-pub(crate) async fn end<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(crate) async fn end(
+    shared: &Shared,
     request: proto::EndTransactionRequest,
     context: &CallContext,
 ) -> Result<Producer, Error> {
@@ -204,8 +203,8 @@ pub(crate) async fn end<B: BrokerPort>(
     }
 }
 
-async fn end_as<B: BrokerPort>(
-    shared: &Shared<B>,
+async fn end_as(
+    shared: &Shared,
     id: &str,
     (producer_id, producer_epoch): Producer,
     result: TransactionResult,

@@ -2,7 +2,6 @@
 
 use thalweg_kafka::messages::{DescribeTransactionsRequest, ListTransactionsRequest, Response};
 use thalweg_proto::admin::v1 as proto;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{CoordinatorKey, ErrorCode, NodeId, TRANSACTIONS_TOPIC};
 
@@ -38,8 +37,8 @@ pub(crate) struct Listed {
 }
 
 /// The ids in one of `states` and with one of `producer_ids`. An empty filter passes all.
-pub(crate) async fn list<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(crate) async fn list(
+    shared: &Shared,
     states: impl IntoIterator<Item = State>,
     producer_ids: Vec<i64>,
     context: &CallContext,
@@ -88,8 +87,8 @@ fn listing(response: Response) -> Result<Vec<proto::TransactionListing>, Error> 
 }
 
 /// One id, without the first offsets of its partitions.
-pub(super) async fn describe<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(super) async fn describe(
+    shared: &Shared,
     id: &str,
     context: &CallContext,
 ) -> Result<proto::TransactionDescription, Error> {
@@ -134,8 +133,8 @@ pub(super) async fn describe<B: BrokerPort>(
 }
 
 /// One id, and where its transaction begins in each partition.
-pub(crate) async fn describe_with_offsets<B: BrokerPort>(
-    shared: &Shared<B>,
+pub(crate) async fn describe_with_offsets(
+    shared: &Shared,
     id: &str,
     context: &CallContext,
 ) -> Result<proto::TransactionDescription, Error> {

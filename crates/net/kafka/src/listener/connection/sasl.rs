@@ -8,7 +8,7 @@ use thalweg_login::MESSAGE_BYTES_MAX;
 use tokio::time::Instant;
 
 use super::Connection;
-use crate::backend::{Backend, Reply};
+use crate::backend::Reply;
 use crate::codec::Writer;
 use crate::listener::frames::FRAME_BYTES_MIN;
 use crate::listener::memory::Share;
@@ -16,7 +16,7 @@ use crate::listener::requests::Question;
 use crate::listener::session::{Checked, Session, illegal};
 use crate::messages::{ApiKey, Request, Response};
 
-impl<B: Backend> Connection<B> {
+impl Connection {
     /// When a client that has not logged in is closed.
     pub(super) fn login_deadline(&self) -> Option<Instant> {
         self.session.as_deref().and_then(Session::deadline)

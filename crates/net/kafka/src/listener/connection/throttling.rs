@@ -8,7 +8,7 @@ use tokio::time::{Instant, Sleep};
 
 use super::{Answer, Connection};
 use crate::KafkaString;
-use crate::backend::{Backend, RequestContext};
+use crate::backend::RequestContext;
 use crate::messages::{ApiKey, Request};
 use crate::throttle::{Handle, Throttle};
 
@@ -23,7 +23,7 @@ pub(super) struct Throttling {
     is_buffer_limited: bool,
 }
 
-impl<B: Backend> Connection<B> {
+impl Connection {
     /// The backend's answer, metered if the cluster has quotas.
     #[inline]
     pub(super) fn metered(
@@ -33,9 +33,7 @@ impl<B: Backend> Connection<B> {
         request_bytes: usize,
     ) -> Answer {
         let backend = Arc::clone(&self.shared.backend);
-        let handle = move |context, request| -> Answer {
-            Box::pin(async move { backend.handle(context, request).await })
-        };
+        let handle = move |context, request| backend.handle(context, request);
         let Some(quotas) = self.shared.options.quotas.as_ref().filter(|it| it.is_any()) else {
             self.throttling = None;
             return handle(context, request);

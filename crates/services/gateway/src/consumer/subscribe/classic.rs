@@ -22,7 +22,6 @@ use std::time::Duration;
 use thalweg_client_core::classic::Assignor;
 use thalweg_client_core::embedded::{Memory, decode_assignment};
 use thalweg_group_core::Pattern;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::Error;
 use thalweg_types::access::Operation::Describe;
 use thalweg_types::{ErrorCode, GenerationId, TopicName};
@@ -57,8 +56,8 @@ pub(super) struct Ends {
     pub(super) given_up: mpsc::Receiver<u64>,
 }
 
-pub(super) struct Heart<B> {
-    shared: Arc<Shared<B>>,
+pub(super) struct Heart {
+    shared: Arc<Shared>,
     joining: Joining,
     terms: Terms,
     ends: Ends,
@@ -93,8 +92,8 @@ enum Pulse {
     Lost,
 }
 
-impl<B: BrokerPort> Heart<B> {
-    pub(super) fn new(shared: Arc<Shared<B>>, joining: Joining, terms: Terms, ends: Ends) -> Self {
+impl Heart {
+    pub(super) fn new(shared: Arc<Shared>, joining: Joining, terms: Terms, ends: Ends) -> Self {
         Self {
             shared,
             joining,

@@ -19,7 +19,7 @@ use thalweg_kafka::messages::consumer_group_heartbeat::OwnedTopicPartitions;
 use thalweg_kafka::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, Response,
 };
-use thalweg_routes::{BrokerPort, ClientRef};
+use thalweg_routes::ClientRef;
 use thalweg_rpc::Error;
 use thalweg_types::{CoordinatorKey, ErrorCode, TopicId};
 use tokio::sync::{mpsc, watch};
@@ -113,7 +113,7 @@ pub(super) struct Membership {
 }
 
 impl Membership {
-    pub(super) fn start<B: BrokerPort>(shared: Arc<Shared<B>>, joining: Joining) -> Self {
+    pub(super) fn start(shared: Arc<Shared>, joining: Joining) -> Self {
         let (changes_in, changes) = mpsc::channel(CHANGES_AHEAD_MAX);
         let (given_up, given_up_out) = mpsc::channel(1);
         let (leave, leaving) = mpsc::channel(1);
@@ -164,8 +164,8 @@ impl Membership {
     }
 }
 
-struct Heart<B> {
-    shared: Arc<Shared<B>>,
+struct Heart {
+    shared: Arc<Shared>,
     joining: Joining,
     assignor: Option<String>,
     member: watch::Sender<Member>,
@@ -186,7 +186,7 @@ struct Heart<B> {
     last_revocation: u64,
 }
 
-impl<B: BrokerPort> Heart<B> {
+impl Heart {
     async fn beat(mut self, mut leaving: mpsc::Receiver<()>) {
         let mut image_changed = self.shared.feed.changed();
         let mut next = Instant::now();

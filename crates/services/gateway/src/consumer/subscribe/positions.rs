@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use thalweg_routes::{BrokerPort, OffsetQuery};
+use thalweg_routes::OffsetQuery;
 use thalweg_rpc::{CallContext, Deadline, Error};
 use thalweg_types::ErrorCode;
 use tokio::time::{Instant, sleep_until};
@@ -38,8 +38,8 @@ pub(super) struct Found {
 
 type Looks = BoxStream<'static, Vec<Result<Found, Error>>>;
 
-pub(super) struct Search<B> {
-    shared: Arc<Shared<B>>,
+pub(super) struct Search {
+    shared: Arc<Shared>,
     options: Arc<Options>,
     /// They begin where the group has committed, or else where the client says.
     assigned: BTreeSet<Name>,
@@ -50,8 +50,8 @@ pub(super) struct Search<B> {
     look_at: Instant,
 }
 
-impl<B: BrokerPort> Search<B> {
-    pub(super) fn new(shared: Arc<Shared<B>>, options: Arc<Options>) -> Self {
+impl Search {
+    pub(super) fn new(shared: Arc<Shared>, options: Arc<Options>) -> Self {
         Self {
             shared,
             options,
@@ -158,12 +158,7 @@ impl<B: BrokerPort> Search<B> {
 }
 
 /// The committed offset, or the end of the log that the client has chosen.
-async fn find<B: BrokerPort>(
-    shared: &Shared<B>,
-    options: &Options,
-    name: Name,
-    kept: Kept,
-) -> Result<Found, Error> {
+async fn find(shared: &Shared, options: &Options, name: Name, kept: Kept) -> Result<Found, Error> {
     if let Some(position) = kept? {
         return Ok(Found { name, offset: position.offset, is_end: false });
     }

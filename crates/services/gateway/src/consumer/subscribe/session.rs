@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{Stream, TryStreamExt as _};
 use thalweg_access::Rights;
 use thalweg_proto::consumer::v1 as proto;
-use thalweg_routes::{Bounds, BrokerPort, FetchCall, FetchPartition, FetchedPartition, Wanted};
+use thalweg_routes::{Bounds, FetchCall, FetchPartition, FetchedPartition, Wanted};
 use thalweg_rpc::{Deadline, Error};
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
@@ -45,14 +45,14 @@ const NOTICES_MAX: usize = 256;
 
 type Fetching = BoxFuture<'static, (Vec<FetchPartition>, Result<Vec<FetchedPartition>, Error>)>;
 
-pub(super) struct Session<B> {
-    shared: Arc<Shared<B>>,
+pub(super) struct Session {
+    shared: Arc<Shared>,
     options: Arc<Options>,
     membership: Membership,
     holding: Arc<Holding>,
     /// The member's epoch as the client knows it; `None` while it is not in the group.
     told_epoch: Option<i32>,
-    search: Search<B>,
+    search: Search,
     slots: Slots,
     /// Below zero when a message took more than was left.
     credit_bytes: i128,
@@ -69,9 +69,9 @@ pub(super) struct Session<B> {
     heard_at: Instant,
 }
 
-impl<B: BrokerPort> Session<B> {
+impl Session {
     pub(super) fn new(
-        shared: Arc<Shared<B>>,
+        shared: Arc<Shared>,
         options: Options,
         membership: Membership,
         holding: Arc<Holding>,

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use thalweg_access::Authorizer;
 use thalweg_env::SimClock;
@@ -17,9 +18,9 @@ use thalweg_metadata_feed::{Feed, Publisher};
 use thalweg_proto::admin::v1::ReplicaStatus;
 use thalweg_routes::maintenance::MaintenanceCall;
 use thalweg_routes::{
-    BrokerStorage, ClientRef, CoordinatorKey, CoordinatorPort, FetchCall, FetchedPartition,
-    ListedOffset, MarkerAuthor, OffsetQuery, PartitionProducers, ProduceCall, Produced,
-    ProducerFilter,
+    BrokerPort, BrokerStorage, ClientRef, CoordinatorKey, CoordinatorPort, FetchCall,
+    FetchedPartition, ListedOffset, MarkerAuthor, OffsetQuery, PartitionProducers, ProduceCall,
+    Produced, ProducerFilter,
 };
 use thalweg_rpc::{CallContext, Deadline};
 use thalweg_telemetry::Registry;
@@ -50,6 +51,7 @@ struct Logs {
     read: watch::Sender<BTreeSet<i32>>,
 }
 
+#[async_trait]
 impl BrokerPort for Logs {
     async fn fetch(&self, call: FetchCall) -> Result<Vec<FetchedPartition>, Error> {
         let partitions = call.partitions.iter().map(|asked| asked.partition.0);
@@ -268,7 +270,7 @@ impl Client {
         let parts = Parts {
             session: None,
             audit: thalweg_audit::Recorder::new(Arc::new(thalweg_env::SystemClock::new())),
-            broker: Arc::clone(&logs),
+            broker: Arc::clone(&logs) as _,
             coordinators: Arc::clone(&coordinator) as _,
             authorizer: Authorizer::new(feed.clone(), Arc::new(SimClock::default())),
             feed,

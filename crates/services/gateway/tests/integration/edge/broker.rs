@@ -7,6 +7,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use thalweg_metadata_core::ConfigTarget;
 use thalweg_metadata_core::config::{
@@ -181,6 +182,7 @@ impl MemoryBroker {
     }
 }
 
+#[async_trait]
 impl BrokerPort for MemoryBroker {
     async fn produce(&self, call: ProduceCall) -> Result<Produced, Error> {
         let (acks, timeout) = (call.acks, call.timeout);

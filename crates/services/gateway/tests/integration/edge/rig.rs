@@ -93,7 +93,7 @@ impl Rig {
         let parts = Parts {
             session: None,
             audit: thalweg_audit::Recorder::new(Arc::new(thalweg_env::SystemClock::new())),
-            broker: Arc::clone(&broker),
+            broker: Arc::clone(&broker) as _,
             coordinators: coordinators(&feed, &coordinator),
             feed: feed.clone(),
             authorizer: Authorizer::new(feed.clone(), Arc::new(SimClock::default())),

@@ -81,7 +81,7 @@ async fn a_grpc_caller_reaches_the_coordinator() {
     let parts = Parts {
         session: None,
         audit: thalweg_audit::Recorder::new(Arc::new(thalweg_env::SystemClock::new())),
-        broker: Arc::clone(&rig.cluster.routed),
+        broker: Arc::clone(&rig.cluster.routed) as _,
         coordinators: Arc::clone(&rig.coordinators) as _,
         feed: rig.cluster.feed(),
         authorizer: Authorizer::new(rig.cluster.feed(), Arc::new(SystemClock::new())),

@@ -26,7 +26,7 @@ async fn gateway(cluster: &Cluster) -> (GatewayHandle, Channel) {
     let parts = Parts {
         session: None,
         audit: thalweg_audit::Recorder::new(Arc::new(thalweg_env::SystemClock::new())),
-        broker: Arc::clone(&cluster.routed),
+        broker: Arc::clone(&cluster.routed) as _,
         coordinators: Arc::new(NoCoordinators),
         feed: cluster.feed(),
         authorizer: Authorizer::new(cluster.feed(), Arc::new(SimClock::default())),

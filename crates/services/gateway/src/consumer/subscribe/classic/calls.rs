@@ -10,7 +10,6 @@ use thalweg_kafka::messages::{
     HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, Request, Response,
     SyncGroupRequest,
 };
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::Error;
 use thalweg_types::{CoordinatorKey, ErrorCode, GenerationId, PartitionIndex, TopicName};
 
@@ -52,7 +51,7 @@ pub(super) enum Refusal {
     Final(Error),
 }
 
-impl<B: BrokerPort> Heart<B> {
+impl Heart {
     pub(super) async fn ask_to_join(&self) -> Result<Joined, Refusal> {
         let member = self.ends.member.borrow().clone();
         let ms =

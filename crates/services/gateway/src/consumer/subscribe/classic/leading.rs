@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_client_core::classic::Member;
 use thalweg_kafka::messages::sync_group::SyncGroupRequestAssignment;
 use thalweg_metadata_core::Image;
-use thalweg_routes::BrokerPort;
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, TopicName};
 
@@ -22,8 +21,8 @@ pub(super) struct Leading {
 
 impl Leading {
     /// Everybody's share; none, if the members have theirs from before.
-    pub(super) async fn begin<B: BrokerPort>(
-        shared: &Shared<B>,
+    pub(super) async fn begin(
+        shared: &Shared,
         joined: Joined,
     ) -> Result<(Self, Vec<SyncGroupRequestAssignment>), Error> {
         let members: Vec<Member> = joined.members.iter().map(Member::from).collect();
