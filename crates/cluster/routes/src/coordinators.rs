@@ -4,6 +4,7 @@
 //! on first use. A call that was sent and not answered is not resent: that decision is the client's.
 
 mod connections;
+mod multiplexer;
 mod refusals;
 
 use std::collections::HashMap;
@@ -79,7 +80,8 @@ impl RoutedCoordinators {
         let nobody = || errors::unavailable(format!("{at} currently has no coordinator"));
         let node = image.coordinator_node(id).ok_or_else(nobody)?;
         let (mut client, _place) = self.client(&image, node.id, Pace::Prompt)?;
-        let writing = client.write_marker(wire::transactions::encode_marker(at, marker, author));
+        let writing =
+            client.grpc.write_marker(wire::transactions::encode_marker(at, marker, author));
         timeout(ANSWER_TIME_MAX, writing)
             .await
             .map_err(|_| Error::timed_out(ANSWER_TIME_MAX))??;
@@ -205,8 +207,8 @@ impl RoutedCoordinators {
             false => image.node(*id).is_some(),
         });
         let _connections_live_there = self.runtime.enter();
-        let connections = known.entry(node).or_insert_with(|| Connections::new(endpoint));
-        connections.take(self.controller.dialer(), pace)
+        let dialer = self.controller.dialer();
+        known.entry(node).or_insert_with(|| Connections::new(dialer, endpoint)).take(dialer, pace)
     }
 }
 
@@ -271,7 +273,7 @@ impl CoordinatorPort for RoutedCoordinators {
         };
         let call = move |mut client: Client| {
             let request = request.clone();
-            async move { Ok(client.abort_transaction(request).await.map(drop)?) }.boxed()
+            async move { Ok(client.grpc.abort_transaction(request).await.map(drop)?) }.boxed()
         };
         self.ask(CoordinatorKey::Transaction(id), Pace::Markers, call, |()| Verdict::Final).boxed()
     }
@@ -285,7 +287,14 @@ fn forward(
 ) -> impl Fn(Client) -> BoxFuture<'static, Result<Response, Error>> {
     move |mut client| {
         let request = request.clone();
-        async move { decode(api, version, client.call(request).await?.into_inner().body) }.boxed()
+        async move {
+            let body = match client.multiplexer.call(api, &request).await {
+                Some(answer) => answer?,
+                None => client.grpc.call(request).await?.into_inner().body,
+            };
+            decode(api, version, body)
+        }
+        .boxed()
     }
 }
 

@@ -5,6 +5,7 @@
 pub mod client;
 pub mod fetch;
 pub mod maintenance;
+pub mod multiplexed;
 pub mod offsets;
 pub mod transactions;
 

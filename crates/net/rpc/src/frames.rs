@@ -15,7 +15,7 @@
 //! ```
 //!
 //! There is no flow control besides TCP's. Connections count towards the server's limits, but do not pass the [`stack`](crate::stack).
-//! Between nodes with TLS, all of this is inside it, and only a node that may replicate is served.
+//! Between nodes with TLS, all of this is inside it, and only a node that may call the service's gRPC method is served.
 
 mod receiving;
 mod sending;
@@ -60,14 +60,18 @@ pub struct Connection {
 /// The peer's messages. The stream ends when the peer closes the connection, and after an error.
 pub type Messages<M> = BoxStream<'static, Result<M, Error>>;
 
-/// Connects to the broker at `host:port`. `None` if the server there does not accept frames: use gRPC instead.
+/// Connects to the node at `host:port`. `None` if the server there does not accept frames: use gRPC instead.
 ///
 /// # Errors
 ///
 /// The server cannot be reached or does not respond.
-pub async fn connect(dialer: &Dialer, address: &str) -> Result<Option<Connection>, Error> {
+pub async fn connect(
+    dialer: &Dialer,
+    address: &str,
+    role: Role,
+) -> Result<Option<Connection>, Error> {
     let connecting = async {
-        let dialed = dialer.connect(address, Role::Broker).await;
+        let dialed = dialer.connect(address, role).await;
         let mut io = dialed.map_err(|error| broken(&error).not_applied())?;
         let is_accepted = write_preface(&mut io).await.is_ok() && reads_preface(&mut io).await;
         Ok(is_accepted.then(|| Connection { io, caller: None }))

@@ -52,12 +52,14 @@ impl Routes {
     }
 
     /// Serves each connection that speaks [`frames`] by a task of its own. A server has one such service at most.
+    /// A node needs the permission for the gRPC `method`, given by its path.
     #[must_use]
     pub fn with_frames<F: Future<Output = ()> + Send + 'static>(
         self,
+        method: &'static str,
         serve: impl Fn(frames::Connection) -> F + Send + Sync + 'static,
     ) -> Self {
-        let acceptor = frames::Acceptor::new(move |connection| serve(connection).boxed());
+        let acceptor = frames::Acceptor::new(method, move |connection| serve(connection).boxed());
         Self { frames: Some(acceptor), ..self }
     }
 

@@ -82,7 +82,7 @@ impl Composition for Coordinator {
         let (coordinator, session) =
             coordination::start(settings, &machine, &feed, &controller, brokers, node);
         // Nobody comes before the metadata names this node, and the others are told about then.
-        let routes = Routes::new().with(InternalService::new(Arc::clone(&coordinator)));
+        let routes = InternalService::new(Arc::clone(&coordinator)).add_to(Routes::new());
         let options = ServerOptions { nodes, calls_max: CALLS_MAX, ..ServerOptions::default() };
         let internal = Server::new(options).serve_on(listener, routes)?;
         let backend = KafkaBackend::new(Arc::clone(&coordinator));

@@ -1,17 +1,21 @@
-//! What other nodes ask: Kafka's own messages within gRPC, markers for pending offsets, and an operator's abort.
+//! What other nodes ask: Kafka's own messages within gRPC or frames, markers for pending offsets, and an operator's abort.
 
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use futures_util::stream::{self, TryReadyChunksError};
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use thalweg_kafka::{ApiKey, Reader, Request as KafkaRequest, Writer};
 use thalweg_kafka_cluster::TRANSACTION_APIS;
 use thalweg_kafka_coordination::GROUP_APIS;
 use thalweg_proto::internal::broker::v1::MarkerWrite;
 use thalweg_proto::internal::coordinator::v1 as proto;
 use thalweg_proto::internal::coordinator::v1::coordinator_server::CoordinatorServer;
-use thalweg_routes::wire;
+use thalweg_routes::wire::{self, multiplexed};
+use thalweg_rpc::frames::Connection;
 use thalweg_rpc::nodes::{permissions, role_of};
-use thalweg_rpc::{Error, MESSAGE_BYTES_MAX, Role};
+use thalweg_rpc::slices::Slices;
+use thalweg_rpc::{Error, MESSAGE_BYTES_MAX, Role, Routes};
 use thalweg_types::{ErrorCode, ProducerEpoch, ProducerId};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tonic::{Request, Response, Status};
@@ -39,13 +43,76 @@ pub struct InternalService {
 }
 
 impl InternalService {
-    /// The service, to be mounted on the listener between nodes.
-    pub fn new(coordinator: Arc<Coordinator>) -> CoordinatorServer<Self> {
+    pub fn new(coordinator: Arc<Coordinator>) -> Self {
         let (rebalancing, transacting) =
             (Semaphore::new(REBALANCING_MAX), Semaphore::new(TRANSACTING_MAX));
-        CoordinatorServer::new(Self { coordinator, rebalancing, transacting })
+        Self { coordinator, rebalancing, transacting }
+    }
+
+    /// Adds the service to the routes of the listener between nodes, over gRPC and over frames.
+    pub fn add_to(self, routes: Routes) -> Routes {
+        let service = Arc::new(self);
+        let grpc = CoordinatorServer::from_arc(Arc::clone(&service))
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(MESSAGE_BYTES_MAX);
+        routes.with(grpc).with_frames(multiplexed::METHOD, move |connection| {
+            Arc::clone(&service).serve_frames(connection)
+        })
+    }
+
+    /// Answers each call of a connection as soon as it can. Answers that are ready together share a frame.
+    async fn serve_frames(self: Arc<Self>, connection: Connection) {
+        let role = connection.caller().map(|node| node.role);
+        let (frames, sender) =
+            connection.split::<proto::NumberedCalls>(multiplexed::FRAME_BYTES_MAX);
+        let answers = frames
+            .map_ok(|frame| stream::iter(frame.calls).map(Ok))
+            .try_flatten()
+            .map_ok(move |call| Arc::clone(&self).answer_numbered(role, call).map(Ok))
+            .try_buffer_unordered(multiplexed::CALLS_MAX)
+            .try_ready_chunks(multiplexed::CALLS_PER_FRAME_MAX)
+            .map_ok(|answers| Slices::of(&proto::NumberedAnswers { answers }))
+            .map_err(|TryReadyChunksError(_, error)| error);
+        sender.send_all(answers).await;
+    }
+
+    async fn answer_numbered(
+        self: Arc<Self>,
+        role: Option<Role>,
+        call: proto::NumberedCall,
+    ) -> proto::NumberedAnswer {
+        let (body, error) = match self.answer(role, call.request.unwrap_or_default()).await {
+            Ok(body) => (body, None),
+            Err(error) => (Bytes::new(), Some(error.to_detail())),
+        };
+        proto::NumberedAnswer { number: call.number, body, error }
+    }
+
+    /// The encoded response to one Kafka call. `role` is the calling node's, if it has a certificate.
+    async fn answer(&self, role: Option<Role>, call: proto::CallRequest) -> Result<Bytes, Error> {
+        let client = wire::client::decode(&call)?;
+        let proto::CallRequest { api_key, api_version, body, .. } = call;
+        let (version, request) = decode(api_key, api_version, body)?;
+        if request.api_key() != ApiKey::AddPartitionsToTxn {
+            permissions::require(
+                role,
+                &[Role::Broker, Role::Gateway],
+                "pass on a client's request",
+            )?;
+        }
+        let _place = self.place_for(&request)?;
+        let response =
+            self.coordinator.answer(&client, version, request).await.ok_or_else(|| {
+                Error::invalid_request(format!("API key {api_key} needs a transactional id here"))
+            })?;
+        let mut writer = Writer::new();
+        response.encode(version, &mut writer).map_err(|error| {
+            Error::new(
+                ErrorCode::UnknownServerError,
+                format!("cannot encode the response: {error}"),
+            )
+        })?;
+        Ok(writer.finish().to_bytes())
     }
 
     /// Takes a place if the answer may have to wait for more than the coordinator's log.
@@ -75,29 +142,7 @@ impl proto::coordinator_server::Coordinator for InternalService {
         &self,
         request: Request<proto::CallRequest>,
     ) -> Result<Response<proto::CallResponse>, Status> {
-        let (role, client) = (role_of(&request), wire::client::decode(request.get_ref())?);
-        let proto::CallRequest { api_key, api_version, body, .. } = request.into_inner();
-        let (version, request) = decode(api_key, api_version, body)?;
-        if request.api_key() != ApiKey::AddPartitionsToTxn {
-            permissions::require(
-                role,
-                &[Role::Broker, Role::Gateway],
-                "pass on a client's request",
-            )?;
-        }
-        let _place = self.place_for(&request)?;
-        let response =
-            self.coordinator.answer(&client, version, request).await.ok_or_else(|| {
-                Error::invalid_request(format!("API key {api_key} needs a transactional id here"))
-            })?;
-        let mut writer = Writer::new();
-        response.encode(version, &mut writer).map_err(|error| {
-            Error::new(
-                ErrorCode::UnknownServerError,
-                format!("cannot encode the response: {error}"),
-            )
-        })?;
-        let body = writer.finish().to_bytes();
+        let body = self.answer(role_of(&request), request.into_inner()).await?;
         Ok(Response::new(proto::CallResponse { body }))
     }
 

@@ -34,7 +34,7 @@ pub(crate) async fn live(id: u64, stop: Arc<AtomicBool>, seen: Seen) -> turmoil:
     let name = name(id);
     loop {
         let (coordinator, session) = start(&name, &seen).await?;
-        let routes = Routes::new().with(InternalService::new(Arc::clone(&coordinator)));
+        let routes = InternalService::new(Arc::clone(&coordinator)).add_to(Routes::new());
         let incoming = network::listen(PORT).await?;
         let internal = Server::new(ServerOptions::default()).serve_incoming(incoming, routes);
         let kafka = listener::serve(KafkaBackend::new(Arc::clone(&coordinator))).await?;

@@ -11,12 +11,18 @@ use thalweg_rpc::{Dialer, Error, MESSAGE_BYTES_MAX, Role, STREAMS_PER_CONNECTION
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::transport::Channel;
 
+use super::multiplexer::Multiplexer;
 use crate::errors;
 
 /// Of each kind. On so many, more members wait than a coordinator lets wait at a time.
 const CONNECTIONS_MAX: usize = 25;
 
-pub(super) type Client = CoordinatorClient<Channel>;
+/// The two ways to a coordinator.
+#[derive(Debug)]
+pub(super) struct Client {
+    pub(super) grpc: CoordinatorClient<Channel>,
+    pub(super) multiplexer: Multiplexer,
+}
 
 /// What a call may wait for at the coordinator. Calls of one pace share connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +38,7 @@ pub(super) enum Pace {
 #[derive(Debug)]
 pub(super) struct Connections {
     endpoint: String,
+    multiplexer: Multiplexer,
     prompt: Vec<Connection>,
     rebalance: Vec<Connection>,
     markers: Vec<Connection>,
@@ -39,7 +46,7 @@ pub(super) struct Connections {
 
 #[derive(Debug)]
 struct Connection {
-    client: Client,
+    client: CoordinatorClient<Channel>,
     /// For one call each.
     places: Arc<Semaphore>,
 }
@@ -58,8 +65,16 @@ impl Pace {
 }
 
 impl Connections {
-    pub(super) fn new(endpoint: String) -> Self {
-        Self { endpoint, prompt: Vec::new(), rebalance: Vec::new(), markers: Vec::new() }
+    /// Must be called within a tokio runtime.
+    pub(super) fn new(dialer: &Dialer, endpoint: String) -> Self {
+        let multiplexer = Multiplexer::open(dialer.clone(), endpoint.clone());
+        Self {
+            endpoint,
+            multiplexer,
+            prompt: Vec::new(),
+            rebalance: Vec::new(),
+            markers: Vec::new(),
+        }
     }
 
     pub(super) fn lead_to(&self, endpoint: &str) -> bool {
@@ -72,13 +87,18 @@ impl Connections {
         dialer: &Dialer,
         pace: Pace,
     ) -> Result<(Client, OwnedSemaphorePermit), Error> {
+        if self.multiplexer.is_spent() {
+            self.multiplexer = Multiplexer::open(dialer.clone(), self.endpoint.clone());
+        }
+        let with_multiplexer =
+            |(grpc, place)| (Client { grpc, multiplexer: self.multiplexer.clone() }, place);
         let connections = match pace {
             Pace::Prompt => &mut self.prompt,
             Pace::Rebalance => &mut self.rebalance,
             Pace::Markers => &mut self.markers,
         };
         if let Some(free) = connections.iter().find_map(Connection::take) {
-            return Ok(free);
+            return Ok(with_multiplexer(free));
         }
         if connections.len() >= CONNECTIONS_MAX {
             return Err(errors::unavailable("too many requests are waiting for the coordinator"));
@@ -86,7 +106,7 @@ impl Connections {
         let connection = Connection::new(dialer, &self.endpoint)?;
         let taken = connection.take().expect("nobody else has a place on it yet");
         connections.push(connection);
-        Ok(taken)
+        Ok(with_multiplexer(taken))
     }
 }
 
@@ -100,7 +120,7 @@ impl Connection {
         Ok(Self { client, places: Arc::new(Semaphore::new(STREAMS_PER_CONNECTION_MAX as usize)) })
     }
 
-    fn take(&self) -> Option<(Client, OwnedSemaphorePermit)> {
+    fn take(&self) -> Option<(CoordinatorClient<Channel>, OwnedSemaphorePermit)> {
         let place = Arc::clone(&self.places).try_acquire_owned().ok()?;
         Some((self.client.clone(), place))
     }

@@ -14,23 +14,23 @@ use crate::limits::CONNECT_TIMEOUT;
 use crate::nodes::permissions;
 use crate::simulation::Io;
 
-/// The gRPC method whose job frames do, and whose permissions they have.
-const REPLICATE: &str = "/thalweg.internal.replication.v1.Replication/Replicate";
-
 /// Bounds the memory for unfinished messages, one on each connection. Further peers fall back to gRPC.
 pub(super) const CONNECTIONS_MAX: usize = 128;
 
 #[derive(Clone)]
 pub(crate) struct Acceptor {
+    /// The gRPC method whose job frames do, and whose permissions they have.
+    method: &'static str,
     serve: Arc<dyn Fn(Connection) -> BoxFuture<'static, ()> + Send + Sync>,
     places: Arc<Semaphore>,
 }
 
 impl Acceptor {
     pub(crate) fn new(
+        method: &'static str,
         serve: impl Fn(Connection) -> BoxFuture<'static, ()> + Send + Sync + 'static,
     ) -> Self {
-        Self { serve: Arc::new(serve), places: Arc::new(Semaphore::new(CONNECTIONS_MAX)) }
+        Self { method, serve: Arc::new(serve), places: Arc::new(Semaphore::new(CONNECTIONS_MAX)) }
     }
 
     /// Serves the connections that speak frames, and returns the others.
@@ -60,7 +60,7 @@ impl Acceptor {
         if tokio::time::timeout(CONNECT_TIMEOUT, reads_preface(io)).await != Ok(true) {
             return;
         }
-        let permitted = caller.map_or(Ok(()), |node| permissions::check(node.role, REPLICATE));
+        let permitted = caller.map_or(Ok(()), |node| permissions::check(node.role, self.method));
         let Ok(_place) = self.places.try_acquire() else { return };
         if write_preface(io).await.is_err() {
             return;

@@ -56,10 +56,10 @@ async fn messages_arrive_whole_however_the_bytes_are_cut() {
 
 #[tokio::test]
 async fn frames_and_grpc_share_a_port_and_a_silent_peer_delays_neither() {
-    let (_server, address) = serve(Routes::new().with_frames(echo));
+    let (_server, address) = serve(Routes::new().with_frames("/any.Service/Method", echo));
     let _silent = TcpStream::connect(&address).await.unwrap();
     assert_echoes(
-        connect(&Dialer::default(), &address).await.unwrap().unwrap(),
+        connect(&Dialer::default(), &address, Role::Broker).await.unwrap().unwrap(),
         &[5, 3 << 20, 0, 1 << 20, 9],
     )
     .await;
@@ -71,17 +71,17 @@ async fn frames_and_grpc_share_a_port_and_a_silent_peer_delays_neither() {
 #[tokio::test]
 async fn a_server_without_frames_declines() {
     let (_server, address) = serve(Routes::new());
-    assert!(connect(&Dialer::default(), &address).await.unwrap().is_none());
+    assert!(connect(&Dialer::default(), &address, Role::Broker).await.unwrap().is_none());
 }
 
 #[tokio::test]
 async fn connections_are_limited_and_end_with_the_server() {
-    let (server, address) = serve(Routes::new().with_frames(echo));
+    let (server, address) = serve(Routes::new().with_frames("/any.Service/Method", echo));
     let mut open = Vec::new();
     for _ in 0..serving::CONNECTIONS_MAX {
-        open.push(connect(&Dialer::default(), &address).await.unwrap().unwrap());
+        open.push(connect(&Dialer::default(), &address, Role::Broker).await.unwrap().unwrap());
     }
-    assert!(connect(&Dialer::default(), &address).await.unwrap().is_none());
+    assert!(connect(&Dialer::default(), &address, Role::Broker).await.unwrap().is_none());
     drop(server);
     let (mut messages, _sender) = open.remove(0).split::<Bytes>(BYTES_MAX);
     assert_eq!(messages.try_next().await.unwrap_err().message, "connection aborted");

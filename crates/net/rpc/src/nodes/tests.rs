@@ -50,12 +50,15 @@ impl Roots {
 
 /// Answers a stream of frames with its messages, after one that names the caller's role.
 fn serve(nodes: Option<NodeTls>) -> (ServerHandle, String) {
-    let routes = Routes::new().with_frames(|connection| async move {
-        let role = connection.caller().map_or("nobody", |node| node.role.name());
-        let (messages, sender) = connection.split::<Bytes>(1 << 24);
-        let answers = stream::iter([Ok(Bytes::from(role))]).chain(messages);
-        sender.send_all(answers.map_ok(|message| Slices::of(&message))).await;
-    });
+    let routes = Routes::new().with_frames(
+        "/thalweg.internal.replication.v1.Replication/Replicate",
+        |connection| async move {
+            let role = connection.caller().map_or("nobody", |node| node.role.name());
+            let (messages, sender) = connection.split::<Bytes>(1 << 24);
+            let answers = stream::iter([Ok(Bytes::from(role))]).chain(messages);
+            sender.send_all(answers.map_ok(|message| Slices::of(&message))).await;
+        },
+    );
     let server = Server::new(ServerOptions { nodes, ..ServerOptions::default() });
     let server = server.serve(([127, 0, 0, 1], 0).into(), routes).unwrap();
     let address = server.local_addr().unwrap().to_string();
@@ -68,7 +71,7 @@ async fn call(channel: &tonic::transport::Channel, path: &str) -> Error {
 }
 
 async fn echo(dialer: &Dialer, address: &str, message: &Bytes) -> Result<Vec<Bytes>, Error> {
-    let connection = frames::connect(dialer, address).await?;
+    let connection = frames::connect(dialer, address, Role::Broker).await?;
     let connection = connection.ok_or_else(|| Error::invalid_request("no frames"))?;
     let (messages, sender) = connection.split::<Bytes>(1 << 24);
     tokio::spawn(sender.send_all(stream::iter([Ok(Slices::of(message))])));
@@ -105,9 +108,9 @@ async fn plain_connections_are_counted_at_both_ends_while_they_are_open() {
     let ((_own, own), (_old, old)) = (serve(Some(migrating.clone())), serve(None));
     let dialer = Dialer::new(Some(migrating.clone()));
     let open = [
-        frames::connect(&dialer, &own).await.unwrap(),
-        frames::connect(&dialer, &old).await.unwrap(),
-        frames::connect(&Dialer::default(), &own).await.unwrap(),
+        frames::connect(&dialer, &own, Role::Broker).await.unwrap(),
+        frames::connect(&dialer, &old, Role::Broker).await.unwrap(),
+        frames::connect(&Dialer::default(), &own, Role::Broker).await.unwrap(),
     ];
     assert_eq!(migrating.plain_connections(), 2);
     drop(open);

@@ -43,6 +43,8 @@ use stream::FollowerStream;
 use throttle::Throttle;
 pub(crate) use window::PUSH_BYTES;
 
+const REPLICATE: &str = "/thalweg.internal.replication.v1.Replication/Replicate";
+
 /// How long a stream may be open before the follower has said who it is.
 const HELLO_PATIENCE: Duration = Duration::from_secs(10);
 
@@ -89,7 +91,7 @@ impl ReplicationService {
         // Consumers that wait for records hold calls of gateways; replicas must get in all the same.
         routes
             .with_apart(self.into_server())
-            .with_frames(move |connection| Arc::clone(&serving).serve_frames(connection))
+            .with_frames(REPLICATE, move |connection| Arc::clone(&serving).serve_frames(connection))
     }
 
     /// Over gRPC only.

@@ -90,7 +90,8 @@ async fn open(
     leader: NodeId,
     requests: impl Stream<Item = proto::ReplicateRequest> + Send + 'static,
 ) -> Result<Messages<proto::ReplicateResponse>, Error> {
-    let Some(connection) = frames::connect(dialer, &address(image, leader)?).await? else {
+    let Some(connection) = frames::connect(dialer, &address(image, leader)?, Role::Broker).await?
+    else {
         let responses = client(dialer, image, leader)?.replicate(requests).await?.into_inner();
         tracing::info!(%leader, "leader does not accept frames; replicating over gRPC");
         return Ok(responses.err_into().boxed());

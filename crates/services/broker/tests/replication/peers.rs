@@ -28,10 +28,14 @@ async fn say(
                 Ok(client.replicate(said).await?.into_inner().message().await?)
             }
             Transport::Frames => {
-                let (mut told, sender) = frames::connect(&thalweg_rpc::Dialer::default(), address)
-                    .await?
-                    .unwrap()
-                    .split(MESSAGE_BYTES_MAX);
+                let (mut told, sender) = frames::connect(
+                    &thalweg_rpc::Dialer::default(),
+                    address,
+                    thalweg_rpc::Role::Broker,
+                )
+                .await?
+                .unwrap()
+                .split(MESSAGE_BYTES_MAX);
                 tokio::spawn(sender.send_all(said.map(|request| Ok(Slices::of(&request)))));
                 told.try_next().await
             }

@@ -197,7 +197,8 @@ async fn replicate(
     };
     let hello = replication::ReplicateRequest { hello: Some(hello), ..Default::default() };
     let party = Party::Broker(cluster.broker_with_id(leader.0.into()));
-    let connection = frames::connect(dialer, &cluster.internal(party).to_string()).await;
+    let connection =
+        frames::connect(dialer, &cluster.internal(party).to_string(), Role::Broker).await;
     let connection = connection.expect("a connection").expect("frames");
     let (mut answers, sender) = connection.split::<replication::ReplicateResponse>(1 << 20);
     tokio::spawn(sender.send_all(iter([Ok(Slices::of(&hello))]).chain(pending())));

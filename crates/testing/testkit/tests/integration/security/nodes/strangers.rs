@@ -95,7 +95,9 @@ async fn assert_reaches_nothing(dialer: &Dialer, cluster: &Cluster, reason: &str
         let error = Error::from(called.expect_err(path));
         assert!(error.message.contains(reason), "{path}: {error}");
     }
-    let opened = frames::connect(dialer, &cluster.internal(Party::Broker(1)).to_string()).await;
+    let opened =
+        frames::connect(dialer, &cluster.internal(Party::Broker(1)).to_string(), Role::Broker)
+            .await;
     assert!(!matches!(opened, Ok(Some(_))), "frames are accepted");
 }
 
