@@ -1,6 +1,6 @@
-//! Which crate may depend on which: the table of the architecture, held against what Cargo resolves.
+//! Which crate may depend on which: the floors and the table of prohibitions, held against what Cargo resolves.
 //!
-//! The table says where a crate lives and what it must never know. A rule about reach follows normal dependencies to any depth,
+//! A crate's folder is its floor. The table says what else it must never know. A rule about reach follows normal dependencies to any depth,
 //! because a core that reaches a runtime through three harmless crates has reached it; dev- and build-dependencies do not count, since
 //! they are not in the product. A violation is printed with the path that leads to it.
 
@@ -13,14 +13,15 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use table::{CORE_FENCE, CRATES, Crate, EXCLUSIVE, Layer, Never, ONLY_USED_BY};
+use table::{CORE_FENCE, EXCLUSIVE, Floor, NEVER_NAMED, NEVER_REACHED, Never, ONLY_USED_BY};
 
 /// Prefix of the workspace's package names; the binary and this tool have none.
 const PREFIX: &str = "thalweg-";
 
 /// What depends on what, by package name; versions of one package are one.
 struct Graph {
-    workspace: BTreeSet<String>,
+    /// `None` for a crate in a folder that is no floor.
+    workspace: BTreeMap<String, Option<Floor>>,
     normal: BTreeMap<String, BTreeSet<String>>,
 }
 
@@ -31,7 +32,8 @@ pub(crate) fn run(root: &Path) -> Result<String, Vec<String>> {
         .exec()
         .map_err(|error| vec![format!("cargo metadata: {error}")])?;
     let graph = Graph::of(&metadata);
-    let mut violations = violations(&graph, CRATES);
+    let mut violations = violations(&graph);
+    violations.extend(stale_rows(&graph));
     violations.extend(missing_fences(root, &graph));
     if violations.is_empty() {
         Ok(format!("layers: {} crates, every arrow points down", graph.workspace.len()))
@@ -59,7 +61,16 @@ impl Graph {
                 node.deps.iter().filter(is_normal).map(|dependency| name(&dependency.pkg));
             normal.entry(name(&node.id)).or_default().extend(targets);
         }
-        Self { workspace: metadata.workspace_members.iter().map(name).collect(), normal }
+        let workspace = metadata.workspace_packages().into_iter().map(|package| {
+            let folder = package.manifest_path.ancestors().nth(2).and_then(|it| it.file_name());
+            (package.name.to_string(), folder.and_then(Floor::of_folder))
+        });
+        Self { workspace: workspace.collect(), normal }
+    }
+
+    /// `None` for a third party's package.
+    fn floor(&self, package: &str) -> Option<Floor> {
+        self.workspace.get(package).copied().flatten()
     }
 
     fn direct(&self, package: &str) -> impl Iterator<Item = &str> {
@@ -86,81 +97,86 @@ impl Graph {
 
 // ---- The rules ----
 
-fn violations(graph: &Graph, table: &[Crate]) -> Vec<String> {
+fn violations(graph: &Graph) -> Vec<String> {
     let mut found = Vec::new();
-    for package in &graph.workspace {
-        match find(table, package) {
-            Some(entry) => found.extend(violations_of(graph, table, entry, package)),
-            None => found.push(format!("{package}: not in the table of layers")),
+    for (package, floor) in &graph.workspace {
+        match floor {
+            Some(floor) => found.extend(violations_of(graph, package, *floor)),
+            None => found.push(format!("{package}: its folder is on no floor")),
         }
     }
     found
 }
 
-fn violations_of(graph: &Graph, table: &[Crate], entry: &Crate, package: &str) -> Vec<String> {
-    let mut found = Vec::new();
+fn violations_of(graph: &Graph, package: &str, floor: Floor) -> Vec<String> {
+    let (name, mut found) = (short(package), Vec::new());
     for direct in graph.direct(package) {
-        if let Some(target) = find(table, direct).filter(|_| graph.workspace.contains(direct)) {
-            if target.layer > entry.layer {
-                let (own, its) = (entry.layer, target.layer);
+        if let Some(its) = graph.floor(direct) {
+            if its > floor {
                 found.push(format!(
-                    "{package} ({own:?}) depends on {direct} ({its:?}): arrows point down"
+                    "{package} ({floor:?}) depends on {direct} ({its:?}): arrows point down"
                 ));
             }
-            let users = ONLY_USED_BY.iter().find(|(name, _)| *name == target.name);
-            if users.is_some_and(|(_, users)| !users.contains(&entry.name)) {
+            if row(ONLY_USED_BY, direct).is_some_and(|users| !users.contains(&name)) {
                 found.push(format!("{package} depends on {direct}, which is for tests and tools"));
             }
         }
-        let owner = EXCLUSIVE.iter().find(|(external, _)| *external == direct);
-        if let Some((_, owner)) = owner.filter(|(_, owner)| *owner != entry.name) {
+        if let Some(owner) = row(EXCLUSIVE, direct).filter(|owner| *owner != name) {
             found.push(format!("{package} depends on {direct}, which only {owner} may name"));
         }
-        if entry.never_named.iter().any(|never| forbids(never, graph, table, entry, direct)) {
+        let never = row(NEVER_NAMED, package).unwrap_or_default();
+        if never.iter().any(|never| forbids(never, graph, direct)) {
             found.push(format!("{package} must not name {direct}"));
         }
     }
+    let never = row(NEVER_REACHED, package).unwrap_or_default();
     for (target, path) in graph.reached(package) {
-        let never = entry.never.iter().chain(entry.layer.never());
-        if never.into_iter().any(|never| forbids(never, graph, table, entry, target)) {
+        if never.iter().chain(floor.never()).any(|never| forbids(never, graph, target)) {
             found.push(format!("{package} must not reach {target}: {}", path.join(" -> ")));
         }
     }
     found
 }
 
-/// Whether a prohibition of `entry` is about the package `target`.
-fn forbids(never: &Never, graph: &Graph, table: &[Crate], entry: &Crate, target: &str) -> bool {
-    let in_workspace = graph.workspace.contains(target);
-    let target_entry = find(table, target).filter(|_| in_workspace);
+/// Whether a prohibition is about the package `target`.
+fn forbids(never: &Never, graph: &Graph, target: &str) -> bool {
+    let floor = graph.floor(target);
     match never {
         Never::Anything => true,
-        Never::AnyWorkspaceCrate => in_workspace,
-        Never::Any(layer) => {
-            target_entry.is_some_and(|t| t.layer == *layer && t.name != entry.name)
-        }
-        Never::AnyCoreBut(core) => {
-            target_entry.is_some_and(|t| t.layer == Layer::Cores && t.name != *core)
-        }
-        Never::Crate(name) => target_entry.is_some_and(|t| t.name == *name),
-        Never::External(names) => !in_workspace && names.contains(&target),
+        Never::AnyWorkspaceCrate => floor.is_some(),
+        Never::Any(forbidden) => floor == Some(*forbidden),
+        Never::AnyAbove(highest) => floor > Some(*highest),
+        Never::AnyCoreBut(core) => floor == Some(Floor::Cores) && short(target) != *core,
+        Never::Crate(name) => floor.is_some() && short(target) == *name,
+        Never::External(names) => floor.is_none() && names.contains(&target),
     }
 }
 
-fn find<'a>(table: &'a [Crate], package: &str) -> Option<&'a Crate> {
-    let name = package.strip_prefix(PREFIX).unwrap_or(package);
-    table.iter().find(|entry| entry.name == name)
+/// The name of a crate's folder.
+fn short(package: &str) -> &str {
+    package.strip_prefix(PREFIX).unwrap_or(package)
+}
+
+fn row<T: Copy>(table: &[(&str, T)], package: &str) -> Option<T> {
+    table.iter().find(|(name, _)| *name == short(package)).map(|(_, value)| *value)
+}
+
+/// A renamed crate would otherwise lose its prohibitions unnoticed.
+fn stale_rows(graph: &Graph) -> Vec<String> {
+    let names = NEVER_REACHED.iter().chain(NEVER_NAMED).map(|(name, _)| *name);
+    let stale = names.filter(|name| graph.workspace.keys().all(|package| short(package) != *name));
+    stale.map(|name| format!("{name}: has a row in the table, but is no crate")).collect()
 }
 
 /// A core's manifest cannot keep it from the standard library's clocks and hash maps; its own clippy.toml does.
 fn missing_fences(root: &Path, graph: &Graph) -> Vec<String> {
     let mut found = Vec::new();
-    let is_present = |entry: &&Crate| graph.workspace.contains(&format!("{PREFIX}{}", entry.name));
-    for entry in CRATES.iter().filter(|entry| entry.layer == Layer::Cores).filter(is_present) {
-        let path = root.join("crates/cores").join(entry.name).join("clippy.toml");
+    let cores = graph.workspace.iter().filter(|(_, floor)| **floor == Some(Floor::Cores));
+    for name in cores.map(|(package, _)| short(package)) {
+        let path = root.join("crates/cores").join(name).join("clippy.toml");
         let fence = std::fs::read_to_string(&path).unwrap_or_default();
         for forbidden in CORE_FENCE.iter().filter(|forbidden| !fence.contains(**forbidden)) {
-            found.push(format!("{}: its clippy.toml does not disallow {forbidden}", entry.name));
+            found.push(format!("{name}: its clippy.toml does not disallow {forbidden}"));
         }
     }
     found

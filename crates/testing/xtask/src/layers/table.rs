@@ -1,24 +1,19 @@
-//! The table of crates: layer, and what each must never know. The same table, with purposes, is in ARCHITECTURE.md.
+//! The floors, and what each crate must never know. ARCHITECTURE.md gives the reasons.
 
-/// From the vocabulary at the bottom to the tools at the top. A crate depends on its own layer or lower ones.
+use Never::{Any, AnyAbove, AnyCoreBut, AnyWorkspaceCrate, Anything, Crate, External};
+
+/// The folders of `crates/`, from the bottom up. A crate depends on its own floor or lower ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Layer {
+pub(super) enum Floor {
     Words,
     Cores,
-    Adapters,
+    Machine,
+    Net,
+    Cluster,
+    Client,
     Services,
-    Tools,
-}
-
-/// One row: a crate by its folder's name.
-#[derive(Debug)]
-pub(super) struct Crate {
-    pub(super) name: &'static str,
-    pub(super) layer: Layer,
-    /// Not reached by normal dependencies, however long the path.
-    pub(super) never: &'static [Never],
-    /// Not named in its own manifest, though it may be reached through a crate that hides it.
-    pub(super) never_named: &'static [Never],
+    Program,
+    Testing,
 }
 
 /// What a row forbids.
@@ -26,23 +21,37 @@ pub(super) struct Crate {
 pub(super) enum Never {
     Anything,
     AnyWorkspaceCrate,
-    /// Every other crate of a layer.
-    Any(Layer),
+    /// Every other crate of a floor.
+    Any(Floor),
+    AnyAbove(Floor),
     AnyCoreBut(&'static str),
     Crate(&'static str),
     External(&'static [&'static str]),
 }
 
-impl Layer {
-    /// What holds for every crate of the layer, beside its own row.
+impl Floor {
+    pub(super) fn of_folder(name: &str) -> Option<Self> {
+        Some(match name {
+            "words" => Self::Words,
+            "cores" => Self::Cores,
+            "machine" => Self::Machine,
+            "net" => Self::Net,
+            "cluster" => Self::Cluster,
+            "client" => Self::Client,
+            "services" => Self::Services,
+            "program" => Self::Program,
+            "testing" => Self::Testing,
+            _ => return None,
+        })
+    }
+
+    /// What holds for every crate of the floor, beside its own row.
     pub(super) fn never(self) -> &'static [Never] {
         match self {
-            Self::Words => &[Never::External(RUNTIMES)],
-            Self::Cores => {
-                &[Never::Crate("proto"), Never::External(RUNTIMES), Never::External(WORLD)]
-            }
-            Self::Services => &[Never::Any(Self::Services)],
-            Self::Adapters | Self::Tools => &[],
+            Self::Words => &[External(RUNTIMES)],
+            Self::Cores => &[Crate("proto"), External(RUNTIMES), External(WORLD)],
+            Self::Services => &[Any(Self::Services), Any(Self::Client)],
+            _ => &[],
         }
     }
 }
@@ -92,6 +101,7 @@ pub(super) const EXCLUSIVE: &[(&str, &str)] = &[("openraft", "raft"), ("sled", "
 
 /// Crates that only these may have as a normal dependency.
 pub(super) const ONLY_USED_BY: &[(&str, &[&str])] = &[
+    ("test-broker", &[]),
     ("testkit", &["sim", "bench", "hosts"]),
     ("sim", &[]),
     ("model", &[]),
@@ -99,271 +109,73 @@ pub(super) const ONLY_USED_BY: &[(&str, &[&str])] = &[
     ("fuzz", &[]),
 ];
 
-pub(super) const CRATES: &[Crate] = &[
-    // Words.
-    Crate {
-        name: "types",
-        layer: Layer::Words,
-        never: &[Never::AnyWorkspaceCrate, Never::External(WIRES)],
-        never_named: &[],
-    },
-    Crate {
-        name: "record",
-        layer: Layer::Words,
-        never: &[
-            Never::Crate("proto"),
-            Never::External(WIRES),
-            Never::External(&["rustix", "memmap2"]),
+/// What a crate does not name in its own manifest, though it may reach it through a crate that hides it.
+pub(super) const NEVER_NAMED: &[(&str, &[Never])] = &[("raft", &[Any(Floor::Cores)])];
+
+/// What a crate does not reach by normal dependencies, however long the path. Most crates need no row.
+pub(super) const NEVER_REACHED: &[(&str, &[Never])] = &[
+    ("types", &[AnyWorkspaceCrate, External(WIRES)]),
+    ("record", &[Crate("proto"), External(WIRES), External(&["rustix", "memmap2"])]),
+    ("kafka-codec", &[Crate("proto"), External(WIRES)]),
+    ("invariants", &[Anything]),
+    ("base2histogram", &[Anything]),
+    ("client-core", &[Any(Floor::Cores)]),
+    ("env", &[Any(Floor::Cores), Crate("proto")]),
+    (
+        "storage",
+        &[
+            AnyCoreBut("log-core"),
+            Crate("proto"),
+            External(&["tonic", "prost", "openraft", "tokio"]),
         ],
-        never_named: &[],
-    },
-    Crate {
-        name: "kafka-codec",
-        layer: Layer::Words,
-        never: &[Never::Crate("proto"), Never::External(WIRES)],
-        never_named: &[],
-    },
-    Crate { name: "proto", layer: Layer::Words, never: &[], never_named: &[] },
-    Crate { name: "invariants", layer: Layer::Words, never: &[Never::Anything], never_named: &[] },
-    Crate {
-        name: "base2histogram",
-        layer: Layer::Words,
-        never: &[Never::Anything],
-        never_named: &[],
-    },
-    // Cores: what they share is with the layer.
-    Crate { name: "log-core", layer: Layer::Cores, never: &[], never_named: &[] },
-    Crate { name: "replication-core", layer: Layer::Cores, never: &[], never_named: &[] },
-    Crate { name: "metadata-core", layer: Layer::Cores, never: &[], never_named: &[] },
-    Crate {
-        name: "client-core",
-        layer: Layer::Cores,
-        never: &[Never::Any(Layer::Cores)],
-        never_named: &[],
-    },
-    Crate { name: "group-core", layer: Layer::Cores, never: &[], never_named: &[] },
-    Crate { name: "txn-core", layer: Layer::Cores, never: &[], never_named: &[] },
-    // Adapters.
-    Crate {
-        name: "env",
-        layer: Layer::Adapters,
-        never: &[Never::Any(Layer::Cores), Never::Crate("proto")],
-        never_named: &[],
-    },
-    Crate {
-        name: "storage",
-        layer: Layer::Adapters,
-        never: &[
-            Never::AnyCoreBut("log-core"),
-            Never::Crate("proto"),
-            Never::External(&["tonic", "prost", "openraft", "tokio"]),
+    ),
+    ("raft", &[AnyCoreBut("log-core")]),
+    (
+        "metadata-feed",
+        &[AnyCoreBut("metadata-core"), Crate("storage"), Crate("raft"), External(&["openraft"])],
+    ),
+    (
+        "controller-client",
+        &[AnyCoreBut("metadata-core"), Crate("storage"), Crate("raft"), External(&["openraft"])],
+    ),
+    ("coordinator-runtime", &[Crate("group-core"), Crate("txn-core"), Crate("storage")]),
+    ("kafka", &[Any(Floor::Cores), Crate("storage"), Crate("raft"), External(&["openraft"])]),
+    (
+        "kafka-cluster",
+        &[AnyCoreBut("metadata-core"), Crate("storage"), Crate("raft"), External(&["openraft"])],
+    ),
+    ("kafka-coordination", &[Crate("proto"), Crate("env"), External(&["tokio"])]),
+    (
+        "routes",
+        &[AnyCoreBut("metadata-core"), Crate("storage"), Crate("raft"), External(&["openraft"])],
+    ),
+    ("audit", &[AnyCoreBut("metadata-core"), Crate("storage"), Crate("raft")]),
+    ("rpc", &[Any(Floor::Cores), Crate("storage"), Crate("raft"), External(&["openraft"])]),
+    (
+        "client",
+        &[
+            AnyCoreBut("client-core"),
+            Crate("proto"),
+            Crate("env"),
+            Crate("kafka"),
+            Crate("tls"),
+            Crate("auth"),
+            External(&["tonic"]),
         ],
-        never_named: &[],
-    },
-    Crate {
-        name: "raft",
-        layer: Layer::Adapters,
-        never: &[Never::AnyCoreBut("log-core")],
-        never_named: &[Never::Any(Layer::Cores)],
-    },
-    Crate {
-        name: "metadata-feed",
-        layer: Layer::Adapters,
-        never: &[
-            Never::AnyCoreBut("metadata-core"),
-            Never::Crate("storage"),
-            Never::Crate("raft"),
-            Never::External(&["openraft"]),
-        ],
-        never_named: &[],
-    },
-    Crate {
-        name: "controller-client",
-        layer: Layer::Adapters,
-        never: &[
-            Never::AnyCoreBut("metadata-core"),
-            Never::Crate("storage"),
-            Never::Crate("raft"),
-            Never::External(&["openraft"]),
-        ],
-        never_named: &[],
-    },
-    Crate {
-        name: "coordinator-runtime",
-        layer: Layer::Adapters,
-        never: &[Never::Crate("group-core"), Never::Crate("txn-core"), Never::Crate("storage")],
-        never_named: &[],
-    },
-    Crate {
-        name: "kafka",
-        layer: Layer::Adapters,
-        never: &[
-            Never::Any(Layer::Cores),
-            Never::Crate("storage"),
-            Never::Crate("raft"),
-            Never::External(&["openraft"]),
-        ],
-        never_named: &[],
-    },
-    Crate {
-        name: "kafka-cluster",
-        layer: Layer::Adapters,
-        never: &[
-            Never::AnyCoreBut("metadata-core"),
-            Never::Crate("storage"),
-            Never::Crate("raft"),
-            Never::External(&["openraft"]),
-        ],
-        never_named: &[],
-    },
-    Crate {
-        name: "kafka-coordination",
-        layer: Layer::Adapters,
-        never: &[Never::Crate("proto"), Never::Crate("env"), Never::External(&["tokio"])],
-        never_named: &[],
-    },
-    Crate {
-        name: "routes",
-        layer: Layer::Adapters,
-        never: &[
-            Never::AnyCoreBut("metadata-core"),
-            Never::Crate("storage"),
-            Never::Crate("raft"),
-            Never::External(&["openraft"]),
-        ],
-        never_named: &[],
-    },
-    Crate {
-        name: "audit",
-        layer: Layer::Adapters,
-        never: &[Never::AnyCoreBut("metadata-core"), Never::Crate("storage"), Never::Crate("raft")],
-        never_named: &[],
-    },
-    Crate {
-        name: "rpc",
-        layer: Layer::Adapters,
-        never: &[
-            Never::Any(Layer::Cores),
-            Never::Crate("storage"),
-            Never::Crate("raft"),
-            Never::External(&["openraft"]),
-        ],
-        never_named: &[],
-    },
-    Crate {
-        name: "client",
-        layer: Layer::Adapters,
-        never: &[
-            Never::AnyCoreBut("client-core"),
-            Never::Crate("proto"),
-            Never::Crate("env"),
-            Never::Crate("kafka"),
-            Never::Crate("tls"),
-            Never::Crate("auth"),
-            Never::External(&["tonic"]),
-        ],
-        never_named: &[],
-    },
-    Crate {
-        name: "auth",
-        layer: Layer::Adapters,
-        never: &[Never::Any(Layer::Cores), Never::External(&["tokio"])],
-        never_named: &[],
-    },
-    Crate {
-        name: "login",
-        layer: Layer::Adapters,
-        never: &[Never::Any(Layer::Cores), Never::Crate("kafka"), Never::Crate("rpc")],
-        never_named: &[],
-    },
-    Crate {
-        name: "access",
-        layer: Layer::Adapters,
-        never: &[Never::AnyCoreBut("metadata-core"), Never::Crate("storage"), Never::Crate("raft")],
-        never_named: &[],
-    },
-    Crate {
-        name: "settings",
-        layer: Layer::Adapters,
-        never: &[Never::Any(Layer::Cores), Never::External(&["tokio"])],
-        never_named: &[],
-    },
-    Crate {
-        name: "tls",
-        layer: Layer::Adapters,
-        never: &[Never::Any(Layer::Cores), Never::Crate("kafka"), Never::Crate("rpc")],
-        never_named: &[],
-    },
-    Crate {
-        name: "inline",
-        layer: Layer::Adapters,
-        never: &[Never::Any(Layer::Cores)],
-        never_named: &[],
-    },
-    Crate {
-        name: "telemetry",
-        layer: Layer::Adapters,
-        never: &[Never::Any(Layer::Cores)],
-        never_named: &[],
-    },
-    Crate {
-        name: "notation",
-        layer: Layer::Adapters,
-        never: &[Never::Any(Layer::Cores)],
-        never_named: &[],
-    },
-    Crate {
-        name: "doctor",
-        layer: Layer::Adapters,
-        never: &[Never::AnyCoreBut("metadata-core"), Never::Crate("storage"), Never::Crate("raft")],
-        never_named: &[],
-    },
-    // Services: what they share is with the layer.
-    Crate {
-        name: "console",
-        layer: Layer::Services,
-        never: &[Never::Crate("raft"), Never::Crate("storage")],
-        never_named: &[],
-    },
-    Crate { name: "controller", layer: Layer::Services, never: &[], never_named: &[] },
-    Crate {
-        name: "broker",
-        layer: Layer::Services,
-        never: &[Never::Crate("raft")],
-        never_named: &[],
-    },
-    Crate {
-        name: "coordinator",
-        layer: Layer::Services,
-        never: &[Never::Crate("raft")],
-        never_named: &[],
-    },
-    Crate {
-        name: "gateway",
-        layer: Layer::Services,
-        never: &[Never::Crate("raft"), Never::Crate("storage")],
-        never_named: &[],
-    },
-    // Tools.
-    Crate { name: "thalweg", layer: Layer::Tools, never: &[], never_named: &[] },
-    Crate { name: "node", layer: Layer::Tools, never: &[], never_named: &[] },
-    Crate { name: "cli", layer: Layer::Tools, never: &[], never_named: &[] },
-    Crate { name: "sim", layer: Layer::Tools, never: &[], never_named: &[] },
-    Crate {
-        name: "model",
-        layer: Layer::Tools,
-        never: &[Never::Any(Layer::Adapters), Never::Any(Layer::Services)],
-        never_named: &[],
-    },
-    Crate { name: "hosts", layer: Layer::Tools, never: &[], never_named: &[] },
-    Crate { name: "test-broker", layer: Layer::Tools, never: &[], never_named: &[] },
-    Crate { name: "testkit", layer: Layer::Tools, never: &[], never_named: &[] },
-    Crate { name: "fuzz", layer: Layer::Tools, never: &[], never_named: &[] },
-    Crate { name: "bench", layer: Layer::Tools, never: &[], never_named: &[] },
-    Crate {
-        name: "xtask",
-        layer: Layer::Tools,
-        never: &[Never::AnyWorkspaceCrate],
-        never_named: &[],
-    },
+    ),
+    ("auth", &[Any(Floor::Cores), External(&["tokio"])]),
+    ("login", &[Any(Floor::Cores), Crate("kafka"), Crate("rpc")]),
+    ("access", &[AnyCoreBut("metadata-core"), Crate("storage"), Crate("raft")]),
+    ("settings", &[Any(Floor::Cores), External(&["tokio"])]),
+    ("tls", &[Any(Floor::Cores), Crate("kafka"), Crate("rpc")]),
+    ("inline", &[Any(Floor::Cores)]),
+    ("telemetry", &[Any(Floor::Cores)]),
+    ("notation", &[Any(Floor::Cores)]),
+    ("doctor", &[AnyCoreBut("metadata-core"), Crate("storage"), Crate("raft")]),
+    ("console", &[Crate("raft"), Crate("storage"), Any(Floor::Services)]),
+    ("broker", &[Crate("raft")]),
+    ("coordinator", &[Crate("raft")]),
+    ("gateway", &[Crate("raft"), Crate("storage")]),
+    ("model", &[AnyAbove(Floor::Cores)]),
+    ("xtask", &[AnyWorkspaceCrate]),
 ];
