@@ -41,7 +41,7 @@ use thalweg_controller_client::ControllerClient;
 use thalweg_kafka::messages::{
     DescribeLogDirsResponse, ListGroupsResponse, ListTransactionsResponse,
 };
-use thalweg_kafka::{Reply, Request, RequestContext};
+use thalweg_kafka::{Reply, Request, RequestContext, served_by};
 use thalweg_metadata_core::config::Entry;
 use thalweg_metadata_core::{ConfigTarget, Image, StaticConfigs};
 use thalweg_rpc::Error;
@@ -53,9 +53,7 @@ pub use gate::{Gate, HIDDEN_TOPICS};
 pub use refused::{refuse_group_call, refuse_transaction_call};
 pub use security::Resource;
 pub use throttle::KafkaQuotas;
-pub use transactions::{
-    TRANSACTION_APIS, TRANSACTIONS_OFF, TRANSACTIONS_OFF_CODE, is_transaction_call,
-};
+pub use transactions::{TRANSACTIONS_OFF, TRANSACTIONS_OFF_CODE};
 pub use view::{Listed, View};
 
 /// A request that cannot be answered, and what the client is told.
@@ -185,17 +183,17 @@ async fn dispatch(member: &dyn Member, context: &RequestContext, request: Reques
         Request::DescribeLogDirs(_) => DescribeLogDirsResponse::default().into(),
         Request::ListGroups(_) => ListGroupsResponse::default().into(),
         Request::ListTransactions(_) => ListTransactionsResponse::default().into(),
-        request if is_transaction_call(&request) => {
+        served_by!(TransactionCoordinator) => {
             let code = match member.image().has_transactions() {
                 true => ErrorCode::NotCoordinator,
                 false => TRANSACTIONS_OFF_CODE,
             };
             refuse_transaction_call(&request, code).map_or(Reply::Close, Reply::Response)
         }
-        request => match refuse_group_call(&request, ErrorCode::NotCoordinator) {
-            Some(response) => Reply::Response(response),
-            None => refused::refuse_partition_call(request),
-        },
+        served_by!(GroupCoordinator) => refuse_group_call(&request, ErrorCode::NotCoordinator)
+            .map_or(Reply::Close, Reply::Response),
+        served_by!(Leader) => refused::refuse_partition_call(request),
+        served_by!(Listener) | served_by!(Nobody) => Reply::Close,
     }
 }
 

@@ -165,26 +165,5 @@ fn record_bytes(response: &mut FetchResponse, is_withheld: bool) -> usize {
 
 fn set_throttle_time(response: &mut Response, time: Duration) {
     let ms = i32::try_from(time.as_micros().div_ceil(1000)).unwrap_or(i32::MAX);
-    macro_rules! set_in {
-        ($($call:ident)*) => {
-            match response {
-                $(Response::$call(response) => response.throttle_time_ms = ms,)*
-                Response::DescribeQuorum(_)
-                | Response::SaslHandshake(_)
-                | Response::SaslAuthenticate(_) => {}
-            }
-        };
-    }
-    set_in!(
-        Produce Fetch ListOffsets Metadata OffsetCommit OffsetFetch FindCoordinator JoinGroup
-        Heartbeat LeaveGroup SyncGroup DescribeGroups ListGroups ApiVersions CreateTopics
-        DeleteTopics DeleteRecords InitProducerId OffsetForLeaderEpoch AddPartitionsToTxn
-        AddOffsetsToTxn EndTxn TxnOffsetCommit DescribeAcls CreateAcls DeleteAcls DescribeConfigs
-        AlterConfigs AlterReplicaLogDirs DescribeLogDirs CreatePartitions DeleteGroups ElectLeaders
-        IncrementalAlterConfigs AlterPartitionReassignments ListPartitionReassignments OffsetDelete
-        DescribeClientQuotas AlterClientQuotas DescribeUserScramCredentials
-        AlterUserScramCredentials UpdateFeatures DescribeCluster DescribeProducers UnregisterBroker
-        DescribeTransactions ListTransactions ConsumerGroupHeartbeat ConsumerGroupDescribe
-        ListConfigResources DescribeTopicPartitions ShareGroupHeartbeat ShareFetch ShareAcknowledge
-    );
+    response.set_throttle_time_ms(ms);
 }

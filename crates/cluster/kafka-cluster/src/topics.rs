@@ -22,9 +22,6 @@ use thalweg_types::{ErrorCode, NodeId, PartitionIndex, TopicId};
 use crate::{Call, admin_code};
 use thalweg_controller_client::{Created, NewPartitions, NewTopic, TopicSelector};
 
-/// First version of DeleteTopics that may name topics by id.
-pub(crate) const DELETE_BY_ID_SINCE: i16 = 6;
-
 /// Names and values, as the client gave them.
 type Configs = Vec<(String, Option<String>)>;
 
@@ -69,7 +66,7 @@ pub(crate) async fn delete_topics(
 ) -> DeleteTopicsResponse {
     let version = call.context.api_version;
     let wanted: Vec<DeleteTopicState> = match version {
-        DELETE_BY_ID_SINCE.. => request.topics,
+        DeleteTopicsRequest::TOPIC_IDS_FROM.. => request.topics,
         _ => {
             let named = |name| DeleteTopicState { name: Some(name), topic_id: TopicId::ZERO.0 };
             request.topic_names.into_iter().map(named).collect()

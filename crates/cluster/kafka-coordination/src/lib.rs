@@ -14,28 +14,12 @@ mod transactions;
 
 use std::sync::Arc;
 
-use thalweg_kafka_codec::{ApiKey, KafkaString, Request, Response};
+use thalweg_kafka_codec::{KafkaString, Request, Response, served_by};
 
 pub use cores::Cores;
 pub use transactions::{ANOTHER_RESPONSE, added_one};
 
-/// The calls about groups, each in every version the protocol crate knows.
-pub const GROUP_APIS: &[ApiKey] = &[
-    ApiKey::OffsetCommit,
-    ApiKey::OffsetFetch,
-    ApiKey::JoinGroup,
-    ApiKey::Heartbeat,
-    ApiKey::LeaveGroup,
-    ApiKey::SyncGroup,
-    ApiKey::DescribeGroups,
-    ApiKey::ListGroups,
-    ApiKey::DeleteGroups,
-    ApiKey::OffsetDelete,
-    ApiKey::ConsumerGroupHeartbeat,
-    ApiKey::ConsumerGroupDescribe,
-];
-
-/// Answers one of [`GROUP_APIS`]; `None` for every other request.
+/// Answers a call about groups; `None` for every other request.
 pub async fn answer_group_call(
     cores: &impl Cores,
     version: i16,
@@ -55,7 +39,7 @@ pub async fn answer_group_call(
         Request::DescribeGroups(request) => to.describe(request).await.into(),
         Request::ConsumerGroupDescribe(request) => to.describe_consumer(request).await.into(),
         Request::DeleteGroups(request) => to.delete(request).await.into(),
-        _ => return None,
+        served_by!(not GroupCoordinator) => return None,
     })
 }
 
@@ -74,7 +58,7 @@ pub async fn answer_transaction_call(
         Request::EndTxn(request) => to.end(request).await.into(),
         Request::DescribeTransactions(request) => to.describe_transactions(request).await.into(),
         Request::ListTransactions(request) => to.list_transactions(request).await.into(),
-        _ => return None,
+        served_by!(not TransactionCoordinator) => return None,
     })
 }
 

@@ -31,8 +31,7 @@ use thalweg_types::{
 
 use crate::{Cores, To, text};
 
-/// First versions of OffsetCommit and OffsetFetch that name topics by id (KIP-848), and in which clients know the consumer protocol's errors.
-const BY_ID_SINCE: i16 = 10;
+/// First version of OffsetCommit and OffsetFetch whose clients know the consumer protocol's errors.
 const CONSUMER_PROTOCOL_SINCE: i16 = 9;
 /// First versions of OffsetFetch for several groups, and with an error for the group as a whole.
 const MANY_GROUPS_SINCE: i16 = 8;
@@ -64,7 +63,7 @@ impl<C: Cores> To<'_, C> {
     }
 
     fn commit_request(self, request: OffsetCommitRequest) -> CommitOffsets {
-        let by_id = self.version >= BY_ID_SINCE;
+        let by_id = self.version >= OffsetCommitRequest::TOPIC_IDS_FROM;
         let topics = request.topics.into_iter().map(|topic| TopicCommits {
             topic: reference(by_id, &topic.name, topic.topic_id),
             partitions: topic
@@ -145,7 +144,7 @@ impl<C: Cores> To<'_, C> {
         group: OffsetFetchRequestGroup,
         require_stable: bool,
     ) -> OffsetFetchResponseGroup {
-        let by_id = self.version >= BY_ID_SINCE;
+        let by_id = self.version >= OffsetFetchRequest::TOPIC_IDS_FROM;
         let topics = group.topics.map(|topics| {
             let topics = topics.into_iter().map(|topic| TopicPartitions {
                 topic: reference(by_id, &topic.name, topic.topic_id),

@@ -12,8 +12,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use thalweg_kafka::{Reply, Request, RequestContext};
-use thalweg_kafka_cluster::{Member, is_transaction_call};
+use thalweg_kafka::{Reply, Request, RequestContext, ServedBy, served_by};
+use thalweg_kafka_cluster::Member;
 use thalweg_metadata_core::Image;
 
 use self::forwarder::Forwarder;
@@ -33,8 +33,10 @@ impl Relay {
 
     /// Whether the request is for a coordinator. While transactions are off, a coordinator may be of a release that does not know their calls.
     pub fn takes(image: &Image, request: &Request) -> bool {
-        groups::APIS.contains(&request.api_key())
-            || is_transaction_call(request) && image.has_transactions()
+        match request.served_by() {
+            ServedBy::TransactionCoordinator => image.has_transactions(),
+            other => other.is_coordinator(),
+        }
     }
 
     /// Answers a request that it [takes](Self::takes). `member` is the node that was asked.
@@ -64,7 +66,7 @@ impl Relay {
                 let listings = forwarder.ask_all(request).await;
                 transactions::share(listings, &member.view(&member.image(), listener)).into()
             }
-            _ if is_transaction_call(&request) => transactions::answer(&forwarder, request).await,
+            served_by!(TransactionCoordinator) => transactions::answer(&forwarder, request).await,
             _ => groups::answer(&forwarder, context.connection, request).await,
         }
     }

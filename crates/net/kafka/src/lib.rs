@@ -18,6 +18,6 @@ pub mod throttle;
 pub use api::{ApiRange, ApiTable, VersionRange};
 pub use backend::{Backend, ClientSoftware, Features, Reply, RequestContext, all_begun_at_once};
 pub use codec::{DecodeError, EncodeError, KafkaString, Reader, Segments, Writer};
-pub use messages::{ApiKey, Message, Request, Response};
+pub use messages::{ApiKey, Message, Request, Response, ServedBy};
 pub use permit::{Permit, TopicRights};
-pub use thalweg_kafka_codec::{codec, consumer_protocol, messages};
+pub use thalweg_kafka_codec::{codec, consumer_protocol, messages, served_by};

@@ -6,9 +6,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use thalweg_broker as broker;
 use thalweg_controller_client::{ControllerClient, NodeSession, SessionOptions};
-use thalweg_coordinator::{
-    Coordinator, CoordinatorOptions, KafkaBackend, Metrics, Parts, is_coordinated,
-};
+use thalweg_coordinator::{Coordinator, CoordinatorOptions, KafkaBackend, Metrics, Parts};
 use thalweg_group_core::{Assignor, GroupConfig, Migration};
 use thalweg_kafka::{ApiTable, Backend, Features, Reply, Request, RequestContext, Response};
 use thalweg_metadata_core::{Endpoint, NodeRole, StaticConfigs};
@@ -143,7 +141,7 @@ impl Backend for BothBackends {
     }
 
     async fn handle(self: &Arc<Self>, context: RequestContext, request: Request) -> Reply {
-        if is_coordinated(&request) {
+        if request.served_by().is_coordinator() {
             self.coordinator.handle(context, request).await
         } else {
             self.broker.handle(context, request).await

@@ -13,7 +13,9 @@ mod producers;
 use std::sync::Arc;
 
 use thalweg_env::Random;
-use thalweg_kafka::{ApiKey, ApiTable, Backend, Features, Reply, Request, RequestContext};
+use thalweg_kafka::{
+    ApiKey, ApiTable, Backend, Features, Reply, Request, RequestContext, served_by,
+};
 use thalweg_kafka_cluster as kafka_cluster;
 use thalweg_routes::{CoordinatorPort, Relay};
 use thalweg_types::{TopicId, Uuid};
@@ -88,10 +90,8 @@ impl Backend for KafkaBackend {
             Request::DescribeProducers(request) => {
                 producers::describe_producers(broker, request).await.into()
             }
-            request if is_relayed(broker, &request) => {
-                self.relay.answer(broker, context, request).await
-            }
-            request => kafka_cluster::answer(broker, context, request).await,
+            _ if is_relayed(broker, &request) => self.relay.answer(broker, context, request).await,
+            served_by!(not Leader) => kafka_cluster::answer(broker, context, request).await,
         }
     }
 }

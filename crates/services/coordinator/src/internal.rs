@@ -6,8 +6,6 @@ use bytes::{Bytes, BytesMut};
 use futures_util::stream::{self, TryReadyChunksError};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use thalweg_kafka::{ApiKey, Reader, Request as KafkaRequest, Writer};
-use thalweg_kafka_cluster::TRANSACTION_APIS;
-use thalweg_kafka_coordination::GROUP_APIS;
 use thalweg_proto::internal::broker::v1::MarkerWrite;
 use thalweg_proto::internal::coordinator::v1 as proto;
 use thalweg_proto::internal::coordinator::v1::coordinator_server::CoordinatorServer;
@@ -178,7 +176,7 @@ fn decode_producer(seen: proto::SeenProducer) -> Result<(ProducerId, ProducerEpo
 
 fn decode(api_key: i32, version: i32, body: Bytes) -> Result<(i16, KafkaRequest), Error> {
     let key = i16::try_from(api_key).ok().and_then(ApiKey::from_code);
-    let key = key.filter(|key| GROUP_APIS.contains(key) || TRANSACTION_APIS.contains(key));
+    let key = key.filter(|key| key.served_by().is_coordinator());
     let (Some(key), Ok(version)) = (key, i16::try_from(version)) else {
         let message = format!("coordinators do not support API key {api_key} version {version}");
         return Err(Error::invalid_request(message));

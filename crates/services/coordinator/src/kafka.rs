@@ -11,10 +11,10 @@ use std::sync::Arc;
 use thalweg_coordinator_runtime::Refusal;
 use thalweg_group_core as group_core;
 use thalweg_kafka::{
-    ApiKey, ApiTable, Backend, Features, Reply, Request, RequestContext, Response,
+    ApiKey, ApiTable, Backend, Features, Reply, Request, RequestContext, Response, ServedBy,
 };
 use thalweg_kafka_cluster as kafka_cluster;
-use thalweg_kafka_coordination::{GROUP_APIS, answer_group_call, answer_transaction_call};
+use thalweg_kafka_coordination::{answer_group_call, answer_transaction_call};
 use thalweg_routes::ClientRef;
 use thalweg_types::ErrorCode;
 
@@ -53,7 +53,7 @@ impl Backend for KafkaBackend {
     }
 
     async fn handle(self: &Arc<Self>, context: RequestContext, request: Request) -> Reply {
-        if is_coordinated(&request) {
+        if request.served_by().is_coordinator() {
             let client = client_of(&context);
             return match self.coordinator.answer(&client, context.api_version, request).await {
                 Some(response) => Reply::Response(response),
@@ -69,12 +69,7 @@ impl Backend for KafkaBackend {
     }
 }
 
-/// Whether the request is about groups or transactions. A node that is broker and coordinator gives the others to its broker.
-pub fn is_coordinated(request: &Request) -> bool {
-    GROUP_APIS.contains(&request.api_key()) || kafka_cluster::is_transaction_call(request)
-}
-
-/// Answers a call that [`is_coordinated`]; `None` for every other request.
+/// Answers a call about groups or transactions; `None` for every other request.
 pub(crate) async fn answer(
     coordinator: &Coordinator,
     client: &ClientRef,
@@ -82,7 +77,7 @@ pub(crate) async fn answer(
     request: Request,
 ) -> Option<Response> {
     let called = Called { coordinator, client };
-    if !kafka_cluster::is_transaction_call(&request) {
+    if request.served_by() != ServedBy::TransactionCoordinator {
         return answer_group_call(&called, version, request).await;
     }
     let is_off = !coordinator.feed.image().has_transactions();

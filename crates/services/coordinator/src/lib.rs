@@ -36,5 +36,5 @@ mod transactions;
 
 pub use coordinator::{Coordinator, CoordinatorOptions, Parts};
 pub use internal::{CALLS_MAX, InternalService};
-pub use kafka::{KafkaBackend, is_coordinated};
+pub use kafka::KafkaBackend;
 pub use metrics::Metrics;

@@ -25,7 +25,9 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use thalweg_controller_client::{ControllerClient, Standing};
 use thalweg_env::{Clock, Random};
 use thalweg_kafka::fetch::{BYTES_MAX, FetchMemory, Sessions};
-use thalweg_kafka::{ApiKey, ApiTable, Backend, Features, Reply, Request, RequestContext};
+use thalweg_kafka::{
+    ApiKey, ApiTable, Backend, Features, Reply, Request, RequestContext, served_by,
+};
 use thalweg_kafka_cluster as kafka_cluster;
 use thalweg_metadata_core::StaticConfigs;
 use thalweg_metadata_feed::Feed;
@@ -138,10 +140,10 @@ impl Backend for KafkaBackend {
                 producers::describe_producers(self, request).await.into()
             }
             Request::DeleteRecords(request) => offsets::delete_records(self, request).await.into(),
-            request if Relay::takes(&self.parts.feed.image(), &request) => {
+            _ if Relay::takes(&self.parts.feed.image(), &request) => {
                 self.relay.answer(&**self, &context, request).await
             }
-            request => kafka_cluster::answer(&**self, &context, request).await,
+            served_by!(not Leader) => kafka_cluster::answer(&**self, &context, request).await,
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use crate::emit_struct;
-use crate::model::{Call, Direction, Message};
+use crate::model::{Call, Direction, Message, SERVERS};
 
 /// `writeln!` into a `String`, which cannot fail.
 macro_rules! line {
@@ -27,6 +27,8 @@ pub(crate) fn messages(calls: &[Call]) -> String {
     api_key(&mut out, &calls);
     any_message(&mut out, &calls, Direction::Request);
     any_message(&mut out, &calls, Direction::Response);
+    throttle_time(&mut out, &calls);
+    served_by(&mut out, &calls);
     out
 }
 
@@ -68,6 +70,10 @@ fn message_constants(out: &mut String, call: &Call, message: &Message) {
     );
     line!(out, "        /// First version with compact lengths and tagged fields (KIP-482).");
     line!(out, "        pub const FLEXIBLE_FROM: i16 = {flexible_from};");
+    if let Some(from) = message.topic_ids_from() {
+        line!(out, "        /// First version that has topic ids (KIP-516).");
+        line!(out, "        pub const TOPIC_IDS_FROM: i16 = {from};");
+    }
     line!(out, "    }}");
     line!(out, "\n    impl Message for {name} {{");
     line!(out, "        const NAME: &'static str = \"{name}\";");
@@ -108,7 +114,7 @@ fn api_key(out: &mut String, calls: &[&Call]) {
         "    /// Every call that the servers answer, by number. The calls of share groups are not among them."
     );
     line!(out, "    pub const ALL: &[Self] = &[");
-    for call in calls.iter().filter(|call| call.is_served) {
+    for call in calls.iter().filter(|call| call.served_by != "Nobody") {
         line!(out, "        Self::{},", call.name);
     }
     line!(out, "    ];");
@@ -121,43 +127,33 @@ fn api_key(out: &mut String, calls: &[&Call]) {
     line!(out, "        }}");
     line!(out, "    }}");
     line!(out, "\n    pub fn name(self) -> &'static str {{");
-    line!(out, "        match self {{");
-    for call in calls {
-        line!(out, "            Self::{} => \"{}\",", call.name, call.name);
-    }
-    line!(out, "        }}");
-    line!(out, "    }}");
+    arms(out, calls, |call| format!(" => \"{}\"", call.name));
+    line!(
+        out,
+        "\n    /// Who answers the call. [`Request::served_by`] also knows the one exception."
+    );
+    line!(out, "    pub fn served_by(self) -> ServedBy {{");
+    arms(out, calls, |call| format!(" => ServedBy::{}", call.served_by));
     line!(out, "\n    /// Versions whose requests this crate decodes.");
     line!(out, "    pub fn versions(self) -> VersionRange {{");
-    line!(out, "        match self {{");
-    for call in calls {
-        line!(
-            out,
-            "            Self::{} => {}::VERSIONS,",
-            call.name,
-            call.messages[0].structs[0].name
-        );
-    }
-    line!(out, "        }}");
-    line!(out, "    }}");
+    arms(out, calls, |call| format!(" => {}Request::VERSIONS", call.name));
     for message in [Direction::Request, Direction::Response] {
         let lower = message.suffix().to_lowercase();
         line!(out, "\n    /// First version whose {lower} has compact lengths and tagged fields.");
         line!(out, "    pub fn {lower}_flexible_from(self) -> i16 {{");
-        line!(out, "        match self {{");
-        for call in calls {
-            line!(
-                out,
-                "            Self::{} => {}{}::FLEXIBLE_FROM,",
-                call.name,
-                call.name,
-                message.suffix()
-            );
-        }
-        line!(out, "        }}");
-        line!(out, "    }}");
+        arms(out, calls, |call| format!(" => {}{}::FLEXIBLE_FROM", call.name, message.suffix()));
     }
     line!(out, "}}");
+}
+
+/// The body and end of a method that matches `self` on every call. `rest` gives what follows the name of the variant.
+pub(crate) fn arms(out: &mut String, calls: &[&Call], rest: impl Fn(&Call) -> String) {
+    line!(out, "        match self {{");
+    for call in calls {
+        line!(out, "            Self::{}{},", call.name, rest(call));
+    }
+    line!(out, "        }}");
+    line!(out, "    }}");
 }
 
 fn any_message(out: &mut String, calls: &[&Call], direction: Direction) {
@@ -171,12 +167,7 @@ fn any_message(out: &mut String, calls: &[&Call], direction: Direction) {
     line!(out, "}}");
     line!(out, "\nimpl {any} {{");
     line!(out, "    pub fn api_key(&self) -> ApiKey {{");
-    line!(out, "        match self {{");
-    for call in calls {
-        line!(out, "            Self::{}(_) => ApiKey::{},", call.name, call.name);
-    }
-    line!(out, "        }}");
-    line!(out, "    }}");
+    arms(out, calls, |call| format!("(_) => ApiKey::{}", call.name));
     line!(
         out,
         "\n    /// Reads one message. Bytes that are left over are the caller's to refuse ([`Reader::finish`])."
@@ -201,12 +192,7 @@ fn any_message(out: &mut String, calls: &[&Call], direction: Direction) {
         out,
         "\n    pub fn encode(self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {{"
     );
-    line!(out, "        match self {{");
-    for call in calls {
-        line!(out, "            Self::{}(message) => message.encode(version, writer),", call.name);
-    }
-    line!(out, "        }}");
-    line!(out, "    }}");
+    arms(out, calls, |_| "(message) => message.encode(version, writer)".to_owned());
     line!(out, "}}");
     for call in calls {
         line!(out, "\nimpl From<{}{any}> for {any} {{", call.name);
@@ -215,4 +201,41 @@ fn any_message(out: &mut String, calls: &[&Call], direction: Direction) {
         line!(out, "    }}");
         line!(out, "}}");
     }
+}
+
+fn throttle_time(out: &mut String, calls: &[&Call]) {
+    line!(out, "\nimpl Response {{");
+    line!(
+        out,
+        "    /// Says how long the client should wait (KIP-219), if the response has a field for it."
+    );
+    line!(out, "    pub fn set_throttle_time_ms(&mut self, ms: i32) {{");
+    arms(out, calls, |call| match call.messages[1].structs[0].field("throttle_time_ms") {
+        Some(_) => "(response) => response.throttle_time_ms = ms".to_owned(),
+        None => "(_) => {}".to_owned(),
+    });
+    line!(out, "}}");
+}
+
+fn served_by(out: &mut String, calls: &[&Call]) {
+    line!(
+        out,
+        "\n/// A pattern for the requests of one [`ServedBy`], or of all the others: `served_by!(Leader)`, `served_by!(not Leader)`."
+    );
+    line!(out, "///");
+    line!(
+        out,
+        "/// Use it in place of `_`, so that a `match` which forgets a call does not compile. It goes by [`ApiKey::served_by`]."
+    );
+    line!(out, "#[macro_export]");
+    line!(out, "macro_rules! served_by {{");
+    for server in SERVERS {
+        for (not, is_served) in [("", true), ("not ", false)] {
+            let calls = calls.iter().filter(|call| (call.served_by == server) == is_served);
+            let variants: Vec<_> =
+                calls.map(|call| format!("$crate::Request::{}(_)", call.name)).collect();
+            line!(out, "    ({not}{server}) => {{ {} }};", variants.join(" | "));
+        }
+    }
+    line!(out, "}}");
 }

@@ -1,5 +1,9 @@
 //! What a schema file says, as a tree.
 
+/// The variants of `ServedBy`.
+pub(crate) const SERVERS: [&str; 6] =
+    ["Listener", "AnyNode", "Leader", "GroupCoordinator", "TransactionCoordinator", "Nobody"];
+
 /// Versions `from..=to`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Versions {
@@ -12,8 +16,8 @@ pub(crate) struct Versions {
 pub(crate) struct Call {
     pub(crate) key: Option<i16>,
     pub(crate) name: String,
-    /// False for a call that only the client makes, to other clusters.
-    pub(crate) is_served: bool,
+    /// One of [`SERVERS`].
+    pub(crate) served_by: String,
     pub(crate) doc: Vec<String>,
     pub(crate) messages: [Message; 2],
 }
@@ -174,6 +178,12 @@ impl Message {
         self.structs.iter().find(|known| known.name == name).expect("the parser resolved the name")
     }
 
+    /// First version that has a `topic_id` at any depth.
+    pub(crate) fn topic_ids_from(&self) -> Option<i16> {
+        let ids = self.structs.iter().filter_map(|one| one.field("topic_id"));
+        ids.map(|field| field.versions.from).min()
+    }
+
     /// Fewest bytes that `kind` takes on the wire in any version of `versions`: the bound for counts.
     pub(crate) fn bytes_min(&self, kind: &Kind, versions: Versions) -> usize {
         (versions.from..=versions.to)
@@ -208,6 +218,12 @@ impl Message {
                 sum + usize::from(flexible)
             }
         }
+    }
+}
+
+impl Struct {
+    pub(crate) fn field(&self, name: &str) -> Option<&Field> {
+        self.fields.iter().find(|field| field.name == name)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Reads the notation of `schema/README.md`.
 
-use crate::model::{Call, Direction, Field, Kind, Message, Scalar, Struct, Versions};
+use crate::model::{Call, Direction, Field, Kind, Message, SERVERS, Scalar, Struct, Versions};
 
 /// Line number and what is wrong with it.
 pub(crate) type ParseError = String;
@@ -26,22 +26,25 @@ pub(crate) fn parse(text: &str) -> Result<Call, ParseError> {
         .collect();
     let mut parser = Parser { lines: lines(text), next: 0, structs: Vec::new() };
     let first = parser.take()?;
-    let (key, name) = match first.words.as_slice() {
-        ["headers"] => (None, "Header".to_owned()),
-        ["api", key, name] | ["api", key, name, "unserved"] => {
+    let (key, name, served_by) = match first.words.as_slice() {
+        ["headers"] => (None, "Header".to_owned(), "Nobody"),
+        ["api", key, name, "served_by", server] if SERVERS.contains(server) => {
             let key =
                 key.parse().map_err(|_| format!("{}: {key:?} is no api key", first.number))?;
-            (Some(key), (*name).to_owned())
+            (Some(key), (*name).to_owned(), *server)
         }
-        _ => return Err(format!("{}: expected `api <key> <Name>` or `headers`", first.number)),
+        _ => {
+            let (line, servers) = (first.number, SERVERS.join("|"));
+            return Err(format!("{line}: expected `api <key> <Name> served_by {servers}`"));
+        }
     };
     let request = parser.message(Direction::Request, "request", key.is_none(), &name)?;
     let response = parser.message(Direction::Response, "response", key.is_none(), &name)?;
     if let Some(line) = parser.lines.get(parser.next) {
         return Err(format!("{}: nothing may follow the response", line.number));
     }
-    let is_served = first.words.last() != Some(&"unserved");
-    let call = Call { key, name, is_served, doc, messages: [request, response] };
+    let call =
+        Call { key, name, served_by: served_by.to_owned(), doc, messages: [request, response] };
     // Both messages share a module, so their structures share its names.
     let names: Vec<_> =
         call.messages.iter().flat_map(|message| &message.structs).map(|one| &one.name).collect();

@@ -15,5 +15,5 @@ pub mod messages;
 mod versions;
 
 pub use codec::{DecodeError, EncodeError, KafkaString, Reader, Segments, Writer};
-pub use messages::{ApiKey, Message, Request, Response};
+pub use messages::{ApiKey, Message, Request, Response, ServedBy};
 pub use versions::VersionRange;

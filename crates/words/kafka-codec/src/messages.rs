@@ -22,6 +22,38 @@ pub trait Message: Sized + Default {
     fn encode(self, version: i16, writer: &mut Writer) -> Result<(), EncodeError>;
 }
 
+/// Who answers a call in a Thalweg cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ServedBy {
+    /// The listener itself, before any backend.
+    Listener,
+    /// Any node, from its metadata or by asking the controller.
+    AnyNode,
+    /// The leader of each partition that the request names.
+    Leader,
+    GroupCoordinator,
+    /// TxnOffsetCommit counts here because it needs transactions, although it goes to the coordinator of its group.
+    TransactionCoordinator,
+    /// Only the client makes the call, to other clusters.
+    Nobody,
+}
+
+impl ServedBy {
+    pub fn is_coordinator(self) -> bool {
+        matches!(self, Self::GroupCoordinator | Self::TransactionCoordinator)
+    }
+}
+
+impl Request {
+    /// As [`ApiKey::served_by`], except that any node gives an id to a producer that is only idempotent.
+    pub fn served_by(&self) -> ServedBy {
+        match self {
+            Self::InitProducerId(init) if init.transactional_id.is_none() => ServedBy::AnyNode,
+            request => request.api_key().served_by(),
+        }
+    }
+}
+
 /// What the generated modules use.
 mod prelude {
     pub(super) use bytes::{Bytes, BytesMut};

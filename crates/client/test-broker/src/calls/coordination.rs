@@ -5,8 +5,8 @@ use thalweg_group_core::request::ListGroups;
 use thalweg_group_core::response::ListedGroups;
 use thalweg_group_core::{Client, Token, Topics as _};
 use thalweg_kafka::messages::InitProducerIdResponse;
-use thalweg_kafka::{Request, Response};
-use thalweg_kafka_coordination::{Cores, GROUP_APIS, answer_group_call, answer_transaction_call};
+use thalweg_kafka::{Request, Response, served_by};
+use thalweg_kafka_coordination::{Cores, answer_group_call, answer_transaction_call};
 use thalweg_txn_core as transactions;
 use thalweg_txn_core::request::List;
 use thalweg_txn_core::response::{Described, Listed};
@@ -32,9 +32,7 @@ impl Asked<'_> {
             Request::InitProducerId(request) if request.transactional_id.is_none() => {
                 Some(self.init_idempotent_producer().into())
             }
-            request if GROUP_APIS.contains(&request.api_key()) => {
-                answer_group_call(&self, version, request).await
-            }
+            served_by!(GroupCoordinator) => answer_group_call(&self, version, request).await,
             request => answer_transaction_call(&self, version, request).await,
         }
     }

@@ -22,7 +22,6 @@ use thalweg_types::{TopicId, Uuid};
 
 use super::check::{Check, Ruling, sift};
 use crate::configs::{GROUP, TOPIC};
-use crate::topics::DELETE_BY_ID_SINCE;
 
 pub(super) fn create_topics(check: &Check<'_>, request: &mut CreateTopicsRequest) -> Ruling {
     sift(
@@ -46,7 +45,7 @@ pub(super) fn delete_topics(check: &Check<'_>, request: &mut DeleteTopicsRequest
         error_message: check.message(refusal),
     };
     let respond = |responses| DeleteTopicsResponse { responses, ..Default::default() };
-    if check.version < DELETE_BY_ID_SINCE {
+    if check.version < DeleteTopicsRequest::TOPIC_IDS_FROM {
         return sift(
             &mut request.topic_names,
             |name| check.rights.check(Delete.on_topic(name)),

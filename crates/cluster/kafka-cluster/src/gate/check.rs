@@ -20,7 +20,7 @@ pub(super) enum Ruling {
     PassRest(Box<Response>),
     /// Nothing is left for the backend.
     Answer(Box<Reply>),
-    /// The table does not know the call (S2).
+    /// No listener offers the call, or this form of it (S2).
     NoRow,
 }
 

@@ -24,9 +24,6 @@ use super::check::{Check, Ruling, sift, take_refused};
 use crate::coordinators::{GROUP, MANY_KEYS_SINCE, TRANSACTION};
 use crate::refused::{groups as refused, transactions};
 
-/// First version of OffsetCommit and OffsetFetch that names topics by id (KIP-848).
-pub(super) const TOPIC_IDS_SINCE: i16 = 10;
-
 /// First version of OffsetFetch that is about several groups (KIP-709).
 const MANY_GROUPS_SINCE: i16 = 8;
 
@@ -66,7 +63,9 @@ pub(super) fn find_coordinator(
 pub(super) fn commit(check: &Check<'_>, request: &mut OffsetCommitRequest) -> Ruling {
     sift(
         &mut request.topics,
-        |topic| check.topic(Read, (&topic.name, topic.topic_id), TOPIC_IDS_SINCE),
+        |topic| {
+            check.topic(Read, (&topic.name, topic.topic_id), OffsetCommitRequest::TOPIC_IDS_FROM)
+        },
         |topic, refusal| refused::topic_not_committed(topic, refusal.code.code()),
         |topics| OffsetCommitResponse { topics, ..Default::default() },
     )
@@ -150,7 +149,9 @@ fn take_topics(
     };
     let topics = take_refused(
         group.topics.as_mut()?,
-        |topic| check.topic(Describe, (&topic.name, topic.topic_id), TOPIC_IDS_SINCE),
+        |topic| {
+            check.topic(Describe, (&topic.name, topic.topic_id), OffsetFetchRequest::TOPIC_IDS_FROM)
+        },
         refuse,
     );
     let group_id = group.group_id.clone();

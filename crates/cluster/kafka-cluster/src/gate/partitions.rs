@@ -18,9 +18,6 @@ use thalweg_types::access::Operation::{Delete, Describe, Read, Write};
 use super::check::{Check, Ruling, sift, take_refused};
 use crate::refused::{partitions as refused, transactions};
 
-/// First version of Produce that names topics by id (KIP-516).
-const TOPIC_IDS_SINCE: i16 = 13;
-
 pub(super) fn produce(check: &Check<'_>, request: &mut ProduceRequest) -> Result<Ruling, Refusal> {
     // Brokers refuse a transactional batch without an id, and ignore the id beside other batches.
     if let Some(id) = &request.transactional_id
@@ -30,7 +27,7 @@ pub(super) fn produce(check: &Check<'_>, request: &mut ProduceRequest) -> Result
     }
     let ruling = sift(
         &mut request.topic_data,
-        |topic| check.topic(Write, (&topic.name, topic.topic_id), TOPIC_IDS_SINCE),
+        |topic| check.topic(Write, (&topic.name, topic.topic_id), ProduceRequest::TOPIC_IDS_FROM),
         |topic, refusal| not_produced(check, topic, refusal),
         |responses| ProduceResponse { responses, ..Default::default() },
     );

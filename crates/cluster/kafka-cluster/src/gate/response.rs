@@ -10,7 +10,6 @@ use thalweg_types::access::Operation::{self, Describe, DescribeConfigs, Read};
 use thalweg_types::access::Right;
 use thalweg_types::{ErrorCode, TopicId};
 
-use super::groups;
 use crate::refused::partitions::not_fetched;
 
 const TOPIC_REFUSED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
@@ -20,9 +19,6 @@ const NOT_ASKED: i32 = i32::MIN;
 
 /// The message for a group whose description would name a topic that the client may not see.
 pub const HIDDEN_TOPICS: &str = "the group reads topics that this client lacks Describe on";
-
-/// First version of Fetch that names topics by id (KIP-516).
-const FETCH_IDS_SINCE: i16 = 13;
 
 pub(super) fn review(rights: Rights<'_>, version: i16, response: &mut Response) {
     match response {
@@ -79,7 +75,7 @@ fn withhold_records(rights: Rights<'_>, version: i16, response: &mut FetchRespon
         if topic.partitions.iter().all(|partition| partition.records.is_empty()) {
             continue;
         }
-        let checked = match version >= FETCH_IDS_SINCE {
+        let checked = match version >= FetchResponse::TOPIC_IDS_FROM {
             true => rights.check_topic_id(Read, TopicId(topic.topic_id)),
             false => rights.check(Read.on_topic(&topic.topic)),
         };
@@ -95,7 +91,7 @@ fn withhold_records(rights: Rights<'_>, version: i16, response: &mut FetchRespon
 fn hide_offsets(rights: Rights<'_>, version: i16, response: &mut OffsetFetchResponse) {
     response.topics.retain(|topic| rights.allows(Describe.on_topic(&topic.name)));
     for group in &mut response.groups {
-        group.topics.retain(|topic| match version >= groups::TOPIC_IDS_SINCE {
+        group.topics.retain(|topic| match version >= OffsetFetchResponse::TOPIC_IDS_FROM {
             true => rights.allows_topic_id(Describe, TopicId(topic.topic_id)),
             false => rights.allows(Describe.on_topic(&topic.name)),
         });

@@ -1,7 +1,7 @@
 //! The rights that each call needs (S2). `docs/rights.md` has the same table for users.
 
 use thalweg_access::Refusal;
-use thalweg_kafka::Request;
+use thalweg_kafka::{Request, served_by};
 use thalweg_types::access::Operation::{
     Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, TwoPhaseCommit, Write,
 };
@@ -59,7 +59,8 @@ pub(super) fn rule(check: &Check<'_>, request: &mut Request) -> Result<Ruling, R
             Some(id) => check.whole(Write.on_transactional_id(id))?,
         },
         // Listeners do not offer the later versions, which are for nodes.
-        Request::AddPartitionsToTxn(request) if request.transactions.is_empty() => {
+        Request::AddPartitionsToTxn(request) if !request.transactions.is_empty() => Ruling::NoRow,
+        Request::AddPartitionsToTxn(request) => {
             need(Write.on_transactional_id(&request.v3_and_below_transactional_id))?;
             partitions::add_to_transaction(check, request)
         }
@@ -112,6 +113,6 @@ pub(super) fn rule(check: &Check<'_>, request: &mut Request) -> Result<Ruling, R
         | Request::SaslHandshake(_)
         | Request::SaslAuthenticate(_) => Ruling::Pass,
 
-        _ => Ruling::NoRow,
+        served_by!(Nobody) => Ruling::NoRow,
     })
 }

@@ -7,28 +7,12 @@ use thalweg_kafka::messages::{
     DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse, ListGroupsResponse,
     OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse,
 };
-use thalweg_kafka::{ApiKey, KafkaString, Reply, Request, Response};
+use thalweg_kafka::{Reply, Request, Response, served_by};
 use thalweg_kafka_cluster::View;
 use thalweg_types::{CoordinatorKey, ErrorCode};
 use tokio::time::timeout;
 
 use super::forwarder::{Forwarder, Listings, each, each_once, unanswered};
-
-/// The calls answered here.
-pub(super) const APIS: &[ApiKey] = &[
-    ApiKey::OffsetCommit,
-    ApiKey::OffsetFetch,
-    ApiKey::JoinGroup,
-    ApiKey::Heartbeat,
-    ApiKey::LeaveGroup,
-    ApiKey::SyncGroup,
-    ApiKey::DescribeGroups,
-    ApiKey::ListGroups,
-    ApiKey::DeleteGroups,
-    ApiKey::OffsetDelete,
-    ApiKey::ConsumerGroupHeartbeat,
-    ApiKey::ConsumerGroupDescribe,
-];
 
 /// First version of OffsetFetch that is about several groups (KIP-709).
 const FETCHES_MANY_SINCE: i16 = 8;
@@ -37,21 +21,26 @@ const FETCHES_MANY_SINCE: i16 = 8;
 const TURN_WAIT_MAX: Duration = Duration::from_secs(10);
 
 pub(super) async fn answer(forwarder: &Forwarder<'_>, connection: u64, request: Request) -> Reply {
-    match request {
+    let group = match request {
         Request::OffsetFetch(request) if forwarder.version >= FETCHES_MANY_SINCE => {
-            forwarder.fetch_offsets(request).await.into()
+            return forwarder.fetch_offsets(request).await.into();
         }
-        Request::OffsetCommit(request) => forwarder.commit(connection, request).await,
-        Request::DescribeGroups(request) => forwarder.describe(request).await.into(),
+        Request::OffsetCommit(request) => return forwarder.commit(connection, request).await,
+        Request::DescribeGroups(request) => return forwarder.describe(request).await.into(),
         Request::ConsumerGroupDescribe(request) => {
-            forwarder.describe_consumer(request).await.into()
+            return forwarder.describe_consumer(request).await.into();
         }
-        Request::DeleteGroups(request) => forwarder.delete(request).await.into(),
-        request => match group_of(&request) {
-            Some(group) => forwarder.ask(&group, request).await,
-            None => Reply::Close,
-        },
-    }
+        Request::DeleteGroups(request) => return forwarder.delete(request).await.into(),
+        Request::JoinGroup(ref join) => join.group_id.clone(),
+        Request::SyncGroup(ref sync) => sync.group_id.clone(),
+        Request::Heartbeat(ref heartbeat) => heartbeat.group_id.clone(),
+        Request::LeaveGroup(ref leave) => leave.group_id.clone(),
+        Request::ConsumerGroupHeartbeat(ref heartbeat) => heartbeat.group_id.clone(),
+        Request::OffsetDelete(ref delete) => delete.group_id.clone(),
+        Request::OffsetFetch(ref fetch) => fetch.group_id.clone(),
+        Request::ListGroups(_) | served_by!(not GroupCoordinator) => return Reply::Close,
+    };
+    forwarder.ask(&group, request).await
 }
 
 impl Forwarder<'_> {
@@ -148,19 +137,4 @@ pub(super) fn share(listings: Listings, view: &View<'_>) -> ListGroupsResponse {
         }
     }
     whole
-}
-
-/// The group of a call that is passed on as it is.
-fn group_of(request: &Request) -> Option<KafkaString> {
-    let group = match request {
-        Request::JoinGroup(request) => &request.group_id,
-        Request::SyncGroup(request) => &request.group_id,
-        Request::Heartbeat(request) => &request.group_id,
-        Request::LeaveGroup(request) => &request.group_id,
-        Request::ConsumerGroupHeartbeat(request) => &request.group_id,
-        Request::OffsetDelete(request) => &request.group_id,
-        Request::OffsetFetch(request) => &request.group_id,
-        _ => return None,
-    };
-    Some(group.clone())
 }

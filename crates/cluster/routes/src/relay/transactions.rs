@@ -3,7 +3,7 @@
 use thalweg_kafka::messages::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, ListTransactionsResponse,
 };
-use thalweg_kafka::{Reply, Request, Response};
+use thalweg_kafka::{Reply, Request, Response, served_by};
 use thalweg_kafka_cluster::View;
 use thalweg_types::{CoordinatorKey, ErrorCode};
 
@@ -23,7 +23,9 @@ pub(super) async fn answer(forwarder: &Forwarder<'_>, request: Request) -> Reply
         Request::AddPartitionsToTxn(ref add) => add.v3_and_below_transactional_id.clone(),
         Request::AddOffsetsToTxn(ref add) => add.transactional_id.clone(),
         Request::EndTxn(ref end) => end.transactional_id.clone(),
-        _ => return Reply::Close,
+        Request::ListTransactions(_) | served_by!(not TransactionCoordinator) => {
+            return Reply::Close;
+        }
     };
     forwarder.forward(CoordinatorKey::Transaction(&id), request).await
 }

@@ -22,8 +22,6 @@ use crate::fetch::{FetchCall, FetchPartition, Replicas};
 /// What consumers read of this broker.
 pub(super) type Sessions = thalweg_kafka::fetch::Sessions<FetchCall>;
 
-/// First version that names topics by id (KIP-516).
-const TOPIC_IDS_SINCE: i16 = 13;
 /// First version in which a leader can name another replica (KIP-392).
 const FOLLOWERS_SINCE: i16 = 11;
 
@@ -80,7 +78,7 @@ async fn full(
     if request.session_id != NO_SESSION {
         readers.sessions.close(request.session_id);
     }
-    let by_id = version >= TOPIC_IDS_SINCE;
+    let by_id = version >= FetchRequest::TOPIC_IDS_FROM;
     let is_new = request.session_epoch == NEW_SESSION;
     let mut session = Session::<FetchCall>::default();
     session.update(&request, by_id, reading.isolation, broker.options().fetch_bytes_max);
@@ -105,7 +103,7 @@ async fn incremental(
     reading: Reading,
 ) -> FetchResponse {
     let version = context.api_version;
-    let by_id = version >= TOPIC_IDS_SINCE;
+    let by_id = version >= FetchRequest::TOPIC_IDS_FROM;
     let lent =
         readers.sessions.lend(request.session_id, request.session_epoch, by_id, Instant::now());
     let mut lent = match lent {

@@ -24,8 +24,6 @@ use crate::transactions::Submitted;
 
 /// First version that may carry zstd (KIP-110).
 const ZSTD_SINCE: i16 = 7;
-/// First version that names topics by id (KIP-516).
-const TOPIC_IDS_SINCE: i16 = 13;
 
 /// Kafka's timeout concerns only followers, so a producer may leave it at 0. Here it must outlast the flush.
 const FLUSH_WAIT_MIN: Duration = Duration::from_secs(2);
@@ -56,7 +54,8 @@ pub(super) async fn produce(
         for data in topic.partition_data {
             let name = topic.name.clone();
             answers.push(async move {
-                let target = topic_ref(version >= TOPIC_IDS_SINCE, &name, topic.topic_id);
+                let target =
+                    topic_ref(version >= ProduceRequest::TOPIC_IDS_FROM, &name, topic.topic_id);
                 (data.index, store(broker, version, &target, data, (acks, wait), transaction).await)
             });
         }

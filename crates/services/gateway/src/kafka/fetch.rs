@@ -17,9 +17,6 @@ use thalweg_types::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, TopicId, Top
 use super::KafkaBackend;
 use super::words::{TopicRef, read_code};
 
-/// First version that names topics by id (KIP-516).
-const TOPIC_IDS_SINCE: i16 = 13;
-
 /// What a client reads.
 #[derive(Debug)]
 pub(super) struct Reading {
@@ -63,7 +60,7 @@ async fn full(
     if request.session_id != NO_SESSION {
         backend.sessions.close(request.session_id);
     }
-    let by_id = context.api_version >= TOPIC_IDS_SINCE;
+    let by_id = context.api_version >= FetchRequest::TOPIC_IDS_FROM;
     let is_new = request.session_epoch == NEW_SESSION;
     let mut session = Session::<Reading>::default();
     session.update(&request, by_id, isolation, backend.options.fetch_bytes_max);
@@ -84,7 +81,7 @@ async fn incremental(
     request: FetchRequest,
     isolation: IsolationLevel,
 ) -> FetchResponse {
-    let by_id = context.api_version >= TOPIC_IDS_SINCE;
+    let by_id = context.api_version >= FetchRequest::TOPIC_IDS_FROM;
     let lent =
         backend.sessions.lend(request.session_id, request.session_epoch, by_id, Instant::now());
     let mut lent = match lent {

@@ -19,8 +19,6 @@ use super::words::{TopicRef, write_code};
 
 /// First version that may carry zstd (KIP-110).
 const ZSTD_SINCE: i16 = 7;
-/// First version that names topics by id (KIP-516).
-const TOPIC_IDS_SINCE: i16 = 13;
 
 /// Time to find a leader, however short the producer waits for replicas.
 const ROUTING_TIME_MIN: Duration = Duration::from_secs(2);
@@ -44,7 +42,7 @@ pub(super) async fn produce(
     let mut answers = Vec::new();
     let mut shapes = Vec::with_capacity(request.topic_data.len());
     for topic in request.topic_data {
-        let named = match version >= TOPIC_IDS_SINCE {
+        let named = match version >= ProduceRequest::TOPIC_IDS_FROM {
             true => TopicRef::Id(topic.topic_id),
             false => TopicRef::Name(&topic.name),
         };

@@ -15,7 +15,7 @@ use parse::parse;
 
 const GOOD: &str = "\
 # What it is for.
-api 7 Example
+api 7 Example served_by Leader
 request 1-5 flexible 3+
     name   string 2-4 null 3+ default null ignorable   # a remark
     items  [Item] 2+
@@ -34,6 +34,7 @@ fn a_schema_reads_as_it_looks() {
         (call.key, call.name.as_str(), call.module().as_str()),
         (Some(7), "Example", "example")
     );
+    assert_eq!(call.served_by, "Leader");
     assert_eq!(call.doc, ["What it is for."]);
     let [request, response] = &call.messages;
     let names: Vec<_> = request.structs.iter().map(|one| one.name.as_str()).collect();
@@ -63,6 +64,7 @@ fn an_element_counts_with_the_fewest_bytes_it_can_take() {
 fn mistakes_are_named_with_their_line() {
     let fails = |from: &str, to: &str| parse(&GOOD.replace(from, to)).expect_err("a mistake");
     assert_eq!(fails("api 7", "api x"), "2: \"x\" is no api key");
+    assert!(fails("Leader", "Follower").starts_with("2: expected `api <key> <Name> served_by"));
     assert_eq!(
         fails("request 1-5", "request 5-1"),
         "3: expected `request <versions> [flexible <n>+]`"
