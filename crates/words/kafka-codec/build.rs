@@ -2,6 +2,8 @@
 
 #[path = "generator/emit.rs"]
 mod emit;
+#[path = "generator/emit_refusal.rs"]
+mod emit_refusal;
 #[path = "generator/emit_samples.rs"]
 mod emit_samples;
 #[path = "generator/emit_struct.rs"]

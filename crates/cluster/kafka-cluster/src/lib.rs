@@ -50,7 +50,6 @@ use thalweg_types::{ErrorCode, LogIndex, NodeId, ProducerId};
 pub use broker_configs::entries_told;
 pub use features::features;
 pub use gate::{Gate, HIDDEN_TOPICS};
-pub use refused::{refuse_group_call, refuse_transaction_call};
 pub use security::Resource;
 pub use throttle::KafkaQuotas;
 pub use transactions::{TRANSACTIONS_OFF, TRANSACTIONS_OFF_CODE};
@@ -136,7 +135,7 @@ async fn dispatch(member: &dyn Member, context: &RequestContext, request: Reques
             coordinators::find_coordinator(call, request).await.into()
         }
         Request::InitProducerId(request) if request.transactional_id.is_none() => {
-            producers::init_producer_id(call).await.into()
+            producers::init_producer_id(call, &request).await.into()
         }
         Request::CreateTopics(request) => topics::create_topics(call, request).await.into(),
         Request::DeleteTopics(request) => topics::delete_topics(call, request).await.into(),
@@ -188,11 +187,12 @@ async fn dispatch(member: &dyn Member, context: &RequestContext, request: Reques
                 true => ErrorCode::NotCoordinator,
                 false => TRANSACTIONS_OFF_CODE,
             };
-            refuse_transaction_call(&request, code).map_or(Reply::Close, Reply::Response)
+            refused::refuse(&request, code, version)
         }
-        served_by!(GroupCoordinator) => refuse_group_call(&request, ErrorCode::NotCoordinator)
-            .map_or(Reply::Close, Reply::Response),
-        served_by!(Leader) => refused::refuse_partition_call(request),
+        served_by!(GroupCoordinator) => {
+            refused::refuse(&request, ErrorCode::NotCoordinator, version)
+        }
+        served_by!(Leader) => refused::refuse(&request, ErrorCode::NotLeaderOrFollower, version),
         served_by!(Listener) | served_by!(Nobody) => Reply::Close,
     }
 }

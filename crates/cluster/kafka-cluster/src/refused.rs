@@ -2,14 +2,20 @@
 //!
 //! Clients take every node that they are shown for a Kafka broker. They judge the cluster by the calls that any one of them offers, and
 //! send some calls to all. So every node offers every call, and answers like a broker that leads or coordinates nothing.
-//!
-//! The gate builds its refusals from the same pieces.
 
-pub(crate) mod groups;
-pub(crate) mod partitions;
-pub(crate) mod transactions;
+use thalweg_kafka::messages::FetchResponse;
+use thalweg_kafka::{Reply, Request};
+use thalweg_types::ErrorCode;
 
-pub use groups::refuse_group_call;
-pub(crate) use partitions::refuse_partition_call;
-pub(crate) use transactions::no_producer_id;
-pub use transactions::refuse_transaction_call;
+/// The refusal that the schema describes, except for the two calls that need another.
+pub(crate) fn refuse(request: &Request, code: ErrorCode, version: i16) -> Reply {
+    match request {
+        // A producer that expects no answer looks for the leaders when its connection is closed.
+        Request::Produce(request) if request.acks == 0 => Reply::Close,
+        Request::Fetch(request) if request.session_epoch > 0 => {
+            let error_code = ErrorCode::FetchSessionIdNotFound.code();
+            FetchResponse { error_code, ..Default::default() }.into()
+        }
+        request => request.refuse(code, version).map_or(Reply::Close, Reply::Response),
+    }
+}

@@ -20,4 +20,4 @@ pub use backend::{Backend, ClientSoftware, Features, Reply, RequestContext, all_
 pub use codec::{DecodeError, EncodeError, KafkaString, Reader, Segments, Writer};
 pub use messages::{ApiKey, Message, Request, Response, ServedBy};
 pub use permit::{Permit, TopicRights};
-pub use thalweg_kafka_codec::{codec, consumer_protocol, messages, served_by};
+pub use thalweg_kafka_codec::{Reason, Refused, codec, consumer_protocol, messages, served_by};

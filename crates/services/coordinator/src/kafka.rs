@@ -82,8 +82,7 @@ pub(crate) async fn answer(
     }
     let is_off = !coordinator.feed.image().has_transactions();
     if is_off && !matches!(request, Request::ListTransactions(_)) {
-        let code = kafka_cluster::TRANSACTIONS_OFF_CODE;
-        return kafka_cluster::refuse_transaction_call(&request, code);
+        return request.refuse(kafka_cluster::TRANSACTIONS_OFF_CODE, version);
     }
     // Boxed, so that the calls about groups do not carry its size.
     Box::pin(answer_transaction_call(&called, version, request)).await

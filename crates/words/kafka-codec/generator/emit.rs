@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use crate::emit_struct;
 use crate::model::{Call, Direction, Message, SERVERS};
+use crate::{emit_refusal, emit_struct};
 
 /// `writeln!` into a `String`, which cannot fail.
 macro_rules! line {
@@ -29,6 +29,7 @@ pub(crate) fn messages(calls: &[Call]) -> String {
     any_message(&mut out, &calls, Direction::Response);
     throttle_time(&mut out, &calls);
     served_by(&mut out, &calls);
+    emit_refusal::any_refusal(&mut out, &calls);
     out
 }
 
@@ -52,6 +53,7 @@ fn module(out: &mut String, call: &Call) {
             emit_struct::structure(out, message, one);
         }
     }
+    emit_refusal::refusal(out, call);
     line!(out, "}}");
 }
 

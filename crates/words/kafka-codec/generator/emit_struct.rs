@@ -56,7 +56,7 @@ pub(crate) fn is_response_records(field: &Field, direction: Direction) -> bool {
     field.kind == Kind::Scalar(Scalar::Records) && direction == Direction::Response
 }
 
-fn kind_type(kind: &Kind, direction: Direction) -> String {
+pub(crate) fn kind_type(kind: &Kind, direction: Direction) -> String {
     match kind {
         Kind::Array(inner) => format!("Vec<{}>", kind_type(inner, direction)),
         Kind::Struct(name) => name.clone(),

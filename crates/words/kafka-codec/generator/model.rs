@@ -55,6 +55,10 @@ pub(crate) struct Field {
     pub(crate) default: Option<String>,
     pub(crate) ignorable: bool,
     pub(crate) classic: bool,
+    /// The fields of the request that a refusal repeats here.
+    pub(crate) echo: Vec<String>,
+    /// Its value in a refusal.
+    pub(crate) refused: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -149,6 +149,8 @@ impl<'a> Parser<'a> {
             default: None,
             ignorable: false,
             classic: false,
+            echo: Vec::new(),
+            refused: None,
         };
         attributes(&mut field, rest).map_err(|error| fail(&error))?;
         Ok(field)
@@ -216,6 +218,14 @@ fn attributes(field: &mut Field, mut words: &[&str]) -> Result<(), String> {
             }
             ("tag", [tag, rest @ ..]) => {
                 field.tag = Some(tag.parse().map_err(|_| format!("bad tag {tag}"))?);
+                words = rest;
+            }
+            ("echo", [source, rest @ ..]) => {
+                field.echo.push((*source).to_owned());
+                words = rest;
+            }
+            ("refused", [value, rest @ ..]) => {
+                field.refused = Some((*value).to_owned());
                 words = rest;
             }
             ("ignorable", _) => field.ignorable = true,

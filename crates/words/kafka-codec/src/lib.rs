@@ -12,8 +12,10 @@ pub mod consumer_protocol;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 pub mod messages;
+mod refusal;
 mod versions;
 
 pub use codec::{DecodeError, EncodeError, KafkaString, Reader, Segments, Writer};
 pub use messages::{ApiKey, Message, Request, Response, ServedBy};
+pub use refusal::{Reason, Refused};
 pub use versions::VersionRange;

@@ -8,8 +8,8 @@
     reason = "generated: fields that a version lacks stay at their defaults"
 )]
 
-use crate::VersionRange;
 use crate::codec::{DecodeError, EncodeError, Reader, Writer};
+use crate::{Reason, Refused, VersionRange};
 
 /// What every top-level message can do.
 pub trait Message: Sized + Default {
@@ -60,10 +60,10 @@ mod prelude {
     pub(super) use thalweg_types::Uuid;
 
     pub(super) use super::{ApiKey, Message};
-    pub(super) use crate::VersionRange;
     pub(super) use crate::codec::{
         DecodeError, EncodeError, KafkaString, Reader, TaggedFields, Writer,
     };
+    pub(super) use crate::{Reason, Refused, VersionRange};
 }
 
 include!(concat!(env!("OUT_DIR"), "/messages.rs"));

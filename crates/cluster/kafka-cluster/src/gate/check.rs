@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 use thalweg_access::{Refusal, Rights};
-use thalweg_kafka::{KafkaString, Reply, Response};
+use thalweg_kafka::{KafkaString, Reason, Refused, Reply, Response};
 use thalweg_types::access::{Operation, Right};
 use thalweg_types::{TopicId, Uuid};
 
@@ -58,30 +58,38 @@ impl<'a> Check<'a> {
         self.messages_left.set(self.messages_left.get().checked_sub(1)?);
         Some(refusal.message.as_str().into())
     }
-}
 
-/// Takes out the items that `check` refuses, and returns the answer to each. Allocates nothing if there are none.
-pub(super) fn take_refused<T, R>(
-    items: &mut Vec<T>,
-    check: impl Fn(&T) -> Result<(), Refusal>,
-    refuse: impl Fn(&T, &Refusal) -> R,
-) -> Vec<R> {
-    let mut refused = Vec::new();
-    items.retain(|item| check(item).map_err(|why| refused.push(refuse(item, &why))).is_ok());
-    refused
-}
+    /// The refusal of a request or of an item, as the schema describes it.
+    pub(super) fn refuse<T, R: Refused<T>>(&self, asked: &T, refusal: &Refusal) -> R {
+        let message = &|| self.message(refusal);
+        R::refused(asked, &Reason { code: refusal.code, version: self.version, message })
+    }
 
-/// [`take_refused`] for a request that is one list of items.
-pub(super) fn sift<T, R, A: Into<Response>>(
-    items: &mut Vec<T>,
-    check: impl Fn(&T) -> Result<(), Refusal>,
-    refuse: impl Fn(&T, &Refusal) -> R,
-    respond: impl FnOnce(Vec<R>) -> A,
-) -> Ruling {
-    let refused = take_refused(items, check, refuse);
-    match (refused.is_empty(), items.is_empty()) {
-        (true, _) => Ruling::Pass,
-        (false, true) => Ruling::Answer(Box::new(Reply::from(respond(refused)))),
-        (false, false) => Ruling::PassRest(Box::new(respond(refused).into())),
+    /// Takes out the items that `check` refuses, and returns the answer to each. Allocates nothing if there are none.
+    pub(super) fn take_refused<T, R: Refused<T>>(
+        &self,
+        items: &mut Vec<T>,
+        check: impl Fn(&T) -> Result<(), Refusal>,
+    ) -> Vec<R> {
+        let mut refused = Vec::new();
+        items.retain(|item| {
+            check(item).map_err(|why| refused.push(self.refuse(item, &why))).is_ok()
+        });
+        refused
+    }
+
+    /// [`Self::take_refused`] for a request that is one list of items.
+    pub(super) fn sift<T, R: Refused<T>, A: Into<Response>>(
+        &self,
+        items: &mut Vec<T>,
+        check: impl Fn(&T) -> Result<(), Refusal>,
+        respond: impl FnOnce(Vec<R>) -> A,
+    ) -> Ruling {
+        let refused = self.take_refused(items, check);
+        match (refused.is_empty(), items.is_empty()) {
+            (true, _) => Ruling::Pass,
+            (false, true) => Ruling::Answer(Box::new(Reply::from(respond(refused)))),
+            (false, false) => Ruling::PassRest(Box::new(respond(refused).into())),
+        }
     }
 }

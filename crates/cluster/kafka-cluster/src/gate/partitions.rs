@@ -1,22 +1,20 @@
 //! Rows of the calls about partitions: each topic is allowed or refused by itself.
 
 use thalweg_access::Refusal;
-use thalweg_kafka::Reply;
-use thalweg_kafka::messages::produce::{
-    PartitionProduceData, TopicProduceData, TopicProduceResponse,
-};
+use thalweg_kafka::messages::add_partitions_to_txn::AddPartitionsToTxnTopicResult;
+use thalweg_kafka::messages::produce::PartitionProduceData;
 use thalweg_kafka::messages::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, DeleteRecordsRequest,
     DeleteRecordsResponse, DescribeProducersRequest, DescribeProducersResponse, ListOffsetsRequest,
     ListOffsetsResponse, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, ProduceRequest,
     ProduceResponse,
 };
+use thalweg_kafka::{Reason, Refused as _, Reply};
 use thalweg_record::BatchHeader;
 use thalweg_types::ErrorCode;
 use thalweg_types::access::Operation::{Delete, Describe, Read, Write};
 
-use super::check::{Check, Ruling, sift, take_refused};
-use crate::refused::{partitions as refused, transactions};
+use super::check::{Check, Ruling};
 
 pub(super) fn produce(check: &Check<'_>, request: &mut ProduceRequest) -> Result<Ruling, Refusal> {
     // Brokers refuse a transactional batch without an id, and ignore the id beside other batches.
@@ -25,28 +23,15 @@ pub(super) fn produce(check: &Check<'_>, request: &mut ProduceRequest) -> Result
     {
         check.rights.check(Write.on_transactional_id(id))?;
     }
-    let ruling = sift(
+    let ruling = check.sift(
         &mut request.topic_data,
         |topic| check.topic(Write, (&topic.name, topic.topic_id), ProduceRequest::TOPIC_IDS_FROM),
-        |topic, refusal| not_produced(check, topic, refusal),
         |responses| ProduceResponse { responses, ..Default::default() },
     );
     Ok(match ruling {
         Ruling::Answer(_) if request.acks == 0 => Ruling::Answer(Box::new(Reply::Close)),
         ruling => ruling,
     })
-}
-
-pub(super) fn not_produced(
-    check: &Check<'_>,
-    topic: &TopicProduceData,
-    refusal: &Refusal,
-) -> TopicProduceResponse {
-    let mut response = refused::produce(topic, refusal.code);
-    for partition in &mut response.partition_responses {
-        partition.error_message = check.message(refusal);
-    }
-    response
 }
 
 /// Only the first header counts: brokers take one batch for a partition.
@@ -56,10 +41,9 @@ fn is_transactional(partition: &PartitionProduceData) -> bool {
 }
 
 pub(super) fn list_offsets(check: &Check<'_>, request: &mut ListOffsetsRequest) -> Ruling {
-    sift(
+    check.sift(
         &mut request.topics,
         |topic| check.rights.check(Describe.on_topic(&topic.name)),
-        |topic, refusal| refused::list_offsets(topic, refusal.code),
         |topics| ListOffsetsResponse { topics, ..Default::default() },
     )
 }
@@ -68,19 +52,17 @@ pub(super) fn leader_epochs(
     check: &Check<'_>,
     request: &mut OffsetForLeaderEpochRequest,
 ) -> Ruling {
-    sift(
+    check.sift(
         &mut request.topics,
         |topic| check.rights.check(Describe.on_topic(&topic.topic)),
-        |topic, refusal| refused::offset_for_leader_epoch(topic, refusal.code),
         |topics| OffsetForLeaderEpochResponse { topics, ..Default::default() },
     )
 }
 
 pub(super) fn delete_records(check: &Check<'_>, request: &mut DeleteRecordsRequest) -> Ruling {
-    sift(
+    check.sift(
         &mut request.topics,
         |topic| check.rights.check(Delete.on_topic(&topic.name)),
-        |topic, refusal| refused::delete_records(topic, refusal.code),
         |topics| DeleteRecordsResponse { topics, ..Default::default() },
     )
 }
@@ -89,16 +71,9 @@ pub(super) fn describe_producers(
     check: &Check<'_>,
     request: &mut DescribeProducersRequest,
 ) -> Ruling {
-    sift(
+    check.sift(
         &mut request.topics,
         |topic| check.rights.check(Read.on_topic(&topic.name)),
-        |topic, refusal| {
-            let mut response = refused::describe_producers(topic, refusal.code);
-            for partition in &mut response.partitions {
-                partition.error_message = check.message(refusal);
-            }
-            response
-        },
         |topics| DescribeProducersResponse { topics, ..Default::default() },
     )
 }
@@ -109,16 +84,14 @@ pub(super) fn add_to_transaction(
     request: &mut AddPartitionsToTxnRequest,
 ) -> Ruling {
     let topics = &mut request.v3_and_below_topics;
-    let mut results = take_refused(
-        topics,
-        |topic| check.rights.check(Write.on_topic(&topic.name)),
-        |topic, refusal| transactions::topic_not_added(topic, refusal.code.code()),
-    );
+    let mut results =
+        check.take_refused(topics, |topic| check.rights.check(Write.on_topic(&topic.name)));
     if results.is_empty() {
         return Ruling::Pass;
     }
-    let skipped = ErrorCode::OperationNotAttempted.code();
-    results.extend(topics.iter().map(|topic| transactions::topic_not_added(topic, skipped)));
+    let skipped = Reason::new(ErrorCode::OperationNotAttempted, check.version);
+    results
+        .extend(topics.iter().map(|topic| AddPartitionsToTxnTopicResult::refused(topic, &skipped)));
     let response =
         AddPartitionsToTxnResponse { results_by_topic_v3_and_below: results, ..Default::default() };
     Ruling::Answer(Box::new(response.into()))

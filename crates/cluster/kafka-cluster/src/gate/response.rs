@@ -4,13 +4,12 @@ use std::collections::HashMap;
 
 use thalweg_access::Rights;
 use thalweg_kafka::messages::consumer_group_describe::DescribedGroup;
+use thalweg_kafka::messages::fetch::PartitionData;
 use thalweg_kafka::messages::{CreateTopicsResponse, FetchResponse, OffsetFetchResponse};
 use thalweg_kafka::{Reply, Response};
 use thalweg_types::access::Operation::{self, Describe, DescribeConfigs, Read};
 use thalweg_types::access::Right;
 use thalweg_types::{ErrorCode, TopicId};
-
-use crate::refused::partitions::not_fetched;
 
 const TOPIC_REFUSED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
 
@@ -81,7 +80,12 @@ fn withhold_records(rights: Rights<'_>, version: i16, response: &mut FetchRespon
         };
         if let Err(refusal) = checked {
             for partition in &mut topic.partitions {
-                *partition = not_fetched(partition.partition_index, refusal.code);
+                *partition = PartitionData {
+                    partition_index: partition.partition_index,
+                    error_code: refusal.code.code(),
+                    high_watermark: -1,
+                    ..Default::default()
+                };
             }
         }
     }
@@ -150,40 +154,15 @@ fn narrow_cluster(rights: Rights<'_>, operations: &mut i32) {
 pub(super) fn with_refused(reply: Reply, refused: Response) -> Reply {
     // A producer that expects no response notices a refusal only by the end of its connection.
     let Reply::Response(mut response) = reply else { return Reply::Close };
-    macro_rules! append {
-        ($($call:ident.$items:ident),*) => {
-            match (&mut response, refused) {
-                $((Response::$call(all), Response::$call(part)) => all.$items.extend(part.$items),)*
-                (Response::OffsetFetch(all), Response::OffsetFetch(part)) => add_offsets(all, part),
-                (Response::OffsetDelete(all), Response::OffsetDelete(part)) => {
-                    if all.error_code == 0 {
-                        all.topics.extend(part.topics);
-                    }
-                }
-                _ => return Reply::Close,
+    match (&mut response, refused) {
+        (Response::OffsetFetch(all), Response::OffsetFetch(part)) => add_offsets(all, part),
+        (Response::OffsetDelete(all), _) if all.error_code != 0 => {}
+        (all, part) => {
+            if !all.append_refused(part) {
+                return Reply::Close;
             }
-        };
+        }
     }
-    append!(
-        Produce.responses,
-        ListOffsets.topics,
-        OffsetForLeaderEpoch.topics,
-        DeleteRecords.topics,
-        DescribeProducers.topics,
-        FindCoordinator.coordinators,
-        OffsetCommit.topics,
-        TxnOffsetCommit.topics,
-        DescribeGroups.groups,
-        ConsumerGroupDescribe.groups,
-        DeleteGroups.results,
-        DescribeTransactions.transaction_states,
-        CreateTopics.topics,
-        DeleteTopics.responses,
-        CreatePartitions.results,
-        DescribeConfigs.results,
-        AlterConfigs.responses,
-        IncrementalAlterConfigs.responses
-    );
     Reply::Response(response)
 }
 

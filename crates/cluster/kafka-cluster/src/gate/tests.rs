@@ -23,7 +23,7 @@ use thalweg_types::access::Right;
 use thalweg_types::{Identity, Timestamp, Uuid};
 
 use super::*;
-use crate::refused::refuse_partition_call;
+use crate::refused::refuse;
 use crate::sample;
 
 /// Answers like a broker that leads nothing, but has records of the topic `a` for every fetch.
@@ -37,7 +37,7 @@ impl Backend for Noting {
         &self.apis
     }
 
-    async fn handle(self: &Arc<Self>, _: RequestContext, request: Request) -> Reply {
+    async fn handle(self: &Arc<Self>, context: RequestContext, request: Request) -> Reply {
         let reply = match &request {
             Request::Produce(request) if request.acks == 0 => Reply::None,
             Request::Fetch(_) => {
@@ -46,7 +46,7 @@ impl Backend for Noting {
                 let a = FetchableTopicResponse { topic: "a".into(), partitions, topic_id: ID_OF_A };
                 FetchResponse { responses: vec![a], ..Default::default() }.into()
             }
-            request => refuse_partition_call(request.clone()),
+            request => refuse(request, ErrorCode::NotLeaderOrFollower, context.api_version),
         };
         self.seen.lock().unwrap().push(request);
         reply

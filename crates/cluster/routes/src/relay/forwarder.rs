@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use futures_util::stream::{self, StreamExt as _};
 use thalweg_kafka::{ApiKey, KafkaString, Reply, Request, RequestContext, Response};
-use thalweg_kafka_cluster::{refuse_group_call, refuse_transaction_call};
 use thalweg_rpc::Error;
 use thalweg_types::{CoordinatorKey, ErrorCode, NodeId};
 
@@ -49,7 +48,7 @@ impl<'a> Forwarder<'a> {
 
     /// Passes on a call about one group or transactional id.
     pub(super) async fn forward(&self, key: CoordinatorKey<'_>, request: Request) -> Reply {
-        let unanswered = unanswered(&request);
+        let unanswered = self.unanswered(&request);
         let coordinators = &self.relay.coordinators;
         match coordinators.call(key, self.client.clone(), request, self.version).await {
             Ok(response) => Reply::Response(response),
@@ -58,6 +57,16 @@ impl<'a> Forwarder<'a> {
                 unanswered
             }
         }
+    }
+
+    /// The reply when no coordinator answers.
+    pub(super) fn unanswered(&self, request: &Request) -> Reply {
+        let code = match request {
+            // Java consumers before 3.9 look for another coordinator on this code, and give up on any other.
+            Request::OffsetFetch(_) => ErrorCode::NotCoordinator,
+            _ => ErrorCode::CoordinatorNotAvailable,
+        };
+        request.refuse(code, self.version).map_or(Reply::Close, Reply::Response)
     }
 
     pub(super) async fn ask_all(&self, request: Request) -> Listings {
@@ -78,11 +87,4 @@ pub(super) fn each_once(mut names: Vec<KafkaString>) -> Vec<KafkaString> {
     let mut known = HashSet::new();
     names.retain(|name| known.insert(name.clone()));
     names
-}
-
-pub(super) fn unanswered(request: &Request) -> Reply {
-    let code = ErrorCode::CoordinatorNotAvailable;
-    let refused =
-        refuse_group_call(request, code).or_else(|| refuse_transaction_call(request, code));
-    refused.map_or(Reply::Close, Reply::Response)
 }

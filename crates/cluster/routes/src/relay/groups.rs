@@ -12,7 +12,7 @@ use thalweg_kafka_cluster::View;
 use thalweg_types::{CoordinatorKey, ErrorCode};
 use tokio::time::timeout;
 
-use super::forwarder::{Forwarder, Listings, each, each_once, unanswered};
+use super::forwarder::{Forwarder, Listings, each, each_once};
 
 /// First version of OffsetFetch that is about several groups (KIP-709).
 const FETCHES_MANY_SINCE: i16 = 8;
@@ -54,7 +54,7 @@ impl Forwarder<'_> {
         let place = self.relay.commits.join(connection, group.clone());
         match timeout(TURN_WAIT_MAX, place.called()).await {
             Ok(()) => self.ask(&group, request.into()).await,
-            Err(_) => unanswered(&request.into()),
+            Err(_) => self.unanswered(&request.into()),
         }
     }
 

@@ -4,7 +4,6 @@ use std::future::pending;
 
 use futures_util::future::join_all;
 use thalweg_kafka::Request;
-use thalweg_kafka_cluster::refuse_transaction_call;
 use thalweg_types::{NodeId, Outcome, PartitionIndex, TopicName};
 
 use super::*;
@@ -19,14 +18,14 @@ impl CoordinatorPort for Scripted {
         key: CoordinatorKey<'_>,
         _: ClientRef,
         request: Request,
-        _: i16,
+        version: i16,
     ) -> BoxFuture<'_, Result<Response, Error>> {
         let Request::AddPartitionsToTxn(asked) = &request else { panic!("{request:?}") };
         self.0.lock().extend(asked.transactions.clone());
         let Some(code) = key.id().parse().ok().and_then(ErrorCode::from_code) else {
             return pending().boxed();
         };
-        let response = refuse_transaction_call(&request, code).unwrap();
+        let response = request.refuse(code, version).unwrap();
         async { Ok(response) }.boxed()
     }
 

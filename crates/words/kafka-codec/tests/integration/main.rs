@@ -3,6 +3,7 @@
 mod consumer_protocol;
 mod notation;
 mod oracle;
+mod refusal;
 
 // The generator finds its model at the root of its crate.
 use notation::model;
