@@ -2,6 +2,7 @@
 //!
 //! How records are read is the server's own affair: a session holds the server's call ([`Call`]), kept up with what the client changes in it.
 
+mod exchange;
 mod hurry;
 mod memory;
 #[cfg(test)]
@@ -14,10 +15,11 @@ use std::time::Duration;
 
 use thalweg_types::{IsolationLevel, LeaderEpoch, Offset};
 
+pub use exchange::Exchange;
 pub use hurry::Hurry;
 pub use memory::{FetchMemory, Lease};
 pub use session::{PARTITION_BYTES, Session, Topic};
-pub use sessions::{BYTES_MAX, Lent, NEW_SESSION, NO_SESSION, Sessions, WITHOUT_SESSION};
+pub use sessions::{BYTES_MAX, Sessions};
 
 /// What a server reads by: partitions one after the other, and bounds of all of them.
 pub trait Call: Debug + Send {

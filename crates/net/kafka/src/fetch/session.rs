@@ -93,7 +93,7 @@ impl<C: Call> Session<C> {
     // ---- requests ----
 
     /// Takes over what a request says: partitions to read from now on or from another offset, then those to read no longer.
-    pub fn update(
+    pub(super) fn update(
         &mut self,
         request: &FetchRequest,
         by_id: bool,
@@ -116,7 +116,7 @@ impl<C: Call> Session<C> {
     }
 
     /// The partitions a client reads no longer. Those it never read do no harm.
-    pub fn forget(&mut self, forgotten: &[ForgottenTopic], by_id: bool) {
+    pub(super) fn forget(&mut self, forgotten: &[ForgottenTopic], by_id: bool) {
         for topic in forgotten {
             let name = Topic::new(by_id, &topic.topic, topic.topic_id);
             for partition in &topic.partitions {
@@ -175,14 +175,14 @@ impl<C: Call> Session<C> {
     }
 
     /// Lets go of the partitions until the next request.
-    pub fn release(&mut self) {
+    pub(super) fn release(&mut self) {
         self.call.partitions_mut().iter_mut().for_each(C::release);
     }
 
     // ---- answers ----
 
     /// What the client is told of `fetched`, one result per partition, which is given its number here: all of it, or what is news.
-    pub fn answer(
+    pub(super) fn answer(
         &mut self,
         fetched: impl IntoIterator<Item = PartitionData>,
         all: bool,

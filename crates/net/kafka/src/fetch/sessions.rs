@@ -30,11 +30,11 @@ const EVICTABLE_AFTER: Duration = Duration::from_secs(120);
 pub const BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// No session.
-pub const NO_SESSION: i32 = 0;
+pub(super) const NO_SESSION: i32 = 0;
 
 /// The epoch of a request that asks for a new session, and that of one that wants none.
-pub const NEW_SESSION: i32 = 0;
-pub const WITHOUT_SESSION: i32 = -1;
+pub(super) const NEW_SESSION: i32 = 0;
+pub(super) const WITHOUT_SESSION: i32 = -1;
 
 #[derive(Debug)]
 pub struct Sessions<C: Call> {
@@ -67,7 +67,7 @@ struct Slot<C: Call> {
 
 /// A session in the hands of one request, given back when this is dropped, however the request ends.
 #[derive(Debug)]
-pub struct Lent<'a, C: Call> {
+pub(super) struct Lent<'a, C: Call> {
     sessions: &'a Sessions<C>,
     id: i32,
     /// Taken only when the session is given back or closed.
@@ -81,7 +81,7 @@ impl<C: Call> Sessions<C> {
     }
 
     /// Keeps `session`, whose first answer is about to be sent; returns its id, or [`NO_SESSION`].
-    pub fn keep(&self, mut session: Session<C>, by_id: bool, now: Instant) -> i32 {
+    pub(super) fn keep(&self, mut session: Session<C>, by_id: bool, now: Instant) -> i32 {
         session.release();
         let (partition_count, bytes) = (session.partition_count(), session.bytes());
         let mut cache = self.cache.lock();
@@ -102,7 +102,7 @@ impl<C: Call> Sessions<C> {
     /// # Errors
     ///
     /// The code that makes a client begin a new session.
-    pub fn lend(
+    pub(super) fn lend(
         &self,
         id: i32,
         epoch: i32,
@@ -123,7 +123,7 @@ impl<C: Call> Sessions<C> {
     }
 
     /// Forgets a session, if there is one.
-    pub fn close(&self, id: i32) {
+    pub(super) fn close(&self, id: i32) {
         self.cache.lock().remove(id);
     }
 
@@ -199,16 +199,16 @@ impl<C: Call> Cache<C> {
 }
 
 impl<C: Call> Lent<'_, C> {
-    pub fn id(&self) -> i32 {
+    pub(super) fn id(&self) -> i32 {
         self.id
     }
 
-    pub fn session(&mut self) -> &mut Session<C> {
+    pub(super) fn session(&mut self) -> &mut Session<C> {
         self.session.as_mut().expect("taken only by drop and close, which end the loan")
     }
 
     /// Ends the session instead of giving it back.
-    pub fn close(mut self) {
+    pub(super) fn close(mut self) {
         self.session = None;
         self.sessions.close(self.id);
     }

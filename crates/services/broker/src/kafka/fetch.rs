@@ -1,18 +1,15 @@
 //! Fetch, for consumers: in full, or within a session (KIP-227), of which [`Sessions`](thalweg_kafka::fetch::Sessions) tells.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use thalweg_env::Random;
 use thalweg_kafka::RequestContext;
-use thalweg_kafka::fetch::{
-    BYTES_MAX, Bounds, Call, Hurry, NEW_SESSION, NO_SESSION, Session, Topic, WITHOUT_SESSION,
-    Wanted,
-};
+use thalweg_kafka::fetch::{BYTES_MAX, Bounds, Call, Hurry, Session, Topic, Wanted};
 use thalweg_kafka::messages::fetch::{LeaderIdAndEpoch, PartitionData};
 use thalweg_kafka::messages::{FetchRequest, FetchResponse};
 use thalweg_routes::{Fetched, kafka};
-use thalweg_types::{ErrorCode, IsolationLevel, LeaderEpoch, NodeId, Offset, TopicId};
+use thalweg_types::{IsolationLevel, LeaderEpoch, NodeId, Offset, TopicId};
 
 use super::{Readers, hints};
 use crate::broker::{Broker, TopicRef};
@@ -37,25 +34,21 @@ pub(super) async fn fetch(
     request: FetchRequest,
 ) -> FetchResponse {
     let version = context.api_version;
-    if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
-        // Followers do not replicate over this listener; a client that poses as one must not move anything.
-        return refuse_all(ErrorCode::ClusterAuthorizationFailed);
-    }
-    let Some(isolation) = IsolationLevel::from_wire(request.isolation_level) else {
-        return refuse_all(ErrorCode::InvalidRequest);
-    };
-    let replicas = replicas(broker, version, &request);
-    let reading = Reading { isolation, replicas };
-    match request.session_epoch {
-        NEW_SESSION | WITHOUT_SESSION => full(broker, readers, context, request, reading).await,
-        _ => incremental(broker, readers, context, request, reading).await,
-    }
-}
-
-/// What holds for all partitions of a request.
-struct Reading {
-    isolation: IsolationLevel,
-    replicas: Replicas,
+    let mut exchange =
+        match readers.sessions.begin(&request, version, broker.options().fetch_bytes_max) {
+            Ok(exchange) => exchange,
+            Err(response) => return response,
+        };
+    let session = exchange.session();
+    session.call_mut().replicas = replicas(broker, version, &request);
+    drop(request);
+    resolve(broker, context, session);
+    let fetched = read(broker, readers, session.call_mut(), &context.hurry).await;
+    let results = fetched.into_iter().map(|one| partition_data(broker.node_id(), one, version));
+    let mut response = exchange.answer(results);
+    response.node_endpoints =
+        hints::fetch_endpoints(broker, &context.caller.listener, &response.responses);
+    response
 }
 
 /// Who may answer (KIP-392): a client of such a version turns to the leader when a follower refuses it.
@@ -64,67 +57,6 @@ fn replicas(broker: &Broker, version: i16, request: &FetchRequest) -> Replicas {
         return Replicas::default();
     }
     Replicas { followers_too: true, preferred: broker.nearer_than_here(&request.rack_id) }
-}
-
-/// Names everything the client reads and is answered with everything. Closes the session it names.
-async fn full(
-    broker: &Broker,
-    readers: &Readers,
-    context: &RequestContext,
-    request: FetchRequest,
-    reading: Reading,
-) -> FetchResponse {
-    let version = context.api_version;
-    if request.session_id != NO_SESSION {
-        readers.sessions.close(request.session_id);
-    }
-    let by_id = version >= FetchRequest::TOPIC_IDS_FROM;
-    let is_new = request.session_epoch == NEW_SESSION;
-    let mut session = Session::<FetchCall>::default();
-    session.update(&request, by_id, reading.isolation, broker.options().fetch_bytes_max);
-    session.call_mut().replicas = reading.replicas;
-    drop(request);
-    resolve(broker, context, &mut session);
-    let fetched = read(broker, readers, session.call_mut(), &context.hurry).await;
-    let told = fetched.into_iter().map(|one| partition_data(broker.node_id(), one, version));
-    let responses = session.answer(told, true);
-    let session_id =
-        if is_new { readers.sessions.keep(session, by_id, Instant::now()) } else { NO_SESSION };
-    let node_endpoints = hints::fetch_endpoints(broker, &context.caller.listener, &responses);
-    FetchResponse { session_id, responses, node_endpoints, ..Default::default() }
-}
-
-/// Names what has changed in what the client reads and is answered with what is news.
-async fn incremental(
-    broker: &Broker,
-    readers: &Readers,
-    context: &RequestContext,
-    request: FetchRequest,
-    reading: Reading,
-) -> FetchResponse {
-    let version = context.api_version;
-    let by_id = version >= FetchRequest::TOPIC_IDS_FROM;
-    let lent =
-        readers.sessions.lend(request.session_id, request.session_epoch, by_id, Instant::now());
-    let mut lent = match lent {
-        Ok(lent) => lent,
-        Err(code) => return refuse_all(code),
-    };
-    let session = lent.session();
-    session.update(&request, by_id, reading.isolation, broker.options().fetch_bytes_max);
-    session.call_mut().replicas = reading.replicas;
-    session.forget(&request.forgotten_topics_data, by_id);
-    drop(request);
-    if session.partition_count() == 0 {
-        lent.close();
-        return FetchResponse::default();
-    }
-    resolve(broker, context, session);
-    let fetched = read(broker, readers, session.call_mut(), &context.hurry).await;
-    let told = fetched.into_iter().map(|one| partition_data(broker.node_id(), one, version));
-    let responses = session.answer(told, false);
-    let node_endpoints = hints::fetch_endpoints(broker, &context.caller.listener, &responses);
-    FetchResponse { session_id: lent.id(), responses, node_endpoints, ..Default::default() }
 }
 
 async fn read(
@@ -179,10 +111,6 @@ fn leader_hint(broker: NodeId, error: &FetchError) -> LeaderIdAndEpoch {
         leader_id: leader.0,
         leader_epoch: epoch.0,
     })
-}
-
-fn refuse_all(code: ErrorCode) -> FetchResponse {
-    FetchResponse { error_code: code.code(), ..Default::default() }
 }
 
 impl Call for FetchCall {

@@ -2,12 +2,10 @@
 //!
 //! Sessions end here and not at the brokers: a client's session names partitions of all of them.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use thalweg_kafka::RequestContext;
-use thalweg_kafka::fetch::{
-    Bounds, Call, NEW_SESSION, NO_SESSION, Session, Topic, WITHOUT_SESSION, Wanted,
-};
+use thalweg_kafka::fetch::{Bounds, Call, Session, Topic, Wanted};
 use thalweg_kafka::messages::fetch::PartitionData;
 use thalweg_kafka::messages::{FetchRequest, FetchResponse};
 use thalweg_routes::kafka::{partition_data, refused_partition};
@@ -37,70 +35,17 @@ pub(super) async fn fetch(
     context: &RequestContext,
     request: FetchRequest,
 ) -> FetchResponse {
-    if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
-        // Followers do not replicate over this listener; a client that poses as one must not move anything.
-        return refuse_all(ErrorCode::ClusterAuthorizationFailed);
-    }
-    let Some(isolation) = IsolationLevel::from_wire(request.isolation_level) else {
-        return refuse_all(ErrorCode::InvalidRequest);
+    let bytes_max = backend.options.fetch_bytes_max;
+    let mut exchange = match backend.sessions.begin(&request, context.api_version, bytes_max) {
+        Ok(exchange) => exchange,
+        Err(response) => return response,
     };
-    match request.session_epoch {
-        NEW_SESSION | WITHOUT_SESSION => full(backend, context, request, isolation).await,
-        _ => incremental(backend, context, request, isolation).await,
-    }
-}
-
-/// Names everything the client reads and is answered with everything. Closes the session it names.
-async fn full(
-    backend: &KafkaBackend,
-    context: &RequestContext,
-    request: FetchRequest,
-    isolation: IsolationLevel,
-) -> FetchResponse {
-    if request.session_id != NO_SESSION {
-        backend.sessions.close(request.session_id);
-    }
-    let by_id = context.api_version >= FetchRequest::TOPIC_IDS_FROM;
-    let is_new = request.session_epoch == NEW_SESSION;
-    let mut session = Session::<Reading>::default();
-    session.update(&request, by_id, isolation, backend.options.fetch_bytes_max);
     let rack = request.rack_id.to_string();
     drop(request);
-    resolve(backend, context, &mut session);
-    let results = read(backend, session.call(), rack, context).await;
-    let responses = session.answer(results, true);
-    let session_id =
-        if is_new { backend.sessions.keep(session, by_id, Instant::now()) } else { NO_SESSION };
-    FetchResponse { session_id, responses, ..Default::default() }
-}
-
-/// Names what has changed in what the client reads and is answered with what is news.
-async fn incremental(
-    backend: &KafkaBackend,
-    context: &RequestContext,
-    request: FetchRequest,
-    isolation: IsolationLevel,
-) -> FetchResponse {
-    let by_id = context.api_version >= FetchRequest::TOPIC_IDS_FROM;
-    let lent =
-        backend.sessions.lend(request.session_id, request.session_epoch, by_id, Instant::now());
-    let mut lent = match lent {
-        Ok(lent) => lent,
-        Err(code) => return refuse_all(code),
-    };
-    let session = lent.session();
-    session.update(&request, by_id, isolation, backend.options.fetch_bytes_max);
-    session.forget(&request.forgotten_topics_data, by_id);
-    let rack = request.rack_id.to_string();
-    drop(request);
-    if session.partition_count() == 0 {
-        lent.close();
-        return FetchResponse::default();
-    }
+    let session = exchange.session();
     resolve(backend, context, session);
     let results = read(backend, session.call(), rack, context).await;
-    let responses = session.answer(results, false);
-    FetchResponse { session_id: lent.id(), responses, ..Default::default() }
+    exchange.answer(results)
 }
 
 fn resolve(backend: &KafkaBackend, context: &RequestContext, session: &mut Session<Reading>) {
@@ -220,8 +165,4 @@ impl Call for Reading {
     fn first_mut(&mut self) -> &mut usize {
         &mut self.first
     }
-}
-
-fn refuse_all(code: ErrorCode) -> FetchResponse {
-    FetchResponse { error_code: code.code(), ..Default::default() }
 }
