@@ -1,12 +1,12 @@
-//! What operators ask the controller, as their Kafka calls arrive here: moves, elections, nodes, the quorum.
+//! What operators ask the controller, over gRPC or the Kafka protocol: moves, elections, nodes, the quorum.
 
 use thalweg_metadata_core::{FeatureUpdate, PartitionReference, Reassign};
 use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_rpc::Error;
-use thalweg_types::{Caller, LogIndex, NodeId};
+use thalweg_types::{BrokerEpoch, Caller, LogIndex, NodeId};
 
-use crate::{Answer, ControllerClient};
+use crate::{Answer, ControllerClient, outcome};
 
 impl ControllerClient {
     /// Starts, replaces or cancels moves.
@@ -19,12 +19,20 @@ impl ControllerClient {
                 .map(|target| proto::NodeList { node_ids: target.iter().map(|id| id.0).collect() }),
         };
         let request = proto::ReassignRequest { moves: moves.into_iter().map(step).collect() };
-        let answer = self.client.clone().reassign(request).await?.into_inner();
-        let items = answer.partitions.into_iter().map(|partition| match partition.error {
-            Some(error) => Err(Error::from_detail(error)),
-            None => Ok(()),
-        });
+        let answer = self.client.clone().reassign(self.timed(request)).await?.into_inner();
+        let items = answer.partitions.into_iter().map(|partition| outcome(partition.error));
         Ok(Answer { index: LogIndex(answer.index), items: items.collect() })
+    }
+
+    /// The moves that would empty the `leaving` brokers, or balance the cluster if there are none. Changes nothing.
+    pub async fn plan_moves(
+        &self,
+        leaving: impl IntoIterator<Item = NodeId>,
+        moves_max: u32,
+    ) -> Result<proto::PlanMovesResponse, Error> {
+        let leaving = leaving.into_iter().map(|id| id.0).collect();
+        let request = proto::PlanMovesRequest { leaving, moves_max };
+        Ok(self.client.clone().plan_moves(self.timed(request)).await?.into_inner())
     }
 
     /// Gives leadership to the preferred leaders of these partitions.
@@ -32,16 +40,21 @@ impl ControllerClient {
         &self,
         partitions: &[PartitionReference],
     ) -> Result<Answer<()>, Error> {
-        let request = proto::ElectPreferredLeadersRequest {
-            partitions: partitions.iter().map(partition_name).collect(),
-            all: false,
-        };
-        let answer = self.client.clone().elect_preferred_leaders(request).await?.into_inner();
-        let items = answer.partitions.into_iter().map(|elected| match elected.error {
-            Some(error) => Err(Error::from_detail(error)),
-            None => Ok(()),
-        });
+        let answer = self.call_preferred_election(Some(partitions)).await?;
+        let items = answer.partitions.into_iter().map(|elected| outcome(elected.error));
         Ok(Answer { index: LogIndex(answer.index), items: items.collect() })
+    }
+
+    /// Like [`Self::elect_preferred_leaders`], and the answer names its partitions. `None` means all partitions.
+    pub async fn call_preferred_election(
+        &self,
+        partitions: Option<&[PartitionReference]>,
+    ) -> Result<proto::ElectPreferredLeadersResponse, Error> {
+        let request = proto::ElectPreferredLeadersRequest {
+            partitions: partitions.into_iter().flatten().map(partition_name).collect(),
+            all: partitions.is_none(),
+        };
+        Ok(self.client.clone().elect_preferred_leaders(self.timed(request)).await?.into_inner())
     }
 
     /// Makes those replicas of these partitions lead that have most of their logs; each partition may be named once.
@@ -50,15 +63,8 @@ impl ControllerClient {
         caller: &Caller,
         partitions: &[PartitionReference],
     ) -> Result<Answer<()>, Error> {
-        let request = proto::ElectUncleanLeadersRequest {
-            partitions: partitions.iter().map(partition_name).collect(),
-            validate_only: false,
-        };
-        let answer = self.call_unclean_election(caller, tonic::Request::new(request)).await?;
-        let items = answer.partitions.into_iter().map(|election| match election.error {
-            Some(error) => Err(Error::from_detail(error)),
-            None => Ok(()),
-        });
+        let answer = self.call_unclean_election(caller, partitions, false).await?;
+        let items = answer.partitions.into_iter().map(|election| outcome(election.error));
         Ok(Answer { index: LogIndex(answer.index), items: items.collect() })
     }
 
@@ -66,9 +72,12 @@ impl ControllerClient {
     pub async fn call_unclean_election(
         &self,
         caller: &Caller,
-        request: tonic::Request<proto::ElectUncleanLeadersRequest>,
+        partitions: &[PartitionReference],
+        validate_only: bool,
     ) -> Result<proto::ElectUncleanLeadersResponse, Error> {
-        let observer = self.observer.clone().filter(|_| !request.get_ref().validate_only);
+        let partitions = partitions.iter().map(partition_name).collect();
+        let request = self.timed(proto::ElectUncleanLeadersRequest { partitions, validate_only });
+        let observer = self.observer.clone().filter(|_| !validate_only);
         let (mut client, caller) = (self.client.clone(), caller.clone());
         crate::observer::to_the_end(async move {
             let answer = client.elect_unclean_leaders(request).await?.into_inner();
@@ -85,9 +94,10 @@ impl ControllerClient {
     pub async fn call_recovery(
         &self,
         caller: &Caller,
-        request: tonic::Request<admin::RecoverRequest>,
+        request: admin::RecoverRequest,
     ) -> Result<proto::RecoverResponse, Error> {
-        let observer = self.observer.clone().filter(|_| request.get_ref().execute);
+        let observer = self.observer.clone().filter(|_| request.execute);
+        let request = self.timed(request);
         let (mut client, caller) = (self.client.clone(), caller.clone());
         crate::observer::to_the_end(async move {
             let answer = client.recover(request).await?.into_inner();
@@ -102,7 +112,7 @@ impl ControllerClient {
     /// Executes a recovery that waits for every broker and moves no record aside.
     pub async fn recover_now(&self) -> Result<(), Error> {
         let request = admin::RecoverRequest { execute: true, ..Default::default() };
-        self.client.clone().recover(request).await?;
+        self.client.clone().recover(self.timed(request)).await?;
         Ok(())
     }
 
@@ -117,23 +127,51 @@ impl ControllerClient {
             level: update.level.into(),
             downgrade: update.may_lower,
         };
-        let updates = updates.into_iter().map(update).collect();
+        self.call_feature_update(updates.into_iter().map(update).collect(), validate_only).await
+    }
+
+    /// Like [`Self::update_features`], for levels that may be out of range: the controller refuses those.
+    pub async fn call_feature_update(
+        &self,
+        updates: Vec<proto::FeatureUpdate>,
+        validate_only: bool,
+    ) -> Result<LogIndex, Error> {
         let request = proto::UpdateFeaturesRequest { updates, validate_only };
-        let answer = self.client.clone().update_features(request).await?.into_inner();
+        let answer = self.client.clone().update_features(self.timed(request)).await?.into_inner();
         Ok(LogIndex(answer.index))
+    }
+
+    /// Asks a broker to stop; returns the epoch of the session that was asked.
+    pub async fn request_shutdown(&self, node_id: NodeId) -> Result<BrokerEpoch, Error> {
+        let request = proto::RequestShutdownRequest { node_id: node_id.0 };
+        let answer = self.client.clone().request_shutdown(self.timed(request)).await?.into_inner();
+        Ok(BrokerEpoch(answer.broker_epoch))
     }
 
     /// Forgets a node that is gone.
     pub async fn unregister_node(&self, node_id: NodeId) -> Result<LogIndex, Error> {
         let request = proto::UnregisterNodeRequest { node_id: node_id.0 };
-        let answer = self.client.clone().unregister_node(request).await?.into_inner();
+        let answer = self.client.clone().unregister_node(self.timed(request)).await?.into_inner();
         Ok(LogIndex(answer.index))
     }
 
     /// The quorum, as its active voter sees it.
     pub async fn describe_quorum(&self) -> Result<proto::DescribeQuorumResponse, Error> {
         let request = proto::DescribeQuorumRequest {};
-        Ok(self.client.clone().describe_quorum(request).await?.into_inner())
+        Ok(self.client.clone().describe_quorum(self.timed(request)).await?.into_inner())
+    }
+
+    /// Returns once the controller at `endpoint` has caught up and votes.
+    pub async fn add_voter(&self, node_id: u64, endpoint: String) -> Result<(), Error> {
+        let request = proto::AddVoterRequest { node_id, endpoint };
+        self.client.clone().add_voter(self.timed(request)).await?;
+        Ok(())
+    }
+
+    pub async fn remove_voter(&self, node_id: u64) -> Result<(), Error> {
+        let request = proto::RemoveVoterRequest { node_id };
+        self.client.clone().remove_voter(self.timed(request)).await?;
+        Ok(())
     }
 }
 

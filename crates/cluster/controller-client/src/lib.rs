@@ -14,9 +14,11 @@ mod session;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use thalweg_metadata_core::{ConfigTarget, DiskPast, Endpoint, NodeRole, Seen};
 use thalweg_metadata_feed::codec;
+use thalweg_proto::common::v1::ErrorDetail;
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_proto::internal::controller::v1::controller_client;
 use thalweg_rpc::{Dialer, Error, LeaderChannel, MESSAGE_BYTES_MAX};
@@ -39,6 +41,8 @@ pub struct ControllerClient {
     voters: watch::Sender<Vec<String>>,
     outlived: watch::Sender<Option<Error>>,
     observer: Option<Arc<dyn ChangeObserver>>,
+    /// `None` leaves the time of a call to the channel.
+    time_max: Option<Duration>,
 }
 
 /// Who registers.
@@ -193,7 +197,7 @@ impl ControllerClient {
         // New topics are answered with all of their configs, and one call may make thousands.
         let client = client.max_decoding_message_size(MESSAGE_BYTES_MAX);
         let (voters, outlived) = Default::default();
-        Self { client, channel, dialer, voters, outlived, observer: None }
+        Self { client, channel, dialer, voters, outlived, observer: None, time_max: None }
     }
 
     /// The addresses of the voters, as heartbeats tell them. Calls try them without being asked.
@@ -216,6 +220,12 @@ impl ControllerClient {
     #[must_use]
     pub fn observed_by(self, observer: Arc<dyn ChangeObserver>) -> Self {
         Self { observer: Some(observer), ..self }
+    }
+
+    /// A client whose calls may each take this long, retries included. The controller learns the deadline too.
+    #[must_use]
+    pub fn within(&self, time_max: Duration) -> Self {
+        Self { time_max: Some(time_max), ..self.clone() }
     }
 
     pub async fn register(&self, node: Registering) -> Result<Registered, Error> {
@@ -242,7 +252,7 @@ impl ControllerClient {
             }),
             stock: node.stock,
         };
-        let answer = self.client.clone().register_node(request).await?.into_inner();
+        let answer = self.client.clone().register_node(self.timed(request)).await?.into_inner();
         Ok(Registered {
             cluster_id: ClusterId(uuid(&answer.cluster_id)?),
             node_id: NodeId(answer.node_id),
@@ -262,7 +272,7 @@ impl ControllerClient {
             log_dir_failed: beat.log_dir_failed,
             seen: Some(codec::seen_to_proto(beat.seen)),
         };
-        let answer = self.client.clone().heartbeat(request).await.map_err(Error::from);
+        let answer = self.client.clone().heartbeat(self.timed(request)).await.map_err(Error::from);
         let answer = answer.inspect_err(|error| {
             if error.code == ErrorCode::StaleControllerEpoch {
                 self.outlived.send_replace(Some(error.clone()));
@@ -288,7 +298,7 @@ impl ControllerClient {
     ) -> Result<Answer<Created>, Error> {
         let topics = topics.into_iter().map(new_topic).collect();
         let request = proto::CreateTopicsRequest { topics, validate_only };
-        let answer = self.client.clone().create_topics(request).await?.into_inner();
+        let answer = self.client.clone().create_topics(self.timed(request)).await?.into_inner();
         let items = answer.topics.into_iter().map(|topic| match topic.error {
             Some(error) => Err(Error::from_detail(error)),
             None => Ok(Created {
@@ -306,7 +316,7 @@ impl ControllerClient {
     ) -> Result<Answer<Removed>, Error> {
         let topics = topics.into_iter().map(topic_reference).collect();
         let request = proto::DeleteTopicsRequest { topics };
-        let answer = self.client.clone().delete_topics(request).await?.into_inner();
+        let answer = self.client.clone().delete_topics(self.timed(request)).await?.into_inner();
         let items = answer.topics.into_iter().map(|topic| match topic.error {
             Some(error) => Err(Error::from_detail(error)),
             None => Ok(Removed { name: topic.name, topic_id: TopicId(uuid(&topic.topic_id)?) }),
@@ -331,11 +341,8 @@ impl ControllerClient {
         };
         let topics = topics.into_iter().map(growth).collect();
         let request = proto::CreatePartitionsRequest { topics, validate_only };
-        let answer = self.client.clone().create_partitions(request).await?.into_inner();
-        let items = answer.topics.into_iter().map(|topic| match topic.error {
-            Some(error) => Err(Error::from_detail(error)),
-            None => Ok(()),
-        });
+        let answer = self.client.clone().create_partitions(self.timed(request)).await?.into_inner();
+        let items = answer.topics.into_iter().map(|topic| outcome(topic.error));
         Ok(Answer { index: LogIndex(answer.index), items: items.collect() })
     }
 
@@ -346,11 +353,8 @@ impl ControllerClient {
     ) -> Result<Answer<()>, Error> {
         let resources = alterations.into_iter().map(config_alteration).collect();
         let request = proto::AlterConfigsRequest { resources, validate_only };
-        let answer = self.client.clone().alter_configs(request).await?.into_inner();
-        let items = answer.resources.into_iter().map(|resource| match resource.error {
-            Some(error) => Err(Error::from_detail(error)),
-            None => Ok(()),
-        });
+        let answer = self.client.clone().alter_configs(self.timed(request)).await?.into_inner();
+        let items = answer.resources.into_iter().map(|resource| outcome(resource.error));
         Ok(Answer { index: LogIndex(answer.index), items: items.collect() })
     }
 
@@ -362,9 +366,22 @@ impl ControllerClient {
     ) -> Result<Range<i64>, Error> {
         let request =
             proto::AllocateProducerIdsRequest { node_id: node_id.0, broker_epoch: broker_epoch.0 };
-        let block = self.client.clone().allocate_producer_ids(request).await?.into_inner();
+        let block =
+            self.client.clone().allocate_producer_ids(self.timed(request)).await?.into_inner();
         Ok(block.first_producer_id..block.first_producer_id.saturating_add(block.count))
     }
+
+    fn timed<T>(&self, message: T) -> tonic::Request<T> {
+        let mut request = tonic::Request::new(message);
+        if let Some(time_max) = self.time_max {
+            request.set_timeout(time_max);
+        }
+        request
+    }
+}
+
+fn outcome(error: Option<ErrorDetail>) -> Result<(), Error> {
+    error.map_or(Ok(()), |error| Err(Error::from_detail(error)))
 }
 
 fn new_topic(topic: NewTopic) -> proto::NewTopic {

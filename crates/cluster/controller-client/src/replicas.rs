@@ -25,7 +25,7 @@ impl ControllerClient {
             broker_epoch: broker_epoch.0,
             proposals: proposals.iter().map(proposal).collect(),
         };
-        let answer = self.client.clone().alter_partitions(request).await?.into_inner();
+        let answer = self.client.clone().alter_partitions(self.timed(request)).await?.into_inner();
         if answer.partitions.len() != proposals.len() {
             return Err(unreadable("a response with the wrong number of partitions"));
         }
@@ -47,7 +47,8 @@ impl ControllerClient {
             broker_epoch: broker_epoch.0,
             replicas: replicas.iter().map(topic_id_partition).collect(),
         };
-        let answer = self.client.clone().report_unfit_replicas(request).await?.into_inner();
+        let answer =
+            self.client.clone().report_unfit_replicas(self.timed(request)).await?.into_inner();
         Ok(LogIndex(answer.index))
     }
 }

@@ -40,7 +40,7 @@ impl ControllerClient {
         changes: Vec<SecurityChange>,
     ) -> Result<Answer<Altered>, Error> {
         let request = security_request_to_proto(&Requester::from(caller), changes);
-        let answer = self.client.clone().alter_security(request).await?.into_inner();
+        let answer = self.client.clone().alter_security(self.timed(request)).await?.into_inner();
         let items = answer.results.into_iter().map(altered).collect();
         Ok(Answer { index: LogIndex(answer.index), items })
     }

@@ -199,8 +199,8 @@ async fn alter(
     changes: Vec<SecurityChange>,
     context: &CallContext,
 ) -> Result<Vec<Result<Altered, Error>>, Error> {
-    let answer = shared.audited.alter_security(&context.caller, changes).await?;
-    shared.see(answer.index.0, context.deadline).await;
+    let answer = shared.controller.alter_security(&context.caller, changes).await?;
+    shared.see(answer.index, context.deadline).await;
     Ok(answer.items)
 }
 

@@ -6,18 +6,16 @@ use std::time::Duration;
 use thalweg_access::{Authorizer, Rights};
 use thalweg_audit::Recorder;
 use thalweg_client_core::partitioner::Rotation;
-use thalweg_controller_client::NodeSession;
+use thalweg_controller_client::{ControllerClient, NodeSession};
 use thalweg_env::Clock;
 use thalweg_metadata_feed::Feed;
-use thalweg_proto::internal::controller::v1 as controller;
 use thalweg_routes::{BrokerPort, CoordinatorPort};
-use thalweg_rpc::{CallContext, Deadline, Error, LeaderChannel, MESSAGE_BYTES_MAX};
+use thalweg_rpc::{CallContext, Deadline, Error, LeaderChannel};
 use thalweg_types::access::Right;
 use thalweg_types::{ErrorCode, LogIndex, TopicName};
 use tokio::sync::watch;
 
 use crate::metrics::Metrics;
-use controller::controller_client::ControllerClient;
 
 /// Longest wait for this node to see a change it has made itself. The change stands in any case.
 const OWN_CHANGE_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -45,9 +43,8 @@ pub(crate) struct Shared {
     pub(crate) coordinators: Arc<dyn CoordinatorPort>,
     pub(crate) feed: Feed,
     pub(crate) authorizer: Authorizer,
-    pub(crate) controller: ControllerClient<LeaderChannel>,
-    /// For the changes that the audit log records.
-    pub(crate) audited: thalweg_controller_client::ControllerClient,
+    /// Reports changes to the audit log.
+    pub(crate) controller: ControllerClient,
     pub(crate) session: Option<Arc<NodeSession>>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: Arc<Metrics>,
@@ -65,17 +62,12 @@ impl Shared {
         leader_wait_max: Duration,
         stopping: watch::Receiver<bool>,
     ) -> Self {
-        let audited = thalweg_controller_client::ControllerClient::new(parts.controller.clone());
-        let controller = ControllerClient::new(parts.controller)
-            .max_decoding_message_size(MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(MESSAGE_BYTES_MAX);
         Self {
             broker: parts.broker,
             coordinators: parts.coordinators,
             feed: parts.feed,
             authorizer: parts.authorizer,
-            controller,
-            audited: audited.observed_by(Arc::new(parts.audit)),
+            controller: ControllerClient::new(parts.controller).observed_by(Arc::new(parts.audit)),
             session: parts.session,
             clock: parts.clock,
             metrics: parts.metrics,
@@ -94,6 +86,15 @@ impl Shared {
         Ok(self.authorizer.check(&context.caller, right)?)
     }
 
+    /// For one call on behalf of a caller: it ends at the caller's deadline, or after `time_max`.
+    pub(crate) fn controller_for(
+        &self,
+        context: &CallContext,
+        time_max: Duration,
+    ) -> ControllerClient {
+        self.controller.within(time_max.min(context.deadline.remaining()))
+    }
+
     /// How many partitions a topic has, at least 1.
     pub(crate) fn partition_count(&self, topic: &TopicName) -> Result<u32, Error> {
         let image = self.feed.image();
@@ -105,12 +106,12 @@ impl Shared {
     }
 
     /// Waits until this node has seen a change made through it, so that the next call finds it.
-    pub(crate) async fn see(&self, index: u64, deadline: Deadline) {
+    pub(crate) async fn see(&self, index: LogIndex, deadline: Deadline) {
         let wait = OWN_CHANGE_WAIT_MAX.min(deadline.remaining());
-        match tokio::time::timeout(wait, self.feed.wait_for(LogIndex(index))).await {
+        match tokio::time::timeout(wait, self.feed.wait_for(index)).await {
             Ok(Ok(_image)) => {}
             Ok(Err(_)) | Err(_) => tracing::warn!(
-                index,
+                index = index.0,
                 "a change made through this gateway is not yet visible in its metadata"
             ),
         }
@@ -131,15 +132,4 @@ pub(crate) fn unknown_topic(topic: &TopicName) -> Error {
 /// What a stream ends with when its gateway stops.
 pub(crate) fn stopping_error() -> Error {
     Error::new(ErrorCode::BrokerNotAvailable, "this gateway is shutting down")
-}
-
-/// A call to the controller on behalf of a caller that waits until `deadline`.
-pub(crate) fn on_behalf<T>(
-    message: T,
-    deadline: Deadline,
-    time_max: Duration,
-) -> tonic::Request<T> {
-    let mut request = tonic::Request::new(message);
-    request.set_timeout(time_max.min(deadline.remaining()));
-    request
 }

@@ -120,6 +120,11 @@ pub(crate) fn some_but_at_most(field: &str, count: usize, max: usize) -> Result<
     }
 }
 
+/// The field `error` of an item's result.
+pub(crate) fn detail<T>(result: Result<T, Error>) -> Option<common::ErrorDetail> {
+    result.err().map(|error| error.to_detail())
+}
+
 /// The beginning of a text, for messages.
 pub(crate) fn shown(text: &str) -> String {
     text.chars().take(SHOWN_CHARS_MAX).collect()

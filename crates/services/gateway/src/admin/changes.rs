@@ -1,19 +1,17 @@
 //! Changes: checked, handed to the controller, and answered when this node has seen them too.
 
-use std::collections::HashMap;
 use std::time::Duration;
 
-use bytes::Bytes;
 use thalweg_access::{NamedTopic, Rights};
+use thalweg_controller_client::{Created, NewPartitions, NewTopic, TopicSelector};
 use thalweg_proto::admin::v1 as proto;
-use thalweg_proto::internal::controller::v1 as controller;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::access::Operation::{Alter, Delete};
-use thalweg_types::{LogIndex, TopicId, Uuid};
+use thalweg_types::{NodeId, PartitionIndex, TopicId};
 
 use super::TOPICS_MAX;
 use crate::rights::Refused;
-use crate::shared::{Shared, on_behalf};
+use crate::shared::Shared;
 use crate::throttle::Changing;
 use crate::words;
 
@@ -26,9 +24,6 @@ const QUESTION_TIME_MAX: Duration = Duration::from_secs(2);
 /// Partitions of one topic.
 const PARTITIONS_MAX: u32 = 10_000;
 
-/// The controller's way of saying "by default".
-const DEFAULT: i32 = -1;
-
 pub(super) async fn create_topics(
     shared: &Shared,
     request: proto::CreateTopicsRequest,
@@ -40,38 +35,44 @@ pub(super) async fn create_topics(
     let refused = Refused::take(
         &mut topics,
         |topic| rights.check_creation(&topic.name),
-        |topic, error| proto::CreatedTopic {
-            name: topic.name.clone(),
-            error: Some(error.to_detail()),
-            ..Default::default()
-        },
+        |topic, error| created(topic.name.clone(), Err(error)),
     );
     if topics.is_empty() {
         return Ok(proto::CreateTopicsResponse { topics: refused.among([]) });
     }
     let named = topics.iter().map(|topic| NamedTopic::Name(&topic.name));
     let changing = Changing::begin(shared.authorizer.meters(), context, named)?;
-    let message = controller::CreateTopicsRequest { topics, validate_only: request.validate_only };
-    let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
-    let mut answer = shared.controller.clone().create_topics(call).await?.into_inner();
+    let names: Vec<_> = topics.iter().map(|topic| topic.name.clone()).collect();
+    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
+    let answer = controller.create_topics(topics, request.validate_only).await?;
     shared.see(answer.index, context.deadline).await;
     changing.finish();
+    let mut topics: Vec<_> =
+        names.into_iter().zip(answer.items).map(|(name, result)| created(name, result)).collect();
     let ask_broker = async {
-        for topic in answer.topics.iter_mut().filter(|topic| topic.error.is_none()) {
-            let failure = shared.broker.hosting_failure(&topic.name, LogIndex(answer.index)).await;
+        for topic in topics.iter_mut().filter(|topic| topic.error.is_none()) {
+            let failure = shared.broker.hosting_failure(&topic.name, answer.index).await;
             topic.error = failure.map(|error| error.to_detail());
         }
     };
     // The topics exist: a broker that is slow to make them must not turn that into a timeout.
     let _ = tokio::time::timeout(context.deadline.remaining() / 2, ask_broker).await;
-    let topics = answer.topics.into_iter().map(|topic| proto::CreatedTopic {
-        name: topic.name,
-        topic_id: topic_id_text(&topic.topic_id),
-        partition_count: u32::try_from(topic.partition_count).unwrap_or(0),
-        replication_factor: u32::try_from(topic.replication_factor).unwrap_or(0),
-        error: topic.error,
-    });
     Ok(proto::CreateTopicsResponse { topics: refused.among(topics) })
+}
+
+fn created(name: String, result: Result<Created, Error>) -> proto::CreatedTopic {
+    match result {
+        Ok(topic) => proto::CreatedTopic {
+            name,
+            topic_id: topic_id_text(topic.topic_id),
+            partition_count: u32::try_from(topic.partition_count).unwrap_or(0),
+            replication_factor: u32::try_from(topic.replication_factor).unwrap_or(0),
+            error: None,
+        },
+        Err(error) => {
+            proto::CreatedTopic { name, error: Some(error.to_detail()), ..Default::default() }
+        }
+    }
 }
 
 pub(super) async fn delete_topics(
@@ -79,7 +80,6 @@ pub(super) async fn delete_topics(
     request: proto::DeleteTopicsRequest,
     context: &CallContext,
 ) -> Result<proto::DeleteTopicsResponse, Error> {
-    use controller::topic_reference::Reference;
     let count = request.names.len() + request.topic_ids.len();
     words::some_but_at_most("names and topic_ids", count, TOPICS_MAX)?;
     let ids = request.topic_ids.iter().map(|text| words::topic_id(text));
@@ -88,22 +88,22 @@ pub(super) async fn delete_topics(
     let named = names.iter().map(|name| NamedTopic::Name(name));
     let named = named.chain(ids.iter().copied().map(NamedTopic::Id));
     let changing = Changing::begin(shared.authorizer.meters(), context, named)?;
-    let by_id = ids.iter().map(|id| Reference::TopicId(Bytes::copy_from_slice(id.0.as_bytes())));
-    let topics: Vec<_> = (names.into_iter().map(Reference::Name).chain(by_id))
-        .map(|reference| controller::TopicReference { reference: Some(reference) })
-        .collect();
+    let by_id = ids.into_iter().map(TopicSelector::Id);
+    let topics: Vec<_> = names.into_iter().map(TopicSelector::Name).chain(by_id).collect();
     if topics.is_empty() {
         return Ok(proto::DeleteTopicsResponse { topics: refused.among([]) });
     }
-    let message = controller::DeleteTopicsRequest { topics };
-    let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
-    let answer = shared.controller.clone().delete_topics(call).await?.into_inner();
+    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
+    let answer = controller.delete_topics(topics.clone()).await?;
     shared.see(answer.index, context.deadline).await;
     changing.finish();
-    let topics = answer.topics.into_iter().map(|topic| proto::DeletedTopic {
-        name: topic.name,
-        topic_id: topic_id_text(&topic.topic_id),
-        error: topic.error,
+    let topics = topics.into_iter().zip(answer.items).map(|(asked, result)| {
+        let (name, id) = match (&result, asked) {
+            (Ok(removed), _) => (removed.name.clone(), removed.topic_id),
+            (Err(_), TopicSelector::Name(name)) => (name, TopicId::ZERO),
+            (Err(_), TopicSelector::Id(id)) => (String::new(), id),
+        };
+        proto::DeletedTopic { name, topic_id: topic_id_text(id), error: words::detail(result) }
     });
     Ok(proto::DeleteTopicsResponse { topics: refused.among(topics) })
 }
@@ -136,73 +136,59 @@ pub(super) async fn create_partitions(
     context: &CallContext,
 ) -> Result<proto::CreatePartitionsResponse, Error> {
     words::some_but_at_most("topics", request.topics.len(), TOPICS_MAX)?;
-    let mut topics = request
-        .topics
-        .into_iter()
-        .map(|topic| {
-            let count = words::at_most("partition_count", topic.partition_count, PARTITIONS_MAX)?;
-            Ok(controller::TopicGrowth {
-                name: topic.topic,
-                partition_count: count.cast_signed(),
-                assignments: topic.assignments.into_iter().map(assignment).collect(),
-            })
-        })
-        .collect::<Result<Vec<_>, Error>>()?;
+    let mut topics = request.topics.into_iter().map(growth).collect::<Result<Vec<_>, _>>()?;
     let rights = shared.rights(context)?;
     let refused = Refused::take(
         &mut topics,
-        |topic| rights.check(Alter.on_topic(&topic.name)),
-        |topic, error| proto::CreatedPartitions {
-            topic: topic.name.clone(),
+        |growth| rights.check(Alter.on_topic(&growth.topic)),
+        |growth, error| proto::CreatedPartitions {
+            topic: growth.topic.clone(),
             error: Some(error.to_detail()),
         },
     );
     if topics.is_empty() {
         return Ok(proto::CreatePartitionsResponse { topics: refused.among([]) });
     }
-    let named = topics.iter().map(|topic| NamedTopic::Name(&topic.name));
+    let names: Vec<_> = topics.iter().map(|growth| growth.topic.clone()).collect();
+    let named = names.iter().map(|name| NamedTopic::Name(name));
     let changing = Changing::begin(shared.authorizer.meters(), context, named)?;
-    let message =
-        controller::CreatePartitionsRequest { topics, validate_only: request.validate_only };
-    let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
-    let answer = shared.controller.clone().create_partitions(call).await?.into_inner();
+    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
+    let answer = controller.create_partitions(topics, request.validate_only).await?;
     shared.see(answer.index, context.deadline).await;
     changing.finish();
-    let topics = answer
-        .topics
-        .into_iter()
-        .map(|topic| proto::CreatedPartitions { topic: topic.name, error: topic.error });
+    let grown = |(topic, result)| proto::CreatedPartitions { topic, error: words::detail(result) };
+    let topics = names.into_iter().zip(answer.items).map(grown);
     Ok(proto::CreatePartitionsResponse { topics: refused.among(topics) })
 }
 
 /// Who leads the quorum; `None` if that cannot be learnt now.
 pub(super) async fn active_controller(shared: &Shared, context: &CallContext) -> Option<u64> {
-    let call = on_behalf(controller::DescribeQuorumRequest {}, context.deadline, QUESTION_TIME_MAX);
-    match shared.controller.clone().describe_quorum(call).await {
-        Ok(answer) => answer.into_inner().leader_id,
-        Err(status) => {
-            tracing::debug!(%status, "failed to describe the controller quorum");
+    match shared.controller_for(context, QUESTION_TIME_MAX).describe_quorum().await {
+        Ok(quorum) => quorum.leader_id,
+        Err(error) => {
+            tracing::debug!(%error, "failed to describe the controller quorum");
             None
         }
     }
 }
 
-fn new_topic(topic: proto::NewTopic) -> Result<controller::NewTopic, Error> {
+fn new_topic(topic: proto::NewTopic) -> Result<NewTopic, Error> {
     let partitions = words::at_most("partition_count", topic.partition_count, PARTITIONS_MAX)?;
     let replicas = words::at_most("replication_factor", topic.replication_factor, i16::MAX as u32)?;
     check_assignments(&topic, partitions, replicas)?;
-    let (partition_count, replication_factor) = match topic.assignments.is_empty() {
-        true => (count_or_default(partitions), count_or_default(replicas)),
-        false => (DEFAULT, DEFAULT),
-    };
-    Ok(controller::NewTopic {
-        automatic: false,
-        name: topic.name,
-        partition_count,
-        replication_factor,
-        assignments: topic.assignments.into_iter().map(assignment).collect(),
-        configs: config_entries(topic.configs),
-    })
+    let mut new = NewTopic::with_defaults(&topic.name);
+    if topic.assignments.is_empty() && partitions > 0 {
+        new.partition_count = partitions.cast_signed();
+    }
+    if topic.assignments.is_empty() && replicas > 0 {
+        new.replication_factor = i16::try_from(replicas).unwrap_or(i16::MAX);
+    }
+    let placed = |one: proto::ReplicaAssignment| (PartitionIndex(one.partition), nodes(one));
+    new.assignments = topic.assignments.into_iter().map(placed).collect();
+    new.configs = topic.configs.into_iter().map(|(name, value)| (name, Some(value))).collect();
+    // The same request must always read the same.
+    new.configs.sort();
+    Ok(new)
 }
 
 /// Counts beside assignments must say the same.
@@ -230,31 +216,18 @@ fn check_assignments(topic: &proto::NewTopic, partitions: u32, replicas: u32) ->
     Ok(())
 }
 
-fn assignment(assignment: proto::ReplicaAssignment) -> controller::Assignment {
-    controller::Assignment { partition: assignment.partition, replicas: assignment.replicas }
+fn growth(topic: proto::NewPartitions) -> Result<NewPartitions, Error> {
+    let count = words::at_most("partition_count", topic.partition_count, PARTITIONS_MAX)?;
+    let assignments: Vec<_> = topic.assignments.into_iter().map(nodes).collect();
+    let assignments = (!assignments.is_empty()).then_some(assignments);
+    Ok(NewPartitions { topic: topic.topic, count: count.cast_signed(), assignments })
 }
 
-/// In order of the name, so that the same request always reads the same.
-fn config_entries(configs: HashMap<String, String>) -> Vec<controller::ConfigEntry> {
-    let mut entries: Vec<_> = configs
-        .into_iter()
-        .map(|(name, value)| controller::ConfigEntry { name, value: Some(value) })
-        .collect();
-    entries.sort_by(|one, other| one.name.cmp(&other.name));
-    entries
-}
-
-fn count_or_default(count: u32) -> i32 {
-    match count {
-        0 => DEFAULT,
-        count => i32::try_from(count).unwrap_or(i32::MAX),
-    }
+fn nodes(assignment: proto::ReplicaAssignment) -> Vec<NodeId> {
+    assignment.replicas.into_iter().map(NodeId).collect()
 }
 
 /// Empty for none.
-fn topic_id_text(bytes: &[u8]) -> String {
-    match <[u8; 16]>::try_from(bytes).map(Uuid::from_bytes) {
-        Ok(id) if !id.is_zero() => TopicId(id).to_string(),
-        _ => String::new(),
-    }
+fn topic_id_text(id: TopicId) -> String {
+    if id == TopicId::ZERO { String::new() } else { id.to_string() }
 }

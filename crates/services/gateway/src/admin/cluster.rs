@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use thalweg_metadata_core::Image;
+use thalweg_metadata_core::{Image, PartitionReference, Reassign};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
 use thalweg_rpc::{CallContext, Error};
-use thalweg_types::{PartitionIndex, Uuid};
+use thalweg_types::{LogIndex, NodeId, PartitionIndex, Uuid};
 
 use super::changes::CHANGE_TIME_MAX;
-use crate::shared::{Shared, on_behalf};
+use crate::shared::Shared;
 use crate::words;
 
 /// Partitions of one call.
@@ -31,8 +31,7 @@ pub(super) async fn describe_quorum(
     shared: &Shared,
     context: &CallContext,
 ) -> Result<proto::DescribeQuorumResponse, Error> {
-    let call = on_behalf(controller::DescribeQuorumRequest {}, context.deadline, CHANGE_TIME_MAX);
-    let quorum = shared.controller.clone().describe_quorum(call).await?.into_inner();
+    let quorum = shared.controller_for(context, CHANGE_TIME_MAX).describe_quorum().await?;
     let last_index = quorum.last_index;
     let member = |member: controller::QuorumMember| proto::QuorumMember {
         controller_id: member.node_id,
@@ -63,9 +62,7 @@ pub(super) async fn add_voter(
     if controller_id == 0 {
         return Err(Error::invalid_request("controller_id must be at least 1").not_applied());
     }
-    let message = controller::AddVoterRequest { node_id: controller_id, endpoint };
-    let call = on_behalf(message, context.deadline, VOTER_TIME_MAX);
-    shared.controller.clone().add_voter(call).await?;
+    shared.controller_for(context, VOTER_TIME_MAX).add_voter(controller_id, endpoint).await?;
     Ok(proto::AddVoterResponse {})
 }
 
@@ -74,9 +71,7 @@ pub(super) async fn remove_voter(
     request: proto::RemoveVoterRequest,
     context: &CallContext,
 ) -> Result<proto::RemoveVoterResponse, Error> {
-    let message = controller::RemoveVoterRequest { node_id: request.controller_id };
-    let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
-    shared.controller.clone().remove_voter(call).await?;
+    shared.controller_for(context, CHANGE_TIME_MAX).remove_voter(request.controller_id).await?;
     Ok(proto::RemoveVoterResponse {})
 }
 
@@ -92,24 +87,21 @@ pub(super) async fn reassign(
     let mut moves = Vec::with_capacity(request.reassignments.len());
     for reassignment in request.reassignments {
         let partition = named(reassignment.partition)?;
-        let target = match reassignment.replicas {
-            replicas if replicas.is_empty() => None,
-            node_ids => Some(controller::NodeList { node_ids }),
-        };
-        moves.push(controller::Move {
+        let replicas: Vec<_> = reassignment.replicas.into_iter().map(NodeId).collect();
+        moves.push(Reassign {
             topic: partition.topic.clone(),
-            partition: partition.partition,
-            target,
+            partition: PartitionIndex(partition.partition),
+            target: (!replicas.is_empty()).then_some(replicas),
         });
         partitions.push(partition);
     }
-    let call = on_behalf(controller::ReassignRequest { moves }, context.deadline, CHANGE_TIME_MAX);
-    let answer = shared.controller.clone().reassign(call).await?.into_inner();
+    let answer = shared.controller_for(context, CHANGE_TIME_MAX).reassign(moves).await?;
     shared.see(answer.index, context.deadline).await;
-    let result = |(partition, answer): (proto::TopicPartition, controller::ReassignedPartition)| {
-        proto::PartitionResult { partition: Some(partition), error: answer.error }
+    let result = |(partition, result)| proto::PartitionResult {
+        partition: Some(partition),
+        error: words::detail(result),
     };
-    let results = partitions.into_iter().zip(answer.partitions).map(result).collect();
+    let results = partitions.into_iter().zip(answer.items).map(result).collect();
     Ok(proto::ReassignResponse { results })
 }
 
@@ -126,7 +118,7 @@ pub(super) fn list_reassignments(
     let ongoing = image.reassignments().filter(|ongoing| {
         wanted.is_empty() || wanted.contains(&(ongoing.topic.to_string(), ongoing.partition))
     });
-    let ids = |nodes: &[thalweg_types::NodeId]| nodes.iter().map(|node| node.0).collect();
+    let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
     let ongoing = ongoing.map(|ongoing| {
         let state = image.partition(ongoing.topic.as_str(), ongoing.partition);
         proto::OngoingReassignment {
@@ -150,17 +142,14 @@ pub(super) async fn plan_reassignment(
 ) -> Result<proto::PlanReassignmentResponse, Error> {
     words::at_most("the number of leaving brokers", request.leaving.len(), BROKERS_MAX)?;
     let moves_max = words::at_most("moves_max", request.moves_max, MOVES_MAX)?;
-    let message = controller::PlanMovesRequest { leaving: request.leaving, moves_max };
-    let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
-    let answer = shared.controller.clone().plan_moves(call).await?.into_inner();
+    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
+    let answer = controller.plan_moves(request.leaving.into_iter().map(NodeId), moves_max).await?;
     let planned = |step: controller::Move| proto::Reassignment {
         partition: Some(proto::TopicPartition { topic: step.topic, partition: step.partition }),
         replicas: step.target.map(|target| target.node_ids).unwrap_or_default(),
     };
     let stays = |one: controller::StayingPartition| proto::StayingPartition {
-        partition: one
-            .partition
-            .map(|name| proto::TopicPartition { topic: name.topic, partition: name.partition }),
+        partition: one.partition.map(public_name),
         reason: one.reason,
     };
     Ok(proto::PlanReassignmentResponse {
@@ -175,32 +164,35 @@ pub(super) async fn elect_preferred_leaders(
     context: &CallContext,
 ) -> Result<proto::ElectPreferredLeadersResponse, Error> {
     words::at_most("the number of partitions", request.partitions.len(), PARTITIONS_MAX)?;
-    let all = request.partitions.is_empty();
-    let partitions = request.partitions.into_iter().map(|partition| {
-        named(Some(partition)).map(|partition| controller::PartitionName {
-            topic: partition.topic,
-            partition: partition.partition,
-        })
-    });
-    let partitions = partitions.collect::<Result<_, _>>()?;
-    let message = controller::ElectPreferredLeadersRequest { partitions, all };
-    let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
-    let answer = shared.controller.clone().elect_preferred_leaders(call).await?.into_inner();
-    shared.see(answer.index, context.deadline).await;
+    let partitions = references(request.partitions)?;
+    let wanted = (!partitions.is_empty()).then_some(&partitions[..]);
+    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
+    let answer = controller.call_preferred_election(wanted).await?;
+    shared.see(LogIndex(answer.index), context.deadline).await;
     let result = |elected: controller::ElectedLeader| proto::PartitionResult {
-        partition: elected
-            .partition
-            .map(|name| proto::TopicPartition { topic: name.topic, partition: name.partition }),
+        partition: elected.partition.map(public_name),
         error: elected.error,
     };
     let results = answer.partitions.into_iter().map(result).collect();
     Ok(proto::ElectPreferredLeadersResponse { results })
 }
 
+pub(super) fn references(
+    partitions: Vec<proto::TopicPartition>,
+) -> Result<Vec<PartitionReference>, Error> {
+    let reference = |partition| {
+        let proto::TopicPartition { topic, partition } = named(Some(partition))?;
+        Ok(PartitionReference { topic, partition: PartitionIndex(partition) })
+    };
+    partitions.into_iter().map(reference).collect()
+}
+
+pub(super) fn public_name(name: controller::PartitionName) -> proto::TopicPartition {
+    proto::TopicPartition { topic: name.topic, partition: name.partition }
+}
+
 /// A partition that can be meant.
-pub(super) fn named(
-    partition: Option<proto::TopicPartition>,
-) -> Result<proto::TopicPartition, Error> {
+fn named(partition: Option<proto::TopicPartition>) -> Result<proto::TopicPartition, Error> {
     let partition =
         partition.ok_or_else(|| Error::invalid_request("partition is required").not_applied())?;
     words::topic_name(&partition.topic)?;
@@ -215,10 +207,9 @@ pub(super) async fn shut_down_broker(
     request: proto::ShutDownBrokerRequest,
     context: &CallContext,
 ) -> Result<proto::ShutDownBrokerResponse, Error> {
-    let message = controller::RequestShutdownRequest { node_id: request.node_id };
-    let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
-    let answer = shared.controller.clone().request_shutdown(call).await?.into_inner();
-    Ok(proto::ShutDownBrokerResponse { broker_epoch: answer.broker_epoch })
+    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
+    let epoch = controller.request_shutdown(NodeId(request.node_id)).await?;
+    Ok(proto::ShutDownBrokerResponse { broker_epoch: epoch.0 })
 }
 
 pub(super) async fn unregister_broker(
@@ -226,9 +217,8 @@ pub(super) async fn unregister_broker(
     request: proto::UnregisterBrokerRequest,
     context: &CallContext,
 ) -> Result<proto::UnregisterBrokerResponse, Error> {
-    let message = controller::UnregisterNodeRequest { node_id: request.node_id };
-    let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
-    let answer = shared.controller.clone().unregister_node(call).await?.into_inner();
-    shared.see(answer.index, context.deadline).await;
+    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
+    let index = controller.unregister_node(NodeId(request.node_id)).await?;
+    shared.see(index, context.deadline).await;
     Ok(proto::UnregisterBrokerResponse {})
 }

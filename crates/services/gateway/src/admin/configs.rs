@@ -1,24 +1,20 @@
 //! Configs of topics, brokers and groups: told by the brokers, changed by the controller.
 
-use std::time::Duration;
-
 use thalweg_access::Rights;
+use thalweg_controller_client::{Alteration, ConfigEdit};
 use thalweg_metadata_core::ConfigTarget;
 use thalweg_metadata_core::config::{Entry, Kind, Source, SourcedValue};
 use thalweg_proto::admin::v1 as proto;
-use thalweg_proto::internal::controller::v1 as controller;
 use thalweg_rpc::{CallContext, Error};
+use thalweg_types::NodeId;
 use thalweg_types::access::Operation::{self, AlterConfigs, DescribeConfigs};
-use thalweg_types::{LogIndex, NodeId};
 
-use crate::shared::{Shared, on_behalf};
+use super::changes::CHANGE_TIME_MAX;
+use crate::shared::Shared;
 use crate::words;
 
 /// Resources in one call, and changes of each.
 const ITEMS_MAX: usize = 1_000;
-
-/// Longest time a change may take.
-const CHANGE_TIME_MAX: Duration = Duration::from_secs(30);
 
 pub(super) async fn describe(
     shared: &Shared,
@@ -65,7 +61,7 @@ pub(super) async fn alter(
         .map(|(resource, one)| proto::AlteredResource {
             resource,
             error: match one {
-                Ok(_) => answers.next().and_then(|answer| answer.error),
+                Ok(_) => answers.next().and_then(words::detail),
                 Err(error) => Some(error.to_detail()),
             },
         })
@@ -76,29 +72,25 @@ pub(super) async fn alter(
 /// Has the controller decide, and waits until its decision is in force here.
 async fn ask(
     shared: &Shared,
-    resources: Vec<controller::ConfigAlteration>,
+    alterations: Vec<Alteration>,
     validate_only: bool,
     context: &CallContext,
-) -> Result<Vec<controller::AlteredResource>, Error> {
-    let message = controller::AlterConfigsRequest { resources, validate_only };
-    let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
-    let answer = shared.controller.clone().alter_configs(call).await?.into_inner();
+) -> Result<Vec<Result<(), Error>>, Error> {
+    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
+    let answer = controller.alter_configs(alterations, validate_only).await?;
     shared.see(answer.index, context.deadline).await;
-    shared.broker.served(LogIndex(answer.index)).await;
-    Ok(answer.resources)
+    shared.broker.served(answer.index).await;
+    Ok(answer.items)
 }
 
 fn alteration(
     rights: Rights<'_>,
     alteration: proto::ConfigAlteration,
-) -> Result<controller::ConfigAlteration, Error> {
-    let target = allowed_target(rights, AlterConfigs, alteration.resource.as_ref())?;
+) -> Result<Alteration, Error> {
+    let owner = allowed_target(rights, AlterConfigs, alteration.resource.as_ref())?;
     words::some_but_at_most("changes", alteration.changes.len(), ITEMS_MAX)?;
-    Ok(controller::ConfigAlteration {
-        target: Some(controller::ConfigTarget { target: Some(wire_target(target)) }),
-        changes: alteration.changes.into_iter().map(change).collect::<Result<_, _>>()?,
-        replace: false,
-    })
+    let edits = alteration.changes.into_iter().map(edit).collect::<Result<_, _>>()?;
+    Ok(Alteration { owner, edits, replace: false })
 }
 
 fn allowed_target(
@@ -130,25 +122,14 @@ fn target(resource: Option<&proto::ConfigResource>) -> Result<ConfigTarget, Erro
     }
 }
 
-fn wire_target(target: ConfigTarget) -> controller::config_target::Target {
-    use controller::config_target::{Cluster, Target};
-    match target {
-        ConfigTarget::Topic(name) => Target::Topic(name),
-        ConfigTarget::Group(group) => Target::Group(group.to_string()),
-        ConfigTarget::Broker(id) => Target::Broker(id.0),
-        ConfigTarget::Cluster => Target::Cluster(Cluster {}),
-    }
-}
-
-fn change(change: proto::ConfigChange) -> Result<controller::ConfigChange, Error> {
-    use controller::ConfigEdit;
+fn edit(change: proto::ConfigChange) -> Result<(String, ConfigEdit), Error> {
     use proto::config_change::Change;
     let name = change.name;
-    let (value, edit) = match change.change {
-        Some(Change::Set(value)) => (Some(value), ConfigEdit::Unspecified),
-        Some(Change::Unset(_)) => (None, ConfigEdit::Unspecified),
-        Some(Change::Append(items)) => (Some(items), ConfigEdit::Append),
-        Some(Change::Subtract(items)) => (Some(items), ConfigEdit::Subtract),
+    let edit = match change.change {
+        Some(Change::Set(value)) => ConfigEdit::Set(value),
+        Some(Change::Unset(_)) => ConfigEdit::Delete,
+        Some(Change::Append(items)) => ConfigEdit::Append(items),
+        Some(Change::Subtract(items)) => ConfigEdit::Subtract(items),
         None => {
             let message = format!(
                 "the change to config {:?} needs one of set, unset, append or subtract",
@@ -157,7 +138,7 @@ fn change(change: proto::ConfigChange) -> Result<controller::ConfigChange, Error
             return Err(Error::invalid_request(message));
         }
     };
-    Ok(controller::ConfigChange { name, value, edit: edit.into() })
+    Ok((name, edit))
 }
 
 fn described(entry: Entry) -> proto::DescribedConfig {

@@ -9,7 +9,7 @@ use thalweg_proto::internal::controller::v1 as controller;
 use thalweg_rpc::{CallContext, Error};
 
 use super::changes::CHANGE_TIME_MAX;
-use crate::shared::{Shared, on_behalf};
+use crate::shared::Shared;
 use crate::words;
 
 /// Features of one call.
@@ -44,12 +44,9 @@ pub(super) async fn update(
         level: update.level,
         downgrade: update.downgrade,
     };
-    let message = controller::UpdateFeaturesRequest {
-        updates: request.updates.into_iter().map(update).collect(),
-        validate_only: request.validate_only,
-    };
-    let call = on_behalf(message, context.deadline, CHANGE_TIME_MAX);
-    let answer = shared.controller.clone().update_features(call).await?.into_inner();
-    shared.see(answer.index, context.deadline).await;
+    let updates = request.updates.into_iter().map(update).collect();
+    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
+    let index = controller.call_feature_update(updates, request.validate_only).await?;
+    shared.see(index, context.deadline).await;
     Ok(proto::UpdateFeaturesResponse {})
 }

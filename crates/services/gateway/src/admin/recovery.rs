@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::{CallContext, Error};
+use thalweg_types::LogIndex;
 
 use super::cluster::BROKERS_MAX;
-use crate::shared::{Shared, on_behalf};
+use crate::shared::Shared;
 use crate::words;
 
 /// Every partition changes.
@@ -22,8 +23,8 @@ pub(super) async fn recover(
         // It replaces the users and the members of `admin` too.
         shared.rights(context)?.check_admin("recover the metadata")?;
     }
-    let call = on_behalf(request, context.deadline, RECOVERY_TIME_MAX);
-    let answer = shared.audited.call_recovery(&context.caller, call).await?;
-    shared.see(answer.index, context.deadline).await;
+    let controller = shared.controller_for(context, RECOVERY_TIME_MAX);
+    let answer = controller.call_recovery(&context.caller, request).await?;
+    shared.see(LogIndex(answer.index), context.deadline).await;
     Ok(proto::RecoverResponse { recovery: answer.recovery })
 }

@@ -5,9 +5,10 @@ use std::time::Duration;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
 use thalweg_rpc::{CallContext, Error};
+use thalweg_types::LogIndex;
 
-use super::cluster::named;
-use crate::shared::{Shared, on_behalf};
+use super::cluster::{public_name, references};
+use crate::shared::Shared;
 use crate::words;
 
 /// Partitions of one call.
@@ -28,26 +29,18 @@ pub(super) async fn elect(
              validate_only, then set accept_data_loss";
         return Err(Error::invalid_request(message).not_applied());
     }
-    let name = |partition| {
-        named(Some(partition)).map(|partition| controller::PartitionName {
-            topic: partition.topic,
-            partition: partition.partition,
-        })
-    };
-    let partitions = partitions.into_iter().map(name).collect::<Result<_, _>>()?;
-    let message = controller::ElectUncleanLeadersRequest { partitions, validate_only };
-    let call = on_behalf(message, context.deadline, ELECTION_TIME_MAX);
-    let answer = shared.audited.call_unclean_election(&context.caller, call).await?;
-    shared.see(answer.index, context.deadline).await;
+    let partitions = references(partitions)?;
+    let controller = shared.controller_for(context, ELECTION_TIME_MAX);
+    let answer =
+        controller.call_unclean_election(&context.caller, &partitions, validate_only).await?;
+    shared.see(LogIndex(answer.index), context.deadline).await;
     let elections = answer.partitions.into_iter().map(election).collect();
     Ok(proto::ElectUncleanLeadersResponse { elections })
 }
 
 fn election(election: controller::UncleanElection) -> proto::UncleanElection {
     proto::UncleanElection {
-        partition: election
-            .partition
-            .map(|name| proto::TopicPartition { topic: name.topic, partition: name.partition }),
+        partition: election.partition.map(public_name),
         error: election.error,
         leader: election.leader,
         leader_epoch: election.leader_epoch,

@@ -2,18 +2,15 @@
 
 use std::time::Duration;
 
-use thalweg_proto::internal::controller::v1 as controller;
+use thalweg_controller_client::NewTopic;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{ErrorCode, TopicName};
 
 use super::order::Order;
-use crate::shared::{Shared, on_behalf};
+use crate::shared::Shared;
 
 /// Longest time a creation on the way may take.
 const CREATE_TIME_MAX: Duration = Duration::from_secs(15);
-
-/// Leave a count to the cluster's default.
-const DEFAULT: i32 = -1;
 
 /// Partitions of the topic (at least 1), and whether it was created just now.
 pub(super) async fn partition_count(
@@ -46,22 +43,12 @@ pub(super) async fn partition_count(
 }
 
 async fn create(shared: &Shared, topic: &TopicName, context: &CallContext) -> Result<(), Error> {
-    let request = controller::CreateTopicsRequest {
-        topics: vec![controller::NewTopic {
-            name: topic.to_string(),
-            partition_count: DEFAULT,
-            replication_factor: DEFAULT,
-            automatic: true,
-            ..Default::default()
-        }],
-        validate_only: false,
-    };
-    let request = on_behalf(request, context.deadline, CREATE_TIME_MAX);
-    let answer = shared.controller.clone().create_topics(request).await?.into_inner();
-    let refused = answer.topics.into_iter().next().and_then(|topic| topic.error);
-    match refused.map(Error::from_detail) {
+    let topic = NewTopic { is_automatic: true, ..NewTopic::with_defaults(topic.as_str()) };
+    let controller = shared.controller_for(context, CREATE_TIME_MAX);
+    let answer = controller.create_topics(vec![topic], false).await?;
+    match answer.items.into_iter().next() {
         // Somebody else was faster.
-        Some(error) if error.code != ErrorCode::TopicAlreadyExists => return Err(error),
+        Some(Err(error)) if error.code != ErrorCode::TopicAlreadyExists => return Err(error),
         _ => shared.see(answer.index, context.deadline).await,
     }
     Ok(())
