@@ -8,9 +8,12 @@
 //! - A partition is reported as given up only after the consumer has released it. Heartbeats go on meanwhile.
 //! - A member that the coordinator no longer knows loses all partitions at once, and joins again.
 //! - One call to the coordinator is under way at a time. Lookups of topics run beside it, so that they never delay a heartbeat.
+//!
+//! A gateway drives the same rules for its gRPC clients through [`Hosted`].
 
 mod classic;
 mod consumer;
+mod hosted;
 mod member;
 #[cfg(test)]
 mod tests;
@@ -29,7 +32,9 @@ use thalweg_types::{
 use crate::Pattern;
 use crate::classic::Assignor;
 use crate::wire::{Token, error_code};
+pub use hosted::{Assigning, Hosted, TopicKey};
 use member::Member;
+pub use member::Refusal;
 
 /// A member tries to say goodbye this often. After that, the coordinator misses it when its session ends.
 const LEAVE_TRIES_MAX: u8 = 3;
@@ -148,13 +153,7 @@ enum Presence {
 impl Membership {
     /// `id` must be unique. The consumer protocol uses it, while a classic coordinator gives its own.
     pub fn new(terms: Terms, id: MemberId) -> Self {
-        let (rules, id) = match terms.protocol {
-            Protocol::Classic => (Rules::Classic(classic::Rules::default()), MemberId::default()),
-            Protocol::Auto | Protocol::Consumer => {
-                (Rules::Consumer(consumer::Rules::default()), id)
-            }
-        };
-        let member = Member::new(terms, id);
+        let (rules, member) = begin(terms, id);
         Self {
             member,
             rules,
@@ -187,8 +186,7 @@ impl Membership {
 
     fn coordinator_call(&mut self, now: Moment) -> Option<Call> {
         match (self.presence, &mut self.rules) {
-            (Presence::Inside, Rules::Consumer(rules)) => rules.poll_call(&mut self.member, now),
-            (Presence::Inside, Rules::Classic(rules)) => rules.poll_call(&mut self.member, now),
+            (Presence::Inside, rules) => rules.poll_call(&mut self.member, now),
             (Presence::Leaving { .. }, _) if now < self.member.due => None,
             (Presence::Leaving { .. }, Rules::Consumer(_)) => Some(consumer::goodbye(&self.member)),
             (Presence::Leaving { .. }, Rules::Classic(_)) => Some(classic::goodbye(&self.member)),
@@ -212,11 +210,7 @@ impl Membership {
             }
             return;
         }
-        let outcome = match &mut self.rules {
-            Rules::Consumer(rules) => rules.on_answer(&mut self.member, &answer, now),
-            Rules::Classic(rules) => rules.on_answer(&mut self.member, &answer, now),
-        };
-        if let Err((code, message)) = outcome {
+        if let Err((code, message)) = self.rules.on_answer(&mut self.member, &answer, now) {
             self.on_refusal(code, message);
         }
     }
@@ -308,6 +302,35 @@ impl Membership {
     pub fn is_outside(&self) -> bool {
         self.presence == Presence::Outside
     }
+}
+
+impl Rules {
+    fn poll_call(&mut self, member: &mut Member, now: Moment) -> Option<Call> {
+        match self {
+            Self::Consumer(rules) => rules.poll_call(member, now),
+            Self::Classic(rules) => rules.poll_call(member, now),
+        }
+    }
+
+    fn on_answer(
+        &mut self,
+        member: &mut Member,
+        answer: &Answer,
+        now: Moment,
+    ) -> Result<(), Refusal> {
+        match self {
+            Self::Consumer(rules) => rules.on_answer(member, answer, now),
+            Self::Classic(rules) => rules.on_answer(member, answer, now),
+        }
+    }
+}
+
+fn begin(terms: Terms, id: MemberId) -> (Rules, Member) {
+    let (rules, id) = match terms.protocol {
+        Protocol::Classic => (Rules::Classic(classic::Rules::default()), MemberId::default()),
+        Protocol::Auto | Protocol::Consumer => (Rules::Consumer(consumer::Rules::default()), id),
+    };
+    (rules, Member::new(terms, id))
 }
 
 impl Answer {

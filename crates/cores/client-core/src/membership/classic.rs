@@ -36,6 +36,8 @@ pub(super) struct Rules {
     memory: Memory,
     /// The topics that the last JoinGroup named.
     subscribed: BTreeSet<TopicName>,
+    /// Of a hosted member: assigned, and not taken up yet.
+    awaited: BTreeSet<TopicPartition>,
     /// Of the leader: the topics of all members, and the partition counts that it assigned by.
     led_topics: BTreeSet<TopicName>,
     led_counts: BTreeMap<TopicName, i32>,
@@ -58,6 +60,7 @@ impl Rules {
         if matches!(self.phase, Phase::Stable { must_join: true }) && !member.is_revoking() {
             if !member.terms.assignors.iter().all(|assignor| assignor.is_cooperative()) {
                 member.revoke(member.owned.iter().cloned().collect());
+                self.awaited.clear();
             }
             if !member.is_revoking() {
                 (self.phase, member.due) = (Phase::Joining, now);
@@ -199,9 +202,9 @@ impl Rules {
             let message = format!("cannot decode the assignment from the group's leader: {error}");
             (ErrorCode::InconsistentGroupProtocol, Some(message))
         })?;
+        let is_wanted = |topic| member.is_hosted || self.subscribed.contains(topic);
         let mut assigned = BTreeSet::new();
-        for (topic, partitions) in owned.iter().filter(|(topic, _)| self.subscribed.contains(topic))
-        {
+        for (topic, partitions) in owned.iter().filter(|(topic, _)| is_wanted(topic)) {
             assigned.extend(
                 partitions
                     .iter()
@@ -209,10 +212,14 @@ impl Rules {
             );
         }
         // A static member that comes back with other topics gets its old assignment first.
-        let is_outdated = owned.iter().any(|(topic, _)| !self.subscribed.contains(topic));
+        let is_outdated = owned.iter().any(|(topic, _)| !is_wanted(topic));
         self.memory = Memory { owned, generation: member.epoch.map(GenerationId) };
         member.revoke(member.owned.difference(&assigned).cloned().collect());
-        member.take_up(assigned);
+        if member.is_hosted {
+            self.awaited = assigned;
+        } else {
+            member.take_up(assigned);
+        }
         self.phase = Phase::Stable { must_join: member.is_revoking() || is_outdated };
         Ok(())
     }
@@ -231,6 +238,11 @@ impl Rules {
             Phase::Stable { must_join } => {
                 *must_join |= counts != self.led_counts
                     || subscribed(member).as_ref() != Some(&self.subscribed);
+                if let (Some(catalog), false) = (&member.catalog, member.is_revoking()) {
+                    let known = self.awaited.extract_if(.., |one| catalog.contains_key(&one.topic));
+                    let known: Vec<_> = known.collect();
+                    member.take_up(known);
+                }
             }
             Phase::Joining | Phase::Syncing(..) => {}
         }
@@ -241,6 +253,25 @@ impl Rules {
 
     pub(super) fn led_topics(&self) -> &BTreeSet<TopicName> {
         &self.led_topics
+    }
+
+    pub(super) fn led_counts(&self) -> &BTreeMap<TopicName, i32> {
+        &self.led_counts
+    }
+
+    /// The topics that it leads or waits for. A topic may come more than once.
+    pub(super) fn topics(&self) -> impl Iterator<Item = &TopicName> {
+        self.led_topics.iter().chain(self.awaited.iter().map(|one| &one.topic))
+    }
+
+    /// Leaves the assignment to the caller: the next SyncGroup comes without one.
+    pub(super) fn take_members(&mut self) -> Option<(Assignor, Vec<classic::Member>)> {
+        let Phase::Assigning(assignor, members) = &mut self.phase else { return None };
+        Some((*assignor, std::mem::take(members)))
+    }
+
+    pub(super) fn is_settled(&self) -> bool {
+        matches!(self.phase, Phase::Stable { must_join: false })
     }
 }
 

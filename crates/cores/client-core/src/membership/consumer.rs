@@ -1,7 +1,8 @@
 //! The consumer protocol (KIP-848): heartbeats out, assignments in.
 //!
 //! The coordinator takes a partition that a heartbeat does not report as given up. So a heartbeat reports what the member owns, and also
-//! everything it has accepted and may still take up, such as a partition of a topic whose name it does not know yet.
+//! everything it has accepted and may still take up, such as a partition of a topic whose name it does not know yet. A hosted member
+//! reports only what it owns.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +38,8 @@ impl Rules {
     pub(super) fn poll_call(&mut self, member: &mut Member, now: Moment) -> Option<Call> {
         self.reconcile(member, now);
         let owned = self.ids.iter().map(|(partition, id)| (*id, partition.partition));
-        let owned = self.target.union(&owned.collect());
+        let owned: PartitionSet = owned.collect();
+        let owned = if member.is_hosted { owned } else { self.target.union(&owned) };
         let has_news = self.reported.as_ref() != Some(&owned);
         if now < member.due && (self.is_backing_off || !has_news) {
             return None;
@@ -110,6 +112,11 @@ impl Rules {
 
     pub(super) fn on_topics(&mut self, member: &mut Member, now: Moment) {
         self.reconcile(member, now.saturating_add_ms(member.terms.retry_ms));
+    }
+
+    /// The topics of the last assignment.
+    pub(super) fn topics(&self) -> impl Iterator<Item = TopicId> {
+        self.target.topics().map(|(id, _)| id)
     }
 
     /// One step towards the target: first gives up, then takes up. Unknown topics are looked up at `lookup_due`.

@@ -9,11 +9,13 @@ use super::{Catalog, Change, Terms};
 use crate::wire::Token;
 
 /// A refusal that no retry can mend, with the coordinator's words.
-pub(super) type Refusal = (ErrorCode, Option<String>);
+pub type Refusal = (ErrorCode, Option<String>);
 
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) terms: Terms,
+    /// A gateway runs it: see [`Hosted`](super::Hosted).
+    pub(super) is_hosted: bool,
     pub(super) id: MemberId,
     /// The generation or the member epoch. `None` until it has joined.
     pub(super) epoch: Option<i32>,
@@ -33,6 +35,7 @@ impl Member {
     pub(super) fn new(terms: Terms, id: MemberId) -> Self {
         Self {
             terms,
+            is_hosted: false,
             id,
             epoch: None,
             owned: BTreeSet::new(),

@@ -1,6 +1,7 @@
 //! Three members against a naive coordinator, with answers that are lost, late and repeated.
 
 mod coordinator;
+mod hosted;
 
 use proptest::prelude::*;
 

@@ -10,8 +10,8 @@
 //! The session is one task: it hears the client and the membership, asks the brokers, sends, commits. It holds one fetch at most and the records
 //! of one batch, as FetchStream does, and a few notices.
 
-mod classic;
 mod commits;
+mod driver;
 mod holding;
 mod membership;
 mod options;

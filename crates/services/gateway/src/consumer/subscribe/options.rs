@@ -4,18 +4,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_access::{Refusal, Rights};
+use thalweg_client_core::Pattern;
 use thalweg_client_core::assignor::UnknownAssignor;
 use thalweg_client_core::classic::Assignor;
-use thalweg_group_core::Pattern;
+use thalweg_client_core::membership::{Protocol, Subscription, Terms};
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_routes::ClientRef;
 use thalweg_rpc::Error;
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{Caller, ErrorCode, IsolationLevel, MemberId};
 
-use super::classic::Terms;
 use super::holding::Holding;
-use super::membership::{Joining, Protocol};
+use super::membership::Joining;
 use crate::consumer::fetch;
 use crate::decode::Form;
 use crate::groups::group_id;
@@ -36,6 +36,15 @@ const ASSIGNORS_DEFAULT: [Assignor; 2] = [Assignor::Range, Assignor::Cooperative
 /// What the coordinator waits for a revocation beyond what the client is given: the last commit, and heartbeats.
 const REVOCATION_MARGIN: Duration = Duration::from_secs(30);
 
+/// Heartbeats of a classic member within one session timeout: one that is lost, or late, costs nothing.
+const HEARTBEATS_PER_SESSION: u64 = 15;
+
+/// For the consumer protocol, until the coordinator says otherwise.
+const HEARTBEAT_INTERVAL_MS: u64 = 5_000;
+
+/// Pause after a call to the coordinator that failed in a way that may pass.
+const RETRY_MS: u64 = 500;
+
 /// What clients are called that do not call themselves anything.
 const CLIENT_ID_DEFAULT: &str = "grpc";
 
@@ -52,11 +61,12 @@ pub(super) struct Options {
     pub(super) group: String,
     pub(super) client: ClientRef,
     topics: Vec<String>,
-    pattern: Option<String>,
-    instance_id: Option<String>,
+    regex: String,
+    /// Only for the classic protocol.
+    pattern: Option<Pattern>,
     /// The member that the client was on its previous stream.
     resumes: Option<MemberId>,
-    protocol: Protocol,
+    terms: Terms,
     pub(super) reset: Reset,
     pub(super) isolation: IsolationLevel,
     pub(super) max_bytes: usize,
@@ -79,22 +89,22 @@ impl Options {
         if start.topics.is_empty() && pattern.is_none() {
             return Err(Error::invalid_request("topics or pattern is required"));
         }
-        for topic in &start.topics {
-            words::topic_name(topic)?;
-        }
-        let protocol = protocol(&start, pattern.as_deref())?;
+        let mut terms = terms(&start)?;
+        let is_classic = terms.protocol == Protocol::Classic;
+        let pattern = pattern.as_deref().filter(|_| is_classic).map(compiled).transpose()?;
         let client_id = text("client_id", start.client_id)?;
         let client_id = client_id.unwrap_or_else(|| CLIENT_ID_DEFAULT.to_owned());
         let max_bytes = fetch::bytes_or("max_bytes", start.max_bytes, MESSAGE_BYTES_DEFAULT)?;
         let host = caller.peer.map(|peer| peer.ip().to_string()).unwrap_or_default();
+        terms.instance = text("instance_id", start.instance_id)?.map(Into::into);
         Ok(Self {
             group: start.group_id,
             client: ClientRef::new(client_id, host, caller),
             topics: start.topics,
+            regex: start.pattern,
             pattern,
-            instance_id: text("instance_id", start.instance_id)?,
             resumes: text("resume_member_id", start.resume_member_id)?.map(Into::into),
-            protocol,
+            terms,
             reset: reset(start.offset_reset)?,
             isolation: words::isolation_level(start.isolation_level)?,
             max_bytes: max_bytes as usize,
@@ -122,34 +132,44 @@ impl Options {
 
     pub(super) fn joining(&self, holding: &Arc<Holding>) -> Joining {
         let claim = Some(holding.claim(self.resumes.clone()));
+        let rebalance_timeout_ms = millis(self.revocation_wait + REVOCATION_MARGIN);
         Joining {
-            group: self.group.clone(),
+            terms: Terms { rebalance_timeout_ms, ..self.terms.clone() },
             client: ClientRef { claim, ..self.client.clone() },
             holding: Arc::clone(holding),
-            topics: self.topics.clone(),
+            regex: self.regex.clone(),
             pattern: self.pattern.clone(),
-            instance_id: self.instance_id.clone(),
-            protocol: self.protocol.clone(),
-            rebalance_timeout: self.revocation_wait + REVOCATION_MARGIN,
         }
     }
 }
 
-fn protocol(start: &proto::SubscribeStart, pattern: Option<&str>) -> Result<Protocol, Error> {
-    let assignor = text("assignor", start.assignor.clone())?;
+/// Without the instance id and the rebalance timeout.
+fn terms(start: &proto::SubscribeStart) -> Result<Terms, Error> {
+    let topics = start.topics.iter().map(|topic| words::topic_name(topic));
+    let mut terms = Terms {
+        group: start.group_id.as_str().into(),
+        instance: None,
+        rack: None,
+        subscription: Subscription::Topics(topics.collect::<Result<_, _>>()?),
+        protocol: Protocol::Consumer,
+        remote_assignor: text("assignor", start.assignor.clone())?,
+        assignors: Vec::new(),
+        session_timeout_ms: 0,
+        heartbeat_interval_ms: HEARTBEAT_INTERVAL_MS,
+        rebalance_timeout_ms: 0,
+        retry_ms: RETRY_MS,
+        topics_age_ms: 0,
+    };
     match proto::GroupProtocol::try_from(start.protocol) {
-        Ok(proto::GroupProtocol::Unspecified | proto::GroupProtocol::Consumer) => {
-            Ok(Protocol::Consumer { assignor })
+        Ok(proto::GroupProtocol::Unspecified | proto::GroupProtocol::Consumer) => Ok(terms),
+        Ok(proto::GroupProtocol::Classic) => {
+            terms.protocol = Protocol::Classic;
+            terms.assignors = assignors(terms.remote_assignor.take().as_deref())?;
+            let timeout = ms("session_timeout_ms", start.session_timeout_ms, SESSION_TIMEOUT_MS)?;
+            terms.session_timeout_ms = millis(timeout);
+            terms.heartbeat_interval_ms = terms.session_timeout_ms / HEARTBEATS_PER_SESSION;
+            Ok(terms)
         }
-        Ok(proto::GroupProtocol::Classic) => Ok(Protocol::Classic(Terms {
-            assignors: assignors(assignor.as_deref())?,
-            session_timeout: ms(
-                "session_timeout_ms",
-                start.session_timeout_ms,
-                SESSION_TIMEOUT_MS,
-            )?,
-            pattern: pattern.map(compiled).transpose()?,
-        })),
         Err(_) => {
             Err(Error::invalid_request(format!("invalid value {} for protocol", start.protocol)))
         }
@@ -196,6 +216,10 @@ fn ms(field: &str, given: u32, (default, max): (u32, u32)) -> Result<Duration, E
         ms => ms,
     };
     Ok(Duration::from_millis(ms.into()))
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn reset(value: i32) -> Result<Reset, Error> {
