@@ -23,7 +23,6 @@ use crate::step::Step;
 use crate::topics::Topics;
 pub(crate) use any::AnyGroup;
 use cleanup::Cleanup;
-pub use orphans::HOLDER_SILENCE_MS;
 use orphans::Orphans;
 use table::GroupTable;
 

@@ -51,7 +51,7 @@ mod topics;
 
 pub use config::{GroupConfig, ID_BYTES_MAX, Migration};
 pub use effects::{Effects, Now, Token};
-pub use groups::{Counts, Groups, HOLDER_SILENCE_MS};
+pub use groups::{Counts, Groups};
 pub use offsets::Guard;
 pub use record::Record;
 pub use request::{Call, Client, Request};

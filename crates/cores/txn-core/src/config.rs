@@ -1,7 +1,7 @@
 //! Limits and times of transactions. The defaults are Kafka's where Kafka has one.
 
-/// Longest transactional id. Streams, Connect and Flink make ids of about a hundred bytes.
-pub const ID_BYTES_MAX: usize = 1_024;
+/// Longest transactional id.
+pub const ID_BYTES_MAX: usize = thalweg_types::TRANSACTIONAL_ID_BYTES_MAX;
 
 /// The settings of one partition of `__transaction_state`. Everything that a client can make it keep has a limit here (B40).
 #[derive(Debug, Clone, PartialEq, Eq)]

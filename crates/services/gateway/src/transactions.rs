@@ -16,7 +16,7 @@ pub(crate) mod errors;
 
 use thalweg_kafka_cluster::{TRANSACTIONS_OFF, TRANSACTIONS_OFF_CODE};
 use thalweg_rpc::Error;
-use thalweg_txn_core::ID_BYTES_MAX;
+use thalweg_types::TRANSACTIONAL_ID_BYTES_MAX;
 
 use crate::shared::Shared;
 use crate::words;
@@ -26,7 +26,7 @@ pub(crate) fn transactional_id(id: &str) -> Result<&str, Error> {
     if id.is_empty() {
         return Err(Error::invalid_request("transactional_id must not be empty"));
     }
-    words::at_most("the size of transactional_id in bytes", id.len(), ID_BYTES_MAX)?;
+    words::at_most("the size of transactional_id in bytes", id.len(), TRANSACTIONAL_ID_BYTES_MAX)?;
     Ok(id)
 }
 

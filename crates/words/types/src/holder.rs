@@ -9,6 +9,10 @@
 
 use crate::{BrokerEpoch, MemberId, NodeId, Uuid};
 
+/// How long a gateway must be silent before its orphans are removed. The controllers wait as long for a dead process, so this adds no
+/// delay. Gateways of other releases rely on it, so it must not become shorter.
+pub const HOLDER_SILENCE_MS: u64 = 1_000;
+
 const NODE: &str = "@node-";
 const EPOCH: &str = "-epoch-";
 

@@ -33,7 +33,7 @@ pub use epoch::{
 };
 pub use error_code::{ErrorCode, Outcome};
 pub use group::{GroupId, InstanceId, MemberId, coordinator_partition};
-pub use holder::{Claim, Holder};
+pub use holder::{Claim, HOLDER_SILENCE_MS, Holder};
 pub use id::{ClusterId, DirId, IncarnationId, NodeId};
 pub use modes::{Acks, CompressionType, Durability, IsolationLevel, TimestampType, UnknownMode};
 pub use offset::{LogIndex, Offset};
@@ -44,6 +44,7 @@ pub use topic::{
     TopicIdPartition, TopicName, TopicPartition,
 };
 pub use transaction::{
-    AbortedRange, Marker, TransactionProtocol, TransactionResult, TransactionalId,
+    AbortedRange, Marker, TRANSACTIONAL_ID_BYTES_MAX, TransactionProtocol, TransactionResult,
+    TransactionalId,
 };
 pub use uuid::{ParseUuidError, Uuid};

@@ -5,6 +5,9 @@ use std::fmt;
 use crate::name::name_identity;
 use crate::{CoordinatorEpoch, Offset, ProducerEpoch, ProducerId};
 
+/// Longest transactional id. Streams, Connect and Flink make ids of about a hundred bytes.
+pub const TRANSACTIONAL_ID_BYTES_MAX: usize = 1_024;
+
 name_identity! {
     /// A transactional producer, by the name that its configuration gives it. The name outlives the producer's restarts.
     TransactionalId

@@ -11,17 +11,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_types::{BrokerEpoch, GroupId, Holder, MemberId, Moment};
+use thalweg_types::{BrokerEpoch, GroupId, HOLDER_SILENCE_MS, Holder, MemberId, Moment};
 
 use super::Groups;
 use crate::step::Step;
 
 /// Time for a client to notice, reconnect after gRPC's first backoff of one second, and resume.
 const RETURN_WAIT_MS: u64 = 3_000;
-
-/// How long a gateway must be silent before its orphans are removed. The controllers wait as long for a dead process, so this adds no
-/// delay. Gateways of other releases rely on it, so it must not become shorter.
-pub const HOLDER_SILENCE_MS: u64 = 1_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Orphans {

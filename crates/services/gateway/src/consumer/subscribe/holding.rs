@@ -10,9 +10,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thalweg_controller_client::{NodeSession, Standing};
 use thalweg_env::{OsRandom, Random as _};
-use thalweg_group_core::HOLDER_SILENCE_MS;
 use thalweg_rpc::Error;
-use thalweg_types::{Claim, ErrorCode, Holder, MemberId, Uuid};
+use thalweg_types::{Claim, ErrorCode, HOLDER_SILENCE_MS, Holder, MemberId, Uuid};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
