@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use thalweg_proto::admin::v1::{DamageState, ReplicaStatus};
-use thalweg_routes::maintenance::{Maintenance, MaintenanceCall, has_failed, is_off};
+use thalweg_proto::compaction::{has_failed, is_off};
+use thalweg_routes::maintenance::{Maintenance, MaintenanceCall};
 use thalweg_rpc::Error;
 use thalweg_storage::LogDir;
 use thalweg_types::{BrokerEpoch, ErrorCode, NodeId, Timestamp, TopicIdPartition};

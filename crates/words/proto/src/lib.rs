@@ -9,6 +9,8 @@
 //! What this crate does not do: validate. A message that decodes may still hold a negative partition or an unknown enum value;
 //! the service that receives it checks.
 
+pub mod compaction;
+
 /// Everything generated, nested by package.
 #[allow(
     unreachable_pub,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_notation::amounts;
 use thalweg_proto::admin::v1::{DamageState, ReplicaStatus};
-use thalweg_routes::maintenance::{has_failed, is_off};
+use thalweg_proto::compaction::{has_failed, is_off};
 
 use super::named;
 use crate::advice;

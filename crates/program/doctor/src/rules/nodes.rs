@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use thalweg_metadata_core::Endpoint;
 use thalweg_notation::amounts;
 use thalweg_proto::admin::v1 as proto;
 
@@ -13,6 +12,9 @@ use crate::limits::{
     CLOCK_MS_MAX, OPEN_FILES_ENOUGH, SPACE_LITTLE_PERCENT, SPACE_SCARCE_PERCENT, clock_advice,
     clock_words,
 };
+
+/// As DescribeCluster names them. All other listeners speak the Kafka protocol.
+const GRPC_LISTENERS: [&str; 2] = ["internal", "public"];
 
 pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     presence(facts, findings);
@@ -36,7 +38,7 @@ fn listeners(facts: &Facts, findings: &mut Vec<Finding>) {
     for nodes in [others, gateways] {
         let endpoints = nodes.iter().flat_map(|node| &node.endpoints);
         let names = endpoints.map(|endpoint| endpoint.listener.as_str());
-        let names = names.filter(|name| ![Endpoint::INTERNAL, Endpoint::PUBLIC].contains(name));
+        let names = names.filter(|name| !GRPC_LISTENERS.contains(name));
         for name in names.collect::<BTreeSet<_>>() {
             let lacking =
                 nodes.iter().filter(|node| node.endpoints.iter().all(|one| one.listener != name));

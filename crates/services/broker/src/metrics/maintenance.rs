@@ -11,7 +11,7 @@ use prometheus_client::metrics::MetricType::{Counter, Gauge};
 use prometheus_client::metrics::counter::ConstCounter;
 use thalweg_env::Clock;
 use thalweg_proto::admin::v1::{CompactionState, CompactionStatus};
-use thalweg_routes::maintenance::{has_failed, state_name};
+use thalweg_proto::compaction::{has_failed, state_name};
 use thalweg_storage::{LogDir, ScrubStatus};
 use thalweg_types::TopicPartition;
 

@@ -4,7 +4,7 @@ mod status;
 
 use serde_json::json;
 use thalweg_proto::admin::v1::{self as proto, CompactionState, ReplicaStatus};
-use thalweg_routes::maintenance::{has_failed, is_off};
+use thalweg_proto::compaction::{has_failed, is_off};
 
 use super::advice;
 use super::job::{Job, Replica, State, incomplete};

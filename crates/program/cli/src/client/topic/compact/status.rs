@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use thalweg_proto::admin::v1::{CompactionState, CompactionStatus, ReplicaStatus};
-use thalweg_routes::maintenance::{has_failed, is_off, state_name};
+use thalweg_proto::compaction::{has_failed, is_off, state_name};
 
 use crate::arguments::OutputFormat;
 use crate::client::topic::advice;
