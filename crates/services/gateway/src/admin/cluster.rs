@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use thalweg_metadata_core::{Image, PartitionReference, Reassign};
+use thalweg_metadata_core::{PartitionReference, Reassign};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
 use thalweg_rpc::{CallContext, Error};
@@ -29,6 +29,7 @@ const VOTER_TIME_MAX: Duration = Duration::from_secs(120);
 
 pub(super) async fn describe_quorum(
     shared: &Shared,
+    _: proto::DescribeQuorumRequest,
     context: &CallContext,
 ) -> Result<proto::DescribeQuorumResponse, Error> {
     let quorum = shared.controller_for(context, CHANGE_TIME_MAX).describe_quorum().await?;
@@ -105,10 +106,12 @@ pub(super) async fn reassign(
     Ok(proto::ReassignResponse { results })
 }
 
-pub(super) fn list_reassignments(
-    image: &Image,
+pub(super) async fn list_reassignments(
+    shared: &Shared,
     request: proto::ListReassignmentsRequest,
+    _: &CallContext,
 ) -> Result<proto::ListReassignmentsResponse, Error> {
+    let image = shared.feed.image();
     words::at_most("the number of partitions", request.partitions.len(), PARTITIONS_MAX)?;
     let wanted = request.partitions.into_iter().map(|partition| {
         named(Some(partition))

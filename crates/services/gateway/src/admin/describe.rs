@@ -6,12 +6,13 @@ use std::sync::Arc;
 use thalweg_access::Rights;
 use thalweg_metadata_core::{ConfigResource, Image, Node, NodeRole, Partition, Topic};
 use thalweg_proto::admin::v1 as proto;
-use thalweg_rpc::Error;
+use thalweg_rpc::{CallContext, Error};
 use thalweg_types::access::Operation::{Describe, DescribeConfigs};
 use thalweg_types::{ErrorCode, NodeId, PartitionIndex};
 
 use super::TOPICS_MAX;
-use crate::shared::unknown_topic;
+use super::changes::active_controller;
+use crate::shared::{Shared, unknown_topic};
 use crate::words;
 
 const PAGE_SIZE_DEFAULT: u32 = 1_000;
@@ -26,11 +27,12 @@ pub(crate) struct Shares {
 }
 
 /// A page is named by the last topic before it.
-pub(super) fn list_topics(
-    image: &Image,
-    rights: Rights<'_>,
-    request: &proto::ListTopicsRequest,
+pub(super) async fn list_topics(
+    shared: &Shared,
+    request: proto::ListTopicsRequest,
+    context: &CallContext,
 ) -> Result<proto::ListTopicsResponse, Error> {
+    let (image, rights) = (&shared.feed.image(), shared.rights(context)?);
     let page_size = match words::at_most("page_size", request.page_size, PAGE_SIZE_MAX)? {
         0 => PAGE_SIZE_DEFAULT,
         size => size,
@@ -49,11 +51,12 @@ pub(super) fn list_topics(
     Ok(proto::ListTopicsResponse { topics, next_page_token })
 }
 
-pub(super) fn describe_topics(
-    image: &Image,
-    rights: Rights<'_>,
-    request: &proto::DescribeTopicsRequest,
+pub(super) async fn describe_topics(
+    shared: &Shared,
+    request: proto::DescribeTopicsRequest,
+    context: &CallContext,
 ) -> Result<proto::DescribeTopicsResponse, Error> {
+    let (image, rights) = (&shared.feed.image(), shared.rights(context)?);
     let count = request.names.len() + request.topic_ids.len();
     words::some_but_at_most("names and topic_ids", count, TOPICS_MAX)?;
     let by_name = request.names.iter().map(|name| match topic_by_name(image, rights, name) {
@@ -75,23 +78,26 @@ pub(super) fn describe_topics(
     Ok(proto::DescribeTopicsResponse { topics: by_name.chain(by_id).collect() })
 }
 
-pub(super) fn describe_cluster(
-    image: &Image,
-    controller_id: Option<u64>,
-) -> proto::DescribeClusterResponse {
+pub(super) async fn describe_cluster(
+    shared: &Shared,
+    _: proto::DescribeClusterRequest,
+    context: &CallContext,
+) -> Result<proto::DescribeClusterResponse, Error> {
+    let controller_id = active_controller(shared, context).await;
+    let image = &shared.feed.image();
     let (health, shares) = count_partitions(image);
     let share = |node: &Node| shares.get(&node.id).copied().unwrap_or_default();
     let nodes = image
         .nodes()
         .map(|node| described_node(node, share(node), image.is_cordoned(node.id)))
         .collect();
-    proto::DescribeClusterResponse {
+    Ok(proto::DescribeClusterResponse {
         cluster_id: image.cluster_id().map(|id| id.to_string()).unwrap_or_default(),
         controller_id,
         nodes,
         metadata_index: image.position().index.0,
         partitions: Some(health),
-    }
+    })
 }
 
 /// Counts the partitions of all topics, in all and for each node.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use thalweg_metadata_core::{FEATURES, Image};
+use thalweg_metadata_core::FEATURES;
 use thalweg_metadata_feed::own_features;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
@@ -15,7 +15,12 @@ use crate::words;
 /// Features of one call.
 const UPDATES_MAX: usize = 1_000;
 
-pub(super) fn describe(image: &Image) -> proto::DescribeFeaturesResponse {
+pub(super) async fn describe(
+    shared: &Shared,
+    _: proto::DescribeFeaturesRequest,
+    _: &CallContext,
+) -> Result<proto::DescribeFeaturesResponse, Error> {
+    let image = shared.feed.image();
     let known = FEATURES.iter().map(|feature| feature.name);
     let names: BTreeSet<&str> = known.chain(image.features().map(|(name, _)| name)).collect();
     let describe = |name: &str| {
@@ -27,10 +32,10 @@ pub(super) fn describe(image: &Image) -> proto::DescribeFeaturesResponse {
             level_max: max.into(),
         }
     };
-    proto::DescribeFeaturesResponse {
+    Ok(proto::DescribeFeaturesResponse {
         features: names.into_iter().map(describe).collect(),
         metadata_index: image.position().index.0,
-    }
+    })
 }
 
 pub(super) async fn update(

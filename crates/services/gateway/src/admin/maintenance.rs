@@ -3,17 +3,48 @@
 use std::collections::BTreeMap;
 
 use futures_util::stream::{self, StreamExt as _};
-use thalweg_proto::admin::v1::ReplicaStatus;
+use thalweg_proto::admin::v1::{self as proto, ReplicaStatus};
 use thalweg_routes::maintenance::{Maintenance, MaintenanceCall};
-use thalweg_rpc::Error;
+use thalweg_rpc::{CallContext, Error};
+use thalweg_types::access::Operation::{Alter, Delete, Describe};
 use thalweg_types::{ErrorCode, NodeId, PartitionIndex};
 
 use super::storage::ASKED_AT_ONCE;
 use crate::shared::{Shared, unknown_topic};
 use crate::words;
 
+pub(super) async fn describe(
+    shared: &Shared,
+    request: proto::DescribeReplicasRequest,
+    context: &CallContext,
+) -> Result<proto::DescribeReplicasResponse, Error> {
+    shared.require(context, Describe.on_topic(&request.topic))?;
+    let replicas = run(shared, &request.topic, request.partition, Maintenance::Describe).await?;
+    Ok(proto::DescribeReplicasResponse { replicas })
+}
+
+pub(super) async fn compact(
+    shared: &Shared,
+    request: proto::CompactTopicRequest,
+    context: &CallContext,
+) -> Result<proto::CompactTopicResponse, Error> {
+    shared.require(context, Alter.on_topic(&request.topic))?;
+    let replicas = run(shared, &request.topic, request.partition, Maintenance::Compact).await?;
+    Ok(proto::CompactTopicResponse { replicas })
+}
+
+pub(super) async fn scrub(
+    shared: &Shared,
+    request: proto::ScrubTopicRequest,
+    context: &CallContext,
+) -> Result<proto::ScrubTopicResponse, Error> {
+    shared.require(context, Alter.on_topic(&request.topic))?;
+    let replicas = run(shared, &request.topic, request.partition, Maintenance::Scrub).await?;
+    Ok(proto::ScrubTopicResponse { replicas })
+}
+
 /// Returns every replica, by partition and broker. The replicas of a broker that fails carry its error.
-pub(super) async fn run(
+async fn run(
     shared: &Shared,
     topic: &str,
     partition: Option<i32>,
@@ -45,9 +76,11 @@ pub(super) async fn run(
 /// Drops nothing while a broker of the partition does not respond, because it may have the records.
 pub(super) async fn drop_damaged(
     shared: &Shared,
-    topic: &str,
-    partition: Option<i32>,
-) -> Result<Vec<ReplicaStatus>, Error> {
+    request: proto::DropDamagedRecordsRequest,
+    context: &CallContext,
+) -> Result<proto::DropDamagedRecordsResponse, Error> {
+    let (topic, partition) = (&request.topic, request.partition);
+    shared.require(context, Delete.on_topic(topic))?;
     let index = partition.ok_or_else(|| Error::invalid_request("partition must be set"))?;
     for (broker, call) in calls(shared, topic, partition, Maintenance::Describe)? {
         if let Err(Error { message, .. }) = ask(shared, broker, call).await {
@@ -59,7 +92,8 @@ pub(super) async fn drop_damaged(
             return Err(Error::new(ErrorCode::BrokerNotAvailable, message).not_applied());
         }
     }
-    run(shared, topic, partition, Maintenance::DropDamaged).await
+    let replicas = run(shared, topic, partition, Maintenance::DropDamaged).await?;
+    Ok(proto::DropDamagedRecordsResponse { replicas })
 }
 
 fn calls(

@@ -4,7 +4,7 @@ use futures_util::stream::{self, StreamExt as _};
 use thalweg_metadata_core::{Image, NodeRole};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::BrokerStorage;
-use thalweg_rpc::Error;
+use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{NodeId, TopicPartition};
 
 use crate::shared::Shared;
@@ -19,6 +19,7 @@ pub(super) const ASKED_AT_ONCE: usize = 32;
 pub(super) async fn describe(
     shared: &Shared,
     request: proto::DescribeStorageRequest,
+    _: &CallContext,
 ) -> Result<proto::DescribeStorageResponse, Error> {
     words::at_most("the number of node_ids", request.node_ids.len(), BROKERS_MAX)?;
     let wanted = wanted(&shared.feed.image(), &request.node_ids);
