@@ -23,9 +23,10 @@ pub fn gaps(listed: &proto::ListBlockingTransactionsResponse) -> Option<String> 
 
 /// `transaction "payments-1"`, with control characters escaped, or `a transaction of producer 7`.
 pub fn name(one: &proto::BlockingTransaction) -> String {
-    match is_owned(one) {
-        true => format!("transaction {:?}", one.transactional_id),
-        false => format!("a transaction of producer {}", one.producer_id),
+    if is_owned(one) {
+        format!("transaction {:?}", one.transactional_id)
+    } else {
+        format!("a transaction of producer {}", one.producer_id)
     }
 }
 

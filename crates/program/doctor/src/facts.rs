@@ -68,10 +68,7 @@ pub async fn gather(
     watch: Duration,
 ) -> Result<Facts, Status> {
     let first_moves = moves(admin).await?;
-    let first_sizes = match first_moves.is_empty() {
-        true => None,
-        false => Some(storage(admin).await?),
-    };
+    let first_sizes = if first_moves.is_empty() { None } else { Some(storage(admin).await?) };
     if !first_moves.is_empty() {
         tokio::time::sleep(watch).await;
     }

@@ -64,12 +64,11 @@ impl proto::producer_server::Producer for ProducerService {
         request: Request<proto::InitProducerRequest>,
     ) -> Result<Response<proto::InitProducerResponse>, Status> {
         let (context, request) = (context_of(&request), request.into_inner());
-        let (producer_id, producer_epoch) = match request == proto::InitProducerRequest::default() {
-            true => {
-                self.0.rights(&context)?.check_idempotence().map_err(Error::from)?;
-                self.0.broker.init_producer().await?
-            }
-            false => calls::init(&self.0, request, &context).await?,
+        let (producer_id, producer_epoch) = if request == proto::InitProducerRequest::default() {
+            self.0.rights(&context)?.check_idempotence().map_err(Error::from)?;
+            self.0.broker.init_producer().await?
+        } else {
+            calls::init(&self.0, request, &context).await?
         };
         Ok(Response::new(proto::InitProducerResponse {
             producer_id: producer_id.0,

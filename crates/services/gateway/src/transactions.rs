@@ -32,8 +32,8 @@ pub(crate) fn transactional_id(id: &str) -> Result<&str, Error> {
 
 /// Refuses while `transaction.version` is 0. Kafka's responses have no room for the reason.
 pub(crate) fn check_enabled(shared: &Shared) -> Result<(), Error> {
-    match shared.feed.image().has_transactions() {
-        true => Ok(()),
-        false => Err(Error::new(TRANSACTIONS_OFF_CODE, TRANSACTIONS_OFF).not_applied()),
+    if !shared.feed.image().has_transactions() {
+        return Err(Error::new(TRANSACTIONS_OFF_CODE, TRANSACTIONS_OFF).not_applied());
     }
+    Ok(())
 }

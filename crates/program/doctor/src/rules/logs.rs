@@ -14,9 +14,12 @@ use crate::finding::{Finding, Severity};
 pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     let brokers = &facts.storage.brokers;
     let replicas: Vec<_> = brokers.iter().flat_map(|broker| &broker.troubled_replicas).collect();
-    let mut report = |found: Vec<Finding>, check, fine| match found.is_empty() {
-        true => findings.push(Finding::ok(check, fine)),
-        false => findings.extend(found),
+    let mut report = |found: Vec<Finding>, check, fine| {
+        if found.is_empty() {
+            findings.push(Finding::ok(check, fine));
+        } else {
+            findings.extend(found);
+        }
     };
     report(
         replicas.iter().copied().flat_map(damage).collect(),

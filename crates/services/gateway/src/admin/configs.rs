@@ -51,11 +51,12 @@ pub(super) async fn alter(
         .map(|one| (one.resource.clone(), alteration(rights, one)))
         .collect();
     let asked: Vec<_> = wanted.iter().filter_map(|(_, one)| one.as_ref().ok()).cloned().collect();
-    let mut answers = match asked.is_empty() {
-        true => Vec::new(),
-        false => ask(shared, asked, request.validate_only, context).await?,
-    }
-    .into_iter();
+    let answers = if asked.is_empty() {
+        Vec::new()
+    } else {
+        ask(shared, asked, request.validate_only, context).await?
+    };
+    let mut answers = answers.into_iter();
     let resources = wanted
         .into_iter()
         .map(|(resource, one)| proto::AlteredResource {

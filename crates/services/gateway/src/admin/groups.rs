@@ -99,10 +99,10 @@ async fn describe_one(
         && (description.members.iter())
             .flat_map(|member| member.assignment.iter().chain(&member.target_assignment))
             .any(|assigned| rights.check(Describe.on_topic(&assigned.topic)).is_err());
-    match is_hidden {
-        true => Err(Error::new(ErrorCode::TopicAuthorizationFailed, HIDDEN_TOPICS).not_applied()),
-        false => Ok(description),
+    if is_hidden {
+        return Err(Error::new(ErrorCode::TopicAuthorizationFailed, HIDDEN_TOPICS).not_applied());
     }
+    Ok(description)
 }
 
 fn allowed_group<'a>(

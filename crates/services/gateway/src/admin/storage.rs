@@ -24,9 +24,10 @@ pub(super) async fn describe(
     words::at_most("the number of node_ids", request.node_ids.len(), BROKERS_MAX)?;
     let wanted = wanted(&shared.feed.image(), &request.node_ids);
     let asked = wanted.into_iter().map(|(id, is_broker)| async move {
-        match is_broker {
-            true => ask(shared, id, request.sizes).await,
-            false => refused(id, &Error::invalid_request(format!("there is no broker {id}"))),
+        if is_broker {
+            ask(shared, id, request.sizes).await
+        } else {
+            refused(id, &Error::invalid_request(format!("there is no broker {id}")))
         }
     });
     let brokers = stream::iter(asked).buffered(ASKED_AT_ONCE).collect().await;

@@ -178,10 +178,11 @@ pub(super) async fn abort_hanging(
 }
 
 fn check_consent(validate_only: bool, accept_data_loss: bool) -> Result<(), Error> {
-    match validate_only || accept_data_loss {
-        true => Ok(()),
-        false => Err(Error::invalid_request(
+    if validate_only || accept_data_loss {
+        Ok(())
+    } else {
+        Err(Error::invalid_request(
             "an abort loses the transaction's records: set accept_data_loss or validate_only",
-        )),
+        ))
     }
 }

@@ -34,7 +34,7 @@ use proto::fetch_stream_request::Message;
 
 const WAIT_MS_DEFAULT: u32 = 500;
 const MESSAGE_BYTES_DEFAULT: u32 = 1024 * 1024;
-pub(super) const CREDIT_BYTES_MAX: u64 = 1 << 40;
+const CREDIT_BYTES_MAX: u64 = 1 << 40;
 
 /// Messages made but not yet taken by the connection: one on its way, one ready.
 const MESSAGES_WAITING_MAX: usize = 2;
@@ -119,15 +119,19 @@ struct Credit {
     is_final: bool,
 }
 
+/// Adds what a client has granted to what it has left.
+pub(super) fn add_credit(credit_bytes: &mut i128, granted_bytes: u64) -> Result<(), Error> {
+    *credit_bytes += i128::from(granted_bytes);
+    if *credit_bytes > i128::from(CREDIT_BYTES_MAX) {
+        let message = format!("outstanding credit must not exceed {CREDIT_BYTES_MAX} bytes");
+        return Err(Error::invalid_request(message));
+    }
+    Ok(())
+}
+
 impl Credit {
     fn grant(&mut self, bytes: u64) -> Result<(), Error> {
-        self.bytes += i128::from(bytes);
-        match self.bytes > i128::from(CREDIT_BYTES_MAX) {
-            true => Err(Error::invalid_request(format!(
-                "outstanding credit must not exceed {CREDIT_BYTES_MAX} bytes"
-            ))),
-            false => Ok(()),
-        }
+        add_credit(&mut self.bytes, bytes)
     }
 
     /// Waits for the next grant. Pends for ever when there can be none.
@@ -239,11 +243,10 @@ impl Reader {
         let asked = std::mem::take(&mut self.partitions);
         for (partition, fetched) in asked.into_iter().zip(fetched) {
             let is_empty = fetched.result.is_ok() && fetch::size_bytes(&fetched) == 0;
-            match self.is_ridden_out(&fetched, leader_wait_max) || is_empty {
-                true => self.partitions.push(partition),
-                false => {
-                    self.in_hand.push_back(InHand::new(partition, fetched.result, self.form));
-                }
+            if self.is_ridden_out(&fetched, leader_wait_max) || is_empty {
+                self.partitions.push(partition);
+            } else {
+                self.in_hand.push_back(InHand::new(partition, fetched.result, self.form));
             }
         }
     }

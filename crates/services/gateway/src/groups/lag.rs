@@ -156,9 +156,10 @@ fn with_ends(row: &mut proto::PartitionLag, ends: &Result<Ends, Error>) {
 
 /// How the group is taken to read, and up to where it can.
 fn view(committed: i64, ends: Ends) -> (IsolationLevel, Offset) {
-    match committed > ends.stable.0 {
-        true => (IsolationLevel::ReadUncommitted, ends.end),
-        false => (IsolationLevel::ReadCommitted, ends.stable),
+    if committed > ends.stable.0 {
+        (IsolationLevel::ReadUncommitted, ends.end)
+    } else {
+        (IsolationLevel::ReadCommitted, ends.stable)
     }
 }
 
@@ -250,9 +251,10 @@ async fn add_times(
         Some(async move {
             let (isolation, end) = view(committed, ends);
             let from = Offset(committed).max(ends.start);
-            let first = match from < end {
-                true => peek::first_record(shared, name, from, isolation).await,
-                false => Ok(peek::First { offset: from, age_ms: None }),
+            let first = if from < end {
+                peek::first_record(shared, name, from, isolation).await
+            } else {
+                Ok(peek::First { offset: from, age_ms: None })
             };
             match first {
                 Ok(first) if first.offset >= end => {

@@ -41,9 +41,10 @@ pub(crate) async fn reset(
     check_empty(shared, group, context).await?;
     let mut committed = offsets::committed(shared, group, None, false, context).await?;
     committed.retain(|(topic, _), _| rights.allows(Describe.on_topic(topic)));
-    let names = match scopes.is_empty() {
-        true => committed.keys().cloned().collect(),
-        false => in_scope(shared, scopes)?,
+    let names = if scopes.is_empty() {
+        committed.keys().cloned().collect()
+    } else {
+        in_scope(shared, scopes)?
     };
     let previous = |name: &Name| match committed.get(name) {
         Some(Ok(Some(position))) => Some(position.offset),
@@ -65,10 +66,7 @@ pub(crate) async fn reset(
         })
         .collect();
     let rows = stream::iter(rows).buffered(LOOKUPS_IN_FLIGHT_MAX).collect::<Vec<Row>>().await;
-    match dry_run {
-        true => Ok(rows),
-        false => commit(shared, group, rows, context).await,
-    }
+    if dry_run { Ok(rows) } else { commit(shared, group, rows, context).await }
 }
 
 /// A group that is not there has no members either: its offsets are set for readers to come.

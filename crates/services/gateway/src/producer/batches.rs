@@ -60,10 +60,7 @@ pub(super) async fn build(
         partition: order.partition,
         partition_count,
         // A turn is taken only when it is needed, or keyed requests would make it uneven.
-        keyless: match keyless {
-            true => shared.rotation.next(partition_count),
-            false => PartitionIndex(0),
-        },
+        keyless: if keyless { shared.rotation.next(partition_count) } else { PartitionIndex(0) },
         now: shared.clock.now(),
         compression: order.compression,
         producer: order.producer,

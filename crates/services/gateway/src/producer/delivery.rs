@@ -63,9 +63,10 @@ impl Delivery {
         let batch = std::mem::take(&mut part.batch);
         self.shared.metrics.produced_records.inc_by(part.record_count.into());
         self.shared.metrics.produced_bytes.inc_by(batch.len() as u64);
-        let result = match self.topic_is_new {
-            false => self.shared.broker.produce(self.call(part.partition, batch)).await,
-            true => self.deliver_to_new_partition(part.partition, batch).await,
+        let result = if self.topic_is_new {
+            self.deliver_to_new_partition(part.partition, batch).await
+        } else {
+            self.shared.broker.produce(self.call(part.partition, batch)).await
         };
         let result = result.map_err(|error| with_request_indexes(error, &part.record_indexes));
         match self.transaction {

@@ -73,9 +73,10 @@ pub(super) fn explain(
     Ok(proto::ExplainResponse {
         allowed: verdict.is_allowed(),
         rule: verdict.rule().map(wire::from_rule),
-        reason: match verdict.is_allowed() {
-            true => verdict.explain(&identity, right),
-            false => Refusal::of(&identity, right, &verdict).message,
+        reason: if verdict.is_allowed() {
+            verdict.explain(&identity, right)
+        } else {
+            Refusal::of(&identity, right, &verdict).message
         },
         mode: wire::mode_of(&image),
     })
@@ -92,9 +93,10 @@ fn subject(
     let invalid =
         |_| Error::invalid_request(format!("host {:?} is not an IP address", words::shown(host)));
     let host = (!host.is_empty()).then(|| host.parse().map_err(invalid)).transpose()?;
-    let (mut identity, host) = match principal.is_empty() {
-        true => (caller.identity.clone(), host.or_else(|| Some(caller.peer?.ip()))),
-        false => (Identity::named(principal), host),
+    let (mut identity, host) = if principal.is_empty() {
+        (caller.identity.clone(), host.or_else(|| Some(caller.peer?.ip())))
+    } else {
+        (Identity::named(principal), host)
     };
     identity.groups.extend(groups.iter().map(|group| group.as_str().into()));
     Ok((identity, host))

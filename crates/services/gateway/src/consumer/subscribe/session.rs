@@ -22,7 +22,7 @@ use super::positions::{Found, Search};
 use super::slots::Slots;
 use super::{Messages, commits};
 use crate::consumer::in_hand::{InHand, Piece};
-use crate::consumer::stream::{CREDIT_BYTES_MAX, is_about_leader, unreadable};
+use crate::consumer::stream::{add_credit, is_about_leader, unreadable};
 use crate::consumer::{fetch, reading};
 use crate::groups::offsets::{self, Name};
 use crate::shared::Shared;
@@ -194,13 +194,7 @@ impl Session {
     // ------------------------------------------------------------------- Client
 
     pub(super) fn grant(&mut self, bytes: u64) -> Result<(), Error> {
-        self.credit_bytes += i128::from(bytes);
-        match self.credit_bytes > i128::from(CREDIT_BYTES_MAX) {
-            true => Err(Error::invalid_request(format!(
-                "outstanding credit must not exceed {CREDIT_BYTES_MAX} bytes"
-            ))),
-            false => Ok(()),
-        }
+        add_credit(&mut self.credit_bytes, bytes)
     }
 
     async fn hear(&mut self, request: proto::SubscribeRequest) -> Result<(), Error> {
@@ -310,10 +304,10 @@ impl Session {
         if self.slots.is_held_up() {
             self.commit(false).await?;
         }
-        match partitions.is_empty() {
-            true => Ok(()),
-            false => self.tell(Told::Assigned(proto::PartitionsAssigned { partitions })),
+        if partitions.is_empty() {
+            return Ok(());
         }
+        self.tell(Told::Assigned(proto::PartitionsAssigned { partitions }))
     }
 
     /// Commits what is acknowledged of what has to be given up, and lets go of it.
@@ -334,10 +328,11 @@ impl Session {
     /// Commits what is acknowledged; what did not work and may pass is tried again the next time.
     pub(super) async fn commit(&mut self, is_asked: bool) -> Result<(), Error> {
         self.commit_at = Instant::now() + self.options.commit_interval;
-        let positions = match self.options.transactional_commits {
-            // A commit of ours could overwrite a later offset that a transaction has committed.
-            true => self.slots.held_up(),
-            false => self.slots.to_commit(),
+        // With transactions, a commit of ours could overwrite a later offset that one has committed.
+        let positions = if self.options.transactional_commits {
+            self.slots.held_up()
+        } else {
+            self.slots.to_commit()
         };
         let member = self.membership.member.borrow().clone();
         let mut told = Vec::new();

@@ -65,9 +65,10 @@ pub(super) fn judge(watched: &Watched) -> Vec<proto::Diagnosis> {
         .filter(|row| !is_explained(row) && is_behind(row, watched))
         .collect();
     if !behind.is_empty() && found.iter().all(|one| one.kind() != Kind::RebalanceStorm) {
-        found.push(match is_too_early(&behind, watched) {
-            true => watch_longer(watched, &behind),
-            false => capacity(watched, &behind),
+        found.push(if is_too_early(&behind, watched) {
+            watch_longer(watched, &behind)
+        } else {
+            capacity(watched, &behind)
         });
     }
     found.extend(idle_members(last));
@@ -297,14 +298,15 @@ fn capacity(watched: &Watched, behind: &[&proto::PartitionLag]) -> proto::Diagno
         age(oldest),
         trend(watched),
     );
-    match readers < partitions {
-        true => told(Kind::TooFewMembers, finding, "Add members: up to one for each partition."),
-        false => told(
+    if readers < partitions {
+        told(Kind::TooFewMembers, finding, "Add members: up to one for each partition.")
+    } else {
+        told(
             Kind::AsManyMembersAsPartitions,
             finding,
             "Additional members would be idle. Process records faster (in batches, or in parallel \
              within a member), or add partitions, which changes how keys map to partitions.",
-        ),
+        )
     }
 }
 
