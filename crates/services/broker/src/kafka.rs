@@ -1,4 +1,4 @@
-//! The broker behind the Kafka listener: translate, call, translate.
+//! The broker behind the Kafka listener. Each call is decoded, passed to the broker, and its result encoded.
 
 mod delete_records;
 mod fetch;
@@ -33,7 +33,7 @@ pub struct KafkaBackend {
     relay: Relay,
 }
 
-/// What fetches share.
+/// State shared by all fetches.
 #[derive(Debug)]
 struct Readers {
     sessions: Sessions,

@@ -1,4 +1,4 @@
-//! DeleteRecords, translated.
+//! DeleteRecords over the Kafka protocol.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::broker::Broker;
 use crate::deletion;
 use crate::error::DeleteRecordsError;
 
-/// What is said of a partition that is not known to begin where it was asked to.
+/// Reported for a partition whose deletion failed or has an unknown outcome.
 const NO_LOW_WATERMARK: i64 = -1;
 
 pub(super) async fn delete_records(

@@ -1,4 +1,4 @@
-//! Fetch, for consumers: in full, or within a session (KIP-227), of which [`Sessions`](thalweg_kafka::fetch::Sessions) tells.
+//! Fetch for consumers: full, or incremental within a session (KIP-227). See [`Sessions`](thalweg_kafka::fetch::Sessions).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,13 +16,12 @@ use crate::broker::{Broker, TopicRef};
 use crate::error::{FetchError, Unknown};
 use crate::fetch::{FetchCall, FetchPartition, Replicas};
 
-/// What consumers read of this broker.
+/// The fetch sessions of this broker's consumers.
 pub(super) type Sessions = thalweg_kafka::fetch::Sessions<FetchCall>;
 
 /// First version in which a leader can name another replica (KIP-392).
 const FOLLOWERS_SINCE: i16 = 11;
 
-/// The sessions of a broker that has none yet.
 pub(super) fn new_sessions(slots_max: usize, random: Arc<dyn Random>) -> Sessions {
     Sessions::new(slots_max, BYTES_MAX, random)
 }
@@ -51,7 +50,7 @@ pub(super) async fn fetch(
     response
 }
 
-/// Who may answer (KIP-392): a client of such a version turns to the leader when a follower refuses it.
+/// Which replicas may serve the fetch (KIP-392). A client of such a version goes back to the leader when a follower refuses it.
 fn replicas(broker: &Broker, version: i16, request: &FetchRequest) -> Replicas {
     if version < FOLLOWERS_SINCE {
         return Replicas::default();
@@ -85,7 +84,7 @@ fn resolve(broker: &Broker, context: &RequestContext, session: &mut Session<Fetc
     });
 }
 
-/// Of a partition whose number the session knows.
+/// The session fills in the partition index.
 fn partition_data(
     broker: NodeId,
     result: Result<Fetched, FetchError>,
@@ -100,7 +99,7 @@ fn partition_data(
     }
 }
 
-/// Whom to ask instead (KIP-951).
+/// The leader to ask instead (KIP-951).
 fn leader_hint(broker: NodeId, error: &FetchError) -> LeaderIdAndEpoch {
     let leader = match error {
         FetchError::NotLeading(error) => hints::of_not_leading(broker, *error),

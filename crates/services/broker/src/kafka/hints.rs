@@ -1,4 +1,4 @@
-//! Leader hints: who leads instead, and where that node is (KIP-951), so that a client need not ask for all metadata first.
+//! Leader hints (KIP-951): the current leader and its address, so that a client need not refresh its metadata first.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::error::{NotLeading, Unknown};
 /// A leader and its epoch.
 type Leader = (NodeId, LeaderEpoch);
 
-/// The leader that an answer with this error names: a caller of an older epoch is told the one that holds.
+/// The leader to name in a response with this error. A caller with an older epoch gets this broker and the current epoch.
 pub(super) fn of_not_leading(broker: NodeId, error: NotLeading) -> Option<Leader> {
     match error {
         NotLeading::NotLeader { leader, epoch } => Some((leader, epoch)),
@@ -32,7 +32,7 @@ pub(super) fn of_unknown(error: &Unknown) -> Option<Leader> {
     }
 }
 
-/// Where the leaders are that the answers name; none, as good as always, costs nothing.
+/// The endpoints of the leaders that the responses name. Usually there are none, and then this costs nothing.
 pub(super) fn produce_endpoints(
     broker: &Broker,
     listener: &str,

@@ -28,7 +28,7 @@ pub(super) fn offset_for_leader_epoch(
     OffsetForLeaderEpochResponse { topics, ..Default::default() }
 }
 
-/// An epoch this log knows nothing of is no error: epoch and offset are then -1.
+/// An epoch that this log does not know is not an error: epoch and offset are then -1.
 fn answer(partition: &Partition, wanted: &OffsetForLeaderPartition) -> EpochEndOffset {
     let reader_epoch = LeaderEpoch(wanted.current_leader_epoch);
     match partition.epoch_end(LeaderEpoch(wanted.leader_epoch), reader_epoch) {
@@ -60,7 +60,7 @@ mod tests {
         partition.append(batch, &produced, Acks::Leader, None, None).unwrap();
     }
 
-    /// What a reader that believes in `current_leader_epoch` is told of `leader_epoch`: error code, epoch, end.
+    /// Asks for the end of `leader_epoch` as a reader in epoch `current`. Returns error code, epoch and end offset.
     fn ask(partition: &Partition, current: i32, leader_epoch: i32) -> (i16, i32, i64) {
         let wanted =
             OffsetForLeaderPartition { partition: 0, current_leader_epoch: current, leader_epoch };

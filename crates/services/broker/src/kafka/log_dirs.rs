@@ -1,6 +1,6 @@
-//! DescribeLogDirs: the log directory, what each partition takes of it, and how much room is left.
+//! DescribeLogDirs: the log directory, the size of each partition in it, and the free space.
 //!
-//! Partitions that were found damaged and are not served take room as well: whoever looks where it went finds them here.
+//! Damaged partitions that are not served are listed too, because they still take up space.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
@@ -19,7 +19,7 @@ use crate::blocking::blocking;
 use crate::broker::Broker;
 use crate::partition::Partition;
 
-/// What is said of a file system that does not tell its size.
+/// Reported if the file system does not give its size.
 const UNKNOWN_BYTES: i64 = -1;
 
 /// Partitions of interest by topic; `None`: all.
@@ -32,7 +32,7 @@ pub(super) async fn describe_log_dirs(
     let log_dir = Arc::clone(&broker.log_dir);
     let hosted = Arc::clone(&broker.hosted);
     let wanted = request.topics.map(by_topic);
-    // The file system may take its time to tell its size.
+    // Asking the file system for its size may block.
     let result = blocking(move || {
         let set_aside = if log_dir.failure().is_some() { Vec::new() } else { set_aside(&log_dir) };
         describe(log_dir.path(), log_dir.failure().is_some(), &hosted.all(), &set_aside, &wanted)
@@ -68,7 +68,7 @@ fn describe(
     }
 }
 
-/// The directory this process runs in means nothing to a client.
+/// A relative path would mean nothing to a client.
 pub(crate) fn absolute(path: &Path) -> String {
     let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     absolute.to_string_lossy().into_owned()
@@ -78,7 +78,7 @@ pub(crate) fn absolute(path: &Path) -> String {
 pub(crate) fn set_aside(log_dir: &LogDir) -> Vec<(TopicPartition, u64)> {
     let folders = log_dir.suspects().iter().map(|suspect| {
         let folder = log_dir.path().join(suspect.name.to_string());
-        // One that was removed by hand meanwhile takes nothing.
+        // A folder that was removed by hand in the meantime has size 0.
         (suspect.name.clone(), segment_bytes(&folder).unwrap_or(0))
     });
     folders.collect()
@@ -95,7 +95,7 @@ fn segment_bytes(folder: &Path) -> io::Result<u64> {
     Ok(bytes)
 }
 
-/// The partitions that are wanted, in order, with the bytes of their batches.
+/// The requested partitions, sorted, with their sizes.
 fn sizes(
     hosted: &[Arc<Partition>],
     set_aside: &[(TopicPartition, u64)],
@@ -123,7 +123,7 @@ fn sizes(
     topics.into_iter().map(topic).collect()
 }
 
-/// Bytes of the file system below `path`, and those of them that this process may still write.
+/// The size of the file system that holds `path`, and the bytes that this process may still write to it.
 pub(crate) fn room(path: &Path) -> Option<(i64, i64)> {
     let system = rustix::fs::statvfs(path).ok()?;
     let bytes =
@@ -214,7 +214,7 @@ mod tests {
                 )
             }
         };
-        // The folder has no sound metadata; a dir with partitions has an identity.
+        // The folder has no valid metadata. Open the dir without it first, because a dir with partitions must have an identity.
         std::fs::rename(&folder, dir.path().join("later")).unwrap();
         drop(LogDir::open(options()).unwrap());
         std::fs::rename(dir.path().join("later"), &folder).unwrap();

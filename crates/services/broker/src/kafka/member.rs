@@ -27,7 +27,7 @@ impl Member for Broker {
         Self::controller(self)
     }
 
-    /// Until its partitions go by it as well.
+    /// Also waits until the hosted partitions have applied `index`.
     async fn served(&self, index: LogIndex) {
         Self::served(self, index).await;
     }

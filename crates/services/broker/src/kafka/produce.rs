@@ -25,7 +25,7 @@ use crate::transactions::Submitted;
 /// First version that may carry zstd (KIP-110).
 const ZSTD_SINCE: i16 = 7;
 
-/// Kafka's timeout concerns only followers, so a producer may leave it at 0. Here it must outlast the flush.
+/// In Kafka the timeout covers only the wait for followers, so a producer may leave it at 0. Here it must outlast the flush.
 const FLUSH_WAIT_MIN: Duration = Duration::from_secs(2);
 
 pub(super) async fn produce(
@@ -61,7 +61,7 @@ pub(super) async fn produce(
         }
         shapes.push((topic.name, topic.topic_id, count));
     }
-    // This connection's next request must come behind all batches of this one, also where they wait for room.
+    // The connection's next request must be ordered after all batches of this one, even if they wait for room.
     let answers = all_begun_at_once(answers).await;
 
     if acks == Acks::None {
@@ -144,7 +144,7 @@ fn partition_response(
     }
 }
 
-/// Whom to ask instead (KIP-951).
+/// The leader to ask instead (KIP-951).
 fn leader_hint(broker: NodeId, error: &ProduceError) -> LeaderIdAndEpoch {
     let leader = match error {
         ProduceError::Refused(AppendError::NotLeading(error)) => {
