@@ -249,7 +249,7 @@ async fn an_answer_is_no_larger_than_memory_allows_and_holds_its_share_until_it_
     bench.log_dir.step_flush().unwrap();
     let all: usize = only(call(&partition, 0)).await.unwrap().batches.iter().map(Bytes::len).sum();
     assert!(all > 300_000, "{all}");
-    // The least there can be: an answer may have 64 KiB.
+    // The smallest budget, which allows 64 KiB for one response.
     let memory = FetchMemory::new(0);
 
     let answer = fetch(&call(&partition, 0), Some(&memory)).await.pop().unwrap().unwrap();

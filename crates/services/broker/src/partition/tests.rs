@@ -1,4 +1,4 @@
-//! Who is answered when, over a real log whose flushes the test steps itself.
+//! When producers and readers are woken, over a real log that the test flushes itself.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -65,7 +65,7 @@ async fn a_leader_in_doubt_does_not_acknowledge_alone_until_its_lease_is_renewed
     assert!(waiting.await.unwrap().is_ok());
 }
 
-/// ADR 9: what the followers have is true whoever leads.
+/// ADR 9: committed records stay committed under any leader.
 #[tokio::test]
 async fn a_leader_in_doubt_acknowledges_what_is_committed_to_those_who_wait_for_it_alone() {
     let bench = Bench::stepped().in_doubt();

@@ -1,4 +1,4 @@
-//! The coordinators of transactions, played by the test: it sees every question of a broker, and answers when and what it likes.
+//! Transaction coordinators played by the test: it sees every verification request, and chooses when and how to answer.
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;

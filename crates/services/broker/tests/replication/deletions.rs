@@ -1,4 +1,4 @@
-//! DeleteRecords: what a client was told is deleted stays so, whoever leads.
+//! DeleteRecords: records confirmed as deleted stay deleted under every leader.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, mpsc};
@@ -98,7 +98,7 @@ async fn deleted_records_do_not_come_back_with_the_next_leader() {
     assert_eq!(deleted.unwrap_err().code(), ErrorCode::OffsetOutOfRange);
     let kept = rig.fetch(leader, rig.reading(leader, "orders", 6, false)).await.unwrap();
     assert_eq!(kept.batches.len(), 5);
-    // Nobody waits for the dead.
+    // A deletion does not wait for a dead replica.
     assert_eq!(delete(&rig, leader, 8, PATIENCE).await, Ok(8));
     rig.start(1).await;
     rig.in_sync("orders", 3).await;
@@ -106,7 +106,7 @@ async fn deleted_records_do_not_come_back_with_the_next_leader() {
     rig.stop().await;
 }
 
-/// The log is held, and whoever wants to use it stands still: so there are threads for all of them.
+/// The test holds a log's lock, which blocks every task that uses the log. So it needs more threads.
 #[tokio::test(flavor = "multi_thread", worker_threads = 8)]
 async fn a_deletion_that_a_follower_in_sync_does_not_confirm_times_out_and_stays() {
     let rig = Rig::new(3).await;

@@ -1,4 +1,4 @@
-//! Lives of replicated partitions: brokers that die, come back, lead, are cut off, and lose nothing that they acknowledged.
+//! Replicated partitions lose no acknowledged record while brokers die, return, change roles and are cut off.
 
 #![expect(
     clippy::unwrap_used,
@@ -22,7 +22,7 @@ use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_routes::Fetched;
 use thalweg_types::{Acks, ErrorCode, LeaderEpoch, NodeId, Offset};
 
-/// What was acknowledged, by where it is.
+/// Acknowledged values by offset.
 type Acknowledged = BTreeMap<Offset, Vec<u8>>;
 
 async fn produce(rig: &Rig, topic: &str, values: std::ops::Range<usize>) -> Acknowledged {
@@ -90,7 +90,7 @@ async fn a_leader_that_died_is_followed_by_another_and_cuts_off_what_only_it_had
     let mut rig = Rig::new(3).await;
     rig.create("orders", &[1, 2, 3], 2).await;
     let mut acknowledged = produce(&rig, "orders", 0..10).await;
-    // Both followers die: what the leader still takes is nowhere else.
+    // Both followers die, so the leader's next records exist nowhere else.
     rig.kill(2).await;
     rig.kill(3).await;
     for number in 0..5 {
@@ -100,7 +100,7 @@ async fn a_leader_that_died_is_followed_by_another_and_cuts_off_what_only_it_had
     let lonely_end = rig.log(1, "orders").offsets().log_end();
     assert!(rig.log(1, "orders").offsets().high_watermark() < lonely_end);
     rig.kill(1).await;
-    // They have everything that was acknowledged by all, and lead again.
+    // The followers have every record acknowledged with `acks=all`, and one of them takes over.
     rig.start(2).await;
     rig.start(3).await;
     rig.until("another leads", || rig.leader("orders").is_some_and(|leader| leader != 1)).await;
@@ -118,7 +118,7 @@ async fn a_leader_that_died_is_followed_by_another_and_cuts_off_what_only_it_had
 async fn followers_answer_readers_with_what_is_committed_and_leave_the_rest_to_the_leader() {
     let mut rig = Rig::new(3).await;
     rig.create("orders", &[1, 2, 3], 2).await;
-    // Another one leads, in a later epoch.
+    // Move the leadership, so that an older epoch exists.
     rig.stop_one(1).await;
     rig.start(1).await;
     rig.in_sync("orders", 3).await;
@@ -148,13 +148,13 @@ async fn followers_answer_readers_with_what_is_committed_and_leave_the_rest_to_t
         assert_eq!(code(rig.fetch(follows, call).await), expected);
     }
 
-    // Who waits at a follower is woken by what becomes committed.
+    // A commit wakes a reader that waits at a follower.
     let mut waiting = follower(5);
     (waiting.bounds.min_bytes, waiting.bounds.max_wait) = (1, rig::PATIENCE);
     let (woken, at) = tokio::join!(rig.fetch(follows, waiting), rig.produce("orders", b"news"));
     assert_eq!((woken.unwrap().batches.len(), at), (1, Offset(5)));
 
-    // The leader knows who else has it.
+    // The leader redirects readers to in-sync followers.
     let (leader, third) = (node_id(&rig, leads), node_id(&rig, dies));
     rig.converged("orders", &[1, 2, 3]).await;
     let sent_to = |preferred: &[NodeId]| {
@@ -213,7 +213,7 @@ async fn after_an_unclean_election_the_longest_log_that_is_left_is_everybodys() 
         .collect();
     assert_eq!(ends, [None, Some(10), Some(5)]);
 
-    // Who had more cuts it off.
+    // The replica with the longer log truncates it.
     let newer = produce(&rig, "orders", 20..25).await;
     rig.start(1).await;
     rig.in_sync("orders", 3).await;
@@ -267,7 +267,7 @@ async fn a_leader_cut_from_the_controller_stops_by_itself_and_what_it_took_is_go
     let mut acknowledged = produce(&rig, "orders", 0..5).await;
     rig.cut_from_controller(1);
     rig.until("another leads", || rig.leader("orders").is_some_and(|leader| leader != 1)).await;
-    // It was to stop before the controller gave up on it.
+    // It must have stopped before the controller fenced it.
     for acks in [Acks::None, Acks::Leader, Acks::All] {
         assert_eq!(rig.try_produce(1, "orders", b"zombie", acks).await, None);
     }
@@ -294,7 +294,7 @@ async fn a_broker_that_hands_over_leaves_nobody_without_an_answer() {
         assert!(broker.hand_over(Duration::from_secs(60)).await, "never let go");
         began.elapsed()
     });
-    // Every try is answered: with an acknowledgement, or with a refusal before anything was appended.
+    // Every attempt gets an acknowledgement or a definite refusal.
     for number in 5..60 {
         let value = format!("value {number}").into_bytes();
         acknowledged.insert(rig.produce_surely(&value, "orders").await, value);
@@ -341,13 +341,13 @@ async fn a_replica_catches_up_no_faster_than_it_may_and_those_in_sync_do_not_wai
     for _ in 0..24 {
         rig.produce("large", &value).await;
     }
-    // Three megabytes, of which one is let through at once: two seconds at the least.
+    // Three megabytes, of which one passes at once, take at least two seconds.
     let rate = 1 << 20;
     rig.configure_all("leader.replication.throttled.rate", &rate.to_string()).await;
     rig.start(3).await;
     let began = std::time::Instant::now();
     let large_end = rig.log(1, "large").offsets().log_end();
-    // In sync, and so not held back, though the large one is.
+    // The in-sync partition is not throttled, although the large one is.
     rig.in_sync("quick", 3).await;
     let acknowledged = produce(&rig, "quick", 0..5).await;
     assert_eq!(acknowledged.len(), 5);

@@ -1,4 +1,4 @@
-//! Followers that no broker of ours would be (B52): each is told what is wrong, its stream ends, and nothing else is disturbed.
+//! Misbehaving followers (B52): each gets a specific error, its stream ends, and nothing else is disturbed.
 
 use std::time::Duration;
 
@@ -14,13 +14,13 @@ use thalweg_types::ErrorCode;
 
 use crate::rig::{PATIENCE, Rig, Transport, node_id};
 
-/// What the leader says first, or why the stream ended.
+/// Sends the requests. Returns the leader's first response, or why the stream ended.
 async fn say(
     (address, transport): &(String, Transport),
     requests: Vec<proto::ReplicateRequest>,
 ) -> Result<Option<proto::ReplicateResponse>, Error> {
     let conversation = async move {
-        // The stream stays open: it is the leader who ends it.
+        // Keep the stream open, so that only the leader can end it.
         let said = stream::iter(requests).chain(stream::pending());
         match transport {
             Transport::Grpc => {
@@ -44,7 +44,7 @@ async fn say(
     tokio::time::timeout(PATIENCE, conversation).await.expect("it is told much sooner")
 }
 
-/// As the third broker would say it, if it were not dead. Its epoch is one that the leader does not know yet.
+/// A hello in the name of the third broker, which is dead. The leader does not know its epoch yet.
 fn hello(rig: &Rig) -> proto::Hello {
     proto::Hello {
         node_id: rig.state("orders").replicas[2].0,
@@ -92,7 +92,7 @@ async fn followers_that_say_what_cannot_be_are_refused_and_disturb_nobody() {
 async fn refuses_bad_followers(transport: Transport) {
     let mut rig = Rig::new(3).await;
     rig.create("orders", &[1, 2, 3], 2).await;
-    // Its place is taken by somebody who is not it.
+    // The test poses as this broker.
     rig.kill(3).await;
     rig.in_sync("orders", 2).await;
     let hello = hello(&rig);
@@ -139,13 +139,13 @@ async fn refuses_bad_followers(transport: Transport) {
         assert_eq!(told.map_err(|error| error.code), Err(ErrorCode::InvalidRequest), "{rest:?}");
     }
 
-    // Positions that no log has are refused per partition; nothing of them is believed.
+    // Impossible positions are refused for their partition, and none of them is recorded.
     let impossible = proto::Handshake { log_end: 5, flushed_end: 9, ..handshake(&rig) };
     let rest = proto::ReplicateRequest { handshakes: vec![impossible], ..Default::default() };
     let told = say(&client, on_a_stream(20, rest)).await.unwrap().unwrap();
     assert!(matches!(told.answers[0].verdict, Some(proto::answer::Verdict::Refused(_))));
 
-    // An older stream than one that was seen is not listened to.
+    // A stream that is older than a known one is refused.
     let held = tokio::spawn({
         let (client, said) = (client.clone(), on_a_stream(30, request(None)));
         async move { say(&client, said).await }
@@ -162,7 +162,7 @@ async fn refuses_bad_followers(transport: Transport) {
         }
     };
     tokio::time::timeout(PATIENCE, older).await.expect("a newer stream is open");
-    // It is held open to the end, and gives way to the true one all the same.
+    // The false stream stays open, but the real broker still replaces it.
     for number in 0..5 {
         rig.produce("orders", format!("value {number}").as_bytes()).await;
     }
@@ -173,7 +173,7 @@ async fn refuses_bad_followers(transport: Transport) {
     rig.stop().await;
 }
 
-/// B36: what no controller of ours would ask.
+/// B36: requests that our controller would never send.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn questions_about_replicas_that_make_no_sense_are_refused() {
     let rig = Rig::new(1).await;

@@ -8,7 +8,7 @@ use thalweg_types::Offset;
 use crate::produce;
 use crate::rig::{Rig, batches_of};
 
-/// Overwrites a few bytes of the first segment, once its first batch has left memory, from where it would be repaired.
+/// Overwrites a few bytes of the first segment. Waits until its first batch has left memory, or else it would be repaired from there.
 async fn damage(rig: &Rig, number: usize, position: u64) {
     scrub(rig, number).await;
     let (log, filler) = (rig.log(number, "orders"), format!("filler-{number}"));
@@ -45,7 +45,7 @@ async fn a_leader_repairs_what_it_cannot_read_for_a_follower_and_goes_on_leading
     rig.create("orders", &[1, 2, 3], 2).await;
     rig.kill(3).await;
     rig.in_sync("orders", 2).await;
-    // More than the tail holds: what comes first is read from the disk.
+    // More than the tail holds, so the first batches are read from disk.
     let value = vec![7; 512 << 10];
     for _ in 0..50 {
         rig.produce("orders", &value).await;

@@ -1,6 +1,6 @@
 //! A small cluster in one process: a controller, and brokers that replicate over real sockets.
 //!
-//! Every broker calls the controller through a pipe of its own, which a test may cut; its data directory outlives it.
+//! Each broker has its own pipe to the controller, which a test may cut. A broker's data directory survives its restarts.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
@@ -33,7 +33,7 @@ use thalweg_types::{
 
 use crate::coordinators::Coordinators;
 
-/// Far more than anything takes on a machine that does much else.
+/// Far longer than any step takes, even on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Long enough that a busy machine seldom misses it, short enough to wait for.
@@ -42,34 +42,34 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(4);
 pub(crate) struct Rig {
     dir: tempfile::TempDir,
     controller: Handle,
-    /// Of the brokers that are started from now on.
+    /// The transport of brokers that are started from now on.
     pub(crate) transport: Transport,
-    /// What all brokers ask about transactions.
+    /// The verifier of all brokers.
     pub(crate) coordinators: Arc<Coordinators>,
     pub(crate) nodes: BTreeMap<usize, Node>,
 }
 
-/// How a leader is followed.
+/// The transport over which a leader serves its followers.
 #[derive(Clone, Copy)]
 pub(crate) enum Transport {
     Frames,
     Grpc,
 }
 
-/// A broker that runs.
+/// A running broker.
 pub(crate) struct Node {
     pub(crate) broker: Arc<Broker>,
     pub(crate) registry: Registry,
     log_dir: Weak<LogDir>,
-    /// Its way to the controller.
+    /// The server end of its pipe to the controller.
     controller: Option<ServerHandle>,
     internal: ServerHandle,
-    /// Those of gateways live as long as this.
+    /// Gateways' streams end when this is dropped.
     streams: InternalStreams,
 }
 
 impl Rig {
-    /// With so many brokers.
+    /// Starts a controller and `count` brokers.
     pub(crate) async fn new(count: usize) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let place = dir.path().join("metadata");
@@ -136,16 +136,16 @@ impl Rig {
         self.dir.path().join(number.to_string())
     }
 
-    /// The process dies: nobody is told, and nothing is finished.
+    /// Stops a broker as a crash would.
     pub(crate) async fn kill(&mut self, number: usize) {
         let Node { broker, log_dir, controller, internal, streams, .. } =
             self.nodes.remove(&number).unwrap();
         drop((internal, streams, controller, broker));
-        // Whoever is still in the middle of something has let go of it then.
+        // Wait until the work in progress has released the log directory.
         self.until("dead", || log_dir.strong_count() == 0).await;
     }
 
-    /// The broker cannot reach the controller any more, nor hear of it.
+    /// Cuts the broker off from the controller and its metadata.
     pub(crate) fn cut_from_controller(&mut self, number: usize) {
         self.nodes.get_mut(&number).unwrap().controller = None;
     }
@@ -210,7 +210,7 @@ impl Rig {
         }
     }
 
-    /// Lets the replica lead that has most.
+    /// Runs an unclean election.
     pub(crate) async fn elect_unclean(
         &self,
         topic: &str,
@@ -223,7 +223,7 @@ impl Rig {
         answer.into_inner().partitions.remove(0)
     }
 
-    /// Sets a config of all brokers, and waits until they go by it.
+    /// Sets a config of all brokers, and waits until they have applied it.
     pub(crate) async fn configure_all(&self, name: &str, value: &str) {
         let target = proto::config_target::Target::Cluster(proto::config_target::Cluster {});
         let change = proto::ConfigChange {
@@ -268,7 +268,7 @@ impl Rig {
         self.image().topic(topic).unwrap().partitions[&PartitionIndex(0)].clone()
     }
 
-    /// Waits until so many replicas are in sync.
+    /// Waits until `count` replicas are in sync.
     pub(crate) async fn in_sync(&self, topic: &str, count: usize) {
         self.until(&format!("{count} in sync"), || self.state(topic).isr.len() == count).await;
     }
@@ -292,7 +292,7 @@ impl Rig {
         Arc::clone(self.partition(number, topic).log())
     }
 
-    /// To read from a broker at once, as the leader only or as what it is.
+    /// A fetch from one broker that does not wait.
     pub(crate) fn reading(
         &self,
         number: usize,
@@ -344,7 +344,7 @@ impl Rig {
         acknowledged.ok().map(|appended| appended.base_offset)
     }
 
-    /// Tries until it is acknowledged by every in-sync replica; returns where it is.
+    /// Retries until every in-sync replica has the value, and returns its offset.
     pub(crate) async fn produce(&self, topic: &str, value: &[u8]) -> Offset {
         let began = tokio::time::Instant::now();
         loop {
@@ -376,7 +376,7 @@ impl Rig {
         }
     }
 
-    /// Waits until the logs of these brokers are the same to the byte and wholly committed.
+    /// Waits until the logs of these brokers end alike and are fully committed, and checks that they are identical.
     pub(crate) async fn converged(&self, topic: &str, numbers: &[usize]) -> Vec<Bytes> {
         let logs: Vec<_> = numbers.iter().map(|number| self.log(*number, topic)).collect();
         let ends = || logs.iter().map(|log| log.offsets().log_end()).collect::<Vec<_>>();
@@ -405,7 +405,7 @@ fn options(internal: SocketAddr) -> BrokerOptions {
     }
 }
 
-/// The last owner's threads may need a moment to let go.
+/// Retries while the previous owner's threads still hold the directory.
 async fn open(place: &Path, events: &Arc<LogEvents>) -> LogDir {
     let began = tokio::time::Instant::now();
     loop {

@@ -30,7 +30,7 @@ use crate::rig::{PATIENCE, Rig};
 
 const AUTHOR: MarkerAuthor = MarkerAuthor::Coordinator(PartitionIndex(0));
 
-/// The offset of a batch that is on its way.
+/// Resolves to the offset of a batch that was sent.
 type Sent = BoxFuture<'static, Result<i64, Error>>;
 
 /// Brokers with the topic `orders` on all of them, and a node that `__transaction_state` is assigned to.
@@ -167,7 +167,7 @@ impl Producer {
         format!("producer-{}", self.id)
     }
 
-    /// Of one record.
+    /// A batch of one record.
     fn batch(self, sequence: i32, value_bytes: usize) -> BytesMut {
         let (id, epoch) = (ProducerId(self.id), ProducerEpoch(self.epoch));
         let builder = BatchBuilder::new(CompressionType::None);

@@ -1,4 +1,4 @@
-//! The state machine under the quorum: facts in, stored keys out, and back again.
+//! The quorum's state machine: records are applied to stored keys, and the image is restored from those.
 
 use thalweg_metadata_core::{ConfigResource, Endpoint, NodeRole, Registration, SupportedFeatures};
 use thalweg_types::{
@@ -31,7 +31,7 @@ fn registered() -> Record {
     })
 }
 
-/// A machine, its state, and what a store made of its changes holds.
+/// A machine, its state, and a store with its changes applied.
 struct Stored {
     machine: Machine,
     state: State,
@@ -83,7 +83,7 @@ fn what_is_stored_rebuilds_the_image_position_and_broker_epochs_included() {
     let node = second.image().node(NodeId(1)).cloned().unwrap();
     assert_eq!((node.broker_epoch, node.fenced), (BrokerEpoch(7), false));
 
-    // A deleted topic leaves nothing behind, and a topic that came and went in one entry neither.
+    // A deleted topic leaves no keys, even if it was created and deleted in one entry.
     let other = TopicId(uuid(6));
     let name = TopicName::new("u").unwrap();
     let gone = [

@@ -1,4 +1,4 @@
-//! Three controllers on loopback, as their nodes see them: one decides, the others say who, and a watcher misses nothing when it goes.
+//! Three controllers on loopback: one decides, the others redirect to it, and a watcher misses nothing when it dies.
 
 #![expect(
     clippy::unwrap_used,
@@ -25,16 +25,16 @@ use thalweg_proto::internal::metadata::v1 as metadata;
 use thalweg_rpc::{Error, LeaderChannel, Routes, Server, ServerHandle, ServerOptions};
 use thalweg_types::{ErrorCode, LogIndex, NodeId, Outcome};
 
-/// Far more than anything takes on a machine that does much else.
+/// Far longer than any step takes, even on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Longer than a busy machine keeps a heartbeat waiting.
+/// Longer than a busy machine delays a heartbeat.
 const RETURN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// After so long a stream is opened and let go of once more: a controller that took over meanwhile knows nothing of the last one.
+/// After this long, a session stream is opened and dropped again: a controller that took over meanwhile never saw the last one.
 const AGAIN: Duration = Duration::from_secs(15);
 
-/// One controller that runs.
+/// A running controller.
 struct Member {
     handle: Handle,
     server: ServerHandle,
@@ -45,12 +45,12 @@ struct Cluster {
     voters: Vec<Voter>,
     members: BTreeMap<u64, Member>,
     session_timeout: Duration,
-    /// Of the controllers that are started from now on.
+    /// The feature levels of controllers that are started from now on.
     features: SupportedFeatures,
 }
 
 impl Cluster {
-    /// Three addresses that are free, and one more for a voter that comes later.
+    /// Picks three free addresses, and one more for a voter that is added later.
     fn new() -> Self {
         let listeners: Vec<_> = (0..4).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
         let voter = |(listener, node_id): (&TcpListener, u64)| Voter {
@@ -100,7 +100,7 @@ impl Cluster {
         Member { handle, server }
     }
 
-    /// Three that have found each other.
+    /// Three controllers that have formed a quorum.
     async fn formed(session_timeout: Duration) -> Self {
         let mut cluster = Self { session_timeout, ..Self::new() };
         for id in 1..=3 {
@@ -132,7 +132,7 @@ impl Cluster {
         }
     }
 
-    /// Nobody is told, and nothing is finished.
+    /// Stops a controller as a crash would.
     async fn kill(&mut self, id: u64) {
         let Member { handle, server } = self.members.remove(&id).unwrap();
         drop(server);
@@ -181,7 +181,7 @@ fn topic(name: String) -> proto::CreateTopicsRequest {
     proto::CreateTopicsRequest { topics: vec![topic], validate_only: false }
 }
 
-/// Creates a topic, whatever becomes of the first tries. Returns the index at which it is there.
+/// Creates a topic, with retries. Returns an index at which it exists.
 async fn create(client: &mut ControllerClient<LeaderChannel>, name: &str) -> u64 {
     let waiting = tokio::time::Instant::now();
     loop {
@@ -189,7 +189,7 @@ async fn create(client: &mut ControllerClient<LeaderChannel>, name: &str) -> u64
             Ok(answer) => {
                 let answer = answer.into_inner();
                 match answer.topics[0].error.clone().map(Error::from_detail) {
-                    // A try whose outcome was unknown had created it.
+                    // An earlier attempt with an unknown outcome may have created it.
                     None => return answer.index,
                     Some(error) if error.code == ErrorCode::TopicAlreadyExists => {
                         return answer.index;
@@ -231,7 +231,7 @@ async fn calls_and_watchers_go_on_when_the_active_controller_dies() {
             newest = newest.max(create(&mut client, &name).await);
             println!("round {round}: the next call was answered after {:?}", began.elapsed());
             names.push(name);
-            // A killed process is gone for good only when its files are closed.
+            // Give the killed controller time to close its files.
             tokio::time::sleep(Duration::from_millis(500)).await;
             cluster.restart(active).await;
         }
@@ -243,7 +243,7 @@ async fn calls_and_watchers_go_on_when_the_active_controller_dies() {
     }
     assert_eq!(image.topics().count(), names.len());
     assert_eq!(image.cluster_id(), Some(cluster_id), "there is one cluster");
-    // The watcher saw one entry after the other; what it was perhaps given as a whole between two of them was not older.
+    // The watcher saw the entries in order, and no snapshot took it back.
     let mut seen = LogIndex::ZERO;
     let mut created = 0;
     while seen < image.position().index || seen == LogIndex::ZERO {
@@ -269,7 +269,7 @@ async fn calls_and_watchers_go_on_when_the_active_controller_dies() {
 }
 
 impl Cluster {
-    /// As soon as the last life has let go of the disk and the address.
+    /// Restarts a controller as soon as its previous run has released the disk and the address.
     async fn restart(&mut self, id: u64) {
         let waiting = tokio::time::Instant::now();
         let dir = self.dir.path().join(id.to_string());
@@ -303,7 +303,7 @@ async fn only_the_active_controller_decides_and_the_others_say_who_it_is() {
     let refused = direct.remove_voter(proto::RemoveVoterRequest { node_id: active }).await;
     assert_eq!(Error::from(refused.unwrap_err()).code, ErrorCode::NotController);
 
-    // Everybody may watch a follower, and ask it about the quorum.
+    // A follower serves watchers and describes the quorum.
     let mut client = ControllerClient::new(cluster.channel());
     let registered = within(client.register_node(node(1))).await.unwrap().into_inner();
     let follower = thalweg_rpc::channel(&cluster.endpoint(other)).unwrap();
@@ -333,11 +333,11 @@ async fn a_controller_comes_and_another_goes() {
     within(client.remove_voter(proto::RemoveVoterRequest { node_id: 1 })).await.unwrap();
     let quorum = within(client.describe_quorum(proto::DescribeQuorumRequest {})).await.unwrap();
     let ids: Vec<_> = quorum.into_inner().members.into_iter().map(|it| it.node_id).collect();
-    // The removed one may be the one that answered, and not know yet.
+    // The removed voter may have answered before it learned of its removal.
     assert!(ids == [2, 3, 4] || ids == [1, 2, 3, 4], "{ids:?}");
     cluster.kill(1).await;
     create_node(&mut client).await;
-    // Whoever decides now remembers the id.
+    // The current active controller remembers the retired id.
     let back = proto::AddVoterRequest { node_id: 1, endpoint: cluster.endpoint(1) };
     let waiting = tokio::time::Instant::now();
     loop {
@@ -382,7 +382,7 @@ async fn a_silent_broker_is_fenced_and_a_beating_one_is_not() {
         assert!(waiting.elapsed() < PATIENCE, "a silent broker goes on for ever");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    // A sign of life brings it back, once it knows what others were given meanwhile.
+    // A heartbeat unfences it once it has caught up with the metadata.
     let answer = within(client.heartbeat(heartbeat(&silent))).await.unwrap().into_inner();
     assert!(answer.fenced);
     let current = proto::HeartbeatRequest { applied_index: answer.index, ..heartbeat(&silent) };
@@ -436,7 +436,7 @@ fn hold(node: &proto::RegisterNodeResponse) -> proto::HoldSessionRequest {
     proto::HoldSessionRequest { node_id: node.node_id, broker_epoch: node.broker_epoch }
 }
 
-/// The session's own timeout is longer than anybody waits here.
+/// The session timeout is longer than this test waits.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_lets_go_of_its_session_is_fenced_soon_unless_it_is_heard_of() {
     let cluster = Cluster::formed(PATIENCE * 10).await;

@@ -1,4 +1,4 @@
-//! Replicas as brokers and operators ask the controller about them, over gRPC.
+//! The controller's calls about replicas, as brokers and operators make them over gRPC.
 
 #![expect(
     clippy::unwrap_used,

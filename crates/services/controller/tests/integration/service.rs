@@ -26,7 +26,7 @@ use tonic::transport::Channel;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// One life of a controller, with its server.
+/// One run of a controller, with its server.
 struct Life {
     handle: Handle,
     server: ServerHandle,
@@ -60,7 +60,7 @@ impl Life {
         Feed::start(self.channel.clone(), FeedOptions::default())
     }
 
-    /// Registers the node of a disk, as another process each time, and lets it catch up.
+    /// Registers the node of a disk as a new process, and gets it unfenced.
     async fn join(&mut self, disk: u8) -> proto::RegisterNodeResponse {
         let incarnation = Bytes::copy_from_slice(&OsRandom.next_u128().to_be_bytes());
         let request = proto::RegisterNodeRequest { incarnation, ..node(disk) };
@@ -248,7 +248,7 @@ async fn a_topic_that_was_refused_for_its_configs_is_created_only_on_request() {
     life.stop().await;
 }
 
-/// Each of them is answered with its configs.
+/// The response includes the configs of each topic.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_answer_about_many_new_topics_is_read() {
     let dir = tempfile::tempdir().unwrap();

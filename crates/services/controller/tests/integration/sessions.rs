@@ -23,7 +23,7 @@ async fn within<F: Future>(what: F) -> F::Output {
     tokio::time::timeout(PATIENCE, what).await.expect("it takes far less than this")
 }
 
-/// The image, once it is as wanted.
+/// Waits for an image that satisfies `wanted`.
 async fn image(feed: &Feed, wanted: impl Fn(&Image) -> bool) -> Arc<Image> {
     within(async {
         loop {
@@ -55,7 +55,7 @@ fn options(role: NodeRole, identity: u8, process: u8) -> SessionOptions {
     }
 }
 
-/// A controller alone, and the way to it.
+/// A quorum of one, and a channel to it.
 async fn serve(dir: &Path, session_timeout: Duration) -> (Handle, ServerHandle, Channel) {
     let mut options = ControllerOptions::new(dir, Arc::new(RealFs), Arc::new(OsRandom));
     options.session_timeout = session_timeout;
@@ -79,7 +79,7 @@ async fn coordinators_come_leave_die_and_are_replaced() {
     let client = ControllerClient::new(channel);
     let start = |options: SessionOptions| NodeSession::start(client.clone(), feed.clone(), options);
 
-    // A session knows no difference between the roles; a broker is needed to hold the topic.
+    // A session works alike for all roles. The topic needs a broker.
     let _broker = start(options(NodeRole::Broker, 1, 1));
     let first = start(options(NodeRole::Coordinator, 2, 2));
     let gateway = start(options(NodeRole::Gateway, 4, 4));
@@ -100,19 +100,19 @@ async fn coordinators_come_leave_die_and_are_replaced() {
     let second_id = within(second.registered()).await.unwrap().node_id;
     image(&feed, |image| share(image, second_id) == 25).await;
 
-    // In order: what it has is given away first, then it is forgotten.
+    // A controlled shutdown: its partitions are reassigned first, then it is unregistered.
     within(second.leave()).await;
     assert_eq!(*second.standing().borrow(), Standing::Left);
     let left = image(&feed, |image| image.node(second_id).is_none()).await;
     assert_eq!(share(&left, first_id), 50);
 
-    // As if its process had died: nobody is told.
+    // Dropping the session is like a crash: the controller gets no notice.
     let second = start(options(NodeRole::Coordinator, 3, 4));
     image(&feed, |image| share(image, second_id) == 25).await;
     drop(second);
     image(&feed, |image| image.node(second_id).is_none() && share(image, first_id) == 50).await;
 
-    // A gateway coordinates nothing, and is forgotten all the same.
+    // A gateway coordinates nothing, but is unregistered too.
     let gateway_id = within(gateway.registered()).await.unwrap().node_id;
     image(&feed, |image| image.is_live(gateway_id)).await;
     drop(gateway);
@@ -122,7 +122,7 @@ async fn coordinators_come_leave_die_and_are_replaced() {
     server.shutdown().await;
 }
 
-/// The session's own timeout is longer than anybody waits here.
+/// The session timeout is longer than this test waits.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_coordinator_whose_process_dies_is_missed_when_its_stream_ends() {
     let dir = tempfile::tempdir().unwrap();
@@ -136,7 +136,7 @@ async fn a_coordinator_whose_process_dies_is_missed_when_its_stream_ends() {
         let session = NodeSession::start(client.clone(), feed.clone(), options);
         let id = within(session.registered()).await.unwrap().node_id;
         image(&feed, |image| image.is_live(id)).await;
-        // Its stream may need a moment longer than its first heartbeat: without one, nobody sees the end.
+        // The session stream may open a little after the first heartbeat. Without it, the controller does not see the process end.
         tokio::time::sleep(Duration::from_millis(20) * identity.into()).await;
         drop(session);
         let forgotten = image(&feed, |image| image.node(id).is_none());

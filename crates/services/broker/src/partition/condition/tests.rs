@@ -1,4 +1,4 @@
-//! Which of several writers is right, over a real log.
+//! Conditional appends of competing writers, over a real log.
 
 use std::sync::{Arc, Barrier};
 
@@ -95,12 +95,12 @@ fn an_append_whose_end_is_right_only_by_chance_is_refused() {
     let bench = Bench::stepped();
     let partition = bench.leading();
     write(&partition, 1, opening(0, 1)).unwrap();
-    // The first writer's append at 1 is lost, the one behind it is on its way. Meanwhile somebody else writes as much.
+    // The first writer's append at offset 1 is lost, and its next one is in flight. Meanwhile another writer appends as many records.
     write(&partition, 1, opening(1, 2)).unwrap();
     let refused = write(&partition, 1, coordinator(2, 1)).unwrap_err();
     assert!(matches!(refused, AppendError::Condition(ConditionError::Chain)), "{refused}");
     write(&partition, 1, coordinator(2, 2)).unwrap();
-    // Nor does anybody continue upon what is of no chain.
+    // A batch without a chain cannot be continued either.
     append(&partition, batch(1), &Condition::Offset(Offset(3))).unwrap();
     assert!(write(&partition, 1, coordinator(4, 2)).is_err());
 }
@@ -128,7 +128,7 @@ async fn a_check_is_answered_when_everything_below_its_end_is_committed() {
     assert!(done.is_ok(), "there is nothing to wait for");
 }
 
-/// R11: another replica may lead by now, and another coordinator have written there.
+/// R11: another replica may lead by now, and another coordinator may have written there.
 #[tokio::test]
 async fn a_leader_in_doubt_answers_no_check_until_its_lease_is_renewed() {
     let bench = Bench::stepped().in_doubt();

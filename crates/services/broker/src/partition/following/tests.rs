@@ -1,4 +1,4 @@
-//! What becomes of a follower's log, with the leader's part played by the test.
+//! A follower's log, with the test playing the leader.
 
 use std::sync::{Arc, mpsc};
 use std::thread;
@@ -29,7 +29,7 @@ fn append(partition: &Partition) -> Result<(), AppendError> {
     partition.append(batch, &produced, Acks::None, None, None).map(drop)
 }
 
-/// I17: the batch in which the leader's log begins comes whole.
+/// I17: the batch that holds the leader's log start is pushed whole.
 #[test]
 fn a_new_replica_keeps_no_records_that_the_leader_has_deleted() {
     let bench = Bench::stepped();
@@ -50,7 +50,7 @@ fn a_new_replica_keeps_no_records_that_the_leader_has_deleted() {
     assert_eq!((offsets.log_start(), offsets.log_end()), (log_start, Offset(10)));
 }
 
-/// Clients with old metadata go on producing to it, on threads that others need.
+/// Clients with stale metadata keep producing to it, and must not block threads that others need.
 #[test]
 fn a_former_leader_refuses_producers_while_its_log_is_being_cut() {
     let bench = Bench::stepped();
@@ -62,7 +62,7 @@ fn a_former_leader_refuses_producers_while_its_log_is_being_cut() {
 
     thread::scope(|scope| {
         let cutting = partition.log().inspect(|_| {
-            // It waits for the log that is held here.
+            // The cut blocks on the log's lock, which is held here.
             let cutting = scope.spawn(|| partition.make_cut());
             while !partition.cutting.is_locked() {
                 thread::yield_now();
@@ -81,7 +81,7 @@ fn a_former_leader_refuses_producers_while_its_log_is_being_cut() {
     assert_eq!(partition.log().offsets().log_end(), Offset(0));
 }
 
-/// A partition that follows with five committed records, and a push that tells it to give up three of them.
+/// A follower with five committed records, and a push that deletes three of them.
 fn told_to_delete(bench: &Bench) -> (Arc<Partition>, ReceivedPush) {
     let partition = bench.partition();
     follow(&partition, LEADER.0, 1);
@@ -97,7 +97,7 @@ fn told_to_delete(bench: &Bench) -> (Arc<Partition>, ReceivedPush) {
     (partition, push(3, Vec::new()))
 }
 
-/// After a crash it would have the records again, and might lead with them.
+/// Without the flush, a crash would bring the records back, and the replica might lead with them.
 #[test]
 fn a_deletion_is_told_to_the_leader_once_it_is_flushed() {
     let bench = Bench::stepped();
@@ -124,7 +124,7 @@ fn a_deletion_that_finds_the_journal_full_is_made_when_there_is_room() {
     let produced = crate::bench::checked(&large);
     while other.append(large.clone(), &produced, Acks::None, None, None).is_ok() {}
     bench.log_dir.step_flush().unwrap();
-    // Notes of deletions take what batches leave.
+    // Fill the room that batches leave in the journal with deletions.
     assert!((1..20_000).any(|to| other.log().delete_records(Offset(to)).is_err()));
 
     partition.handle_push(&deletion).unwrap();

@@ -1,4 +1,4 @@
-//! Transactions in Kafka's messages: what the version of a request means, and what readers and operators get.
+//! Transactions over the Kafka protocol: what a request's version means, and what readers and operators get.
 
 use thalweg_broker::KafkaBackend;
 use thalweg_env::OsRandom;

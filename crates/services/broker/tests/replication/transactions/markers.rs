@@ -101,7 +101,7 @@ async fn only_the_current_coordinator_commits_and_an_operator_may_only_abort() {
     cluster.stop().await;
 }
 
-/// M38. The second broker is in sync but takes nothing, so `orders` cannot commit.
+/// M38. The second broker is dead but still in the ISR, so `orders` cannot commit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_marker_is_answered_only_when_committed_and_delays_no_other_partition() {
     let mut cluster = Cluster::start(2).await;

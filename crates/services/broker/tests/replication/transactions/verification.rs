@@ -35,7 +35,7 @@ async fn one_question_admits_a_transaction_and_its_batches_keep_their_order() {
     cluster.stop().await;
 }
 
-/// KAFKA-14884: the transaction was aborted after the coordinator had said yes. Its batch would open one that nobody ends.
+/// KAFKA-14884: the transaction is aborted after the coordinator has verified it. Its batch would open a transaction that never ends.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_marker_between_the_answer_and_the_append_voids_the_answer() {
     let cluster = Cluster::start(1).await;

@@ -1,4 +1,4 @@
-//! A controller over gRPC, and three brokers that are nothing but their registrations.
+//! A controller over gRPC, and brokers that exist only as registrations.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub(crate) struct Cluster {
     handle: Handle,
     server: ServerHandle,
     pub(crate) client: ControllerClient<Channel>,
-    /// Their node ids are 1 and following, in this order.
+    /// In the order of their node ids, which start at 1.
     pub(crate) brokers: Vec<proto::RegisterNodeResponse>,
 }
 
@@ -46,7 +46,7 @@ impl Cluster {
         cluster
     }
 
-    /// Begins a session of a disk's node, as another process each life.
+    /// Registers the node of `disk`. Each `life` is a different process.
     pub(crate) async fn register(&mut self, disk: u8, life: u8) -> proto::RegisterNodeResponse {
         let request = proto::RegisterNodeRequest {
             features: features_to_proto(&own_features()),
@@ -62,7 +62,7 @@ impl Cluster {
         self.brokers[usize::try_from(node_id).unwrap() - 1].broker_epoch
     }
 
-    /// A heartbeat of a broker that has applied everything there is.
+    /// A heartbeat of a broker that has applied all metadata.
     pub(crate) async fn beat(&mut self, node_id: i32, stops: bool) -> proto::HeartbeatResponse {
         let applied = self.applied();
         self.beat_at(node_id, applied, stops).await
@@ -123,7 +123,7 @@ impl Cluster {
         proto::TopicIdPartition { topic_id, partition }
     }
 
-    /// What the leader of a partition proposes when it knows the newest state.
+    /// A proposal of the partition's leader, based on the newest state.
     pub(crate) fn proposal(&self, partition: i32, isr: &[i32]) -> proto::Proposal {
         let state = self.partition(partition);
         let member = |node_id: &i32| {

@@ -1,4 +1,4 @@
-//! What operators command: moves and elections.
+//! Operators' commands: reassignments and elections.
 
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_rpc::Error;
@@ -147,7 +147,7 @@ async fn an_unclean_election_says_why_no_replica_can_lead() {
     cluster.create(&[&[1, 2, 3], &[2, 3, 1]], &[("min.insync.replicas", "1")]).await;
     let alone = vec![cluster.proposal(0, &[1])];
     cluster.propose(1, alone).await.remove(0).unwrap();
-    // The last replica in sync is gone, and nobody else is known to be complete.
+    // The last in-sync replica is gone, and no other is known to be complete.
     cluster.beat(1, true).await;
     assert_eq!(cluster.partition(0).leader, None);
     let before = cluster.partition(0);

@@ -1,4 +1,4 @@
-//! What leaders propose, and what brokers report of their own replicas.
+//! Leaders' ISR proposals, and brokers' reports of unfit replicas.
 
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_rpc::Error;
@@ -62,7 +62,7 @@ async fn proposals_of_the_wrong_sender_version_or_members_are_refused_and_distur
         (cluster.proposal(0, &[1, 99]), ErrorCode::InvalidRequest),
     ];
     for (proposal, expected) in cases {
-        // Beside a sound one, which is committed all the same.
+        // A valid proposal in the same call is still committed.
         let beside = cluster.proposal(1, &[1, 2, 3]);
         let answers = cluster.propose(1, vec![proposal.clone(), beside]).await;
         assert_eq!(answers[0].as_ref().unwrap_err(), &expected, "{proposal:?}");

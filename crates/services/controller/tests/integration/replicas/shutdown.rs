@@ -1,4 +1,4 @@
-//! Nodes that stop in good order, are asked to, or are gone.
+//! Controlled shutdown, shutdown requests, and unregistering nodes.
 
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_rpc::Error;

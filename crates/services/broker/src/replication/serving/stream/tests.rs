@@ -1,4 +1,4 @@
-//! What a follower is sent, in what order.
+//! The content and order of the responses to a follower.
 
 use std::collections::HashSet;
 use std::sync::Barrier;
@@ -70,7 +70,7 @@ fn sessions_begun_by(message: &proto::ReplicateResponse) -> impl Iterator<Item =
     })
 }
 
-/// One that comes ahead is not taken, and never sent again: the replica would stay behind until the stream breaks.
+/// The follower ignores an early push, and it is never resent: the replica would stay behind until the stream breaks.
 #[test]
 fn no_push_is_ahead_of_the_answer_that_begins_its_session() {
     let bench = Bench::stepped();
@@ -96,7 +96,7 @@ fn no_push_is_ahead_of_the_answer_that_begins_its_session() {
                 }
             }
         });
-        // Both at work, as far as there are processors for both.
+        // Start both threads together, so that they overlap if there are enough processors.
         started.wait();
         for attempt in 1..=HANDSHAKES {
             partition.handle_handshake(&handshake(attempt), &stream).unwrap();
@@ -108,7 +108,7 @@ fn no_push_is_ahead_of_the_answer_that_begins_its_session() {
     });
 }
 
-/// The same when an answer is given while the response is being made.
+/// The order also holds for an answer that is queued while the response is being built.
 #[test]
 fn answers_given_while_a_response_is_made_go_with_its_pushes() {
     let bench = Bench::stepped();
@@ -117,7 +117,7 @@ fn answers_given_while_a_response_is_made_go_with_its_pushes() {
     first.handle_handshake(&handshake(1), &stream).unwrap();
     let response = thread::scope(|scope| {
         let composing = first.log().inspect(|_| {
-            // It waits for the log that is held here, with the first partition in its hands.
+            // `compose` takes the first partition and then blocks on its log's lock, which is held here.
             let composing = scope.spawn(|| stream.compose());
             while !stream.state.lock().listed.is_empty() {
                 thread::yield_now();
@@ -131,7 +131,7 @@ fn answers_given_while_a_response_is_made_go_with_its_pushes() {
     assert_eq!(sessions_begun_by(&response.message).count(), 2);
 }
 
-/// What the follower is sent next of the partition, as it would be read from the disk.
+/// The partition's next push, as if it had been read from disk.
 fn read(partition: &Arc<Partition>, stream: &Arc<FollowerStream>) -> Loaded {
     partition.handle_handshake(&handshake(1), stream).unwrap();
     let NextPush::Ready { push, .. } = partition.next_push(stream, PUSH_BYTES) else {
@@ -181,7 +181,7 @@ fn what_is_read_for_a_replica_far_behind_holds_up_no_other() {
     assert_eq!(stream.compose().message.pushes.len(), 2);
 }
 
-/// What is read is sent at once, and would take every room that the follower makes.
+/// A finished read is sent at once, so reads would use up all the room that the follower frees.
 #[tokio::test]
 async fn nothing_is_read_while_there_is_no_room_on_the_wire() {
     let bench = Bench::stepped();
