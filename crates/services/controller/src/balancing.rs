@@ -1,6 +1,6 @@
-//! Balancing by itself: the active controller looks at the cluster from time to time and takes the step that the rules allow.
+//! Automatic balancing: the active controller periodically takes the next balancing step.
 //!
-//! What is done and when it is not is decided in `thalweg_metadata_core` on the image that holds everything decided before, like any call.
+//! `thalweg_metadata_core` chooses the step. Like any other decision, it is made on the image with all earlier decisions applied.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,15 +11,15 @@ use tokio::sync::watch;
 
 use crate::task::Calls;
 
-/// What the active controller balances without being asked.
+/// Settings of automatic balancing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Balancing {
-    /// Between two looks.
+    /// Time between two balancing steps.
     pub interval: Duration,
     pub limits: BalanceLimits,
 }
 
-/// Until `stop` says so or the controller's task is gone.
+/// Runs until `stop` is set.
 pub(crate) async fn run(
     balancing: Balancing,
     calls: Calls,
@@ -35,7 +35,7 @@ pub(crate) async fn run(
         }
         let (seed, policy) = (random.next_u64(), Arc::clone(&policy));
         let decide = move |image: &_| Ok(decide(image, &balancing.limits, seed, &policy));
-        // Another controller may be active, or none; this one looks again later.
+        // This controller may not be the active one. Try again after the next interval.
         let Ok((_, now)) = calls.decide(decide).await else { continue };
         say(&last, &now);
         last = now;
@@ -51,7 +51,7 @@ fn decide(
     image.decide_balance(limits, seed, policy)
 }
 
-/// What was done always, why nothing is done once.
+/// Logs every step taken, but a pause or a balanced cluster only when that state begins.
 fn say(last: &Balanced, now: &Balanced) {
     match now {
         Balanced::Elected(count) => {

@@ -1,7 +1,7 @@
-//! Whether this controller is in touch with its quorum: if not, what it knows grows old without its noticing.
+//! Tracks whether this controller is in contact with its quorum. Without contact, its metadata goes stale unnoticed.
 //!
-//! It may go on saying what it knows for a while, since an election takes its time, too. After that its watchers are better served by
-//! another controller, and are sent away to look for one.
+//! The controller keeps serving watchers for a while, because an election takes time. After that it ends their streams, so that they move
+//! to another controller.
 
 use std::collections::BTreeSet;
 use std::sync::Weak;
@@ -11,14 +11,14 @@ use thalweg_raft::{Leadership, Quorum};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-/// Longer than an election takes, also on a machine that does much else.
+/// Longer than an election takes, even on a busy machine.
 const ALONE_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// How often it is asked whether a majority follows, or whether a leader still calls.
+/// How often to check that a majority still follows, or that the leader is still heard from.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Says in `in_touch` whether there is a leader that a majority follows, or was until just now. Ends with the process's part in the
-/// quorum, or when nobody listens.
+/// Publishes in `in_touch` whether the quorum has had a confirmed leader within [`ALONE_TIME_MAX`]. Ends when the quorum member stops or
+/// all receivers are dropped.
 pub(crate) async fn observe(quorum: Weak<Quorum>, in_touch: watch::Sender<bool>) {
     let Some(mut leadership) = quorum.upgrade().map(|quorum| quorum.leadership()) else { return };
     let mut alone_since = None;

@@ -1,4 +1,4 @@
-//! Why a call failed, and how callers are told.
+//! Errors of controller calls, and their mapping to RPC errors.
 
 use thalweg_metadata_core::Error as Refusal;
 use thalweg_metadata_feed::DecodeError;
@@ -9,29 +9,28 @@ use thalweg_types::ErrorCode;
 /// A call to the active controller did not succeed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CallError {
-    /// The rules forbid it.
+    /// The metadata core refused the request.
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// The decision could not be committed, or its outcome is unknown.
     #[error(transparent)]
     Uncommitted(#[from] ProposeError),
-    /// This node cannot prove that it knows everything decided before.
+    /// This node cannot prove that it has applied all earlier decisions.
     #[error(transparent)]
     NotCurrent(#[from] ReadError),
-    /// This node is not the active controller at present.
     #[error("this node is not the active controller")]
     NotActive,
-    /// A new partition would find no room.
+    /// No broker has disk space for a new partition.
     #[error("the disk of every broker is full: free space or lower retention first")]
     NoRoom,
     #[error("the log directory of every broker has failed: run `thalweg doctor` for details")]
     NoLogDir,
-    /// It leads, but a majority of the quorum has not confirmed that lately.
+    /// This node leads, but a majority of the quorum has not confirmed that recently.
     #[error("this controller has lost contact with the quorum")]
     Unconfirmed,
     #[error("the controller is shutting down")]
     Stopping,
-    /// The deciding task ended in the middle.
+    /// The decision task ended before it responded.
     #[error("the controller stopped before it responded")]
     Lost,
 }
@@ -62,12 +61,12 @@ impl From<CallError> for RpcError {
     }
 }
 
-/// A refusal, of a call or of one item of it: nothing was changed.
+/// The error for a refused call, or for one refused item of a call. Nothing was changed.
 pub(crate) fn refused(refusal: &Refusal) -> RpcError {
     RpcError::new(refusal.code(), refusal.to_string()).not_applied()
 }
 
-/// A request that cannot be read.
+/// The error for a request that cannot be decoded.
 pub(crate) fn unreadable(error: &DecodeError) -> RpcError {
     RpcError::invalid_request(error.to_string()).not_applied()
 }

@@ -1,7 +1,7 @@
 //! The latest committed entries, for watchers that resume.
 //!
-//! The metadata log has more indexes than entries with facts (a new leader's first entry has none), so every entry names the one before
-//! it: whoever has applied that one has missed nothing.
+//! Not every index of the metadata log holds records (a new leader's first entry has none). So each entry names the previous entry with
+//! records: a watcher that has applied that one has missed nothing.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use thalweg_types::LogIndex;
 /// Entries kept. A watcher further behind gets a snapshot, which is cheaper than very many entries.
 const ENTRIES_MAX: usize = 4096;
 
-/// Facts kept in all entries together: entries differ in size by four orders of magnitude.
+/// Records kept in all entries together. Entries differ in size by four orders of magnitude.
 const RECORDS_MAX: usize = 100_000;
 
-/// Bytes of all facts together, as they are in the log: a few with long values are much, too.
+/// Encoded size of all kept records. A few records with long values can be large too.
 const BYTES_MAX: usize = 4 * PROPOSAL_BYTES_MAX;
 
 /// A run of committed entries without gaps, the latest last.
@@ -25,7 +25,7 @@ pub(crate) struct History {
     entries: VecDeque<Arc<Committed>>,
     record_count: usize,
     size_bytes: usize,
-    /// Index of the last entry, also while none is kept.
+    /// Index of the last entry, even if no entry is kept.
     last: LogIndex,
 }
 
@@ -33,26 +33,26 @@ pub(crate) struct History {
 #[derive(Debug)]
 pub(crate) struct Committed {
     pub(crate) position: Position,
-    /// The entry before it that held facts.
+    /// Index of the previous entry that held records.
     pub(crate) previous: LogIndex,
     pub(crate) records: Vec<Record>,
-    /// Of the facts, as they are in the log.
+    /// Encoded size of the records.
     pub(crate) size_bytes: usize,
 }
 
-/// What a watcher has to be sent.
+/// How far a watcher is behind.
 #[derive(Debug)]
 pub(crate) enum Behind {
-    /// These entries; none if it has everything.
+    /// It needs these entries; none if it is up to date.
     By(Vec<Arc<Committed>>),
-    /// More than is kept: the whole image.
+    /// The entries that it needs are not kept, so it needs a snapshot.
     TooFar,
-    /// It has applied what this node has not.
+    /// It has applied entries that this node has not.
     Ahead,
 }
 
 impl History {
-    /// Forgets everything: the state was replaced by one that stands at `last`.
+    /// Forgets all entries, after the state was replaced by one at index `last`.
     pub(crate) fn restart(&mut self, last: LogIndex) {
         *self = Self { last, ..Self::default() };
     }
@@ -75,12 +75,12 @@ impl History {
             || self.size_bytes > BYTES_MAX
     }
 
-    /// Whether a watcher that has applied `applied` has more than this node.
+    /// Whether this node is behind a watcher that has applied up to `applied`.
     pub(crate) fn is_behind(&self, applied: LogIndex) -> bool {
         applied > self.last
     }
 
-    /// What follows the entry at `applied`.
+    /// The entries after index `applied`.
     pub(crate) fn since(&self, applied: LogIndex) -> Behind {
         if applied == self.last {
             return Behind::By(Vec::new());

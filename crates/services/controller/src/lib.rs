@@ -2,14 +2,14 @@
 //!
 //! ```text
 //!  gRPC call ─► server ─► active task ─► metadata core decides on the latest image
-//!                            │                       │ facts
+//!                            │                       │ records
 //!                            │                       ▼
 //!                            │            quorum: commit ─► machine: apply ─► image, history ─► watchers
 //!                            └◄──────── answer, after both
 //! ```
 //!
-//! One task decides, one decision at a time, always on the image that holds everything decided before. The quorum makes decisions
-//! durable; applying them is the same code that every watching node runs. Nothing is answered before it is committed and applied.
+//! One task makes all decisions, one at a time, on the image with all earlier decisions applied. The quorum makes them durable. They are
+//! applied by the same code that every watching node runs. A call is answered only after its decision is committed and applied.
 
 mod balancing;
 mod contact;

@@ -1,11 +1,10 @@
-//! The state machine under the quorum: committed facts become the image, the stored keys and values, and the watchers' history.
+//! The quorum's state machine: applies committed records to the image, the key-value store and the watchers' history.
 //!
-//! Stored under each fact's key is the one fact that says how the entity stands now, and under a key of its own the position that all
-//! of them together stand at:
+//! The store holds one record for each entity, which describes its current state. One more key holds the log position of that state:
 //!
 //! ```text
 //!  0                   index u64, controller epoch i64, both big-endian
-//!  1 .. 8 ...          encoded fact (the metadata core's `Key`)
+//!  1 .. 8 ...          encoded record (the metadata core's `Key`)
 //! ```
 
 use std::collections::BTreeSet;
@@ -23,12 +22,12 @@ use crate::history::History;
 const POSITION_KEY: &[u8] = &[0];
 const POSITION_BYTES: usize = 16;
 
-/// What the rest of the service sees of the applied state.
+/// The applied state, as the rest of the service reads it.
 #[derive(Debug, Clone)]
 pub(crate) struct State {
     pub(crate) feed: Feed,
     pub(crate) history: Arc<Mutex<History>>,
-    /// The levels at which this controller can apply facts.
+    /// The feature levels at which this controller can apply records.
     pub(crate) features: SupportedFeatures,
 }
 
@@ -73,8 +72,8 @@ impl StateMachine for Machine {
         Ok(())
     }
 
-    /// Panics on a fact that this build cannot read or a level that it does not support, before anything of the entry is stored. The quorum
-    /// member stops with this task: it must not continue with a state that it has misread.
+    /// Panics on a record that this build cannot decode, or on a feature level that it does not support, before anything of the entry is
+    /// stored. The panic stops the quorum member, which must not continue with a misread state.
     fn apply(&mut self, at: thalweg_raft::Position, facts: &[Bytes]) -> Vec<KvChange> {
         let position = Position {
             index: at.index,
@@ -89,7 +88,7 @@ impl StateMachine for Machine {
             })
             .collect();
         let keys = changed_keys(&self.publisher.image(), position, &records);
-        // History first: whoever is woken by the image looks there.
+        // Update the history first: a watcher woken by the new image reads it.
         let mut history = self.history.lock();
         history.push(position, records.clone(), facts.iter().map(Bytes::len).sum());
         self.publisher.apply(position, records);
@@ -102,7 +101,7 @@ impl StateMachine for Machine {
     }
 }
 
-/// The entities that the facts change. One fact may concern what the one before it made.
+/// The keys that the records change. A record may refer to an entity that an earlier one created.
 fn changed_keys(before: &Image, position: Position, records: &[Record]) -> BTreeSet<Key> {
     let mut image = before.clone();
     let mut keys = BTreeSet::new();

@@ -1,4 +1,4 @@
-//! The gRPC face: translate, call, translate.
+//! The controller's gRPC service. Each method decodes its request, asks for a decision and encodes the response.
 
 mod features;
 #[cfg(feature = "fuzzing")]
@@ -45,7 +45,7 @@ use crate::task::Calls;
 use refused_topics::RefusedTopics;
 use translate::ToDetail as _;
 
-/// Kafka's name for the quorum's log, in hints about who leads it.
+/// Kafka's name for the metadata log, used in leader hints.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// Implements `thalweg.internal.controller.v1.Controller`, and `thalweg.internal.raft.v1.Raft` for the other voters. Cheap to clone.
@@ -57,24 +57,24 @@ pub struct Server {
     random: Arc<dyn Random>,
     clock: Arc<dyn Clock>,
     dialer: Dialer,
-    /// The way to a standalone node's broker, which has no internal listener.
+    /// The channel to a standalone node's broker, which has no internal listener.
     pub(crate) own_broker: Arc<OnceLock<tonic::transport::Channel>>,
     policy: Arc<Policy>,
-    /// Brokers that said with their last heartbeat that their disk is full. Kept in memory: a broker says it again every few seconds.
+    /// Brokers whose last heartbeat reported a full disk. Kept only in memory, because every heartbeat repeats it.
     full: Arc<Mutex<BTreeSet<NodeId>>>,
-    /// The same of those whose log directory has failed.
+    /// Brokers whose last heartbeat reported a failed log directory.
     failed: Arc<Mutex<BTreeSet<NodeId>>>,
-    /// Sessions whose nodes were asked to stop. Kept in memory: who asks does so until the node is gone.
+    /// Sessions whose nodes were asked to stop. Kept only in memory, because the caller repeats the request until the node is gone.
     stop_requests: Arc<Mutex<BTreeMap<NodeId, BrokerEpoch>>>,
     stocks: recovery::Stocks,
     refused_topics: RefusedTopics,
     /// Held while a voter is added or a feature level changes, because each checks the other.
     compatibility: Arc<tokio::sync::Mutex<()>>,
-    /// Numbers the streams that hold sessions.
+    /// The id of the next session stream.
     holds: Arc<AtomicU64>,
-    /// Whether what this controller knows can be taken for current.
+    /// False while this controller has no contact with its quorum, and its metadata may be stale.
     in_touch: stop::Receiver<bool>,
-    /// Says when the watchers' streams must end.
+    /// Set at shutdown, to end the streams of watchers and sessions.
     stop: stop::Receiver<bool>,
 }
 
@@ -113,7 +113,7 @@ impl Server {
         self.state.feed.clone()
     }
 
-    /// What to place new partitions by. Refuses them when no live broker can make their folders.
+    /// The policy for placing new partitions. Fails if every live broker has a full disk or a failed log directory.
     fn placement_policy(&self) -> Result<Policy, Status> {
         let image = self.state.feed.image();
         let live = image.live_brokers().map(|node| node.id);
@@ -132,7 +132,7 @@ impl Server {
         self.with_hint(RpcError::from(error))
     }
 
-    /// Says where the active controller is, to those who should have asked there.
+    /// Adds the active controller's address to a `NotController` error, if this node follows one.
     fn with_hint(&self, error: RpcError) -> Status {
         let leader = match *self.quorum.leadership().borrow() {
             Leadership::Following { leader } if error.code == ErrorCode::NotController => leader,
@@ -148,7 +148,7 @@ impl Server {
         error.with_leader(hint).into()
     }
 
-    /// Whether the node's present session was asked to stop.
+    /// Whether the node's current session was asked to stop.
     fn is_asked_to_stop(&self, node_id: NodeId, broker_epoch: BrokerEpoch) -> bool {
         let mut requests = self.stop_requests.lock();
         let is_asked = requests.get(&node_id) == Some(&broker_epoch);
@@ -158,7 +158,7 @@ impl Server {
         is_asked
     }
 
-    /// Whether the controller is a voter, or follows to become one.
+    /// Whether the controller is a voter or a learner.
     fn is_member(&self, voter_id: u64) -> bool {
         self.quorum.describe().members.iter().any(|known| known.member.node_id == voter_id)
     }
@@ -185,7 +185,7 @@ impl Controller for Server {
             stocks.check_registration(image, (&request, stock), now)?;
             let decision = image.decide_register_node(&request)?;
             stocks.forget(request.dir_id);
-            // A process that is registered already stays what it is.
+            // A repeated registration changes nothing, so its session stays as it is.
             if !decision.records.is_empty() {
                 sessions.expect(image, &request, now);
             }
@@ -237,7 +237,7 @@ impl Controller for Server {
         });
         let decided = decided.await;
         let (index, answer) = decided.map_err(|error| self.status(error))?;
-        // Only of a broker that is who it says: the decision has checked its epoch.
+        // Trust these flags only now that the decision has checked the broker's epoch.
         for (brokers, is_one) in
             [(&self.full, request.disk_full), (&self.failed, request.log_dir_failed)]
         {
@@ -305,12 +305,12 @@ impl Controller for Server {
         let proto::WatchMetadataRequest { applied, seen } = request.into_inner();
         let from = LogIndex(applied.unwrap_or_default().index);
         if self.state.history.lock().is_behind(from) {
-            // Another controller may have it.
+            // Another controller may have applied that index.
             return Err(self.with_hint(watch::ahead(from)));
         }
         let continued = self.state.feed.image().check_seen(translate::seen(seen.as_ref())?);
         if let Err(refusal) = continued {
-            // This one may be the controller of another history, so the caller is sent on.
+            // This controller may be the one with a diverged history, so redirect the caller.
             let code = ErrorCode::NotController;
             return Err(self.with_hint(RpcError::new(code, refusal.to_string()).not_applied()));
         }
@@ -538,7 +538,7 @@ impl Controller for Server {
     ) -> Result<Response<proto::RemoveVoterResponse>, Status> {
         let node_id = request.into_inner().node_id;
         if self.is_member(node_id) {
-            // Remembered first: its id must not be free again because this controller dies in between.
+            // Retire the id first, so that it cannot be reused if this controller dies between the two steps.
             let retire = move |image: &Image| Ok(image.decide_retire_voter(node_id));
             self.calls.decide(retire).await.map_err(|error| self.status(error))?;
         }
@@ -560,12 +560,12 @@ impl Controller for Server {
     }
 }
 
-/// A decision about a node's own session checks this first (S6).
+/// The sender that the request's certificate proves. Every decision about a node's own session checks it first (S6).
 fn sender_of<T>(request: &Request<T>) -> Option<Sender> {
     node_of(request).map(thalweg_metadata_feed::sender)
 }
 
-/// Carries a change through although its caller may go away: half a change of the quorum is nothing anybody asked for.
+/// Runs a membership change in its own task, so that a caller that disconnects cannot leave it half done.
 async fn in_full(
     change: impl Future<Output = Result<(), ChangeError>> + Send + 'static,
 ) -> Result<(), ChangeError> {

@@ -1,4 +1,4 @@
-//! The service: starting it, its handle, stopping it.
+//! Starting and stopping a controller, and the handle of a running one.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
@@ -27,13 +27,13 @@ use crate::server::Server;
 use crate::task::{Active, Calls};
 use crate::transport::{GrpcTransport, MESSAGE_BYTES_MAX};
 
-/// How long a shutdown waits for the decision under way.
+/// How long a shutdown waits for the decision in progress.
 const LAST_DECISION_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// As long as Kafka's.
+/// Kafka's default.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(9);
 
-/// Enough to connect again and to be heard, on a machine that does much else.
+/// Long enough to reconnect and send a heartbeat, even on a busy machine.
 const RETURN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Id of the only voter of a quorum of one, in the quorum's own id space.
@@ -43,29 +43,28 @@ const SINGLE_VOTER: NodeId = NodeId(1);
 #[derive(Debug)]
 pub struct Controller;
 
-/// What a controller needs.
 #[derive(Debug, Clone)]
 pub struct ControllerOptions {
-    /// Home of the quorum's log and store.
+    /// The quorum member's options, with the directory of its log and store.
     pub quorum: QuorumOptions,
-    /// For identities and placement.
+    /// Randomness for ids and replica placement.
     pub random: Arc<dyn Random>,
-    /// Defaults of topics and brokers, from the settings.
+    /// Default configs of topics and brokers, from the settings.
     pub configs: StaticConfigs,
     /// How long a node may be silent before it is fenced.
     pub session_timeout: Duration,
     /// How long a node may be silent after its stream to this controller has ended.
     pub return_timeout: Duration,
-    /// For sessions.
+    /// Times the sessions.
     pub clock: Arc<dyn Clock>,
-    /// The voters that a new quorum begins with, this one among them, and where others are found later. Empty: a quorum of one, which
-    /// nobody else can reach.
+    /// The initial voters of a new quorum, including this one. Later they are the addresses at which the others are looked for. Empty: a
+    /// quorum of one, which no other controller can reach.
     pub voters: Vec<Voter>,
-    /// What is balanced without being asked; `None`: nothing.
+    /// `None` turns automatic balancing off.
     pub balancing: Option<Balancing>,
     /// The feature levels that this controller supports.
     pub features: SupportedFeatures,
-    /// For the other voters, and for brokers before an unclean election.
+    /// Connects to the other voters, and to brokers before an unclean election.
     pub dialer: Dialer,
     /// Whether only nodes can reach this controller. Otherwise it stores no credentials, because any caller could read them.
     pub accepts_credentials: bool,
@@ -94,7 +93,7 @@ impl ControllerOptions {
         }
     }
 
-    /// One of several voters, reached by the others at `endpoint`.
+    /// Makes this one of several voters. The others reach it at `endpoint`.
     #[must_use]
     pub fn one_of(mut self, node_id: NodeId, endpoint: String, voters: Vec<Voter>) -> Self {
         self.quorum.node_id = node_id;
@@ -141,24 +140,24 @@ pub struct Handle {
     task: JoinHandle<()>,
 }
 
-/// What part a controller has in its quorum at a time.
+/// A controller's current role in its quorum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Standing {
-    /// It decides, and a majority has confirmed that lately.
+    /// It leads, and a majority has confirmed that recently.
     Active,
-    /// It follows one who was heard of lately.
+    /// It follows this leader, and has heard from it recently.
     Following(NodeId),
-    /// Nobody is known to lead.
+    /// No leader is known.
     Undecided,
-    /// It decided last, but a majority does not answer.
+    /// It was the last leader, but a majority does not respond.
     Unconfirmed,
-    /// Who led last is not heard of, and nobody was elected.
+    /// This last known leader is silent, and no other was elected.
     Leaderless(NodeId),
-    /// Until the next start.
+    /// The quorum member has stopped or its log has failed. Only a restart ends this state.
     Stopped,
 }
 
-/// Tells a controller's standing for as long as it runs, and does not keep it running.
+/// Reports a controller's standing without keeping the controller alive.
 #[derive(Clone)]
 pub struct StandingWatch(Weak<Quorum>);
 
@@ -181,8 +180,10 @@ impl StandingWatch {
 }
 
 impl Controller {
-    /// Starts the controller. A quorum of one takes up work, a new directory as a new cluster, and calls can be served on return. One of
-    /// several returns at once: it must be served for the others to find it, and takes part when [`Handle::join`] has ended.
+    /// Starts the controller.
+    ///
+    /// A quorum of one is active on return; in an empty directory it creates a new cluster. One of several voters returns at once. Its
+    /// services must then be served, so that the others can find it, and it is part of the quorum once [`Handle::join`] returns.
     #[inline(never)]
     pub fn start(options: ControllerOptions) -> BoxFuture<'static, Result<Handle, StartError>> {
         Box::pin(Self::open_quorum(options))
@@ -244,7 +245,7 @@ fn milliseconds(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The first call makes the task find out where it stands, and make the cluster if there is none.
+/// Sends an empty decision, which makes the task become active and create the cluster if there is none.
 async fn take_up_work(calls: &Calls) -> Result<(), CallError> {
     let nothing =
         |_: &Image| Ok(thalweg_metadata_core::Decision { records: Vec::new(), response: () });
@@ -267,8 +268,8 @@ impl Handle {
         RaftServer::new(self.server.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    /// Returns when this controller has a part in a quorum, which it makes with the others if there is none, and a leader is known. Until
-    /// then its services must be served, and after an error the controller must be shut down. Waits as long as it takes.
+    /// Waits, without a timeout, until this controller belongs to a quorum with a known leader. Forms the quorum with the other voters if
+    /// there is none yet. The controller's services must be served meanwhile. After an error, shut the controller down.
     #[inline(never)]
     pub fn join(&self) -> BoxFuture<'_, Result<(), StartError>> {
         Box::pin(self.form_and_await_leader())
@@ -296,7 +297,7 @@ impl Handle {
         found.expect("the quorum lives as long as this handle")
     }
 
-    /// What part it has in the quorum, for whoever watches it from outside.
+    /// Its role in the quorum, for monitoring.
     pub fn standing(&self) -> StandingWatch {
         StandingWatch(Arc::downgrade(&self.quorum))
     }
@@ -306,7 +307,7 @@ impl Handle {
         matches!(*self.quorum.leadership().borrow(), Leadership::Leading { .. })
     }
 
-    /// The applied state of this very node, without a stream in between.
+    /// This node's applied metadata, read directly and not through a stream.
     pub fn feed(&self) -> Feed {
         self.server.feed()
     }
@@ -316,7 +317,7 @@ impl Handle {
         self.feed().image().cluster_id().unwrap_or_default()
     }
 
-    /// Ends the watchers' streams, refuses further calls, lets the decision under way finish, and closes the quorum's files.
+    /// Ends the watchers' streams, refuses further calls, lets the decision in progress finish, and closes the quorum's files.
     #[inline(never)]
     pub fn shutdown(self) -> BoxFuture<'static, ()> {
         Box::pin(self.finish_and_close())

@@ -1,8 +1,8 @@
-//! The active controller: one task that decides, one decision at a time.
+//! The decision task of the active controller: it makes one decision at a time.
 //!
-//! A decision is made on the image that holds everything decided before it. So the task proposes, waits until its facts are applied,
-//! answers, and only then looks at the next call; when it does not know what became of a proposal, it first finds out. Callers may go away
-//! at any time: what they asked for is carried through or not at all, and never leaves the next decision on an old image.
+//! Each decision must see all earlier ones. So the task proposes the records, waits until they are applied, responds, and only then takes
+//! the next call. If the outcome of a proposal is unknown, it resolves that first. A caller may disconnect at any time: its decision is
+//! still completed or not made at all, and the next decision never sees a stale image.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,27 +20,27 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::error::CallError;
 use crate::machine::State;
 
-/// Calls that wait for the task. Each waits for one flush, so this is a fraction of a second's work.
+/// Most calls that wait for the task. Each takes one flush, so a full queue is a fraction of a second's work.
 const CALLS_WAITING_MAX: usize = 256;
 
-/// How soon a leader that could not take up work tries again, if no call makes it try before.
+/// How soon a leader retries to become active, unless a call makes it retry earlier.
 const TAKE_UP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Hands calls to the task. Cheap to clone.
+/// Sends calls to the decision task. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Calls(mpsc::Sender<Call>);
 
-/// A decision to make on the given image, or the reason why none can be made.
+/// Makes a decision on the given state, or receives the reason why none can be made.
 type Call = Box<dyn FnOnce(Result<At<'_>, CallError>) -> Decided + Send>;
 
-/// What decisions are made on.
+/// The state that a decision is made on.
 struct At<'a> {
     image: &'a Image,
     sessions: &'a mut Sessions,
     now: Moment,
 }
 
-/// A decision made: what to commit, and whom to tell the outcome.
+/// The records to commit, and the callback that reports the outcome to the caller.
 struct Decided {
     records: Vec<Record>,
     commit: Commit,
@@ -50,7 +50,7 @@ struct Decided {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Commit {
     Together,
-    /// In as many entries as they need. The last entry is a full one.
+    /// Split into as many log entries as needed. Entries are filled from the end, so the last records stay together.
     InParts,
 }
 
@@ -60,27 +60,25 @@ type Answer = Box<dyn FnOnce(Result<LogIndex, CallError>) + Send>;
 enum Event {
     Called(Call),
     Led,
-    /// A session may have ended.
+    /// A session may have expired.
     Due,
 }
 
-/// The task's own state.
 pub(crate) struct Active {
     quorum: Arc<Quorum>,
     state: State,
     random: Arc<dyn Random>,
     policy: Arc<Policy>,
     calls: mpsc::Receiver<Call>,
-    /// The epoch in which this node has taken up work: it knows everything committed before, and decided first what a new controller
-    /// decides.
+    /// The epoch in which this node became active: it has applied all earlier entries and committed a new controller's first decision.
     active_epoch: Option<LogIndex>,
-    /// Who is alive, as this node has heard it since it took up work.
+    /// The nodes' sessions, as tracked since this node became active.
     sessions: Sessions,
     clock: Arc<dyn Clock>,
 }
 
 impl Calls {
-    /// Decides, commits, applies. The index is one at which the response holds.
+    /// Makes a decision, commits it and applies it. The response is valid at the returned index.
     pub(crate) async fn decide<R, F>(&self, decide: F) -> Result<(LogIndex, R), CallError>
     where
         R: Send + 'static,
@@ -89,7 +87,7 @@ impl Calls {
         self.decide_in_session(|image, _, _| decide(image)).await
     }
 
-    /// The same, for what depends on who is alive or says so.
+    /// Like [`Self::decide`], for a decision that reads or updates the sessions.
     pub(crate) async fn decide_in_session<R, F>(
         &self,
         decide: F,
@@ -101,7 +99,7 @@ impl Calls {
         self.call(Commit::Together, decide).await
     }
 
-    /// The same, for a decision of any size that can be made again if it is cut short.
+    /// Like [`Self::decide_in_session`], for a decision of any size. It must be safe to repeat if only a part of it is committed.
     pub(crate) async fn decide_in_parts<R, F>(&self, decide: F) -> Result<(LogIndex, R), CallError>
     where
         R: Send + 'static,
@@ -117,7 +115,7 @@ impl Calls {
     {
         let (sender, receiver) = oneshot::channel();
         let call: Call = Box::new(move |at| {
-            // A caller that went away does not want to know.
+            // The caller may be gone.
             let tell = |outcome| drop(sender.send(outcome));
             match at.and_then(|At { image, sessions, now }| Ok(decide(image, sessions, now)?)) {
                 Ok(Decision { records, response }) => Decided {
@@ -153,7 +151,7 @@ impl Active {
         (Calls(sender), active)
     }
 
-    /// Until `stop` says so or every [`Calls`] is gone. The decision under way is finished first.
+    /// Runs until `stop` is set or every [`Calls`] is dropped. Finishes the decision in progress first.
     pub(crate) async fn run(mut self, mut stop: watch::Receiver<bool>) {
         let mut leadership = self.quorum.leadership();
         let mut passed_over = 0;
@@ -162,12 +160,12 @@ impl Active {
             let overdue = next.is_some_and(|next| next.is_zero());
             passed_over = if overdue { passed_over + 1 } else { 0 };
             if passed_over > CALLS_WAITING_MAX {
-                // Whatever waited when the session ended has been looked at.
+                // Every call that was queued when the session expired has been served.
                 passed_over = 0;
                 self.fence_silent().await;
                 continue;
             }
-            // Calls before sessions: a heartbeat that waits here is a sign of life.
+            // Serve calls before expiring sessions: a queued heartbeat shows that its node is alive.
             let event = tokio::select! {
                 biased;
                 _ = stop.wait_for(|stop| *stop) => break,
@@ -190,7 +188,7 @@ impl Active {
         }
     }
 
-    /// A new leader does not wait for a call: it takes up work at once.
+    /// A new leader becomes active at once, without waiting for a call.
     async fn welcome_lead(&mut self) {
         let now = *self.quorum.leadership().borrow();
         if matches!(now, Leadership::Leading { .. })
@@ -211,7 +209,7 @@ impl Active {
         }
     }
 
-    /// Makes sure that the image holds everything decided before, by whomever.
+    /// Becomes active if this node leads. On success the image holds every earlier decision of any controller.
     async fn take_up_work(&mut self) -> Result<(), CallError> {
         let leadership = *self.quorum.leadership().borrow();
         let Leadership::Leading { epoch } = leadership else {
@@ -219,20 +217,20 @@ impl Active {
             return Err(CallError::NotActive);
         };
         if self.active_epoch == Some(epoch) {
-            // An isolated leader knows nothing new, and must not go on answering as if it did.
+            // An isolated leader may have stale metadata, so it must stop answering.
             return if self.quorum.is_confirmed() { Ok(()) } else { Err(CallError::Unconfirmed) };
         }
         self.quorum.ensure_linearizable().await?;
         let random = Uuid::from_random_bits(self.random.next_u128());
         let decision = self.state.feed.image().decide_begin_tenure(random, &self.policy);
-        // Facts about one partition each: of very many, some may come later than others.
+        // Each record concerns one partition, so a large decision can be committed in parts.
         self.commit(&decision.records, Commit::InParts).await?;
         if let Err(error) = self.quorum.announce_endpoint().await {
             tracing::warn!(%error, "cannot announce this controller's address to the quorum");
         }
         tracing::info!(%epoch, cluster_id = %decision.response, "this node is the active controller");
         self.active_epoch = Some(epoch);
-        // Nobody has been heard of yet: everybody has a whole timeout.
+        // No node has been heard from yet, so each gets a full session timeout.
         self.sessions.take_over_again(&self.state.feed.image(), self.now());
         Ok(())
     }
@@ -241,13 +239,13 @@ impl Active {
         Moment(self.clock.monotonic_ns() / 1_000_000)
     }
 
-    /// `None`: there is none, or this is not the active controller.
+    /// `None` if no session has a deadline, or if this node does not lead.
     fn until_next_session_ends(&self) -> Option<Duration> {
         if !matches!(*self.quorum.leadership().borrow(), Leadership::Leading { .. }) {
             return None;
         }
         if self.active_epoch.is_none() {
-            // It leads but could not take up work, or has lost sight of a decision.
+            // It leads, but has not become active or does not know the outcome of a decision.
             return Some(TAKE_UP_INTERVAL);
         }
         let due = self.sessions.next_deadline()?;
@@ -257,7 +255,7 @@ impl Active {
     /// Fences the brokers that have been silent for too long (R11).
     async fn fence_silent(&mut self) {
         if self.take_up_work().await.is_err() {
-            // Whoever is active keeps sessions of its own.
+            // The active controller tracks its own sessions.
             self.active_epoch = None;
             return;
         }
@@ -274,7 +272,7 @@ impl Active {
                         %node_id, %error,
                         "cannot fence a node that missed its heartbeats; will retry"
                     );
-                    // With new sessions, it is tried again after another timeout.
+                    // Becoming active again resets the sessions, so the node is fenced after another timeout.
                     self.active_epoch = None;
                     return;
                 }
@@ -289,7 +287,7 @@ impl Active {
         let Decided { records, commit, answer } = call(Ok(at));
         let outcome = self.commit(&records, commit).await;
         if let Err(CallError::Uncommitted(ProposeError::OutcomeUnknown { .. })) = &outcome {
-            // Whatever became of it must be in the image before the next decision.
+            // Become active again first, so that the next decision sees this one's outcome.
             self.active_epoch = None;
         }
         answer(outcome);
@@ -300,7 +298,7 @@ impl Active {
         if records.is_empty() {
             return Ok(index);
         }
-        // Decisions check this for each item. One that forgets must not stop the nodes that cannot read its facts.
+        // Each decision checks the feature levels itself. If one forgets, its records must not stop the nodes that cannot read them.
         self.state.feed.image().check_levels(records)?;
         let facts = records.iter().map(encode_record).collect();
         for facts in if commit == Commit::InParts { proposals(facts) } else { vec![facts] } {
@@ -319,7 +317,7 @@ fn log_security_changes(records: &[Record]) {
     }
 }
 
-/// Spreads facts over as many proposals as they need, in their order. The last ones stay together.
+/// Splits the records, in order, into as many proposals as needed. The last records stay together.
 fn proposals(mut facts: Vec<Bytes>) -> Vec<Vec<Bytes>> {
     let mut proposals = Vec::new();
     while !facts.is_empty() {

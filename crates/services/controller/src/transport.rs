@@ -1,7 +1,7 @@
-//! The way to other voters: gRPC, one connection each.
+//! The Raft transport to other voters: gRPC, with one connection to each.
 //!
-//! A connection is opened at the first call and again after every loss. A call that is not answered within its deadline is given up; the
-//! quorum decides whether to try again. A snapshot goes as a stream of pieces, read from the disk as the receiver takes them.
+//! A connection is opened at the first call, and again after it is lost. A call fails at its deadline, and the quorum decides whether to
+//! retry. A snapshot is streamed in pieces, which are read from disk as the receiver takes them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
-/// Largest message between voters: entries up to one proposal's limit, and what frames them.
+/// Largest message between voters: entries up to the limit of one proposal, plus framing.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 2 * thalweg_raft::PROPOSAL_BYTES_MAX;
 
 /// Bytes of a snapshot in one message.
@@ -119,7 +119,7 @@ impl Transport for GrpcTransport {
     ) -> Result<proto::InstallSnapshotResponse, TransportError> {
         let mut client = self.client(&target.peer.endpoint)?;
         let (sender, receiver) = mpsc::channel(PIECES_READY_MAX);
-        // Ends with the call: then nobody receives any more.
+        // This thread ends with the call, which drops the receiver.
         tokio::task::spawn_blocking(move || send_pieces(start, &file, &sender));
         let pieces = stream::unfold(receiver, |mut receiver| async {
             receiver.recv().await.map(|message| (message, receiver))
@@ -137,7 +137,7 @@ impl Transport for GrpcTransport {
     }
 }
 
-/// A file that cannot be read ends the stream early, and the receiver refuses the rest of it.
+/// A read error ends the stream early, and the receiver refuses the incomplete snapshot.
 fn send_pieces(
     start: Start,
     file: &SnapshotFile,
@@ -195,7 +195,7 @@ fn failure(status: Status) -> TransportError {
     let code = status.code();
     let error = RpcError::from(status);
     match (code, error.code) {
-        // Somebody else listens there, or it knows this member under another disk: no use in trying again soon.
+        // Another node listens there, or it knows this member by another disk. Retrying soon is useless.
         (_, ErrorCode::InvalidVoterKey) => TransportError::Unreachable(error.to_string()),
         (Code::Unavailable, _) => TransportError::Unreachable(error.to_string()),
         (Code::DeadlineExceeded | Code::Cancelled, _) => TransportError::DeadlineExceeded,

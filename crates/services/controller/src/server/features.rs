@@ -32,7 +32,7 @@ pub(super) async fn update(
     let (quorum, active) = (Arc::clone(&server.quorum), server.state.features.clone());
     let (wanted, policy) = (updates.clone(), Arc::clone(&server.policy));
     let decide = move |image: &Image| {
-        // Listed again, because another leader may have added a member meanwhile.
+        // List the members again, because another leader may have added one in the meantime.
         let others = others(&quorum).map(|it| (it.node_id, reported.remove(&it.node_id))).collect();
         let support = QuorumSupport { active, others };
         let mut decision = image.decide_update_features(&wanted, validate_only, &support)?;
@@ -41,8 +41,8 @@ pub(super) async fn update(
             .iter()
             .any(|record| record.key() == Key::Feature(SECURITY_VERSION.into()))
         {
-            // Without a first user, the secret waits for the next active controller. Until then a node of release 0.1.0 that is started by
-            // mistake can still read the metadata, and so says why it must not run.
+            // Without a first user, the secret is left to the next active controller. Until then, a node of release 0.1.0 that is started
+            // by mistake can still read the metadata and report why it must not run.
             if policy.credentials.as_ref().is_some_and(|it| it.first_user.is_some()) {
                 decision.records.extend(image.security_after(&decision.records, &policy));
             }
@@ -56,7 +56,7 @@ pub(super) async fn update(
     Ok(proto::UpdateFeaturesResponse { index: index.0 })
 }
 
-/// Refuses a controller that cannot work at the cluster's levels.
+/// Refuses a controller that does not support the cluster's feature levels.
 pub(super) async fn check_new_voter(server: &Server, endpoint: &str) -> Result<(), Status> {
     require_active(server).await?;
     let (_, build) = identify(server, endpoint).await.map_err(|error| {
@@ -67,7 +67,7 @@ pub(super) async fn check_new_voter(server: &Server, endpoint: &str) -> Result<(
     checked.map_err(|refusal| server.status(CallError::from(refusal)))
 }
 
-/// Redirects the caller before any time is spent on asking. On success the image holds every earlier decision.
+/// Redirects the caller before any time is spent on asking other controllers. On success the image holds every earlier decision.
 async fn require_active(server: &Server) -> Result<(), Status> {
     let nothing = |_: &Image| Ok(Decision { records: Vec::new(), response: () });
     server.calls.decide(nothing).await.map(|_| ()).map_err(|error| server.status(error))
@@ -78,7 +78,7 @@ fn others(quorum: &Quorum) -> impl Iterator<Item = Member> {
     members.filter(|member| member.node_id != quorum.own().node_id)
 }
 
-/// The levels of the members that respond, by the id that each gives.
+/// The feature levels of the other members that respond, by the id that each reports.
 async fn ask_members(server: &Server) -> BTreeMap<u64, SupportedFeatures> {
     let asked = others(&server.quorum)
         .map(|member| async move { identify(server, &member.peer.endpoint).await });

@@ -1,5 +1,5 @@
-//! Requests of other nodes and of the gateway, open to the fuzzer: from a message to what the metadata core is asked. Each is understood
-//! or refused with a status.
+//! Entry points for the fuzzer: the decoding of requests from other nodes and the gateway. Each request must be decoded, or refused with a
+//! status.
 
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_types::{TopicId, Uuid};

@@ -1,7 +1,7 @@
-//! What a node holds its session by: a stream that stays open for as long as the node lives.
+//! The session stream, which a node keeps open for as long as it lives.
 //!
-//! A process that dies leaves no word, but its connections end, and long before its session would. So the node is given only a little time
-//! to come back. A stream that this controller ends itself says nothing about the node: it does so when it stops or does not lead any more.
+//! When a process dies, its connections close long before its session would time out. So a node whose stream closes gets only a short time
+//! to return. This controller also ends streams itself, when it stops or loses leadership; that has no effect on the sessions.
 
 use std::pin::Pin;
 use std::sync::atomic::Ordering;
@@ -20,7 +20,7 @@ use crate::task::Calls;
 
 type Message = Result<proto::HoldSessionResponse, Status>;
 
-/// The stream that tonic sends. Dropped with the call or its connection, which is what it is for.
+/// The response stream. It carries no messages: tonic drops it when the call or its connection ends, and that is the signal.
 pub struct Hold(mpsc::Receiver<Message>);
 
 impl Stream for Hold {
@@ -31,7 +31,7 @@ impl Stream for Hold {
     }
 }
 
-/// Whose session it is.
+/// The session that a stream holds.
 #[derive(Debug, Clone, Copy)]
 struct Held {
     node_id: NodeId,
@@ -39,7 +39,7 @@ struct Held {
     hold: HoldId,
 }
 
-/// Refuses who has no session here.
+/// Opens a session stream. Refuses a node that has no session.
 pub(super) async fn start(
     server: &Server,
     sender: Option<Sender>,
@@ -68,7 +68,7 @@ pub(super) async fn start(
     Ok(Hold(receiver))
 }
 
-/// Resolves when this controller does not lead any more, or leads anew: then it has heard of nobody.
+/// Resolves when the leadership changes in any way. Even if this controller leads again, it starts with fresh sessions.
 fn no_longer_leading(mut leadership: watch::Receiver<Leadership>) -> impl Future<Output = ()> {
     let began_in = *leadership.borrow_and_update();
     async move {
@@ -87,7 +87,7 @@ async fn let_go(calls: &Calls, Held { node_id, broker_epoch, hold }: Held) {
     });
     match told.await {
         Ok(_) => tracing::info!(%node_id, %broker_epoch, "node's session stream closed"),
-        // Whoever is active now has streams of its own.
+        // The new active controller has its own session streams.
         Err(error) => {
             tracing::debug!(%node_id, %error, "cannot record that a node's session stream closed");
         }

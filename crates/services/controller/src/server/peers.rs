@@ -1,4 +1,4 @@
-//! What other voters ask: handed to the quorum, which checks who asks and whom it means.
+//! The Raft service for other voters. Requests go to the quorum, which checks their sender and their target.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::Server;
 
-/// How long the next piece of a snapshot may take: a sender that fell silent must not keep others from sending theirs.
+/// How long the next piece of a snapshot may take. A stalled sender must not block other snapshots.
 const PIECE_TIME_MAX: Duration = Duration::from_secs(15);
 
 #[tonic::async_trait]
@@ -103,14 +103,14 @@ fn has_another_history(own: &Image, request: &proto::AppendEntriesRequest) -> Re
     Ok(!theirs.contains(end, own.seen()) && !own.has_passed(theirs.seen_at(end)))
 }
 
-/// The sender's fingerprint is what its connection has proved, whatever the message says (S6).
+/// Overwrites the sender's fingerprint in the message with the one that its connection has proved (S6).
 fn stamp(envelope: &mut Option<proto::Envelope>, node: Option<NodeIdentity>) {
     if let Some(source) = envelope.as_mut().and_then(|envelope| envelope.source.as_mut()) {
         source.fingerprint = node.map(|node| node.fingerprint.to_vec().into()).unwrap_or_default();
     }
 }
 
-/// `None`: there are no more.
+/// `None` at the end of the stream.
 async fn next(
     pieces: &mut Streaming<proto::InstallSnapshotRequest>,
 ) -> Result<Option<Message>, Status> {

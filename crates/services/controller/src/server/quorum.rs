@@ -1,4 +1,4 @@
-//! The quorum's members: between messages and the quorum.
+//! Converts the quorum's state and errors to messages.
 
 use thalweg_metadata_feed::codec::uuid_to_proto;
 use thalweg_proto::internal::controller::v1 as proto;
@@ -26,7 +26,7 @@ pub(super) fn described(
     }
 }
 
-/// None in a quorum that nobody else has to reach.
+/// The voters' addresses. Empty for a quorum of one that has no listener.
 pub(super) fn voter_endpoints(state: QuorumState) -> Vec<String> {
     let voters = state.members.into_iter().filter(|member| member.is_voter);
     voters.map(|voter| voter.member.peer.endpoint).filter(|it| !it.is_empty()).collect()
@@ -44,7 +44,7 @@ fn member(state: MemberState) -> proto::QuorumMember {
     }
 }
 
-/// A change of the quorum that did not happen.
+/// The error for a failed change of the quorum.
 pub(super) fn refused(error: ChangeError) -> RpcError {
     let message = error.to_string();
     let not_applied = |code| RpcError::new(code, message.clone()).not_applied();

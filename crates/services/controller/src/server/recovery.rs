@@ -21,7 +21,7 @@ const STOCK_TIME_MAX_MS: u64 = 3_000;
 /// More brokers than a cluster has.
 const STOCKS_MAX: usize = 1_000;
 
-/// What the waiting brokers offered last. Kept in memory, by the active controller. Cheap to clone.
+/// The latest stock of each waiting broker. Kept only in the active controller's memory. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Stocks(Arc<Mutex<BTreeMap<DirId, Offer>>>);
 
@@ -32,7 +32,7 @@ struct Offer {
 }
 
 impl Stocks {
-    /// Refuses every broker while one has later metadata: whatever the others wrote meanwhile would have to be given up.
+    /// Refuses every broker while one has newer metadata than the controllers. A recovery would discard what the others wrote meanwhile.
     pub(super) fn check_registration(
         &self,
         image: &Image,
@@ -60,7 +60,7 @@ impl Stocks {
         }
     }
 
-    /// A broker that is registered waits no more.
+    /// Forgets the stock of a broker that has registered.
     pub(super) fn forget(&self, dir_id: DirId) {
         self.0.lock().remove(&dir_id);
     }
@@ -80,7 +80,8 @@ impl Stocks {
     }
 }
 
-/// The refusal ends the node's process, so it takes a majority's word: a controller that was deposed a moment ago lacks what its successor wrote.
+/// Refuses a node that has seen metadata which the quorum lacks. The refusal stops the node, so a majority must confirm it: a controller
+/// that was just deposed lacks what its successor wrote.
 pub(super) async fn check_seen(server: &Server, seen: Seen) -> Result<(), CallError> {
     if !server.state.feed.with_image(|image| image.has_passed(seen)) {
         server.quorum.ensure_linearizable().await?;
@@ -101,7 +102,7 @@ pub(super) async fn recover(
         let stocks = stocks.fresh(now);
         let stocks: Vec<&Stock> = stocks.iter().map(Arc::as_ref).collect();
         for stock in &stocks {
-            // A copy of the disk may wait while the disk itself serves.
+            // The stock may come from a copy of a disk whose original is still in service.
             sessions.check_registration(image, &stock.registration, now)?;
         }
         image.decide_recover(&request, &stocks, &policy)

@@ -11,7 +11,7 @@ use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, Timestamp, TopicName};
 
-/// MirrorMaker asks again every ten minutes.
+/// Longer than the ten minutes after which MirrorMaker asks again.
 const KEPT_MS: i64 = 15 * 60_000;
 
 const KEPT_MAX: usize = 10_000;
@@ -21,7 +21,7 @@ const KEPT_MAX: usize = 10_000;
 pub(super) struct RefusedTopics(Arc<Mutex<BTreeMap<TopicName, Timestamp>>>);
 
 impl RefusedTopics {
-    /// Takes note of what became of topics that a client asked for.
+    /// Remembers the topics that were refused for their configs, and forgets those that were created.
     pub(super) fn note(&self, results: &[proto::CreatedTopic], now: Timestamp) {
         let mut refused = self.0.lock();
         refused.retain(|_, at| now.ms_since(*at) < KEPT_MS);
@@ -46,7 +46,7 @@ impl RefusedTopics {
         }
     }
 
-    /// The answer for a topic that must not be created.
+    /// The refusal for a topic that must not be created automatically; `None` if it may be created.
     pub(super) fn answer(
         &self,
         topic: &proto::NewTopic,

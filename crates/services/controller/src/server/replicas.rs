@@ -1,4 +1,4 @@
-//! Calls about replicas: what leaders propose, what brokers report, moves and elections.
+//! Calls about replicas: ISR proposals of leaders, reports of unfit replicas, reassignments and preferred elections.
 
 use std::collections::BTreeSet;
 
@@ -17,10 +17,10 @@ use super::Server;
 use super::translate::{ToDetail as _, check_count, missing, node_ids};
 use crate::error::unreadable;
 
-/// Moves that one plan has at most: as many as one call can begin.
+/// Most moves in one plan: as many as one call can start.
 const PLANNED_MOVES_MAX: usize = 10_000;
 
-/// Partitions of which a plan says why they stay.
+/// Most partitions for which a plan explains why they stay.
 const STAYING_MAX: usize = 1_000;
 
 // ---- Proposals and reports ------------------------------------------------------------------------------------------------------
@@ -146,7 +146,7 @@ pub(super) fn read_moves(request: proto::ReassignRequest) -> Result<Vec<Reassign
     Ok(request.moves.into_iter().map(read).collect())
 }
 
-/// A plan is made on the image that holds everything decided, so it asks the task like a change.
+/// Planning changes nothing, but goes through the decision task to see all earlier decisions.
 pub(super) async fn plan_moves(
     server: &Server,
     request: proto::PlanMovesRequest,
@@ -192,7 +192,7 @@ pub(super) async fn plan_moves(
 
 // ---- Elections ------------------------------------------------------------------------------------------------------------------
 
-/// Partitions asked for, and whether each got another leader.
+/// The requested partitions, each with the result of its election.
 type Elected = Vec<(PartitionReference, ItemResult<()>)>;
 
 pub(super) async fn elect_preferred(

@@ -1,4 +1,4 @@
-//! Between messages and the metadata core's requests and answers.
+//! Converts between messages and the metadata core's requests and responses.
 
 use bytes::Bytes;
 use thalweg_metadata_core::config::Entry;
@@ -24,7 +24,7 @@ use tonic::Status;
 
 use crate::error::{refused, unreadable};
 
-/// Items of one request: beyond this no client of ours goes, and each costs an answer.
+/// Most items in one request. None of our clients sends more, and each item needs a result.
 const ITEMS_MAX: usize = 10_000;
 
 // ---- Nodes ----------------------------------------------------------------------------------------------------------------------
@@ -77,7 +77,7 @@ fn disk_past(past: &proto::DiskPast) -> Result<DiskPast, DecodeError> {
     })
 }
 
-/// A release up to 0.2.0 does not say, and is believed.
+/// Releases up to 0.2.0 do not send this field. They get the default, which passes the check.
 pub(super) fn seen(seen: Option<&metadata::Seen>) -> Result<Seen, Status> {
     let seen = seen.map(seen_from_proto).transpose().map_err(|error| unreadable(&error))?;
     Ok(seen.unwrap_or_default())
@@ -127,7 +127,7 @@ fn new_topic(topic: proto::NewTopic, new_topic_id: TopicId) -> Result<CreateTopi
     }
     Ok(CreateTopic {
         partition_count: topic.partition_count,
-        // A number too large for the protocol is no valid factor either.
+        // A factor that does not fit an `i16` becomes one that the core refuses.
         replication_factor: i16::try_from(topic.replication_factor).unwrap_or(i16::MIN),
         assignments,
         configs: topic.configs.into_iter().map(|entry| (entry.name, entry.value)).collect(),
@@ -268,7 +268,7 @@ pub(super) fn feature_updates(
 
 // ---- Parts ----------------------------------------------------------------------------------------------------------------------
 
-/// An item's refusal as it travels in an answer.
+/// Encodes the refusal of one item for a response.
 pub(super) trait ToDetail {
     fn to_detail(&self) -> Option<ErrorDetail>;
 }

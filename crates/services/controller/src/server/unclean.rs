@@ -1,11 +1,11 @@
-//! Unclean elections by command (R14): ask every live replica what it has, then let the one lead that has most.
+//! Unclean elections on an operator's command (R14): ask every live replica what it holds, then elect the one with the most.
 //!
 //! ```text
 //!  look ─► partitions without a leader, their live replicas ─► asked, broker by broker ─► decide: nothing has changed since ─► commit
 //! ```
 //!
-//! Brokers are asked outside of the deciding task, so other calls go on meanwhile. What they say holds as long as nobody leads: they answer
-//! only when they know that nobody does, and the decision is refused when the partition's registration has changed since.
+//! Brokers are asked outside the decision task, so other calls go on meanwhile. Their answers stay true while the partition has no leader.
+//! A broker answers only once its metadata shows that, and the election is refused if the partition's registration has changed since.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -31,30 +31,29 @@ use super::replicas::reference;
 use super::translate::missing;
 use crate::error::refused;
 
-/// Partitions of one call: an operator looks at each, and a broker answers for all of them at once.
+/// Most partitions in one call. An operator reviews each, and a broker answers for all of them at once.
 const PARTITIONS_MAX: usize = 1_000;
 
-/// How long a broker may take to answer: it may have to take over metadata first.
+/// How long a broker may take to answer. It may have to apply metadata first.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(8);
 
-/// A partition that nobody leads.
 struct Leaderless {
     id: TopicIdPartition,
     partition_epoch: PartitionEpoch,
     replicas: Vec<NodeId>,
 }
 
-/// What is to be asked of whom.
+/// The partitions to ask about, and the brokers to ask.
 struct Survey {
-    /// In the order of the request; `None`: nobody has to be asked to refuse it.
+    /// In the order of the request. `None`: the partition is unknown or has a leader, so it is refused without asking.
     partitions: Vec<Option<Leaderless>>,
-    /// Addresses of the brokers that have replicas of them, if they have one, or why a broker cannot be asked.
+    /// For each broker with a replica: its internal address, if it has one, or why it cannot be asked.
     brokers: BTreeMap<NodeId, Result<Option<String>, RpcError>>,
-    /// At which nobody leads them.
+    /// The metadata index at which the partitions had no leader.
     index: LogIndex,
 }
 
-/// A replica, as it says of itself.
+/// A replica's log, as its broker reports it.
 #[derive(Debug, Clone, Copy)]
 struct Found {
     candidate: Candidate,
@@ -181,7 +180,7 @@ async fn ask_one(
     request.set_timeout(ANSWER_TIME_MAX);
     let mut client = BrokerClient::new(channel);
     let answered = tokio::time::timeout(ANSWER_TIME_MAX, client.describe_replicas(request)).await;
-    // A question: nothing was changed, whatever became of it.
+    // The call only reads, so it has changed nothing, however it failed.
     let answer = answered
         .map_err(|_| RpcError::timed_out(ANSWER_TIME_MAX).not_applied())?
         .map_err(|status| RpcError::from(status).not_applied())?
@@ -224,7 +223,7 @@ fn wanted(
     replies: &Replies,
 ) -> ElectUnclean {
     let Some(Leaderless { id, partition_epoch, replicas }) = leaderless else {
-        // Unknown, or with a leader: refused for that.
+        // The partition is unknown or has a leader. The core refuses it for that reason.
         let partition_epoch = PartitionEpoch(-1);
         return ElectUnclean { partition, partition_epoch, candidates: Vec::new() };
     };
@@ -233,7 +232,7 @@ fn wanted(
     ElectUnclean { partition, partition_epoch: *partition_epoch, candidates }
 }
 
-/// The partitions are different ones, so each is decided on the same image.
+/// The partitions are distinct, so all can be decided on the same image.
 fn decide(
     image: &Image,
     wanted: &[ElectUnclean],
@@ -287,7 +286,7 @@ fn election(
     }
 }
 
-/// Says of each replica why it cannot lead, if none can.
+/// If no replica can lead, adds each replica's reason to the error.
 fn explained(refusal: &Refusal, replicas: &[proto::ReplicaLog]) -> RpcError {
     let error = refused(refusal);
     if *refusal != Refusal::EligibleLeadersNotAvailable {

@@ -1,4 +1,4 @@
-//! One watcher's stream: what it lacks, then every entry as it is committed.
+//! One watcher's metadata stream: first the entries that it lacks, or a snapshot, then every entry as it is committed.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -21,13 +21,13 @@ use tonic::Status;
 use crate::history::{Behind, Committed};
 use crate::machine::State;
 
-/// Messages ready for a watcher that does not take them; the rest waits in the history.
+/// Most messages queued for a slow watcher. Further entries wait in the history.
 const MESSAGES_WAITING_MAX: usize = 4;
 
-/// Facts in one piece of a snapshot: some tens of kilobytes, unless there are long values among them.
+/// Most records in one piece of a snapshot: some tens of kilobytes, unless they have long values.
 const PIECE_RECORDS_MAX: usize = 1000;
 
-/// A message that has so many bytes of facts takes no more.
+/// A message with this many bytes of records is full.
 const MESSAGE_BYTES_FULL: usize = 1024 * 1024;
 
 const _: () = assert!(
@@ -35,12 +35,12 @@ const _: () = assert!(
     "watchers read a message that was not full before its last fact"
 );
 
-/// Entries in one message, unless they hold many facts or large ones.
+/// Most entries in one message. It holds fewer if they have many or large records.
 const MESSAGE_ENTRIES_MAX: usize = 256;
 
 type Message = Result<proto::WatchMetadataResponse, Status>;
 
-/// The stream that tonic sends. Dropped with the call, which ends its task.
+/// The response stream. tonic drops it when the call ends, which stops its task.
 pub struct Watch(mpsc::Receiver<Message>);
 
 impl Stream for Watch {
@@ -51,7 +51,7 @@ impl Stream for Watch {
     }
 }
 
-/// Begins behind `from` and goes on until the watcher leaves, `stop` says so, or this controller is not `in_touch` with its quorum any more.
+/// Streams everything after `from`, until the watcher leaves, `stop` is set or this controller loses contact with its quorum.
 pub(super) fn start(
     state: State,
     from: LogIndex,
@@ -75,7 +75,7 @@ async fn stopped(stop: &mut watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
-/// Never, if nobody tells any more: then the controller stops.
+/// Resolves when contact with the quorum is lost. Never resolves if the sender is dropped, because the controller is then stopping.
 async fn left_alone(in_touch: &mut watch::Receiver<bool>) {
     if in_touch.wait_for(|in_touch| !*in_touch).await.is_err() {
         std::future::pending().await
@@ -108,7 +108,7 @@ async fn follow(
     }
 }
 
-/// What this controller knows may be old, and it would not notice.
+/// The error for a watcher of a controller whose metadata may be stale.
 pub(super) fn alone() -> RpcError {
     RpcError::new(ErrorCode::NotController, "this controller has lost contact with the quorum")
         .not_applied()
@@ -148,7 +148,7 @@ fn next_piece(rest: &mut impl Iterator<Item = metadata::Record>) -> Vec<metadata
     piece
 }
 
-/// The last entry's index, if there is one.
+/// Returns the index of the last entry, if there is one.
 async fn send_entries(
     entries: &[Arc<Committed>],
     sender: &mpsc::Sender<Message>,
@@ -167,7 +167,7 @@ async fn send_entries(
     Ok(entries.last().map(|entry| entry.position.index))
 }
 
-/// Entries that go together into one message: at least one, which alone fits, since the quorum bounds its size.
+/// How many entries fit into the next message. One always fits, because the quorum limits the size of an entry.
 fn message_entry_count(entries: &[Arc<Committed>]) -> usize {
     let (mut record_count, mut size_bytes) = (0, 0);
     let fitting = entries.iter().take(MESSAGE_ENTRIES_MAX).take_while(|entry| {
@@ -204,7 +204,7 @@ mod tests {
         Position { index: LogIndex(index), controller_epoch: ControllerEpoch(1) }
     }
 
-    /// What was sent, each message of a size that watchers read.
+    /// The events that were sent. Checks that no message is too large for a watcher.
     fn sent(mut receiver: mpsc::Receiver<Message>) -> Vec<Event> {
         let mut events = Vec::new();
         while let Ok(message) = receiver.try_recv() {
