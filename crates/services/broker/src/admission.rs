@@ -1,8 +1,8 @@
-//! When an append may go ahead: room in the journal and the tail, first come first served.
+//! Admission of appends: they wait for room in the journal and the tail, first come, first served.
 //!
-//! Storage never blocks an append, and never exceeds its bounds either; so whoever appends asks for room first. As long as there is
-//! room this costs two loads. When there is none, producers queue up in the order in which they asked (their requests' order on one
-//! connection is the order of their records), and the queue moves as the segment writer makes room.
+//! Storage never blocks an append and never exceeds its limits, so every append asks for room first. While there is room, that costs two
+//! atomic loads. Otherwise appends queue in arrival order, which preserves the order of a connection's batches. The queue moves as the
+//! segment writer frees room.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,14 +18,14 @@ use crate::log_events::LogEvents;
 #[derive(Debug)]
 pub(crate) struct Admission {
     log_dir: Arc<LogDir>,
-    /// Producers in the slow path. While there is any, nobody takes the fast one: that would be overtaking.
+    /// Appends in the slow path. While there are any, new ones skip the fast path so that they cannot overtake.
     queued: AtomicUsize,
     turn: Mutex<()>,
     events: Arc<LogEvents>,
     patience: Duration,
 }
 
-/// Leave to append now. Must be dropped before anything is awaited.
+/// Permission to append now. Drop it before the next `await`.
 #[derive(Debug)]
 pub(crate) struct Permit<'a> {
     _turn: Option<MutexGuard<'a, ()>>,
@@ -41,11 +41,11 @@ impl Admission {
         Self { log_dir, queued: AtomicUsize::new(0), turn: Mutex::new(()), events, patience }
     }
 
-    /// Returns at once, without yielding, while there is room and nobody waits.
+    /// Returns at once, without yielding, if there is room and the queue is empty.
     ///
     /// # Errors
     ///
-    /// [`AppendError::NoRoom`] when the wait outlasted the patience, or the failure of the log directory. Nothing was appended.
+    /// [`AppendError::NoRoom`] if the wait timed out, or the failure of the log directory. Nothing was appended.
     pub(crate) async fn enter(&self) -> Result<Permit<'_>, AppendError> {
         // Checked before leadership: a node that has lost its disk may lose its lease too, and that error would hide the cause.
         if let Some(failure) = self.log_dir.failure() {
@@ -57,13 +57,13 @@ impl Admission {
         self.queued.fetch_add(1, Ordering::AcqRel);
         let queued = Queued(&self.queued);
         let deadline = Instant::now() + self.patience;
-        // Tokio's mutex is fair: turns come in the order of asking, provided that a busy task is not told to yield first.
+        // Tokio's mutex is fair. `unconstrained` keeps a busy task from yielding before it has its place in the queue.
         let turn = timeout_at(deadline, tokio::task::unconstrained(self.turn.lock()))
             .await
             .map_err(|_| AppendError::NoRoom)?;
         loop {
             let room_available = self.events.room_available.notified();
-            // A failed directory never has room again, and a full disk not before somebody frees some; the append says so at once.
+            // Waiting does not help if the directory has failed or the disk is full. Let the append report that at once.
             let is_hopeless = self.events.log_dir_failed() || self.log_dir.disk_space().is_low;
             if is_hopeless || self.log_dir.room() {
                 return Ok(Permit { _turn: Some(turn), _queued: Some(queued) });

@@ -1,11 +1,11 @@
-//! Producing: from a client's bytes to a pending acknowledgement.
+//! The produce path: from a client's bytes to a pending acknowledgement.
 //!
-//! The way is the same for both protocols: check the batch, wait for room if there is none, let the partition stamp and journal it, and
-//! wait for the position that `acks` names. Everything up to the journal happens at the first poll, so calls made one after the other
-//! append in that order even when their acknowledgements overlap.
+//! Both protocols take the same steps: check the batch, wait for room, let the partition stamp and journal it, and wait for the position
+//! that `acks` requires. The first poll fixes a batch's place, so calls append in the order in which they were made, even if their
+//! acknowledgements overlap.
 //!
-//! Only a topic that chooses the codec of its batches (`compression.type` other than `producer`) has batches of other codecs unpacked and
-//! compressed anew; what its producers compress themselves in that codec is stored as it came.
+//! A batch is recompressed only if its topic sets a codec (`compression.type` other than `producer`) and the batch uses a different one.
+//! All other batches are stored as they came.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,18 +23,18 @@ use crate::error::{AckError, AppendError, ProduceError};
 use crate::partition::{AppendRules, Compression, Condition, Partition, Pending};
 use crate::trace::{Stage, Timeline};
 
-/// What a batch may unpack to while it is compressed anew, as a multiple of the largest batch allowed; the memory is the thread's for the
-/// while.
+/// Limit on a batch's decompressed size during recompression, as a multiple of the largest batch allowed. The thread holds that much memory
+/// meanwhile.
 const UNPACKED_RATIO_MAX: usize = 8;
-/// Smaller ones are never refused for it.
+/// Batches that decompress to at most this size never hit that limit.
 const UNPACKED_BYTES_FREE: usize = 16 << 20;
 
-/// A batch that was checked and is what will be stored, but for the fields the log assigns.
+/// A validated batch as it will be stored, except for the fields that the log assigns.
 #[derive(Debug)]
 pub(crate) struct Checked {
     pub(crate) batch: BytesMut,
     pub(crate) produced: Produced,
-    /// Bytes of records that were compressed anew.
+    /// The uncompressed size of the records, if the batch was recompressed.
     pub(crate) recompressed_bytes: Option<usize>,
     pub(crate) timeline: Option<Arc<Timeline>>,
 }
@@ -49,8 +49,8 @@ impl Checked {
     }
 }
 
-/// Checks a batch as the topic's configuration asks, and compresses it anew where the topic chooses the codec. That happens here and
-/// now, on the thread of the producer's connection: the next batch of that producer must not overtake this one.
+/// Validates a batch by the topic's config, and recompresses it if the topic requires another codec. This runs inline on the thread of the
+/// producer's connection, so that the producer's next batch cannot overtake this one.
 ///
 /// # Errors
 ///
@@ -67,7 +67,7 @@ pub(crate) fn check(rules: AppendRules, batch: BytesMut) -> Result<Checked, Appe
     }
 }
 
-/// Appends one batch; what is returned waits for the acknowledgement.
+/// Appends one batch. The returned [`Pending`] waits for its acknowledgement.
 ///
 /// # Errors
 ///
@@ -83,7 +83,7 @@ pub(crate) async fn append(
     partition.append(checked.batch, &checked.produced, acks, condition, checked.timeline)
 }
 
-/// Waits for the acknowledgement, as long as the producer does.
+/// Waits at most `wait` for the acknowledgement.
 pub(crate) async fn acknowledged(
     pending: Pending,
     wait: Duration,
@@ -139,7 +139,7 @@ mod tests {
         AppendRules { compression, ..crate::bench::RULES }
     }
 
-    /// Of three records, which together hold the value.
+    /// A batch with `value` split over three records.
     fn batch(codec: CompressionType, sequence: i32, value: &[u8]) -> BytesMut {
         let mut builder =
             BatchBuilder::new(codec).producer(ProducerId(1), ProducerEpoch(0), Sequence(sequence));
@@ -203,7 +203,7 @@ mod tests {
         let malformed = |codec| {
             let mut sent = batch(codec, 0, b"value");
             sent[61] = 0x7f;
-            // Which also makes the checksum right.
+            // This also recomputes the checksum.
             thalweg_record::stamp_log_append_time(&mut sent, Timestamp(1_000));
             sent
         };

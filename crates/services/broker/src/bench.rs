@@ -1,4 +1,4 @@
-//! What the broker's own tests are built on: a partition over a real log directory in a temporary place.
+//! The fixture of the broker's unit tests: partitions in a real, temporary log directory.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ use thalweg_types::{
 use crate::log_events::LogEvents;
 use crate::partition::{AppendRules, Hub, Lease, Partition};
 
-/// What topics of tests ask of every batch.
+/// The append rules of test topics.
 pub(crate) const RULES: AppendRules = AppendRules {
     batch_bytes_max: 1 << 20,
     keys_required: false,
@@ -39,17 +39,17 @@ pub(crate) struct Bench {
 }
 
 impl Bench {
-    /// Nothing is flushed or written behind but by the test's own steps.
+    /// Without background threads: the test itself flushes and writes the segments.
     pub(crate) fn stepped() -> Self {
         Self::open(false)
     }
 
-    /// The log directory's own threads flush and write behind.
+    /// With the log directory's own threads for flushing and segment writes.
     pub(crate) fn running() -> Self {
         Self::open(true)
     }
 
-    /// The same directory as after a restart. The old one must have been shut down.
+    /// Reopens the directory, as after a restart. The old `LogDir` must have been shut down.
     pub(crate) fn reopen(self) -> Self {
         let Self { hub, log_dir, events, place } = self;
         drop((hub, log_dir, events));
@@ -78,24 +78,24 @@ impl Bench {
         Self { hub: hub(Arc::new(SystemClock::new())), log_dir, events, place }
     }
 
-    /// Of a broker that has not heard of its controller for a moment.
+    /// The broker has not heard from its controller recently, so its lease is in doubt.
     pub(crate) fn in_doubt(self) -> Self {
         let lease = Lease::new(Duration::MAX, Duration::ZERO);
         lease.confirm(Moment(0));
         Self { hub: hub_with(lease, Arc::new(SystemClock::new())), ..self }
     }
 
-    /// Its partitions and streams go by this clock.
+    /// Partitions and streams use this clock.
     pub(crate) fn with_clock(self, clock: Arc<dyn Clock>) -> Self {
         Self { hub: hub(clock), ..self }
     }
 
-    /// The one partition, without a role, known to the flush events; created if it is not there.
+    /// Partition 0, without a role, registered for flush events. Creates its log if there is none.
     pub(crate) fn partition(&self) -> Arc<Partition> {
         self.partition_at(0)
     }
 
-    /// The same as another partition of the topic.
+    /// Like [`Self::partition`], for any partition of the topic.
     pub(crate) fn partition_at(&self, index: i32) -> Arc<Partition> {
         let topic_id = TopicId(Uuid::from_bytes([7; 16]));
         let name = TopicPartition {
@@ -127,7 +127,7 @@ impl Bench {
     }
 }
 
-/// Of node 1, which never loses its controller.
+/// The hub of node 1, with a lease that never ends.
 fn hub(clock: Arc<dyn Clock>) -> Arc<Hub> {
     let lease = Lease::new(Duration::MAX, Duration::MAX);
     lease.confirm(Moment(u64::MAX / 2));
@@ -161,28 +161,28 @@ pub(crate) fn take_over(partition: &Partition, registration: &Registration) {
     partition.handle_metadata(&metadata, false, partition.log().config(), RULES).unwrap();
 }
 
-/// Node 1 leads alone from now on.
+/// Makes node 1 the leader and only replica.
 pub(crate) fn lead(partition: &Partition, epoch: i32) {
     let registration = Registration { replicas: vec![NodeId(1)], ..led_by(1, epoch) };
     take_over(partition, &registration);
 }
 
-/// Another node leads from now on.
+/// Makes another node the leader.
 pub(crate) fn follow(partition: &Partition, leader: i32, epoch: i32) {
     take_over(partition, &led_by(leader, epoch));
 }
 
-/// What the checks say of a sound batch of any size.
+/// The result of validating a correct batch of any size.
 pub(crate) fn checked(batch: &[u8]) -> Produced {
     check_produced(batch, &ProduceLimits { batch_bytes_max: usize::MAX }).unwrap()
 }
 
-/// A batch of so many small records.
+/// A batch of `records` small records.
 pub(crate) fn batch(records: usize) -> BytesMut {
     filled(BatchBuilder::new(CompressionType::None), records)
 }
 
-/// The same from an idempotent producer.
+/// Like [`batch`], from an idempotent producer.
 pub(crate) fn idempotent_batch(producer: i64, sequence: i32, records: usize) -> BytesMut {
     let builder = BatchBuilder::new(CompressionType::None).producer(
         ProducerId(producer),
@@ -200,7 +200,7 @@ fn filled(mut builder: BatchBuilder, records: usize) -> BytesMut {
     builder.finish().unwrap()
 }
 
-/// Topics with so many partitions each, led by node 1, which lives; node 2 is another replica and does not.
+/// An image with these topics and partition counts. Node 1 is live and leads; node 2 is the other replica and is not live.
 pub(crate) fn image(topics: &[(&str, i32)]) -> Image {
     let registered = Node {
         node_id: NodeId(1),

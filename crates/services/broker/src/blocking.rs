@@ -1,13 +1,13 @@
-//! Work that waits for the disk, where it holds up nobody else: on threads of its own.
+//! Runs work that blocks on the disk on separate threads, so that it does not stall the runtime.
 //!
-//! In a simulation of whole services nothing may happen beside one thread; there it is a task, which begins after as long as a disk may take.
+//! A simulation of whole services must stay on one thread. There the work runs as a task, after a delay that stands for the disk.
 
 use std::time::Duration;
 
 use thalweg_env::simulation;
 use tokio::task::JoinHandle;
 
-/// In a simulation, the longest that work waits for the disk.
+/// The longest simulated disk delay.
 const SIMULATED_MS_MAX: u64 = 4;
 
 /// Starts work that may block.
@@ -24,7 +24,7 @@ pub(crate) fn spawn_blocking<T: Send + 'static>(
     })
 }
 
-/// Does it. A panic there is a panic here.
+/// Runs work that may block, and waits for it. A panic propagates to the caller.
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     spawn_blocking(work)
         .await

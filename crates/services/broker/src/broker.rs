@@ -1,10 +1,10 @@
-//! The broker itself: what the protocols call, and the tasks that keep it in step with the cluster.
+//! The broker: the methods that both protocols call, and the tasks that keep it in step with the cluster.
 //!
 //! ```text
 //!  Kafka listener ─┐                        ┌─► admission ─► partition ─► log (journal, tail, segments)
 //!                  ├─► Broker ── image ─────┤
 //!  gateway port  ──┘      ▲                 └─► fetch ◄── woken by the partition when its positions move
-//!                         └── feed of committed facts ── reconciler ─► partitions hosted
+//!                         └── feed of metadata records ─ reconciler ─► partitions hosted
 //! ```
 
 use std::cmp::Ordering;
@@ -66,17 +66,17 @@ pub enum TopicRef<'a> {
     Id(TopicId),
 }
 
-/// A partition, and the caller's turn at it if it had to be waited for: keep this until the batch is appended, and no longer.
+/// A partition, and the caller's place in its queue if it had to wait. Hold it until the batch is appended, and no longer.
 #[derive(Debug)]
 pub struct Awaited<'a> {
     pub partition: Arc<Partition>,
     _place: Option<Place<'a>>,
 }
 
-/// What this broker has of a partition that exists.
+/// The local replica of a partition that exists, or why there is none.
 type Found = Result<Arc<Partition>, Unknown>;
 
-/// How long a topic that was just created may take to be served here before the request that created it is answered anyway.
+/// How long a request that created a topic waits for this broker to serve it. After that the request is answered anyway.
 const HOSTED_WAIT: Duration = Duration::from_secs(5);
 
 impl Broker {
@@ -111,12 +111,12 @@ impl Broker {
         self.replication.clone()
     }
 
-    /// Why nothing is acknowledged any more, if that is so.
+    /// The failure of the log directory, if any. After one, nothing is acknowledged.
     pub fn log_dir_failure(&self) -> Option<&DirFailed> {
         self.log_dir.failure()
     }
 
-    /// What to answer the creator of a topic, or of partitions, that this broker has failed to host.
+    /// The error for the creator of a topic or of partitions, if this broker has failed to host them.
     pub fn hosting_failure(&self, topic: &str) -> Option<Error> {
         let reason = self.hosted.unhosted_topics().remove(&self.image().topic(topic)?.id)?;
         let message = format!("the topic exists, but broker {} {reason}", self.node_id);
@@ -130,7 +130,7 @@ impl Broker {
     ///
     /// # Errors
     ///
-    /// Whether the topic is unknown altogether, or its partition is led by another node.
+    /// The topic or partition does not exist, or is not hosted here.
     pub fn partition(
         &self,
         topic: &TopicRef<'_>,
@@ -139,8 +139,8 @@ impl Broker {
         self.look_up(topic, partition)?.1
     }
 
-    /// The same, but a new partition that is to be led here is waited for, within bounds. Calls for one partition return in the order of
-    /// their first polls.
+    /// Like [`Broker::partition`], but waits a limited time for a new partition that this broker is to lead. Calls for one partition return
+    /// in the order of their first polls.
     ///
     /// # Errors
     ///
@@ -190,7 +190,7 @@ impl Broker {
         Ok((id, self.hosted.get(id).ok_or_else(absent)))
     }
 
-    /// Live brokers in a reader's rack, when this one stands elsewhere and readers are to go by racks.
+    /// The live brokers in a reader's rack. Empty if this broker is in that rack, or if reading by rack is off.
     pub(crate) fn nearer_than_here(&self, rack: &str) -> Vec<NodeId> {
         let here = self.options.rack.as_deref();
         if rack.is_empty() || here == Some(rack) || !self.session.hub.configs().reads_by_rack {
@@ -201,8 +201,8 @@ impl Broker {
         there.map(|node| node.id).collect()
     }
 
-    /// Appends one batch, exactly as the producer built it but for the fields the log assigns. Appended before the first `await`
-    /// that waits, so that calls made in order append in order. A transactional batch needs [`Broker::submit`].
+    /// Appends one batch. The first poll fixes its place, so calls made in order append in order. A transactional batch needs
+    /// [`Broker::submit`].
     ///
     /// # Errors
     ///
@@ -216,7 +216,7 @@ impl Broker {
         self.append_if(partition, batch, acks, None).await
     }
 
-    /// The same, if the condition holds where the log ends then.
+    /// Like [`Broker::append`], but only if `condition` holds at the end of the log.
     ///
     /// # Errors
     ///
@@ -256,7 +256,7 @@ impl Broker {
         Ok(checked.traced(timeline))
     }
 
-    /// Waits for what is below the condition's end to be committed, if the condition holds now. Appends nothing.
+    /// Checks the condition now and appends nothing. The result waits until the log is committed up to the condition's end.
     pub(crate) fn check_condition(
         &self,
         partition: &Partition,
@@ -267,13 +267,13 @@ impl Broker {
         partition.check(&condition)
     }
 
-    /// Nodes append to the audit log like producers, so its clients are refused where they come in.
+    /// Nodes append to the audit log as ordinary producers, so clients must be refused at the listeners.
     pub(crate) fn is_audit_topic(&self, name: &TopicName) -> bool {
         name.as_str() == AUDIT_TOPIC && self.image().is_audit_topic(AUDIT_TOPIC)
     }
 
-    /// Coordinators write to internal topics and nobody else does. That the assignment is in force is only the second line of defence: the
-    /// first is the condition itself, under the partition's lock.
+    /// Only coordinators may write to internal topics. The check of the coordinator epoch here is the second line of defence. The first is
+    /// the condition itself, which is checked under the partition's lock.
     pub(crate) fn check_author(
         &self,
         partition: &Partition,
@@ -326,12 +326,13 @@ impl Broker {
         acknowledged
     }
 
-    /// Reads, for who answers with at most a few megabytes and in a bounded number of calls; see [`crate::fetch`].
+    /// Fetches without a memory budget, for callers that limit both the size (a few megabytes) and the number of their calls. See
+    /// [`crate::fetch`].
     pub async fn fetch(&self, call: &FetchCall) -> Vec<Result<Fetched, FetchError>> {
         self.fetch_within(call, None).await
     }
 
-    /// Reads, counting what is not sent yet in `memory`.
+    /// Fetches, and charges the records to `memory` until they are sent.
     pub(crate) async fn fetch_within(
         &self,
         call: &FetchCall,
@@ -345,12 +346,12 @@ impl Broker {
         fetched
     }
 
-    /// A producer id nobody else has or had.
+    /// A producer id that was never handed out before.
     pub async fn new_producer_id(&self) -> Result<ProducerId, Error> {
         self.producer_ids.next(&self.controller, self.node_id, self.broker_epoch).await
     }
 
-    /// Waits, within bounds, until the facts up to `index` have been taken over by this broker's partitions, and new logs exist.
+    /// Waits a limited time until this broker's partitions have applied the metadata up to `index` and all new logs exist.
     pub async fn served(&self, index: LogIndex) {
         let backlog = &self.hosted.backlog;
         let served = backlog.until(|| self.served_index() >= index && !backlog.has_uncreated());
@@ -359,7 +360,7 @@ impl Broker {
         }
     }
 
-    /// How far this broker's partitions go by the metadata.
+    /// The metadata index that this broker's partitions have applied.
     pub(crate) fn served_index(&self) -> LogIndex {
         *self.tasks.reconciled().borrow()
     }

@@ -1,4 +1,4 @@
-//! Configs as this broker sees them: those of topics as they hold here, of groups, its own, and the defaults of all brokers.
+//! Describes configs as this broker resolves them: those of topics, of groups, of this broker, and the defaults of all brokers.
 
 use thalweg_metadata_core::ConfigTarget;
 use thalweg_metadata_core::config::{
@@ -8,7 +8,7 @@ use thalweg_types::{ErrorCode, NodeId, TopicName};
 
 use crate::broker::Broker;
 
-/// Whose configs this broker cannot tell.
+/// Why this broker cannot describe a resource's configs.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DescribeConfigsError {
     #[error("topic {0} does not exist")]
@@ -66,8 +66,8 @@ impl Broker {
     }
 }
 
-/// What the settings file says, and what only the running broker knows of itself.
+/// Adds `log.dirs`, which only the running broker knows, to the configs from the settings.
 pub(crate) fn own_configs(configs: StaticConfigs, log_dir: &std::path::Path) -> StaticConfigs {
-    // A path can be longer than configs may be; it is left out then.
+    // A path that is too long for a config value is left out.
     configs.clone().with("log.dirs", log_dir.display().to_string()).unwrap_or(configs)
 }

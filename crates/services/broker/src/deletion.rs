@@ -1,7 +1,7 @@
-//! DeleteRecords: log starts move up to the offsets asked for; the segments below them go with the next retention.
+//! DeleteRecords: moves log start offsets up. The next retention run deletes the segments below them.
 //!
-//! An answer means that the records do not come back: not after a crash, and not with another leader. So it waits for the flush here, and for
-//! every other replica that lives. The log start never passes an undecided transaction, so it waits for those first.
+//! A successful response means that the records cannot reappear, neither after a crash nor under another leader. So the call waits for the
+//! local flush and for every other live replica. The log start never passes an undecided transaction, so the call waits for those first.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::error::DeleteRecordsError;
 use crate::partition::Partition;
 use crate::{Broker, TopicRef};
 
-/// What was found of a partition, and the first offset in it that is to stay; [`Offset::NONE`] asks for everything committed to go.
+/// The first offset to keep, and the result of looking up its partition. [`Offset::NONE`] deletes everything committed.
 pub(crate) type Wanted = (Offset, Result<Arc<Partition>, DeleteRecordsError>);
 
 /// The partition, unless it belongs to the audit log.
@@ -32,8 +32,8 @@ pub(crate) fn find(
     }
 }
 
-/// The log start of each partition, in their order, once it is durable on all live replicas. Transactions and other
-/// replicas are waited for no longer than `wait`.
+/// Returns each partition's log start, in request order, once it is durable on all live replicas. Waits at most `wait` for transactions and
+/// other replicas.
 pub(crate) async fn delete_records(
     log_dir: &Arc<LogDir>,
     wanted: Vec<Wanted>,
@@ -45,7 +45,7 @@ pub(crate) async fn delete_records(
     let finished = deleted.into_iter().zip(partitions).map(|(here, partition)| async move {
         let (partition, log_start) = match (here, partition) {
             (Err(DeleteRecordsError::Unstable { to, .. }), Some(partition)) => {
-                // If the time runs out, the second attempt says where the partition stands.
+                // After a timeout, the second attempt reports which transaction is still open.
                 let _ = timeout_at(end, partition.stable_up_to(to)).await;
                 delete_here(log_dir, vec![(to, Ok(partition))]).await.remove(0)?
             }
@@ -145,7 +145,7 @@ mod tests {
 
         assert_eq!(delete(&bench, &partition, 2).await, Ok(Offset(2)));
 
-        // What is left is the journal's own note of the flush.
+        // Only the journal's own record of the flush is still unflushed.
         assert!(bench.log_dir.step_flush().unwrap());
         assert!(!bench.log_dir.step_flush().unwrap());
     }
@@ -176,7 +176,7 @@ mod tests {
         assert_eq!(partition.log().offsets().log_start(), Offset(0));
     }
 
-    /// Its leader may be replaced by a replica that has the records.
+    /// The leader may be replaced by a replica that still has the records.
     #[tokio::test]
     async fn a_deletion_that_not_everybody_has_made_is_in_doubt() {
         let bench = Bench::stepped();

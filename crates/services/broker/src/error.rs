@@ -1,4 +1,4 @@
-//! What can go wrong with a request at a broker: one type per condition, one enum per operation, and the error code of each.
+//! The broker's errors: one type per condition, one enum per operation, and the error code of each.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use thalweg_types::{CoordinatorEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, Ou
 
 use crate::record_errors::InvalidRecords;
 
-/// This broker cannot serve the partition as its leader in the epoch the caller means.
+/// This broker cannot serve the partition as its leader in the caller's epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NotLeading {
     #[error("not the leader: the leader is node {leader} in epoch {epoch}")]
@@ -26,12 +26,12 @@ pub enum NotLeading {
     ShuttingDown,
 }
 
-/// A new leader does not know yet how far its predecessors had committed (R3): what it would say of the end may be behind what they said.
+/// A new leader does not know yet how far earlier leaders had committed (R3). The end offset that it would report may be lower than theirs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the new leader's high watermark has not caught up yet; retry")]
 pub struct NotCurrent;
 
-/// The partition a request names is not to be found here.
+/// The requested partition is not available on this broker.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Unknown {
     #[error("the topic or partition does not exist")]
@@ -42,7 +42,7 @@ pub enum Unknown {
         "the partition is not hosted on this broker: the leader is node {leader} in epoch {epoch}"
     )]
     Elsewhere { leader: NodeId, epoch: LeaderEpoch },
-    /// It should be led here; with the reason why it is not.
+    /// This broker should lead it, but does not host it, for the given reason.
     #[error("{0}")]
     Unhosted(Arc<str>),
     /// It was not looked up, because the client may not read the topic.
@@ -50,7 +50,7 @@ pub enum Unknown {
     Withheld(ErrorCode),
 }
 
-/// The log is not where the author of an append believes it to be, or not the author's to write. Nothing was appended.
+/// The condition of an append does not hold, or its author may not write to this log. Nothing was appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ConditionError {
     #[error("the log ends at {end}, not at {expected}")]
@@ -87,7 +87,7 @@ pub enum TransactionError {
     /// It would overtake a batch that still waits to be verified or to be sent again.
     #[error(transparent)]
     Order(#[from] ProducerError),
-    /// The coordinator did not vouch for the transaction. `code` is the one for the producer.
+    /// The coordinator did not verify the transaction. `code` is returned to the producer.
     #[error("{reason}")]
     Unverified { code: ErrorCode, reason: Arc<str> },
     #[error("the producer's previous batch was refused: {reason}")]
@@ -115,7 +115,7 @@ pub enum AckError {
     NotEnoughReplicas,
 }
 
-/// Nothing was appended; but for a log directory that failed in the middle of it, of which nobody knows ([`ProduceError::outcome`]).
+/// Nothing was appended, unless the log directory failed during the write. Then the outcome is unknown ([`ProduceError::outcome`]).
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
     #[error(transparent)]
@@ -150,7 +150,7 @@ pub enum AppendError {
 /// A produce that did not end in an acknowledgement.
 #[derive(Debug, thiserror::Error)]
 pub enum ProduceError {
-    /// Refused: definitely nothing was appended.
+    /// Refused: nothing was appended, with the one exception that [`AppendError`] names.
     #[error(transparent)]
     Refused(#[from] AppendError),
     /// Appended, but not acknowledged: it may be committed later or lost.
@@ -158,7 +158,7 @@ pub enum ProduceError {
     Unacknowledged(#[from] AckError),
 }
 
-/// Nothing can be read.
+/// Why a partition cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
     #[error(transparent)]
@@ -178,7 +178,7 @@ pub enum FetchError {
     Log(#[from] thalweg_storage::ReadError),
 }
 
-/// The log start did not move; or not on every replica, which [`DeleteRecordsError::outcome`] tells apart.
+/// The log start did not move, or did not move on every replica. [`DeleteRecordsError::outcome`] tells these apart.
 #[derive(Debug, thiserror::Error)]
 pub enum DeleteRecordsError {
     #[error(transparent)]
@@ -261,8 +261,8 @@ impl ConditionError {
 }
 
 impl TransactionError {
-    /// A verifier's error as the producer hears it. Every client repeats a batch after NOT_ENOUGH_REPLICAS and takes it for definite;
-    /// neither holds for a coordinator's codes, such as CONCURRENT_TRANSACTIONS.
+    /// Maps a verifier's error to a code for the producer. Every client treats NOT_ENOUGH_REPLICAS as definite and retries the batch.
+    /// Neither is true of a coordinator's codes, such as CONCURRENT_TRANSACTIONS.
     pub(crate) fn unverified(error: &Error) -> Self {
         let code = match error.code {
             _ if error.retriable => ErrorCode::NotEnoughReplicas,
@@ -332,7 +332,7 @@ impl ProduceError {
         matches!(self, Self::Refused(AppendError::Log(Log::NoSpace { .. })))
     }
 
-    /// The records for which it was refused, if it names any.
+    /// The records that caused the refusal, if the error names any.
     pub fn record_errors(&self) -> &[RecordError] {
         match self {
             Self::Refused(AppendError::Records(invalid)) => &invalid.records,
@@ -365,7 +365,7 @@ impl ProduceError {
 }
 
 impl FetchError {
-    /// Whether what was to be read is damaged.
+    /// Whether the read hit damaged records.
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Log(thalweg_storage::ReadError::Corrupt { .. }))
     }

@@ -1,15 +1,14 @@
-//! Reading: fetch with long poll, and looking up offsets.
+//! The read path: fetch with long poll, and offset look-ups.
 //!
-//! A fetch looks at its partitions; if what it finds is enough, or wrong, it answers. Otherwise it registers with every partition,
-//! looks again (so that nothing that came in between is missed) and sleeps until one of them moves or the wait is over. Nobody polls.
+//! A fetch scans its partitions, and responds if it finds enough bytes or an error. Otherwise it registers with every partition, scans
+//! again so that it misses no change in between, and sleeps until a partition changes or the wait ends. Nothing polls.
 //!
-//! A leader may know a follower that is nearer to the reader, and name it (KIP-392); a follower answers who allows it to.
+//! A leader may redirect the reader to a follower in the reader's rack (KIP-392). A follower serves only readers that allow it.
 //!
-//! What a reader may see ends at the high watermark, or at the last stable offset for `read_committed`. Batches still in memory are
-//! handed out as they came in. Older ones are read from their segment: at once when little is asked and cached, otherwise on blocking
-//! threads, several partitions at a time, so that a slow disk holds up nobody else; their checksums are verified on the way (D2).
-//! The empty batches that compaction leaves are skipped. A `read_committed` reader also gets the aborted transactions of exactly the
-//! batches that it is sent.
+//! A reader sees records up to the high watermark, or up to the last stable offset with `read_committed`. Batches still in memory are sent
+//! as they came in. Older ones are read from their segment, and their checksums are verified (D2). Small reads that are cached happen
+//! inline. Others run on blocking threads, several partitions at a time, so that a slow disk stalls no other request. The empty batches
+//! that compaction leaves are skipped. A `read_committed` reader also gets the aborted transactions of exactly the batches that it is sent.
 
 use std::sync::Arc;
 
@@ -27,15 +26,14 @@ use crate::partition::{Partition, View};
 pub use thalweg_kafka::fetch::FetchMemory;
 use thalweg_kafka::fetch::Lease;
 
-/// Reads of one fetch that wait for the disk at the same time. A disk is quicker at several; more would take threads from others.
+/// Most concurrent disk reads of one fetch. A disk is faster with several, but more would take threads from other requests.
 const READS_MAX: usize = 8;
 
 /// A fetch whose partitions have been looked up on this broker.
 #[derive(Debug)]
 pub struct FetchCall {
     pub partitions: Vec<FetchPartition>,
-    /// Index of the partition that is looked at first, the others following in their order and then from the start: who comes late may
-    /// find that `max_bytes` are used up.
+    /// Index of the partition to scan first. The scan wraps around, and later partitions may find `max_bytes` used up.
     pub first: usize,
     pub bounds: Bounds,
     pub replicas: Replicas,
@@ -44,9 +42,9 @@ pub struct FetchCall {
 /// Which replicas may answer a reader (KIP-392).
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Replicas {
-    /// Not the leader only.
+    /// Whether a follower may serve the fetch.
     pub followers_too: bool,
-    /// Brokers that the leader sends the reader to, where they are in sync and have what it asks for.
+    /// Brokers to which the leader redirects the reader, if they are in sync and have the requested offset.
     pub preferred: Vec<NodeId>,
 }
 
@@ -57,29 +55,28 @@ pub struct FetchPartition {
     pub wanted: Wanted,
 }
 
-/// What one look found, its segment ranges not yet read.
+/// The result of scanning one partition. Segment ranges are not read yet.
 enum Found {
     Slice { view: View, slice: ReadSlice },
     Nothing { view: View },
     Elsewhere { view: View, node: NodeId },
 }
 
-/// One look at all partitions of a fetch, in the order of looking.
+/// The result of scanning all partitions of a fetch, in scan order.
 struct Look {
     found: Vec<Result<Found, FetchError>>,
     bytes: usize,
-    /// A partition cannot be read, or is to be read elsewhere.
+    /// A partition has an error or a redirect, so the fetch must not wait.
     is_final: bool,
 }
 
-/// Keeps a reader registered with its partitions, and takes it back however the fetch ends.
+/// Keeps a reader registered with its partitions until it is dropped.
 struct Registration<'a> {
     partitions: &'a [FetchPartition],
     reader: Arc<Notify>,
 }
 
-/// Answers a fetch: one result per partition asked, in the order asked. Its records are counted in `memory`, if given, until they have
-/// been sent.
+/// Serves a fetch: one result for each partition, in request order. The records are charged to `memory`, if given, until they are sent.
 pub async fn fetch(
     call: &FetchCall,
     memory: Option<&FetchMemory>,
@@ -95,7 +92,7 @@ pub async fn fetch(
 ///
 /// # Errors
 ///
-/// As a fetch of the partition, never out of range; and [`NotCurrent`] while a new leader does not know the end.
+/// The errors of a fetch, except for out of range. Also [`NotCurrent`], while a new leader does not know the high watermark.
 pub async fn list_offset(
     partition: &Arc<Partition>,
     query: OffsetQuery,
@@ -128,7 +125,7 @@ pub async fn list_offset(
     }))
 }
 
-/// Compaction may overtake a read, and then nobody can tell which of its batches were aborted. That is no fault for a reader to hear of.
+/// Retries once if compaction overtook the read, because its aborted transactions are then unknown. That is not the reader's error.
 async fn answer(
     call: &FetchCall,
     memory: Option<&FetchMemory>,
@@ -171,7 +168,7 @@ async fn load_all(
     answer
 }
 
-/// Cuts what was found down to what memory allows, and takes that memory before anything is read.
+/// Shrinks the result to what the memory budget allows, and reserves that memory before anything is read.
 async fn fit_into(memory: &FetchMemory, call: &FetchCall, mut found: Look) -> (Look, Lease) {
     let allowance = memory.allowance();
     if found.bytes > allowance {
@@ -181,14 +178,14 @@ async fn fit_into(memory: &FetchMemory, call: &FetchCall, mut found: Look) -> (L
     if let Some(lease) = memory.try_take(bytes) {
         return (found, lease);
     }
-    // Batches that were found in the tail would stay in memory, uncounted, for as long as this waits.
+    // Drop the scan before waiting: it would keep batches of the tail in memory, outside the budget.
     let max_bytes = found.bytes.min(call.bounds.max_bytes);
     drop(found);
     let lease = memory.take(bytes).await;
     (look(call, max_bytes), lease)
 }
 
-/// By how much the first batch on disk is larger than was counted for it: it is sent whole, whatever the limits.
+/// The bytes by which the first batch on disk exceeds what was counted for it. That batch is sent whole, whatever the limits.
 async fn first_batch_excess(call: &FetchCall, look: &Look) -> usize {
     let first = call.in_order().zip(&look.found).find_map(|(wanted, found)| match found {
         Ok(Found::Slice { slice, .. }) => {
@@ -197,7 +194,7 @@ async fn first_batch_excess(call: &FetchCall, look: &Look) -> usize {
         _ => None,
     });
     let Some((partition, Chunk::File(range), counted)) = first else { return 0 };
-    // Readers with the usual limit, about that of a batch, are spared the extra read.
+    // Skip the extra read for readers with the usual limit, which is about the size of the largest batch.
     if counted >= partition.rules().batch_bytes_max / 4 * 3 {
         return 0;
     }
@@ -275,7 +272,7 @@ fn look_at(
     Ok(Found::Slice { view, slice })
 }
 
-/// What the partition at `at` has in memory. What it has elsewhere is added to `on_disk`.
+/// Takes the batches of the partition at `at` that are in memory or cached, and adds the other ranges to `on_disk`.
 fn load(
     at: usize,
     found: Found,
@@ -311,7 +308,7 @@ fn load(
     })
 }
 
-/// Waits for the disk, and puts what it gives where it belongs. A slice has one range at most, and then nothing else.
+/// Reads the ranges from disk into their partitions' results. A slice with a file range has no other chunk, so the order is kept.
 async fn read(
     call: &FetchCall,
     on_disk: Vec<(usize, FileRange)>,
@@ -331,7 +328,7 @@ async fn read(
     }
 }
 
-/// Without its aborted transactions, a partition's batches must not be sent.
+/// Adds the aborted transactions. A partition for which that fails returns the error and no batches.
 async fn add_aborted(call: &FetchCall, answer: &mut [Result<Fetched, FetchError>]) {
     let mut on_disk = Vec::new();
     for (at, (wanted, result)) in call.in_order().zip(answer.iter_mut()).enumerate() {
@@ -365,13 +362,13 @@ fn readable_end(view: &View, isolation: IsolationLevel) -> Offset {
 }
 
 impl FetchCall {
-    /// The partitions in the order of looking.
+    /// The partitions in scan order.
     fn in_order(&self) -> impl Iterator<Item = &FetchPartition> {
         let (late, early) = self.partitions.split_at(self.first());
         early.iter().chain(late)
     }
 
-    /// Of the partition at this place in the order of looking.
+    /// The log of the partition at this position in scan order.
     fn log_at(&self, at: usize) -> Option<Arc<Log>> {
         Some(Arc::clone(self.in_order().nth(at)?.target.as_ref().ok()?.log()))
     }
@@ -382,7 +379,7 @@ impl FetchCall {
 }
 
 impl Look {
-    /// An error is told at once, as Kafka does: the reader should not wait to learn that it is lost. Nor that it should be elsewhere.
+    /// Whether to respond now. As in Kafka, an error or a redirect is returned without waiting.
     fn answers(&self, call: &FetchCall) -> bool {
         self.is_final
             || self.bytes >= call.bounds.min_bytes

@@ -1,11 +1,10 @@
 //! The partitions hosted here, kept in step with the metadata image.
 //!
-//! Reconciling compares what the image says with what is on disk and makes the second follow the first: missing logs are created,
-//! roles and configs taken over. It runs on a thread of its own, since creating logs touches the disk. Data is never deleted because
-//! it is absent from the image (C5): only a committed deletion of that very topic id does that, or a committed reassignment after which the
-//! replica belongs elsewhere (R15).
+//! The reconciler makes the disk follow the image: it creates missing logs and applies roles and configs. It runs on a blocking thread,
+//! because creating logs touches the disk. A log is never deleted only because the image lacks it (C5). That takes a committed deletion of
+//! its topic id, or a committed reassignment that moves the replica away (R15).
 //!
-//! Logs are created in steps of some hundred, with further changes taken over in between: what exists is served meanwhile.
+//! Logs are created a few hundred at a time, and further changes are applied between these steps. Existing logs are served meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -29,7 +28,7 @@ mod registration;
 
 pub(crate) use backlog::{Backlog, Place};
 
-/// Logs created in one step: enough to share their syncs, few enough that a change of leaders does not wait for long.
+/// Logs created in one step: enough to share their syncs, and few enough not to delay a change of leader for long.
 const CREATED_TOGETHER_MAX: usize = 500;
 
 /// Every partition this broker has a replica of.
@@ -39,7 +38,7 @@ pub(crate) struct Hosted {
     pub(crate) backlog: Backlog,
 }
 
-/// Takes one image after the other and makes the hosted partitions follow.
+/// Applies each metadata image in turn to the hosted partitions.
 #[derive(Debug)]
 pub(crate) struct Reconciler {
     node_id: NodeId,
@@ -49,14 +48,14 @@ pub(crate) struct Reconciler {
     settings: StaticConfigs,
 }
 
-/// How many partitions are hosted, and how many of them led.
+/// How many partitions this broker hosts, and how many of them it leads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct HostedCount {
     pub(crate) partitions: usize,
     pub(crate) leaders: usize,
 }
 
-/// Why a partition that belongs here is not served. It is tried again a little later.
+/// Why a partition assigned to this broker is not served. Hosting it is retried shortly.
 #[derive(Debug, thiserror::Error)]
 enum HostingError {
     #[error(transparent)]
@@ -79,8 +78,8 @@ impl Hosted {
         self.partitions.read().values().cloned().collect()
     }
 
-    /// For each topic of which a partition could not be hosted at all, the reason of the first. One that only waits for room to begin its
-    /// leader epoch does not count.
+    /// The first failure of each topic with a partition that could not be hosted. A partition that only waits for room to begin its leader
+    /// epoch does not count.
     pub(crate) fn unhosted_topics(&self) -> BTreeMap<TopicId, Arc<str>> {
         let unhosted =
             self.backlog.failures().into_iter().filter(|(id, _)| self.get(*id).is_none());
@@ -93,7 +92,7 @@ impl Hosted {
         HostedCount { partitions: all.len(), leaders }
     }
 
-    /// Adds a partition that nobody finds before `prepare` has given it its role.
+    /// Adds a partition. No look-up finds it before `prepare` has given it its role.
     pub(crate) fn insert<T>(&self, partition: &Arc<Partition>, prepare: impl FnOnce() -> T) -> T {
         let mut partitions = self.partitions.write();
         partitions.insert(partition.id(), Arc::clone(partition));
@@ -124,8 +123,7 @@ impl Reconciler {
         Self { node_id: hub.me().node, hub, log_dir, hosted, settings }
     }
 
-    /// Makes the hosted partitions follow the whole of `image`. What fails is logged and tried again with the next change; the rest
-    /// goes on.
+    /// Applies the whole `image` to the hosted partitions. A failure is logged and retried later, and does not stop the other partitions.
     pub(crate) fn follow(&self, image: &Image) {
         self.hosted.backlog.retain(|id| image.partition_by_id(*id).is_some());
         self.configure(image);
@@ -141,12 +139,12 @@ impl Reconciler {
         self.log_dir.configure_scrubber(scrub_config(&maintenance));
     }
 
-    /// Whether some partition that belongs here is not served.
+    /// Whether hosting has failed for any partition assigned to this broker.
     pub(crate) fn has_failed(&self) -> bool {
         !self.hosted.backlog.failed_topics().is_empty()
     }
 
-    /// Tries again what failed.
+    /// Retries the topics with a failed partition.
     pub(crate) fn retry(&self, image: &Image) {
         let failed = self.hosted.backlog.failed_topics();
         for topic in failed.iter().filter_map(|id| image.topic_by_id(*id)) {
@@ -154,8 +152,8 @@ impl Reconciler {
         }
     }
 
-    /// Makes the hosted partitions follow the facts that led to `image`. Looks only at topics that the facts name, or else every new
-    /// topic would cost a look at all others.
+    /// Applies the records that led to `image`. Visits only the topics that they affect, or else each new topic would cost a pass over all
+    /// others.
     pub(crate) fn follow_records(&self, image: &Image, records: &[Record]) {
         for record in records {
             if let Record::TopicDeleted { topic_id } = record {
@@ -184,7 +182,7 @@ impl Reconciler {
         }
     }
 
-    /// What becomes of another node concerns the partitions that have a replica on it: their leaders go by who lives.
+    /// Adds the topics with a replica on a node whose state has changed, because their leaders must know which brokers are live.
     fn add_topics_shared_with(
         &self,
         records: &[Record],
@@ -204,7 +202,7 @@ impl Reconciler {
         }
     }
 
-    /// `None`: every topic. What other nodes do and how they are configured concerns partitions here only through partition facts.
+    /// `None`: every topic. Records about other nodes and their configs add no topic here.
     fn topics_named_by(&self, records: &[Record]) -> Option<BTreeSet<TopicId>> {
         let mut topics = BTreeSet::new();
         for record in records {
@@ -263,7 +261,7 @@ impl Reconciler {
         }
     }
 
-    /// Creates and hosts the next logs of the backlog. `image` is the last one that was followed.
+    /// Creates and hosts the next logs of the backlog. `image` must be the last one applied.
     pub(crate) fn create_next(&self, image: &Image) {
         let (mut logs, mut wanted, mut configs) = (Vec::new(), Vec::new(), HashMap::new());
         for id in self.hosted.backlog.next_uncreated(CREATED_TOGETHER_MAX) {
@@ -303,12 +301,12 @@ impl Reconciler {
         }
     }
 
-    /// Carries out a committed deletion.
+    /// Applies a committed deletion.
     pub(crate) fn delete_topic(&self, topic_id: TopicId) {
         self.delete(&self.hosted.remove_topic(topic_id));
     }
 
-    /// Carries out the end of a reassignment: a committed registration, newer than what was served here, has no replica here any more.
+    /// Deletes the local replica, if any, after a committed reassignment has moved it away.
     fn give_up(&self, id: TopicIdPartition) {
         if let Some(partition) = self.hosted.remove(id) {
             tracing::info!(
@@ -319,7 +317,7 @@ impl Reconciler {
         }
     }
 
-    /// Partitions of one topic.
+    /// All `partitions` must belong to one topic.
     fn delete(&self, partitions: &[Arc<Partition>]) {
         let Some(first) = partitions.first() else { return };
         partitions.iter().for_each(|partition| partition.retire(AckError::LeadershipLost));
@@ -329,8 +327,8 @@ impl Reconciler {
         }
     }
 
-    /// Sets aside the logs that `image`, which must hold everything committed before this broker registered, does not know: data is
-    /// not deleted because metadata lacks it, but neither may it stand in the way of a topic of the same name (R13).
+    /// Moves aside the logs that `image` does not assign to this broker (R13). Missing metadata never deletes a log, but the log must not
+    /// block a topic of the same name. `image` must hold everything committed before this broker registered.
     pub(crate) fn set_strays_aside(&self, image: &Image) {
         for log in self.log_dir.logs() {
             let id = log.id();
@@ -358,8 +356,8 @@ impl Reconciler {
         }
     }
 
-    /// C7: a recovery did not compare this disk's logs, so their leader epochs do not say where they part from the leaders'. Only those stay
-    /// that the cluster counts on. After an error nothing may be served.
+    /// C7: a recovery did not compare this disk's logs, so their leader epochs do not show where they diverge from the leaders' logs. Moves
+    /// aside every log whose replica is neither in sync nor eligible to lead. After an error, nothing may be served.
     pub(crate) fn set_sidelined_aside(&self, image: &Image) -> Result<(), StorageError> {
         for log in self.log_dir.logs() {
             let is_counted_on = image.partition_by_id(log.id()).is_some_and(|state| {
@@ -417,7 +415,7 @@ impl Reconciler {
         Ok(())
     }
 
-    /// Whether another replica leads, and nobody counts on this one having anything.
+    /// Whether another replica leads, and this one is neither in sync nor eligible to lead.
     fn is_dispensable(&self, state: &thalweg_metadata_core::Partition) -> bool {
         let me = self.node_id;
         state.leader.is_some_and(|leader| leader != me)
@@ -425,8 +423,8 @@ impl Reconciler {
             && !state.elr.contains(&me)
     }
 
-    /// A replica that was found damaged while it was served: its files are kept, out of the way, once nobody counts on it. False: it is
-    /// sound, or still counted on, or cannot be set aside; then it is rebuilt where it is.
+    /// Moves aside the files of a replica that was found damaged while serving, once it is dispensable. Returns false if the replica is
+    /// undamaged or still needed. Also returns false if the files cannot be moved; the replica is then rebuilt in place.
     fn set_served_aside(
         &self,
         partition: &Partition,
@@ -460,7 +458,7 @@ impl Reconciler {
         true
     }
 
-    /// A replica whose files were found damaged begins anew, and catches up, once nobody counts on it.
+    /// Moves aside the files of a replica that was found damaged at startup, once it is dispensable. It then starts empty and catches up.
     fn set_damaged_aside(
         &self,
         id: TopicIdPartition,
@@ -487,7 +485,7 @@ impl Reconciler {
     }
 }
 
-/// The node whose state a fact changes.
+/// The node whose state a record changes.
 fn node_named_by(record: &Record) -> Option<NodeId> {
     match record {
         Record::NodeRegistered(registration) => Some(registration.node_id),

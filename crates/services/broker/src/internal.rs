@@ -1,8 +1,7 @@
-//! The broker as gateways call it: gRPC between nodes, translated.
+//! The broker's internal gRPC service, which gateways and other nodes call.
 //!
-//! The rules are those of the Kafka listener: the same checks, the same admission, the same bound of answers not taken. A gateway keeps one
-//! stream of appends to each broker; what it needs beyond the calls themselves is that batches of a partition keep their order when they
-//! have to be sent again, which [`append`] gives it.
+//! The rules are those of the Kafka listener: the same checks, the same admission, and the same limit on unsent responses. A gateway keeps
+//! one append stream to each broker. [`append`] keeps a partition's batches in order when the gateway has to resend them.
 
 mod append;
 mod configs;
@@ -36,29 +35,29 @@ use crate::broker::{Broker, TopicRef};
 use crate::error::FetchError;
 use crate::fetch::{FetchMemory, list_offset};
 
-/// `thalweg.internal.broker.v1.Broker`, to be mounted on the listener between nodes: the generated server, but for fetches, whose records leave
-/// without being copied. Clones share the memory for answers.
+/// `thalweg.internal.broker.v1.Broker`, for the internal listener. Wraps the generated server, but encodes fetch responses itself so that
+/// records are not copied. Clones share the memory budget for responses.
 #[derive(Debug, Clone)]
 pub struct InternalService {
     calls: Calls,
     generated: BrokerServer<Calls>,
 }
 
-/// What the calls do.
+/// Implements the service's methods.
 #[derive(Debug, Clone)]
 struct Calls {
     broker: Arc<Broker>,
     memory: Arc<FetchMemory>,
-    /// True once streams shall come to an end.
+    /// True once the streams must end.
     closing: watch::Receiver<bool>,
 }
 
-/// Brings the streams of an [`InternalService`] to an end, before its listener is shut down; so does dropping it.
+/// Ends the streams of an [`InternalService`] when it is closed or dropped. Do that before the listener is shut down.
 #[derive(Debug)]
 pub struct InternalStreams(watch::Sender<bool>);
 
 impl InternalService {
-    /// The service, and what ends its streams.
+    /// Returns the service, and the handle that ends its streams.
     pub fn new(broker: Arc<Broker>) -> (Self, InternalStreams) {
         let memory = Arc::new(FetchMemory::new(broker.options().fetch_memory_bytes_max));
         let (close, closing) = watch::channel(false);
@@ -103,7 +102,7 @@ impl Service<http::Request<Body>> for InternalService {
 }
 
 impl InternalStreams {
-    /// Asks gateways to send nothing more; their streams end when what they sent has been answered.
+    /// Asks gateways to stop sending. Each stream ends once all its requests are answered.
     pub fn close(&self) {
         self.0.send_replace(true);
     }

@@ -4,22 +4,22 @@
 //! |---|---|
 //! | [`broker`] | what the protocols call |
 //! | `start` | how a broker registers and comes up |
-//! | `shutdown` | how it hands over and goes |
-//! | `partition` | the critical section: append, positions, who waits |
+//! | `shutdown` | how it hands over its leaderships and stops |
+//! | `partition` | the critical section: append, positions, waiters |
 //! | `transactions` | verifying transactional batches, writing markers, describing producers |
 //! | [`fetch`] | long poll and offset look-up |
 //! | `deletion` | deleting records on every replica |
 //! | `maintenance` | operators' requests to compact and scrub |
 //! | `trace` | the stages of slow acknowledgements |
-//! | `hosting` | following the metadata image |
+//! | `hosting` | applying the metadata image |
 //! | `replication` | the streams and tasks between replicas |
-//! | `kafka` | the Kafka calls, translated |
-//! | `internal` | the calls of gateways, translated |
+//! | `kafka` | the Kafka protocol |
+//! | `internal` | the gRPC service for other nodes |
 //!
 //! Imports point one way: `kafka` and `internal`, `transactions`, `broker`, `tasks`, `replication`, `hosting`, `partition`, `error`.
 //!
-//! The rules of a log are `log-core`'s, its files `storage`'s, the wire `kafka`'s; this crate ties them together and adds what only
-//! a broker knows: who may be answered when.
+//! `log-core` has the rules of a log, `storage` its files, and `kafka` the wire protocol. This crate ties them together and decides when a
+//! request may be answered.
 
 mod admission;
 mod append;

@@ -1,4 +1,4 @@
-//! What storage tells the broker: flushed, room again, disk full, failed.
+//! Events from storage to the broker: a log was flushed, there is room again, the disk is full, the directory has failed.
 //!
 //! Called on storage's own threads, once per partition and group commit. Each call only moves positions and wakes tasks.
 
@@ -28,12 +28,12 @@ impl LogEvents {
         Arc::default()
     }
 
-    /// Whether the disk has less left than the reserve, as it changes.
+    /// Watches whether the free disk space is below the reserve.
     pub(crate) fn disk_low(&self) -> watch::Receiver<bool> {
         self.disk_low.subscribe()
     }
 
-    /// Whether a write or flush has failed. Nothing is acknowledged any more in this process's life (D1).
+    /// Whether a write or flush has failed. After that, nothing is acknowledged until the process restarts (D1).
     pub fn log_dir_failed(&self) -> bool {
         self.failed.load(Ordering::Acquire)
     }
@@ -61,7 +61,7 @@ impl LogObserver for LogEvents {
 
     fn disk_space_changed(&self, is_low: bool) {
         self.disk_low.send_replace(is_low);
-        // Whoever waits for room hears the refusal now.
+        // Wake the appends that wait for room, so that they are refused now.
         self.room_available.notify_one();
     }
 

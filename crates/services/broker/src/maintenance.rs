@@ -17,7 +17,7 @@ use crate::hosting::Hosted;
 use crate::partition::Partition;
 use crate::replication::Repairs;
 
-/// A dying disk must not make a response too large: damaged ranges of one replica, and replicas and ranges in the storage report.
+/// Limits that keep responses small on a failing disk: damaged ranges of one replica, and replicas and ranges in the storage report.
 const RANGES_MAX: usize = 1_000;
 const TROUBLED_REPLICAS_MAX: usize = 100;
 const TROUBLED_RANGES_MAX: usize = 10;

@@ -1,6 +1,6 @@
 //! The broker's copy of the metadata on its own disk. It shows that the controllers went back in time (C6), and they recover from it (C7).
 //!
-//! A change is written down before the broker acts on it. The first entry of the note is a whole image and each later one the facts of one
+//! A change is written down before the broker acts on it. The first entry of the note is a whole image and each later one the records of one
 //! change, both as `internal.metadata.v1.Facts`.
 
 use std::sync::Arc;
@@ -12,19 +12,19 @@ use thalweg_metadata_feed::codec::{apply_facts, facts_to_proto};
 use thalweg_proto::internal::metadata::v1::Facts;
 use thalweg_storage::{LogDir, Note, StorageError};
 
-/// Changes may take this much, or as much as the image, before the image is written anew.
+/// The image is rewritten once the appended changes exceed both this size and the size of the image.
 const CHANGES_BYTES_MIN: usize = 256 * 1024;
 
 #[derive(Debug)]
 pub(crate) struct MetadataCopy {
     log_dir: Arc<LogDir>,
-    /// What further changes may take. `None`: the file lacks a change, or was not written yet.
+    /// Bytes left for further changes. `None`: the file lacks a change, or was not written yet.
     room_bytes: Option<usize>,
     has_failed: bool,
 }
 
 impl MetadataCopy {
-    /// What was written down last; the default if nothing was. Waits for the disk.
+    /// Reads the stored image, or the default if there is none. Waits for the disk.
     pub(crate) fn read(log_dir: &LogDir) -> Result<Image, StorageError> {
         let mut image = Image::default();
         for entry in log_dir.read_note(Note::Metadata)? {

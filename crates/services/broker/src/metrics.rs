@@ -1,4 +1,4 @@
-//! The broker's figures. Every handle is resolved once, here; the hot path only adds to atomics.
+//! The broker's metrics. Every handle is resolved once, here, so the hot path only adds to atomics.
 
 mod maintenance;
 mod transactions;
@@ -53,7 +53,7 @@ struct CodeLabel {
 struct Code(ErrorCode);
 
 impl Metrics {
-    /// Makes the figures and names them in `registry`.
+    /// Creates the metrics and adds them to `registry`.
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = Self {
             batches_in: Counter::default(),
@@ -61,7 +61,7 @@ impl Metrics {
             bytes_in: Counter::default(),
             bytes_out: Counter::default(),
             fetches: Counter::default(),
-            // 64 us to 8 s: from one flush of a good disk to the producers' patience.
+            // 64 us to 8 s: from one flush on a good disk to a producer's timeout.
             produce_seconds: Histogram::new(exponential_buckets(64e-6, 2.0, 18)),
             partitions: Gauge::default(),
             leaders: Gauge::default(),
@@ -192,7 +192,7 @@ impl Metrics {
         self.recompressed_bytes.inc_by(uncompressed_bytes as u64);
     }
 
-    /// Takes over what was last measured of the disk.
+    /// Updates the disk gauges from the last measurement.
     pub(crate) fn disk(&self, space: DiskSpace) {
         let bytes = |bytes| i64::try_from(bytes).unwrap_or(i64::MAX);
         self.disk_full.set(i64::from(space.is_low));

@@ -1,4 +1,4 @@
-//! What a broker is told at its start.
+//! The options that a broker is started with.
 
 use std::time::Duration;
 
@@ -8,48 +8,48 @@ use tokio::sync::watch;
 
 #[derive(Debug, Clone)]
 pub struct BrokerOptions {
-    /// This life of the process.
+    /// Identifies this run of the process.
     pub incarnation: IncarnationId,
-    /// Where clients and other nodes reach this broker, as they are told.
+    /// The advertised addresses at which clients and other nodes reach this broker.
     pub endpoints: Vec<Endpoint>,
     pub rack: Option<String>,
     /// The log dir may be empty although another one was at this address.
     pub accept_empty_dir: bool,
     /// There can be no other broker, so a recovery has nothing to choose and needs no operator.
     pub recovers_alone: bool,
-    /// Tells why the controllers do not register this broker yet.
+    /// Publishes why the controllers have not registered this broker yet.
     pub refusal: watch::Sender<Option<String>>,
     /// Broker configs from the settings, under Kafka's names: the defaults of topic configs.
     pub static_configs: StaticConfigs,
     /// Whether asking for the metadata of a topic may create it (`auto.create.topics.enable`).
     pub auto_create_topics: bool,
-    /// Bound of one fetch answer (`fetch.max.bytes`).
+    /// Largest fetch response (`fetch.max.bytes`).
     pub fetch_bytes_max: usize,
-    /// Bytes of records in answers to Kafka consumers that these have not taken yet.
+    /// Most bytes of records in fetch responses that are not sent yet. Kafka consumers and gateways each get a budget of this size.
     pub fetch_memory_bytes_max: usize,
-    /// Fetch sessions of Kafka consumers kept at a time (`max.incremental.fetch.session.cache.slots`).
+    /// Most cached fetch sessions of Kafka consumers (`max.incremental.fetch.session.cache.slots`).
     pub fetch_sessions_max: usize,
     /// How long a producer waits for room in the journal before it is refused.
     pub room_patience: Duration,
     pub heartbeat_interval: Duration,
     /// How long the controller waits for a heartbeat before it counts this broker as dead; the broker itself waits a little less (R11).
     pub session_timeout: Duration,
-    /// How long the controller waits for one after its connection to this broker has ended.
+    /// How long the controller waits for a heartbeat after its connection to this broker has ended.
     pub return_timeout: Duration,
-    /// How long an in-sync replica may lack records before the leader wants it out (`replica.lag.time.max.ms`).
+    /// How long an in-sync replica may lag before the leader proposes to remove it (`replica.lag.time.max.ms`).
     pub replica_lag_time_max: Duration,
-    /// Between two looks for what retention takes (`log.retention.check.interval.ms`).
+    /// Time between two retention runs (`log.retention.check.interval.ms`).
     pub retention_check_interval: Duration,
 }
 
 impl BrokerOptions {
     /// Kafka's default of `fetch.max.bytes`.
     pub const FETCH_BYTES_MAX: usize = 55 * 1024 * 1024;
-    /// Three quarters of the listener's bound of all answers.
+    /// Three quarters of the listener's limit for all responses.
     pub const FETCH_MEMORY_BYTES_MAX: usize = 192 * 1024 * 1024;
     /// Kafka's default of `max.incremental.fetch.session.cache.slots`.
     pub const FETCH_SESSIONS_MAX: usize = 1000;
-    /// Half of the 30 s a Kafka client waits for an answer by default, so that it still hears the refusal.
+    /// Half of a Kafka client's default request timeout of 30 s, so that the client still receives the refusal.
     pub const ROOM_PATIENCE: Duration = Duration::from_secs(15);
     pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
     /// Kafka's default.

@@ -1,15 +1,15 @@
-//! One partition hosted here: its log, this broker's role in it, and everyone who waits for it.
+//! One partition hosted here: its log, this broker's role in it, and its waiters.
 //!
-//! A partition is a short critical section, not a thread. Whoever brings bytes or news takes its lock, lets the log change, works
-//! out who may now be told, and wakes them after the lock is released:
+//! A partition is a short critical section, not a thread. Each input takes the lock, updates the log and collects the waiters that are now
+//! due. They are woken after the lock is released:
 //!
 //! ```text
 //!  append ──► log: stamp, journal, tail ──► waiter registered ┐
 //!  flusher ─► durable end moved ──► high watermark moved ─────┴─► due acks and readers ──► woken, unlocked
 //! ```
 //!
-//! Who leads, who is in sync and how far is committed is decided by [`thalweg_replication_core::Replica`], which lives under the same lock,
-//! with one replica as with several; [`settle`] does what it says.
+//! [`thalweg_replication_core::Replica`] decides who leads, which replicas are in sync and what is committed, even if there is only one
+//! replica. It lives under the same lock, and [`settle`] executes its actions.
 
 mod condition;
 mod deleting;
@@ -65,12 +65,13 @@ pub struct Partition {
     rules: ArcSwap<AppendRules>,
     hub: Arc<Hub>,
     this: Weak<Self>,
-    /// Held while a follower's log is cut, and while metadata are taken over: no other role begins with half a cut. Taken before `inner`.
+    /// Held while a follower's log is truncated and while metadata is applied, so that the role cannot change during a truncation. Taken
+    /// before `inner`.
     cutting: Mutex<()>,
     inner: Mutex<Inner>,
 }
 
-/// What the topic's configuration asks of every batch, besides what the log itself checks.
+/// The rules that the topic's config sets for every batch, besides those that the log checks itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct AppendRules {
     /// `max.message.bytes`.
@@ -83,7 +84,7 @@ pub(crate) struct AppendRules {
     pub(crate) compression: Option<Compression>,
 }
 
-/// How a topic wants its batches compressed.
+/// The compression that a topic requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Compression {
     pub(crate) codec: CompressionType,
@@ -94,23 +95,23 @@ pub(crate) struct Compression {
 #[derive(Debug)]
 struct Inner {
     replica: Replica,
-    /// The epoch in which this broker leads, when its start could not be made part of the log yet: until then nothing is appended.
+    /// A leader epoch whose start could not be written to the log yet. Nothing is appended until it is.
     unbegun: Option<LeaderEpoch>,
     acks: AckWaiters,
     deletions: DeletionWaiters,
     readers: Vec<Arc<Notify>>,
-    /// When the timer will look at this partition next.
+    /// When the timer will next wake this partition.
     wake_at: Option<Moment>,
-    /// As the leader of a partition that coordinators write to.
+    /// As the leader of an internal topic's partition: the chain that the last batch belongs to.
     chain: Chain,
     /// As the leader: the verifications of transactions, and the batches that wait for them.
     guards: Guards,
     lines: Lines,
     /// As the leader: the followers that are pushed to.
     links: Vec<Link>,
-    /// As a follower.
+    /// As a follower: what is to be sent to the leader.
     to_leader: ToLeader,
-    /// As a follower: what is to be cut off the log, and the epoch in which that was found.
+    /// As a follower: the pending truncation, and the epoch in which it was ordered.
     cut: Option<(LeaderEpoch, Cut)>,
 }
 
@@ -129,7 +130,7 @@ pub struct Pending {
 // ---------------------------------------------------------------------------------------------------------------------------------
 
 impl Partition {
-    /// A partition without a role yet: it serves nobody until [`Self::handle_metadata`].
+    /// Creates a partition without a role. It serves nothing until [`Self::handle_metadata`].
     pub(crate) fn new(
         name: TopicPartition,
         id: TopicIdPartition,
@@ -187,12 +188,12 @@ impl Partition {
 
     // Inputs ----------------------------------------------------------------------------------------------------------------------
 
-    /// Takes over the registration, and the topic's configuration as it is now. A damaged replica on which nobody counts (`is_dispensable`)
-    /// begins anew; that waits for the disk.
+    /// Applies the partition's registration and the topic's current config. A damaged replica that `is_dispensable` is emptied first, which
+    /// waits for the disk.
     ///
     /// # Errors
     ///
-    /// This broker leads in a new epoch, which could not be begun: there is no room for it in the journal. Call again.
+    /// This broker leads in a new epoch, but the journal has no room to begin it. Call again.
     pub(crate) fn handle_metadata(
         &self,
         metadata: &replication::Metadata<'_>,
@@ -210,7 +211,7 @@ impl Partition {
             }
             let (inner, now) = (&mut *entered.inner, entered.now);
             self.log.inspect(|core| inner.replica.handle_metadata(metadata, core.into(), now));
-            // What is older than what the replica goes by must not loosen what it counts as durable.
+            // The leader's registration may be newer than this metadata, which must not weaken its durability.
             let durability = inner.durability().unwrap_or(config.durability);
             self.log.configure(LogConfig { durability, ..config });
             entered.settle();
@@ -226,7 +227,7 @@ impl Partition {
         });
     }
 
-    /// Whether it became suspect while it was served.
+    /// Whether the replica became suspect while serving.
     pub(crate) fn is_damaged(&self) -> bool {
         self.inner.lock().replica.fitness() == Fitness::Suspect
     }
@@ -236,7 +237,7 @@ impl Partition {
         self.inner.lock().replica.may_discard_log(epoch)
     }
 
-    /// What was found damaged while it was served, and cannot be set aside, is dropped whole; the leader has it all.
+    /// Empties a replica that was found damaged while serving and could not be moved aside. The leader has all its records.
     fn rebuild(&self, inner: &mut Inner) {
         if inner.replica.as_leader().is_some() {
             return;
@@ -261,8 +262,8 @@ impl Partition {
         }
     }
 
-    /// Appends one checked batch as the leader, if the condition holds. The journal holds it when this returns; when it may be acknowledged
-    /// the returned [`Pending`] tells.
+    /// Appends one checked batch as the leader, if the condition holds. On return the batch is in the journal, and the [`Pending`] waits
+    /// for its acknowledgement.
     pub(crate) fn append(
         &self,
         batch: BytesMut,
@@ -288,7 +289,7 @@ impl Partition {
         })
     }
 
-    /// The journal's flush covers this log up to a new durable end.
+    /// A journal flush has moved this log's durable end.
     pub(crate) fn flushed(&self) {
         self.enter(|entered| {
             entered.inner.acks.trace(Stage::Flushed, || self.log.offsets().recovery_point());
@@ -300,7 +301,7 @@ impl Partition {
     /// The timer has reached `deadline`, which this partition had asked for.
     pub(crate) fn handle_deadline(&self, deadline: Moment) {
         self.enter(|entered| {
-            // An earlier one may have taken this one's place.
+            // An earlier deadline may have replaced this one.
             if entered.inner.wake_at == Some(deadline) {
                 entered.inner.wake_at = None;
                 entered.inner.replica.handle_deadline(entered.now);
@@ -308,7 +309,7 @@ impl Partition {
         });
     }
 
-    /// Gives up what retention takes. May wait for the disk.
+    /// Deletes the segments that are past retention. May wait for the disk.
     pub(crate) fn apply_retention(&self, now: Timestamp) -> Result<(), StorageError> {
         let before = self.log.offsets().log_start();
         self.log.apply_retention(now)?;
@@ -321,17 +322,17 @@ impl Partition {
         Ok(())
     }
 
-    /// Nothing is appended any more; who waits goes on waiting until the leadership is moved away (R12).
+    /// Refuses further appends. Waiters keep waiting until the leadership has moved (R12).
     pub(crate) fn stop_appending(&self) {
         self.enter(|entered| entered.inner.replica.handle_shutdown());
     }
 
-    /// Whether a producer waits to be answered.
+    /// Whether a producer waits for an acknowledgement.
     pub(crate) fn has_waiters(&self) -> bool {
         !self.inner.lock().acks.is_empty()
     }
 
-    /// Nobody who waits will get their acknowledgement.
+    /// Fails every pending acknowledgement, and wakes the readers.
     pub(crate) fn fail_waiters(&self, error: AckError) {
         self.enter(|entered| {
             entered.inner.acks.fail_all(error, &mut entered.due);
@@ -339,7 +340,7 @@ impl Partition {
         });
     }
 
-    /// The end of this replica in this process: it serves nobody any more, and nobody who waits will be answered with success.
+    /// Ends this replica for the life of the process: it fails its waiters and serves nothing more.
     pub(crate) fn retire(&self, error: AckError) {
         self.fail_waiters(error);
         let nobody = replication::Partition {
@@ -364,13 +365,13 @@ impl Partition {
         });
     }
 
-    /// `reader` is notified at every change that a reader can see, until [`Self::forget_reader`]. To lose no change, register first
-    /// and look afterwards.
+    /// Notifies `reader` of every change that a reader can see, until [`Self::forget_reader`]. Register before reading, so that no change
+    /// is missed.
     pub(crate) fn notify_on_change(&self, reader: Arc<Notify>) {
         self.inner.lock().readers.push(reader);
     }
 
-    /// Takes back what [`Self::notify_on_change`] registered.
+    /// Undoes [`Self::notify_on_change`].
     pub(crate) fn forget_reader(&self, reader: &Arc<Notify>) {
         self.inner.lock().readers.retain(|other| !Arc::ptr_eq(other, reader));
     }
@@ -388,7 +389,7 @@ impl Partition {
 
     // Helpers ---------------------------------------------------------------------------------------------------------------------
 
-    /// `position` is what the acknowledgement waits for; `None`: nobody waits.
+    /// `position` is what the acknowledgement waits for; `None` for `acks=0`.
     fn pending(
         &self,
         inner: &mut Inner,
@@ -409,7 +410,7 @@ impl Partition {
 // ---------------------------------------------------------------------------------------------------------------------------------
 
 impl Inner {
-    /// The epoch in which this broker leads and may speak for the partition.
+    /// The leader epoch, if this broker leads and may serve the partition.
     fn leading(&self) -> Result<LeaderEpoch, NotLeading> {
         match self.replica.role() {
             Role::Leader(leader) if self.replica.may_serve_readers() => Ok(leader.epoch()),
@@ -424,10 +425,10 @@ impl Inner {
         }
     }
 
-    /// How far those who wait may be answered.
+    /// The offsets up to which waiters may be acknowledged.
     fn reached(&self, offsets: LogOffsets) -> Reached {
         let (durable_end, high_watermark) = (offsets.durable_end(), offsets.high_watermark());
-        // R11: who may have been replaced vouches for what is committed, and for nothing else.
+        // R11: a leader that may have been replaced acknowledges only committed records.
         match self.replica.surely_leads() {
             true => Reached { durable_end, high_watermark, standing: high_watermark },
             false => {
@@ -436,12 +437,12 @@ impl Inner {
         }
     }
 
-    /// As the leader goes by it; `None` when this broker does not lead.
+    /// The durability in the leader's registration; `None` if this broker does not lead.
     fn durability(&self) -> Option<Durability> {
         self.replica.as_leader().map(|leader| leader.partition().durability)
     }
 
-    /// Makes the start of the epoch part of the log, if it is not yet.
+    /// Writes the start of the leader epoch to the log, if that is still pending.
     fn begin_epoch(&mut self, log: &Log) -> Result<(), thalweg_storage::AppendError> {
         if let Some(epoch) = self.unbegun {
             log.begin_leader_epoch(epoch)?;
@@ -459,7 +460,7 @@ impl Pending {
     /// Waits until the records may be acknowledged. The caller bounds the wait by the producer's timeout.
     pub(crate) async fn acknowledged(self) -> Result<Appended, AckError> {
         if let Some(verdict) = self.verdict {
-            // The sender lives in the partition until it is told; it is dropped untold only when the whole broker goes away.
+            // The sender is dropped without a verdict only when the whole broker goes away.
             verdict.await.unwrap_or(Err(AckError::ShuttingDown))?;
         }
         Ok(self.appended)

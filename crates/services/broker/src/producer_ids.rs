@@ -1,6 +1,6 @@
 //! Producer ids, handed out from blocks that the controller allots.
 //!
-//! A block belongs to this process's life: what is left of it at the end is never used, so an id is never given out twice.
+//! The rest of a block is abandoned when the process ends, so no id is handed out twice.
 
 use std::ops::Range;
 

@@ -9,7 +9,7 @@ use crate::append::Checked;
 use crate::error::AppendError;
 use crate::partition::{AppendRules, Partition};
 
-/// Records that one refusal names.
+/// Most records that one refusal names.
 const NAMED_MAX: usize = 10_000;
 
 /// Compaction keeps the last record of each key.
@@ -24,7 +24,7 @@ pub struct InvalidRecords {
     pub records: Box<[RecordError]>,
 }
 
-/// A repeated batch passes: its first try was stored, whatever the time and the rules are now.
+/// A duplicate batch passes: its original was stored, whatever the time and the rules are now.
 pub(crate) fn check(
     partition: &Partition,
     rules: AppendRules,

@@ -1,4 +1,4 @@
-//! Errors as callers over gRPC are told them: with the outcome, and with the leader where that is the question.
+//! Converts errors for gRPC callers. Each carries its outcome, and a leader hint if it is about leadership.
 
 use thalweg_rpc::{Error, LeaderHint};
 use thalweg_types::{LeaderEpoch, NodeId, Outcome, TopicPartition};
@@ -15,7 +15,7 @@ trait NamesLeader {
 }
 
 impl Broker {
-    /// What became of a batch that was not acknowledged. `listener` says by which of its addresses a leader is named.
+    /// The error for a batch that was not acknowledged. A leader hint gives the leader's address on `listener`.
     pub fn not_produced(&self, error: &ProduceError, at: &TopicPartition, listener: &str) -> Error {
         let told = Error::new(error.code(), error.to_string());
         let told = Error { record_errors: error.record_errors().into(), ..told };
@@ -27,7 +27,7 @@ impl Broker {
         self.with_leader(told, at, error.leader(), listener)
     }
 
-    /// Why a partition cannot be read. `listener` says by which of its addresses a leader is named.
+    /// The error for a partition that cannot be read. A leader hint gives the leader's address on `listener`.
     pub fn unreadable(&self, error: &FetchError, at: &TopicPartition, listener: &str) -> Error {
         let told = Error::new(error.code(), error.to_string()).not_applied();
         let told = if error.is_damage() { told.data_loss() } else { told };

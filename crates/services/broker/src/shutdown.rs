@@ -1,11 +1,11 @@
-//! Stopping in good order: first the leaderships go to others, then the logs are closed (R12).
+//! Controlled shutdown: first the leaderships move to other brokers, then the logs are closed (R12).
 //!
 //! ```text
 //!  hand over: nothing is appended any more ─► what was appended is committed ─► the controller moves the leaderships, and says when
 //!             every other broker knows ─► listeners closed ─► shut down: logs flushed, written out and marked as clean
 //! ```
 //!
-//! While the leaderships move, the listeners still answer: producers are told, definitely, that nothing was appended and who leads.
+//! The listeners still respond while the leaderships move. Producers get a definite refusal, with the new leader once there is one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,18 +17,17 @@ use crate::blocking::spawn_blocking;
 use crate::broker::Broker;
 use crate::error::AckError;
 
-/// Between two looks at who still waits for an acknowledgement.
+/// How often to check whether producers still wait for an acknowledgement.
 const DRAIN_INTERVAL: Duration = Duration::from_millis(2);
 
-/// How long producers may wait for what is appended to be committed, before the leaderships move all the same.
+/// How long to wait for appended records to be committed. After that the leaderships move anyway.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// Between two heartbeats that ask whether the broker may go.
+/// The backoff between heartbeats that ask whether the broker may shut down.
 const ASK_INTERVAL_FIRST: Duration = Duration::from_millis(2);
 const ASK_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
-/// How long no controller may answer before they are taken to be gone, and the broker goes without leave: longer than they take to elect
-/// another active one.
+/// If no controller responds for this long, the broker shuts down without confirmation. Longer than an election of controllers takes.
 const SILENCE_TIME_MAX: Duration = Duration::from_secs(6);
 
 impl Broker {
@@ -40,8 +39,8 @@ impl Broker {
         }
     }
 
-    /// Gives what is led here to others. Call before the listeners are closed, where there are other brokers. Says whether the controller
-    /// has let this one go within `patience`; if it has not, stopping all the same is as if the process had died, for those who wait.
+    /// Moves this broker's leaderships to other brokers. In a cluster, call it before closing the listeners. Returns whether the controller
+    /// confirmed the shutdown within `patience`. If it did not, stopping looks like a crash to waiting clients.
     pub async fn hand_over(&self, patience: Duration) -> bool {
         let until = Instant::now() + patience;
         for partition in self.hosted.all() {
@@ -66,7 +65,7 @@ impl Broker {
         has_leave
     }
 
-    /// Tells everyone who waits that the outcome is unknown, and closes the logs cleanly. The listeners must have been shut down before.
+    /// Fails all waiters with an unknown outcome, and closes the logs cleanly. The listeners must be shut down first.
     pub async fn shutdown(&self) {
         self.tasks.stop().await;
         for partition in self.hosted.all() {
@@ -83,7 +82,7 @@ impl Broker {
     }
 }
 
-/// Asks until the answer is yes; not longer than `until`, nor when nobody has answered for a while.
+/// Asks until the controller agrees. Gives up at `until`, or after [`SILENCE_TIME_MAX`] without a response.
 async fn ask_for_leave<A: Future<Output = Result<bool, Error>>>(
     mut ask: impl FnMut() -> A,
     until: Instant,

@@ -1,11 +1,11 @@
-//! Bringing a broker up: register, take over the metadata, be unfenced, serve.
+//! Starting a broker: register, apply the metadata, get unfenced, serve.
 //!
 //! ```text
 //!  log dir opened (the mark of a clean stop read, and gone) ─► registered (node id, broker epoch; what is damaged) ─► storage.meta written ─► image at or past the registration
 //!     ─► strays set aside ─► logs of the image hosted ─► heartbeat says so ─► unfenced, leaders elected ─► led here ─► ready
 //! ```
 //!
-//! The disk decides who this node is (R13): an id is written once, and a directory that belongs to another cluster or node is refused.
+//! The disk decides this node's identity (R13): the id is written once, and a directory of another cluster or node is refused.
 
 mod registration;
 
@@ -36,13 +36,13 @@ use crate::replication::ReplicationService;
 use crate::tasks::{Session, Tasks};
 use thalweg_controller_client::{ControllerClient, Registered};
 
-/// Between two heartbeats while the broker waits to be unfenced.
+/// Time between two heartbeats while the broker waits to be unfenced.
 const UNFENCE_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Heartbeats without being unfenced after which the start is given up.
+/// The start fails if the broker is still fenced after this many heartbeats.
 const UNFENCE_ATTEMPTS_MAX: u32 = 2_000;
 
-/// Why a broker does not come up. Each says what to do.
+/// Why a broker did not start. The messages say what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error(
@@ -83,14 +83,14 @@ pub struct Parts {
     pub events: Arc<LogEvents>,
     pub feed: Feed,
     pub controller: ControllerClient,
-    /// The way to the coordinators of transactions.
+    /// Verifies transactions with their coordinators.
     pub verifier: Arc<dyn Verifier>,
     pub metrics: Metrics,
     pub clock: Arc<dyn Clock>,
 }
 
 impl Broker {
-    /// Registers, for which it waits as long as no controller takes it, and returns when every partition led here is served.
+    /// Registers, retrying until a controller accepts or finally refuses the broker. Returns when every partition led here is served.
     #[inline(never)]
     pub fn start(parts: Parts) -> BoxFuture<'static, Result<Arc<Self>, StartError>> {
         Box::pin(Self::register_and_host(parts))

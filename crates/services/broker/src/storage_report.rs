@@ -1,4 +1,4 @@
-//! What a broker says of its log directory and of what it runs on, for operators and for who plans moves.
+//! A broker's report on its log directory and its host, for operators and for planning moves.
 
 use std::sync::Arc;
 
@@ -9,15 +9,15 @@ use crate::blocking::blocking;
 use crate::broker::Broker;
 use crate::kafka::log_dirs;
 
-/// Topics that are not hosted mostly share their reason.
+/// Most entries in a list of problems. Topics that cannot be hosted usually share one reason.
 const PROBLEMS_MAX: usize = 20;
 
 impl Broker {
-    /// Looks at the log directory; with `sizes` also at what each replica takes.
+    /// Reports on the log directory; with `sizes`, also on the size of each replica.
     pub async fn storage_report(&self, sizes: bool) -> BrokerStorage {
         let (log_dir, hosted) = (Arc::clone(&self.log_dir), Arc::clone(&self.hosted));
         let (now, maintained) = (self.clock.now(), self.replicas());
-        // The file system may take its time.
+        // Asking the file system may block.
         let look = move || {
             let failed = log_dir.failure().is_some();
             let (total_bytes, usable_bytes) = match log_dirs::room(log_dir.path()) {

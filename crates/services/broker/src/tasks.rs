@@ -1,4 +1,4 @@
-//! What goes on in a broker without anybody asking: following the metadata, heartbeats, retention, repairs.
+//! The broker's background tasks: applying metadata, heartbeats, retention, replication and repairs.
 
 mod hold;
 mod voters;
@@ -29,17 +29,16 @@ use crate::partition::Hub;
 use crate::replication::{self, Repairs};
 pub use voters::remembered_voters;
 
-/// After a heartbeat that was not heard.
+/// Wait before a failed heartbeat is retried.
 const BEAT_RETRY_WAIT: Duration = Duration::from_millis(100);
 
-/// Heartbeats in the time for which the controller waits for a broker whose stream has ended: so many, less the one that is under way,
-/// keep it sure of its lease.
+/// Heartbeats per return timeout. This many keep the lease out of doubt even while one of them is in flight.
 const RENEWALS: u32 = 4;
 
-/// Between two attempts to host a partition whose log could not be created.
+/// Wait before hosting a failed partition is retried.
 const HOSTING_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Between two looks for what retention takes while the disk is full.
+/// Time between two retention runs while the disk is full.
 const FULL_DISK_RETENTION_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The broker's tasks; they end with it.
@@ -50,7 +49,7 @@ pub(crate) struct Tasks {
     running: Mutex<Vec<JoinHandle<()>>>,
 }
 
-/// This broker's registration, as heartbeats prove it.
+/// This broker's session with the controller, which heartbeats keep alive.
 #[derive(Debug, Clone)]
 pub(crate) struct Session {
     pub(crate) node_id: NodeId,
@@ -60,21 +59,21 @@ pub(crate) struct Session {
     pub(crate) events: Arc<LogEvents>,
     pub(crate) hub: Arc<Hub>,
     pub(crate) shutdown: Arc<Shutdown>,
-    /// Somebody wants the controller to hear of this broker at once.
+    /// Triggers a heartbeat at once.
     pub(crate) beat_now: Arc<Notify>,
 }
 
 /// Who wants this broker to stop.
 #[derive(Debug, Default)]
 pub(crate) struct Shutdown {
-    /// It does itself: every heartbeat says so.
+    /// The broker itself does, and says so in every heartbeat.
     is_wanted: AtomicBool,
     /// An operator does, through the controller.
     requested: watch::Sender<bool>,
 }
 
 impl Session {
-    /// Shows the controller that this broker lives. If it is not fenced, its lease begins anew.
+    /// Sends one heartbeat. The response renews the lease, unless the broker is fenced.
     pub(crate) async fn heartbeat(&self, applied: LogIndex) -> Result<BeatAnswer, Error> {
         let beat = Beat {
             node_id: self.node_id,
@@ -96,7 +95,7 @@ impl Session {
         Ok(answer)
     }
 
-    /// Resolves a moment after the lease has ended; never before it began.
+    /// Resolves shortly after the lease has ended. Never resolves before the first confirmation.
     async fn lease_ended(&self) {
         match self.hub.lease.deadline() {
             Some(at) => {
@@ -118,7 +117,7 @@ impl Session {
 }
 
 impl Drop for Tasks {
-    /// Without [`Tasks::stop`], as if the process had died.
+    /// Without [`Tasks::stop`], the tasks end as if the process had died.
     fn drop(&mut self) {
         self.running.lock().iter().for_each(JoinHandle::abort);
     }
@@ -179,13 +178,13 @@ impl Tasks {
             task.abort();
         }
         for task in running {
-            // A task that was aborted ends with an error that says so.
+            // An aborted task returns a cancellation error.
             let _ = task.await;
         }
     }
 }
 
-/// What goes on between the partitions here and their other replicas.
+/// Spawns the replication tasks.
 fn replicate(
     session: &Session,
     hosted: &Arc<Hosted>,
@@ -216,7 +215,7 @@ fn replicate(
     ]
 }
 
-/// Makes the hosted partitions follow every change, one after the other.
+/// Applies each metadata change in turn to the hosted partitions.
 async fn follow(
     mut changes: Subscription,
     reconciler: Reconciler,
@@ -257,7 +256,7 @@ async fn follow(
                     worker.retry(&image);
                 }
             }
-            // Changes do not wait for the logs that earlier ones asked for.
+            // While earlier logs are still being created, apply all queued changes before creating more.
             if change.is_none() || !is_creating {
                 worker.create_next(&image);
             }
@@ -288,8 +287,8 @@ fn take_over(reconciler: &Reconciler, change: &Change) {
     }
 }
 
-/// Shows the controller that this broker lives, at once when its disk runs full or has room again or its connection broke, and soon again
-/// when it was not heard.
+/// Sends heartbeats. Sends one at once when the disk fills up or has room again, or when the connection breaks. Retries soon after a
+/// failure.
 async fn beat(
     session: Session,
     reconciled: watch::Receiver<LogIndex>,
@@ -303,7 +302,7 @@ async fn beat(
     loop {
         tokio::select! {
             () = tokio::time::sleep(wait) => {}
-            // Nothing was heard of the controller for so long that this broker speaks for no partition: any answer is welcome.
+            // The lease has ended and this broker serves no partition, so try again without waiting for the interval.
             () = session.lease_ended() => {}
             _ = disk_low.changed() => {}
             () = session.beat_now.notified() => {}
@@ -332,8 +331,8 @@ async fn beat(
     }
 }
 
-/// Lets retention take what it may, and producers that fell silent be forgotten. More often while the disk is full: then a lower bound
-/// is likely to be set, and to be waited for.
+/// Applies retention and expires idle producers. Runs more often while the disk is full, because an operator is then likely to lower the
+/// retention and wait for its effect.
 async fn retain(
     hosted: Arc<Hosted>,
     clock: Arc<dyn Clock>,

@@ -36,7 +36,7 @@ pub(crate) struct Timeline {
 pub(crate) enum Stage {
     /// Validated, and recompressed if necessary.
     Checked,
-    /// It has got room in the journal, and the partition's lock.
+    /// The batch got room in the journal and was appended.
     Appended,
     /// Handed to this follower's connection.
     Sent(NodeId),

@@ -31,7 +31,7 @@ use crate::broker::Broker;
 use crate::error::{AckError, AppendError, NotLeading, ProduceError, TransactionError};
 use crate::partition::{Condition, Offered, Partition, Pending, TransactionalBatch};
 
-/// The longest string of Kafka's protocol. A longer id could not be sent to its coordinator.
+/// The longest string in Kafka's protocol. A longer id could not be sent to its coordinator.
 const ID_BYTES_MAX: usize = i16::MAX as usize;
 
 /// A batch that has its place in its partition's order.

@@ -1,7 +1,8 @@
-//! Partitions that the metadata gives to this broker and that it does not serve: not yet created, or failed. And who waits for them.
+//! Partitions that are assigned to this broker but not served, because they are not created yet or have failed, and the callers that wait
+//! for them.
 //!
-//! A producer that learns of a new partition before its log exists waits for it. Those of one partition wait in a line, and later ones join
-//! the line for as long as there is one, so that batches keep their order.
+//! A producer that learns of a new partition before its log exists waits for it. Each partition has one line of such producers. Later ones
+//! join the line for as long as it exists, so that batches keep their order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use tokio::sync::{OwnedMutexGuard, watch};
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
     state: Mutex<State>,
-    /// Places in all lines. While there is none, producers take no lock.
+    /// Callers in all lines. While there are none, producers take no lock.
     waiting: AtomicUsize,
     /// Sent after every step of the reconciler.
     progress: watch::Sender<()>,
@@ -23,7 +24,7 @@ pub(crate) struct Backlog {
 #[derive(Debug, Default)]
 struct State {
     uncreated: BTreeSet<TopicIdPartition>,
-    /// With the reason. They are tried again, and stay here until that succeeds.
+    /// Each with its reason. They stay here until a retry succeeds.
     failed: BTreeMap<TopicIdPartition, Arc<str>>,
     lines: BTreeMap<TopicIdPartition, Line>,
 }
@@ -54,7 +55,7 @@ impl Backlog {
         !self.state.lock().uncreated.is_empty()
     }
 
-    /// Those to create next: first the ones that are waited for, then the topics that are done soonest.
+    /// The logs to create next: first those that a producer waits for, then the topics with the fewest left.
     pub(super) fn next_uncreated(&self, count_max: usize) -> Vec<TopicIdPartition> {
         let state = self.state.lock();
         let (mut next, others): (Vec<TopicIdPartition>, Vec<_>) =
@@ -80,7 +81,7 @@ impl Backlog {
         state.failed.retain(|id, _| belongs_here(id));
     }
 
-    /// Returns whether the reason is news.
+    /// Returns whether the reason is new.
     pub(super) fn fail(&self, id: TopicIdPartition, reason: &str) -> bool {
         let mut state = self.state.lock();
         state.uncreated.remove(&id);
@@ -100,14 +101,14 @@ impl Backlog {
     }
 }
 
-// ---- For those who wait ----
+// ---- For waiting callers ----
 
 impl Backlog {
     pub(crate) fn failure(&self, id: TopicIdPartition) -> Option<Arc<str>> {
         self.state.lock().failed.get(&id).cloned()
     }
 
-    /// Returns when `is_done`, which is asked now and after every step of the reconciler.
+    /// Waits until `is_done` returns true. It is checked now and after every step of the reconciler.
     pub(crate) async fn until(&self, is_done: impl Fn() -> bool) {
         let mut progress = self.progress.subscribe();
         while !is_done() && progress.changed().await.is_ok() {}
@@ -127,9 +128,9 @@ impl Backlog {
 }
 
 impl Place<'_> {
-    /// Returns when all who asked before have left. The order is that of the first polls.
+    /// Waits until all earlier callers have left. The first poll fixes the order.
     pub(crate) async fn reach_front(&mut self) {
-        // A task that has used up its budget would be told to yield before it has its place.
+        // Otherwise a task that has used up its budget would yield before it has its place.
         self.held = Some(tokio::task::unconstrained(Arc::clone(&self.turn).lock_owned()).await);
     }
 }

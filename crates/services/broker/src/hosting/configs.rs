@@ -1,4 +1,4 @@
-//! Configs of the metadata, as partitions, logs and the log dir take them.
+//! Converts configs from the metadata to those of partitions, logs and the log directory.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use thalweg_types::TimestampType;
 
 use crate::partition::{AppendRules, Compression};
 
-/// A coordinator that is loading must meet every tombstone, whatever is configured (K4).
+/// A coordinator that is loading must see every tombstone, whatever is configured (K4).
 const INTERNAL_DELETE_RETENTION_MS_MIN: i64 = 3_600_000;
 
 /// A coordinator replays this much in some 20 ms. Smaller segments would cost more in syncs than they save.
@@ -36,7 +36,7 @@ pub(super) fn append_rules(config: &TopicConfig) -> AppendRules {
     }
 }
 
-/// The configs that the rules of a log read. Durability binds as the partition's registration says, not as configured.
+/// The config of a partition's log. Durability comes from the partition's registration, not from the topic's config.
 pub(super) fn log_config(
     topic: &Topic,
     config: &TopicConfig,

@@ -1,17 +1,17 @@
-//! One stream of appends: batches go to their partitions in the order they came, and are answered as they are decided.
+//! One append stream: batches go to their partitions in arrival order, and each is answered as soon as its outcome is known.
 //!
 //! ```text
 //!  request ─► round already refused? ─► appended (waiting for room, and reading nothing meanwhile) ─► acknowledgement awaited ─► answer
 //! ```
 //!
-//! A gateway sends many batches of a partition without waiting. When the leader changes in between, the first ones may be refused and the
-//! next ones not, if this broker comes to lead just then; sending the first ones again would turn the order round. So a refusal that the
-//! gateway answers by sending again closes the partition for this round of the stream, and the higher round opens it.
+//! A gateway sends many batches of a partition without waiting. If this broker becomes the leader in between, it may refuse the first ones
+//! and accept the next. Resending the first ones would then reorder them. So a refusal that makes the gateway resend closes the partition
+//! for the current round of the stream. A batch of a higher round reopens it.
 //!
-//! A batch that waits for its transaction's coordinator is set aside, and the stream reads on: that coordinator's own appends may be behind it.
-//! Its partition keeps the producer's order. Such batches have a budget of their own and do not count against the stream's limits.
+//! A batch that waits for its transaction's coordinator is set aside and the stream reads on, because that coordinator's own appends may be
+//! behind it. The partition keeps the producer's order. Such batches have their own budget and do not count against the stream's limits.
 //!
-//! The answer's body drives everything: who does not take answers is not read from.
+//! Polling the response stream drives everything, so a gateway that does not take responses is not read from.
 
 use std::collections::HashMap;
 use std::future::poll_fn;
@@ -37,16 +37,16 @@ use crate::error::{AppendError, ProduceError};
 use crate::partition::Condition;
 use crate::transactions::Submitted;
 
-/// Batches without an answer. They cost a few hundred bytes each; their records are the log's.
+/// Most unanswered batches. Each costs a few hundred bytes here; the log owns their records.
 const BATCHES_IN_FLIGHT_MAX: usize = 4_096;
 
-/// Bytes of batches without an answer. One is always taken, however large.
+/// Most bytes of unanswered batches. One batch is always accepted, however large.
 const BYTES_IN_FLIGHT_MAX: usize = 32 * 1024 * 1024;
 
-/// Answers in one message, which a window of 4 MiB holds many times.
+/// Most results in one message. Such a message fits into a window of 4 MiB many times.
 const ANSWERS_AT_ONCE_MAX: usize = 1_024;
 
-/// Partitions closed for the present round. A gateway opens them again as it sends; whoever leaves more behind is no gateway.
+/// Most partitions closed for their current round. A gateway reopens them as it resends, so only a faulty peer reaches this limit.
 const REFUSED_PARTITIONS_MAX: usize = 100_000;
 
 pub(super) fn answers(
@@ -79,21 +79,21 @@ pub(super) fn answers(
 
 struct Appends {
     broker: Arc<Broker>,
-    /// Of the sender; `None` without TLS.
+    /// The sender's role; `None` without TLS.
     role: Option<Role>,
     /// `None`: the gateway has closed its side.
     requests: Option<Streaming<proto::AppendRequest>>,
-    /// `None`: the gateway has been told.
+    /// `None` once the gateway has been asked to stop sending.
     closing: Option<watch::Receiver<bool>>,
     read_count: u64,
-    /// The batch at work now. The next request is read when it is done.
+    /// The batch being appended. The next request is read when it is done.
     appending: Option<BoxFuture<'static, Appended>>,
     /// Batches that wait for a coordinator.
     waiting: FuturesUnordered<BoxFuture<'static, Appended>>,
     /// Appended batches whose acknowledgement is awaited.
     pending: FuturesUnordered<BoxFuture<'static, (proto::AppendResult, usize)>>,
     bytes_in_flight: usize,
-    /// Partitions and the rounds up to which they are closed, with the reason.
+    /// For each closed partition: the last round that is closed, and the reason.
     refused: HashMap<Target, (u64, Error)>,
 }
 
@@ -108,14 +108,14 @@ struct Order {
     transaction: Option<Transaction>,
 }
 
-/// An append that was tried.
+/// The result of trying an append.
 struct Appended {
     number: u64,
     bytes: usize,
     target: Target,
     acks: Acks,
     wait: Duration,
-    /// `None`: of a coordinator, who sends nothing again as it was.
+    /// `None` for a coordinator, which never resends a batch unchanged.
     round: Option<u64>,
     result: Result<Submitted, ProduceError>,
 }
@@ -226,7 +226,7 @@ impl Appends {
         None
     }
 
-    /// Why a batch is refused without being looked at.
+    /// The refusal for a batch if the stream is closing or the batch's round is closed.
     fn closed(&mut self, order: &Order) -> Option<Error> {
         if self.closing.is_none() {
             let message = "this broker is shutting down";
@@ -244,7 +244,7 @@ impl Appends {
         }
     }
 
-    /// What to answer at once, if anything.
+    /// Returns the result to send at once, if there is one.
     fn appended(&mut self, appended: Appended) -> Result<Option<proto::AppendResult>, Error> {
         let Appended { number, bytes, target, acks, wait, round, result } = appended;
         let pending = match result {
@@ -290,7 +290,7 @@ impl Appends {
 }
 
 impl Order {
-    /// `None`: its condition alone decides.
+    /// `None` for a coordinator's batch, whose condition alone keeps the order.
     fn round(&self) -> Option<u64> {
         match self.condition {
             Some(Condition::Coordinator(_)) => None,
@@ -299,7 +299,7 @@ impl Order {
     }
 }
 
-/// Whether gateways answer this by sending the batch again, here or elsewhere.
+/// Whether a gateway resends the batch after this error, here or to another broker.
 fn is_sent_again(error: &Error) -> bool {
     let is_about_place = matches!(
         error.code,
@@ -323,7 +323,7 @@ fn check(role: Option<Role>, request: proto::AppendRequest) -> Result<Order, Err
         round: request.round,
         condition: convert::condition(request.condition, !request.batch.is_empty())?,
         transaction: request.transaction.map(wire::transactions::decode_transaction).transpose()?,
-        // The log stamps it in place. While another message is in the buffer it came in, this is a copy.
+        // The log stamps the batch in place. It is copied only if another message still shares its buffer.
         batch: request.batch.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..])),
     })
 }
@@ -360,7 +360,7 @@ fn refused(number: u64, error: &Error) -> proto::AppendResult {
     proto::AppendResult { refusal: Some(wire::encode_refusal(error)), ..without_offsets(number) }
 }
 
-/// The stream broke in the middle of a request, which therefore was not begun.
+/// The stream broke in the middle of a request, so that request was not applied.
 fn unreadable(status: Status) -> Error {
     match Error::refused_by_library(&status) {
         Some(error) => error,
@@ -368,7 +368,7 @@ fn unreadable(status: Status) -> Error {
     }
 }
 
-/// The future's output; never, without one.
+/// Awaits the future. Never resolves if there is none.
 async fn maybe<F: Future + Unpin>(future: Option<&mut F>) -> F::Output {
     match future {
         Some(future) => future.await,
@@ -376,10 +376,10 @@ async fn maybe<F: Future + Unpin>(future: Option<&mut F>) -> F::Output {
     }
 }
 
-/// Resolves when streams shall end; never, when that has been seen.
+/// Resolves when the streams must end. Never resolves once that has been handled.
 async fn told(closing: Option<&mut watch::Receiver<bool>>) {
     match closing {
-        // Whoever could close is gone: that is the same.
+        // A dropped sender also means closing.
         Some(closing) => drop(closing.wait_for(|closing| *closing).await),
         None => std::future::pending().await,
     }

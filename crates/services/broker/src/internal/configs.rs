@@ -1,4 +1,4 @@
-//! Configs as this broker sees them, on the wire. What a config means is in the catalogue that all nodes have, and is not sent.
+//! Encodes configs as this broker resolves them. Their definitions are not sent, because every node has the catalogue.
 
 use thalweg_metadata_core::ConfigTarget;
 use thalweg_metadata_core::config::{Entry, Source, SourcedValue};

@@ -72,12 +72,12 @@ pub(super) fn log_standing(standing: LogStanding) -> proto::DescribeLogResponse 
     }
 }
 
-/// Leaders are named by their addresses between nodes.
+/// Leader hints give the internal address.
 pub(super) fn not_produced(broker: &Broker, error: &ProduceError, at: &TopicPartition) -> Error {
     broker.not_produced(error, at, Endpoint::INTERNAL)
 }
 
-/// Leaders are named by their addresses between nodes.
+/// Leader hints give the internal address.
 pub(super) fn unreadable(broker: &Broker, error: &FetchError, at: &TopicPartition) -> Error {
     broker.unreadable(error, at, Endpoint::INTERNAL)
 }

@@ -1,7 +1,7 @@
-//! One fetch of a gateway: asked of the partitions, answered in pieces.
+//! One fetch of a gateway, answered in pieces.
 //!
-//! Records are slices of the tail or of what was read; a piece is put on the wire when the gateway has taken the one before it, and the
-//! memory of what is not sent yet is counted for all gateways together.
+//! Records are slices of the tail or of buffers read from disk. A piece is sent when the gateway has taken the previous one. Unsent records
+//! count against one memory budget for all gateways.
 
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ pub(super) fn resolve(broker: &Broker, request: proto::FetchRequest) -> Result<R
     Ok(Resolved { call: FetchCall { partitions, first: 0, bounds, replicas }, names })
 }
 
-/// The answer, begun when it is polled and given up when it is dropped.
+/// The response stream. Polling it starts the fetch, and dropping it cancels the fetch.
 pub(super) fn pieces(
     broker: Arc<Broker>,
     memory: Arc<FetchMemory>,

@@ -1,6 +1,6 @@
 //! One stream of markers: they are appended in the order they came, and each is answered when it is committed or refused.
 //!
-//! A partition that cannot commit costs the stream one place for each of its markers, until their wait ends.
+//! If a partition cannot commit, each of its markers takes up one slot of the stream until its wait times out.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use super::convert;
 use crate::broker::{Broker, TopicRef};
 use crate::error::AppendError;
 
-/// Markers without an answer. They cost a few hundred bytes each.
+/// Most unanswered markers. Each costs a few hundred bytes.
 const MARKERS_IN_FLIGHT_MAX: usize = 65_536;
 
 type Answer = BoxFuture<'static, proto::MarkerResult>;
@@ -40,7 +40,7 @@ pub(super) fn answers(
 
 struct Markers {
     broker: Arc<Broker>,
-    /// Of the sender; `None` without TLS.
+    /// The sender's role; `None` without TLS.
     role: Option<Role>,
     requests: Streaming<proto::WriteMarkersRequest>,
     closing: watch::Receiver<bool>,
@@ -96,7 +96,7 @@ impl Markers {
     }
 }
 
-/// Appends a marker; the answer waits for its commit.
+/// Appends a marker. The returned future waits for its commit.
 async fn begin(
     broker: &Arc<Broker>,
     role: Option<Role>,

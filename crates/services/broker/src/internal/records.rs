@@ -1,4 +1,4 @@
-//! FindEpochEnds and DeleteRecords, as gateways ask for them: an answer or a refusal for each partition.
+//! FindEpochEnds and DeleteRecords for gateways. Each partition gets a result or a refusal.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use crate::broker::{Broker, TopicRef};
 use crate::deletion::delete_records;
 use crate::error::{DeleteRecordsError, FetchError};
 
-/// Partitions of one call.
+/// Most partitions in one call.
 const PARTITIONS_MAX: usize = 10_000;
 
-/// What is said of a partition that is not known to begin where it was asked to.
+/// Reported in place of an offset that is not known.
 const NO_OFFSET: i64 = -1;
 
 pub(super) fn epoch_ends(

@@ -1,4 +1,4 @@
-//! What the logs of replicas here hold, for who must choose among them when nobody leads (R14).
+//! DescribeReplicas: what the local replicas hold, so that the controller can choose a leader in an unclean election (R14).
 
 use thalweg_metadata_feed::codec::uuid_from_proto;
 use thalweg_proto::internal::broker::v1 as proto;
@@ -8,7 +8,7 @@ use thalweg_types::{ErrorCode, LogIndex, PartitionIndex, TopicId, TopicIdPartiti
 
 use crate::broker::Broker;
 
-/// Replicas of one call.
+/// Most replicas in one call.
 const REPLICAS_MAX: usize = 1_000;
 
 pub(super) async fn describe(
@@ -22,7 +22,7 @@ pub(super) async fn describe(
         return Err(Error::invalid_request(message).not_applied());
     }
     let wanted = request.replicas.iter().map(read).collect::<Result<Vec<_>, _>>()?;
-    // Who does not know yet that nobody leads may still take records from who led.
+    // Until this broker's metadata shows that there is no leader, it may still accept records from the old one.
     let index = LogIndex(request.index);
     broker.served(index).await;
     if broker.served_index() < index {

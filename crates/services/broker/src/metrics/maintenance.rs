@@ -1,4 +1,4 @@
-//! The figures of the cleaner and the scrubber. They are read from the logs at each scrape, so a series ends with its partition.
+//! Metrics of the cleaner and the scrubber. They are read from the logs at each scrape, so a series ends with its partition.
 
 use std::cmp::Reverse;
 use std::fmt;

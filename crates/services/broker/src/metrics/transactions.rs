@@ -1,4 +1,4 @@
-//! The figures of transactions. Those of open transactions are read from the partitions at each scrape.
+//! Metrics of transactions. Those of open transactions are read from the partitions at each scrape.
 
 use std::fmt;
 use std::sync::{Arc, Weak};

@@ -1,7 +1,7 @@
-//! Appends that take place only where their author believes the log to end.
+//! Conditional appends, which succeed only if the log ends where the writer expects.
 //!
-//! All is compared under the partition's lock, in one critical section with the append: between two writers who believe the same, exactly one
-//! is right. What a coordinator continues is [`thalweg_log_core::Chain`]'s to say.
+//! The check and the append share one critical section, so of two writers that expect the same end only one succeeds.
+//! [`thalweg_log_core::Chain`] has the rules for a coordinator's appends.
 
 use thalweg_log_core::{AppendDecision, Continuation, ContinuationError, LogOffsets, Origin};
 use thalweg_record::BatchHeader;
@@ -16,36 +16,36 @@ use crate::error::{AppendError, ConditionError, NotLeading};
 /// What must hold for an append to take place.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Condition {
-    /// The first record gets this offset. What the log has already of an idempotent producer is answered as the first time.
+    /// The first record must get this offset. A duplicate from an idempotent producer gets the original response instead.
     Offset(Offset),
     /// The author is a coordinator.
     Coordinator(CoordinatorCondition),
 }
 
-/// Where a coordinator believes the log of its partition to stand.
+/// The state in which a coordinator expects its partition's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CoordinatorCondition {
     pub leader_epoch: LeaderEpoch,
     pub expected_end: Offset,
     pub coordinator_epoch: CoordinatorEpoch,
-    /// What was appended last belongs to it. `None`: to any, in checks only.
+    /// The chain that the last batch must belong to. `None` accepts any chain, and is allowed only in checks.
     pub chain: Option<u64>,
-    /// The append may follow upon anything, and begins the chain.
+    /// The append begins the chain, so the last batch may belong to any other.
     pub opens_chain: bool,
 }
 
-/// Where a partition's log stands.
+/// The leader epoch and the offsets of a partition's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct LogStanding {
     pub(crate) epoch: LeaderEpoch,
-    /// Where the log ended when its leader began.
+    /// The log end offset when this leader began.
     pub(crate) epoch_start_offset: Offset,
     pub(crate) offsets: LogOffsets,
 }
 
 impl Partition {
-    /// Waits for what is below the condition's end to be committed, if the condition holds now, and for this leader to be sure that nobody else
-    /// leads: elsewhere, the log might go on.
+    /// Checks the condition now. The result waits until the log is committed up to the condition's end, and until this broker is sure that
+    /// it still leads: another leader might have a longer log.
     pub(crate) fn check(&self, condition: &CoordinatorCondition) -> Result<Pending, AppendError> {
         self.enter(|entered| {
             let epoch = entered.inner.leading()?;
@@ -84,7 +84,7 @@ impl Partition {
         let end = self.log.offsets().log_end();
         match condition {
             Condition::Offset(expected) if *expected == end => Ok(()),
-            // The answer to the first one may have been lost.
+            // A duplicate: the response to the original may have been lost.
             Condition::Offset(_) if self.has_already(header, epoch) => Ok(()),
             Condition::Offset(expected) => {
                 Err(ConditionError::End { expected: *expected, end }.into())
@@ -97,7 +97,7 @@ impl Partition {
         if header.producer_id == ProducerId::NONE {
             return false;
         }
-        // Whether it is a repetition depends neither on the time nor on the protocol, and this origin admits every producer's batches.
+        // Duplicate detection depends on neither the time nor the protocol, and this origin admits every producer's batches.
         let origin = Origin::Transaction {
             leader_epoch: epoch,
             min_timestamp: Timestamp::NONE,
@@ -130,7 +130,7 @@ impl Inner {
         })
     }
 
-    /// The log has a new last batch.
+    /// Records the chain of the batch that was just appended.
     pub(super) fn continue_chain(&mut self, condition: Option<&Condition>, epoch: LeaderEpoch) {
         let chain = match condition {
             Some(Condition::Coordinator(condition)) => condition.chain,

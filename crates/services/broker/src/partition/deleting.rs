@@ -1,5 +1,5 @@
-//! DeleteRecords: the leader moves its log start, and whoever asked waits until no replica that lives has the records any more. One of them
-//! may lead next.
+//! DeleteRecords: the leader moves its log start. The caller then waits until no live replica has the records, because any of them may lead
+//! next.
 
 use std::sync::Arc;
 
@@ -12,11 +12,11 @@ use super::Partition;
 use super::settle::Entered;
 use crate::error::{DeleteRecordsError, NotCurrent, NotLeading};
 
-/// Those who wait, each with the low watermark that it waits for.
+/// The waiting callers, each with the low watermark that it needs.
 #[derive(Debug, Default)]
 pub(super) struct DeletionWaiters(Vec<(Offset, oneshot::Sender<()>)>);
 
-/// Hears of a partition's changes until it is dropped.
+/// Is notified of a partition's changes until it is dropped.
 struct Reader<'a> {
     partition: &'a Partition,
     changed: Arc<Notify>,
@@ -29,8 +29,8 @@ impl Drop for Reader<'_> {
 }
 
 impl Partition {
-    /// Moves the log start up to `to`, which must be committed; [`Offset::NONE`] asks for everything that is. Returns the log start.
-    /// May wait for the disk.
+    /// Moves the log start up to `to`, which must be committed; [`Offset::NONE`] means the high watermark. Returns the log start. May wait
+    /// for the disk.
     pub(crate) fn delete_records(&self, to: Offset) -> Result<Offset, DeleteRecordsError> {
         let view = self.view(LeaderEpoch::NONE)?;
         if !view.is_current {
@@ -49,7 +49,7 @@ impl Partition {
             return Err(DeleteRecordsError::Unstable { to, stable });
         }
         let log_start = self.log.delete_records(to)?;
-        // Followers are told.
+        // This pushes the new log start to the followers.
         self.enter(|entered| entered.handle_local());
         Ok(log_start)
     }
@@ -63,10 +63,10 @@ impl Partition {
         }
     }
 
-    /// Waits until no replica that lives has records below `log_start`.
+    /// Waits until no live replica has records below `log_start`.
     pub(crate) async fn deleted_everywhere(&self, log_start: Offset) -> Result<(), NotLeading> {
         while let Some(news) = self.await_deletion(log_start)? {
-            // Told or forgotten: in either case it is time to look again.
+            // Check again, whether the sender fired or was dropped.
             let _ = news.await;
         }
         Ok(())
@@ -88,7 +88,7 @@ impl Partition {
 }
 
 impl Entered<'_> {
-    /// Lets those look again who wait for no more than the low watermark, or at a former leader.
+    /// Wakes the waiters that the low watermark has reached, or all of them if this broker no longer leads.
     pub(super) fn answer_deletions(&mut self) {
         let low_watermark = self.inner.replica.as_leader().map(Leader::low_watermark);
         let is_due = |log_start: Offset| low_watermark.is_none_or(|reached| reached >= log_start);
@@ -105,7 +105,7 @@ impl DeletionWaiters {
     }
 
     fn add(&mut self, log_start: Offset) -> oneshot::Receiver<()> {
-        // Whoever has given up.
+        // Drop the waiters that have given up.
         self.0.retain(|(_, waiter)| !waiter.is_closed());
         let (waiter, news) = oneshot::channel();
         self.0.push((log_start, waiter));

@@ -1,7 +1,7 @@
-//! What a leader says to this partition as its follower, and what there is to say to it.
+//! A partition as a follower: it handles the leader's answers and pushes, and prepares handshakes and reports.
 //!
-//! The partition puts itself on the list of its leader's stream when it has something to say; the stream's sender takes the newest
-//! handshake and the newest progress from here when it can send them.
+//! A partition with something to send puts itself on the list of its leader's stream. When the stream can send, it takes the newest
+//! handshake and report from here.
 
 use bytes::Bytes;
 use thalweg_log_core::TruncateError;
@@ -16,18 +16,18 @@ use thalweg_types::{BATCH_BYTES_MAX, Durability, LeaderEpoch, NodeId, Offset};
 use super::settle::Entered;
 use super::{Inner, Partition};
 
-/// What there is to say to the leader.
+/// What a follower has to send to its leader.
 #[derive(Debug, Default)]
 pub(super) struct ToLeader {
-    /// The newest, if it was not sent yet.
+    /// The newest handshake, if it was not sent yet.
     pub(super) handshake: Option<(NodeId, Handshake)>,
     /// The leader on whose list the partition is.
     pub(super) listed_at: Option<NodeId>,
-    /// The log start has moved and is to be flushed, before the leader hears of it.
+    /// The log start has moved, and must be flushed before it is reported to the leader.
     pub(super) has_moved_start: bool,
 }
 
-/// A cut that the replica wants; it waits for the disk, so it is done by a task of its own.
+/// A truncation or reset of the log that the replica has ordered. It waits for the disk, so a separate task makes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Cut {
     Truncate { to: Offset, unclean: bool },
@@ -35,7 +35,7 @@ pub(super) enum Cut {
     Adopt(Adoption),
 }
 
-/// A push as it came, and where its batches belong.
+/// A push from the leader, with the offsets of its batches.
 #[derive(Debug)]
 pub(crate) struct ReceivedPush {
     pub(crate) session: u32,
@@ -47,22 +47,22 @@ pub(crate) struct ReceivedPush {
     slices: Vec<Bytes>,
 }
 
-/// Why a push was not taken, or not in whole.
+/// Why a push was not appended, or only in part.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PushError {
-    /// The leader says what no leader may: its stream is of no use.
+    /// The push breaks the protocol, so the stream must be closed.
     #[error(transparent)]
     Refused(PushRefusal),
-    /// A batch is not what the leader has, whose stream is of no use either.
+    /// A batch is corrupt, so the stream must be closed.
     #[error(transparent)]
     Damaged(BatchError),
-    /// The log cannot take it now. The replica asks anew after a while.
+    /// The log cannot append now. The replica sends a new handshake after a while.
     #[error(transparent)]
     Log(thalweg_storage::AppendError),
 }
 
 impl ReceivedPush {
-    /// Takes the headers of the batches; their checksums are verified as they are appended.
+    /// Parses the batch headers. Checksums are verified later, when the batches are appended.
     pub(crate) fn new(
         session: u32,
         leader_epoch: LeaderEpoch,
@@ -94,12 +94,12 @@ impl Partition {
         self.enter(|entered| {
             let (replica, now) = (&mut entered.inner.replica, entered.now);
             self.log.inspect(|core| replica.handle_answer(answer, core.into(), now));
-            // What was flushed since the handshake.
+            // Report what was flushed since the handshake.
             entered.list_for_leader();
         });
     }
 
-    /// Appends what the leader pushed. One that is only late changes nothing and is no error.
+    /// Appends what the leader pushed. A stale push is ignored and is not an error.
     pub(crate) fn handle_push(&self, push: &ReceivedPush) -> Result<(), PushError> {
         self.enter(|entered| {
             let now = entered.now;
@@ -121,7 +121,7 @@ impl Partition {
                 ) => return Ok(()),
                 Err(refusal) => return Err(PushError::Refused(refusal)),
             }
-            // Each batch is copied out of the frame it came in, which would otherwise stay in memory as long as any of them.
+            // Each batch is copied out of its frame. Otherwise one batch would keep the whole frame in memory.
             let mut slices = push.slices.iter();
             let appended =
                 slices.try_for_each(|slice| self.log.append_as_follower(slice).map(|_end| ()));
@@ -129,7 +129,7 @@ impl Partition {
                 entered.handle_local();
             }
             if let Err(error) = appended {
-                // Whatever follows on this session would leave a gap.
+                // Any further push of this session would leave a gap.
                 entered.inner.replica.handle_leader_gone(now);
                 return Err(match error {
                     AppendError::Batch(error) => PushError::Damaged(error),
@@ -143,15 +143,15 @@ impl Partition {
         })
     }
 
-    /// The leader's log start may lie in a batch, of which it has no part without the rest. A log that begins anew there begins with the
-    /// whole batch; what is below the log start is given up as there.
+    /// The leader's log start may lie inside a batch, and batches are pushed whole. So an empty log that starts there is reset to the
+    /// batch's base offset. The records below the log start are then dropped, as on the leader.
     fn begin_at_batch(&self, entered: &mut Entered<'_>, push: &ReceivedPush) {
         let is_pushed = entered.inner.is_pushed(push);
         let Some(first) = push.spans.first().filter(|_| is_pushed) else { return };
         let offsets = self.log.offsets();
         let is_empty = offsets.log_start() == offsets.log_end();
         let begins = first.base_offset < offsets.log_end() && offsets.log_end() < first.end_offset;
-        // An earlier leader may have named this log start, and failed before the current one heard of it.
+        // This log start may come from an earlier leader, which failed before the current one learned of it.
         let is_in_range = push.log_start <= offsets.log_end();
         if !(is_empty && begins && is_in_range) {
             return;
@@ -168,7 +168,7 @@ impl Partition {
         entered.handle_cut();
     }
 
-    /// The stream to `leader` is gone, or it pushes this partition no more.
+    /// The stream to `leader` has ended, or no longer carries this partition.
     pub(crate) fn handle_leader_gone(&self, leader: NodeId) {
         self.enter(|entered| {
             let now = entered.now;
@@ -178,12 +178,12 @@ impl Partition {
         });
     }
 
-    /// Makes the cut that the replica waits for, if it still does. Waits for the disk, but not with the partition's lock: clients who
-    /// still take this broker for the leader are refused meanwhile.
+    /// Makes the pending cut, if it is still due. Waits for the disk without the partition's lock, so clients that still take this broker
+    /// for the leader are refused without delay.
     ///
     /// # Errors
     ///
-    /// It could not be made now. Call again.
+    /// The cut could not be made now. Call again.
     pub(crate) fn make_cut(&self) -> Result<(), StorageError> {
         let _cutting = self.cutting.lock();
         let Some((epoch, cut)) = self.inner.lock().due_cut() else { return Ok(()) };
@@ -214,7 +214,7 @@ impl Partition {
         Ok(())
     }
 
-    /// The log begins at `log_start`, and that is flushed; unless it was begun anew meanwhile.
+    /// The log start is flushed up to `log_start`. The log may have been reset to a lower offset in the meantime.
     pub(crate) fn handle_log_start(&self, log_start: Offset) {
         self.enter(|entered| {
             let log_start = log_start.min(self.log.offsets().log_start());
@@ -225,14 +225,14 @@ impl Partition {
 
     // ---- Outputs ----
 
-    /// The log start to be flushed; the partition is off the list of those with this.
+    /// Returns the log start to flush, and takes the partition off the list of those that wait for that.
     pub(crate) fn take_log_start(&self) -> Offset {
         let mut inner = self.inner.lock();
         inner.to_leader.has_moved_start = false;
         self.log.offsets().log_start()
     }
 
-    /// What there is to say to `leader`; the partition is off its list with this.
+    /// Returns what to send to `leader`, and takes the partition off that leader's list.
     pub(crate) fn take_for_leader(&self, leader: NodeId) -> (Option<Handshake>, Option<Report>) {
         let mut inner = self.inner.lock();
         let Inner { replica, to_leader, .. } = &mut *inner;
@@ -256,7 +256,7 @@ fn followed(replica: &Replica) -> Option<NodeId> {
 }
 
 impl Inner {
-    /// The cut that the replica waits for. One that another leader had asked for is forgotten: the present one was told of the log as it is.
+    /// The pending cut. One from an earlier epoch is dropped, because the handshake with the current leader describes the uncut log.
     fn due_cut(&mut self) -> Option<(LeaderEpoch, Cut)> {
         let follows = matches!(self.replica.role(), Role::Follower(_));
         let epoch = self.replica.epoch();
@@ -264,7 +264,7 @@ impl Inner {
         self.cut
     }
 
-    /// Whether a leader of the present epoch is followed, and the log known to be a prefix of its log.
+    /// Whether this replica follows in the push's epoch, and its log is known to be a prefix of the leader's.
     fn is_pushed(&self, push: &ReceivedPush) -> bool {
         match self.replica.role() {
             Role::Follower(follower) => {
@@ -276,13 +276,13 @@ impl Inner {
 }
 
 impl Entered<'_> {
-    /// The log was cut, or begun anew.
+    /// The log was truncated or reset.
     fn handle_cut(&mut self) {
         let (replica, now) = (&mut self.inner.replica, self.now);
         self.partition.log.inspect(|core| replica.handle_cut(core.into(), now));
     }
 
-    /// As a follower: has the log start flushed, and then told to the leader.
+    /// As a follower: queues the log start to be flushed and then reported to the leader.
     pub(super) fn list_log_start(&mut self) {
         let follows = followed(&self.inner.replica).is_some();
         if follows && !std::mem::replace(&mut self.inner.to_leader.has_moved_start, true) {

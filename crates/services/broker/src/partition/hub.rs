@@ -41,7 +41,7 @@ pub(crate) struct Hub {
     trace: Arc<SlowTrace>,
     pub(crate) lease: Lease,
     pub(crate) deadlines: Deadlines,
-    /// For the controller. The partition always receives the outcome.
+    /// ISR proposals for the controller. The partition always receives the outcome.
     pub(crate) proposals: Mailbox<(TopicIdPartition, Proposal)>,
     /// For the controller: local replicas whose data may be incomplete.
     pub(crate) unfit: Mailbox<(TopicIdPartition, Fitness)>,
@@ -125,7 +125,7 @@ impl Hub {
         Moment(self.clock.monotonic_ns() / 1_000_000)
     }
 
-    /// A replica of a log as recovery found it.
+    /// Creates the replica of a partition on this broker.
     pub(crate) fn replica(&self, fitness: Fitness) -> Replica {
         Replica::new(self.me, fitness, self.timing)
     }

@@ -1,7 +1,7 @@
-//! What followers ask of this partition's leader, and what there is to push to them.
+//! A partition as the leader: it handles its followers' handshakes and reports, and prepares their pushes.
 //!
-//! For each follower whose handshake was accepted there is a link to the stream it came on. Any change that the follower needs
-//! puts the partition on that stream's list, once; the stream's sender takes it from there when there is room on the wire.
+//! Each follower with an accepted handshake has a link to the stream that the handshake came on. Any change that the follower needs puts
+//! the partition on that stream's list, once. The stream takes it from there when its window has room.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ pub(super) struct Link {
     pub(super) epoch: LeaderEpoch,
     pub(super) session: u32,
     pub(super) stream: Arc<dyn Downstream>,
-    /// It is on the stream's list, or what it is to be sent is being read.
+    /// The partition is on the stream's list, or its next push is being read.
     pub(super) is_listed: bool,
     /// The stream will call [`Partition::end_deferral`].
     is_deferred: bool,
@@ -34,16 +34,16 @@ pub(super) struct Link {
     is_reading: bool,
 }
 
-/// What a stream is to send of a partition.
+/// What a stream should send next for a partition.
 #[derive(Debug)]
 pub(crate) enum NextPush {
     Nothing,
     Ready {
         push: OwnedPush,
-        /// There is more already.
+        /// More is ready to be pushed.
         more: bool,
     },
-    /// It has to be read from the disk first; [`Partition::finish_push`] follows.
+    /// The batches must be read from disk first. Call [`Partition::finish_push`] afterwards.
     Cold {
         cursor: PushCursor,
         slice: ReadSlice,
@@ -74,7 +74,7 @@ pub(crate) struct Lacking {
 impl Partition {
     // ---- Inputs ----
 
-    /// A follower asks to be pushed to on `stream`, and is answered there, unless a newer stream of that follower is known.
+    /// Handles a follower's handshake and answers it on `stream`, unless a newer stream of that follower has replaced this one.
     ///
     /// # Errors
     ///
@@ -85,7 +85,7 @@ impl Partition {
         stream: &Arc<impl Downstream>,
     ) -> Result<(), Error> {
         self.enter(|entered| {
-            // A newer stream closes the older one before anything is asked on it.
+            // A newer stream closes the older one before it handles any handshake.
             if stream.is_closed() {
                 return Ok(());
             }
@@ -108,16 +108,16 @@ impl Partition {
                 };
                 entered.inner.links.push(link);
             }
-            // Under the lock, so before anything of the session can be pushed.
+            // Queue the answer under the lock, so that it precedes every push of the session.
             stream.answer(self.id, &answer)
         })
     }
 
-    /// Progress of a follower.
+    /// Handles a follower's progress report.
     ///
     /// # Errors
     ///
-    /// The report says what cannot be. One that is only late is no error.
+    /// The report has an impossible position. A stale report is not an error.
     pub(crate) fn handle_report(
         &self,
         report: &Report,
@@ -140,7 +140,7 @@ impl Partition {
         })
     }
 
-    /// The stream is gone.
+    /// Unlinks the follower if it was served on this stream, which has ended.
     pub(crate) fn handle_stream_gone(&self, stream: &Arc<impl Downstream>) {
         self.enter(|entered| {
             let links = &entered.inner.links;
@@ -150,7 +150,7 @@ impl Partition {
         });
     }
 
-    /// What became of a proposal.
+    /// Handles the outcome of an ISR proposal.
     pub(crate) fn handle_alter_outcome(&self, attempt: (LeaderEpoch, u32), outcome: &AlterOutcome) {
         self.enter(|entered| {
             let now = entered.now;
@@ -159,7 +159,7 @@ impl Partition {
         });
     }
 
-    /// The log directory has failed: other replicas are better off without this one. A partition that has no other goes on being read.
+    /// The log directory has failed, so this replica becomes suspect and lets the others go on. An only replica stays readable.
     pub(crate) fn handle_log_dir_failed(&self) {
         self.enter(|entered| {
             let replica = &mut entered.inner.replica;
@@ -176,8 +176,8 @@ impl Partition {
 
     // ---- Outputs ----
 
-    /// What to send on `stream` now, of at most `bytes_max` bytes or one batch. The partition is off the stream's list with this, and
-    /// comes back when there is more; with [`NextPush::Cold`], after [`Self::finish_push`].
+    /// The next push for `stream`: at most `bytes_max` bytes, or one batch. Takes the partition off the stream's list, unless the result
+    /// has `more` or is [`NextPush::Cold`]. The caller must then list it again or call [`Self::finish_push`].
     pub(crate) fn next_push(&self, stream: &Arc<impl Downstream>, bytes_max: usize) -> NextPush {
         let mut inner = self.inner.lock();
         let Some(at) = inner.links.iter().position(|link| link.is_on(stream) && !link.is_reading)
@@ -225,7 +225,7 @@ impl Partition {
         })
     }
 
-    /// Whether what this follower is pushed can wait: nobody's acknowledgement waits for it.
+    /// Whether this follower is outside the maximal ISR. No acknowledgement waits for it then, so its pushes can wait.
     pub(crate) fn is_catching_up(&self, node: NodeId) -> bool {
         let inner = self.inner.lock();
         inner.replica.as_leader().is_some_and(|leader| !leader.maximal_isr().any(|id| id == node))
@@ -239,7 +239,8 @@ impl Partition {
         leader.map_or_else(Vec::new, |leader| leader.out_of_sync(now).map(lacking).collect())
     }
 
-    /// What [`NextPush::Cold`] asked for was read. `None`: the follower is not waiting for it any more. Also says whether there is more.
+    /// Completes a [`NextPush::Cold`] with the batches that were read. Returns the push and whether there is more, or `None` if the
+    /// follower's session has ended.
     pub(crate) fn finish_push(
         &self,
         stream: &Arc<impl Downstream>,
@@ -259,7 +260,7 @@ impl Partition {
         Some((push, link.is_listed))
     }
 
-    /// What a follower needs cannot be read. It asks again, and gets past damage once that is repaired.
+    /// A read for a follower failed. The follower sends a new handshake, and gets past damage once that is repaired.
     pub(crate) fn handle_read_failure(&self, stream: &Arc<impl Downstream>, error: &ReadError) {
         // The log dir reports each damaged place once.
         if !matches!(error, ReadError::Corrupt { .. }) {
@@ -279,7 +280,7 @@ impl Partition {
         leader.map_or(Offset(i64::MAX), |leader| leader.erase_limit(self.hub.now(), patience_ms))
     }
 
-    /// A committed proposal may bring another durability than the log has been told of.
+    /// Updates the log's durability, which a committed proposal may have changed.
     fn align_durability(&self, inner: &Inner) {
         let config = self.log.config();
         if let Some(durability) = inner.durability()
@@ -297,7 +298,7 @@ impl Inner {
 }
 
 impl Entered<'_> {
-    /// The follower is not pushed to any more. What it had, it still has.
+    /// Stops pushing to the follower. Its recorded progress stays.
     fn unlink(&mut self, node: NodeId) {
         let Inner { replica, links, .. } = &mut *self.inner;
         links.retain(|link| {
@@ -315,7 +316,7 @@ impl Entered<'_> {
         }
         let Inner { replica, links, .. } = &mut *self.inner;
         if replica.as_leader().is_none() {
-            // Their next handshakes will be refused, and their metadata says whom to ask.
+            // The followers' next handshakes will be refused, and their metadata names the new leader.
             links.clear();
             return;
         }

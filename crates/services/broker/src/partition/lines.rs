@@ -15,13 +15,13 @@ use super::{Condition, Pending};
 use crate::append::Checked;
 use crate::error::{AppendError, TransactionError};
 
-/// Of all lines of a broker. Half of what a gateway holds for one broker, so that the other half is left for other batches.
+/// Limit for all lines of a broker. It is half of what a gateway buffers for one broker, which leaves the other half for other batches.
 const BROKER_BYTES_MAX: usize = 64 << 20;
 
-/// Of one line, so that one producer cannot use up the broker's. The first batch is taken whatever its size.
+/// Limit for one line, so that one producer cannot use up the broker's budget. The first batch is accepted whatever its size.
 const LINE_BYTES_MAX: usize = 16 << 20;
 
-/// A smaller batch counts as this much, which bounds the number of batches and of questions to coordinators.
+/// A smaller batch is charged this much, which limits the number of waiting batches and of verification requests.
 const BATCH_BYTES_MIN: usize = 4_096;
 
 /// A checked batch of a transaction.
@@ -42,14 +42,14 @@ pub(super) struct Line {
     bytes: usize,
 }
 
-/// The way back to a waiting batch's producer, and the batch's share of the budget.
+/// The channel for a waiting batch's result, and the batch's share of the budget.
 #[derive(Debug)]
 pub(crate) struct Ticket {
     result: oneshot::Sender<Result<Pending, AppendError>>,
     share: Share,
 }
 
-/// Given back when it is dropped.
+/// A part of the budget, returned when it is dropped.
 #[derive(Debug)]
 struct Share {
     budget: LineBudget,
@@ -117,7 +117,7 @@ impl Line {
         Some((batch, ticket))
     }
 
-    /// Takes every batch that `is_refused`, wherever it stands.
+    /// Removes every batch that `is_refused`, wherever it is in the line.
     pub(super) fn take_all(
         &mut self,
         is_refused: impl Fn(&TransactionalBatch) -> bool,

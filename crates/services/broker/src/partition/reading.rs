@@ -1,8 +1,8 @@
-//! What readers see of a partition here, and who else could answer them.
+//! What readers see of a partition, and which replica may serve them.
 //!
-//! A leader answers with what is committed, and only it knows that as of now. A follower may answer as well (KIP-392), with what it knows to
-//! be committed: never something else than the leader would, but later. It refuses what it cannot know yet, so that the reader turns to
-//! the leader, and whatever it cannot vouch for: while it does not know that its log agrees with the leader's, or has lost its controller.
+//! The leader serves committed records, and only it knows the current high watermark. A follower may serve the records that it knows to be
+//! committed (KIP-392): the same records, only later. It refuses offsets that it does not have yet, so that the reader goes back to the
+//! leader. It refuses all reads while its log is not known to match the leader's, and once its lease has ended.
 
 use std::cmp::Reverse;
 
@@ -15,24 +15,24 @@ use thalweg_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use super::Partition;
 use crate::error::NotLeading;
 
-/// A consistent look at a partition for a reader.
+/// A consistent snapshot of a partition's epoch and offsets, for a reader.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct View {
     pub(crate) epoch: LeaderEpoch,
     pub(crate) offsets: LogOffsets,
-    /// The high watermark lacks nothing that any earlier leader told anybody (R3).
+    /// The high watermark is at least as high as any that an earlier leader has reported (R3).
     pub(crate) is_current: bool,
-    /// Otherwise this is a follower's, and the leader may know more.
+    /// False for a follower's view, which may be behind the leader's.
     pub(crate) is_leaders: bool,
 }
 
 impl Partition {
-    /// What a reader sees, provided this broker leads and the reader's epoch, if it gave one, is the leader's (KIP-320).
+    /// The leader's view. Fails unless this broker leads and the reader's epoch, if it gave one, is current (KIP-320).
     pub(crate) fn view(&self, reader_epoch: LeaderEpoch) -> Result<View, NotLeading> {
         self.look(reader_epoch, false)
     }
 
-    /// The same, or what a follower may answer with.
+    /// Like [`Self::view`], but a follower may give its view too.
     pub(crate) fn any_view(&self, reader_epoch: LeaderEpoch) -> Result<View, NotLeading> {
         self.look(reader_epoch, true)
     }
@@ -57,8 +57,8 @@ impl Partition {
         Ok(View { epoch, offsets: self.log.offsets(), is_current, is_leaders })
     }
 
-    /// As the leader: which of `nodes` a reader at `offset` is better served by, an in-sync replica that has what it asks for. The one whose
-    /// log goes furthest.
+    /// As the leader: the replica among `nodes` to which a reader at `offset` is redirected. It is the in-sync one with the longest log, if
+    /// that log reaches `offset`.
     pub(crate) fn preferred_reader(&self, nodes: &[NodeId], offset: Offset) -> Option<NodeId> {
         let inner = self.inner.lock();
         let ends = inner.replica.as_leader()?.in_sync_ends();
@@ -67,7 +67,7 @@ impl Partition {
             .map(|(node, _)| node)
     }
 
-    /// Where `epoch` ends in this leader's log (R1), provided that [`Self::view`] is granted; `None` when the log knows nothing of it.
+    /// Where `epoch` ends in this leader's log (R1); `None` if the log does not know the epoch. Fails as [`Self::view`] does.
     pub(crate) fn epoch_end(
         &self,
         epoch: LeaderEpoch,
@@ -77,11 +77,11 @@ impl Partition {
         Ok(self.log.end_offset_for_epoch(epoch))
     }
 
-    /// What this replica could lead with, if nobody better is left.
+    /// What this replica's log holds, as a candidate in an unclean election.
     ///
     /// # Errors
     ///
-    /// It may not lead at all (R9).
+    /// The replica is unfit to lead (R9).
     pub(crate) fn holding(&self) -> Result<LogHolding, Error> {
         let fitness = self.inner.lock().replica.fitness();
         match fitness {
@@ -106,7 +106,7 @@ pub(crate) fn holding_of(log: &PartitionLog) -> LogHolding {
     let durable_end = offsets.durable_end();
     let last = Offset(durable_end.0 - 1);
     let of_last = (durable_end > offsets.log_start()).then(|| epochs.epoch_at(last)).flatten();
-    // Retention may have left nothing but the place where the log goes on, and whose it was.
+    // Retention may have emptied the log, which then knows only the epoch at its end.
     let of_end = || (durable_end > Offset::ZERO).then(|| epochs.epoch_at(durable_end)).flatten();
     LogHolding {
         last_epoch: of_last.or_else(of_end).unwrap_or(LeaderEpoch::NONE),

@@ -1,7 +1,7 @@
-//! Entering a partition, and doing what follows from what happened in it.
+//! Entering a partition, and executing the replica's actions.
 //!
-//! Whoever enters holds the lock, brings one input to the replica, and settles: every action is done in order before the lock is released.
-//! Nothing here waits for anybody. Who is to be told is collected on the way and told after the lock is released.
+//! A caller takes the lock, gives one input to the replica, and settles: every action is executed in order before the lock is released.
+//! Nothing here waits. Waiters that become due are collected, and woken after the lock is released.
 
 use parking_lot::MutexGuard;
 use thalweg_invariants::{ACK_DURABILITY, check};
@@ -13,7 +13,7 @@ use super::waiters::Due;
 use super::{Inner, Partition};
 use crate::error::AckError;
 
-/// Between two looks whether the lease lets those be answered who need nobody but this leader.
+/// How often to recheck a lease in doubt while waiters need it for their acknowledgement.
 const DOUBT_LOOK_INTERVAL_MS: u64 = 50;
 
 /// The holder of a partition's lock.
@@ -25,7 +25,7 @@ pub(super) struct Entered<'a> {
 }
 
 impl Partition {
-    /// Does something with the replica and then whatever follows from it.
+    /// Runs `input` under the lock, settles, and then wakes the waiters that are due.
     pub(super) fn enter<T>(&self, input: impl FnOnce(&mut Entered<'_>) -> T) -> T {
         let now = self.hub.now();
         let mut entered =
@@ -38,7 +38,7 @@ impl Partition {
         result
     }
 
-    /// The lock, with the lease as it is now.
+    /// Takes the lock, and gives the replica the current state of the lease.
     pub(super) fn lock(&self, now: Moment) -> MutexGuard<'_, Inner> {
         let mut inner = self.inner.lock();
         inner.replica.handle_lease(self.hub.lease.at(now));
@@ -53,7 +53,7 @@ impl Entered<'_> {
         self.partition.log.inspect(|core| replica.handle_local(core.into(), now));
     }
 
-    /// Does what the replica wants, then answers who may be answered and arranges to be woken.
+    /// Executes the replica's actions, collects the pushes and waiters that are due, and sets the next deadline.
     pub(super) fn settle(&mut self) {
         while let Some(action) = self.inner.replica.poll_action() {
             self.execute(action);
@@ -81,7 +81,7 @@ impl Entered<'_> {
                     AckFailure::LeadershipLost => {
                         self.inner.acks.fail_all(AckError::from(failure), &mut self.due);
                     }
-                    // Who asked for this leader's flush alone is promised no other replica.
+                    // Waiters with `acks=1` need no other replica, so they keep waiting.
                     AckFailure::NotEnoughReplicas => {
                         self.inner.acks.fail_replicated(AckError::from(failure), &mut self.due);
                     }
@@ -96,7 +96,7 @@ impl Entered<'_> {
             Action::MoveLogStart(to) => {
                 match partition.log.move_log_start(to) {
                     Ok(_) => self.list_log_start(),
-                    // The replica wants it again.
+                    // The replica will order it again.
                     Err(error) => {
                         tracing::debug!(
                             partition = %partition.name, %to, %error,
@@ -122,7 +122,7 @@ impl Entered<'_> {
         self.due.cut();
     }
 
-    /// Checked at every movement, in every build: what is acknowledged and readable is durable.
+    /// Advances the high watermark. Checks in every build that whatever becomes acknowledged and readable is durable.
     fn commit(&mut self, to: Offset) {
         let log = &self.partition.log;
         let durable_end = log.offsets().durable_end();
@@ -160,7 +160,7 @@ impl Entered<'_> {
     }
 
     fn arrange_deadline(&mut self) {
-        // Nothing else may happen here when the lease is renewed.
+        // Renewing the lease does not wake this partition, so it must poll.
         let is_awaited = !self.inner.acks.is_empty() && !self.inner.replica.surely_leads();
         let next_look = is_awaited.then(|| self.now.saturating_add_ms(DOUBT_LOOK_INTERVAL_MS));
         let of_replica = self.inner.replica.next_deadline(self.now);

@@ -16,7 +16,7 @@ use crate::append::Checked;
 use crate::error::{AppendError, TransactionError};
 use crate::trace::Stage;
 
-/// What became of a transactional batch at first.
+/// The immediate result of offering a transactional batch.
 #[derive(Debug)]
 pub(crate) enum Offered {
     Appended(Pending),
@@ -27,20 +27,20 @@ pub(crate) enum Offered {
     },
 }
 
-/// For the coordinator of a batch's transaction.
+/// A verification request for the coordinator of a batch's transaction.
 #[derive(Debug)]
 pub(crate) struct Question {
     pub(crate) transaction: Transaction,
     pub(crate) producer_id: ProducerId,
     pub(crate) producer_epoch: ProducerEpoch,
-    /// A yes counts only with this.
+    /// A successful verification counts only while this guard holds.
     pub(crate) guard: Guard,
 }
 
-/// What became of the first batch of a line.
+/// The result of trying the first batch of a line.
 #[derive(Debug)]
 pub(crate) enum Step {
-    /// It stays until the question is answered.
+    /// It stays in the line until the coordinator has answered.
     Ask(Question),
     /// It has left the line, and perhaps others with it.
     Left(Vec<(Ticket, Result<Pending, AppendError>)>),
@@ -94,8 +94,8 @@ impl Partition {
         !is_empty
     }
 
-    /// Tries the first batch of the producer's line. `verified` is the guard that the coordinator last said yes to, and `room` is what
-    /// admission said.
+    /// Tries the first batch of the producer's line. `verified` is the guard of the last successful verification, and `room` is the result
+    /// of admission.
     pub(crate) fn advance_line(
         &self,
         producer: ProducerId,
@@ -131,7 +131,7 @@ impl Partition {
             Ok(Admitted::Yes { epoch, is_verified }) => entered.append(batch, epoch, is_verified),
             Err(error) => Err(error),
         };
-        // This batch will be sent again. The cause may be gone a moment later, and then the next one must not go first.
+        // The producer will resend this batch. Refuse the later ones too: the cause may soon be gone, and they would overtake it.
         let behind = result.as_ref().err().and_then(refusal_of_later_batches);
         let mut results = vec![(ticket, result)];
         if let Some(error) = behind {
@@ -154,7 +154,7 @@ impl Partition {
     /// Ends the producer's line without appending its batches.
     pub(crate) fn drop_line(&self, producer: ProducerId) {
         let line = self.inner.lock().lines.remove(producer);
-        // Wakes their producers, so not under the lock.
+        // This wakes the producers, so it happens outside the lock.
         drop(line);
     }
 
@@ -171,7 +171,7 @@ impl Partition {
         })
     }
 
-    /// As this replica knows them, in no particular order.
+    /// The producers that this replica knows, in no particular order.
     pub(crate) fn producers(&self, filter: ProducerFilter) -> PartitionProducers {
         self.log.inspect(|core| {
             let states = core.producers();

@@ -1,8 +1,8 @@
-//! Who waits for a partition's positions to move, and how they are told.
+//! The waiters for a partition's positions, and how they are woken.
 //!
-//! Two kinds of waiting, both without polling: an *ack waiter* waits once for one position and learns the verdict; a *reader* waits
-//! for anything new and then looks again. Waking never happens under a partition's lock: the lock's holder collects who is due and
-//! wakes them after releasing it.
+//! There are two kinds, and neither polls. An *ack waiter* waits once for one position and receives a verdict. A *reader* is woken by any
+//! change and then reads again. Nothing is woken under a partition's lock: the holder collects the waiters that are due, and wakes them
+//! after releasing it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -21,11 +21,11 @@ pub(crate) enum AckPosition {
     DurableEnd,
     /// Committed on every in-sync replica (`acks=all`).
     HighWatermark,
-    /// Committed, by a leader that nobody can have replaced: nothing stands behind it elsewhere (a coordinator's check).
+    /// Committed, and this broker is sure that it still leads, so no other log goes further (a coordinator's check).
     Standing,
 }
 
-/// How far each position has got.
+/// The current value of each position.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Reached {
     pub(crate) durable_end: Offset,
@@ -33,7 +33,7 @@ pub(crate) struct Reached {
     pub(crate) standing: Offset,
 }
 
-/// What an ack waiter is told.
+/// The result that an ack waiter receives.
 pub(crate) type AckVerdict = Result<(), AckError>;
 
 #[derive(Debug)]
@@ -50,19 +50,19 @@ pub(crate) struct AckWaiters {
     waiting: VecDeque<AckWaiter>,
 }
 
-/// Waiters whose verdict is decided, to be told outside the lock.
+/// The waiters and queues to wake once the lock is released.
 #[derive(Debug, Default)]
 #[must_use = "dropping the due waiters unwoken loses their answers"]
 pub(crate) struct Due {
     acks: Vec<(oneshot::Sender<AckVerdict>, AckVerdict)>,
-    /// Those who wait for a deletion and are to look again.
+    /// Deletion waiters that should check again.
     deletions: Vec<oneshot::Sender<()>>,
     readers: Vec<Arc<Notify>>,
-    /// Streams of followers that have something to be told of the partition.
+    /// Followers' streams for which the partition has a push.
     streams: Vec<Arc<dyn Downstream>>,
-    /// Those for which it can wait.
+    /// Followers' streams for which it has a push that can be deferred.
     deferring_streams: Vec<Arc<dyn Downstream>>,
-    /// The leader that has something to be told of it.
+    /// The leader for which it has a handshake or a report.
     leader: Option<NodeId>,
     /// The replica waits for a cut.
     cut: bool,
@@ -99,7 +99,7 @@ impl AckWaiters {
         }
     }
 
-    /// Takes everyone whose position has reached their end.
+    /// Releases every waiter whose position has reached its end offset.
     pub(crate) fn reached(&mut self, reached: Reached, due: &mut Due) {
         let furthest = reached.durable_end.max(reached.high_watermark);
         let mut index = 0;
@@ -120,7 +120,7 @@ impl AckWaiters {
         }
     }
 
-    /// Takes those who wait for other replicas.
+    /// Fails the waiters that need other replicas.
     pub(crate) fn fail_replicated(&mut self, error: AckError, due: &mut Due) {
         let (failed, waiting): (Vec<_>, _) = std::mem::take(&mut self.waiting)
             .into_iter()
@@ -129,14 +129,14 @@ impl AckWaiters {
         due.acks.extend(failed.into_iter().map(|waiter| (waiter.verdict, Err(error))));
     }
 
-    /// Takes everyone: their acknowledgement will not come.
+    /// Fails every waiter.
     pub(crate) fn fail_all(&mut self, error: AckError, due: &mut Due) {
         due.acks.extend(self.waiting.drain(..).map(|waiter| (waiter.verdict, Err(error))));
     }
 }
 
 impl AckPosition {
-    /// `None`: nobody waits.
+    /// `None` for `acks=0`.
     pub(crate) fn of(acks: Acks) -> Option<Self> {
         match acks {
             Acks::None => None,
@@ -185,14 +185,14 @@ impl Due {
         self.deletions.extend(waiters);
     }
 
-    /// Tells everyone of `partition`. Call without holding any lock.
+    /// Wakes everything that is due. Call without holding any lock.
     pub(super) fn wake(self, partition: &Partition) {
         let has_streams = !self.streams.is_empty() || !self.deferring_streams.is_empty();
         if self.cut || self.log_start || self.leader.is_some() || has_streams {
             self.wake_replicas(partition);
         }
         for (waiter, verdict) in self.acks {
-            // The producer may have given up meanwhile: then nobody is there to be told.
+            // The producer may have stopped waiting.
             let _ = waiter.send(verdict);
         }
         for waiter in self.deletions {
@@ -204,7 +204,7 @@ impl Due {
     }
 
     fn wake_replicas(&self, partition: &Partition) {
-        // A partition that is going away has nothing to say any more.
+        // A partition that is being dropped has nothing more to send.
         let Some(itself) = partition.this.upgrade() else { return };
         for stream in &self.streams {
             stream.list(Arc::clone(&itself));

@@ -1,4 +1,4 @@
-//! The cuts that followers wait for: they wait for the disk, and so are made on threads that may.
+//! Truncates and resets followers' logs. That waits for the disk, so it runs on blocking threads.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,13 +8,13 @@ use futures_util::StreamExt as _;
 use crate::blocking::spawn_blocking;
 use crate::partition::{Hub, Partition};
 
-/// Cuts made at a time.
+/// Most cuts made at a time.
 const CUTS_MAX: usize = 4;
 
-/// Until a cut that failed is tried again.
+/// Wait before a failed cut is retried.
 const RETRY_WAIT: Duration = Duration::from_millis(500);
 
-/// Makes every cut, some at a time, again and again until it is made or not wanted any more.
+/// Makes the queued cuts, a few at a time. Retries each until it succeeds or is no longer due.
 pub(crate) async fn make_cuts(hub: Arc<Hub>) {
     loop {
         let waiting = futures_util::stream::iter(hub.cuts.take().await);
@@ -31,7 +31,7 @@ pub(crate) async fn make_cuts(hub: Arc<Hub>) {
     }
 }
 
-/// The partition again, if its cut could not be made.
+/// Returns the partition if its cut must be retried.
 async fn make_cut(partition: Arc<Partition>) -> Option<Arc<Partition>> {
     let cutting = Arc::clone(&partition);
     match spawn_blocking(move || cutting.make_cut()).await {

@@ -1,6 +1,6 @@
-//! Replicas that stay out of sync although their brokers live: counted, and told to whoever reads the log, with what their leader knows.
+//! Counts and logs the replicas that stay out of sync although their brokers are live, with the reason that their leader knows.
 //!
-//! One line for each follower, now and again for as long as it lasts: a thousand partitions of one broker lack it for one reason.
+//! Each follower gets one log line, repeated while the problem lasts: its thousand replicas usually lag for the same reason.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -15,30 +15,30 @@ use crate::partition::{Hub, Lacking};
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Until it is told of: after a restart replicas catch up, which is no news.
+/// How long a replica may be out of sync before it is logged. Catching up after a restart is normal.
 const TOLD_AFTER_MS: u64 = 15_000;
 
 const TOLD_AGAIN_AFTER_MS: u64 = 60_000;
 
-/// What is to be told of one follower.
+/// The log line for one follower.
 #[derive(Debug, PartialEq, Eq)]
 struct News {
     follower: NodeId,
     count: usize,
-    /// Of the one that has been out of sync for longest.
+    /// The partition that has been out of sync the longest.
     partition: TopicPartition,
     why: OutOfSync,
     for_ms: u64,
 }
 
-/// What was seen at the last look.
+/// The state as of the last check.
 #[derive(Debug, Default)]
 struct Watched {
     since: HashMap<(TopicIdPartition, NodeId), Moment>,
     told_at: HashMap<NodeId, Moment>,
 }
 
-/// Looks now and then, for ever.
+/// Checks periodically, until the task is aborted.
 pub(crate) async fn watch_laggards(hub: Arc<Hub>, hosted: Arc<Hosted>, metrics: Metrics) {
     let mut watched = Watched::default();
     loop {
@@ -60,7 +60,7 @@ pub(crate) async fn watch_laggards(hub: Arc<Hub>, hosted: Arc<Hosted>, metrics: 
 }
 
 impl Watched {
-    /// Takes over what is seen now, and says what is to be told.
+    /// Records the replicas that are out of sync now, and returns the lines to log.
     fn look(&mut self, lacking: &[Lacking], now: Moment) -> Vec<News> {
         let before = std::mem::take(&mut self.since);
         let mut longest = BTreeMap::<NodeId, News>::new();

@@ -1,4 +1,4 @@
-//! Where followers' logs begin: leaders hear of it when it is flushed, so that what clients are told is deleted does not come back.
+//! Flushes followers' log starts before they are reported to the leaders, so that records confirmed as deleted cannot reappear.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,10 +8,10 @@ use thalweg_storage::{LogDir, WriteError};
 use crate::blocking::blocking;
 use crate::partition::{Hub, Partition};
 
-/// Between two attempts to flush on a full disk.
+/// Wait before a flush is retried on a full disk.
 const NO_SPACE_PAUSE: Duration = Duration::from_secs(1);
 
-/// Flushes every log start that has moved, all that have gathered at a time, and has it told.
+/// Flushes all log starts that have moved in one go, and then has them reported.
 pub(crate) async fn flush_moved(hub: Arc<Hub>, log_dir: Arc<LogDir>) {
     loop {
         let moved = hub.log_starts.take().await;
@@ -21,7 +21,7 @@ pub(crate) async fn flush_moved(hub: Arc<Hub>, log_dir: Arc<LogDir>) {
     }
 }
 
-/// False when it has to be tried again. A log dir that has failed says so itself.
+/// Returns false if the flush must be retried. A failed log dir reports its failure itself.
 async fn flush_once(moved: &[Arc<Partition>], log_dir: &Arc<LogDir>) -> bool {
     let (moved, log_dir) = (moved.to_vec(), Arc::clone(log_dir));
     !matches!(blocking(move || flush(&moved, &log_dir)).await, Err(WriteError::NoSpace))

@@ -1,7 +1,7 @@
-//! What leaders here propose to the controller, gathered into one call at a time; and the reports of replicas that are unfit.
+//! Sends the leaders' ISR proposals to the controller, batched into one call at a time, and reports unfit replicas.
 //!
-//! What became of a proposal is always told to its partition, and a call without an answer is told as lost: only the controller's own word
-//! that nothing was applied lets a leader stop waiting for whom it has proposed (R8).
+//! A partition always receives the outcome of its proposal. A call without a response counts as lost, not as refused. A leader may stop
+//! waiting for a replica that it has proposed only after the controller confirms that nothing was applied (R8).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,21 +17,21 @@ use crate::log_events::LogEvents;
 use crate::partition::Hub;
 use thalweg_controller_client::ControllerClient;
 
-/// Proposals in one call.
+/// Most proposals in one call.
 const CALL_PROPOSALS_MAX: usize = 5_000;
 
 /// How long a call may take. A leader whose proposal is lost asks again.
 const CALL_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// Between two attempts to tell the controller who is unfit.
+/// Wait before a report of unfit replicas is retried.
 const REPORT_RETRY_WAIT: Duration = Duration::from_millis(500);
 
-/// Delivers every proposal once, and its fate.
+/// Sends each proposal once, and gives its outcome to the partition.
 pub(crate) async fn propose(hub: Arc<Hub>, hosted: Arc<Hosted>, controller: ControllerClient) {
     loop {
         let mut newest = BTreeMap::new();
         for (id, proposal) in hub.proposals.take().await {
-            // The controller takes one of each partition.
+            // The controller accepts one proposal for each partition.
             if let Some(older) = newest.insert(id, proposal) {
                 tell(&hosted, id, &older, &AlterOutcome::Lost);
             }
@@ -96,7 +96,7 @@ fn tell(hosted: &Hosted, id: TopicIdPartition, proposal: &Proposal, outcome: &Al
     }
 }
 
-/// Tells the controller which replicas here are unfit, until it has heard it.
+/// Reports unfit replicas to the controller. Retries until it succeeds or the error is not retriable.
 pub(crate) async fn report_unfit(
     hub: Arc<Hub>,
     events: Arc<LogEvents>,

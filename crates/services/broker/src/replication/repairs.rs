@@ -1,4 +1,4 @@
-//! D3: what becomes of a replica in which the scrubber has found damage.
+//! Repairs a replica in which the scrubber has found damage (D3).
 //!
 //! 1. Each damaged range is fetched from another replica, in-sync ones first, and the segment is rewritten.
 //! 2. If an undamaged in-sync replica has the range but cannot supply it, this replica becomes suspect and is copied again as a whole.

@@ -1,4 +1,4 @@
-//! The leader's side of replication streams: who may open one, and what comes in on it.
+//! The leader's side of replication streams: it accepts them and handles their requests.
 //!
 //! ```text
 //!  hello ─► checked: for us, of this cluster, of the follower's certificate, newest session and stream ─► older stream closed
@@ -7,7 +7,7 @@
 //!  taken ──────────────────────────────┘
 //! ```
 //!
-//! What a bad peer says ends its own stream with a typed refusal and changes nothing else (B52).
+//! An invalid message ends its own stream with a typed error and changes nothing else (B52).
 
 mod deferred;
 mod stream;
@@ -45,7 +45,7 @@ pub(crate) use window::PUSH_BYTES;
 
 const REPLICATE: &str = "/thalweg.internal.replication.v1.Replication/Replicate";
 
-/// How long a stream may be open before the follower has said who it is.
+/// How long a new stream may wait for the follower's hello.
 const HELLO_PATIENCE: Duration = Duration::from_secs(10);
 
 /// Largest request: handshakes and reports of tens of thousands of partitions.
@@ -62,7 +62,7 @@ struct Serving {
     feed: Feed,
     /// This leader's catch-up rate limit, shared by all streams.
     catch_up: Arc<Mutex<Throttle>>,
-    /// The newest of each follower. At most one for each node there ever was.
+    /// The newest stream of each follower, so at most one for each node there ever was.
     streams: Mutex<HashMap<NodeId, Arc<FollowerStream>>>,
     is_closed: AtomicBool,
 }
@@ -79,7 +79,7 @@ impl ReplicationService {
         }))
     }
 
-    /// Ends every stream and lets nobody begin another: a server that stops would wait for them.
+    /// Ends every stream and refuses new ones. Otherwise a stopping server would wait for them.
     pub fn close(&self) {
         self.0.is_closed.store(true, Ordering::Release);
         self.0.streams.lock().values().for_each(|stream| stream.close(None));
@@ -88,7 +88,7 @@ impl ReplicationService {
     /// Adds the service to a server's routes, over frames and over gRPC.
     pub fn add_to(self, routes: Routes) -> Routes {
         let serving = Arc::clone(&self.0);
-        // Consumers that wait for records hold calls of gateways; replicas must get in all the same.
+        // Gateways' long polls may use up the limit on calls, and followers must still get in.
         routes
             .with_apart(self.into_server())
             .with_frames(REPLICATE, move |connection| Arc::clone(&serving).serve_frames(connection))
@@ -146,12 +146,12 @@ impl Serving {
         let stream = self.open(caller, first.hello.as_ref())?;
         let (serving, reader) = (Arc::clone(self), Arc::clone(&stream));
         let first = proto::ReplicateRequest { hello: None, ..first };
-        // Ends with the requests, or with the responses: their stream is dropped when the follower is gone.
+        // The task ends with the requests, or when the response stream is dropped because the follower is gone.
         tokio::spawn(async move { serving.read(&reader, first, requests).await });
         Ok(stream::responses(stream).boxed())
     }
 
-    /// Checks who speaks, and closes its older stream.
+    /// Validates the hello, and closes the follower's older stream.
     fn open(
         &self,
         caller: Option<NodeIdentity>,
@@ -193,7 +193,7 @@ impl Serving {
             return Err(Error::new(ErrorCode::BrokerNotAvailable, message));
         }
         if let Some(older) = streams.get(&node) {
-            // A session that the metadata does not know, or not any more, gives way to the one it knows.
+            // The registered session replaces a stream of any other session, even one with a higher epoch.
             let is_other = epoch == registered && older.number().0 != registered;
             if older.number() >= stream.number() && !is_other {
                 let message = format!("node {node} already has a newer replication stream");
@@ -206,7 +206,7 @@ impl Serving {
         Ok(stream)
     }
 
-    /// Takes in what the follower says until it stops.
+    /// Handles the follower's requests until the stream ends, then unlinks its partitions.
     async fn read(
         &self,
         stream: &Arc<FollowerStream>,
@@ -278,7 +278,7 @@ impl Serving {
         if let Some(partition) = self.hosted.get(id) {
             return partition.handle_handshake(handshake, stream);
         }
-        // Perhaps the metadata here is older than the follower's.
+        // This broker's metadata may be older than the follower's.
         let Handshake { leader_epoch, attempt, .. } = *handshake;
         let verdict = Verdict::Refused(HandshakeRefusal::NotLeader);
         stream.answer(id, &Answer { leader_epoch, attempt, verdict })

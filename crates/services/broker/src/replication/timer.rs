@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::hosting::Hosted;
 use crate::partition::Hub;
 
-/// Wakes every partition at the moments it has asked for.
+/// Wakes each partition at its deadlines.
 pub(crate) async fn watch_deadlines(hub: Arc<Hub>, hosted: Arc<Hosted>) {
     loop {
         let first = hub.deadlines.first();

@@ -5,8 +5,8 @@
 //!  partitions ◄── answers, checked pushes ◄──────────────────────────────────────────── leader
 //! ```
 //!
-//! A stream is opened when a partition has something to say to the leader, and opened again, after waits that grow, as long as one has. When
-//! it breaks, every partition that follows that leader is notified and sends a new handshake.
+//! A stream is opened when a partition has something to send to the leader, and reopened with backoff for as long as one has. When it
+//! breaks, every partition that follows that leader is notified and sends a new handshake.
 
 mod exchange;
 
@@ -33,10 +33,10 @@ use crate::partition::{Hub, Upstream};
 const RETRY_WAIT_FIRST: Duration = Duration::from_millis(20);
 const RETRY_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// A stream that lived this long was a good one: the next attempt does not wait.
+/// A stream that lasted this long resets the backoff.
 const GOOD_LIFE: Duration = Duration::from_secs(5);
 
-/// What it takes to follow.
+/// What the follower's side of the streams needs.
 #[derive(Debug)]
 pub(crate) struct Following {
     pub(crate) hub: Arc<Hub>,

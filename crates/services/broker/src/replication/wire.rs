@@ -1,6 +1,6 @@
-//! What brokers say to each other, as messages and as the rules take it.
+//! Converts between replication messages and the types of `replication-core`.
 //!
-//! A message that decodes may still say what cannot be; [`Malformed`] names it, and whoever sent it is not listened to any more (B52).
+//! A message that decodes may still be invalid. [`Malformed`] names the field, and the sender's stream is closed (B52).
 
 use bytes::Bytes;
 use thalweg_log_core::EpochEnd;
@@ -102,7 +102,7 @@ pub(crate) fn handshake_to_proto(id: TopicIdPartition, handshake: &Handshake) ->
     }
 }
 
-/// `node` in its session `broker_epoch` is who opened the stream.
+/// `node` and `broker_epoch` come from the stream's hello.
 pub(crate) fn handshake_from_proto(
     (node, broker_epoch): (NodeId, BrokerEpoch),
     handshake: proto::Handshake,
@@ -185,7 +185,7 @@ pub(crate) fn answer_to_proto(id: TopicIdPartition, answer: &Answer) -> proto::A
     }
 }
 
-/// With the code of a refusal, which the rules only need to know as one.
+/// Also returns the code of a refusal, because the core treats all refusals alike.
 pub(crate) fn answer_from_proto(
     answer: proto::Answer,
 ) -> Result<(TopicIdPartition, Answer, Option<ErrorCode>), Malformed> {

@@ -1,6 +1,7 @@
-//! Asking to be registered, with what the disk remembers of its past.
+//! Registers the broker, with the history that its disk remembers.
 //!
-//! Controllers that went back in time refuse. The broker then waits and offers its stock, until an operator has them recover (C7).
+//! Controllers that went back in time refuse it. The broker then waits and offers its stock (its copy of the metadata and the ends of its
+//! logs), until an operator starts a recovery (C7).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,14 +20,14 @@ use crate::metadata_copy::MetadataCopy;
 use crate::options::BrokerOptions;
 use crate::partition::holding_of;
 
-/// Between two tries while no controller can take the broker, and between two lines that say so.
+/// Time between two attempts to register, and between two log lines about them.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const TOLD_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Between two offers of the stock, which may take megabytes.
+/// Time between two offers of the stock, which may take megabytes.
 const OFFER_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Starts in a row that may end between their registration and its first trace in the copy of the metadata.
+/// How many starts in a row may end after registering but before the metadata copy shows that registration.
 const INCARNATIONS_KEPT: usize = 16;
 
 /// Returns the registration, and the metadata that the disk had seen before it.
@@ -75,7 +76,7 @@ pub(super) async fn register(
             controller.recover_now().await.map_err(StartError::Refused)?;
             continue;
         }
-        // The last life of this broker may not have been missed yet, and controllers may come later than their brokers.
+        // The broker's previous session may not have expired yet, and controllers may start later than their brokers.
         let is_held = error.code == ErrorCode::DuplicateBrokerRegistration;
         if !(error.retriable || is_held || is_recovery_due) {
             return Err(StartError::Refused(error));
@@ -89,7 +90,7 @@ pub(super) async fn register(
     }
 }
 
-/// Reads the disk's past, and adds this process to it before any controller can hear of the process (R20). Waits for the disk.
+/// Reads the disk's history, and adds this process to it before any controller can learn of the process (R20). Waits for the disk.
 fn recall(log_dir: &LogDir, own: IncarnationId) -> Result<(DiskPast, Image), StorageError> {
     let copy = MetadataCopy::read(log_dir)?;
     let noted = log_dir.read_note(Note::Sessions)?.concat();
@@ -97,7 +98,7 @@ fn recall(log_dir: &LogDir, own: IncarnationId) -> Result<(DiskPast, Image), Sto
     let latest = std::iter::once(own.0.as_bytes()).chain(earlier).take(INCARNATIONS_KEPT);
     let latest: Vec<[u8; 16]> = latest.copied().collect();
     log_dir.replace_note(Note::Sessions, latest.as_flattened())?;
-    // Starts that were refused must not push out the last one that was not.
+    // Refused starts must not push out the last accepted one.
     let incarnations = latest.into_iter().map(|id| IncarnationId(Uuid::from_bytes(id)));
     let incarnations = incarnations.chain(copy.last_incarnation(log_dir.meta().dir_id)).collect();
     Ok((DiskPast { incarnations, seen: copy.seen(), follows: None }, copy))

@@ -1,9 +1,9 @@
-//! Holding the session with the active controller by a stream beside the heartbeats: when this process dies the stream ends, and the
-//! controller need not wait until it misses them.
+//! Keeps a session stream open to the active controller, besides the heartbeats. When this process dies the stream ends, so the controller
+//! need not wait for the session timeout.
 //!
-//! When only the connection broke, a heartbeat says so at once. A broker that reaches no controller any more must expect to be given up
-//! within the time that the controller waits for it to come back, so it doubts its lease. A broker that still receives metadata need not: it
-//! learns of its successor.
+//! If only the connection broke, an immediate heartbeat shows that the broker is alive. A broker that reaches no controller must expect to
+//! be fenced within the return timeout, so it doubts its lease. A broker that still receives metadata need not, because it would learn of a
+//! new leader.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use super::Session;
 /// How often to check for contact with a controller while the session is not held.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Until it is aborted.
+/// Runs until it is aborted.
 pub(super) async fn hold_session(session: Session, registered: Registered) {
     let (held, is_held) = watch::channel(false);
     tokio::select! {
@@ -35,7 +35,7 @@ async fn doubt_while_alone(session: &Session, mut held: watch::Receiver<bool>) {
             lost_at = Some(session.hub.now());
             session.beat_now.notify_one();
         }
-        // Nothing is lost before there was a stream.
+        // The session counts as lost only between the end of one stream and the start of the next.
         lost_at = lost_at.filter(|_| !is_held);
         was_held = is_held;
         let is_alone = trouble.borrow().is_some();

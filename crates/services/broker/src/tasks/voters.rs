@@ -16,7 +16,7 @@ pub fn remembered_voters(fs: &dyn Fs, path: &Path) -> Vec<String> {
     String::from_utf8_lossy(&noted).lines().map(str::to_owned).collect()
 }
 
-/// Until it is aborted.
+/// Writes the addresses to disk whenever they change.
 pub(super) async fn remember(mut voters: watch::Receiver<Vec<String>>, log_dir: Arc<LogDir>) {
     loop {
         let text = voters.borrow_and_update().join("\n");

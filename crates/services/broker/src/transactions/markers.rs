@@ -1,4 +1,4 @@
-//! Markers: who may write one, and when it counts.
+//! Transaction markers: who may write one, and when it takes effect.
 
 use std::cmp::Ordering;
 use std::time::Duration;
@@ -57,7 +57,7 @@ impl Broker {
     }
 }
 
-/// The log knows an operator's marker by its missing coordinator epoch, and lets it only abort.
+/// The log recognizes an operator's marker by its missing coordinator epoch, and allows it only to abort.
 fn check_marker(image: &Image, marker: Marker, author: MarkerAuthor) -> Result<(), AppendError> {
     let invalid = |why| Err(TransactionError::InvalidMarker(why).into());
     match author {

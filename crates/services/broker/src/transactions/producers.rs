@@ -10,14 +10,14 @@ use crate::broker::{Broker, TopicRef};
 use crate::error::FetchError;
 use crate::partition::Partition;
 
-/// Of one partition in an answer. Each takes about 40 bytes.
+/// Most producers of one partition in a response. Each takes about 40 bytes.
 const PARTITION_PRODUCERS_MAX: usize = 100_000;
 
-/// Once an answer holds so many, its remaining partitions are refused.
+/// Once a response holds this many producers, its remaining partitions are refused.
 const ANSWER_PRODUCERS_MAX: usize = 500_000;
 
 impl Broker {
-    /// One result for each partition, in their order. `listener` says by which of its addresses another leader is named.
+    /// One result for each partition, in request order. A leader hint gives the leader's address on `listener`.
     pub fn describe_producers(
         &self,
         partitions: &[TopicPartition],
@@ -30,7 +30,8 @@ impl Broker {
         })
     }
 
-    /// The same from followers too, as in Kafka: `kafka-transactions find-hanging --broker-id` asks for every replica of a broker.
+    /// Like [`Broker::describe_producers`], but followers respond too, as in Kafka: `kafka-transactions find-hanging --broker-id` asks for
+    /// every replica of a broker.
     pub(crate) fn describe_producers_of_replicas(
         &self,
         partitions: &[TopicPartition],

@@ -18,7 +18,7 @@ use crate::error::{AppendError, TransactionError};
 use crate::metrics::Metrics;
 use crate::partition::{Partition, Question, Step};
 
-/// Questions for one batch. Each further one means that a marker of its producer, or a new leader epoch, came during the one before.
+/// Most verifications for one batch. A repeat means that a marker of its producer, or a new leader epoch, came during the previous one.
 const QUESTIONS_MAX: u32 = 4;
 
 struct LineTask {
@@ -88,7 +88,7 @@ impl LineTask {
         }
     }
 
-    /// Appends batches until one needs a question, and says whether any has left the line before. `None`: the line has ended.
+    /// Appends batches until one needs a verification. Also returns whether any batch has left the line. `None`: the line has ended.
     async fn advance(&mut self, verified: Option<Guard>) -> Option<(Question, bool)> {
         let (partition, admission) = (self.partition.upgrade()?, self.admission.upgrade()?);
         let mut has_moved = false;

@@ -1,7 +1,7 @@
 //! The deadlines of all partitions, for one timer.
 //!
-//! A partition puts the moment at which it wants to be looked at, and puts another one only when that is earlier; so most partitions have
-//! one entry here at a time, and one that is idle has none. Entries are never removed early: a partition ignores a stale wake-up.
+//! A partition adds its next deadline, and adds another only if that one is earlier. So most partitions have one entry at a time, and an
+//! idle one has none. Entries are never removed early: a partition ignores a stale wake-up.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -28,7 +28,7 @@ impl Deadlines {
         }
     }
 
-    /// Those that have passed, earliest first.
+    /// Removes and returns the deadlines that have passed, earliest first.
     pub(crate) fn passed(&self, now: Moment) -> Vec<(Moment, TopicIdPartition)> {
         let mut waiting = self.waiting.lock();
         let mut passed = Vec::new();
@@ -44,7 +44,7 @@ impl Deadlines {
         self.waiting.lock().peek().map(|Reverse((at, _))| *at)
     }
 
-    /// Returns when [`Self::first`] may have become earlier. For one task.
+    /// Resolves when [`Self::first`] may have become earlier. Only one task may wait.
     pub(crate) async fn changed(&self) {
         self.changed.notified().await;
     }

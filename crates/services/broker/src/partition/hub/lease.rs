@@ -1,6 +1,6 @@
-//! The broker's lease with the controller, for every thread to look at (R11).
+//! The broker's lease with the controller, readable from every thread (R11).
 //!
-//! Heartbeats confirm it; each partition asks for it as it is entered, so that its end needs no timer and reaches all of them at once.
+//! Heartbeats renew it. A partition reads it whenever it is entered, so its expiry needs no timer and reaches all partitions at once.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -35,7 +35,7 @@ impl Lease {
         self.change(|rule| rule.doubt(at));
     }
 
-    /// There is contact again.
+    /// Contact with a controller is back.
     pub(crate) fn reassure(&self) {
         self.change(ControllerLease::reassure);
     }
@@ -55,7 +55,7 @@ impl Lease {
         }
     }
 
-    /// When it ends unless it is confirmed again; `None` before the first time.
+    /// When the lease ends unless it is confirmed again; `None` before the first confirmation.
     pub(crate) fn deadline(&self) -> Option<Moment> {
         self.rule.lock().deadline()
     }

@@ -29,7 +29,7 @@ impl<T> Mailbox<T> {
         self.filled.notify_one();
     }
 
-    /// Everything there is, in the order in which it was put; waits until there is something. For one task at a time.
+    /// Takes all items, in the order in which they were put. Waits until there is one. Only one task may wait at a time.
     pub(crate) async fn take(&self) -> Vec<T> {
         loop {
             let items = self.take_now();
@@ -40,14 +40,14 @@ impl<T> Mailbox<T> {
         }
     }
 
-    /// Returns when there may be something. For one task at a time.
+    /// Resolves when there may be an item. Only one task may wait at a time.
     pub(crate) async fn filled(&self) {
         if self.items.lock().is_empty() {
             self.filled.notified().await;
         }
     }
 
-    /// Everything there is, which may be nothing.
+    /// Takes all items without waiting.
     pub(crate) fn take_now(&self) -> Vec<T> {
         std::mem::take(&mut *self.items.lock())
     }

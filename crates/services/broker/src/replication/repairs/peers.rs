@@ -17,7 +17,7 @@ use crate::hosting::Hosted;
 use crate::replication::upstream::client;
 use crate::replication::wire::{self, Malformed};
 
-/// Of one response, unless its first batch is larger.
+/// Size limit of one response, unless its first batch is larger.
 const RESPONSE_BYTES: usize = 1 << 20;
 
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -70,7 +70,7 @@ pub(super) async fn fetch(
     offer(response.map_err(|_| Error::timed_out(PATIENCE))?.map_err(Error::from)?.into_inner())
 }
 
-/// From the damaged replica itself, which succeeds while the batches are still in its tail.
+/// Reads from the damaged replica itself, which succeeds while the batches are still in its tail.
 pub(super) async fn recall(
     hosted: &Hosted,
     id: TopicIdPartition,
@@ -113,7 +113,7 @@ fn read(log: &Log, offset: Offset) -> Result<proto::ReadReplicaResponse, Error> 
     if offset >= log_end {
         return Ok(missing(i64::MAX));
     }
-    // The state must be that of the batches, so a swap in between repeats the look.
+    // The state must match the batches, so read again if a segment was swapped in between.
     let (state, slice) = loop {
         let state = log.compaction();
         let slice = log.read(offset, log_end, RESPONSE_BYTES, true).map_err(failed)?;

@@ -12,13 +12,13 @@ use thalweg_types::{Offset, TopicIdPartition};
 use super::{RepairError, Repairs};
 use crate::partition::Partition;
 
-/// For each replica. The server's log has the older ones.
+/// Most resolved ranges kept for each replica. The server's log has the older ones.
 const RESOLVED_MAX: usize = 1_000;
 
 /// The ranges that logs no longer report.
 #[derive(Debug, Default)]
 pub(super) struct History {
-    /// Of the segment that is being rewritten. They leave the log a moment before they are resolved.
+    /// The ranges of the segment that is being rewritten. The log stops reporting them a moment before they are resolved.
     repairing: Option<(TopicIdPartition, Vec<DamagedRange>)>,
     /// The newest first.
     resolved: BTreeMap<TopicIdPartition, VecDeque<proto::DamagedRange>>,
@@ -160,7 +160,7 @@ impl History {
     }
 }
 
-/// Without the offsets that were deleted anyway, unless all of them were.
+/// The range without the offsets below the log start, unless all of them are below it.
 fn visible(range: &DamagedRange, log_start: Offset) -> Range<Offset> {
     let start = if range.offsets.contains(&log_start) { log_start } else { range.offsets.start };
     start..range.offsets.end

@@ -23,7 +23,7 @@ pub(super) struct DeferredCommits {
 }
 
 impl DeferredCommits {
-    /// Says whether it is the first, which sets the deadline.
+    /// Returns whether it is the first, which sets the deadline.
     pub(super) fn add(&mut self, partition: Arc<Partition>, now: Moment) -> bool {
         self.since.get_or_insert(now);
         self.partitions.push(partition);

@@ -1,11 +1,11 @@
-//! One follower's stream: the partitions that have something for it, and the responses it is sent.
+//! One follower's stream: the partitions that have something to push, and the responses built from them.
 //!
-//! Partitions list themselves, each once. The sender asks them in turn for a bounded piece: one that has more goes to the end of the
-//! list, so that a replica far behind holds up no other by more than its piece. What has to be read from the disk is read beside, a few at
-//! a time, while the others go on. Responses are made when the connection asks for one, so nothing is made that cannot be sent.
+//! Each partition lists itself at most once. The sender takes a limited push from each in turn, and one that has more goes to the end of
+//! the list. So a replica that is far behind delays the others by at most one push. Disk reads run in the background, a few at a time. A
+//! response is built only when the connection can send it.
 //!
-//! A push must never be ahead of the answer that begins its session: the follower would not take it, and nobody would send it again. So an
-//! answer is put here before its partition can be on the list, and answers are taken off after the pushes of the same response.
+//! A push must never precede the answer that begins its session: the follower would ignore it, and it would not be resent. So an answer is
+//! queued before its partition can be listed, and a response collects its answers after its pushes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,29 +29,29 @@ use crate::blocking::spawn_blocking;
 use crate::partition::{Downstream, Hub, NextPush, OwnedPush, Partition};
 use crate::replication::wire;
 
-/// Bytes of batches in one response, besides what was read from the disk for it: large enough that its costs do not matter, small enough
-/// that what is appended meanwhile does not wait long for its end.
+/// Bytes of batches in one response, besides those read from disk. Large enough to amortize the cost of a response, and small enough that
+/// new appends do not wait long behind it.
 const RESPONSE_BYTES: usize = 512 << 10;
 
 /// Bytes of one partition's batches in a response, unless a single batch is larger.
 const PUSH_BYTES: usize = 256 << 10;
 
-/// Most that may be on its way to one follower, whatever it asks for.
+/// Most bytes in flight to one follower, whatever window it asks for.
 const WINDOW_BYTES_MAX: usize = 64 << 20;
 
-/// Answers that wait to be sent: every partition a broker may have, and then some.
+/// Most queued answers: more than the partitions that a broker may have.
 const ANSWERS_MAX: usize = 200_000;
 
-/// Responses on their way. Far more than fill the window, since a follower says so more often than that.
+/// Most responses in flight. Far more than fit into the window, which a follower acknowledges before it is full.
 const RESPONSES_MAX: usize = 100_000;
 
-/// Reads from the disk at a time for one follower, those counted that were not sent yet.
+/// Most disk reads for one follower, including finished ones that are not sent yet.
 const READS_MAX: usize = 2;
 
 #[derive(Debug)]
 pub(super) struct FollowerStream {
     node: NodeId,
-    /// The follower's session and its count of streams: what is larger is newer.
+    /// The follower's broker epoch and stream number. A larger pair is newer.
     number: (BrokerEpoch, u64),
     state: Mutex<State>,
     hub: Arc<Hub>,
@@ -67,16 +67,16 @@ pub(super) struct FollowerStream {
 
 #[derive(Debug)]
 struct State {
-    /// Partitions that have something to be sent, in turn.
+    /// Partitions with something to push, in turn order.
     listed: VecDeque<Arc<Partition>>,
     deferred: DeferredCommits,
-    /// Those among them that wait for the follower to take in what it was sent of them.
+    /// Partitions that have used up their own window, and wait for the follower's acknowledgement.
     held: Vec<Arc<Partition>>,
-    /// Those that have a follower to catch up, while that is to wait.
+    /// Partitions whose follower is catching up, while the rate limit holds them back.
     throttled: Vec<Arc<Partition>>,
-    /// What the follower takes of those.
+    /// This follower's catch-up rate limit.
     catch_up: Throttle,
-    /// Those that have to be read from the disk, and wait for their turn.
+    /// Pushes that wait for their turn to be read from disk.
     unread: VecDeque<Read>,
     reads: usize,
     loaded: VecDeque<Loaded>,
@@ -91,7 +91,7 @@ enum End {
     Failed(Error),
 }
 
-/// What is to be read for a push.
+/// A disk read for a push.
 #[derive(Debug)]
 struct Read {
     partition: Arc<Partition>,
@@ -106,7 +106,7 @@ struct Loaded {
     batches: Result<Vec<Bytes>, ReadError>,
 }
 
-/// A response in the making.
+/// A response that is being built.
 #[derive(Default)]
 struct Response {
     message: proto::ReplicateResponse,
@@ -163,7 +163,7 @@ impl FollowerStream {
         self.defers_commits.store(defers, Ordering::Relaxed);
     }
 
-    /// The follower has taken in so many responses.
+    /// The follower has acknowledged its first `count` responses.
     pub(super) fn taken(&self, count: u64) -> Result<(), Error> {
         let mut state = self.state.lock();
         let taken = state.window.taken(count);
@@ -179,7 +179,7 @@ impl FollowerStream {
         Ok(())
     }
 
-    /// Nothing is taken in or sent any more; the follower receives the error, if there is one.
+    /// Stops receiving and sending. The follower gets the error, if there is one.
     pub(super) fn close(&self, error: Option<Error>) {
         let mut state = self.state.lock();
         if state.end.is_none() {
@@ -195,7 +195,7 @@ impl FollowerStream {
         self.closing.notify_one();
     }
 
-    /// Resolves when it is closed. For one task.
+    /// Resolves when the stream is closed. Only one task may wait.
     pub(super) async fn closed(&self) {
         while !self.is_closed() {
             self.closing.notified().await;
@@ -236,7 +236,7 @@ impl FollowerStream {
 
     fn compose(self: &Arc<Self>) -> Response {
         let mut response = Response::default();
-        // One at a time: with one of the largest batches from here and one from the loop, a response is as large as followers take.
+        // Take only one finished read: its largest possible batch plus one from the loop below is all that a follower accepts.
         while response.is_empty() {
             let Some(loaded) = self.state.lock().loaded.pop_front() else { break };
             self.take_loaded(loaded, &mut response);
@@ -271,7 +271,7 @@ impl FollowerStream {
                 self.pay_for_catch_up(response.bytes - before);
             }
         }
-        // Last: what answers a push in this response is there by now.
+        // Take the answers last, so that no push in this response precedes the answer that begins its session.
         response.message.answers = std::mem::take(&mut self.state.lock().answers);
         self.start_reads();
         response
@@ -282,7 +282,7 @@ impl FollowerStream {
         of_leader.min(self.hub.follower_catch_up_rate(self.node)) < Throttle::UNLIMITED
     }
 
-    /// How long what is not urgent has to wait, at the leader's rate and the follower's.
+    /// How long catch-up pushes must wait, under both the leader's and the follower's rate limit.
     fn catch_up_wait_ms(&self) -> u64 {
         let now = self.hub.now();
         let of_leader = self.hub.configs().leader_catch_up_rate;
@@ -296,7 +296,7 @@ impl FollowerStream {
         self.state.lock().catch_up.spend(bytes);
     }
 
-    /// Those whose wait is over are in turn again.
+    /// Lists the throttled partitions again once the rate limits allow it.
     fn take_back_throttled(&self) {
         let has_none = self.state.lock().throttled.is_empty();
         if !has_none && self.catch_up_wait_ms() == 0 {
@@ -316,7 +316,7 @@ impl FollowerStream {
         }
     }
 
-    /// The next partition whose turn it is and that has room on the wire.
+    /// The next listed partition that has room in the window.
     fn next_listed(&self) -> Option<Arc<Partition>> {
         let mut state = self.state.lock();
         while state.window.has_room() {
@@ -346,14 +346,14 @@ impl FollowerStream {
             }
             Err(error) => {
                 partition.handle_read_failure(self, &error);
-                // It would wait for ever for what is not pushed any more.
+                // Otherwise the follower would wait for pushes for ever.
                 response.close(partition.id(), cursor.session);
             }
         }
     }
 
-    /// Reads from the disk where that holds up nobody, as long as there is room on the wire: what is read is sent at once, and others need
-    /// room as well.
+    /// Starts disk reads on blocking threads, but only while the window has room: a finished read is sent at once, and other partitions
+    /// need room too.
     fn start_reads(self: &Arc<Self>) {
         loop {
             let mut state = self.state.lock();
@@ -435,7 +435,7 @@ impl Response {
     }
 }
 
-/// Closes the stream when the connection lets go of it.
+/// Closes the stream when the connection drops it.
 struct Sending(Arc<FollowerStream>);
 
 impl Drop for Sending {

@@ -1,17 +1,17 @@
-//! How fast replicas that are catching up are pushed to: so many bytes a second, and never more than a second's worth at once.
+//! The rate limit for replicas that are catching up: a token bucket that holds one second's worth of bytes.
 //!
-//! What was sent is paid for afterwards, so that a batch larger than the rate gets through: the next one waits for it. Replicas in sync pay
-//! nothing and wait for nobody.
+//! Bytes are charged after they are sent, so a batch larger than the rate gets through and the next one waits longer. In-sync replicas are
+//! never charged or delayed.
 
 use thalweg_types::Moment;
 
-/// Longest wait that is told: the rate may be another one by then.
+/// Longest wait that is returned, because the rate may change in the meantime.
 const WAIT_MS_MAX: u64 = 1_000;
 
-/// Bytes that may be sent, and since when that many.
+/// The bytes that may be sent, as of `at`.
 #[derive(Debug, Default)]
 pub(super) struct Throttle {
-    /// Below 0: what is still to be paid for.
+    /// Negative while the bucket is in debt.
     left: i64,
     at: Moment,
 }
@@ -20,7 +20,7 @@ impl Throttle {
     /// A rate at which nothing is held back.
     pub(super) const UNLIMITED: u64 = i64::MAX.unsigned_abs();
 
-    /// How many milliseconds to wait at `rate` bytes a second before anything is sent; 0: it may be sent now.
+    /// Milliseconds until the next send at `rate` bytes per second; 0 if it may happen now.
     pub(super) fn wait_ms(&mut self, rate: u64, now: Moment) -> u64 {
         if rate >= Self::UNLIMITED {
             self.left = 0;
@@ -43,7 +43,7 @@ impl Throttle {
         u64::try_from(wait).unwrap_or(u64::MAX).clamp(1, WAIT_MS_MAX)
     }
 
-    /// So much was sent.
+    /// Charges bytes that were sent.
     pub(super) fn spend(&mut self, bytes: usize) {
         self.left = self.left.saturating_sub(i64::try_from(bytes).unwrap_or(i64::MAX));
     }
@@ -53,7 +53,7 @@ impl Throttle {
 mod tests {
     use super::*;
 
-    /// Sends pieces as soon as it may, for so many milliseconds; returns the bytes sent.
+    /// Sends pieces as fast as allowed for `ms` milliseconds, and returns the bytes sent.
     fn sent(rate: u64, piece: usize, ms: u64) -> u64 {
         let mut throttle = Throttle::default();
         let (mut now, mut sent) = (1_000, 0);

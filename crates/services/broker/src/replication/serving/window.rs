@@ -1,13 +1,13 @@
-//! How much may be on its way to a follower, in all and of one partition.
+//! Flow control: the bytes that may be in flight to a follower, in total and for each partition.
 //!
-//! Every response is counted until the follower says that it has taken it in. So a follower that is slow holds up nobody else's memory, and
-//! a partition that is far behind has only its own share on the wire: what others append goes out right behind it.
+//! A response counts until the follower acknowledges it. So a slow follower ties up only a limited amount of memory. A partition that is
+//! far behind has only its own share in flight, and new appends to other partitions follow right behind it.
 
 use std::collections::{HashMap, VecDeque};
 
 use thalweg_types::TopicIdPartition;
 
-/// What one push counts besides its batches, on both sides.
+/// The overhead charged for each push, by leader and follower alike.
 pub(crate) const PUSH_BYTES: usize = 128;
 
 #[derive(Debug)]
@@ -16,12 +16,12 @@ pub(super) struct Window {
     partition_bytes_max: usize,
     bytes: usize,
     partitions: HashMap<TopicIdPartition, usize>,
-    /// Responses not taken in yet, oldest first: the bytes of each partition in them.
+    /// Unacknowledged responses, oldest first, each with its bytes per partition.
     on_their_way: VecDeque<Vec<(TopicIdPartition, usize)>>,
     taken_count: u64,
 }
 
-/// The follower says it has taken in what was never sent, or less than it had said before.
+/// The follower acknowledged more responses than were sent, or fewer than before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "invalid count of acknowledged responses: {given}, expected {taken} (already acknowledged) to \
@@ -53,12 +53,12 @@ impl Window {
         self.partitions.get(&id).is_none_or(|bytes| *bytes < self.partition_bytes_max)
     }
 
-    /// Responses on their way.
+    /// The number of responses in flight.
     pub(super) fn responses(&self) -> usize {
         self.on_their_way.len()
     }
 
-    /// A response with pushes of so many bytes is sent.
+    /// Counts a sent response with pushes of these sizes.
     pub(super) fn sent(&mut self, mut pushes: Vec<(TopicIdPartition, usize)>) {
         for (id, bytes) in &mut pushes {
             *bytes += PUSH_BYTES;
@@ -68,7 +68,7 @@ impl Window {
         self.on_their_way.push_back(pushes);
     }
 
-    /// The follower has taken in the first `count` responses. Says whether that made room.
+    /// The follower has acknowledged its first `count` responses. Returns whether that made room.
     pub(super) fn taken(&mut self, count: u64) -> Result<bool, ImpossibleCount> {
         let sent = self.taken_count + self.on_their_way.len() as u64;
         if count < self.taken_count || count > sent {

@@ -18,31 +18,31 @@ use crate::partition::{Hub, PushError, ReceivedPush, Upstream};
 use crate::replication::serving::PUSH_BYTES;
 use crate::replication::wire;
 
-/// Bytes of batches that may be on their way to us: in all, and of one partition. The first covers a fast network's round trip, the
-/// second bounds how much of a replica that is behind may stand before what others wait for.
+/// The flow control windows: bytes of batches in flight to this follower, in total and for one partition. The first covers a fast network's
+/// round trip. The second limits how long a lagging replica can delay the other partitions.
 const WINDOW_BYTES: u64 = 8 << 20;
 const PARTITION_WINDOW_BYTES: u64 = 1 << 20;
 
-/// The leader hears what was taken in with the next report, or when it has come to this much.
+/// Responses are acknowledged with the next request, or as soon as this many bytes are unacknowledged.
 const TOLD_AFTER_BYTES: u64 = 256 << 10;
 
 /// How long a leader may take to answer the opening of a stream.
 const OPEN_PATIENCE: Duration = Duration::from_secs(10);
 
-/// Handshakes and reports in one request.
+/// Most partitions with a handshake or a report in one request.
 const REQUEST_PARTITIONS_MAX: usize = 5_000;
 
-/// The sending half's view of the stream.
+/// The sending half of the stream.
 struct Sending {
     hub: Arc<Hub>,
     upstream: Arc<Upstream>,
     progress: Arc<Progress>,
     hello: Option<proto::Hello>,
-    /// Taken off the list and not sent yet.
+    /// Partitions taken from the outbox and not sent yet.
     left: Vec<Arc<crate::partition::Partition>>,
 }
 
-/// What was taken in.
+/// How much the receiving half has processed.
 #[derive(Default)]
 struct Progress {
     taken_count: AtomicU64,
@@ -51,7 +51,7 @@ struct Progress {
     due: Notify,
 }
 
-/// Ends the sending half with the receiving one.
+/// Ends the sending half when the receiving half is dropped.
 struct Receiving(Arc<Progress>);
 
 impl Drop for Receiving {
@@ -62,7 +62,7 @@ impl Drop for Receiving {
 }
 
 impl Following {
-    /// Opens a stream and keeps it until it ends. Says why it did.
+    /// Opens a stream and runs it until it ends. Returns why it ended.
     pub(super) async fn exchange(&self, upstream: &Arc<Upstream>) -> Error {
         let Err(error) = self.try_exchange(upstream).await else {
             return Error::new(
@@ -132,7 +132,7 @@ impl Following {
         }
         let mut bytes = 0;
         for push in response.pushes {
-            // As the leader counts it, whose window would else close before it is told.
+            // Count as the leader does. Otherwise its window could fill up before an acknowledgement is due.
             bytes += (PUSH_BYTES + push.batches.iter().map(Bytes::len).sum::<usize>()) as u64;
             let id = wire::id_from_proto(push.partition.clone())?;
             self.take_push(id, push).await?;
@@ -152,7 +152,7 @@ impl Following {
     }
 
     async fn take_push(&self, id: TopicIdPartition, push: proto::Push) -> Result<(), Error> {
-        // Given up here, or deleted, a moment ago.
+        // The replica was just moved away or deleted.
         let Some(partition) = self.hosted.get(id) else { return Ok(()) };
         let positions = [push.high_watermark, push.log_start, push.log_end].map(Offset);
         let epoch = LeaderEpoch(push.leader_epoch);
@@ -161,7 +161,7 @@ impl Following {
         let pushed = if !push.has_batches() {
             partition.handle_push(&push)
         } else {
-            // Nothing more is read from the stream until there is room: the leader's window closes.
+            // The stream is not read while this waits for room, so the leader's window fills up.
             match self.admission.enter().await {
                 Ok(_permit) => partition.handle_push(&push),
                 Err(error) => return Err(Error::new(error.code(), error.to_string())),
@@ -171,7 +171,7 @@ impl Following {
             Ok(()) => Ok(()),
             Err(PushError::Refused(refusal)) => Err(bad_push(id, &refusal)),
             Err(PushError::Damaged(error)) => Err(bad_push(id, &error)),
-            // No partition finds room now: what comes meanwhile would only be refused, too.
+            // No other partition can append now either, so close the stream.
             Err(PushError::Log(
                 error @ (AppendError::Throttled
                 | AppendError::NoSpace { .. }
@@ -188,7 +188,7 @@ impl Following {
     }
 }
 
-/// The leader pushed what no leader may. Nothing of it was taken.
+/// The error for a push that is corrupt or breaks the protocol.
 fn bad_push(id: TopicIdPartition, error: &dyn std::fmt::Display) -> Error {
     tracing::error!(
         partition = %id, %error,
@@ -206,7 +206,7 @@ fn requests(sending: Sending) -> impl Stream<Item = proto::ReplicateRequest> + S
 }
 
 impl Drop for Sending {
-    /// What was not sent is for the next stream.
+    /// Leaves the unsent partitions to the next stream.
     fn drop(&mut self) {
         self.left.drain(..).for_each(|partition| self.upstream.outbox.put(partition));
         self.upstream.outbox.nudge();
@@ -226,8 +226,8 @@ impl Sending {
                 || !request.reports.is_empty()
                 || self.progress.untold_bytes.load(Ordering::Acquire) >= TOLD_AFTER_BYTES;
             if is_news {
-                // In this order: a response that is taken in meanwhile is in the count or stays untold. If it were neither, the
-                // leader's window could stay closed for ever.
+                // The order matters: a response that arrives in between must be either in the count or in the unreported bytes. Otherwise
+                // the leader's window could stay closed for ever.
                 self.progress.untold_bytes.swap(0, Ordering::AcqRel);
                 request.taken_count = self.progress.taken_count.load(Ordering::Acquire);
                 request.defer_commits = !self.hub.has_follower_reads();
