@@ -14,20 +14,32 @@ use bytes::BytesMut;
 use thalweg_record::{
     BatchHeader, DecompressLimits, ProduceLimits, Produced, check_produced, records,
 };
+use thalweg_routes::Transaction;
 use thalweg_storage::Appended;
-use thalweg_types::Acks;
+use thalweg_types::{Acks, ErrorCode};
 use tokio::time::timeout;
 
 use crate::admission::Admission;
+use crate::broker::Broker;
 use crate::error::{AckError, AppendError, ProduceError};
 use crate::partition::{AppendRules, Compression, Condition, Partition, Pending};
+use crate::record_errors;
 use crate::trace::{Stage, Timeline};
+use crate::transactions::Waiting;
 
 /// Limit on a batch's decompressed size during recompression, as a multiple of the largest batch allowed. The thread holds that much memory
 /// meanwhile.
 const UNPACKED_RATIO_MAX: usize = 8;
 /// Batches that decompress to at most this size never hit that limit.
 const UNPACKED_BYTES_FREE: usize = 16 << 20;
+
+/// A batch that has its place in its partition's order.
+#[derive(Debug)]
+pub enum Submitted {
+    Appended(Pending),
+    /// It waits for its transaction's coordinator.
+    Waiting(Waiting),
+}
 
 /// A validated batch as it will be stored, except for the fields that the log assigns.
 #[derive(Debug)]
@@ -37,6 +49,138 @@ pub(crate) struct Checked {
     /// The uncompressed size of the records, if the batch was recompressed.
     pub(crate) recompressed_bytes: Option<usize>,
     pub(crate) timeline: Option<Arc<Timeline>>,
+}
+
+impl Broker {
+    /// The entry of every batch that a listener receives. A plain batch goes to [`Broker::append_if`]. A transactional one, whose request
+    /// must name a `transaction`, may have to wait for its coordinator.
+    ///
+    /// # Errors
+    ///
+    /// Nothing was appended.
+    pub async fn submit(
+        &self,
+        partition: &Partition,
+        batch: BytesMut,
+        acks: Acks,
+        condition: Option<&Condition>,
+        transaction: Option<&Transaction>,
+    ) -> Result<Submitted, AppendError> {
+        let Some(transaction) = transaction.filter(|_| is_transactional(&batch)) else {
+            return self
+                .append_if(partition, batch, acks, condition)
+                .await
+                .map(Submitted::Appended);
+        };
+        let bytes = batch.len();
+        // Boxed, so that the future of every other append stays small.
+        let submitted =
+            Box::pin(self.submit_transactional(partition, batch, acks, condition, transaction))
+                .await;
+        match &submitted {
+            Ok(Submitted::Appended(pending)) => self.metrics.count_append(Ok(pending), bytes),
+            Ok(Submitted::Waiting(_)) => {}
+            Err(error) => self.metrics.count_append(Err(error), bytes),
+        }
+        submitted
+    }
+
+    /// Waits, at most `wait` in all, until a submitted batch is appended and may be acknowledged.
+    ///
+    /// # Errors
+    ///
+    /// [`ProduceError::outcome`] tells whether it may have been appended.
+    pub async fn completed(
+        &self,
+        submitted: Submitted,
+        wait: Duration,
+    ) -> Result<Appended, ProduceError> {
+        let (pending, wait) = match submitted {
+            Submitted::Appended(pending) => (pending, wait),
+            Submitted::Waiting(waiting) => {
+                let (pending, left) = Box::pin(waiting.appended(wait)).await;
+                (pending?, left)
+            }
+        };
+        self.acknowledged(pending, wait).await
+    }
+
+    /// Appends one batch. The first poll fixes its place, so calls made in order append in order. A transactional batch needs
+    /// [`Broker::submit`].
+    ///
+    /// # Errors
+    ///
+    /// Nothing was appended.
+    pub async fn append(
+        &self,
+        partition: &Partition,
+        batch: BytesMut,
+        acks: Acks,
+    ) -> Result<Pending, AppendError> {
+        self.append_if(partition, batch, acks, None).await
+    }
+
+    /// Like [`Broker::append`], but only if `condition` holds at the end of the log.
+    ///
+    /// # Errors
+    ///
+    /// Nothing was appended.
+    pub async fn append_if(
+        &self,
+        partition: &Partition,
+        batch: BytesMut,
+        acks: Acks,
+        condition: Option<&Condition>,
+    ) -> Result<Pending, AppendError> {
+        self.check_author(partition, acks, condition)?;
+        let bytes = batch.len();
+        let appended = match self.check_batch(partition, batch) {
+            Ok(checked) => append(&self.admission, partition, checked, acks, condition).await,
+            Err(error) => Err(error),
+        };
+        self.metrics.count_append(appended.as_ref(), bytes);
+        appended
+    }
+
+    /// Checks a batch by the topic's rules, and begins its trace.
+    pub(crate) fn check_batch(
+        &self,
+        partition: &Partition,
+        batch: BytesMut,
+    ) -> Result<Checked, AppendError> {
+        let timeline = self.session.events.trace.begin(partition.name(), batch.len());
+        let rules = partition.rules();
+        let checked = check(rules, batch)?;
+        record_errors::check(partition, rules, &checked, self.clock.now())?;
+        if let Some(bytes) = checked.recompressed_bytes {
+            self.metrics.recompressed(bytes);
+        }
+        Ok(checked.traced(timeline))
+    }
+
+    /// Waits until an appended batch may be acknowledged.
+    ///
+    /// # Errors
+    ///
+    /// The outcome is unknown.
+    pub async fn acknowledged(
+        &self,
+        pending: Pending,
+        wait: Duration,
+    ) -> Result<Appended, ProduceError> {
+        let (since, offset, timeline) =
+            (pending.since, pending.appended.base_offset, pending.timeline.clone());
+        let acknowledged = acknowledged(pending, wait).await;
+        if let Some(timeline) = timeline {
+            let code = acknowledged.as_ref().map_or_else(ProduceError::code, |_| ErrorCode::None);
+            self.session.events.trace.end(timeline, offset, code);
+        }
+        match &acknowledged {
+            Ok(_) => self.metrics.produce_seconds.observe(since.elapsed().as_secs_f64()),
+            Err(_) => self.metrics.unacknowledged(),
+        }
+        acknowledged
+    }
 }
 
 impl Checked {
@@ -94,6 +238,10 @@ pub(crate) async fn acknowledged(
     }
 }
 
+fn is_transactional(batch: &[u8]) -> bool {
+    BatchHeader::parse(batch).is_ok_and(|header| header.attributes.is_transactional())
+}
+
 fn recompress(
     rules: AppendRules,
     target: Compression,
@@ -127,9 +275,7 @@ impl Compression {
 #[cfg(test)]
 mod tests {
     use thalweg_record::BatchBuilder;
-    use thalweg_types::{
-        CompressionType, ErrorCode, ProducerEpoch, ProducerId, Sequence, Timestamp,
-    };
+    use thalweg_types::{CompressionType, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
     use super::*;
     use crate::bench::Bench;

@@ -11,29 +11,26 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::BytesMut;
 use thalweg_env::Clock;
 use thalweg_metadata_core::Image;
 use thalweg_metadata_core::access::AUDIT_TOPIC;
 use thalweg_metadata_feed::Feed;
 use thalweg_routes::{Fetched, Verifier};
 use thalweg_rpc::Error;
-use thalweg_storage::{Appended, DirFailed, LogDir};
+use thalweg_storage::{DirFailed, LogDir};
 use thalweg_types::{
     Acks, BrokerEpoch, CoordinatorEpoch, ErrorCode, LogIndex, NodeId, PartitionIndex, ProducerId,
     TopicId, TopicIdPartition, TopicName,
 };
 
 use crate::admission::Admission;
-use crate::append::{self, Checked};
-use crate::error::{AppendError, ConditionError, FetchError, ProduceError, Unknown};
+use crate::error::{AppendError, ConditionError, FetchError, Unknown};
 use crate::fetch::{FetchCall, FetchMemory, fetch};
 use crate::hosting::{Hosted, Place};
 use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
 use crate::partition::{Condition, CoordinatorCondition, LineBudget, Partition, Pending};
 use crate::producer_ids::ProducerIds;
-use crate::record_errors;
 use crate::replication::ReplicationService;
 use crate::tasks::{Session, Tasks};
 use thalweg_controller_client::ControllerClient;
@@ -201,61 +198,6 @@ impl Broker {
         there.map(|node| node.id).collect()
     }
 
-    /// Appends one batch. The first poll fixes its place, so calls made in order append in order. A transactional batch needs
-    /// [`Broker::submit`].
-    ///
-    /// # Errors
-    ///
-    /// Nothing was appended.
-    pub async fn append(
-        &self,
-        partition: &Partition,
-        batch: BytesMut,
-        acks: Acks,
-    ) -> Result<Pending, AppendError> {
-        self.append_if(partition, batch, acks, None).await
-    }
-
-    /// Like [`Broker::append`], but only if `condition` holds at the end of the log.
-    ///
-    /// # Errors
-    ///
-    /// Nothing was appended.
-    pub async fn append_if(
-        &self,
-        partition: &Partition,
-        batch: BytesMut,
-        acks: Acks,
-        condition: Option<&Condition>,
-    ) -> Result<Pending, AppendError> {
-        self.check_author(partition, acks, condition)?;
-        let bytes = batch.len();
-        let appended = match self.check_batch(partition, batch) {
-            Ok(checked) => {
-                append::append(&self.admission, partition, checked, acks, condition).await
-            }
-            Err(error) => Err(error),
-        };
-        self.metrics.count_append(appended.as_ref(), bytes);
-        appended
-    }
-
-    /// Checks a batch by the topic's rules, and begins its trace.
-    pub(crate) fn check_batch(
-        &self,
-        partition: &Partition,
-        batch: BytesMut,
-    ) -> Result<Checked, AppendError> {
-        let timeline = self.session.events.trace.begin(partition.name(), batch.len());
-        let rules = partition.rules();
-        let checked = append::check(rules, batch)?;
-        record_errors::check(partition, rules, &checked, self.clock.now())?;
-        if let Some(bytes) = checked.recompressed_bytes {
-            self.metrics.recompressed(bytes);
-        }
-        Ok(checked.traced(timeline))
-    }
-
     /// Checks the condition now and appends nothing. The result waits until the log is committed up to the condition's end.
     pub(crate) fn check_condition(
         &self,
@@ -300,30 +242,6 @@ impl Broker {
             Ordering::Greater => Err(ConditionError::UnknownCoordinator { given, current }.into()),
             Ordering::Equal => Ok(()),
         }
-    }
-
-    /// Waits until an appended batch may be acknowledged.
-    ///
-    /// # Errors
-    ///
-    /// The outcome is unknown.
-    pub async fn acknowledged(
-        &self,
-        pending: Pending,
-        wait: Duration,
-    ) -> Result<Appended, ProduceError> {
-        let (since, offset, timeline) =
-            (pending.since, pending.appended.base_offset, pending.timeline.clone());
-        let acknowledged = append::acknowledged(pending, wait).await;
-        if let Some(timeline) = timeline {
-            let code = acknowledged.as_ref().map_or_else(ProduceError::code, |_| ErrorCode::None);
-            self.session.events.trace.end(timeline, offset, code);
-        }
-        match &acknowledged {
-            Ok(_) => self.metrics.produce_seconds.observe(since.elapsed().as_secs_f64()),
-            Err(_) => self.metrics.unacknowledged(),
-        }
-        acknowledged
     }
 
     /// Fetches without a memory budget, for callers that limit both the size (a few megabytes) and the number of their calls. See

@@ -5,6 +5,7 @@
 //! | [`broker`] | what the protocols call |
 //! | `start` | how a broker registers and comes up |
 //! | `shutdown` | how it hands over its leaderships and stops |
+//! | `append` | the produce path, from a client's bytes to the acknowledgement |
 //! | `partition` | the critical section: append, positions, waiters |
 //! | `transactions` | verifying transactional batches, writing markers, describing producers |
 //! | [`fetch`] | long poll and offset look-up |
@@ -17,6 +18,7 @@
 //! | `internal` | the gRPC service for other nodes |
 //!
 //! Imports point one way: `kafka` and `internal`, `transactions`, `broker`, `tasks`, `replication`, `hosting`, `partition`, `error`.
+//! `append` is the exception: it holds both the entry of the produce path and the checked batch that a partition takes.
 //!
 //! `log-core` has the rules of a log, `storage` its files, and `kafka` the wire protocol. This crate ties them together and decides when a
 //! request may be answered.
@@ -52,6 +54,7 @@ mod tasks;
 mod trace;
 mod transactions;
 
+pub use append::Submitted;
 pub use broker::{Awaited, Broker, TopicRef};
 pub use configs::DescribeConfigsError;
 pub use error::{AckError, ConditionError};
@@ -65,4 +68,4 @@ pub use record_errors::InvalidRecords;
 pub use replication::ReplicationService;
 pub use start::{Parts, StartError};
 pub use tasks::remembered_voters;
-pub use transactions::{Submitted, Waiting};
+pub use transactions::Waiting;

@@ -20,13 +20,12 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use thalweg_metadata_core::Image;
-use thalweg_record::BatchHeader;
 use thalweg_routes::Transaction;
-use thalweg_storage::Appended;
 use thalweg_types::{Acks, TopicName};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
+use crate::append::Submitted;
 use crate::broker::Broker;
 use crate::error::{AckError, AppendError, NotLeading, ProduceError, TransactionError};
 use crate::partition::{Condition, Offered, Partition, Pending, TransactionalBatch};
@@ -34,70 +33,13 @@ use crate::partition::{Condition, Offered, Partition, Pending, TransactionalBatc
 /// The longest string in Kafka's protocol. A longer id could not be sent to its coordinator.
 const ID_BYTES_MAX: usize = i16::MAX as usize;
 
-/// A batch that has its place in its partition's order.
-#[derive(Debug)]
-pub enum Submitted {
-    Appended(Pending),
-    /// It waits for its transaction's coordinator.
-    Waiting(Waiting),
-}
-
 /// A batch in its producer's line. Dropping this only stops waiting; the batch may still be appended.
 #[derive(Debug)]
 pub struct Waiting(oneshot::Receiver<Result<Pending, AppendError>>);
 
 impl Broker {
-    /// As [`Broker::append_if`], but also for a transactional batch, whose request must name a `transaction`.
-    ///
-    /// # Errors
-    ///
-    /// Nothing was appended.
-    pub async fn submit(
-        &self,
-        partition: &Partition,
-        batch: BytesMut,
-        acks: Acks,
-        condition: Option<&Condition>,
-        transaction: Option<&Transaction>,
-    ) -> Result<Submitted, AppendError> {
-        let Some(transaction) = transaction.filter(|_| is_transactional(&batch)) else {
-            return self
-                .append_if(partition, batch, acks, condition)
-                .await
-                .map(Submitted::Appended);
-        };
-        let bytes = batch.len();
-        // Boxed, so that the future of every other append stays small.
-        let submitted = Box::pin(self.offer(partition, batch, acks, condition, transaction)).await;
-        match &submitted {
-            Ok(Submitted::Appended(pending)) => self.metrics.count_append(Ok(pending), bytes),
-            Ok(Submitted::Waiting(_)) => {}
-            Err(error) => self.metrics.count_append(Err(error), bytes),
-        }
-        submitted
-    }
-
-    /// Waits, at most `wait` in all, until a submitted batch is appended and may be acknowledged.
-    ///
-    /// # Errors
-    ///
-    /// [`ProduceError::outcome`] tells whether it may have been appended.
-    pub async fn completed(
-        &self,
-        submitted: Submitted,
-        wait: Duration,
-    ) -> Result<Appended, ProduceError> {
-        let (pending, wait) = match submitted {
-            Submitted::Appended(pending) => (pending, wait),
-            Submitted::Waiting(waiting) => {
-                let (pending, left) = Box::pin(waiting.appended(wait)).await;
-                (pending?, left)
-            }
-        };
-        self.acknowledged(pending, wait).await
-    }
-
-    async fn offer(
+    /// Appends a transactional batch, or puts it in its producer's line.
+    pub(crate) async fn submit_transactional(
         &self,
         partition: &Partition,
         batch: BytesMut,
@@ -151,10 +93,6 @@ fn check_transactions(image: &Image, topic: &TopicName) -> Result<(), AppendErro
         true => Ok(()),
         false => Err(TransactionError::Off.into()),
     }
-}
-
-fn is_transactional(batch: &[u8]) -> bool {
-    BatchHeader::parse(batch).is_ok_and(|header| header.attributes.is_transactional())
 }
 
 fn check_request(transaction: &Transaction, acks: Acks) -> Result<(), TransactionError> {

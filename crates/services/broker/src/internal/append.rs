@@ -32,10 +32,10 @@ use tokio::sync::watch;
 use tonic::{Status, Streaming};
 
 use super::convert;
+use crate::append::Submitted;
 use crate::broker::Broker;
 use crate::error::{AppendError, ProduceError};
 use crate::partition::Condition;
-use crate::transactions::Submitted;
 
 /// Most unanswered batches. Each costs a few hundred bytes here; the log owns their records.
 const BATCHES_IN_FLIGHT_MAX: usize = 4_096;

@@ -18,9 +18,9 @@ use thalweg_storage::Appended;
 use thalweg_types::{Acks, CompressionType, ErrorCode, NodeId, PartitionIndex};
 
 use super::{hints, topic_ref};
+use crate::append::Submitted;
 use crate::broker::{Broker, TopicRef};
 use crate::error::{AppendError, ProduceError};
-use crate::transactions::Submitted;
 
 /// First version that may carry zstd (KIP-110).
 const ZSTD_SINCE: i16 = 7;
