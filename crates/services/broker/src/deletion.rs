@@ -26,9 +26,10 @@ pub(crate) fn find(
     index: PartitionIndex,
 ) -> Result<Arc<Partition>, DeleteRecordsError> {
     let partition = broker.partition(&TopicRef::Name(topic), index)?;
-    match broker.is_audit_topic(&partition.name().topic) {
-        true => Err(DeleteRecordsError::InternalTopic(topic.to_owned())),
-        false => Ok(partition),
+    if broker.is_audit_topic(&partition.name().topic) {
+        Err(DeleteRecordsError::InternalTopic(topic.to_owned()))
+    } else {
+        Ok(partition)
     }
 }
 

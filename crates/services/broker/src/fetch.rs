@@ -244,9 +244,10 @@ fn look_at(
     bytes_so_far: usize,
 ) -> Result<Found, FetchError> {
     let partition = target.as_ref().map_err(Clone::clone)?;
-    let view = match call.replicas.followers_too {
-        true => partition.any_view(wanted.reader_epoch)?,
-        false => partition.view(wanted.reader_epoch)?,
+    let view = if call.replicas.followers_too {
+        partition.any_view(wanted.reader_epoch)?
+    } else {
+        partition.view(wanted.reader_epoch)?
     };
     let (start, end) = (view.offsets.log_start(), view.offsets.log_end());
     if !view.is_leaders && wanted.offset > end {

@@ -429,11 +429,10 @@ impl Inner {
     fn reached(&self, offsets: LogOffsets) -> Reached {
         let (durable_end, high_watermark) = (offsets.durable_end(), offsets.high_watermark());
         // R11: a leader that may have been replaced acknowledges only committed records.
-        match self.replica.surely_leads() {
-            true => Reached { durable_end, high_watermark, standing: high_watermark },
-            false => {
-                Reached { durable_end: high_watermark, high_watermark, standing: Offset::NONE }
-            }
+        if self.replica.surely_leads() {
+            Reached { durable_end, high_watermark, standing: high_watermark }
+        } else {
+            Reached { durable_end: high_watermark, high_watermark, standing: Offset::NONE }
         }
     }
 

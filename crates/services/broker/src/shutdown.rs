@@ -131,12 +131,8 @@ mod tests {
     async fn leave_of_controllers_that_are_gone_is_not_waited_for() {
         for is_refused in [true, false] {
             let begun = Instant::now();
-            let ask = || async {
-                match is_refused {
-                    true => Err(gone()),
-                    false => std::future::pending().await,
-                }
-            };
+            let ask =
+                || async { if is_refused { Err(gone()) } else { std::future::pending().await } };
             assert!(!ask_for_leave(ask, begun + PATIENCE).await);
             assert!(begun.elapsed() <= SILENCE_TIME_MAX);
         }
@@ -146,10 +142,7 @@ mod tests {
     async fn an_election_of_controllers_is_waited_for() {
         let begun = Instant::now();
         let ask = || async {
-            match begun.elapsed() < Duration::from_secs(4) {
-                true => Err(gone()),
-                false => Ok(true),
-            }
+            if begun.elapsed() < Duration::from_secs(4) { Err(gone()) } else { Ok(true) }
         };
         assert!(ask_for_leave(ask, begun + PATIENCE).await);
     }

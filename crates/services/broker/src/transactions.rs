@@ -89,10 +89,7 @@ fn check_transactions(image: &Image, topic: &TopicName) -> Result<(), AppendErro
     if topic.is_internal() {
         return Err(AppendError::InternalTopic(topic.to_string()));
     }
-    match image.has_transactions() {
-        true => Ok(()),
-        false => Err(TransactionError::Off.into()),
-    }
+    if image.has_transactions() { Ok(()) } else { Err(TransactionError::Off.into()) }
 }
 
 fn check_request(transaction: &Transaction, acks: Acks) -> Result<(), TransactionError> {

@@ -37,10 +37,7 @@ pub(crate) async fn observe(quorum: Weak<Quorum>, in_touch: watch::Sender<bool>)
             Leadership::Undecided => false,
             Leadership::Stopped => return,
         };
-        alone_since = match is_led {
-            true => None,
-            false => Some(alone_since.unwrap_or_else(Instant::now)),
-        };
+        alone_since = if is_led { None } else { Some(alone_since.unwrap_or_else(Instant::now)) };
         let is_old = alone_since.is_some_and(|since| since.elapsed() >= ALONE_TIME_MAX);
         in_touch.send_if_modified(|said| {
             let changes = *said == is_old;

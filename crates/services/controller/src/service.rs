@@ -194,9 +194,10 @@ impl Controller {
         let (machine, state) = Machine::new(options.features);
         let is_alone = options.voters.is_empty();
         let transport = GrpcTransport::new(options.dialer.clone(), state.feed.clone());
-        let quorum = match is_alone {
-            true => Quorum::start(options.quorum, machine).await?,
-            false => Quorum::open(options.quorum, machine, transport).await?,
+        let quorum = if is_alone {
+            Quorum::start(options.quorum, machine).await?
+        } else {
+            Quorum::open(options.quorum, machine, transport).await?
         };
         let compatible = state.feed.image().check_build(&state.features);
         if let Err(error) = compatible {

@@ -242,9 +242,10 @@ impl Repairs {
         let image = self.feed.image();
         let (mut reasons, mut needs_copy, mut lost_to) = (String::new(), None, Offset(i64::MAX));
         for node in self.other_replicas(&image, id).into_iter().chain([self.node_id]) {
-            let offer = match node == self.node_id {
-                true => peers::recall(&self.hosted, id, offset).await,
-                false => peers::fetch(&self.dialer, &image, node, id, offset).await,
+            let offer = if node == self.node_id {
+                peers::recall(&self.hosted, id, offset).await
+            } else {
+                peers::fetch(&self.dialer, &image, node, id, offset).await
             };
             let (reason, is_whole) = match (offer, steps) {
                 (Ok(offer), None) => return Ok(offer),

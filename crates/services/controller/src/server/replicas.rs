@@ -86,9 +86,10 @@ pub(super) async fn report_unfit(
 ) -> Result<proto::ReportUnfitReplicasResponse, Status> {
     let node_id = NodeId(request.node_id);
     let broker_epoch = BrokerEpoch(request.broker_epoch);
-    let decide = match request.wants_new_epoch {
-        true => Image::decide_replicas_discarded,
-        false => Image::decide_replicas_unfit,
+    let decide = if request.wants_new_epoch {
+        Image::decide_replicas_discarded
+    } else {
+        Image::decide_replicas_unfit
     };
     let replicas = read_unfit(request)?;
     let count = replicas.len();
@@ -162,9 +163,10 @@ pub(super) async fn plan_moves(
         if let Some(unknown) = leaving.iter().find(|id| image.node(**id).is_none()) {
             return Err(Refusal::UnknownNode(*unknown));
         }
-        let mut plan = match leaving.is_empty() {
-            true => image.plan_balance(moves_max, seed),
-            false => image.plan_evacuation(&leaving, seed),
+        let mut plan = if leaving.is_empty() {
+            image.plan_balance(moves_max, seed)
+        } else {
+            image.plan_evacuation(&leaving, seed)
         };
         let mut staying = image.staying_after(&leaving, &plan);
         staying.truncate(STAYING_MAX);

@@ -102,9 +102,10 @@ pub(super) fn read(
         return Err(RpcError::invalid_request(message).not_applied().into());
     }
     let references: Vec<_> = partitions.into_iter().map(reference).collect();
-    match references.iter().collect::<BTreeSet<_>>().len() < count {
-        true => Err(missing("the request lists a partition more than once")),
-        false => Ok(references),
+    if references.iter().collect::<BTreeSet<_>>().len() < count {
+        Err(missing("the request lists a partition more than once"))
+    } else {
+        Ok(references)
     }
 }
 
