@@ -101,7 +101,7 @@ impl Broker {
             parts;
         let meta = log_dir.meta();
         let (registered, copy) =
-            registration::register((&controller, &feed), &options, &log_dir).await?;
+            registration::register(&controller, &feed, &options, &log_dir).await?;
         if registered.has_gone_back {
             tracing::warn!(
                 "this disk is older than the broker's last session: it was restored from a copy. \
@@ -144,8 +144,8 @@ impl Broker {
         let admission = Arc::new(admission);
         let line_budget = LineBudget::default();
         metrics.transactions.observe(&events.hosted, line_budget.clone(), Arc::clone(&clock));
-        let shared = (&admission, Arc::clone(&clock));
-        let tasks = Tasks::start((&session, registered), reconciler, &options, &metrics, shared);
+        let tasks =
+            Tasks::start(&session, registered, reconciler, &options, &metrics, &admission, &clock);
         tasks.wait_reconciled(registered_at).await.ok_or(StartError::FeedEnded)?;
         unfence(&session, &tasks).await?;
 

@@ -125,11 +125,13 @@ impl Drop for Tasks {
 
 impl Tasks {
     pub(crate) fn start(
-        (session, registered): (&Session, Registered),
+        session: &Session,
+        registered: Registered,
         reconciler: Reconciler,
         options: &BrokerOptions,
         metrics: &Metrics,
-        (admission, clock): (&Arc<Admission>, Arc<dyn Clock>),
+        admission: &Arc<Admission>,
+        clock: &Arc<dyn Clock>,
     ) -> Self {
         let (progress, reconciled) = watch::channel(LogIndex::ZERO);
         let hosted = Arc::clone(&reconciler.hosted);
@@ -137,7 +139,6 @@ impl Tasks {
         let following = follow(session.feed.subscribe(), reconciler, metrics.clone(), progress);
         let disk_low = || session.events.disk_low();
         let interval = options.heartbeat_interval.min(options.return_timeout / RENEWALS);
-        let times = (interval, options.session_timeout);
         let flushing =
             replication::log_starts::flush_moved(Arc::clone(&session.hub), Arc::clone(&log_dir));
         let repairs = Arc::new(Repairs::new(
@@ -148,12 +149,20 @@ impl Tasks {
             Arc::clone(&log_dir),
             metrics.clone(),
         ));
-        metrics.maintenance.observe(&log_dir, Arc::clone(&clock));
+        metrics.maintenance.observe(&log_dir, Arc::clone(clock));
         let remembering = voters::remember(session.controller.voters(), Arc::clone(&log_dir));
-        let gauges = (log_dir, metrics.clone());
-        let beating = beat(session.clone(), reconciled.clone(), gauges, disk_low(), times);
-        let mut running = replicate(session, &hosted, (admission, metrics));
-        let retaining = retain(hosted, clock, disk_low(), options.retention_check_interval);
+        let beating = beat(
+            session.clone(),
+            reconciled.clone(),
+            log_dir,
+            metrics.clone(),
+            disk_low(),
+            interval,
+            options.session_timeout,
+        );
+        let mut running = replicate(session, &hosted, admission, metrics);
+        let retaining =
+            retain(hosted, Arc::clone(clock), disk_low(), options.retention_check_interval);
         let holding = hold::hold_session(session.clone(), registered);
         running.extend([tokio::spawn(following), tokio::spawn(beating), tokio::spawn(retaining)]);
         running.extend([tokio::spawn(holding), tokio::spawn(flushing), tokio::spawn(remembering)]);
@@ -188,7 +197,8 @@ impl Tasks {
 fn replicate(
     session: &Session,
     hosted: &Arc<Hosted>,
-    (admission, metrics): (&Arc<Admission>, &Metrics),
+    admission: &Arc<Admission>,
+    metrics: &Metrics,
 ) -> Vec<JoinHandle<()>> {
     let (hub, controller) = (&session.hub, &session.controller);
     let following = Arc::new(replication::Following {
@@ -292,9 +302,11 @@ fn take_over(reconciler: &Reconciler, change: &Change) {
 async fn beat(
     session: Session,
     reconciled: watch::Receiver<LogIndex>,
-    (log_dir, metrics): (Arc<LogDir>, Metrics),
+    log_dir: Arc<LogDir>,
+    metrics: Metrics,
     mut disk_low: watch::Receiver<bool>,
-    (interval, session_timeout): (Duration, Duration),
+    interval: Duration,
+    session_timeout: Duration,
 ) {
     let patience = (session_timeout / 4).max(BEAT_RETRY_WAIT);
     let mut wait = Duration::ZERO;

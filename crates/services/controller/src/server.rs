@@ -78,16 +78,24 @@ pub struct Server {
     stop: stop::Receiver<bool>,
 }
 
+/// The randomness, time and network that a [`Server`] uses.
+pub(crate) struct ServerEnv {
+    pub(crate) random: Arc<dyn Random>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) dialer: Dialer,
+}
+
 impl Server {
     pub(crate) fn new(
         calls: Calls,
         quorum: Arc<Quorum>,
         state: State,
-        (random, clock, dialer): (Arc<dyn Random>, Arc<dyn Clock>, Dialer),
+        env: ServerEnv,
         policy: Arc<Policy>,
         in_touch: stop::Receiver<bool>,
         stop: stop::Receiver<bool>,
     ) -> Self {
+        let ServerEnv { random, clock, dialer } = env;
         Self {
             calls,
             quorum,
@@ -182,7 +190,7 @@ impl Controller for Server {
         let (role, stocks) = (request.role, self.stocks.clone());
         let decided = self.calls.decide_in_session(move |image, sessions, now| {
             sessions.check_registration(image, &request, now)?;
-            stocks.check_registration(image, (&request, stock), now)?;
+            stocks.check_registration(image, &request, stock, now)?;
             let decision = image.decide_register_node(&request)?;
             stocks.forget(request.dir_id);
             // A repeated registration changes nothing, so its session stays as it is.
@@ -317,8 +325,8 @@ impl Controller for Server {
         if !*self.in_touch.borrow() {
             return Err(watch::alone().into());
         }
-        let until = (self.in_touch.clone(), self.stop.clone());
-        Ok(Response::new(watch::start(self.state.clone(), from, until)))
+        let (in_touch, stop) = (self.in_touch.clone(), self.stop.clone());
+        Ok(Response::new(watch::start(self.state.clone(), from, in_touch, stop)))
     }
 
     async fn create_topics(

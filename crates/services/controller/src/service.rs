@@ -23,7 +23,7 @@ use crate::contact;
 use crate::error::CallError;
 use crate::fingerprints;
 use crate::machine::Machine;
-use crate::server::Server;
+use crate::server::{Server, ServerEnv};
 use crate::task::{Active, Calls};
 use crate::transport::{GrpcTransport, MESSAGE_BYTES_MAX};
 
@@ -236,8 +236,9 @@ impl Controller {
             let (policy, stop) = (Arc::clone(&policy), stop.clone());
             tokio::spawn(balancing::run(balancing, calls, random, policy, stop));
         }
-        let machine = (options.random, options.clock, options.dialer);
-        let server = Server::new(calls, quorum_of_server, state, machine, policy, in_touch, stop);
+        let env =
+            ServerEnv { random: options.random, clock: options.clock, dialer: options.dialer };
+        let server = Server::new(calls, quorum_of_server, state, env, policy, in_touch, stop);
         Ok(Handle { server, quorum, voters: options.voters, stopping, task })
     }
 }

@@ -66,7 +66,9 @@ impl ReceivedPush {
     pub(crate) fn new(
         session: u32,
         leader_epoch: LeaderEpoch,
-        [high_watermark, log_start, log_end]: [Offset; 3],
+        high_watermark: Offset,
+        log_start: Offset,
+        log_end: Offset,
         slices: Vec<Bytes>,
     ) -> Result<Self, BatchError> {
         let mut spans = Vec::new();

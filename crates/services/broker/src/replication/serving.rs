@@ -255,8 +255,8 @@ impl Serving {
         stream.set_defers_commits(request.defer_commits);
         stream.taken(request.taken_count)?;
         for handshake in request.handshakes {
-            let session = (stream.node(), stream.number().0);
-            let (id, handshake) = wire::handshake_from_proto(session, handshake)?;
+            let (id, handshake) =
+                wire::handshake_from_proto(stream.node(), stream.number().0, handshake)?;
             self.answer(id, &handshake, stream)?;
         }
         for report in request.reports {

@@ -104,7 +104,8 @@ pub(crate) fn handshake_to_proto(id: TopicIdPartition, handshake: &Handshake) ->
 
 /// `node` and `broker_epoch` come from the stream's hello.
 pub(crate) fn handshake_from_proto(
-    (node, broker_epoch): (NodeId, BrokerEpoch),
+    node: NodeId,
+    broker_epoch: BrokerEpoch,
     handshake: proto::Handshake,
 ) -> Result<(TopicIdPartition, Handshake), Malformed> {
     let id = id_from_proto(handshake.partition)?;
@@ -290,7 +291,7 @@ mod tests {
     fn what_is_said_is_what_is_heard() {
         let said = handshake();
         let heard =
-            handshake_from_proto((NodeId(2), BrokerEpoch(9)), handshake_to_proto(id(), &said));
+            handshake_from_proto(NodeId(2), BrokerEpoch(9), handshake_to_proto(id(), &said));
         assert_eq!(heard, Ok((id(), said)));
         let report = Report {
             session: 6,
@@ -321,7 +322,6 @@ mod tests {
 
     #[test]
     fn what_cannot_be_is_named() {
-        let session = (NodeId(2), BrokerEpoch(9));
         let whole = handshake_to_proto(id(), &handshake());
         let cases = [
             (proto::Handshake { partition: None, ..whole.clone() }, "partition"),
@@ -330,7 +330,10 @@ mod tests {
             (proto::Handshake { fitness: 77, ..whole }, "fitness"),
         ];
         for (said, named) in cases {
-            assert_eq!(handshake_from_proto(session, said), Err(Malformed(named)));
+            assert_eq!(
+                handshake_from_proto(NodeId(2), BrokerEpoch(9), said),
+                Err(Malformed(named))
+            );
         }
         let answer = proto::Answer { partition: Some(id_to_proto(id())), ..Default::default() };
         assert_eq!(answer_from_proto(answer.clone()), Err(Malformed("verdict")));

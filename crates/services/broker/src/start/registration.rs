@@ -32,7 +32,8 @@ const INCARNATIONS_KEPT: usize = 16;
 
 /// Returns the registration, and the metadata that the disk had seen before it.
 pub(super) async fn register(
-    (controller, feed): (&ControllerClient, &Feed),
+    controller: &ControllerClient,
+    feed: &Feed,
     options: &BrokerOptions,
     log_dir: &Arc<LogDir>,
 ) -> Result<(Registered, Image), StartError> {

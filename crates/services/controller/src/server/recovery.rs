@@ -36,7 +36,8 @@ impl Stocks {
     pub(super) fn check_registration(
         &self,
         image: &Image,
-        (request, stock): (&RegisterNode, Option<Stock>),
+        request: &RegisterNode,
+        stock: Option<Stock>,
         now: Moment,
     ) -> Result<(), Refusal> {
         image.check_applicant(request)?;

@@ -55,7 +55,8 @@ impl Stream for Watch {
 pub(super) fn start(
     state: State,
     from: LogIndex,
-    (mut in_touch, mut stop): (watch::Receiver<bool>, watch::Receiver<bool>),
+    mut in_touch: watch::Receiver<bool>,
+    mut stop: watch::Receiver<bool>,
 ) -> Watch {
     let (sender, receiver) = mpsc::channel(MESSAGES_WAITING_MAX);
     tokio::spawn(async move {

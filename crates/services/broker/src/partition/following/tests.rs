@@ -42,8 +42,8 @@ fn a_new_replica_keeps_no_records_that_the_leader_has_deleted() {
 
     let mut batch = batch(5);
     stamp(&mut batch, Offset(5), LeaderEpoch(1));
-    let positions = [Offset(10), log_start, Offset(10)];
-    let push = ReceivedPush::new(1, LeaderEpoch(1), positions, vec![batch.freeze()]).unwrap();
+    let (end, batches) = (Offset(10), vec![batch.freeze()]);
+    let push = ReceivedPush::new(1, LeaderEpoch(1), end, log_start, end, batches).unwrap();
     partition.handle_push(&push).unwrap();
 
     let offsets = partition.log().offsets();
@@ -90,8 +90,8 @@ fn told_to_delete(bench: &Bench) -> (Arc<Partition>, ReceivedPush) {
     let mut records = batch(5);
     stamp(&mut records, Offset(0), LeaderEpoch(1));
     let push = |log_start, batches| {
-        let positions = [5, log_start, 5].map(Offset);
-        ReceivedPush::new(1, LeaderEpoch(1), positions, batches).unwrap()
+        ReceivedPush::new(1, LeaderEpoch(1), Offset(5), Offset(log_start), Offset(5), batches)
+            .unwrap()
     };
     partition.handle_push(&push(0, vec![records.freeze()])).unwrap();
     (partition, push(3, Vec::new()))

@@ -154,10 +154,15 @@ impl Following {
     async fn take_push(&self, id: TopicIdPartition, push: proto::Push) -> Result<(), Error> {
         // The replica was just moved away or deleted.
         let Some(partition) = self.hosted.get(id) else { return Ok(()) };
-        let positions = [push.high_watermark, push.log_start, push.log_end].map(Offset);
-        let epoch = LeaderEpoch(push.leader_epoch);
-        let push = ReceivedPush::new(push.session, epoch, positions, push.batches)
-            .map_err(|error| bad_push(id, &error))?;
+        let push = ReceivedPush::new(
+            push.session,
+            LeaderEpoch(push.leader_epoch),
+            Offset(push.high_watermark),
+            Offset(push.log_start),
+            Offset(push.log_end),
+            push.batches,
+        )
+        .map_err(|error| bad_push(id, &error))?;
         let pushed = if !push.has_batches() {
             partition.handle_push(&push)
         } else {
