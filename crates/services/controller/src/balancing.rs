@@ -9,7 +9,7 @@ use thalweg_env::Random;
 use thalweg_metadata_core::{BalanceLimits, Balanced, Policy};
 use tokio::sync::watch;
 
-use crate::task::Calls;
+use crate::task::DecisionQueue;
 
 /// Settings of automatic balancing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub struct Balancing {
 /// Runs until `stop` is set.
 pub(crate) async fn run(
     balancing: Balancing,
-    calls: Calls,
+    calls: DecisionQueue,
     random: Arc<dyn Random>,
     policy: Arc<Policy>,
     mut stop: watch::Receiver<bool>,
@@ -37,7 +37,7 @@ pub(crate) async fn run(
         let decide = move |image: &_| Ok(decide(image, &balancing.limits, seed, &policy));
         // This controller may not be the active one. Try again after the next interval.
         let Ok((_, now)) = calls.decide(decide).await else { continue };
-        say(&last, &now);
+        log_step(&last, &now);
         last = now;
     }
 }
@@ -52,7 +52,7 @@ fn decide(
 }
 
 /// Logs every step taken, but a pause or a balanced cluster only when that state begins.
-fn say(last: &Balanced, now: &Balanced) {
+fn log_step(last: &Balanced, now: &Balanced) {
     match now {
         Balanced::Elected(count) => {
             tracing::info!(count, "partition leadership moved back to preferred leaders");

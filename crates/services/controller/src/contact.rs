@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 const ALONE_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// How often to check that a majority still follows, or that the leader is still heard from.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Publishes in `in_touch` whether the quorum has had a confirmed leader within [`ALONE_TIME_MAX`]. Ends when the quorum member stops or
 /// all receivers are dropped.
@@ -39,20 +39,20 @@ pub(crate) async fn observe(quorum: Weak<Quorum>, in_touch: watch::Sender<bool>)
         };
         alone_since = if is_led { None } else { Some(alone_since.unwrap_or_else(Instant::now)) };
         let is_old = alone_since.is_some_and(|since| since.elapsed() >= ALONE_TIME_MAX);
-        in_touch.send_if_modified(|said| {
-            let changes = *said == is_old;
+        in_touch.send_if_modified(|published| {
+            let changes = *published == is_old;
             if changes && is_old {
                 tracing::warn!(
                     "controller lost contact with the quorum; redirecting metadata watchers to \
                      other controllers"
                 );
             }
-            *said = !is_old;
+            *published = !is_old;
             changes
         });
         tokio::select! {
             changed = leadership.changed() => if changed.is_err() { return },
-            () = sleep(LOOK_INTERVAL) => {}
+            () = sleep(CHECK_INTERVAL) => {}
             () = in_touch.closed() => return,
         }
     }

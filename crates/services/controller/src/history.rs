@@ -22,7 +22,7 @@ const BYTES_MAX: usize = 4 * PROPOSAL_BYTES_MAX;
 /// A run of committed entries without gaps, the latest last.
 #[derive(Debug, Default)]
 pub(crate) struct History {
-    entries: VecDeque<Arc<Committed>>,
+    entries: VecDeque<Arc<CommittedEntry>>,
     record_count: usize,
     size_bytes: usize,
     /// Index of the last entry, even if no entry is kept.
@@ -31,7 +31,7 @@ pub(crate) struct History {
 
 /// One committed entry.
 #[derive(Debug)]
-pub(crate) struct Committed {
+pub(crate) struct CommittedEntry {
     pub(crate) position: Position,
     /// Index of the previous entry that held records.
     pub(crate) previous: LogIndex,
@@ -44,7 +44,7 @@ pub(crate) struct Committed {
 #[derive(Debug)]
 pub(crate) enum Behind {
     /// It needs these entries; none if it is up to date.
-    By(Vec<Arc<Committed>>),
+    By(Vec<Arc<CommittedEntry>>),
     /// The entries that it needs are not kept, so it needs a snapshot.
     TooFar,
     /// It has applied entries that this node has not.
@@ -61,7 +61,12 @@ impl History {
         self.record_count += records.len();
         self.size_bytes += size_bytes;
         let previous = std::mem::replace(&mut self.last, position.index);
-        self.entries.push_back(Arc::new(Committed { position, previous, records, size_bytes }));
+        self.entries.push_back(Arc::new(CommittedEntry {
+            position,
+            previous,
+            records,
+            size_bytes,
+        }));
         while self.is_too_much() {
             let Some(oldest) = self.entries.pop_front() else { break };
             self.record_count -= oldest.records.len();

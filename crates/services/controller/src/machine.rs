@@ -24,7 +24,7 @@ const POSITION_BYTES: usize = 16;
 
 /// The applied state, as the rest of the service reads it.
 #[derive(Debug, Clone)]
-pub(crate) struct State {
+pub(crate) struct AppliedState {
     pub(crate) feed: Feed,
     pub(crate) history: Arc<Mutex<History>>,
     /// The feature levels at which this controller can apply records.
@@ -32,24 +32,24 @@ pub(crate) struct State {
 }
 
 /// Owned by the quorum.
-pub(crate) struct Machine {
+pub(crate) struct MetadataMachine {
     publisher: Publisher,
     features: SupportedFeatures,
     history: Arc<Mutex<History>>,
 }
 
-impl Machine {
-    pub(crate) fn new(features: SupportedFeatures) -> (Self, State) {
+impl MetadataMachine {
+    pub(crate) fn new(features: SupportedFeatures) -> (Self, AppliedState) {
         let (feed, publisher) = Feed::manual(Image::default());
         let history = Arc::new(Mutex::new(History::default()));
         (
             Self { publisher, features: features.clone(), history: Arc::clone(&history) },
-            State { feed, history, features },
+            AppliedState { feed, history, features },
         )
     }
 }
 
-impl StateMachine for Machine {
+impl StateMachine for MetadataMachine {
     fn load(&mut self, entries: Vec<(Bytes, Bytes)>) -> Result<(), CorruptState> {
         let mut position = Position::START;
         let mut records = Vec::with_capacity(entries.len());

@@ -40,8 +40,8 @@ use tokio::sync::watch as stop;
 use tonic::{Request, Response, Status};
 
 use crate::error::{CallError, unreadable};
-use crate::machine::State;
-use crate::task::Calls;
+use crate::machine::AppliedState;
+use crate::task::DecisionQueue;
 use refused_topics::RefusedTopics;
 use translate::ToDetail as _;
 
@@ -51,9 +51,9 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Implements `thalweg.internal.controller.v1.Controller`, and `thalweg.internal.raft.v1.Raft` for the other voters. Cheap to clone.
 #[derive(Clone)]
 pub struct Server {
-    calls: Calls,
+    calls: DecisionQueue,
     quorum: Arc<Quorum>,
-    state: State,
+    state: AppliedState,
     random: Arc<dyn Random>,
     clock: Arc<dyn Clock>,
     dialer: Dialer,
@@ -87,9 +87,9 @@ pub(crate) struct ServerEnv {
 
 impl Server {
     pub(crate) fn new(
-        calls: Calls,
+        calls: DecisionQueue,
         quorum: Arc<Quorum>,
-        state: State,
+        state: AppliedState,
         env: ServerEnv,
         policy: Arc<Policy>,
         in_touch: stop::Receiver<bool>,
@@ -264,12 +264,12 @@ impl Controller for Server {
         }))
     }
 
-    type HoldSessionStream = hold::Hold;
+    type HoldSessionStream = hold::SessionStream;
 
     async fn hold_session(
         &self,
         request: Request<proto::HoldSessionRequest>,
-    ) -> Result<Response<hold::Hold>, Status> {
+    ) -> Result<Response<hold::SessionStream>, Status> {
         hold::start(self, sender_of(&request), request.get_ref()).await.map(Response::new)
     }
 
@@ -304,12 +304,12 @@ impl Controller for Server {
         Ok(Response::new(proto::UnregisterNodeResponse { index: index.0 }))
     }
 
-    type WatchMetadataStream = watch::Watch;
+    type WatchMetadataStream = watch::WatchStream;
 
     async fn watch_metadata(
         &self,
         request: Request<proto::WatchMetadataRequest>,
-    ) -> Result<Response<watch::Watch>, Status> {
+    ) -> Result<Response<watch::WatchStream>, Status> {
         let proto::WatchMetadataRequest { applied, seen } = request.into_inner();
         let from = LogIndex(applied.unwrap_or_default().index);
         if self.state.history.lock().is_behind(from) {
@@ -323,7 +323,7 @@ impl Controller for Server {
             return Err(self.with_hint(RpcError::new(code, refusal.to_string()).not_applied()));
         }
         if !*self.in_touch.borrow() {
-            return Err(watch::alone().into());
+            return Err(watch::no_quorum_contact().into());
         }
         let (in_touch, stop) = (self.in_touch.clone(), self.stop.clone());
         Ok(Response::new(watch::start(self.state.clone(), from, in_touch, stop)))
@@ -534,7 +534,7 @@ impl Controller for Server {
             let _exclusive = exclusive;
             changing.add_voter(node_id, &endpoint).await
         };
-        let added = in_full(add).await;
+        let added = run_to_completion(add).await;
         added.map_err(|error| self.with_hint(quorum::refused(error)))?;
         tracing::info!(node_id, "controller added to the quorum as a voter");
         Ok(Response::new(proto::AddVoterResponse {}))
@@ -551,7 +551,7 @@ impl Controller for Server {
             self.calls.decide(retire).await.map_err(|error| self.status(error))?;
         }
         let changing = self.quorum.clone();
-        let removed = in_full(async move { changing.remove_voter(node_id).await }).await;
+        let removed = run_to_completion(async move { changing.remove_voter(node_id).await }).await;
         removed.map_err(|error| self.with_hint(quorum::refused(error)))?;
         tracing::info!(node_id, "controller removed from the quorum");
         Ok(Response::new(proto::RemoveVoterResponse {}))
@@ -574,7 +574,7 @@ fn sender_of<T>(request: &Request<T>) -> Option<Sender> {
 }
 
 /// Runs a membership change in its own task, so that a caller that disconnects cannot leave it half done.
-async fn in_full(
+async fn run_to_completion(
     change: impl Future<Output = Result<(), ChangeError>> + Send + 'static,
 ) -> Result<(), ChangeError> {
     tokio::spawn(change)

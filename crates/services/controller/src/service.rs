@@ -22,9 +22,9 @@ use crate::balancing::{self, Balancing};
 use crate::contact;
 use crate::error::CallError;
 use crate::fingerprints;
-use crate::machine::Machine;
+use crate::machine::MetadataMachine;
 use crate::server::{Server, ServerEnv};
-use crate::task::{Active, Calls};
+use crate::task::{DecisionQueue, DecisionTask};
 use crate::transport::{GrpcTransport, MESSAGE_BYTES_MAX};
 
 /// How long a shutdown waits for the decision in progress.
@@ -191,7 +191,7 @@ impl Controller {
 
     async fn open_quorum(options: ControllerOptions) -> Result<Handle, StartError> {
         let credentials = options.credential_policy().map_err(StartError::FirstUser)?;
-        let (machine, state) = Machine::new(options.features);
+        let (machine, state) = MetadataMachine::new(options.features);
         let is_alone = options.voters.is_empty();
         let transport = GrpcTransport::new(options.dialer.clone(), state.feed.clone());
         let quorum = if is_alone {
@@ -207,7 +207,7 @@ impl Controller {
         let quorum = Arc::new(quorum);
         let policy =
             Arc::new(Policy { settings: options.configs, credentials, ..Policy::default() });
-        let (calls, active) = Active::new(
+        let (calls, active) = DecisionTask::new(
             Arc::clone(&quorum),
             state.clone(),
             Arc::clone(&options.random),
@@ -220,7 +220,7 @@ impl Controller {
         );
         let (stopping, stop) = watch::channel(false);
         let task = tokio::spawn(active.run(stop.clone()));
-        if is_alone && let Err(error) = take_up_work(&calls).await {
+        if is_alone && let Err(error) = become_active(&calls).await {
             task.abort();
             quorum.shutdown().await;
             return Err(StartError::Activation(error.to_string()));
@@ -248,7 +248,7 @@ fn milliseconds(time: Duration) -> u64 {
 }
 
 /// Sends an empty decision, which makes the task become active and create the cluster if there is none.
-async fn take_up_work(calls: &Calls) -> Result<(), CallError> {
+async fn become_active(calls: &DecisionQueue) -> Result<(), CallError> {
     let nothing =
         |_: &Image| Ok(thalweg_metadata_core::Decision { records: Vec::new(), response: () });
     calls.decide(nothing).await.map(|_| ())

@@ -18,58 +18,59 @@ use thalweg_types::{LogIndex, Moment, Uuid};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::error::CallError;
-use crate::machine::State;
+use crate::machine::AppliedState;
 
 /// Most calls that wait for the task. Each takes one flush, so a full queue is a fraction of a second's work.
 const CALLS_WAITING_MAX: usize = 256;
 
 /// How soon a leader retries to become active, unless a call makes it retry earlier.
-const TAKE_UP_INTERVAL: Duration = Duration::from_secs(1);
+const ACTIVATION_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Sends calls to the decision task. Cheap to clone.
 #[derive(Debug, Clone)]
-pub(crate) struct Calls(mpsc::Sender<Call>);
+pub(crate) struct DecisionQueue(mpsc::Sender<QueuedDecision>);
 
 /// Makes a decision on the given state, or receives the reason why none can be made.
-type Call = Box<dyn FnOnce(Result<At<'_>, CallError>) -> Decided + Send>;
+type QueuedDecision =
+    Box<dyn FnOnce(Result<DecisionInput<'_>, CallError>) -> PreparedDecision + Send>;
 
 /// The state that a decision is made on.
-struct At<'a> {
+struct DecisionInput<'a> {
     image: &'a Image,
     sessions: &'a mut Sessions,
     now: Moment,
 }
 
 /// The records to commit, and the callback that reports the outcome to the caller.
-struct Decided {
+struct PreparedDecision {
     records: Vec<Record>,
-    commit: Commit,
-    answer: Answer,
+    commit: CommitMode,
+    respond: Responder,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Commit {
+enum CommitMode {
     Together,
     /// Split into as many log entries as needed. Entries are filled from the end, so the last records stay together.
     InParts,
 }
 
-type Answer = Box<dyn FnOnce(Result<LogIndex, CallError>) + Send>;
+type Responder = Box<dyn FnOnce(Result<LogIndex, CallError>) + Send>;
 
 /// What the task wakes up for.
-enum Event {
-    Called(Call),
-    Led,
+enum TaskEvent {
+    Called(QueuedDecision),
+    LeadershipChanged,
     /// A session may have expired.
-    Due,
+    SessionDue,
 }
 
-pub(crate) struct Active {
+pub(crate) struct DecisionTask {
     quorum: Arc<Quorum>,
-    state: State,
+    state: AppliedState,
     random: Arc<dyn Random>,
     policy: Arc<Policy>,
-    calls: mpsc::Receiver<Call>,
+    calls: mpsc::Receiver<QueuedDecision>,
     /// The epoch in which this node became active: it has applied all earlier entries and committed a new controller's first decision.
     active_epoch: Option<LogIndex>,
     /// The nodes' sessions, as tracked since this node became active.
@@ -77,7 +78,7 @@ pub(crate) struct Active {
     clock: Arc<dyn Clock>,
 }
 
-impl Calls {
+impl DecisionQueue {
     /// Makes a decision, commits it and applies it. The response is valid at the returned index.
     pub(crate) async fn decide<R, F>(&self, decide: F) -> Result<(LogIndex, R), CallError>
     where
@@ -96,7 +97,7 @@ impl Calls {
         R: Send + 'static,
         F: FnOnce(&Image, &mut Sessions, Moment) -> Result<Decision<R>, Refusal> + Send + 'static,
     {
-        self.call(Commit::Together, decide).await
+        self.call(CommitMode::Together, decide).await
     }
 
     /// Like [`Self::decide_in_session`], for a decision of any size. It must be safe to repeat if only a part of it is committed.
@@ -105,28 +106,30 @@ impl Calls {
         R: Send + 'static,
         F: FnOnce(&Image, &mut Sessions, Moment) -> Result<Decision<R>, Refusal> + Send + 'static,
     {
-        self.call(Commit::InParts, decide).await
+        self.call(CommitMode::InParts, decide).await
     }
 
-    async fn call<R, F>(&self, commit: Commit, decide: F) -> Result<(LogIndex, R), CallError>
+    async fn call<R, F>(&self, commit: CommitMode, decide: F) -> Result<(LogIndex, R), CallError>
     where
         R: Send + 'static,
         F: FnOnce(&Image, &mut Sessions, Moment) -> Result<Decision<R>, Refusal> + Send + 'static,
     {
         let (sender, receiver) = oneshot::channel();
-        let call: Call = Box::new(move |at| {
+        let call: QueuedDecision = Box::new(move |at| {
             // The caller may be gone.
-            let tell = |outcome| drop(sender.send(outcome));
-            match at.and_then(|At { image, sessions, now }| Ok(decide(image, sessions, now)?)) {
-                Ok(Decision { records, response }) => Decided {
+            let send = |outcome| drop(sender.send(outcome));
+            match at.and_then(|DecisionInput { image, sessions, now }| {
+                Ok(decide(image, sessions, now)?)
+            }) {
+                Ok(Decision { records, response }) => PreparedDecision {
                     records,
                     commit,
-                    answer: Box::new(move |outcome| tell(outcome.map(|index| (index, response)))),
+                    respond: Box::new(move |outcome| send(outcome.map(|index| (index, response)))),
                 },
-                Err(error) => Decided {
+                Err(error) => PreparedDecision {
                     records: Vec::new(),
                     commit,
-                    answer: Box::new(move |outcome| tell(outcome.and(Err(error)))),
+                    respond: Box::new(move |outcome| send(outcome.and(Err(error)))),
                 },
             }
         });
@@ -135,23 +138,23 @@ impl Calls {
     }
 }
 
-impl Active {
+impl DecisionTask {
     pub(crate) fn new(
         quorum: Arc<Quorum>,
-        state: State,
+        state: AppliedState,
         random: Arc<dyn Random>,
         policy: Arc<Policy>,
         clock: Arc<dyn Clock>,
         session_timing: SessionTiming,
-    ) -> (Calls, Self) {
+    ) -> (DecisionQueue, Self) {
         let (sender, calls) = mpsc::channel(CALLS_WAITING_MAX);
         let sessions = Sessions::take_over(&Image::default(), session_timing, Moment(0));
         let active =
             Self { quorum, state, random, policy, calls, active_epoch: None, sessions, clock };
-        (Calls(sender), active)
+        (DecisionQueue(sender), active)
     }
 
-    /// Runs until `stop` is set or every [`Calls`] is dropped. Finishes the decision in progress first.
+    /// Runs until `stop` is set or every [`DecisionQueue`] is dropped. Finishes the decision in progress first.
     pub(crate) async fn run(mut self, mut stop: watch::Receiver<bool>) {
         let mut leadership = self.quorum.leadership();
         let mut passed_over = 0;
@@ -169,17 +172,17 @@ impl Active {
             let event = tokio::select! {
                 biased;
                 _ = stop.wait_for(|stop| *stop) => break,
-                Ok(()) = leadership.changed() => Event::Led,
+                Ok(()) = leadership.changed() => TaskEvent::LeadershipChanged,
                 call = self.calls.recv() => match call {
-                    Some(call) => Event::Called(call),
+                    Some(call) => TaskEvent::Called(call),
                     None => break,
                 },
-                () = tokio::time::sleep(next.unwrap_or_default()), if next.is_some() => Event::Due,
+                () = tokio::time::sleep(next.unwrap_or_default()), if next.is_some() => TaskEvent::SessionDue,
             };
             match event {
-                Event::Called(call) => self.serve(call).await,
-                Event::Led => self.welcome_lead().await,
-                Event::Due => self.fence_silent().await,
+                TaskEvent::Called(call) => self.serve(call).await,
+                TaskEvent::LeadershipChanged => self.handle_leadership_change().await,
+                TaskEvent::SessionDue => self.fence_silent().await,
             }
         }
         self.calls.close();
@@ -189,10 +192,10 @@ impl Active {
     }
 
     /// A new leader becomes active at once, without waiting for a call.
-    async fn welcome_lead(&mut self) {
+    async fn handle_leadership_change(&mut self) {
         let now = *self.quorum.leadership().borrow();
         if matches!(now, Leadership::Leading { .. })
-            && let Err(error) = self.take_up_work().await
+            && let Err(error) = self.become_active().await
         {
             tracing::warn!(
                 %error,
@@ -202,15 +205,15 @@ impl Active {
         }
     }
 
-    async fn serve(&mut self, call: Call) {
-        match self.take_up_work().await {
-            Ok(()) => self.carry_out(call).await,
+    async fn serve(&mut self, call: QueuedDecision) {
+        match self.become_active().await {
+            Ok(()) => self.decide_and_commit(call).await,
             Err(error) => refuse(call, error),
         }
     }
 
     /// Becomes active if this node leads. On success the image holds every earlier decision of any controller.
-    async fn take_up_work(&mut self) -> Result<(), CallError> {
+    async fn become_active(&mut self) -> Result<(), CallError> {
         let leadership = *self.quorum.leadership().borrow();
         let Leadership::Leading { epoch } = leadership else {
             self.active_epoch = None;
@@ -224,7 +227,7 @@ impl Active {
         let random = Uuid::from_random_bits(self.random.next_u128());
         let decision = self.state.feed.image().decide_begin_tenure(random, &self.policy);
         // Each record concerns one partition, so a large decision can be committed in parts.
-        self.commit(&decision.records, Commit::InParts).await?;
+        self.commit(&decision.records, CommitMode::InParts).await?;
         if let Err(error) = self.quorum.announce_endpoint().await {
             tracing::warn!(%error, "cannot announce this controller's address to the quorum");
         }
@@ -246,7 +249,7 @@ impl Active {
         }
         if self.active_epoch.is_none() {
             // It leads, but has not become active or does not know the outcome of a decision.
-            return Some(TAKE_UP_INTERVAL);
+            return Some(ACTIVATION_RETRY_INTERVAL);
         }
         let due = self.sessions.next_deadline()?;
         Some(Duration::from_millis(due.ms_since(self.now())))
@@ -254,7 +257,7 @@ impl Active {
 
     /// Fences the brokers that have been silent for too long (R11).
     async fn fence_silent(&mut self) {
-        if self.take_up_work().await.is_err() {
+        if self.become_active().await.is_err() {
             // The active controller tracks its own sessions.
             self.active_epoch = None;
             return;
@@ -262,7 +265,7 @@ impl Active {
         let expired = self.sessions.take_expired(&self.state.feed.image(), self.now());
         for node_id in expired {
             let fenced = match self.state.feed.image().decide_fence(node_id) {
-                Ok(decision) => self.commit(&decision.records, Commit::Together).await,
+                Ok(decision) => self.commit(&decision.records, CommitMode::Together).await,
                 Err(refusal) => Err(refusal.into()),
             };
             match fenced {
@@ -280,20 +283,20 @@ impl Active {
         }
     }
 
-    async fn carry_out(&mut self, call: Call) {
+    async fn decide_and_commit(&mut self, call: QueuedDecision) {
         let now = self.now();
         let image = self.state.feed.image();
-        let at = At { image: &image, sessions: &mut self.sessions, now };
-        let Decided { records, commit, answer } = call(Ok(at));
+        let at = DecisionInput { image: &image, sessions: &mut self.sessions, now };
+        let PreparedDecision { records, commit, respond } = call(Ok(at));
         let outcome = self.commit(&records, commit).await;
         if let Err(CallError::Uncommitted(ProposeError::OutcomeUnknown { .. })) = &outcome {
             // Become active again first, so that the next decision sees this one's outcome.
             self.active_epoch = None;
         }
-        answer(outcome);
+        respond(outcome);
     }
 
-    async fn commit(&self, records: &[Record], commit: Commit) -> Result<LogIndex, CallError> {
+    async fn commit(&self, records: &[Record], commit: CommitMode) -> Result<LogIndex, CallError> {
         let mut index = self.state.feed.image().position().index;
         if records.is_empty() {
             return Ok(index);
@@ -301,7 +304,7 @@ impl Active {
         // Each decision checks the feature levels itself. If one forgets, its records must not stop the nodes that cannot read them.
         self.state.feed.image().check_levels(records)?;
         let facts = records.iter().map(encode_record).collect();
-        for facts in if commit == Commit::InParts { proposals(facts) } else { vec![facts] } {
+        for facts in if commit == CommitMode::InParts { proposals(facts) } else { vec![facts] } {
             index = self.quorum.propose(facts).await?;
         }
         log_security_changes(records);
@@ -332,8 +335,8 @@ fn proposals(mut facts: Vec<Bytes>) -> Vec<Vec<Bytes>> {
     proposals
 }
 
-fn refuse(call: Call, error: CallError) {
-    (call(Err(error)).answer)(Ok(LogIndex::ZERO));
+fn refuse(call: QueuedDecision, error: CallError) {
+    (call(Err(error)).respond)(Ok(LogIndex::ZERO));
 }
 
 #[cfg(test)]

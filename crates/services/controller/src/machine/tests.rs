@@ -33,14 +33,14 @@ fn registered() -> Record {
 
 /// A machine, its state, and a store with its changes applied.
 struct Stored {
-    machine: Machine,
-    state: State,
+    machine: MetadataMachine,
+    state: AppliedState,
     entries: std::collections::BTreeMap<Bytes, Bytes>,
 }
 
 impl Stored {
     fn new() -> Self {
-        let (machine, state) = Machine::new(SupportedFeatures::known());
+        let (machine, state) = MetadataMachine::new(SupportedFeatures::known());
         Self { machine, state, entries: Default::default() }
     }
 
@@ -97,7 +97,7 @@ fn what_is_stored_rebuilds_the_image_position_and_broker_epochs_included() {
 
 #[test]
 fn stored_values_that_nobody_wrote_are_refused() {
-    let (mut machine, _state) = Machine::new(SupportedFeatures::known());
+    let (mut machine, _state) = MetadataMachine::new(SupportedFeatures::known());
     let value = encode_record(&registered());
     let key = |key: Key| Bytes::from(key.to_bytes());
     let position = Bytes::from_static(POSITION_KEY);
@@ -113,7 +113,7 @@ fn stored_values_that_nobody_wrote_are_refused() {
 #[test]
 #[should_panic(expected = "feature later.version at level 1")]
 fn a_level_that_this_build_lacks_stops_it() {
-    let (mut machine, _) = Machine::new(SupportedFeatures::known());
+    let (mut machine, _) = MetadataMachine::new(SupportedFeatures::known());
     let raised = Record::FeatureSet { name: "later.version".to_owned(), level: 1 };
     machine.apply(
         thalweg_raft::Position { index: LogIndex(1), epoch: LogIndex(1) },

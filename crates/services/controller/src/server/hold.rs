@@ -16,14 +16,14 @@ use tokio::sync::{mpsc, watch};
 use tonic::Status;
 
 use super::Server;
-use crate::task::Calls;
+use crate::task::DecisionQueue;
 
 type Message = Result<proto::HoldSessionResponse, Status>;
 
 /// The response stream. It carries no messages: tonic drops it when the call or its connection ends, and that is the signal.
-pub struct Hold(mpsc::Receiver<Message>);
+pub struct SessionStream(mpsc::Receiver<Message>);
 
-impl Stream for Hold {
+impl Stream for SessionStream {
     type Item = Message;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Message>> {
@@ -33,7 +33,7 @@ impl Stream for Hold {
 
 /// The session that a stream holds.
 #[derive(Debug, Clone, Copy)]
-struct Held {
+struct HeldSession {
     node_id: NodeId,
     broker_epoch: BrokerEpoch,
     hold: HoldId,
@@ -44,10 +44,10 @@ pub(super) async fn start(
     server: &Server,
     sender: Option<Sender>,
     request: &proto::HoldSessionRequest,
-) -> Result<Hold, Status> {
+) -> Result<SessionStream, Status> {
     let hold = HoldId(server.holds.fetch_add(1, Ordering::Relaxed));
     let (node_id, broker_epoch) = (NodeId(request.node_id), BrokerEpoch(request.broker_epoch));
-    let held = Held { node_id, broker_epoch, hold };
+    let held = HeldSession { node_id, broker_epoch, hold };
     let ended = no_longer_leading(server.quorum.leadership());
     let begun = server.calls.decide_in_session(move |image, sessions, _| {
         image.check_certificate(node_id, sender)?;
@@ -65,7 +65,7 @@ pub(super) async fn start(
             () = stopped(stop) => {}
         }
     });
-    Ok(Hold(receiver))
+    Ok(SessionStream(receiver))
 }
 
 /// Resolves when the leadership changes in any way. Even if this controller leads again, it starts with fresh sessions.
@@ -80,12 +80,12 @@ async fn stopped(mut stop: watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
-async fn let_go(calls: &Calls, Held { node_id, broker_epoch, hold }: Held) {
-    let told = calls.decide_in_session(move |_, sessions, now| {
+async fn let_go(calls: &DecisionQueue, HeldSession { node_id, broker_epoch, hold }: HeldSession) {
+    let recorded = calls.decide_in_session(move |_, sessions, now| {
         sessions.let_go(node_id, broker_epoch, hold, now);
         Ok(Decision { records: Vec::new(), response: () })
     });
-    match told.await {
+    match recorded.await {
         Ok(_) => tracing::info!(%node_id, %broker_epoch, "node's session stream closed"),
         // The new active controller has its own session streams.
         Err(error) => {

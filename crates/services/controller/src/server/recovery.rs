@@ -23,10 +23,10 @@ const STOCKS_MAX: usize = 1_000;
 
 /// The latest stock of each waiting broker. Kept only in the active controller's memory. Cheap to clone.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Stocks(Arc<Mutex<BTreeMap<DirId, Offer>>>);
+pub(super) struct Stocks(Arc<Mutex<BTreeMap<DirId, StockOffer>>>);
 
 #[derive(Debug)]
-struct Offer {
+struct StockOffer {
     at: Moment,
     stock: Arc<Stock>,
 }
@@ -52,7 +52,7 @@ impl Stocks {
             }
             let mut offers = self.0.lock();
             if offers.len() < STOCKS_MAX || offers.contains_key(&request.dir_id) {
-                offers.insert(request.dir_id, Offer { at: now, stock });
+                offers.insert(request.dir_id, StockOffer { at: now, stock });
             }
         }
         match self.ahead(image, now) {

@@ -55,12 +55,12 @@ struct Survey {
 
 /// A replica's log, as its broker reports it.
 #[derive(Debug, Clone, Copy)]
-struct Found {
+struct ReplicaReport {
     candidate: Candidate,
     high_watermark: Offset,
 }
 
-type Replies = BTreeMap<(TopicIdPartition, NodeId), Result<Found, RpcError>>;
+type Replies = BTreeMap<(TopicIdPartition, NodeId), Result<ReplicaReport, RpcError>>;
 
 pub(super) async fn elect(
     server: &Server,
@@ -84,7 +84,7 @@ pub(super) async fn elect(
     let known = references.into_iter().zip(&survey.partitions).zip(results);
     let partitions = known.map(|((partition, leaderless), result)| {
         if let (Ok(elected), false) = (&result, validate_only) {
-            tell(elected);
+            log_election(elected);
         }
         let replicas = leaderless.as_ref().map(|it| reported(it, &replies)).unwrap_or_default();
         election(partition, result, replicas)
@@ -168,7 +168,7 @@ async fn ask_one(
     node: NodeId,
     ids: &[TopicIdPartition],
     index: LogIndex,
-) -> Result<Vec<Result<Found, RpcError>>, RpcError> {
+) -> Result<Vec<Result<ReplicaReport, RpcError>>, RpcError> {
     let name = |id: &TopicIdPartition| broker::ReplicaName {
         topic_id: uuid_to_proto(id.topic_id.0),
         partition: id.partition.0,
@@ -197,7 +197,7 @@ fn found(
     node: NodeId,
     broker_epoch: BrokerEpoch,
     state: broker::ReplicaState,
-) -> Result<Found, RpcError> {
+) -> Result<ReplicaReport, RpcError> {
     if let Some(refusal) = state.refusal {
         return Err(refusal.detail.map_or_else(
             || {
@@ -213,7 +213,7 @@ fn found(
         last_epoch: LeaderEpoch(state.last_epoch),
         durable_end: Offset(state.flushed_end),
     };
-    Ok(Found { candidate, high_watermark: Offset(state.high_watermark) })
+    Ok(ReplicaReport { candidate, high_watermark: Offset(state.high_watermark) })
 }
 
 // ---- Deciding -------------------------------------------------------------------------------------------------------------------
@@ -252,7 +252,7 @@ fn decide(
     Decision { records, response }
 }
 
-fn tell(elected: &ElectedUnclean) {
+fn log_election(elected: &ElectedUnclean) {
     tracing::warn!(
         topic = %elected.topic, partition = %elected.partition, leader = %elected.leader,
         log_end = %elected.log_end, abandoned = ?elected.abandoned,
@@ -307,7 +307,7 @@ fn explained(refusal: &Refusal, replicas: &[proto::ReplicaLog]) -> RpcError {
 
 fn reported(leaderless: &Leaderless, replies: &Replies) -> Vec<proto::ReplicaLog> {
     let one = |node: &NodeId| match replies.get(&(leaderless.id, *node))? {
-        Ok(Found { candidate, high_watermark }) => Some(proto::ReplicaLog {
+        Ok(ReplicaReport { candidate, high_watermark }) => Some(proto::ReplicaLog {
             node_id: node.0,
             last_epoch: candidate.last_epoch.0,
             flushed_end: candidate.durable_end.0,

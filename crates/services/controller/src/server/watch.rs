@@ -18,8 +18,8 @@ use thalweg_types::{ErrorCode, LogIndex};
 use tokio::sync::{mpsc, watch};
 use tonic::Status;
 
-use crate::history::{Behind, Committed};
-use crate::machine::State;
+use crate::history::{Behind, CommittedEntry};
+use crate::machine::AppliedState;
 
 /// Most messages queued for a slow watcher. Further entries wait in the history.
 const MESSAGES_WAITING_MAX: usize = 4;
@@ -41,9 +41,9 @@ const MESSAGE_ENTRIES_MAX: usize = 256;
 type Message = Result<proto::WatchMetadataResponse, Status>;
 
 /// The response stream. tonic drops it when the call ends, which stops its task.
-pub struct Watch(mpsc::Receiver<Message>);
+pub struct WatchStream(mpsc::Receiver<Message>);
 
-impl Stream for Watch {
+impl Stream for WatchStream {
     type Item = Message;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Message>> {
@@ -53,23 +53,23 @@ impl Stream for Watch {
 
 /// Streams everything after `from`, until the watcher leaves, `stop` is set or this controller loses contact with its quorum.
 pub(super) fn start(
-    state: State,
+    state: AppliedState,
     from: LogIndex,
     mut in_touch: watch::Receiver<bool>,
     mut stop: watch::Receiver<bool>,
-) -> Watch {
+) -> WatchStream {
     let (sender, receiver) = mpsc::channel(MESSAGES_WAITING_MAX);
     tokio::spawn(async move {
         let ended = tokio::select! {
             () = stopped(&mut stop) => return,
-            () = left_alone(&mut in_touch) => Err(Some(alone().into())),
+            () = contact_lost(&mut in_touch) => Err(Some(no_quorum_contact().into())),
             ended = follow(&state, from, &sender) => ended,
         };
         if let Err(Some(status)) = ended {
             let _ = sender.send(Err(status)).await;
         }
     });
-    Watch(receiver)
+    WatchStream(receiver)
 }
 
 async fn stopped(stop: &mut watch::Receiver<bool>) {
@@ -77,7 +77,7 @@ async fn stopped(stop: &mut watch::Receiver<bool>) {
 }
 
 /// Resolves when contact with the quorum is lost. Never resolves if the sender is dropped, because the controller is then stopping.
-async fn left_alone(in_touch: &mut watch::Receiver<bool>) {
+async fn contact_lost(in_touch: &mut watch::Receiver<bool>) {
     if in_touch.wait_for(|in_touch| !*in_touch).await.is_err() {
         std::future::pending().await
     }
@@ -85,7 +85,7 @@ async fn left_alone(in_touch: &mut watch::Receiver<bool>) {
 
 /// `Err(None)`: the watcher left.
 async fn follow(
-    state: &State,
+    state: &AppliedState,
     from: LogIndex,
     sender: &mpsc::Sender<Message>,
 ) -> Result<(), Option<Status>> {
@@ -110,7 +110,7 @@ async fn follow(
 }
 
 /// The error for a watcher of a controller whose metadata may be stale.
-pub(super) fn alone() -> RpcError {
+pub(super) fn no_quorum_contact() -> RpcError {
     RpcError::new(ErrorCode::NotController, "this controller has lost contact with the quorum")
         .not_applied()
 }
@@ -151,7 +151,7 @@ fn next_piece(rest: &mut impl Iterator<Item = metadata::Record>) -> Vec<metadata
 
 /// Returns the index of the last entry, if there is one.
 async fn send_entries(
-    entries: &[Arc<Committed>],
+    entries: &[Arc<CommittedEntry>],
     sender: &mpsc::Sender<Message>,
 ) -> Result<Option<LogIndex>, Option<Status>> {
     let mut rest = entries;
@@ -169,7 +169,7 @@ async fn send_entries(
 }
 
 /// How many entries fit into the next message. One always fits, because the quorum limits the size of an entry.
-fn message_entry_count(entries: &[Arc<Committed>]) -> usize {
+fn message_entry_count(entries: &[Arc<CommittedEntry>]) -> usize {
     let (mut record_count, mut size_bytes) = (0, 0);
     let fitting = entries.iter().take(MESSAGE_ENTRIES_MAX).take_while(|entry| {
         record_count += entry.records.len();
@@ -239,7 +239,7 @@ mod tests {
             let records: Vec<_> = (0..30).map(config).collect();
             let size_bytes = records.iter().map(|record| encode_record(record).len()).sum();
             let previous = LogIndex(index - 1);
-            Arc::new(Committed { position: at(index), previous, records, size_bytes })
+            Arc::new(CommittedEntry { position: at(index), previous, records, size_bytes })
         };
         let entries: Vec<_> = (1..=3).map(entry).collect();
         let (sender, receiver) = mpsc::channel(100);
