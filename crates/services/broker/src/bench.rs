@@ -21,7 +21,7 @@ use thalweg_types::{
 };
 
 use crate::log_events::LogEvents;
-use crate::partition::{AppendRules, Hub, Lease, Partition};
+use crate::partition::{AppendRules, Lease, Partition, PartitionHub};
 
 /// The append rules of test topics.
 pub(crate) const RULES: AppendRules = AppendRules {
@@ -32,7 +32,7 @@ pub(crate) const RULES: AppendRules = AppendRules {
 };
 
 pub(crate) struct Bench {
-    pub(crate) hub: Arc<Hub>,
+    pub(crate) hub: Arc<PartitionHub>,
     pub(crate) log_dir: Arc<LogDir>,
     pub(crate) events: Arc<LogEvents>,
     place: TempDir,
@@ -128,16 +128,16 @@ impl Bench {
 }
 
 /// The hub of node 1, with a lease that never ends.
-fn hub(clock: Arc<dyn Clock>) -> Arc<Hub> {
+fn hub(clock: Arc<dyn Clock>) -> Arc<PartitionHub> {
     let lease = Lease::new(Duration::MAX, Duration::MAX);
     lease.confirm(Moment(u64::MAX / 2));
     hub_with(lease, clock)
 }
 
-fn hub_with(lease: Lease, clock: Arc<dyn Clock>) -> Arc<Hub> {
+fn hub_with(lease: Lease, clock: Arc<dyn Clock>) -> Arc<PartitionHub> {
     let dir_id = DirId(Uuid::from_bytes([1; 16]));
     let me = Identity { node: NodeId(1), broker_epoch: BrokerEpoch(0), dir_id };
-    Arc::new(Hub::new(me, Timing::DEFAULT, lease, clock, Arc::default()))
+    Arc::new(PartitionHub::new(me, Timing::DEFAULT, lease, clock, Arc::default()))
 }
 
 /// The registration under which node `leader` leads alone.

@@ -32,7 +32,7 @@ use crate::options::BrokerOptions;
 use crate::partition::{Condition, CoordinatorCondition, LineBudget, Partition, Pending};
 use crate::producer_ids::ProducerIds;
 use crate::replication::ReplicationService;
-use crate::tasks::{Session, Tasks};
+use crate::tasks::{ControllerSession, Tasks};
 use thalweg_controller_client::ControllerClient;
 
 /// A registered broker. Cheap to share behind an [`Arc`]; all methods take `&self`.
@@ -45,7 +45,7 @@ pub struct Broker {
     pub(crate) hosted: Arc<Hosted>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) replication: ReplicationService,
-    pub(crate) session: Session,
+    pub(crate) session: ControllerSession,
     pub(crate) controller: ControllerClient,
     pub(crate) verifier: Arc<dyn Verifier>,
     pub(crate) line_budget: LineBudget,
@@ -71,7 +71,7 @@ pub struct Awaited<'a> {
 }
 
 /// The local replica of a partition that exists, or why there is none.
-type Found = Result<Arc<Partition>, Unknown>;
+type LocalReplica = Result<Arc<Partition>, Unknown>;
 
 /// How long a request that created a topic waits for this broker to serve it. After that the request is answered anyway.
 const HOSTED_WAIT: Duration = Duration::from_secs(5);
@@ -147,7 +147,7 @@ impl Broker {
         topic: &TopicRef<'_>,
         index: PartitionIndex,
     ) -> Result<Awaited<'_>, Unknown> {
-        let is_coming = |found: &Found| matches!(found, Err(Unknown::Elsewhere { leader, .. }) if *leader == self.node_id);
+        let is_coming = |found: &LocalReplica| matches!(found, Err(Unknown::Elsewhere { leader, .. }) if *leader == self.node_id);
         let backlog = &self.hosted.backlog;
         let (id, found) = self.look_up(topic, index)?;
         if !is_coming(&found) && !backlog.has_line(id) {
@@ -170,7 +170,7 @@ impl Broker {
         &self,
         topic: &TopicRef<'_>,
         partition: PartitionIndex,
-    ) -> Result<(TopicIdPartition, Found), Unknown> {
+    ) -> Result<(TopicIdPartition, LocalReplica), Unknown> {
         let image = self.feed.image();
         let (found, unknown) = match topic {
             TopicRef::Name(name) => (image.topic(name), Unknown::TopicOrPartition),

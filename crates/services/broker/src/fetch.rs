@@ -56,22 +56,22 @@ pub struct FetchPartition {
 }
 
 /// The result of scanning one partition. Segment ranges are not read yet.
-enum Found {
+enum PartitionScan {
     Slice { view: View, slice: ReadSlice },
     Nothing { view: View },
     Elsewhere { view: View, node: NodeId },
 }
 
 /// The result of scanning all partitions of a fetch, in scan order.
-struct Look {
-    found: Vec<Result<Found, FetchError>>,
+struct Scan {
+    found: Vec<Result<PartitionScan, FetchError>>,
     bytes: usize,
     /// A partition has an error or a redirect, so the fetch must not wait.
     is_final: bool,
 }
 
 /// Keeps a reader registered with its partitions until it is dropped.
-struct Registration<'a> {
+struct ReaderRegistration<'a> {
     partitions: &'a [FetchPartition],
     reader: Arc<Notify>,
 }
@@ -81,11 +81,11 @@ pub async fn fetch(
     call: &FetchCall,
     memory: Option<&FetchMemory>,
 ) -> Vec<Result<Fetched, FetchError>> {
-    let mut look = look(call, call.bounds.max_bytes);
-    if !look.answers(call) {
-        look = wait_for_more(call).await;
+    let mut scan = scan(call, call.bounds.max_bytes);
+    if !scan.answers(call) {
+        scan = wait_for_more(call).await;
     }
-    answer(call, memory, look).await
+    answer(call, memory, scan).await
 }
 
 /// Looks up one offset; `None` when no record matches a timestamp. A look-up by timestamp may read segments, on a blocking thread.
@@ -129,7 +129,7 @@ pub async fn list_offset(
 async fn answer(
     call: &FetchCall,
     memory: Option<&FetchMemory>,
-    found: Look,
+    found: Scan,
 ) -> Vec<Result<Fetched, FetchError>> {
     let first = load_all(call, memory, found).await;
     if !first.iter().any(|one| matches!(one, Err(FetchError::Log(ReadError::Outdated { .. })))) {
@@ -137,21 +137,22 @@ async fn answer(
     }
     drop(first);
     // Boxed, so that the future of every other fetch stays small.
-    Box::pin(load_all(call, memory, look(call, call.bounds.max_bytes))).await
+    Box::pin(load_all(call, memory, scan(call, call.bounds.max_bytes))).await
 }
 
 async fn load_all(
     call: &FetchCall,
     memory: Option<&FetchMemory>,
-    mut look: Look,
+    mut scan: Scan,
 ) -> Vec<Result<Fetched, FetchError>> {
     let mut lease = Lease::default();
     if let Some(memory) = memory {
-        (look, lease) = fit_into(memory, call, look).await;
+        (scan, lease) = fit_into(memory, call, scan).await;
     }
     let mut on_disk = Vec::new();
-    let load = |(at, found): (usize, Result<Found, FetchError>)| load(at, found?, &mut on_disk);
-    let mut answer: Vec<_> = look.found.into_iter().enumerate().map(load).collect();
+    let load =
+        |(at, found): (usize, Result<PartitionScan, FetchError>)| load(at, found?, &mut on_disk);
+    let mut answer: Vec<_> = scan.found.into_iter().enumerate().map(load).collect();
     read(call, on_disk, &mut answer).await;
     if call.bounds.isolation == IsolationLevel::ReadCommitted {
         add_aborted(call, &mut answer).await;
@@ -169,10 +170,10 @@ async fn load_all(
 }
 
 /// Shrinks the result to what the memory budget allows, and reserves that memory before anything is read.
-async fn fit_into(memory: &FetchMemory, call: &FetchCall, mut found: Look) -> (Look, Lease) {
+async fn fit_into(memory: &FetchMemory, call: &FetchCall, mut found: Scan) -> (Scan, Lease) {
     let allowance = memory.allowance();
     if found.bytes > allowance {
-        found = look(call, allowance.min(call.bounds.max_bytes));
+        found = scan(call, allowance.min(call.bounds.max_bytes));
     }
     let bytes = found.bytes + first_batch_excess(call, &found).await;
     if let Some(lease) = memory.try_take(bytes) {
@@ -182,13 +183,13 @@ async fn fit_into(memory: &FetchMemory, call: &FetchCall, mut found: Look) -> (L
     let max_bytes = found.bytes.min(call.bounds.max_bytes);
     drop(found);
     let lease = memory.take(bytes).await;
-    (look(call, max_bytes), lease)
+    (scan(call, max_bytes), lease)
 }
 
 /// The bytes by which the first batch on disk exceeds what was counted for it. That batch is sent whole, whatever the limits.
-async fn first_batch_excess(call: &FetchCall, look: &Look) -> usize {
-    let first = call.in_order().zip(&look.found).find_map(|(wanted, found)| match found {
-        Ok(Found::Slice { slice, .. }) => {
+async fn first_batch_excess(call: &FetchCall, scan: &Scan) -> usize {
+    let first = call.in_order().zip(&scan.found).find_map(|(wanted, found)| match found {
+        Ok(PartitionScan::Slice { slice, .. }) => {
             Some((wanted.target.as_ref().ok()?, slice.chunks.first()?, slice.bytes))
         }
         _ => None,
@@ -208,41 +209,41 @@ async fn first_batch_excess(call: &FetchCall, look: &Look) -> usize {
     bytes.saturating_sub(counted)
 }
 
-async fn wait_for_more(call: &FetchCall) -> Look {
+async fn wait_for_more(call: &FetchCall) -> Scan {
     let deadline = Instant::now() + call.bounds.max_wait;
-    let registration = Registration::new(&call.partitions);
+    let registration = ReaderRegistration::new(&call.partitions);
     loop {
-        let look = look(call, call.bounds.max_bytes);
-        if look.answers(call) {
-            return look;
+        let scan = scan(call, call.bounds.max_bytes);
+        if scan.answers(call) {
+            return scan;
         }
         if timeout_at(deadline, registration.reader.notified()).await.is_err() {
-            return look;
+            return scan;
         }
     }
 }
 
-fn look(call: &FetchCall, max_bytes: usize) -> Look {
-    let mut look =
-        Look { found: Vec::with_capacity(call.partitions.len()), bytes: 0, is_final: false };
+fn scan(call: &FetchCall, max_bytes: usize) -> Scan {
+    let mut scan =
+        Scan { found: Vec::with_capacity(call.partitions.len()), bytes: 0, is_final: false };
     for wanted in call.in_order() {
-        let found = look_at(wanted, call, max_bytes, look.bytes);
+        let found = scan_partition(wanted, call, max_bytes, scan.bytes);
         match &found {
-            Ok(Found::Slice { slice, .. }) => look.bytes += slice.bytes,
-            Ok(Found::Nothing { .. }) => {}
-            Ok(Found::Elsewhere { .. }) | Err(_) => look.is_final = true,
+            Ok(PartitionScan::Slice { slice, .. }) => scan.bytes += slice.bytes,
+            Ok(PartitionScan::Nothing { .. }) => {}
+            Ok(PartitionScan::Elsewhere { .. }) | Err(_) => scan.is_final = true,
         }
-        look.found.push(found);
+        scan.found.push(found);
     }
-    look
+    scan
 }
 
-fn look_at(
+fn scan_partition(
     FetchPartition { target, wanted }: &FetchPartition,
     call: &FetchCall,
     max_bytes: usize,
     bytes_so_far: usize,
-) -> Result<Found, FetchError> {
+) -> Result<PartitionScan, FetchError> {
     let partition = target.as_ref().map_err(Clone::clone)?;
     let view = if call.replicas.followers_too {
         partition.any_view(wanted.reader_epoch)?
@@ -261,28 +262,28 @@ fn look_at(
         && !preferred.is_empty()
         && let Some(node) = partition.preferred_reader(preferred, wanted.offset)
     {
-        return Ok(Found::Elsewhere { view, node });
+        return Ok(PartitionScan::Elsewhere { view, node });
     }
     let readable_end = readable_end(&view, call.bounds.isolation);
     let room = max_bytes.saturating_sub(bytes_so_far).min(wanted.max_bytes);
     let first = bytes_so_far == 0;
     if wanted.offset >= readable_end || (room == 0 && !first) {
-        return Ok(Found::Nothing { view });
+        return Ok(PartitionScan::Nothing { view });
     }
     let slice = partition.log().read_records(wanted.offset, readable_end, room, first)?;
-    Ok(Found::Slice { view, slice })
+    Ok(PartitionScan::Slice { view, slice })
 }
 
 /// Takes the batches of the partition at `at` that are in memory or cached, and adds the other ranges to `on_disk`.
 fn load(
     at: usize,
-    found: Found,
+    found: PartitionScan,
     on_disk: &mut Vec<(usize, FileRange)>,
 ) -> Result<Fetched, FetchError> {
     let (view, chunks, read_at) = match found {
-        Found::Nothing { view } => (view, Vec::new(), None),
-        Found::Slice { view, slice } => (view, slice.chunks, None),
-        Found::Elsewhere { view, node } => (view, Vec::new(), Some(node)),
+        PartitionScan::Nothing { view } => (view, Vec::new(), None),
+        PartitionScan::Slice { view, slice } => (view, slice.chunks, None),
+        PartitionScan::Elsewhere { view, node } => (view, Vec::new(), Some(node)),
     };
     let mut batches = Vec::with_capacity(chunks.len());
     for chunk in chunks {
@@ -379,7 +380,7 @@ impl FetchCall {
     }
 }
 
-impl Look {
+impl Scan {
     /// Whether to respond now. As in Kafka, an error or a redirect is returned without waiting.
     fn answers(&self, call: &FetchCall) -> bool {
         self.is_final
@@ -389,7 +390,7 @@ impl Look {
     }
 }
 
-impl<'a> Registration<'a> {
+impl<'a> ReaderRegistration<'a> {
     fn new(partitions: &'a [FetchPartition]) -> Self {
         let reader = Arc::new(Notify::new());
         for target in partitions.iter().filter_map(|wanted| wanted.target.as_ref().ok()) {
@@ -399,7 +400,7 @@ impl<'a> Registration<'a> {
     }
 }
 
-impl Drop for Registration<'_> {
+impl Drop for ReaderRegistration<'_> {
     fn drop(&mut self) {
         for target in self.partitions.iter().filter_map(|wanted| wanted.target.as_ref().ok()) {
             target.forget_reader(&self.reader);

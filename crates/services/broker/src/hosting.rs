@@ -17,7 +17,7 @@ use thalweg_storage::{AppendError, LogDir, NewLog, StorageError};
 use thalweg_types::{NodeId, PartitionIndex, TopicId, TopicIdPartition, TopicPartition};
 
 use crate::error::AckError;
-use crate::partition::{Hub, Partition};
+use crate::partition::{Partition, PartitionHub};
 use configs::{append_rules, cleaner_config, log_config, scrub_config};
 pub(crate) use registration::of_image;
 use registration::peers;
@@ -42,7 +42,7 @@ pub(crate) struct Hosted {
 #[derive(Debug)]
 pub(crate) struct Reconciler {
     node_id: NodeId,
-    pub(crate) hub: Arc<Hub>,
+    pub(crate) hub: Arc<PartitionHub>,
     pub(crate) log_dir: Arc<LogDir>,
     pub(crate) hosted: Arc<Hosted>,
     settings: StaticConfigs,
@@ -115,7 +115,7 @@ impl Hosted {
 
 impl Reconciler {
     pub(crate) fn new(
-        hub: Arc<Hub>,
+        hub: Arc<PartitionHub>,
         log_dir: Arc<LogDir>,
         hosted: Arc<Hosted>,
         settings: StaticConfigs,

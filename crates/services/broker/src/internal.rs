@@ -39,13 +39,13 @@ use crate::fetch::{FetchMemory, list_offset};
 /// records are not copied. Clones share the memory budget for responses.
 #[derive(Debug, Clone)]
 pub struct InternalService {
-    calls: Calls,
-    generated: BrokerServer<Calls>,
+    calls: InternalCalls,
+    generated: BrokerServer<InternalCalls>,
 }
 
 /// Implements the service's methods.
 #[derive(Debug, Clone)]
-struct Calls {
+struct InternalCalls {
     broker: Arc<Broker>,
     memory: Arc<FetchMemory>,
     /// True once the streams must end.
@@ -61,7 +61,7 @@ impl InternalService {
     pub fn new(broker: Arc<Broker>) -> (Self, InternalStreams) {
         let memory = Arc::new(FetchMemory::new(broker.options().fetch_memory_bytes_max));
         let (close, closing) = watch::channel(false);
-        let calls = Calls { broker, memory, closing };
+        let calls = InternalCalls { broker, memory, closing };
         let generated = BrokerServer::new(calls.clone())
             .max_decoding_message_size(REQUEST_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
@@ -70,7 +70,7 @@ impl InternalService {
 }
 
 impl NamedService for InternalService {
-    const NAME: &'static str = <BrokerServer<Calls> as NamedService>::NAME;
+    const NAME: &'static str = <BrokerServer<InternalCalls> as NamedService>::NAME;
 }
 
 impl Service<http::Request<Body>> for InternalService {
@@ -109,7 +109,7 @@ impl InternalStreams {
 }
 
 #[tonic::async_trait]
-impl proto::broker_server::Broker for Calls {
+impl proto::broker_server::Broker for InternalCalls {
     type AppendStream = BoxStream<'static, Result<proto::AppendResponse, Status>>;
 
     async fn append(

@@ -23,7 +23,7 @@ const TROUBLED_REPLICAS_MAX: usize = 100;
 const TROUBLED_RANGES_MAX: usize = 10;
 
 /// A broker's replicas for one request. It may take thousands of locks, so it belongs on a blocking thread.
-pub(crate) struct Replicas {
+pub(crate) struct LocalReplicas {
     node_id: NodeId,
     broker_epoch: BrokerEpoch,
     now: Timestamp,
@@ -59,8 +59,8 @@ impl Broker {
         blocking(move || partitions.into_iter().map(maintain).collect()).await
     }
 
-    pub(crate) fn replicas(&self) -> Replicas {
-        Replicas {
+    pub(crate) fn replicas(&self) -> LocalReplicas {
+        LocalReplicas {
             node_id: self.node_id,
             broker_epoch: self.broker_epoch,
             now: self.clock.now(),
@@ -71,7 +71,7 @@ impl Broker {
     }
 }
 
-impl Replicas {
+impl LocalReplicas {
     /// The replicas that `thalweg doctor` reports, the worst first, and how many more there are.
     pub(crate) fn troubled(&self) -> (Vec<ReplicaStatus>, u32) {
         let all = self.hosted.all().into_iter().map(|it| self.status(&it, TROUBLED_RANGES_MAX));

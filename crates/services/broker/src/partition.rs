@@ -47,13 +47,13 @@ use deleting::DeletionWaiters;
 pub(crate) use downstream::Downstream;
 use following::{Cut, ToLeader};
 pub(crate) use following::{PushError, ReceivedPush};
-pub(crate) use hub::{Hub, Lease, Upstream};
+pub(crate) use hub::{Lease, PartitionHub, Upstream};
 use leading::Link;
-pub(crate) use leading::{Lacking, NextPush, OwnedPush};
+pub(crate) use leading::{NextPush, OutOfSyncReplica, OwnedPush};
 use lines::Lines;
 pub(crate) use lines::{LineBudget, TransactionalBatch};
 pub(crate) use reading::{View, holding_of};
-pub(crate) use transactions::{Offered, Question, Step};
+pub(crate) use transactions::{LineStep, Offered, VerificationRequest};
 use waiters::{AckPosition, AckVerdict, AckWaiters, Reached};
 
 /// A partition replica on this broker.
@@ -63,12 +63,12 @@ pub struct Partition {
     id: TopicIdPartition,
     log: Arc<Log>,
     rules: ArcSwap<AppendRules>,
-    hub: Arc<Hub>,
+    hub: Arc<PartitionHub>,
     this: Weak<Self>,
     /// Held while a follower's log is truncated and while metadata is applied, so that the role cannot change during a truncation. Taken
     /// before `inner`.
     cutting: Mutex<()>,
-    inner: Mutex<Inner>,
+    inner: Mutex<PartitionInner>,
 }
 
 /// The rules that the topic's config sets for every batch, besides those that the log checks itself.
@@ -93,7 +93,7 @@ pub(crate) struct Compression {
 }
 
 #[derive(Debug)]
-struct Inner {
+struct PartitionInner {
     replica: Replica,
     /// A leader epoch whose start could not be written to the log yet. Nothing is appended until it is.
     unbegun: Option<LeaderEpoch>,
@@ -136,9 +136,9 @@ impl Partition {
         id: TopicIdPartition,
         log: Arc<Log>,
         rules: AppendRules,
-        hub: Arc<Hub>,
+        hub: Arc<PartitionHub>,
     ) -> Arc<Self> {
-        let inner = Inner {
+        let inner = PartitionInner {
             replica: hub.replica(Fitness::Fit),
             unbegun: None,
             acks: AckWaiters::default(),
@@ -238,7 +238,7 @@ impl Partition {
     }
 
     /// Empties a replica that was found damaged while serving and could not be moved aside. The leader has all its records.
-    fn rebuild(&self, inner: &mut Inner) {
+    fn rebuild(&self, inner: &mut PartitionInner) {
         if inner.replica.as_leader().is_some() {
             return;
         }
@@ -392,7 +392,7 @@ impl Partition {
     /// `position` is what the acknowledgement waits for; `None` for `acks=0`.
     fn pending(
         &self,
-        inner: &mut Inner,
+        inner: &mut PartitionInner,
         appended: Appended,
         position: Option<AckPosition>,
         timeline: Option<Arc<Timeline>>,
@@ -406,10 +406,10 @@ impl Partition {
 }
 
 // ---------------------------------------------------------------------------------------------------------------------------------
-// Inner
+// PartitionInner
 // ---------------------------------------------------------------------------------------------------------------------------------
 
-impl Inner {
+impl PartitionInner {
     /// The leader epoch, if this broker leads and may serve the partition.
     fn leading(&self) -> Result<LeaderEpoch, NotLeading> {
         match self.replica.role() {

@@ -17,21 +17,22 @@ trait NamesLeader {
 impl Broker {
     /// The error for a batch that was not acknowledged. A leader hint gives the leader's address on `listener`.
     pub fn not_produced(&self, error: &ProduceError, at: &TopicPartition, listener: &str) -> Error {
-        let told = Error::new(error.code(), error.to_string());
-        let told = Error { record_errors: error.record_errors().into(), ..told };
-        let told = match error.outcome() {
-            Outcome::NotApplied => told.not_applied(),
-            Outcome::Unknown => told.outcome_unknown(),
+        let rpc_error = Error::new(error.code(), error.to_string());
+        let rpc_error = Error { record_errors: error.record_errors().into(), ..rpc_error };
+        let rpc_error = match error.outcome() {
+            Outcome::NotApplied => rpc_error.not_applied(),
+            Outcome::Unknown => rpc_error.outcome_unknown(),
         };
-        let told = if error.is_disk_full() { told.resource_exhausted() } else { told };
-        self.with_leader(told, at, error.leader(), listener)
+        let rpc_error =
+            if error.is_disk_full() { rpc_error.resource_exhausted() } else { rpc_error };
+        self.with_leader(rpc_error, at, error.leader(), listener)
     }
 
     /// The error for a partition that cannot be read. A leader hint gives the leader's address on `listener`.
     pub fn unreadable(&self, error: &FetchError, at: &TopicPartition, listener: &str) -> Error {
-        let told = Error::new(error.code(), error.to_string()).not_applied();
-        let told = if error.is_damage() { told.data_loss() } else { told };
-        self.with_leader(told, at, error.leader(), listener)
+        let rpc_error = Error::new(error.code(), error.to_string()).not_applied();
+        let rpc_error = if error.is_damage() { rpc_error.data_loss() } else { rpc_error };
+        self.with_leader(rpc_error, at, error.leader(), listener)
     }
 
     fn with_leader(

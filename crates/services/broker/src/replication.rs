@@ -1,8 +1,8 @@
 //! Replication: the tasks and streams between the partitions on this broker and their other replicas.
 //!
 //! The rules are in `replication-core`; each [`Partition`](crate::partition::Partition) drives one replica under its own lock. This module
-//! calls partitions, and partitions do not import it. They queue work in the [`Hub`](crate::partition::Hub) and reach a follower's stream
-//! through [`Downstream`](crate::partition::Downstream).
+//! calls partitions, and partitions do not import it. They queue work in the [`PartitionHub`](crate::partition::PartitionHub) and reach a
+//! follower's stream through [`Downstream`](crate::partition::Downstream).
 //!
 //! | read | for |
 //! |---|---|

@@ -30,10 +30,10 @@ use crate::hosting::Reconciler;
 use crate::log_events::LogEvents;
 use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
-use crate::partition::{Hub, Lease, LineBudget};
+use crate::partition::{Lease, LineBudget, PartitionHub};
 use crate::producer_ids::ProducerIds;
 use crate::replication::ReplicationService;
-use crate::tasks::{Session, Tasks};
+use crate::tasks::{ControllerSession, Tasks};
 use thalweg_controller_client::{ControllerClient, Registered};
 
 /// Time between two heartbeats while the broker waits to be unfenced.
@@ -115,7 +115,7 @@ impl Broker {
         options.static_configs = own_configs(configs, log_dir.path());
 
         let hub = Arc::new(hub(registered, &meta, &options, clock.clone(), &events));
-        let session = Session {
+        let session = ControllerSession {
             node_id: registered.node_id,
             broker_epoch: registered.broker_epoch,
             controller: controller.clone(),
@@ -176,14 +176,14 @@ fn hub(
     options: &BrokerOptions,
     clock: Arc<dyn Clock>,
     events: &LogEvents,
-) -> Hub {
+) -> PartitionHub {
     let Registered { node_id: node, broker_epoch, .. } = registered;
     let lag_ms = options.replica_lag_time_max.as_millis();
     let timing =
         Timing { lag_ms_max: u64::try_from(lag_ms).unwrap_or(u64::MAX), ..Timing::DEFAULT };
     let me = Identity { node, broker_epoch, dir_id: meta.dir_id };
     let lease = Lease::new(options.session_timeout, options.return_timeout);
-    Hub::new(me, timing, lease, clock, Arc::clone(&events.trace))
+    PartitionHub::new(me, timing, lease, clock, Arc::clone(&events.trace))
 }
 
 /// Writes the identity to an empty disk, and compares it on any other.
@@ -225,7 +225,7 @@ async fn without_strays(
     spawn_blocking(work).await.map_err(|_| StartError::Interrupted)?
 }
 
-async fn unfence(session: &Session, tasks: &Tasks) -> Result<(), StartError> {
+async fn unfence(session: &ControllerSession, tasks: &Tasks) -> Result<(), StartError> {
     for _ in 0..UNFENCE_ATTEMPTS_MAX {
         let applied = *tasks.reconciled().borrow();
         match session.heartbeat(applied).await {

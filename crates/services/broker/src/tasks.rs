@@ -25,7 +25,7 @@ use crate::log_events::LogEvents;
 use crate::metadata_copy::MetadataCopy;
 use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
-use crate::partition::Hub;
+use crate::partition::PartitionHub;
 use crate::replication::{self, Repairs};
 pub use voters::remembered_voters;
 
@@ -51,13 +51,13 @@ pub(crate) struct Tasks {
 
 /// This broker's session with the controller, which heartbeats keep alive.
 #[derive(Debug, Clone)]
-pub(crate) struct Session {
+pub(crate) struct ControllerSession {
     pub(crate) node_id: NodeId,
     pub(crate) broker_epoch: BrokerEpoch,
     pub(crate) controller: ControllerClient,
     pub(crate) feed: Feed,
     pub(crate) events: Arc<LogEvents>,
-    pub(crate) hub: Arc<Hub>,
+    pub(crate) hub: Arc<PartitionHub>,
     pub(crate) shutdown: Arc<Shutdown>,
     /// Triggers a heartbeat at once.
     pub(crate) beat_now: Arc<Notify>,
@@ -72,7 +72,7 @@ pub(crate) struct Shutdown {
     requested: watch::Sender<bool>,
 }
 
-impl Session {
+impl ControllerSession {
     /// Sends one heartbeat. The response renews the lease, unless the broker is fenced.
     pub(crate) async fn heartbeat(&self, applied: LogIndex) -> Result<BeatAnswer, Error> {
         let beat = Beat {
@@ -125,7 +125,7 @@ impl Drop for Tasks {
 
 impl Tasks {
     pub(crate) fn start(
-        session: &Session,
+        session: &ControllerSession,
         registered: Registered,
         reconciler: Reconciler,
         options: &BrokerOptions,
@@ -195,7 +195,7 @@ impl Tasks {
 
 /// Spawns the replication tasks.
 fn replicate(
-    session: &Session,
+    session: &ControllerSession,
     hosted: &Arc<Hosted>,
     admission: &Arc<Admission>,
     metrics: &Metrics,
@@ -300,7 +300,7 @@ fn take_over(reconciler: &Reconciler, change: &Change) {
 /// Sends heartbeats. Sends one at once when the disk fills up or has room again, or when the connection breaks. Retries soon after a
 /// failure.
 async fn beat(
-    session: Session,
+    session: ControllerSession,
     reconciled: watch::Receiver<LogIndex>,
     log_dir: Arc<LogDir>,
     metrics: Metrics,

@@ -294,7 +294,7 @@ async fn a_committed_read_that_compaction_overtakes_is_made_again() {
     bench.log_dir.step_flush().unwrap();
     let mut call = call(&partition, 0);
     call.bounds.isolation = IsolationLevel::ReadCommitted;
-    let [found, found_too] = [(); 2].map(|()| look(&call, call.bounds.max_bytes));
+    let [found, found_too] = [(); 2].map(|()| scan(&call, call.bounds.max_bytes));
 
     log.request_compaction();
     for _ in 0..5 {

@@ -14,7 +14,7 @@ use tokio::sync::{OwnedMutexGuard, watch};
 
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
-    state: Mutex<State>,
+    state: Mutex<BacklogState>,
     /// Callers in all lines. While there are none, producers take no lock.
     waiting: AtomicUsize,
     /// Sent after every step of the reconciler.
@@ -22,7 +22,7 @@ pub(crate) struct Backlog {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct BacklogState {
     uncreated: BTreeSet<TopicIdPartition>,
     /// Each with its reason. They stay here until a retry succeeds.
     failed: BTreeMap<TopicIdPartition, Arc<str>>,

@@ -87,9 +87,9 @@ struct Appends {
     closing: Option<watch::Receiver<bool>>,
     read_count: u64,
     /// The batch being appended. The next request is read when it is done.
-    appending: Option<BoxFuture<'static, Appended>>,
+    appending: Option<BoxFuture<'static, AppendAttempt>>,
     /// Batches that wait for a coordinator.
-    waiting: FuturesUnordered<BoxFuture<'static, Appended>>,
+    waiting: FuturesUnordered<BoxFuture<'static, AppendAttempt>>,
     /// Appended batches whose acknowledgement is awaited.
     pending: FuturesUnordered<BoxFuture<'static, (proto::AppendResult, usize)>>,
     bytes_in_flight: usize,
@@ -98,7 +98,7 @@ struct Appends {
 }
 
 /// A validated request.
-struct Order {
+struct ValidAppend {
     target: Target,
     batch: BytesMut,
     acks: Acks,
@@ -109,7 +109,7 @@ struct Order {
 }
 
 /// The result of trying an append.
-struct Appended {
+struct AppendAttempt {
     number: u64,
     bytes: usize,
     target: Target,
@@ -121,9 +121,9 @@ struct Appended {
 }
 
 /// What happens next on a stream.
-enum Event {
+enum StreamEvent {
     Acknowledged(proto::AppendResult, usize),
-    Appended(Appended),
+    Appended(AppendAttempt),
     Request(proto::AppendRequest),
     RequestsEnded,
     Closing,
@@ -139,13 +139,13 @@ impl Appends {
                 return Ok(None);
             }
             match self.event().await? {
-                Event::Acknowledged(result, bytes) => {
+                StreamEvent::Acknowledged(result, bytes) => {
                     answer.results.push(self.acknowledged(result, bytes));
                 }
-                Event::Appended(appended) => answer.results.extend(self.appended(appended)?),
-                Event::Request(request) => answer.results.extend(self.begin(request)),
-                Event::RequestsEnded => self.requests = None,
-                Event::Closing => {
+                StreamEvent::Appended(appended) => answer.results.extend(self.appended(appended)?),
+                StreamEvent::Request(request) => answer.results.extend(self.begin(request)),
+                StreamEvent::RequestsEnded => self.requests = None,
+                StreamEvent::Closing => {
                     self.closing = None;
                     answer.closing = true;
                 }
@@ -165,24 +165,24 @@ impl Appends {
         result
     }
 
-    async fn event(&mut self) -> Result<Event, Error> {
+    async fn event(&mut self) -> Result<StreamEvent, Error> {
         let reads_on = self.appending.is_none() && self.has_room();
         let Self { requests, closing, appending, waiting, pending, .. } = self;
         tokio::select! {
             biased;
             Some((result, bytes)) = pending.next(), if !pending.is_empty() => {
-                Ok(Event::Acknowledged(result, bytes))
+                Ok(StreamEvent::Acknowledged(result, bytes))
             }
             // Before anything is read: a refusal may close the round.
-            Some(appended) = waiting.next(), if !waiting.is_empty() => Ok(Event::Appended(appended)),
+            Some(appended) = waiting.next(), if !waiting.is_empty() => Ok(StreamEvent::Appended(appended)),
             appended = maybe(appending.as_mut()) => {
                 *appending = None;
-                Ok(Event::Appended(appended))
+                Ok(StreamEvent::Appended(appended))
             }
-            () = told(closing.as_mut()) => Ok(Event::Closing),
+            () = closing_requested(closing.as_mut()) => Ok(StreamEvent::Closing),
             request = read(requests.as_mut()), if reads_on => match request {
-                Ok(Some(request)) => Ok(Event::Request(request)),
-                Ok(None) => Ok(Event::RequestsEnded),
+                Ok(Some(request)) => Ok(StreamEvent::Request(request)),
+                Ok(None) => Ok(StreamEvent::RequestsEnded),
                 Err(status) => Err(unreadable(status)),
             },
         }
@@ -197,17 +197,17 @@ impl Appends {
     fn begin(&mut self, request: proto::AppendRequest) -> Option<proto::AppendResult> {
         let number = self.read_count;
         self.read_count += 1;
-        let order = match check(self.role, request) {
-            Ok(order) => order,
+        let append = match check(self.role, request) {
+            Ok(append) => append,
             Err(error) => return Some(refused(number, &error)),
         };
-        if let Some(error) = self.closed(&order) {
+        if let Some(error) = self.closed(&append) {
             return Some(refused(number, &error));
         }
         let broker = Arc::clone(&self.broker);
         let appending = async move {
-            let round = order.round();
-            let Order { target, batch, acks, wait, condition, transaction, .. } = order;
+            let round = append.round();
+            let ValidAppend { target, batch, acks, wait, condition, transaction, .. } = append;
             let bytes = batch.len();
             let result = match (convert::find(&broker, &target), condition) {
                 (Ok(partition), Some(Condition::Coordinator(condition))) if batch.is_empty() => {
@@ -220,24 +220,24 @@ impl Appends {
                 (Err(unknown), _) => Err(AppendError::from(unknown)),
             };
             let result = result.map_err(ProduceError::from);
-            Appended { number, bytes, target, acks, wait, round, result }
+            AppendAttempt { number, bytes, target, acks, wait, round, result }
         };
         self.appending = Some(appending.boxed());
         None
     }
 
     /// The refusal for a batch if the stream is closing or the batch's round is closed.
-    fn closed(&mut self, order: &Order) -> Option<Error> {
+    fn closed(&mut self, append: &ValidAppend) -> Option<Error> {
         if self.closing.is_none() {
             let message = "this broker is shutting down";
             let error = Error::new(ErrorCode::BrokerNotAvailable, message).not_applied();
             return Some(Error { retriable: true, ..error });
         }
-        let given = order.round()?;
-        match self.refused.get(&order.target) {
+        let given = append.round()?;
+        match self.refused.get(&append.target) {
             Some((round, error)) if given <= *round => Some(error.clone()),
             Some(_) => {
-                self.refused.remove(&order.target);
+                self.refused.remove(&append.target);
                 None
             }
             None => None,
@@ -245,8 +245,8 @@ impl Appends {
     }
 
     /// Returns the result to send at once, if there is one.
-    fn appended(&mut self, appended: Appended) -> Result<Option<proto::AppendResult>, Error> {
-        let Appended { number, bytes, target, acks, wait, round, result } = appended;
+    fn appended(&mut self, appended: AppendAttempt) -> Result<Option<proto::AppendResult>, Error> {
+        let AppendAttempt { number, bytes, target, acks, wait, round, result } = appended;
         let pending = match result {
             Ok(_) if acks == Acks::None => return Ok(Some(without_offsets(number))),
             Ok(Submitted::Appended(pending)) => pending,
@@ -254,7 +254,7 @@ impl Appends {
                 let in_line = async move {
                     let (result, wait) = waiting.appended(wait).await;
                     let result = result.map(Submitted::Appended);
-                    Appended { number, bytes, target, acks, wait, round, result }
+                    AppendAttempt { number, bytes, target, acks, wait, round, result }
                 };
                 self.waiting.push(in_line.boxed());
                 return Ok(None);
@@ -289,7 +289,7 @@ impl Appends {
     }
 }
 
-impl Order {
+impl ValidAppend {
     /// `None` for a coordinator's batch, whose condition alone keeps the order.
     fn round(&self) -> Option<u64> {
         match self.condition {
@@ -312,11 +312,11 @@ fn is_sent_again(error: &Error) -> bool {
     is_about_place && error.outcome == Outcome::NotApplied
 }
 
-fn check(role: Option<Role>, request: proto::AppendRequest) -> Result<Order, Error> {
+fn check(role: Option<Role>, request: proto::AppendRequest) -> Result<ValidAppend, Error> {
     if let Some(proto::append_request::Condition::Coordinator(_)) = request.condition {
         permissions::require(role, &[Role::Coordinator], "append as a coordinator")?;
     }
-    Ok(Order {
+    Ok(ValidAppend {
         target: wire::decode_target(&request.topic, request.partition, &request.topic_id)?,
         acks: wire::decode_acks(request.acks)?,
         wait: Duration::from_millis(request.timeout_ms.into()),
@@ -377,7 +377,7 @@ async fn maybe<F: Future + Unpin>(future: Option<&mut F>) -> F::Output {
 }
 
 /// Resolves when the streams must end. Never resolves once that has been handled.
-async fn told(closing: Option<&mut watch::Receiver<bool>>) {
+async fn closing_requested(closing: Option<&mut watch::Receiver<bool>>) {
     match closing {
         // A dropped sender also means closing.
         Some(closing) => drop(closing.wait_for(|closing| *closing).await),

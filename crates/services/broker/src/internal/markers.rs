@@ -23,7 +23,7 @@ use crate::error::AppendError;
 /// Most unanswered markers. Each costs a few hundred bytes.
 const MARKERS_IN_FLIGHT_MAX: usize = 65_536;
 
-type Answer = BoxFuture<'static, proto::MarkerResult>;
+type PendingMarker = BoxFuture<'static, proto::MarkerResult>;
 
 pub(super) fn answers(
     broker: Arc<Broker>,
@@ -46,7 +46,7 @@ struct Markers {
     closing: watch::Receiver<bool>,
     /// False once the sender has closed its side.
     is_reading: bool,
-    pending: FuturesUnordered<Answer>,
+    pending: FuturesUnordered<PendingMarker>,
 }
 
 impl Markers {
@@ -101,7 +101,7 @@ async fn begin(
     broker: &Arc<Broker>,
     role: Option<Role>,
     write: &proto::MarkerWrite,
-) -> Result<Answer, Error> {
+) -> Result<PendingMarker, Error> {
     if write.coordinator_partition.is_some() {
         permissions::require(role, &[Role::Coordinator], "write a coordinator's marker")?;
     }

@@ -68,10 +68,12 @@ pub(super) async fn delete(
     }
     let wait = Duration::from_millis(request.timeout_ms.into());
     let deleted = delete_records(&broker.log_dir, wanted, wait).await;
-    Ok(proto::DeleteRecordsResponse { partitions: deleted.into_iter().map(told).collect() })
+    Ok(proto::DeleteRecordsResponse {
+        partitions: deleted.into_iter().map(encode_deleted).collect(),
+    })
 }
 
-fn told(deleted: Result<Offset, DeleteRecordsError>) -> proto::Deleted {
+fn encode_deleted(deleted: Result<Offset, DeleteRecordsError>) -> proto::Deleted {
     match deleted {
         Ok(log_start) => proto::Deleted { log_start_offset: log_start.0, refusal: None },
         Err(error) => {

@@ -10,7 +10,7 @@ use thalweg_types::{
 };
 
 use super::waiters::AckPosition;
-use super::{Inner, Partition, Pending};
+use super::{Partition, PartitionInner, Pending};
 use crate::error::{AppendError, ConditionError, NotLeading};
 
 /// What must hold for an append to take place.
@@ -76,7 +76,7 @@ impl Partition {
     /// Whether the condition admits the batch.
     pub(super) fn admit(
         &self,
-        inner: &Inner,
+        inner: &PartitionInner,
         condition: &Condition,
         epoch: LeaderEpoch,
         header: &BatchHeader,
@@ -109,7 +109,7 @@ impl Partition {
     }
 }
 
-impl Inner {
+impl PartitionInner {
     fn check_coordinator(
         &self,
         condition: &CoordinatorCondition,

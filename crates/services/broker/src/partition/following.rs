@@ -14,7 +14,7 @@ use thalweg_storage::{AppendError, StorageError};
 use thalweg_types::{BATCH_BYTES_MAX, Durability, LeaderEpoch, NodeId, Offset};
 
 use super::settle::Entered;
-use super::{Inner, Partition};
+use super::{Partition, PartitionInner};
 
 /// What a follower has to send to its leader.
 #[derive(Debug, Default)]
@@ -237,7 +237,7 @@ impl Partition {
     /// Returns what to send to `leader`, and takes the partition off that leader's list.
     pub(crate) fn take_for_leader(&self, leader: NodeId) -> (Option<Handshake>, Option<Report>) {
         let mut inner = self.inner.lock();
-        let Inner { replica, to_leader, .. } = &mut *inner;
+        let PartitionInner { replica, to_leader, .. } = &mut *inner;
         if to_leader.listed_at == Some(leader) {
             to_leader.listed_at = None;
         }
@@ -257,7 +257,7 @@ fn followed(replica: &Replica) -> Option<NodeId> {
     }
 }
 
-impl Inner {
+impl PartitionInner {
     /// The pending cut. One from an earlier epoch is dropped, because the handshake with the current leader describes the uncut log.
     fn due_cut(&mut self) -> Option<(LeaderEpoch, Cut)> {
         let follows = matches!(self.replica.role(), Role::Follower(_));

@@ -31,12 +31,12 @@ use upstreams::Upstreams;
 const FOLLOWER_READ_MS: u64 = 300_000;
 
 #[derive(Debug)]
-pub(crate) struct Hub {
+pub(crate) struct PartitionHub {
     me: Identity,
     timing: Timing,
     configs: ArcSwap<Configs>,
     clock: Arc<dyn Clock>,
-    /// In milliseconds of [`Hub::now`].
+    /// In milliseconds of [`PartitionHub::now`].
     follower_reads_until: AtomicU64,
     trace: Arc<SlowTrace>,
     pub(crate) lease: Lease,
@@ -60,7 +60,7 @@ struct Configs {
     followers: HashMap<NodeId, u64>,
 }
 
-impl Hub {
+impl PartitionHub {
     pub(crate) fn new(
         me: Identity,
         timing: Timing,

@@ -15,7 +15,7 @@ use thalweg_storage::{Chunk, ReadError, ReadSlice};
 use thalweg_types::{LeaderEpoch, Moment, NodeId, Offset, TopicIdPartition, TopicPartition};
 
 use super::settle::Entered;
-use super::{Downstream, Inner, Partition};
+use super::{Downstream, Partition, PartitionInner};
 use crate::trace::Stage;
 
 /// A follower that is pushed to.
@@ -64,7 +64,7 @@ pub(crate) struct OwnedPush {
 
 /// A replica that is not in sync with its leader here.
 #[derive(Debug, Clone)]
-pub(crate) struct Lacking {
+pub(crate) struct OutOfSyncReplica {
     pub(crate) id: TopicIdPartition,
     pub(crate) name: TopicPartition,
     pub(crate) node: NodeId,
@@ -184,7 +184,7 @@ impl Partition {
         else {
             return NextPush::Nothing;
         };
-        let Inner { replica, links, acks, .. } = &mut *inner;
+        let PartitionInner { replica, links, acks, .. } = &mut *inner;
         let link = &mut links[at];
         link.is_listed = false;
         let Some(cursor) = replica.next_push(link.node).filter(|cursor| link.is_of(cursor)) else {
@@ -232,9 +232,10 @@ impl Partition {
     }
 
     /// As the leader: the replicas that are not in sync.
-    pub(crate) fn lacking(&self, now: Moment) -> Vec<Lacking> {
+    pub(crate) fn lacking(&self, now: Moment) -> Vec<OutOfSyncReplica> {
         let inner = self.inner.lock();
-        let lacking = |(node, why)| Lacking { id: self.id, name: self.name.clone(), node, why };
+        let lacking =
+            |(node, why)| OutOfSyncReplica { id: self.id, name: self.name.clone(), node, why };
         let leader = inner.replica.as_leader();
         leader.map_or_else(Vec::new, |leader| leader.out_of_sync(now).map(lacking).collect())
     }
@@ -248,7 +249,7 @@ impl Partition {
         batches: Vec<Bytes>,
     ) -> Option<(OwnedPush, bool)> {
         let mut inner = self.inner.lock();
-        let Inner { replica, links, acks, .. } = &mut *inner;
+        let PartitionInner { replica, links, acks, .. } = &mut *inner;
         // Another epoch may have begun while it was read.
         let is_it = |link: &&mut Link| link.is_on(stream) && link.is_of(&cursor);
         let link = links.iter_mut().find(is_it)?;
@@ -281,7 +282,7 @@ impl Partition {
     }
 
     /// Updates the log's durability, which a committed proposal may have changed.
-    fn align_durability(&self, inner: &Inner) {
+    fn align_durability(&self, inner: &PartitionInner) {
         let config = self.log.config();
         if let Some(durability) = inner.durability()
             && durability != config.durability
@@ -291,7 +292,7 @@ impl Partition {
     }
 }
 
-impl Inner {
+impl PartitionInner {
     fn has_link(&self, node: NodeId, session: u32) -> bool {
         self.links.iter().any(|link| link.node == node && link.session == session)
     }
@@ -300,7 +301,7 @@ impl Inner {
 impl Entered<'_> {
     /// Stops pushing to the follower. Its recorded progress stays.
     fn unlink(&mut self, node: NodeId) {
-        let Inner { replica, links, .. } = &mut *self.inner;
+        let PartitionInner { replica, links, .. } = &mut *self.inner;
         links.retain(|link| {
             if link.node == node {
                 replica.handle_follower_gone(node, link.session);
@@ -314,7 +315,7 @@ impl Entered<'_> {
         if self.inner.links.is_empty() {
             return;
         }
-        let Inner { replica, links, .. } = &mut *self.inner;
+        let PartitionInner { replica, links, .. } = &mut *self.inner;
         if replica.as_leader().is_none() {
             // The followers' next handshakes will be refused, and their metadata names the new leader.
             links.clear();

@@ -46,22 +46,22 @@ pub(super) struct Line {
 #[derive(Debug)]
 pub(crate) struct Ticket {
     result: oneshot::Sender<Result<Pending, AppendError>>,
-    share: Share,
+    share: BudgetShare,
 }
 
 /// A part of the budget, returned when it is dropped.
 #[derive(Debug)]
-struct Share {
+struct BudgetShare {
     budget: LineBudget,
     batch_bytes: usize,
 }
 
 /// Memory of all lines of a broker. Clones share it.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct LineBudget(Arc<Used>);
+pub(crate) struct LineBudget(Arc<BudgetUsage>);
 
 #[derive(Debug, Default)]
-struct Used {
+struct BudgetUsage {
     bytes: AtomicUsize,
     batches: AtomicUsize,
 }
@@ -143,7 +143,7 @@ impl Ticket {
     }
 }
 
-impl Drop for Share {
+impl Drop for BudgetShare {
     fn drop(&mut self) {
         self.budget.0.bytes.fetch_sub(charge(self.batch_bytes), Ordering::Relaxed);
         self.budget.0.batches.fetch_sub(1, Ordering::Relaxed);
@@ -156,13 +156,13 @@ impl LineBudget {
         self.0.batches.load(Ordering::Relaxed)
     }
 
-    fn take(&self, bytes: usize) -> Result<Share, TransactionError> {
+    fn take(&self, bytes: usize) -> Result<BudgetShare, TransactionError> {
         let more = |used: usize| Some(used + charge(bytes)).filter(|sum| *sum <= BROKER_BYTES_MAX);
         self.0.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).map_err(|_| {
             TransactionError::Crowded { bytes_max: BROKER_BYTES_MAX, of: "for each broker" }
         })?;
         self.0.batches.fetch_add(1, Ordering::Relaxed);
-        Ok(Share { budget: self.clone(), batch_bytes: bytes })
+        Ok(BudgetShare { budget: self.clone(), batch_bytes: bytes })
     }
 }
 

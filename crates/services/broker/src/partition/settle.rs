@@ -9,19 +9,19 @@ use thalweg_replication_core::{AckFailure, Action, Halt};
 use thalweg_types::{Moment, Offset};
 
 use super::following::Cut;
-use super::waiters::Due;
-use super::{Inner, Partition};
+use super::waiters::Wakeups;
+use super::{Partition, PartitionInner};
 use crate::error::AckError;
 
 /// How often to recheck a lease in doubt while waiters need it for their acknowledgement.
-const DOUBT_LOOK_INTERVAL_MS: u64 = 50;
+const DOUBT_CHECK_INTERVAL_MS: u64 = 50;
 
 /// The holder of a partition's lock.
 pub(super) struct Entered<'a> {
     pub(super) partition: &'a Partition,
-    pub(super) inner: MutexGuard<'a, Inner>,
+    pub(super) inner: MutexGuard<'a, PartitionInner>,
     pub(super) now: Moment,
-    pub(super) due: Due,
+    pub(super) due: Wakeups,
 }
 
 impl Partition {
@@ -29,7 +29,7 @@ impl Partition {
     pub(super) fn enter<T>(&self, input: impl FnOnce(&mut Entered<'_>) -> T) -> T {
         let now = self.hub.now();
         let mut entered =
-            Entered { partition: self, inner: self.lock(now), now, due: Due::default() };
+            Entered { partition: self, inner: self.lock(now), now, due: Wakeups::default() };
         let result = input(&mut entered);
         entered.settle();
         let Entered { inner, due, .. } = entered;
@@ -39,7 +39,7 @@ impl Partition {
     }
 
     /// Takes the lock, and gives the replica the current state of the lease.
-    pub(super) fn lock(&self, now: Moment) -> MutexGuard<'_, Inner> {
+    pub(super) fn lock(&self, now: Moment) -> MutexGuard<'_, PartitionInner> {
         let mut inner = self.inner.lock();
         inner.replica.handle_lease(self.hub.lease.at(now));
         inner
@@ -162,7 +162,7 @@ impl Entered<'_> {
     fn arrange_deadline(&mut self) {
         // Renewing the lease does not wake this partition, so it must poll.
         let is_awaited = !self.inner.acks.is_empty() && !self.inner.replica.surely_leads();
-        let next_look = is_awaited.then(|| self.now.saturating_add_ms(DOUBT_LOOK_INTERVAL_MS));
+        let next_look = is_awaited.then(|| self.now.saturating_add_ms(DOUBT_CHECK_INTERVAL_MS));
         let of_replica = self.inner.replica.next_deadline(self.now);
         let Some(deadline) = of_replica.into_iter().chain(next_look).min() else { return };
         let deadline = deadline.max(self.now.saturating_add_ms(1));

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use super::lines::{Line, LineBudget, Ticket, TransactionalBatch};
 use super::settle::Entered;
 use super::waiters::AckPosition;
-use super::{Inner, Partition, Pending};
+use super::{Partition, PartitionInner, Pending};
 use crate::append::Checked;
 use crate::error::{AppendError, TransactionError};
 use crate::trace::Stage;
@@ -23,13 +23,13 @@ pub(crate) enum Offered {
     /// It waits in its producer's line. With a `question` it has opened the line, and the caller must start the line's task.
     Lined {
         result: oneshot::Receiver<Result<Pending, AppendError>>,
-        question: Option<Question>,
+        question: Option<VerificationRequest>,
     },
 }
 
 /// A verification request for the coordinator of a batch's transaction.
 #[derive(Debug)]
-pub(crate) struct Question {
+pub(crate) struct VerificationRequest {
     pub(crate) transaction: Transaction,
     pub(crate) producer_id: ProducerId,
     pub(crate) producer_epoch: ProducerEpoch,
@@ -39,9 +39,9 @@ pub(crate) struct Question {
 
 /// The result of trying the first batch of a line.
 #[derive(Debug)]
-pub(crate) enum Step {
+pub(crate) enum LineStep {
     /// It stays in the line until the coordinator has answered.
-    Ask(Question),
+    Ask(VerificationRequest),
     /// It has left the line, and perhaps others with it.
     Left(Vec<(Ticket, Result<Pending, AppendError>)>),
 }
@@ -59,7 +59,7 @@ pub(crate) struct Unstable {
 /// Whether a batch may be appended now.
 enum Admitted {
     Yes { epoch: LeaderEpoch, is_verified: bool },
-    Ask(Question),
+    Ask(VerificationRequest),
 }
 
 impl Partition {
@@ -101,10 +101,10 @@ impl Partition {
         producer: ProducerId,
         verified: Option<Guard>,
         room: Result<(), AppendError>,
-    ) -> Step {
+    ) -> LineStep {
         self.enter(|entered| {
             let Some(mut line) = entered.inner.lines.remove(producer) else {
-                return Step::Left(Vec::new());
+                return LineStep::Left(Vec::new());
             };
             let step = self.advance(entered, &mut line, verified, room);
             entered.inner.lines.put_back(producer, line);
@@ -118,15 +118,15 @@ impl Partition {
         line: &mut Line,
         verified: Option<Guard>,
         room: Result<(), AppendError>,
-    ) -> Step {
-        let Some((batch, ticket)) = line.take_first() else { return Step::Left(Vec::new()) };
+    ) -> LineStep {
+        let Some((batch, ticket)) = line.take_first() else { return LineStep::Left(Vec::new()) };
         let producer_epoch = batch.checked.header().producer_epoch;
         let admitted =
             room.and_then(|()| self.admit_transactional(&mut entered.inner, &batch, verified));
         let result = match admitted {
             Ok(Admitted::Ask(question)) => {
                 line.put_first(batch, ticket);
-                return Step::Ask(question);
+                return LineStep::Ask(question);
             }
             Ok(Admitted::Yes { epoch, is_verified }) => entered.append(batch, epoch, is_verified),
             Err(error) => Err(error),
@@ -138,11 +138,11 @@ impl Partition {
             let later = line.take_all(|it| it.checked.header().producer_epoch == producer_epoch);
             results.extend(later.into_iter().map(|ticket| (ticket, Err(error.clone().into()))));
         }
-        Step::Left(results)
+        LineStep::Left(results)
     }
 
     /// Takes the batches of the question's transaction out of their line.
-    pub(crate) fn take_batches_of(&self, question: &Question) -> Vec<Ticket> {
+    pub(crate) fn take_batches_of(&self, question: &VerificationRequest) -> Vec<Ticket> {
         let is_asked_about = |batch: &TransactionalBatch| {
             batch.checked.header().producer_epoch == question.producer_epoch
                 && batch.transaction == question.transaction
@@ -206,7 +206,7 @@ impl Partition {
     /// Changes nothing but the guards.
     fn admit_transactional(
         &self,
-        inner: &mut Inner,
+        inner: &mut PartitionInner,
         batch: &TransactionalBatch,
         verified: Option<Guard>,
     ) -> Result<Admitted, AppendError> {
@@ -224,7 +224,7 @@ impl Partition {
             return Ok(Admitted::Yes { epoch, is_verified });
         }
         let guard = inner.guards.note(header, epoch).map_err(TransactionError::from)?;
-        Ok(Admitted::Ask(Question {
+        Ok(Admitted::Ask(VerificationRequest {
             transaction: transaction.clone(),
             producer_id: header.producer_id,
             producer_epoch: header.producer_epoch,

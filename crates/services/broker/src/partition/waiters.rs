@@ -53,7 +53,7 @@ pub(crate) struct AckWaiters {
 /// The waiters and queues to wake once the lock is released.
 #[derive(Debug, Default)]
 #[must_use = "dropping the due waiters unwoken loses their answers"]
-pub(crate) struct Due {
+pub(crate) struct Wakeups {
     acks: Vec<(oneshot::Sender<AckVerdict>, AckVerdict)>,
     /// Deletion waiters that should check again.
     deletions: Vec<oneshot::Sender<()>>,
@@ -100,7 +100,7 @@ impl AckWaiters {
     }
 
     /// Releases every waiter whose position has reached its end offset.
-    pub(crate) fn reached(&mut self, reached: Reached, due: &mut Due) {
+    pub(crate) fn reached(&mut self, reached: Reached, due: &mut Wakeups) {
         let furthest = reached.durable_end.max(reached.high_watermark);
         let mut index = 0;
         while let Some(waiter) = self.waiting.get(index) {
@@ -121,7 +121,7 @@ impl AckWaiters {
     }
 
     /// Fails the waiters that need other replicas.
-    pub(crate) fn fail_replicated(&mut self, error: AckError, due: &mut Due) {
+    pub(crate) fn fail_replicated(&mut self, error: AckError, due: &mut Wakeups) {
         let (failed, waiting): (Vec<_>, _) = std::mem::take(&mut self.waiting)
             .into_iter()
             .partition(|waiter| waiter.position != AckPosition::DurableEnd);
@@ -130,7 +130,7 @@ impl AckWaiters {
     }
 
     /// Fails every waiter.
-    pub(crate) fn fail_all(&mut self, error: AckError, due: &mut Due) {
+    pub(crate) fn fail_all(&mut self, error: AckError, due: &mut Wakeups) {
         due.acks.extend(self.waiting.drain(..).map(|waiter| (waiter.verdict, Err(error))));
     }
 }
@@ -156,7 +156,7 @@ impl Reached {
     }
 }
 
-impl Due {
+impl Wakeups {
     pub(crate) fn readers(&mut self, readers: &[Arc<Notify>]) {
         self.readers.extend(readers.iter().cloned());
     }
@@ -228,7 +228,7 @@ impl Due {
 mod tests {
     use super::*;
 
-    fn told(receiver: &mut oneshot::Receiver<AckVerdict>) -> Option<AckVerdict> {
+    fn received(receiver: &mut oneshot::Receiver<AckVerdict>) -> Option<AckVerdict> {
         receiver.try_recv().ok()
     }
 
@@ -237,7 +237,7 @@ mod tests {
         Reached { durable_end, high_watermark, standing: high_watermark }
     }
 
-    fn wake(due: Due) {
+    fn wake(due: Wakeups) {
         let bench = crate::bench::Bench::stepped();
         due.wake(&bench.partition());
     }
@@ -248,17 +248,17 @@ mod tests {
         let mut committed = waiters.add(AckPosition::HighWatermark, Offset(5), None);
         let mut durable = waiters.add(AckPosition::DurableEnd, Offset(7), None);
 
-        let mut due = Due::default();
+        let mut due = Wakeups::default();
         waiters.reached(reached(7, 4), &mut due);
         wake(due);
 
-        assert_eq!(told(&mut committed), None);
-        assert_eq!(told(&mut durable), Some(Ok(())));
+        assert_eq!(received(&mut committed), None);
+        assert_eq!(received(&mut durable), Some(Ok(())));
 
-        let mut due = Due::default();
+        let mut due = Wakeups::default();
         waiters.reached(reached(7, 5), &mut due);
         wake(due);
-        assert_eq!(told(&mut committed), Some(Ok(())));
+        assert_eq!(received(&mut committed), Some(Ok(())));
     }
 
     #[test]
@@ -267,12 +267,12 @@ mod tests {
         let mut later = waiters.add(AckPosition::HighWatermark, Offset(20), None);
         let mut duplicate = waiters.add(AckPosition::HighWatermark, Offset(10), None);
 
-        let mut due = Due::default();
+        let mut due = Wakeups::default();
         waiters.reached(reached(15, 15), &mut due);
         wake(due);
 
-        assert_eq!(told(&mut duplicate), Some(Ok(())));
-        assert_eq!(told(&mut later), None);
+        assert_eq!(received(&mut duplicate), Some(Ok(())));
+        assert_eq!(received(&mut later), None);
     }
 
     #[test]
@@ -280,10 +280,10 @@ mod tests {
         let mut waiters = AckWaiters::default();
         let mut waiting = waiters.add(AckPosition::HighWatermark, Offset(1), None);
 
-        let mut due = Due::default();
+        let mut due = Wakeups::default();
         waiters.fail_all(AckError::LeadershipLost, &mut due);
         wake(due);
 
-        assert_eq!(told(&mut waiting), Some(Err(AckError::LeadershipLost)));
+        assert_eq!(received(&mut waiting), Some(Err(AckError::LeadershipLost)));
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 
 use crate::blocking::spawn_blocking;
-use crate::partition::{Hub, Partition};
+use crate::partition::{Partition, PartitionHub};
 
 /// Most cuts made at a time.
 const CUTS_MAX: usize = 4;
@@ -15,7 +15,7 @@ const CUTS_MAX: usize = 4;
 const RETRY_WAIT: Duration = Duration::from_millis(500);
 
 /// Makes the queued cuts, a few at a time. Retries each until it succeeds or is no longer due.
-pub(crate) async fn make_cuts(hub: Arc<Hub>) {
+pub(crate) async fn make_cuts(hub: Arc<PartitionHub>) {
     loop {
         let waiting = futures_util::stream::iter(hub.cuts.take().await);
         let failed: Vec<_> = waiting

@@ -6,13 +6,13 @@ use std::time::Duration;
 use thalweg_storage::{LogDir, WriteError};
 
 use crate::blocking::blocking;
-use crate::partition::{Hub, Partition};
+use crate::partition::{Partition, PartitionHub};
 
 /// Wait before a flush is retried on a full disk.
 const NO_SPACE_PAUSE: Duration = Duration::from_secs(1);
 
 /// Flushes all log starts that have moved in one go, and then has them reported.
-pub(crate) async fn flush_moved(hub: Arc<Hub>, log_dir: Arc<LogDir>) {
+pub(crate) async fn flush_moved(hub: Arc<PartitionHub>, log_dir: Arc<LogDir>) {
     loop {
         let moved = hub.log_starts.take().await;
         while !flush_once(&moved, &log_dir).await {

@@ -14,7 +14,7 @@ use thalweg_types::TopicIdPartition;
 
 use crate::hosting::{Hosted, of_image};
 use crate::log_events::LogEvents;
-use crate::partition::Hub;
+use crate::partition::PartitionHub;
 use thalweg_controller_client::ControllerClient;
 
 /// Most proposals in one call.
@@ -27,13 +27,17 @@ const CALL_TIME_MAX: Duration = Duration::from_secs(3);
 const REPORT_RETRY_WAIT: Duration = Duration::from_millis(500);
 
 /// Sends each proposal once, and gives its outcome to the partition.
-pub(crate) async fn propose(hub: Arc<Hub>, hosted: Arc<Hosted>, controller: ControllerClient) {
+pub(crate) async fn propose(
+    hub: Arc<PartitionHub>,
+    hosted: Arc<Hosted>,
+    controller: ControllerClient,
+) {
     loop {
         let mut newest = BTreeMap::new();
         for (id, proposal) in hub.proposals.take().await {
             // The controller accepts one proposal for each partition.
             if let Some(older) = newest.insert(id, proposal) {
-                tell(&hosted, id, &older, &AlterOutcome::Lost);
+                deliver_outcome(&hosted, id, &older, &AlterOutcome::Lost);
             }
         }
         let newest: Vec<_> = newest.into_iter().collect();
@@ -44,7 +48,7 @@ pub(crate) async fn propose(hub: Arc<Hub>, hosted: Arc<Hosted>, controller: Cont
                     partition = %id, isr = ?proposal.isr, ?outcome,
                     "in-sync replica change proposed to the controller"
                 );
-                tell(&hosted, *id, proposal, outcome);
+                deliver_outcome(&hosted, *id, proposal, outcome);
             }
         }
     }
@@ -52,7 +56,7 @@ pub(crate) async fn propose(hub: Arc<Hub>, hosted: Arc<Hosted>, controller: Cont
 
 /// One outcome for each proposal.
 async fn call(
-    hub: &Hub,
+    hub: &PartitionHub,
     controller: &ControllerClient,
     proposals: &[(TopicIdPartition, Proposal)],
 ) -> Vec<AlterOutcome> {
@@ -89,7 +93,12 @@ fn request(id: TopicIdPartition, proposal: &Proposal) -> AlterPartition {
     }
 }
 
-fn tell(hosted: &Hosted, id: TopicIdPartition, proposal: &Proposal, outcome: &AlterOutcome) {
+fn deliver_outcome(
+    hosted: &Hosted,
+    id: TopicIdPartition,
+    proposal: &Proposal,
+    outcome: &AlterOutcome,
+) {
     if let Some(partition) = hosted.get(id) {
         let attempt = (proposal.leader_epoch, proposal.attempt);
         partition.handle_alter_outcome(attempt, outcome);
@@ -98,7 +107,7 @@ fn tell(hosted: &Hosted, id: TopicIdPartition, proposal: &Proposal, outcome: &Al
 
 /// Reports unfit replicas to the controller. Retries until it succeeds or the error is not retriable.
 pub(crate) async fn report_unfit(
-    hub: Arc<Hub>,
+    hub: Arc<PartitionHub>,
     events: Arc<LogEvents>,
     controller: ControllerClient,
 ) {

@@ -26,9 +26,9 @@ use crate::blocking::blocking;
 use crate::hosting::Hosted;
 use crate::metrics::Metrics;
 use crate::partition::Partition;
-use report::{History, Obstacle};
+use report::{Obstacle, RepairHistory};
 
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The wait doubles after each failed attempt, which may have copied most of a segment.
 const RETRY_WAIT_MAX: Duration = Duration::from_secs(300);
@@ -42,13 +42,13 @@ pub(crate) struct Repairs {
     dialer: Dialer,
     log_dir: Arc<LogDir>,
     metrics: Metrics,
-    cases: Mutex<BTreeMap<TopicIdPartition, Case>>,
-    history: Mutex<History>,
+    cases: Mutex<BTreeMap<TopicIdPartition, RepairCase>>,
+    history: Mutex<RepairHistory>,
 }
 
 /// One damaged replica.
 #[derive(Debug, Clone, Default)]
-struct Case {
+struct RepairCase {
     /// Why the last attempt failed, and when the next one is due.
     failure: Option<(String, Instant)>,
     wait: Duration,
@@ -74,7 +74,7 @@ enum RepairError {
 }
 
 /// A [`Repair`], whose steps run on threads that may wait for the disk.
-struct Steps(Arc<Mutex<Option<Repair>>>);
+struct RepairSteps(Arc<Mutex<Option<Repair>>>);
 
 impl Repairs {
     pub(crate) fn new(
@@ -116,13 +116,15 @@ impl Repairs {
         }
         let expendable =
             partition.log().damaged_ranges().into_iter().map(|it| it.offsets).collect();
-        self.cases.lock().insert(partition.id(), Case { expendable, ..Case::default() });
+        self.cases
+            .lock()
+            .insert(partition.id(), RepairCase { expendable, ..RepairCase::default() });
         Ok(())
     }
 
     pub(crate) async fn run(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
             let mut damaged =
                 if self.log_dir.damages().is_empty() { Vec::new() } else { self.hosted.all() };
             damaged.retain(|it| !it.log().damaged_ranges().is_empty() && !it.is_damaged());
@@ -138,7 +140,7 @@ impl Repairs {
         }
     }
 
-    async fn attempt(&self, partition: &Partition, case: &Case) {
+    async fn attempt(&self, partition: &Partition, case: &RepairCase) {
         let (name, ranges) = (partition.name(), partition.log().damaged_ranges());
         let (mut failure, mut obstacles) = (None, Vec::new());
         for ranges in
@@ -167,7 +169,7 @@ impl Repairs {
         if let Some(case) =
             cases.get_mut(&partition.id()).filter(|now| now.expendable == case.expendable)
         {
-            case.wait = (case.wait * 2).clamp(LOOK_INTERVAL, RETRY_WAIT_MAX);
+            case.wait = (case.wait * 2).clamp(CHECK_INTERVAL, RETRY_WAIT_MAX);
             case.failure = Some((error, Instant::now() + case.wait));
             case.obstacles = obstacles;
         }
@@ -177,7 +179,7 @@ impl Repairs {
         &self,
         partition: &Partition,
         ranges: &[DamagedRange],
-        case: &Case,
+        case: &RepairCase,
     ) -> Result<(), RepairError> {
         let (id, name, log) = (partition.id(), partition.name(), Arc::clone(partition.log()));
         // Do not copy the segment only to find that nobody has the records.
@@ -189,7 +191,7 @@ impl Repairs {
         }
         let (log_dir, segment) = (Arc::clone(&self.log_dir), ranges[0].segment_base_offset);
         let repair = blocking(move || log_dir.begin_repair(&log, segment)).await?;
-        let steps = Steps(Arc::new(Mutex::new(Some(repair))));
+        let steps = RepairSteps(Arc::new(Mutex::new(Some(repair))));
         let filled = self.fill(id, &steps, case).await;
         steps.end(filled.is_ok()).await?;
         let dropped = filled?;
@@ -210,8 +212,8 @@ impl Repairs {
     async fn fill(
         &self,
         id: TopicIdPartition,
-        steps: &Steps,
-        case: &Case,
+        steps: &RepairSteps,
+        case: &RepairCase,
     ) -> Result<Vec<Range<Offset>>, RepairError> {
         let mut dropped = Vec::new();
         while let Some(missing) = steps.run(Repair::next_missing).await? {
@@ -237,7 +239,7 @@ impl Repairs {
         &self,
         id: TopicIdPartition,
         offset: Offset,
-        steps: Option<&Steps>,
+        steps: Option<&RepairSteps>,
     ) -> Result<peers::Offer, RepairError> {
         let image = self.feed.image();
         let (mut reasons, mut needs_copy, mut lost_to) = (String::new(), None, Offset(i64::MAX));
@@ -289,7 +291,7 @@ impl Repairs {
     }
 }
 
-impl Case {
+impl RepairCase {
     /// New damage does not wait for the next attempt on older damage.
     fn is_due(&self, ranges: &[DamagedRange]) -> bool {
         self.failure.as_ref().is_none_or(|(_, retry_at)| *retry_at <= Instant::now())
@@ -305,7 +307,7 @@ impl Case {
     }
 }
 
-impl Steps {
+impl RepairSteps {
     async fn run<T: Send + 'static>(
         &self,
         step: impl FnOnce(&mut Repair) -> T + Send + 'static,

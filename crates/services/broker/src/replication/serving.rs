@@ -38,7 +38,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::repairs;
 use super::wire::{self, Malformed};
 use crate::hosting::Hosted;
-use crate::partition::{Downstream, Hub};
+use crate::partition::{Downstream, PartitionHub};
 use stream::FollowerStream;
 use throttle::Throttle;
 pub(crate) use window::PUSH_BYTES;
@@ -57,7 +57,7 @@ pub struct ReplicationService(Arc<Serving>);
 
 #[derive(Debug)]
 struct Serving {
-    hub: Arc<Hub>,
+    hub: Arc<PartitionHub>,
     hosted: Arc<Hosted>,
     feed: Feed,
     /// This leader's catch-up rate limit, shared by all streams.
@@ -68,7 +68,7 @@ struct Serving {
 }
 
 impl ReplicationService {
-    pub(crate) fn new(hub: Arc<Hub>, hosted: Arc<Hosted>, feed: Feed) -> Self {
+    pub(crate) fn new(hub: Arc<PartitionHub>, hosted: Arc<Hosted>, feed: Feed) -> Self {
         Self(Arc::new(Serving {
             hub,
             hosted,
@@ -213,7 +213,7 @@ impl Serving {
         first: proto::ReplicateRequest,
         mut requests: Messages<proto::ReplicateRequest>,
     ) {
-        let ended = self.take_in_all(stream, first, &mut requests).await;
+        let ended = self.receive_all(stream, first, &mut requests).await;
         if let Err(error) = ended {
             tracing::debug!(follower = %stream.node(), %error, "replication stream ended");
             stream.close(Some(error));
@@ -228,13 +228,13 @@ impl Serving {
         }
     }
 
-    async fn take_in_all(
+    async fn receive_all(
         &self,
         stream: &Arc<FollowerStream>,
         first: proto::ReplicateRequest,
         requests: &mut Messages<proto::ReplicateRequest>,
     ) -> Result<(), Error> {
-        self.take_in(stream, first)?;
+        self.receive(stream, first)?;
         let mut requests = pin!(requests.take_until(stream.closed()));
         while let Some(request) = requests.try_next().await? {
             if request.hello.is_some() {
@@ -242,12 +242,12 @@ impl Serving {
                     "duplicate hello message on the replication stream",
                 ));
             }
-            thalweg_inline::scope(|| self.take_in(stream, request))?;
+            thalweg_inline::scope(|| self.receive(stream, request))?;
         }
         Ok(())
     }
 
-    fn take_in(
+    fn receive(
         &self,
         stream: &Arc<FollowerStream>,
         request: proto::ReplicateRequest,

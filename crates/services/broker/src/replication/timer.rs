@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::hosting::Hosted;
-use crate::partition::Hub;
+use crate::partition::PartitionHub;
 
 /// Wakes each partition at its deadlines.
-pub(crate) async fn watch_deadlines(hub: Arc<Hub>, hosted: Arc<Hosted>) {
+pub(crate) async fn watch_deadlines(hub: Arc<PartitionHub>, hosted: Arc<Hosted>) {
     loop {
         let first = hub.deadlines.first();
         let left = first.map_or(Duration::MAX, |at| Duration::from_millis(at.ms_since(hub.now())));

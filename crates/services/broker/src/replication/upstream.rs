@@ -27,7 +27,7 @@ use tonic::transport::Channel;
 
 use crate::admission::Admission;
 use crate::hosting::Hosted;
-use crate::partition::{Hub, Upstream};
+use crate::partition::{PartitionHub, Upstream};
 
 /// Waits between attempts to open a stream to a leader.
 const RETRY_WAIT_FIRST: Duration = Duration::from_millis(20);
@@ -39,7 +39,7 @@ const GOOD_LIFE: Duration = Duration::from_secs(5);
 /// What the follower's side of the streams needs.
 #[derive(Debug)]
 pub(crate) struct Following {
-    pub(crate) hub: Arc<Hub>,
+    pub(crate) hub: Arc<PartitionHub>,
     pub(crate) hosted: Arc<Hosted>,
     pub(crate) feed: Feed,
     pub(crate) dialer: Dialer,

@@ -155,28 +155,33 @@ pub(crate) fn report_from_proto(
 // ---- Leader to follower ----
 
 pub(crate) fn answer_to_proto(id: TopicIdPartition, answer: &Answer) -> proto::Answer {
-    use proto::answer::Verdict as Told;
+    use proto::answer::Verdict as ProtoVerdict;
     let verdict = match answer.verdict {
         Verdict::Accepted { session, high_watermark, log_start } => {
-            Told::Accepted(proto::Accepted {
+            ProtoVerdict::Accepted(proto::Accepted {
                 session,
                 high_watermark: high_watermark.0,
                 log_start: log_start.0,
             })
         }
-        Verdict::Diverging { end, log_start } => Told::Diverging(proto::Diverging {
+        Verdict::Diverging { end, log_start } => ProtoVerdict::Diverging(proto::Diverging {
             epoch: end.epoch.0,
             end_offset: end.end_offset.0,
             log_start: log_start.0,
         }),
         Verdict::OutOfRange { log_start } => {
-            Told::OutOfRange(proto::OutOfRange { log_start: log_start.0 })
+            ProtoVerdict::OutOfRange(proto::OutOfRange { log_start: log_start.0 })
         }
-        Verdict::Compacted(Adoption::Extend(cleaned)) => Told::Cleaned(end_to_proto(cleaned)),
+        Verdict::Compacted(Adoption::Extend(cleaned)) => {
+            ProtoVerdict::Cleaned(end_to_proto(cleaned))
+        }
         Verdict::Compacted(Adoption::Restart { at, marks }) => {
-            Told::Recopy(proto::Recopy { log_start: at.0, marks: Some(marks_to_proto(marks)) })
+            ProtoVerdict::Recopy(proto::Recopy {
+                log_start: at.0,
+                marks: Some(marks_to_proto(marks)),
+            })
         }
-        Verdict::Refused(refusal) => Told::Refused(i32::from(refusal.code().code())),
+        Verdict::Refused(refusal) => ProtoVerdict::Refused(i32::from(refusal.code().code())),
     };
     proto::Answer {
         partition: Some(id_to_proto(id)),
@@ -190,30 +195,32 @@ pub(crate) fn answer_to_proto(id: TopicIdPartition, answer: &Answer) -> proto::A
 pub(crate) fn answer_from_proto(
     answer: proto::Answer,
 ) -> Result<(TopicIdPartition, Answer, Option<ErrorCode>), Malformed> {
-    use proto::answer::Verdict as Told;
+    use proto::answer::Verdict as ProtoVerdict;
     let id = id_from_proto(answer.partition)?;
     let mut refused = None;
     let verdict = match answer.verdict.ok_or(Malformed("verdict"))? {
-        Told::Accepted(accepted) => Verdict::Accepted {
+        ProtoVerdict::Accepted(accepted) => Verdict::Accepted {
             session: accepted.session,
             high_watermark: position(accepted.high_watermark, "high_watermark")?,
             log_start: position(accepted.log_start, "log_start")?,
         },
-        Told::Diverging(diverging) => {
+        ProtoVerdict::Diverging(diverging) => {
             let epoch = LeaderEpoch(diverging.epoch);
             let end_offset = position(diverging.end_offset, "end_offset")?;
             let end = EpochEnd { epoch, end_offset };
             Verdict::Diverging { end, log_start: position(diverging.log_start, "log_start")? }
         }
-        Told::OutOfRange(range) => {
+        ProtoVerdict::OutOfRange(range) => {
             Verdict::OutOfRange { log_start: position(range.log_start, "log_start")? }
         }
-        Told::Cleaned(cleaned) => Verdict::Compacted(Adoption::Extend(end_from_proto(cleaned)?)),
-        Told::Recopy(recopy) => Verdict::Compacted(Adoption::Restart {
+        ProtoVerdict::Cleaned(cleaned) => {
+            Verdict::Compacted(Adoption::Extend(end_from_proto(cleaned)?))
+        }
+        ProtoVerdict::Recopy(recopy) => Verdict::Compacted(Adoption::Restart {
             at: position(recopy.log_start, "log_start")?,
             marks: marks_from_proto(recopy.marks.ok_or(Malformed("marks"))?)?,
         }),
-        Told::Refused(code) => {
+        ProtoVerdict::Refused(code) => {
             let code = i16::try_from(code).ok().and_then(ErrorCode::from_code);
             refused = Some(code.unwrap_or(ErrorCode::UnknownServerError));
             Verdict::Refused(HandshakeRefusal::NotLeader)

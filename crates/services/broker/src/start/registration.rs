@@ -22,7 +22,7 @@ use crate::partition::holding_of;
 
 /// Time between two attempts to register, and between two log lines about them.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-const TOLD_INTERVAL: Duration = Duration::from_secs(30);
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Time between two offers of the stock, which may take megabytes.
 const OFFER_INTERVAL: Duration = Duration::from_millis(500);
@@ -55,7 +55,7 @@ pub(super) async fn register(
         past: None,
         stock: None,
     };
-    let mut told: Option<(ErrorCode, Instant)> = None;
+    let mut logged: Option<(ErrorCode, Instant)> = None;
     loop {
         let follows = feed.image().last_incarnation(meta.dir_id);
         registering.past = Some(DiskPast { follows, ..past.clone() });
@@ -82,8 +82,8 @@ pub(super) async fn register(
         if !(error.retriable || is_held || is_recovery_due) {
             return Err(StartError::Refused(error));
         }
-        if told.is_none_or(|(code, at)| code != error.code || at.elapsed() >= TOLD_INTERVAL) {
-            told = Some((error.code, Instant::now()));
+        if logged.is_none_or(|(code, at)| code != error.code || at.elapsed() >= LOG_INTERVAL) {
+            logged = Some((error.code, Instant::now()));
             tracing::warn!(%error, "broker cannot register with the controller; retrying");
         }
         options.refusal.send_replace(Some(error.message));

@@ -12,13 +12,13 @@ use tokio::time::sleep;
 
 use thalweg_controller_client::Registered;
 
-use super::Session;
+use super::ControllerSession;
 
 /// How often to check for contact with a controller while the session is not held.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Runs until it is aborted.
-pub(super) async fn hold_session(session: Session, registered: Registered) {
+pub(super) async fn hold_session(session: ControllerSession, registered: Registered) {
     let (held, is_held) = watch::channel(false);
     tokio::select! {
         never = session.controller.hold_session(registered, held) => match never {},
@@ -26,7 +26,7 @@ pub(super) async fn hold_session(session: Session, registered: Registered) {
     }
 }
 
-async fn doubt_while_alone(session: &Session, mut held: watch::Receiver<bool>) {
+async fn doubt_while_alone(session: &ControllerSession, mut held: watch::Receiver<bool>) {
     let trouble = session.feed.trouble();
     let (mut was_held, mut lost_at) = (false, None);
     loop {
@@ -45,7 +45,7 @@ async fn doubt_while_alone(session: &Session, mut held: watch::Receiver<bool>) {
         }
         tokio::select! {
             changed = held.changed() => if changed.is_err() { return },
-            () = sleep(LOOK_INTERVAL), if lost_at.is_some() => {}
+            () = sleep(CHECK_INTERVAL), if lost_at.is_some() => {}
         }
     }
 }

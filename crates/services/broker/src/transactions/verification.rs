@@ -16,7 +16,7 @@ use crate::admission::Admission;
 use crate::broker::Broker;
 use crate::error::{AppendError, TransactionError};
 use crate::metrics::Metrics;
-use crate::partition::{Partition, Question, Step};
+use crate::partition::{LineStep, Partition, VerificationRequest};
 
 /// Most verifications for one batch. A repeat means that a marker of its producer, or a new leader epoch, came during the previous one.
 const QUESTIONS_MAX: u32 = 4;
@@ -33,14 +33,14 @@ struct LineTask {
 }
 
 /// A question on its way to the coordinator.
-struct Asked {
-    question: Question,
+struct PendingVerification {
+    question: VerificationRequest,
     answer: BoxFuture<'static, Result<(), Error>>,
     since: Instant,
 }
 
 /// Asks at once, so that the questions of one produce request share a call, and leaves the rest to a task.
-pub(super) fn start(broker: &Broker, partition: &Partition, question: Question) {
+pub(super) fn start(broker: &Broker, partition: &Partition, question: VerificationRequest) {
     let task = LineTask {
         partition: partition.downgrade(),
         at: partition.name().clone(),
@@ -55,19 +55,19 @@ pub(super) fn start(broker: &Broker, partition: &Partition, question: Question) 
 }
 
 impl LineTask {
-    fn ask(&self, question: Question) -> Asked {
-        let Question { transaction, producer_id, producer_epoch, .. } = &question;
+    fn ask(&self, question: VerificationRequest) -> PendingVerification {
+        let VerificationRequest { transaction, producer_id, producer_epoch, .. } = &question;
         let (id, at) = (transaction.id.clone(), self.at.clone());
         let since = Instant::now();
         let answer =
             self.verifier.verify(id, *producer_id, *producer_epoch, at, transaction.protocol);
-        Asked { question, answer, since }
+        PendingVerification { question, answer, since }
     }
 
-    async fn run(mut self, mut asked: Asked) -> Option<()> {
+    async fn run(mut self, mut asked: PendingVerification) -> Option<()> {
         let mut question_count = 1;
         loop {
-            let Asked { question, answer, since } = asked;
+            let PendingVerification { question, answer, since } = asked;
             let answer = answer.await;
             self.metrics.transactions.verified(answer.as_ref().err(), since.elapsed());
             let verified = match answer {
@@ -89,7 +89,7 @@ impl LineTask {
     }
 
     /// Appends batches until one needs a verification. Also returns whether any batch has left the line. `None`: the line has ended.
-    async fn advance(&mut self, verified: Option<Guard>) -> Option<(Question, bool)> {
+    async fn advance(&mut self, verified: Option<Guard>) -> Option<(VerificationRequest, bool)> {
         let (partition, admission) = (self.partition.upgrade()?, self.admission.upgrade()?);
         let mut has_moved = false;
         while partition.keep_line(self.producer) {
@@ -100,8 +100,8 @@ impl LineTask {
             let step = partition.advance_line(self.producer, verified, room);
             drop(permit);
             match step {
-                Step::Ask(question) => return Some((question, has_moved)),
-                Step::Left(results) => {
+                LineStep::Ask(question) => return Some((question, has_moved)),
+                LineStep::Left(results) => {
                     has_moved = true;
                     for (ticket, result) in results {
                         self.metrics.count_append(result.as_ref(), ticket.batch_bytes());
@@ -117,7 +117,7 @@ impl LineTask {
     }
 
     /// Refuses every waiting batch of the question's transaction, so that none goes before the first (KAFKA-14920).
-    fn refuse(&self, question: &Question, error: &TransactionError) -> Option<()> {
+    fn refuse(&self, question: &VerificationRequest, error: &TransactionError) -> Option<()> {
         for ticket in self.partition.upgrade()?.take_batches_of(question) {
             self.metrics.count_append(Err(&error.clone().into()), ticket.batch_bytes());
             ticket.answer(Err(AppendError::from(error.clone())));

@@ -17,7 +17,7 @@ const RESOLVED_MAX: usize = 1_000;
 
 /// The ranges that logs no longer report.
 #[derive(Debug, Default)]
-pub(super) struct History {
+pub(super) struct RepairHistory {
     /// The ranges of the segment that is being rewritten. The log stops reporting them a moment before they are resolved.
     repairing: Option<(TopicIdPartition, Vec<DamagedRange>)>,
     /// The newest first.
@@ -148,7 +148,7 @@ impl Repairs {
     }
 }
 
-impl History {
+impl RepairHistory {
     fn resolve(&mut self, id: TopicIdPartition, entries: Vec<proto::DamagedRange>) {
         self.repairing = None;
         let resolved = self.resolved.entry(id).or_default();

@@ -26,7 +26,7 @@ use super::deferred::DeferredCommits;
 use super::throttle::Throttle;
 use super::window::Window;
 use crate::blocking::spawn_blocking;
-use crate::partition::{Downstream, Hub, NextPush, OwnedPush, Partition};
+use crate::partition::{Downstream, NextPush, OwnedPush, Partition, PartitionHub};
 use crate::replication::wire;
 
 /// Bytes of batches in one response, besides those read from disk. Large enough to amortize the cost of a response, and small enough that
@@ -53,8 +53,8 @@ pub(super) struct FollowerStream {
     node: NodeId,
     /// The follower's broker epoch and stream number. A larger pair is newer.
     number: (BrokerEpoch, u64),
-    state: Mutex<State>,
-    hub: Arc<Hub>,
+    state: Mutex<StreamState>,
+    hub: Arc<PartitionHub>,
     /// Shared with the streams of all other followers.
     leader_catch_up: Arc<Mutex<Throttle>>,
     /// As the follower last asked.
@@ -66,7 +66,7 @@ pub(super) struct FollowerStream {
 }
 
 #[derive(Debug)]
-struct State {
+struct StreamState {
     /// Partitions with something to push, in turn order.
     listed: VecDeque<Arc<Partition>>,
     deferred: DeferredCommits,
@@ -77,30 +77,30 @@ struct State {
     /// This follower's catch-up rate limit.
     catch_up: Throttle,
     /// Pushes that wait for their turn to be read from disk.
-    unread: VecDeque<Read>,
+    unread: VecDeque<PendingRead>,
     reads: usize,
-    loaded: VecDeque<Loaded>,
+    loaded: VecDeque<FinishedRead>,
     answers: Vec<proto::Answer>,
     window: Window,
-    end: Option<End>,
+    end: Option<StreamEnd>,
 }
 
 #[derive(Debug)]
-enum End {
+enum StreamEnd {
     Quiet,
     Failed(Error),
 }
 
 /// A disk read for a push.
 #[derive(Debug)]
-struct Read {
+struct PendingRead {
     partition: Arc<Partition>,
     cursor: PushCursor,
     slice: ReadSlice,
 }
 
 #[derive(Debug)]
-struct Loaded {
+struct FinishedRead {
     partition: Arc<Partition>,
     cursor: PushCursor,
     batches: Result<Vec<Bytes>, ReadError>,
@@ -108,7 +108,7 @@ struct Loaded {
 
 /// A response that is being built.
 #[derive(Default)]
-struct Response {
+struct ResponseBuilder {
     message: proto::ReplicateResponse,
     sizes: Vec<(TopicIdPartition, usize)>,
     bytes: usize,
@@ -119,14 +119,14 @@ impl FollowerStream {
         node: NodeId,
         number: (BrokerEpoch, u64),
         hello: &proto::Hello,
-        hub: &Arc<Hub>,
+        hub: &Arc<PartitionHub>,
         leader_catch_up: &Arc<Mutex<Throttle>>,
     ) -> Self {
         let bounded =
             |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX).min(WINDOW_BYTES_MAX);
         let window =
             Window::new(bounded(hello.window_bytes), bounded(hello.partition_window_bytes));
-        let state = State {
+        let state = StreamState {
             listed: VecDeque::new(),
             deferred: DeferredCommits::default(),
             held: Vec::new(),
@@ -183,7 +183,7 @@ impl FollowerStream {
     pub(super) fn close(&self, error: Option<Error>) {
         let mut state = self.state.lock();
         if state.end.is_none() {
-            state.end = Some(error.map_or(End::Quiet, End::Failed));
+            state.end = Some(error.map_or(StreamEnd::Quiet, StreamEnd::Failed));
             state.listed.clear();
             state.deferred = DeferredCommits::default();
             state.held.clear();
@@ -208,9 +208,9 @@ impl FollowerStream {
     async fn next(self: &Arc<Self>) -> Option<Result<proto::ReplicateResponse, Error>> {
         loop {
             if let Some(end) = &mut self.state.lock().end {
-                return match std::mem::replace(end, End::Quiet) {
-                    End::Quiet => None,
-                    End::Failed(error) => Some(Err(error)),
+                return match std::mem::replace(end, StreamEnd::Quiet) {
+                    StreamEnd::Quiet => None,
+                    StreamEnd::Failed(error) => Some(Err(error)),
                 };
             }
             let response = self.compose();
@@ -234,8 +234,8 @@ impl FollowerStream {
         deferred.into_iter().chain(has_throttled.then(|| self.catch_up_wait_ms())).min()
     }
 
-    fn compose(self: &Arc<Self>) -> Response {
-        let mut response = Response::default();
+    fn compose(self: &Arc<Self>) -> ResponseBuilder {
+        let mut response = ResponseBuilder::default();
         // Take only one finished read: its largest possible batch plus one from the loop below is all that a follower accepts.
         while response.is_empty() {
             let Some(loaded) = self.state.lock().loaded.pop_front() else { break };
@@ -263,7 +263,7 @@ impl FollowerStream {
                     }
                 }
                 NextPush::Cold { cursor, slice } => {
-                    self.state.lock().unread.push_back(Read { partition, cursor, slice });
+                    self.state.lock().unread.push_back(PendingRead { partition, cursor, slice });
                 }
                 NextPush::Closed { session } => response.close(partition.id(), session),
             }
@@ -329,8 +329,8 @@ impl FollowerStream {
         None
     }
 
-    fn take_loaded(self: &Arc<Self>, loaded: Loaded, response: &mut Response) {
-        let Loaded { partition, cursor, batches } = loaded;
+    fn take_loaded(self: &Arc<Self>, loaded: FinishedRead, response: &mut ResponseBuilder) {
+        let FinishedRead { partition, cursor, batches } = loaded;
         match batches {
             Ok(batches) => {
                 let Some((push, more)) = partition.finish_push(self, cursor, batches) else {
@@ -365,11 +365,11 @@ impl FollowerStream {
             drop(state);
             let stream = Arc::clone(self);
             spawn_blocking(move || {
-                let Read { partition, cursor, slice } = read;
+                let PendingRead { partition, cursor, slice } = read;
                 let batches = slice.load();
                 let mut state = stream.state.lock();
                 state.reads -= 1;
-                state.loaded.push_back(Loaded { partition, cursor, batches });
+                state.loaded.push_back(FinishedRead { partition, cursor, batches });
                 drop(state);
                 stream.filled.notify_one();
             });
@@ -416,7 +416,7 @@ impl Downstream for FollowerStream {
     }
 }
 
-impl Response {
+impl ResponseBuilder {
     fn push(&mut self, id: TopicIdPartition, push: OwnedPush) {
         self.bytes += push.bytes;
         self.sizes.push((id, push.bytes));
@@ -436,9 +436,9 @@ impl Response {
 }
 
 /// Closes the stream when the connection drops it.
-struct Sending(Arc<FollowerStream>);
+struct CloseOnDrop(Arc<FollowerStream>);
 
-impl Drop for Sending {
+impl Drop for CloseOnDrop {
     fn drop(&mut self) {
         self.0.close(None);
     }
@@ -448,7 +448,7 @@ impl Drop for Sending {
 pub(super) fn responses(
     stream: Arc<FollowerStream>,
 ) -> impl Stream<Item = Result<proto::ReplicateResponse, Error>> + Send + 'static {
-    futures_util::stream::unfold(Sending(stream), |sending| async move {
+    futures_util::stream::unfold(CloseOnDrop(stream), |sending| async move {
         let response = sending.0.next().await?;
         Some((response, sending))
     })

@@ -17,7 +17,7 @@ pub(super) struct Window {
     bytes: usize,
     partitions: HashMap<TopicIdPartition, usize>,
     /// Unacknowledged responses, oldest first, each with its bytes per partition.
-    on_their_way: VecDeque<Vec<(TopicIdPartition, usize)>>,
+    in_flight: VecDeque<Vec<(TopicIdPartition, usize)>>,
     taken_count: u64,
 }
 
@@ -40,7 +40,7 @@ impl Window {
             partition_bytes_max,
             bytes: 0,
             partitions: HashMap::new(),
-            on_their_way: VecDeque::new(),
+            in_flight: VecDeque::new(),
             taken_count: 0,
         }
     }
@@ -55,7 +55,7 @@ impl Window {
 
     /// The number of responses in flight.
     pub(super) fn responses(&self) -> usize {
-        self.on_their_way.len()
+        self.in_flight.len()
     }
 
     /// Counts a sent response with pushes of these sizes.
@@ -65,19 +65,19 @@ impl Window {
             self.bytes += *bytes;
             *self.partitions.entry(*id).or_default() += *bytes;
         }
-        self.on_their_way.push_back(pushes);
+        self.in_flight.push_back(pushes);
     }
 
     /// The follower has acknowledged its first `count` responses. Returns whether that made room.
     pub(super) fn taken(&mut self, count: u64) -> Result<bool, ImpossibleCount> {
-        let sent = self.taken_count + self.on_their_way.len() as u64;
+        let sent = self.taken_count + self.in_flight.len() as u64;
         if count < self.taken_count || count > sent {
             return Err(ImpossibleCount { given: count, taken: self.taken_count, sent });
         }
         let mut has_more_room = false;
         while self.taken_count < count {
             self.taken_count += 1;
-            for (id, bytes) in self.on_their_way.pop_front().unwrap_or_default() {
+            for (id, bytes) in self.in_flight.pop_front().unwrap_or_default() {
                 has_more_room = true;
                 self.bytes -= bytes;
                 if let Some(left) = self.partitions.get_mut(&id) {

@@ -14,7 +14,7 @@ use thalweg_types::{ClusterId, ErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPa
 use tokio::sync::Notify;
 
 use super::Following;
-use crate::partition::{Hub, PushError, ReceivedPush, Upstream};
+use crate::partition::{PartitionHub, PushError, ReceivedPush, Upstream};
 use crate::replication::serving::PUSH_BYTES;
 use crate::replication::wire;
 
@@ -24,7 +24,7 @@ const WINDOW_BYTES: u64 = 8 << 20;
 const PARTITION_WINDOW_BYTES: u64 = 1 << 20;
 
 /// Responses are acknowledged with the next request, or as soon as this many bytes are unacknowledged.
-const TOLD_AFTER_BYTES: u64 = 256 << 10;
+const ACKNOWLEDGE_AFTER_BYTES: u64 = 256 << 10;
 
 /// How long a leader may take to answer the opening of a stream.
 const OPEN_PATIENCE: Duration = Duration::from_secs(10);
@@ -33,10 +33,10 @@ const OPEN_PATIENCE: Duration = Duration::from_secs(10);
 const REQUEST_PARTITIONS_MAX: usize = 5_000;
 
 /// The sending half of the stream.
-struct Sending {
-    hub: Arc<Hub>,
+struct RequestSender {
+    hub: Arc<PartitionHub>,
     upstream: Arc<Upstream>,
-    progress: Arc<Progress>,
+    progress: Arc<ReceiveProgress>,
     hello: Option<proto::Hello>,
     /// Partitions taken from the outbox and not sent yet.
     left: Vec<Arc<crate::partition::Partition>>,
@@ -44,17 +44,17 @@ struct Sending {
 
 /// How much the receiving half has processed.
 #[derive(Default)]
-struct Progress {
+struct ReceiveProgress {
     taken_count: AtomicU64,
-    untold_bytes: AtomicU64,
+    unacknowledged_bytes: AtomicU64,
     has_ended: AtomicBool,
     due: Notify,
 }
 
 /// Ends the sending half when the receiving half is dropped.
-struct Receiving(Arc<Progress>);
+struct ReceiveGuard(Arc<ReceiveProgress>);
 
-impl Drop for Receiving {
+impl Drop for ReceiveGuard {
     fn drop(&mut self) {
         self.0.has_ended.store(true, Ordering::Release);
         self.0.due.notify_one();
@@ -74,9 +74,9 @@ impl Following {
     }
 
     async fn try_exchange(&self, upstream: &Arc<Upstream>) -> Result<(), Error> {
-        let progress = Arc::new(Progress::default());
-        let receiving = Receiving(Arc::clone(&progress));
-        let sending = Sending {
+        let progress = Arc::new(ReceiveProgress::default());
+        let receiving = ReceiveGuard(Arc::clone(&progress));
+        let sending = RequestSender {
             hub: Arc::clone(&self.hub),
             upstream: Arc::clone(upstream),
             progress,
@@ -89,7 +89,7 @@ impl Following {
         let opened = tokio::time::timeout(OPEN_PATIENCE, opening).await;
         let mut responses = opened.map_err(|_| Error::timed_out(OPEN_PATIENCE))??;
         while let Some(response) = responses.try_next().await? {
-            self.take_in(upstream.leader, response, &receiving.0).await?;
+            self.receive(upstream.leader, response, &receiving.0).await?;
         }
         Ok(())
     }
@@ -112,11 +112,11 @@ impl Following {
         }
     }
 
-    async fn take_in(
+    async fn receive(
         &self,
         leader: NodeId,
         response: proto::ReplicateResponse,
-        progress: &Progress,
+        progress: &ReceiveProgress,
     ) -> Result<(), Error> {
         for answer in response.answers {
             let (id, answer, refused) = wire::answer_from_proto(answer)?;
@@ -144,8 +144,9 @@ impl Following {
             }
         }
         progress.taken_count.fetch_add(1, Ordering::AcqRel);
-        let untold = progress.untold_bytes.fetch_add(bytes, Ordering::AcqRel) + bytes;
-        if untold >= TOLD_AFTER_BYTES {
+        let unacknowledged =
+            progress.unacknowledged_bytes.fetch_add(bytes, Ordering::AcqRel) + bytes;
+        if unacknowledged >= ACKNOWLEDGE_AFTER_BYTES {
             progress.due.notify_one();
         }
         Ok(())
@@ -203,14 +204,16 @@ fn bad_push(id: TopicIdPartition, error: &dyn std::fmt::Display) -> Error {
 }
 
 /// The requests, each made when the connection asks for it.
-fn requests(sending: Sending) -> impl Stream<Item = proto::ReplicateRequest> + Send + 'static {
+fn requests(
+    sending: RequestSender,
+) -> impl Stream<Item = proto::ReplicateRequest> + Send + 'static {
     futures_util::stream::unfold(sending, |mut sending| async move {
         let request = sending.next().await?;
         Some((request, sending))
     })
 }
 
-impl Drop for Sending {
+impl Drop for RequestSender {
     /// Leaves the unsent partitions to the next stream.
     fn drop(&mut self) {
         self.left.drain(..).for_each(|partition| self.upstream.outbox.put(partition));
@@ -218,7 +221,7 @@ impl Drop for Sending {
     }
 }
 
-impl Sending {
+impl RequestSender {
     /// `None` at the end of the stream.
     async fn next(&mut self) -> Option<proto::ReplicateRequest> {
         loop {
@@ -229,11 +232,12 @@ impl Sending {
             let is_news = request.hello.is_some()
                 || !request.handshakes.is_empty()
                 || !request.reports.is_empty()
-                || self.progress.untold_bytes.load(Ordering::Acquire) >= TOLD_AFTER_BYTES;
+                || self.progress.unacknowledged_bytes.load(Ordering::Acquire)
+                    >= ACKNOWLEDGE_AFTER_BYTES;
             if is_news {
-                // The order matters: a response that arrives in between must be either in the count or in the unreported bytes. Otherwise
-                // the leader's window could stay closed for ever.
-                self.progress.untold_bytes.swap(0, Ordering::AcqRel);
+                // The order matters: a response that arrives in between must be either in the count or in the unacknowledged bytes.
+                // Otherwise the leader's window could stay closed for ever.
+                self.progress.unacknowledged_bytes.swap(0, Ordering::AcqRel);
                 request.taken_count = self.progress.taken_count.load(Ordering::Acquire);
                 request.defer_commits = !self.hub.has_follower_reads();
                 return Some(request);

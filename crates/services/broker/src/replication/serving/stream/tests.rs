@@ -82,7 +82,7 @@ fn no_push_is_ahead_of_the_answer_that_begins_its_session() {
             let (mut begun, mut pushed, mut responses) = (HashSet::new(), 0, 0);
             loop {
                 let was_done = is_done.load(Ordering::Acquire);
-                let Response { message, sizes, .. } = stream.compose();
+                let ResponseBuilder { message, sizes, .. } = stream.compose();
                 begun.extend(sessions_begun_by(&message));
                 for push in &message.pushes {
                     assert!(begun.contains(&push.session), "{} after {begun:?}", push.session);
@@ -132,12 +132,16 @@ fn answers_given_while_a_response_is_made_go_with_its_pushes() {
 }
 
 /// The partition's next push, as if it had been read from disk.
-fn read(partition: &Arc<Partition>, stream: &Arc<FollowerStream>) -> Loaded {
+fn read(partition: &Arc<Partition>, stream: &Arc<FollowerStream>) -> FinishedRead {
     partition.handle_handshake(&handshake(1), stream).unwrap();
     let NextPush::Ready { push, .. } = partition.next_push(stream, PUSH_BYTES) else {
         panic!("it lacks a batch, which is in memory");
     };
-    Loaded { partition: Arc::clone(partition), cursor: push.cursor, batches: Ok(push.batches) }
+    FinishedRead {
+        partition: Arc::clone(partition),
+        cursor: push.cursor,
+        batches: Ok(push.batches),
+    }
 }
 
 /// A follower that has just started asks again when the leader epoch rises, so the partition is on the list twice.
@@ -186,11 +190,11 @@ fn what_is_read_for_a_replica_far_behind_holds_up_no_other() {
 async fn nothing_is_read_while_there_is_no_room_on_the_wire() {
     let bench = Bench::stepped();
     let (partition, stream) = (partition(&bench, 0), stream(&bench));
-    let Loaded { cursor, .. } = read(&partition, &stream);
+    let FinishedRead { cursor, .. } = read(&partition, &stream);
     let id = partition.id();
     {
         let mut state = stream.state.lock();
-        state.unread.push_back(Read { partition, cursor, slice: ReadSlice::default() });
+        state.unread.push_back(PendingRead { partition, cursor, slice: ReadSlice::default() });
         state.window.sent(vec![(id, WINDOW_BYTES_MAX)]);
     }
 
