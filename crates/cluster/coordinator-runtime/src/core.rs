@@ -1,20 +1,12 @@
 //! The interface between the runtime and the core it hosts.
 
 use std::convert::Infallible;
+use std::fmt::Display;
 
 use bytes::Bytes;
-use thalweg_types::{ErrorCode, Moment, Timestamp};
-
-/// Identifies one call. The shell never reuses a token.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Token(pub u64);
-
-/// When something happens: for deadlines, and for what records and people see.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Now {
-    pub moment: Moment,
-    pub wall: Timestamp,
-}
+use thalweg_types::coordination;
+pub use thalweg_types::coordination::{Now, Token};
+use thalweg_types::{ErrorCode, Moment};
 
 /// A record of the internal topic. Without a value: what the key names is gone.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,19 +15,27 @@ pub struct KeyValue {
     pub value: Option<Bytes>,
 }
 
-/// A decision that the core has already applied to itself. Its answers are sent, and its orders carried out, once its records and all
-/// earlier ones are committed.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Effects<R, O = Infallible> {
-    pub records: Vec<KeyValue>,
-    pub answers: Vec<(Token, R)>,
-    pub orders: Vec<O>,
+/// A core's effects, with the records encoded.
+pub type Effects<R, O = Infallible> = coordination::Effects<KeyValue, R, O>;
+
+/// Encodes each record of `effects` as a key and a value.
+pub fn encode_records<T, R, O>(
+    effects: coordination::Effects<T, R, O>,
+    encode: impl Fn(&T) -> (Bytes, Option<Bytes>),
+) -> Effects<R, O> {
+    let records = effects.records.iter().map(encode).map(|(key, value)| KeyValue { key, value });
+    Effects { records: records.collect(), answers: effects.answers, orders: effects.orders }
 }
 
-impl<R, O> Default for Effects<R, O> {
-    fn default() -> Self {
-        Self { records: Vec::new(), answers: Vec::new(), orders: Vec::new() }
-    }
+/// Decodes a copy of a stored record, so that what the core keeps does not pin the megabytes that were read with it.
+pub fn decode_record<T, E: Display>(
+    key: &[u8],
+    value: Option<&[u8]>,
+    decode: impl FnOnce(&Bytes, Option<&Bytes>) -> Result<T, E>,
+) -> Result<T, CorruptRecord> {
+    let value = value.map(Bytes::copy_from_slice);
+    decode(&Bytes::copy_from_slice(key), value.as_ref())
+        .map_err(|error| CorruptRecord(error.to_string()))
 }
 
 /// A stored record that the core cannot read, though it knows the kind.

@@ -38,7 +38,9 @@ mod machine;
 mod port;
 mod shell;
 
-pub use core::{Core, CorruptRecord, Effects, KeyValue, Now, Refusal, Token};
+pub use core::{
+    Core, CorruptRecord, Effects, KeyValue, Now, Refusal, Token, decode_record, encode_records,
+};
 pub use fence::{FENCE_KEY, Fence};
 pub use machine::{Action, Limits, Machine, Report, Ticket};
 pub use port::{Condition, LogEnds, LogPort, NoOrders, OrderPort, PortError};

@@ -38,7 +38,6 @@ mod alarms;
 mod classic;
 mod config;
 mod consumer;
-mod effects;
 mod groups;
 mod offsets;
 pub mod record;
@@ -50,7 +49,6 @@ mod testing;
 mod topics;
 
 pub use config::{GroupConfig, ID_BYTES_MAX, Migration};
-pub use effects::{Effects, Now, Token};
 pub use groups::{Counts, Groups};
 pub use offsets::Guard;
 pub use record::Record;
@@ -58,4 +56,8 @@ pub use request::{Call, Client, Request};
 pub use response::Response;
 pub use thalweg_client_core::assignor::Assignor;
 pub use thalweg_client_core::{InvalidPattern, Pattern, REGEX_BYTES_MAX};
+pub use thalweg_types::coordination::{Now, Token};
 pub use topics::{OwnTimes, TopicFacts, Topics};
+
+/// The result of one input. Its records go into one batch if they fit; records that must be stored together always fit.
+pub type Effects = thalweg_types::coordination::Effects<Record, Response>;

@@ -11,7 +11,7 @@ use thalweg_types::{
     PartitionIndex, ProducerEpoch, ProducerId, TopicId, TopicName, Uuid,
 };
 
-use crate::effects::Token;
+use crate::Token;
 use crate::offsets::Guard;
 
 /// One call of a client.

@@ -3,10 +3,10 @@
 use thalweg_types::{Holder, MemberId};
 
 use crate::config::GroupConfig;
-use crate::effects::{Effects, Now, Token};
 use crate::record::Record;
 use crate::response::Response;
 use crate::topics::Topics;
+use crate::{Effects, Now, Token};
 
 /// Goes through the rules of one call, one deadline or one change of metadata.
 pub(crate) struct Step<'a> {

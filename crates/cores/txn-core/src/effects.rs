@@ -1,38 +1,15 @@
 //! What the core wants done, and how it learns the results.
 
-use thalweg_types::{Marker, Moment, ProducerId, Timestamp, TopicPartition, TransactionalId};
+pub use thalweg_types::coordination::{Now, Token};
+use thalweg_types::{Marker, ProducerId, TopicPartition, TransactionalId};
 
 use crate::record::Record;
 use crate::response::Response;
-use crate::transaction::State;
 
-/// Names one call from its arrival to its answer. The shell never gives one to a core twice.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Token(pub u64);
+/// The result of one input. Each record is complete by itself, so a batch may end after any of them.
+pub type Effects = thalweg_types::coordination::Effects<Record, Response, Order>;
 
-/// The time of an input, on both clocks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Now {
-    /// For deadlines.
-    pub moment: Moment,
-    /// For what is stored.
-    pub wall: Timestamp,
-}
-
-/// What follows from one input. The state has already changed accordingly.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct Effects {
-    /// To be appended in this order. Each is complete by itself, so a batch may end after any of them.
-    pub records: Vec<Record>,
-    /// May leave when `records` and all earlier records are committed.
-    pub answers: Vec<(Token, Response)>,
-    /// May start when `records` and all earlier records are committed. Each must yield exactly one [`Event`].
-    pub orders: Vec<Order>,
-    /// Ids that made room for new ones, each with its last state. For the operator's log.
-    pub evicted: Vec<(TransactionalId, State)>,
-}
-
-/// Work outside the core's own partition.
+/// Work outside the core's own partition. Each order must yield exactly one [`Event`].
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Order {
     /// Yields [`Event::Marker`].

@@ -34,6 +34,7 @@ pub struct Transactions {
     waiting: Waiting,
     stock: Stock,
     totals: Totals,
+    last_evicted: Vec<(TransactionalId, State)>,
 }
 
 /// Figures for metrics.
@@ -69,6 +70,7 @@ pub struct Totals {
 struct Step {
     now: Now,
     effects: Effects,
+    evicted: Vec<(TransactionalId, State)>,
 }
 
 impl Transactions {
@@ -81,6 +83,7 @@ impl Transactions {
             waiting: Waiting::default(),
             stock: Stock::default(),
             totals: Totals::default(),
+            last_evicted: Vec::new(),
         }
     }
 
@@ -160,6 +163,11 @@ impl Transactions {
     /// The same for all ids, in their order.
     pub fn iter(&self) -> impl Iterator<Item = (&TransactionalId, &Transaction)> {
         self.table.iter().map(|(id, entry)| (id, &entry.transaction))
+    }
+
+    /// The ids that the last input evicted to make room for new ones, each with its last state. For the operator's log.
+    pub fn last_evicted(&self) -> &[(TransactionalId, State)] {
+        &self.last_evicted
     }
 
     /// Looks at every id, so call it only now and then.
@@ -264,6 +272,7 @@ impl Transactions {
         if self.stock.replenish(wanted, step.now.moment) {
             step.effects.orders.push(Order::AllocateProducerIds);
         }
+        self.last_evicted = step.evicted;
         step.effects
     }
 
@@ -274,7 +283,7 @@ impl Transactions {
 
 impl Step {
     fn new(now: Now) -> Self {
-        Self { now, effects: Effects::default() }
+        Self { now, effects: Effects::default(), evicted: Vec::new() }
     }
 }
 

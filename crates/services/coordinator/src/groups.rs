@@ -4,11 +4,11 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::Bytes;
-use thalweg_coordinator_runtime as runtime;
-use thalweg_coordinator_runtime::{Core, CorruptRecord, KeyValue, NoOrders};
+use thalweg_coordinator_runtime::{
+    Core, CorruptRecord, Effects, NoOrders, Now, Token, decode_record, encode_records,
+};
 use thalweg_group_core as core;
-use thalweg_group_core::{Call, Client, Groups, OwnTimes, Record, TopicFacts, Topics};
+use thalweg_group_core::{Call, Client, Groups, OwnTimes, TopicFacts, Topics};
 use thalweg_metadata_core::access::Mode;
 use thalweg_metadata_core::config::GroupConfig;
 use thalweg_metadata_core::{Image, Record as Fact};
@@ -98,25 +98,12 @@ fn concerns_groups(change: &Change) -> bool {
 }
 
 impl Hosted {
-    fn effects(
-        &mut self,
-        effects: core::Effects,
-        now: runtime::Now,
-    ) -> runtime::Effects<core::Response> {
+    fn effects(&mut self, effects: core::Effects, now: Now) -> Effects<core::Response> {
         self.count(effects.records.len(), now);
-        let stored = |record: &Record| {
-            let (key, value) = core::record::encode(record);
-            KeyValue { key, value }
-        };
-        let answers = effects.answers.into_iter();
-        runtime::Effects {
-            records: effects.records.iter().map(stored).collect(),
-            answers: answers.map(|(token, answer)| (runtime::Token(token.0), answer)).collect(),
-            orders: Vec::new(),
-        }
+        encode_records(effects, core::record::encode)
     }
 
-    fn count(&mut self, records: usize, now: runtime::Now) {
+    fn count(&mut self, records: usize, now: Now) {
         let figures = &self.figures;
         figures.records.fetch_add(records as u64, Ordering::Relaxed);
         if now.moment < self.figures_due {
@@ -142,31 +129,23 @@ impl Core for Hosted {
     type Order = Infallible;
 
     fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord> {
-        // Copies: what is kept of a record must not keep the megabytes it was read with.
-        let value = value.map(Bytes::copy_from_slice);
-        let record = core::record::decode(&Bytes::copy_from_slice(key), value.as_ref());
-        if let Some(record) = record.map_err(|error| CorruptRecord(error.to_string()))? {
+        if let Some(record) = decode_record(key, value, core::record::decode)? {
             self.groups.replay(record);
         }
         Ok(())
     }
 
-    fn start(&mut self, now: runtime::Now) -> runtime::Effects<core::Response> {
-        let effects = self.groups.start(&ImageTopics::of(&self.feed), moment(now));
+    fn start(&mut self, now: Now) -> Effects<core::Response> {
+        let effects = self.groups.start(&ImageTopics::of(&self.feed), now);
         self.effects(effects, now)
     }
 
-    fn handle(
-        &mut self,
-        token: runtime::Token,
-        ask: Ask,
-        now: runtime::Now,
-    ) -> runtime::Effects<core::Response> {
+    fn handle(&mut self, token: Token, ask: Ask, now: Now) -> Effects<core::Response> {
         let Ask { client: ClientRef { id, host, caller, claim }, fresh, request } = ask;
         let client = Client { id: id.into(), host: host.into(), claim };
-        let call = Call { token: core::Token(token.0), client, fresh, request };
+        let call = Call { token, client, fresh, request };
         let topics = ImageTopics { image: self.feed.image(), caller: Some(&caller) };
-        let effects = self.groups.handle(call, &topics, moment(now));
+        let effects = self.groups.handle(call, &topics, now);
         if !effects.records.is_empty() {
             tracing::debug!(
                 principal = &*caller.identity.principal,
@@ -181,14 +160,14 @@ impl Core for Hosted {
     fn handle_event(
         &mut self,
         MetadataChanged: MetadataChanged,
-        now: runtime::Now,
-    ) -> runtime::Effects<core::Response> {
-        let effects = self.groups.handle_metadata(&ImageTopics::of(&self.feed), moment(now));
+        now: Now,
+    ) -> Effects<core::Response> {
+        let effects = self.groups.handle_metadata(&ImageTopics::of(&self.feed), now);
         self.effects(effects, now)
     }
 
-    fn handle_deadline(&mut self, now: runtime::Now) -> runtime::Effects<core::Response> {
-        let effects = self.groups.handle_deadline(&ImageTopics::of(&self.feed), moment(now));
+    fn handle_deadline(&mut self, now: Now) -> Effects<core::Response> {
+        let effects = self.groups.handle_deadline(&ImageTopics::of(&self.feed), now);
         self.effects(effects, now)
     }
 
@@ -196,8 +175,8 @@ impl Core for Hosted {
         self.groups.next_deadline()
     }
 
-    fn cancel(&mut self, token: runtime::Token) {
-        self.groups.cancel(core::Token(token.0));
+    fn cancel(&mut self, token: Token) {
+        self.groups.cancel(token);
     }
 
     /// Members repeat their calls, so a slightly stale answer is corrected. One-off calls need a current answer.
@@ -233,10 +212,6 @@ impl Core for Hosted {
             _ => false,
         }
     }
-}
-
-fn moment(now: runtime::Now) -> core::Now {
-    core::Now { moment: now.moment, wall: now.wall }
 }
 
 /// The topics of one image.

@@ -5,9 +5,7 @@ mod orders;
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use thalweg_coordinator_runtime as runtime;
-use thalweg_coordinator_runtime::{Core, CorruptRecord, KeyValue};
+use thalweg_coordinator_runtime::{Core, CorruptRecord, Now, Token, decode_record, encode_records};
 use thalweg_metadata_core::Image;
 use thalweg_metadata_feed::{Change, Feed};
 use thalweg_txn_core as core;
@@ -36,7 +34,7 @@ pub(crate) struct Hosted {
     publisher: Publisher,
 }
 
-type Effects = runtime::Effects<Response, Order>;
+type Effects = thalweg_coordinator_runtime::Effects<Response, Order>;
 
 impl Tenant for TransactionTenant {
     const TOPIC: &'static str = TRANSACTIONS_TOPIC;
@@ -70,19 +68,10 @@ impl Tenant for TransactionTenant {
 }
 
 impl Hosted {
-    fn effects(&mut self, effects: core::Effects, now: runtime::Now) -> Effects {
+    fn effects(&mut self, effects: core::Effects, now: Now) -> Effects {
         self.publisher.note_change(&self.transactions, now.moment);
-        effects.evicted.iter().for_each(|(id, state)| report_eviction(id, *state));
-        let stored = |record: &core::Record| {
-            let (key, value) = core::record::encode(record);
-            KeyValue { key, value }
-        };
-        let answers = effects.answers.into_iter();
-        Effects {
-            records: effects.records.iter().map(stored).collect(),
-            answers: answers.map(|(token, answer)| (runtime::Token(token.0), answer)).collect(),
-            orders: effects.orders,
-        }
+        self.transactions.last_evicted().iter().for_each(|(id, state)| report_eviction(id, *state));
+        encode_records(effects, core::record::encode)
     }
 }
 
@@ -127,36 +116,34 @@ impl Core for Hosted {
     type Order = Order;
 
     fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord> {
-        let value = value.map(Bytes::copy_from_slice);
-        let record = core::record::decode(&Bytes::copy_from_slice(key), value.as_ref());
-        if let Some(record) = record.map_err(|error| CorruptRecord(error.to_string()))? {
+        if let Some(record) = decode_record(key, value, core::record::decode)? {
             self.transactions.replay(record);
         }
         Ok(())
     }
 
-    fn start(&mut self, now: runtime::Now) -> Effects {
-        let effects = self.transactions.start(moment(now));
+    fn start(&mut self, now: Now) -> Effects {
+        let effects = self.transactions.start(now);
         self.effects(effects, now)
     }
 
-    fn handle(&mut self, token: runtime::Token, request: Request, now: runtime::Now) -> Effects {
+    fn handle(&mut self, token: Token, request: Request, now: Now) -> Effects {
         if let Request::AddPartitions(add) = &request
             && let Some(refused) = refuse_unknown(&self.feed.image(), self.assignment, add)
         {
             return Effects { answers: vec![(token, refused)], ..Effects::default() };
         }
-        let effects = self.transactions.handle(core::Token(token.0), request, moment(now));
+        let effects = self.transactions.handle(token, request, now);
         self.effects(effects, now)
     }
 
-    fn handle_event(&mut self, event: Event, now: runtime::Now) -> Effects {
-        let effects = self.transactions.handle_event(event, moment(now));
+    fn handle_event(&mut self, event: Event, now: Now) -> Effects {
+        let effects = self.transactions.handle_event(event, now);
         self.effects(effects, now)
     }
 
-    fn handle_deadline(&mut self, now: runtime::Now) -> Effects {
-        let effects = self.transactions.handle_deadline(moment(now));
+    fn handle_deadline(&mut self, now: Now) -> Effects {
+        let effects = self.transactions.handle_deadline(now);
         self.effects(effects, now)
     }
 
@@ -164,8 +151,8 @@ impl Core for Hosted {
         self.transactions.next_deadline().into_iter().chain(self.publisher.next_deadline()).min()
     }
 
-    fn cancel(&mut self, token: runtime::Token) {
-        self.transactions.cancel(core::Token(token.0));
+    fn cancel(&mut self, token: Token) {
+        self.transactions.cancel(token);
     }
 
     fn must_be_current(request: &Request) -> bool {
@@ -180,10 +167,6 @@ impl Drop for Hosted {
             self.publisher.withdraw(&self.transactions);
         }
     }
-}
-
-fn moment(now: runtime::Now) -> core::Now {
-    core::Now { moment: now.moment, wall: now.wall }
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@
 
 pub mod access;
 mod caller;
+pub mod coordination;
 mod coordinator_key;
 mod credential;
 mod epoch;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use thalweg_types::{InstanceId, MemberId, Moment, Uuid};
 
-use crate::effects::Token;
+use crate::Token;
 use crate::request::{Client, Join, Protocol};
 
 /// How much of a client's own text becomes part of its member id.

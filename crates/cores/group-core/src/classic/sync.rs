@@ -9,7 +9,7 @@ use thalweg_types::{ErrorCode, MemberId};
 
 use super::Group;
 use super::state::{State, Syncs};
-use crate::effects::Token;
+use crate::Token;
 use crate::request::Sync;
 use crate::response::{Response, Synced};
 use crate::step::Step;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use thalweg_types::{ErrorCode, GroupId, MemberId, Moment, TopicName};
 
-use crate::effects::Token;
+use crate::Token;
 use crate::offsets::Expiry;
 use crate::record::Record;
 use crate::request::{CommitOffsets, FetchOffsets};

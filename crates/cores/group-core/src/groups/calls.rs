@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use thalweg_types::{ErrorCode, GroupId};
 
 use super::{AnyGroup, Groups};
+use crate::Token;
 use crate::classic;
 use crate::config::ID_BYTES_MAX;
-use crate::effects::Token;
 use crate::request::{
     CommitInTransaction, CommitOffsets, DeleteOffsets, FetchOffsets, Heartbeat, Leave, ListGroups,
     Sync,

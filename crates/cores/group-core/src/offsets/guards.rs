@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_types::{Moment, ProducerEpoch, ProducerId};
 
-use crate::effects::Token;
+use crate::Token;
 
 /// No verification takes longer.
 const LIFE_MS: u64 = 60_000;

@@ -12,7 +12,7 @@ use thalweg_types::{
 };
 
 use super::{Guard, Offsets};
-use crate::effects::Token;
+use crate::Token;
 use crate::record::{MarkerAuthor, OffsetKey, PendingKey, PendingOffset, Record};
 use crate::request::CommitInTransaction;
 use crate::response::TopicErrors;

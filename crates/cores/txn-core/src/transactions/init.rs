@@ -54,7 +54,7 @@ impl Transactions {
         let producer = Producer::first(self.stock.take()?);
         if let Some(id) = evicted {
             self.totals.replaced_ids += 1;
-            step.effects.evicted.extend(self.get(&id).map(|it| (id.clone(), it.state)));
+            step.evicted.extend(self.get(&id).map(|it| (id.clone(), it.state)));
             self.forget(step, id);
         }
         self.store(step, &init.id, Transaction { previous: None, ..empty(producer, init) });

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
-use thalweg_coordinator_runtime as runtime;
-use thalweg_coordinator_runtime::{Core, CorruptRecord, KeyValue};
+use thalweg_coordinator_runtime::{Core, CorruptRecord, Now, Token, decode_record, encode_records};
 use thalweg_txn_core as core;
 use thalweg_txn_core::{
     EPOCH_MAX, Event, Order, Producer, Record, Request, Response, State, Transaction,
@@ -21,7 +19,7 @@ const FIRST_OLD_ID: i64 = 1 << 40;
 
 pub(crate) struct Hosted(Transactions);
 
-type Effects = runtime::Effects<Response, Order>;
+type Effects = thalweg_coordinator_runtime::Effects<Response, Order>;
 
 impl Hosted {
     pub(super) fn new(setup: &Setup, epoch: CoordinatorEpoch) -> Self {
@@ -58,20 +56,7 @@ fn past(owner: usize, epoch: ProducerEpoch) -> Record {
 }
 
 fn effects(effects: core::Effects) -> Effects {
-    let stored = |record: &Record| {
-        let (key, value) = core::record::encode(record);
-        KeyValue { key, value }
-    };
-    let answers = effects.answers.into_iter();
-    Effects {
-        records: effects.records.iter().map(stored).collect(),
-        answers: answers.map(|(token, answer)| (runtime::Token(token.0), answer)).collect(),
-        orders: effects.orders,
-    }
-}
-
-fn now(now: runtime::Now) -> core::Now {
-    core::Now { moment: now.moment, wall: now.wall }
+    encode_records(effects, core::record::encode)
 }
 
 impl Core for Hosted {
@@ -81,36 +66,34 @@ impl Core for Hosted {
     type Order = Order;
 
     fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord> {
-        let value = value.map(Bytes::copy_from_slice);
-        let record = core::record::decode(&Bytes::copy_from_slice(key), value.as_ref());
-        if let Some(record) = record.map_err(|error| CorruptRecord(error.to_string()))? {
+        if let Some(record) = decode_record(key, value, core::record::decode)? {
             self.0.replay(record);
         }
         Ok(())
     }
 
-    fn start(&mut self, at: runtime::Now) -> Effects {
-        effects(self.0.start(now(at)))
+    fn start(&mut self, now: Now) -> Effects {
+        effects(self.0.start(now))
     }
 
-    fn handle(&mut self, token: runtime::Token, request: Request, at: runtime::Now) -> Effects {
-        effects(self.0.handle(core::Token(token.0), request, now(at)))
+    fn handle(&mut self, token: Token, request: Request, now: Now) -> Effects {
+        effects(self.0.handle(token, request, now))
     }
 
-    fn handle_event(&mut self, event: Event, at: runtime::Now) -> Effects {
-        effects(self.0.handle_event(event, now(at)))
+    fn handle_event(&mut self, event: Event, now: Now) -> Effects {
+        effects(self.0.handle_event(event, now))
     }
 
-    fn handle_deadline(&mut self, at: runtime::Now) -> Effects {
-        effects(self.0.handle_deadline(now(at)))
+    fn handle_deadline(&mut self, now: Now) -> Effects {
+        effects(self.0.handle_deadline(now))
     }
 
     fn next_deadline(&self) -> Option<Moment> {
         self.0.next_deadline()
     }
 
-    fn cancel(&mut self, token: runtime::Token) {
-        self.0.cancel(core::Token(token.0));
+    fn cancel(&mut self, token: Token) {
+        self.0.cancel(token);
     }
 
     fn must_be_current(request: &Request) -> bool {

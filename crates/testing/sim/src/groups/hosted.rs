@@ -2,12 +2,12 @@
 
 use std::convert::Infallible;
 
-use bytes::Bytes;
-use thalweg_coordinator_runtime as runtime;
-use thalweg_coordinator_runtime::{Core, CorruptRecord, KeyValue};
+use thalweg_coordinator_runtime::{
+    Core, CorruptRecord, Effects, Now, Token, decode_record, encode_records,
+};
 use thalweg_group_core as core;
 use thalweg_group_core::{
-    Call, Client, GroupConfig, Groups, Record, Request, Response, TopicFacts, Topics,
+    Call, Client, GroupConfig, Groups, Request, Response, TopicFacts, Topics,
 };
 use thalweg_types::{Moment, TopicId, TopicName, Uuid};
 
@@ -29,21 +29,8 @@ impl Default for Hosted {
     }
 }
 
-fn effects(effects: core::Effects) -> runtime::Effects<Response> {
-    let stored = |record: &Record| {
-        let (key, value) = core::record::encode(record);
-        KeyValue { key, value }
-    };
-    let answers = effects.answers.into_iter();
-    runtime::Effects {
-        records: effects.records.iter().map(stored).collect(),
-        answers: answers.map(|(token, answer)| (runtime::Token(token.0), answer)).collect(),
-        orders: Vec::new(),
-    }
-}
-
-fn now(now: runtime::Now) -> core::Now {
-    core::Now { moment: now.moment, wall: now.wall }
+fn effects(effects: core::Effects) -> Effects<Response> {
+    encode_records(effects, core::record::encode)
 }
 
 impl Core for Hosted {
@@ -53,46 +40,39 @@ impl Core for Hosted {
     type Order = Infallible;
 
     fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord> {
-        let value = value.map(Bytes::copy_from_slice);
-        let record = core::record::decode(&Bytes::copy_from_slice(key), value.as_ref());
-        if let Some(record) = record.map_err(|error| CorruptRecord(error.to_string()))? {
+        if let Some(record) = decode_record(key, value, core::record::decode)? {
             self.0.replay(record);
         }
         Ok(())
     }
 
-    fn start(&mut self, at: runtime::Now) -> runtime::Effects<Response> {
-        effects(self.0.start(&Work, now(at)))
+    fn start(&mut self, now: Now) -> Effects<Response> {
+        effects(self.0.start(&Work, now))
     }
 
-    fn handle(
-        &mut self,
-        token: runtime::Token,
-        request: Request,
-        at: runtime::Now,
-    ) -> runtime::Effects<Response> {
+    fn handle(&mut self, token: Token, request: Request, now: Now) -> Effects<Response> {
         // Tokens are never given twice, so this is as good as random.
         // In the low bits, which the version of a UUID does not overwrite.
         let fresh = Uuid::from_random_bits(u128::from(token.0));
         let client = Client { id: "sim".into(), host: "/sim".into(), claim: None };
-        let call = Call { token: core::Token(token.0), client, fresh, request };
-        effects(self.0.handle(call, &Work, now(at)))
+        let call = Call { token, client, fresh, request };
+        effects(self.0.handle(call, &Work, now))
     }
 
-    fn handle_event(&mut self, (): (), at: runtime::Now) -> runtime::Effects<Response> {
-        effects(self.0.handle_metadata(&Work, now(at)))
+    fn handle_event(&mut self, (): (), now: Now) -> Effects<Response> {
+        effects(self.0.handle_metadata(&Work, now))
     }
 
-    fn handle_deadline(&mut self, at: runtime::Now) -> runtime::Effects<Response> {
-        effects(self.0.handle_deadline(&Work, now(at)))
+    fn handle_deadline(&mut self, now: Now) -> Effects<Response> {
+        effects(self.0.handle_deadline(&Work, now))
     }
 
     fn next_deadline(&self) -> Option<Moment> {
         self.0.next_deadline()
     }
 
-    fn cancel(&mut self, token: runtime::Token) {
-        self.0.cancel(core::Token(token.0));
+    fn cancel(&mut self, token: Token) {
+        self.0.cancel(token);
     }
 
     /// As the service has it.
