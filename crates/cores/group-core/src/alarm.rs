@@ -1,21 +1,19 @@
-//! When a group wants to be looked at again.
+//! When a group next has to check its deadlines.
 
 use thalweg_types::Moment;
 
 /// The earliest of a group's deadlines, or any time before it.
 ///
-/// A heartbeat moves its sender's deadline later and leaves the alarm alone: the alarm goes off too early then, the group looks
-/// at all its deadlines and sets it anew. So a heartbeat costs nothing here, and a group of quiet members wakes once per session timeout.
+/// A heartbeat postpones its member's deadline but leaves the alarm alone. The alarm then fires early, and the group checks all its
+/// deadlines and sets it again. So a heartbeat costs nothing here, and a stable group wakes about once per session timeout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Alarm(Option<Moment>);
 
 impl Alarm {
-    /// Goes off at `deadline`, unless it does earlier already.
     pub(crate) fn no_later_than(&mut self, deadline: Moment) {
         self.0 = Some(self.0.map_or(deadline, |set| set.min(deadline)));
     }
 
-    /// Off, until the deadlines that are left are set again.
     pub(crate) fn clear(&mut self) {
         self.0 = None;
     }

@@ -1,4 +1,4 @@
-//! Which group wants to be looked at next.
+//! The queue of all groups' alarms.
 
 #![expect(clippy::disallowed_types, reason = "the hashed map is looked into, never gone through")]
 
@@ -14,7 +14,7 @@ pub(crate) struct Alarms {
 }
 
 impl Alarms {
-    /// The group's alarm goes off at `at`, or not at all. Costs one look when it is set so already.
+    /// Sets or clears the group's alarm. Costs one lookup if it is unchanged.
     pub(crate) fn set(&mut self, group: &GroupId, at: Option<Moment>) {
         let before = self.by_group.get(group).copied();
         if before == at {
@@ -34,12 +34,11 @@ impl Alarms {
         }
     }
 
-    /// When the first one goes off.
     pub(crate) fn next(&self) -> Option<Moment> {
         self.by_time.first().map(|(at, _)| *at)
     }
 
-    /// A group whose alarm has gone off by `now`; the alarm is off afterwards.
+    /// Removes an alarm that is due by `now`, and returns its group.
     pub(crate) fn take_due(&mut self, now: Moment) -> Option<GroupId> {
         let (at, _) = self.by_time.first()?;
         if *at > now {

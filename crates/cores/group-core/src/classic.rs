@@ -1,17 +1,18 @@
-//! Groups of the classic protocol: their clients agree among themselves, here it is seen to that all agree on the same.
+//! Groups of the classic protocol. The clients compute the assignment; the coordinator makes sure that they all get the same one.
 //!
 //! ```text
-//!   Empty ──join──► PreparingRebalance ──all are back, or time is up──► CompletingRebalance ──the leader has assigned──► Stable
+//!   Empty ──join──► PreparingRebalance ───all rejoined, or timeout────► CompletingRebalance ──the leader has assigned──► Stable
 //!     ▲              │    ▲      ▲                                             │  (a member is missing)                 │
 //!     └──all left────┘    │      └─────────────────────────────────────────────┘                                         │
-//!                         └──────────────────────── join, leave, silence, new metadata ──────────────────────────────────┘
+//!                         └──────────────────────── join, leave, timeout, new metadata ──────────────────────────────────┘
 //! ```
 //!
-//! PreparingRebalance collects JoinGroup, each waiting for its answer. When it ends, a new *generation* begins: one protocol is chosen, one
-//! member leads, and all are answered. CompletingRebalance collects SyncGroup until the leader's brings everybody's share; only that
-//! makes a record. So a coordinator that fails before goes back to the generation stored last, whose assignment nobody has replaced yet.
+//! PreparingRebalance collects JoinGroup requests and holds their answers. When it ends, a new *generation* begins: the coordinator chooses
+//! a protocol and a leader, and answers all members. CompletingRebalance collects SyncGroup requests until the leader's brings the
+//! assignment. Only then is the generation stored. After an earlier failure the next coordinator returns to the last stored generation,
+//! whose assignment is still in force.
 //!
-//! A new count of partitions makes no rebalance here: clients see it in their metadata, and the leader joins anew.
+//! A changed partition count starts no rebalance here. Clients see it in their metadata, and the leader rejoins.
 
 mod commit;
 mod convert;
@@ -45,11 +46,10 @@ use member::Member;
 use protocols::Support;
 use state::State;
 
-/// The protocol type of groups that consume topics; only of these it is known what members tell each other.
+/// The protocol type of groups that consume topics. The coordinator can decode member metadata only for this type.
 pub(crate) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
-/// Clients may ask not to be waited for at all. No call would be in time then, and a group of members that are away would be looked at
-/// without end.
+/// Clients may ask for a rebalance timeout of 0. No request could meet it, and a group of absent static members would wake without pause.
 pub(crate) const REBALANCE_TIMEOUT_MS_MIN: u64 = 1_000;
 
 /// One group of the classic protocol.
@@ -57,32 +57,31 @@ pub(crate) const REBALANCE_TIMEOUT_MS_MIN: u64 = 1_000;
 pub(crate) struct Group {
     id: GroupId,
     state: State,
-    /// Since when, by the wall clock: what is stored, and what offsets expire by.
+    /// Wall-clock time of the last state change. It is stored, and offsets expire relative to it.
     state_since: Timestamp,
     generation: GenerationId,
-    /// Of the members there are, or the last there were.
+    /// The protocol type of the current members, or of the last ones if the group is empty.
     protocol_type: Option<Arc<str>>,
-    /// Chosen for this generation.
+    /// The protocol chosen for this generation.
     protocol: Option<Arc<str>>,
-    /// Members that come from the consumer protocol have none before they have joined: until then, what those had that left is nobody's.
+    /// A group downgraded from the consumer protocol has no leader until its members rejoin. Until then, the partitions of members that
+    /// left have no owner.
     leader: Option<MemberId>,
     members: BTreeMap<MemberId, Member>,
     static_members: BTreeMap<InstanceId, MemberId>,
-    /// Ids that were given out to be joined with, and until when.
+    /// Member ids sent with MEMBER_ID_REQUIRED and not yet used to join, each with its deadline.
     promised: BTreeMap<MemberId, Moment>,
-    /// How many members could use which protocol.
     support: Support,
-    /// Of all members' protocols together.
+    /// The total size of all members' protocols.
     metadata_bytes: usize,
-    /// Topics that members subscribe to in this generation; `None` when that cannot be known.
+    /// The topics that members subscribe to in this generation; `None` if their metadata does not show that.
     subscribed: Option<BTreeSet<TopicName>>,
     alarm: Alarm,
-    /// A record of this group is in the log, so forgetting it takes a tombstone.
+    /// The log has a record of this group, so removing the group needs a tombstone.
     is_stored: bool,
 }
 
 impl Group {
-    /// A group of which nothing is known yet.
     pub(crate) fn new(id: GroupId, now: Timestamp) -> Self {
         Self {
             id,
@@ -103,7 +102,7 @@ impl Group {
         }
     }
 
-    /// When a deadline may have come.
+    /// The earliest time at which a deadline may be due.
     pub(crate) fn next_deadline(&self) -> Option<Moment> {
         self.alarm.at()
     }
@@ -128,7 +127,7 @@ impl Group {
         matches!(self.state, State::Empty)
     }
 
-    /// Nobody is in it or about to be, and nothing of it was ever stored: it can be forgotten without a trace.
+    /// Whether the group can be dropped without a record: it has no members or pending ids, and was never stored.
     pub(crate) fn is_forgettable(&self) -> bool {
         self.is_empty() && self.promised.is_empty() && !self.is_stored
     }
@@ -141,7 +140,7 @@ impl Group {
         self.leader.as_ref() == Some(member)
     }
 
-    /// The caller is who it says it is, in this life and under this name.
+    /// Checks that the member exists and, if an instance id is given, that the member currently owns it.
     fn check_member(
         &self,
         member: &MemberId,
@@ -160,7 +159,7 @@ impl Group {
         Ok(())
     }
 
-    /// The longest that any member wants to be waited for.
+    /// The longest rebalance timeout of any member.
     fn rebalance_timeout_ms(&self) -> u64 {
         let timeouts = self.members.values().map(|member| member.rebalance_timeout_ms);
         timeouts.max().unwrap_or_default().max(REBALANCE_TIMEOUT_MS_MIN)

@@ -1,70 +1,70 @@
-//! Limits and times of groups: plain values, given once.
+//! Limits and timeouts of groups.
 //!
-//! The shell takes them from its settings; the defaults are Kafka's where Kafka has one. Everything that a client can make us keep has a
-//! limit here.
+//! The shell fills them from its settings. The defaults are Kafka's where Kafka has one. All state that a client can create has a limit
+//! here.
 
 use thalweg_client_core::assignor::Assignor;
 
-/// Longest group, member and instance id, protocol name and client id, in bytes: what the stored format can say.
+/// Longest group, member and instance id, protocol name and client id, in bytes. The stored format cannot hold more.
 pub const ID_BYTES_MAX: usize = thalweg_client_core::codec::TEXT_BYTES_MAX;
 
-/// What one coordinator asks of all its groups.
+/// The settings for all groups of one coordinator.
 #[derive(Debug, Clone, PartialEq)]
 pub struct GroupConfig {
     /// Groups of one partition that have members or had some; those that only commit offsets do not count.
     pub groups_max: usize,
-    /// Members of one group, those that have only been given an id included (`group.max.size`).
+    /// Members of one classic group (`group.max.size`). Pending member ids are limited to the same number.
     pub group_members_max: usize,
     /// Wait for more members when the first one joins an empty group (`group.initial.rebalance.delay.ms`).
     pub initial_rebalance_delay_ms: u64,
     /// Session timeouts that members of the classic protocol may ask for (`group.min.session.timeout.ms`, `group.max.session.timeout.ms`).
     pub session_timeout_min_ms: i32,
     pub session_timeout_max_ms: i32,
-    /// How long a new member of the classic protocol that waits for its answer to JoinGroup is believed to be there.
+    /// How long a new classic member stays in the group while its first JoinGroup is pending.
     pub new_member_timeout_ms: u64,
     /// Protocols that one member may offer. Clients offer one to four.
     pub member_protocols_max: usize,
     /// Metadata of all protocols of one member, in bytes.
     pub member_metadata_bytes_max: usize,
-    /// The same of all members of one group: bounds the answer to the leader's JoinGroup as well.
+    /// Metadata of all members of one group, in bytes. This also bounds the leader's JoinGroup answer.
     pub group_metadata_bytes_max: usize,
-    /// Most bytes of the records of one call that must go together, and of a single record: less than what fits into one batch of the internal
-    /// topic. What may go in parts, as the removal of a group's offsets, is not held to it.
+    /// Limit on a single record, and on the records of one request that must be stored together. It must be less than one batch of the
+    /// internal topic. It does not apply to work that can be split, such as deleting a group's offsets.
     pub records_bytes_max: usize,
-    /// Members that one call may let leave, groups that one call may describe or delete.
+    /// Members that one request may remove, and groups that one request may describe or delete.
     pub call_items_max: usize,
 
-    /// Text that may be kept with an offset, in bytes (`offset.metadata.max.bytes`).
+    /// Metadata stored with an offset (`offset.metadata.max.bytes`).
     pub offset_metadata_bytes_max: usize,
     /// Partitions that one call may commit, fetch or delete, and that one transaction may commit.
     pub call_partitions_max: usize,
     /// Offsets of all open transactions together.
     pub pending_offsets_max: usize,
-    /// Producers whose verification is remembered, and producers whose markers' author is. The oldest make room.
+    /// Entries in each of two tables: verification guards and marker authors. The oldest are evicted.
     pub producers_max: usize,
     /// How long offsets outlive the last use of their group (`offsets.retention.minutes`).
     pub offsets_retention_ms: u64,
-    /// How often it is looked for what has expired (`offsets.retention.check.interval.ms`).
+    /// The interval between checks for expired offsets (`offsets.retention.check.interval.ms`).
     pub offsets_check_interval_ms: u64,
 
-    /// Of the consumer protocol: given to members, and how long they may be silent (`group.consumer.*`).
+    /// The heartbeat interval and session timeout of the consumer protocol (`group.consumer.*`).
     pub consumer_heartbeat_interval_ms: u64,
     pub consumer_session_timeout_ms: u64,
     /// Members of one group of the consumer protocol (`group.consumer.max.size`).
     pub consumer_members_max: usize,
-    /// Where no member asks for one (the first of `group.consumer.assignors`).
+    /// The assignor used if no member asks for one (the first of `group.consumer.assignors`).
     pub consumer_assignor: Assignor,
     /// Which groups may change their protocol while they run (`group.consumer.migration.policy`).
     pub consumer_migration: Migration,
 }
 
-/// Ways from one protocol to the other for groups with members.
+/// The directions in which a group with members may change its protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Migration {
     Disabled,
-    /// From the classic protocol to the consumer protocol, when the first member speaks it.
+    /// To the consumer protocol, when the first member that uses it joins.
     Upgrade,
-    /// Back, when the last such member has gone.
+    /// To the classic protocol, when the last consumer-protocol member leaves.
     Downgrade,
     #[default]
     Bidirectional,

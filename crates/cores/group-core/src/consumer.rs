@@ -1,16 +1,16 @@
-//! Groups of the consumer protocol (KIP-848): the coordinator decides who reads what, and tells each member at its heartbeats.
+//! Groups of the consumer protocol (KIP-848). The coordinator computes the assignment and sends it in the answers to heartbeats.
 //!
 //! | question | file |
 //! |---|---|
 //! | what is a group, and what do its records say? | `consumer/group.rs`, `consumer/member.rs` |
-//! | what may a heartbeat say, and what is answered? | `consumer/request.rs`, `consumer/heartbeat.rs` |
-//! | who shall own what? | `consumer/target.rs`, `assignor.rs` in `client-core` |
+//! | how is a heartbeat checked and answered? | `consumer/request.rs`, `consumer/heartbeat.rs` |
+//! | how is the target assignment computed? | `consumer/target.rs`, `assignor.rs` in `client-core` |
 //! | when may a member be given a partition (G3)? | `consumer/reconcile.rs` |
 //! | when is a member removed? | `consumer/removal.rs` |
-//! | what does a group subscribe to, and when is that something else? | `consumer/subscription.rs` |
+//! | how is a change of subscriptions or topics detected? | `consumer/subscription.rs` |
 //! | what may clients of the classic protocol do in such a group? | `consumer/classic_members.rs` |
 //! | when does a group change its protocol? | `consumer/convert.rs` |
-//! | what is too much for one member? | `consumer/sizes.rs` |
+//! | when is a subscription too large? | `consumer/sizes.rs` |
 //! | who may commit (G2)? | `consumer/offsets.rs` |
 
 mod calls;

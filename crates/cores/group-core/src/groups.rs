@@ -1,4 +1,4 @@
-//! All groups of one partition: who gets which call, and who wants to be woken when.
+//! All groups of one partition: dispatches requests and deadlines to them.
 
 mod any;
 mod calls;
@@ -33,7 +33,7 @@ pub struct Groups {
     pub(crate) groups: GroupTable,
     offsets: Offsets,
     alarms: Alarms,
-    /// Calls whose answer is still to come, and which group they wait for.
+    /// Requests that are not answered yet, each with its group.
     waiting: BTreeMap<Token, GroupId>,
     cleanup: Cleanup,
     orphans: Orphans,
@@ -41,7 +41,7 @@ pub struct Groups {
     rebalances: u64,
 }
 
-/// How much there is, for people who watch.
+/// Figures for metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Counts {
     /// Groups that have members or had some; those that only commit offsets do not count.
@@ -70,7 +70,7 @@ impl Groups {
 
     // ---- Inputs ----
 
-    /// Takes in a stored record, in the order of the log.
+    /// Applies a stored record. Records must come in log order.
     pub fn replay(&mut self, record: Record) {
         match record {
             Record::Offset(key, value) => self.offsets.apply(key, value),
@@ -91,7 +91,7 @@ impl Groups {
         }
     }
 
-    /// Everything stored has been replayed: from now on members have to be heard of.
+    /// Ends the replay and starts the members' sessions.
     pub fn start(&mut self, topics: &dyn Topics, now: Now) -> Effects {
         let config = Arc::clone(&self.config);
         let mut step = Step::new(&config, topics, now);
@@ -107,7 +107,7 @@ impl Groups {
         self.finish(step)
     }
 
-    /// Decides a call. Its answer is among these effects or, when it has to wait for others, among later ones.
+    /// Decides a call. Its answer is in these effects or, if it has to wait for other members, in later ones.
     pub fn handle(&mut self, call: Call, topics: &dyn Topics, now: Now) -> Effects {
         let config = Arc::clone(&self.config);
         let mut step = Step::new(&config, topics, now);
@@ -126,7 +126,7 @@ impl Groups {
         self.finish(step)
     }
 
-    /// To be called when [`next_deadline`](Self::next_deadline) has come; at another time it does no harm.
+    /// Call this at [`next_deadline`](Self::next_deadline). Calling it at another time is harmless.
     pub fn handle_deadline(&mut self, topics: &dyn Topics, now: Now) -> Effects {
         let config = Arc::clone(&self.config);
         let mut step = Step::new(&config, topics, now);
@@ -142,12 +142,12 @@ impl Groups {
         self.finish(step)
     }
 
-    /// When [`handle_deadline`](Self::handle_deadline) wants to be called, if nothing happens before.
+    /// When to call [`handle_deadline`](Self::handle_deadline). Any input may change it.
     pub fn next_deadline(&self) -> Option<Moment> {
         self.alarms.next().into_iter().chain(self.cleanup.next_at()).min()
     }
 
-    /// Topics were made, have grown or are gone, or a node is gone.
+    /// Topics were created, grown or deleted, or a node's registration has ended.
     pub fn handle_metadata(&mut self, topics: &dyn Topics, now: Now) -> Effects {
         let config = Arc::clone(&self.config);
         let mut step = Step::new(&config, topics, now);
@@ -158,7 +158,7 @@ impl Groups {
         self.finish(step)
     }
 
-    /// Nobody waits for this answer any more. What follows from that comes with the next deadline.
+    /// The caller has stopped waiting for this answer. Any effects follow at the next deadline.
     pub fn cancel(&mut self, token: Token) {
         let Some(id) = self.waiting.remove(&token) else { return };
         if let Some(group) = self.groups.get_mut(&id) {
@@ -169,7 +169,7 @@ impl Groups {
 
     // ---- Accessors ----
 
-    /// Looks at every group: for now and then.
+    /// Visits every group, so do not call it for each request.
     pub fn counts(&self) -> Counts {
         Counts {
             groups: self.groups.len(),
@@ -217,7 +217,7 @@ impl Groups {
         step.answer(token, response);
     }
 
-    /// After anything that may have changed a group: its alarm is set anew, and a group that is nothing is forgotten.
+    /// Call after any change to a group. Updates its alarm, and drops the group if it has no state worth keeping.
     fn settle(&mut self, id: &GroupId) {
         let next = match self.groups.get(id) {
             Some(group) if group.is_forgettable() => {

@@ -1,24 +1,24 @@
-//! The rules of groups: everything that is decided about the groups and offsets of one partition of `__consumer_offsets`.
+//! The rules for the groups and offsets of one partition of `__consumer_offsets`.
 //!
 //! ```text
 //!        calls, deadlines, metadata                    stored records
 //!                   │                                        │
 //!                   ▼                                        ▼
-//!   Groups ─── handle*: looks, decides, changes          replay: changes
-//!     ├─ classic    groups whose clients agree among themselves (JoinGroup, SyncGroup, ...)
-//!     ├─ consumer   groups that are told by heartbeats what to read (KIP-848)
+//!   Groups ─── handle*: decides and applies              replay: applies
+//!     ├─ classic    groups whose clients compute the assignment (JoinGroup, SyncGroup, ...)
+//!     ├─ consumer   groups that get their assignment in heartbeat answers (KIP-848)
 //!     └─ offsets    what groups have committed, and what transactions are about to commit
 //!                   │
 //!                   ▼
-//!                Effects: records to append, answers that may leave when these and all earlier records are committed
+//!                Effects: records to append, and answers to send once these and all earlier records are committed
 //! ```
 //!
-//! Nothing here waits, reads a clock or rolls a die. What was decided is applied at once; should its records not reach the log,
-//! or nobody know whether they did, the shell throws the whole [`Groups`] away and replays what is stored. So there is no undo, and every
-//! rule has one state to look at: what will be stored when all that was decided is.
+//! The core never waits, reads a clock or generates randomness. Each decision is applied at once. If its records fail to reach the log, or
+//! the outcome is unknown, the shell discards the whole [`Groups`] and replays the log. So there is no undo, and every rule sees one state:
+//! the one that the log will have when all decisions are stored.
 //!
-//! What is kept only here, and so lost with a coordinator, is what may be lost: who waits for which answer, a rebalance under way, and when a
-//! member was heard of last. Everything that a client was *told* and may rely on is in a record first.
+//! Some state is only in memory and is lost with the coordinator: pending requests, a rebalance in progress, and session deadlines.
+//! Anything that a client may rely on is stored before the client learns of it.
 //!
 //! | question | file |
 //! |---|---|
@@ -27,11 +27,11 @@
 //! | who may commit? | `classic/commit.rs`, `consumer/offsets.rs`, then `offsets/commit.rs` |
 //! | what happens to offsets in a transaction? | `offsets/transactions.rs`, `offsets/pending.rs` |
 //! | when does an offset expire? | `offsets/expiry.rs` |
-//! | who shall read what, by the consumer protocol? | `consumer.rs` has the map of the rules |
+//! | how does the consumer protocol assign partitions? | `consumer.rs` has the map of the rules |
 //! | what happens to the members of a gateway that is gone? | `groups/orphans.rs` |
-//! | who gets a call, and what is said when there is no group? | `groups/calls.rs` |
+//! | how does a request reach its group, and what if there is none? | `groups/calls.rs` |
 //! | what is refused for its size? | `config.rs` |
-//! | who reads what, where the members agree among themselves? | `classic.rs` in `client-core` |
+//! | how do classic members compute an assignment? | `classic.rs` in `client-core` |
 
 mod alarm;
 mod alarms;

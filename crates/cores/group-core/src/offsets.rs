@@ -1,8 +1,8 @@
-//! What groups have committed: the next offset to read of each partition, and what goes with it.
+//! Committed offsets: for each group and partition, the next offset to read and its metadata.
 //!
-//! Offsets are kept apart from groups, because a group need not exist to have some: consumers that assign themselves only commit. Such a
-//! *simple* group is nothing but its offsets. An offset is there until another one is committed, it expires, somebody deletes it, or its topic is
-//! deleted. None is ever made up: what is not here is answered with "nothing".
+//! Offsets are kept apart from groups, because consumers that assign their own partitions commit without joining. Such a *simple* group
+//! consists only of its offsets. An offset stays until it is overwritten, expires or is deleted, or until its topic is deleted. A fetch of
+//! a missing offset returns -1, never a guess.
 
 mod authors;
 mod commit;
@@ -36,7 +36,7 @@ use pending::Pending;
 pub(crate) struct Offsets {
     groups: BTreeMap<GroupId, GroupOffsets>,
     topics: BTreeMap<TopicName, TopicUse>,
-    /// Topics that were deleted and of which there may be offsets left, but not in groups up to this one.
+    /// Deleted topics that may still have offsets, each with the last group that was purged of them.
     doomed: BTreeMap<TopicName, Option<GroupId>>,
     pending: Pending,
     guards: Guards,
@@ -45,16 +45,15 @@ pub(crate) struct Offsets {
 
 type GroupOffsets = BTreeMap<TopicName, BTreeMap<PartitionIndex, CommittedOffset>>;
 
-/// A topic that somebody has committed an offset of.
+/// A topic that has committed offsets.
 #[derive(Debug, Default)]
 struct TopicUse {
     offsets: usize,
-    /// Its identity when it was last seen in the metadata.
+    /// Its id when it was last seen in the metadata.
     seen: Option<TopicId>,
 }
 
 impl Offsets {
-    /// Makes the entry what the record says.
     pub(crate) fn apply(&mut self, key: OffsetKey, value: Option<CommittedOffset>) {
         match value {
             Some(value) => self.insert(key, value),
@@ -103,7 +102,7 @@ impl Offsets {
         }
     }
 
-    /// Removes the entry, and says so to the log.
+    /// Removes the entry and returns its tombstone.
     fn tombstone(&mut self, key: OffsetKey) -> Record {
         self.remove(&key);
         Record::Offset(key, None)
@@ -131,7 +130,7 @@ impl Offsets {
         self.groups.keys().chain(only_pending)
     }
 
-    /// The first group after this one that has offsets.
+    /// The first group after `cursor` that has committed offsets.
     pub(crate) fn group_after(&self, cursor: Option<&GroupId>) -> Option<&GroupId> {
         let from = cursor.map_or(Bound::Unbounded, Bound::Excluded);
         self.groups.range::<GroupId, _>((from, Bound::Unbounded)).next().map(|(id, _)| id)
@@ -147,7 +146,7 @@ impl Offsets {
     }
 }
 
-/// The topic's name; `None` when there is no such topic or the text is no name.
+/// The topic's name; `None` for an unknown id or an invalid name.
 fn resolve(topic: &TopicRef, topics: &dyn Topics) -> Option<TopicName> {
     match topic {
         TopicRef::Name(name) => TopicName::new(name).ok(),

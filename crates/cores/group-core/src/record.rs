@@ -1,4 +1,4 @@
-//! What is stored in `__consumer_offsets`: records of the kinds and bytes that Kafka has for groups, so that its tools can read them.
+//! The records of `__consumer_offsets`. They have Kafka's kinds and encodings, so that Kafka's tools can read them.
 //!
 //! ```text
 //! key    kind: i16, big-endian          value   version: i16, or no value: the entry is gone
@@ -13,14 +13,14 @@
 //!    5     group, member                0                0         0          a member and what it subscribes to
 //!    6     group                        0                0         0          epoch of the target assignment
 //!    7     group, member                0                0         0          a member's target
-//!    8     group, member                0                0         0          what a member has, and how far it is on its way
+//!    8     group, member                0                0         0          a member's current assignment and state
 //!    16    group, regular expression    0                0         0          the topics that it matched
 //!    29793 producer                     0                0         0          ours: who sends its markers (`record/transaction.rs`)
 //!    29808 producer, group, topic, ...  0                0         0          ours: an offset of a transaction that has not ended
 //! ```
 //!
-//! Kinds between and beyond are of share and streams groups and of later versions; they are skipped. Flexible values may carry tagged fields
-//! we do not know, which are skipped as well; other versions than these are refused, because nobody can know what they mean.
+//! Other kinds belong to share groups, streams groups or later versions, and are skipped. Unknown tagged fields are skipped too. Unknown
+//! value versions are refused, because their meaning is unknown.
 
 mod classic;
 mod consumer;
@@ -49,16 +49,16 @@ pub use transaction::{MarkerAuthor, PendingKey, PendingOffset};
 
 use key::Kind;
 
-/// Partitions by topic, as several values have them.
+/// Partitions by topic.
 pub type AssignedPartitions = Vec<(TopicId, Vec<PartitionIndex>)>;
 
-/// One stored fact: an entry and what it is now, or `None` that it is gone.
+/// One record: a key and its new value, or `None` for a tombstone.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Record {
     Offset(OffsetKey, Option<CommittedOffset>),
     Group(GroupId, Option<GroupMetadata>),
     ConsumerGroup(GroupId, Option<ConsumerGroupMetadata>),
-    /// Not written any more: the hash in [`ConsumerGroupMetadata`] has taken its place.
+    /// No longer written: the hash in [`ConsumerGroupMetadata`] replaces it.
     ConsumerTopics(GroupId, Option<Vec<TopicMetadata>>),
     ConsumerMember(MemberKey, Option<MemberMetadata>),
     TargetEpoch(GroupId, Option<AssignmentEpoch>),
@@ -87,7 +87,7 @@ impl Record {
         })
     }
 
-    /// Bytes of key and value together, and a bound of what a batch needs for the record besides.
+    /// The size of key and value, plus an upper bound on the record's overhead in a batch.
     pub fn encoded_bytes(&self) -> usize {
         const RECORD_OVERHEAD_BYTES: usize = 24;
         let (key, value) = encode(self);
@@ -95,8 +95,8 @@ impl Record {
     }
 }
 
-/// The record's key and value. Texts are within [`ID_BYTES_MAX`](crate::ID_BYTES_MAX): the rules see to that before anything is decided; one
-/// that is not is cut there, for a wrong text is better than bytes that nobody can read.
+/// The record's key and value. The rules refuse strings longer than [`ID_BYTES_MAX`](crate::ID_BYTES_MAX) beforehand. Should one get here,
+/// it is truncated, because a wrong string is better than an unreadable record.
 pub fn encode(record: &Record) -> (Bytes, Option<Bytes>) {
     match record {
         Record::Offset(key, value) => (key.encode(), value.as_ref().map(CommittedOffset::encode)),
@@ -135,7 +135,7 @@ pub fn encode(record: &Record) -> (Bytes, Option<Bytes>) {
     }
 }
 
-/// Reads a record back. `None`: a kind that is not ours to know.
+/// Decodes a record; `None` if its kind is unknown.
 pub fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Record>, DecodeError> {
     let mut reader = Reader::new(key);
     let Some(kind) = Kind::from_code(reader.i16()?) else { return Ok(None) };
@@ -197,14 +197,13 @@ fn read<T>(
     Ok(Some(decoded))
 }
 
-/// The texts after a version number, with which a consumer's subscription begins; what follows them is not looked at.
+/// The list of strings after the version at the start of a consumer's subscription. The rest is ignored.
 pub(crate) fn leading_texts(bytes: &Bytes) -> Result<Vec<std::sync::Arc<str>>, DecodeError> {
     let mut reader = Reader::new(bytes);
     reader.i16()?;
     reader.list(2, Reader::text)
 }
 
-/// A topic's name as stored.
 fn topic_name(text: &str) -> Result<TopicName, DecodeError> {
     TopicName::new(text).map_err(DecodeError::TopicName)
 }

@@ -1,6 +1,6 @@
-//! What clients ask: one structure per call, the same for every version of the wire.
+//! Requests: one structure for each API, common to all its wire versions.
 //!
-//! Where versions differ in meaning, a field says so; where they differ in form only, the shell evens it out.
+//! A field marks each difference in meaning between versions. The shell hides differences in form.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub struct Call {
     pub request: Request,
 }
 
-/// Who calls, as DescribeGroups shows it.
+/// The caller, as DescribeGroups shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Client {
     pub id: Arc<str>,
@@ -40,7 +40,7 @@ impl Client {
         self.claim.as_ref().map(|claim| claim.member.clone())
     }
 
-    /// The members whose place a gateway may take: its own, if the answer to its join was lost, or the one that its client resumes.
+    /// The members that a gateway may replace: its own, if the answer to its join was lost, or the one that its client resumes.
     pub(crate) fn predecessors(&self) -> impl Iterator<Item = &MemberId> {
         self.claim.iter().flat_map(|claim| [Some(&claim.member), claim.predecessor()]).flatten()
     }
@@ -60,7 +60,7 @@ pub enum Request {
     FetchOffsets(FetchOffsets),
     DeleteOffsets(DeleteOffsets),
     ListGroups(ListGroups),
-    /// Of the classic protocol; groups of the consumer protocol are answered as ones that do not exist.
+    /// For classic groups. A consumer-protocol group is reported as not found.
     DescribeGroups(Vec<GroupId>),
     DeleteGroups(Vec<GroupId>),
     ConsumerHeartbeat(ConsumerHeartbeat),
@@ -76,20 +76,20 @@ pub struct Join {
     pub instance: Option<InstanceId>,
     /// `consumer`, `connect`, ...
     pub protocol_type: Arc<str>,
-    /// What the member could use, its favourite first.
+    /// The protocols that the member supports, in order of preference.
     pub protocols: Vec<Protocol>,
     pub session_timeout_ms: i32,
-    /// Versions without it mean the session timeout.
+    /// Versions without this field use the session timeout.
     pub rebalance_timeout_ms: i32,
     /// Version 4 and later: a new member is first given an id, and joins with it in a second call (KIP-394).
     pub requires_known_member: bool,
-    /// Version 9 and later: a leader that returns can be told that it need not assign (KIP-814).
+    /// Version 9 and later: a returning leader can be asked to skip the assignment (KIP-814).
     pub supports_skipping_assignment: bool,
-    /// Why, for people (KIP-800).
+    /// A reason for operators to read (KIP-800).
     pub reason: Option<Arc<str>>,
 }
 
-/// One way to share the work that a member offers, with what it tells the leader for it.
+/// A protocol that a member supports, such as an assignor, with its metadata for the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Protocol {
     pub name: Arc<str>,
@@ -106,7 +106,7 @@ pub struct Sync {
     /// Version 5 and later; compared when given.
     pub protocol_type: Option<Arc<str>>,
     pub protocol: Option<Arc<str>>,
-    /// From the leader: everybody's share. From all others: empty.
+    /// The leader sends each member's assignment. Other members send none.
     pub assignments: Vec<(MemberId, Bytes)>,
 }
 
@@ -126,7 +126,7 @@ pub struct Leave {
     pub members: Vec<LeavingMember>,
 }
 
-/// Who leaves: by member id, or a static member by its instance id alone.
+/// A leaving member, named by its member id. A static member may be named by its instance id alone.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LeavingMember {
     pub member: MemberId,
@@ -138,7 +138,7 @@ pub struct LeavingMember {
 #[derive(Debug, Clone, PartialEq)]
 pub struct CommitOffsets {
     pub group: GroupId,
-    /// Empty, with `generation_or_epoch` -1: no member, but a consumer that assigns itself or a tool.
+    /// Empty, with `generation_or_epoch` -1, for a tool or a consumer that assigns its own partitions.
     pub member: MemberId,
     pub instance: Option<InstanceId>,
     pub generation_or_epoch: i32,
@@ -161,7 +161,7 @@ pub struct CommitInTransaction {
     pub commit: CommitOffsets,
 }
 
-/// What is committed of one topic.
+/// The offsets to commit for one topic.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TopicCommits {
     pub topic: TopicRef,
@@ -171,7 +171,7 @@ pub struct TopicCommits {
 /// A topic as the caller names it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TopicRef {
-    /// By name; the text need not be a valid one.
+    /// By name, which may be invalid.
     Name(Arc<str>),
     /// By id: version 10 and later of the offset calls.
     Id(TopicId),
@@ -181,9 +181,9 @@ pub enum TopicRef {
 #[derive(Debug, Clone, PartialEq)]
 pub struct PartitionCommit {
     pub partition: PartitionIndex,
-    /// The next to read.
+    /// The next offset to read.
     pub offset: Offset,
-    /// Of the last record read.
+    /// The epoch of the last record read.
     pub leader_epoch: LeaderEpoch,
     pub metadata: Arc<str>,
 }
@@ -192,7 +192,7 @@ pub struct PartitionCommit {
 #[derive(Debug, Clone, PartialEq)]
 pub struct FetchOffsets {
     pub group: GroupId,
-    /// With `member_epoch`, from version 9 on: who asks, to be refused when it is not in the group any more. `None`: not said.
+    /// Version 9 and later: the caller, with `member_epoch`. It is refused if it is no longer a member. `None` if not given.
     pub member: Option<MemberId>,
     pub member_epoch: MemberEpoch,
     /// `None`: everything that the group has committed.
@@ -215,7 +215,7 @@ pub struct DeleteOffsets {
     pub topics: Vec<TopicPartitions>,
 }
 
-/// ListGroups: empty filters let everything pass.
+/// ListGroups. An empty filter matches everything.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct ListGroups {
     /// Names of states, in any case (KIP-518).
@@ -224,7 +224,7 @@ pub struct ListGroups {
     pub types: Vec<Arc<str>>,
 }
 
-/// ConsumerGroupHeartbeat. `None` everywhere: as said before.
+/// ConsumerGroupHeartbeat. In every optional field, `None` means unchanged.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ConsumerHeartbeat {
     pub group: GroupId,
@@ -237,14 +237,14 @@ pub struct ConsumerHeartbeat {
     pub subscribed_names: Option<Vec<TopicName>>,
     pub subscribed_regex: Option<Arc<str>>,
     pub server_assignor: Option<Arc<str>>,
-    /// What the member still reads.
+    /// The partitions that the member still reads.
     pub owned: Option<Vec<(TopicId, Vec<PartitionIndex>)>>,
     /// Version 1 and later: the client makes its member id itself (KIP-1082).
     pub requires_client_made_id: bool,
 }
 
 impl Request {
-    /// The group that the call is about; `None` for those about several or all.
+    /// The request's group; `None` if it concerns several groups or all.
     pub fn group(&self) -> Option<&GroupId> {
         match self {
             Self::Join(join) => Some(&join.group),

@@ -1,4 +1,4 @@
-//! What clients are told: one structure per call, errors inside.
+//! Responses: one structure for each API, with its error codes inside.
 
 use std::sync::Arc;
 
@@ -39,14 +39,14 @@ pub struct Joined {
     pub error: ErrorCode,
     pub generation: GenerationId,
     pub protocol_type: Option<Arc<str>>,
-    /// The chosen one.
+    /// The chosen protocol.
     pub protocol: Option<Arc<str>>,
     pub leader: MemberId,
-    /// The leader need not assign: what was assigned still holds (KIP-814).
+    /// The leader need not assign: the current assignment still holds (KIP-814).
     pub skips_assignment: bool,
     /// The caller's id; with `MEMBER_ID_REQUIRED`, the one to join with.
     pub member: MemberId,
-    /// To the leader only: everybody, with the metadata of the chosen protocol.
+    /// For the leader only: all members, with their metadata for the chosen protocol.
     pub members: Vec<JoinedMember>,
 }
 
@@ -70,7 +70,7 @@ pub struct Synced {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Left {
     pub error: ErrorCode,
-    /// In the order of the request; empty when `error` says that nothing was tried. Versions before 3 say the one member's error as that of the call.
+    /// In request order; empty if `error` is set. Versions before 3 report the single member's error as the request's.
     pub members: Vec<LeftMember>,
 }
 
@@ -81,7 +81,7 @@ pub struct LeftMember {
     pub error: ErrorCode,
 }
 
-/// What became of the partitions of one topic, in the order of the request.
+/// The result for each partition of one topic, in request order.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TopicErrors {
     pub topic: TopicRef,
@@ -165,9 +165,9 @@ pub struct DescribedMember {
     pub instance: Option<InstanceId>,
     pub client_id: Arc<str>,
     pub client_host: Arc<str>,
-    /// Of the chosen protocol; empty unless the group is stable.
+    /// Its metadata for the chosen protocol; empty unless the group is stable.
     pub metadata: Bytes,
-    /// Of this generation, or of the last one while there is none.
+    /// Its assignment in this generation, or the previous one during a rebalance.
     pub assignment: Bytes,
 }
 
@@ -179,7 +179,7 @@ pub struct ConsumerHeartbeatAnswer {
     pub member: Option<MemberId>,
     pub member_epoch: MemberEpoch,
     pub heartbeat_interval_ms: i32,
-    /// `None`: nothing new.
+    /// `None` if unchanged.
     pub assignment: Option<Vec<(TopicId, Vec<PartitionIndex>)>>,
 }
 
@@ -220,8 +220,7 @@ pub struct DescribedPartitions {
 }
 
 impl Response {
-    /// The answer to a call that is refused as a whole, without a look at any group: what a shell says while it loads, or when it is not in
-    /// charge.
+    /// Refuses a whole request without looking at any group, for example while the partition loads or has another coordinator.
     pub fn refused(request: &Request, error: ErrorCode) -> Self {
         match request {
             Request::Join(join) => Self::Join(Joined::refused(join.member.clone(), error)),
@@ -289,7 +288,7 @@ impl CommitOffsets {
 }
 
 impl DescribedGroup {
-    /// The state is that of a group which is not there.
+    /// The state is `Dead`, as for a group that does not exist.
     pub(crate) fn refused(group: &GroupId, error: ErrorCode) -> Self {
         Self {
             group: group.clone(),

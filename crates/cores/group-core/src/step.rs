@@ -1,4 +1,4 @@
-//! One step of the core: what every rule may look at, and where it puts its effects.
+//! One step of the core: the inputs that every rule may read, and the effects that it collects.
 
 use thalweg_types::{Holder, MemberId};
 
@@ -8,13 +8,13 @@ use crate::response::Response;
 use crate::topics::Topics;
 use crate::{Effects, Now, Token};
 
-/// Goes through the rules of one call, one deadline or one change of metadata.
+/// Passed through the rules for one call, one deadline or one metadata change.
 pub(crate) struct Step<'a> {
     pub(crate) config: &'a GroupConfig,
     pub(crate) topics: &'a dyn Topics,
     pub(crate) now: Now,
     pub(crate) effects: Effects,
-    /// Generations that groups of the classic protocol began.
+    /// The number of generations that classic groups began in this step.
     pub(crate) generations: u64,
 }
 
@@ -23,12 +23,12 @@ impl<'a> Step<'a> {
         Self { config, topics, now, effects: Effects::default(), generations: 0 }
     }
 
-    /// Whether a gateway held the member and is gone.
+    /// Whether the member was held by a gateway that has left the cluster.
     pub(crate) fn has_lost_its_holder(&self, member: &MemberId) -> bool {
         Holder::of(member).is_some_and(|holder| self.topics.has_ended(holder))
     }
 
-    /// To be stored. The caller has changed the state, or does so before it returns.
+    /// Queues a record for the log. The caller must make the same change to the state before it returns.
     pub(crate) fn record(&mut self, record: Record) {
         self.effects.records.push(record);
     }

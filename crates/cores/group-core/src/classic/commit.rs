@@ -9,8 +9,8 @@ use crate::request::CommitOffsets;
 use crate::step::Step;
 
 impl Group {
-    /// Only members of the current generation, so that nobody commits what another one has read since; without members, anybody who does
-    /// not claim to be one. A commit counts as a sign of life.
+    /// Only members of the current generation may commit, so a former owner cannot overwrite the new owner's offsets. An empty group also
+    /// accepts commits without a generation. A commit counts as a heartbeat.
     pub(crate) fn check_commit(
         &mut self,
         step: &Step<'_>,
@@ -25,7 +25,7 @@ impl Group {
         }
         self.check_generation(commit)?;
         match self.state {
-            // It was told of this generation, and is to fetch its share before it goes on.
+            // The member knows this generation, but must fetch its assignment first.
             State::CompletingRebalance(_) => Err(ErrorCode::RebalanceInProgress),
             State::Dead => Err(ErrorCode::CoordinatorNotAvailable),
             State::Empty | State::PreparingRebalance(_) | State::Stable(_) => {
@@ -35,7 +35,8 @@ impl Group {
         }
     }
 
-    /// A commit through a producer. It is no sign of the consumer's life, and a rebalance does not hold it up: a producer could only abort.
+    /// A commit through a producer does not count as a heartbeat. It is accepted during a rebalance, because a refused producer could only
+    /// abort.
     pub(crate) fn check_transactional_commit(
         &self,
         commit: &CommitOffsets,
@@ -54,7 +55,7 @@ impl Group {
         Ok(())
     }
 
-    /// Offsets may be deleted while nobody uses them; of groups that consume, topic by topic.
+    /// Offsets may be deleted only while they are unused. For a group of consumers, the caller checks that topic by topic.
     pub(crate) fn check_offset_delete(&self) -> Result<(), ErrorCode> {
         match self.state {
             State::Dead => Err(ErrorCode::GroupIdNotFound),

@@ -1,4 +1,4 @@
-//! Groups that change from one protocol to the other while they run, as far as the classic protocol goes.
+//! The classic protocol's side of migrating a running group between the two protocols.
 
 use bytes::Bytes;
 
@@ -11,15 +11,15 @@ use crate::request::{Client, Protocol};
 use crate::response::{Joined, Response};
 use crate::step::Step;
 
-/// A member on its way between the protocols.
+/// A member that is being migrated between the protocols.
 #[derive(Debug, Clone)]
 pub(crate) struct Migrant {
     pub(crate) id: MemberId,
     pub(crate) instance: Option<InstanceId>,
     pub(crate) client: Client,
-    /// Its favourite first.
+    /// In order of preference.
     pub(crate) protocols: Vec<Protocol>,
-    /// What it told in the protocol that the group uses.
+    /// Its metadata for the group's chosen protocol.
     pub(crate) subscription: Bytes,
     pub(crate) assignment: Bytes,
     pub(crate) session_timeout_ms: u64,
@@ -31,12 +31,12 @@ impl Group {
         self.generation
     }
 
-    /// Whether its members could be ones of a group of the consumer protocol.
+    /// Whether the group can be upgraded to the consumer protocol.
     pub(crate) fn may_migrate(&self) -> bool {
         self.is_empty() || self.is_consuming()
     }
 
-    /// The members that have been in a generation. The others wait for their first answer, and come again when it is an error.
+    /// The members that have been in a generation. New members are left out: their pending joins fail, and they retry.
     pub(crate) fn migrants(&self) -> Vec<Migrant> {
         let chosen = self.protocol.clone().or_else(|| self.select_protocol()).unwrap_or_default();
         let settled = self.members.iter().filter(|(_, member)| !member.is_new);
@@ -53,7 +53,7 @@ impl Group {
         settled.map(migrant).collect()
     }
 
-    /// Sends everybody who waits for an answer to join anew: the group is going to be another one.
+    /// Fails all pending joins and syncs, so that their members rejoin the upgraded group.
     pub(crate) fn dismiss(&mut self, step: &mut Step<'_>) {
         let error = ErrorCode::RebalanceInProgress;
         self.fail_syncs(step, error);
@@ -64,8 +64,8 @@ impl Group {
         }
     }
 
-    /// A group whose members come from the consumer protocol. It is stored, and everybody is called back at once. `None`: they are more than a
-    /// record can hold.
+    /// Builds a group from members of a consumer-protocol group, stores it and starts a rebalance. `None` if it does not fit into one
+    /// record.
     pub(crate) fn of_migrants(
         id: GroupId,
         generation: GenerationId,

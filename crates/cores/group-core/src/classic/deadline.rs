@@ -1,4 +1,4 @@
-//! What happens when nothing happens: silent members, promised ids nobody came for, phases that take too long.
+//! Timeouts: of sessions, of pending member ids, and of the phases of a rebalance.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use super::state::State;
 use crate::step::Step;
 
 impl Group {
-    /// Looks at every deadline of the group, and sets the alarm to those that are left.
+    /// Handles all due deadlines and sets the alarm for the remaining ones.
     pub(crate) fn handle_deadline(&mut self, step: &mut Step<'_>) {
         self.alarm.clear();
         self.expire_promises(step);
@@ -64,7 +64,7 @@ impl Group {
             State::CompletingRebalance(syncs) | State::Stable(syncs) => syncs.deadline,
             State::Empty | State::Dead => None,
         };
-        // Who waits for us does not expire, and gets a new session with its answer.
+        // A member with a pending join or sync does not expire, unless it is new. Its session restarts with the answer.
         let waits = |member: &&super::Member| {
             member.is_new || (member.joining.is_none() && member.syncing.is_none())
         };
@@ -76,7 +76,7 @@ impl Group {
         }
     }
 
-    /// Everything stored is known: from now on members have to be heard of.
+    /// Starts the members' sessions after the replay.
     pub(crate) fn start(&mut self, step: &mut Step<'_>) {
         let members: Vec<MemberId> = self.members.keys().cloned().collect();
         members.iter().for_each(|id| self.expire_later(step, id));
@@ -86,7 +86,7 @@ impl Group {
         }
     }
 
-    /// Nobody waits for this answer any more. A member that never learned its id will not come back either: it expires at once.
+    /// The client has stopped waiting for this answer. A new member that never learned its id cannot return, so it expires at once.
     pub(crate) fn cancel(&mut self, token: crate::Token) {
         let waits = |member: &&mut super::Member| member.joining == Some(token) && member.is_new;
         if let Some(member) = self.members.values_mut().find(waits)

@@ -1,4 +1,4 @@
-//! What people are shown of a group.
+//! DescribeGroups and ListGroups for a classic group.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ pub(crate) const GROUP_TYPE: &str = "classic";
 
 impl Group {
     pub(crate) fn describe(&self) -> DescribedGroup {
-        // Between generations nothing is chosen of what members offer; what they were given they still have.
+        // Only a stable group shows its protocol and the members' metadata. Assignments are shown in any state.
         let stable = matches!(self.state, State::Stable(_));
         let protocol = self.protocol.clone().filter(|_| stable).unwrap_or_default();
         let describe = |(id, member): (&MemberId, &Member)| DescribedMember {

@@ -1,4 +1,4 @@
-//! Heartbeat: members say that they are there, and hear whether they are to join anew.
+//! Heartbeat: renews a member's session, and tells the member when it must rejoin.
 
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::{ErrorCode, MemberId};
@@ -29,7 +29,7 @@ impl Group {
         }
     }
 
-    /// The member was heard of. A new one that waits for its first generation cannot be heard of again before.
+    /// Restarts the member's session. A new member cannot send heartbeats while its first join is pending, so it has a timeout of its own.
     pub(super) fn expire_later(&mut self, step: &Step<'_>, id: &MemberId) {
         let Some(member) = self.members.get_mut(id) else { return };
         let timeout_ms = match member.is_new && member.joining.is_some() {

@@ -1,4 +1,4 @@
-//! JoinGroup: who may come in, and what coming in does.
+//! JoinGroup: admitting members, and the effects of a join.
 
 use thalweg_types::{ErrorCode, InstanceId, MemberId, Uuid};
 
@@ -11,7 +11,7 @@ use crate::request::{Client, Join};
 use crate::response::{Joined, JoinedMember, Response, Synced};
 use crate::step::Step;
 
-/// What a join may ask for, whoever asks.
+/// Checks the parts of a join that do not depend on the group's state.
 pub(crate) fn check(join: &Join, config: &GroupConfig) -> Result<(), ErrorCode> {
     if join.group.is_empty() || join.group.as_str().len() > ID_BYTES_MAX {
         return Err(ErrorCode::InvalidGroupId);
@@ -34,7 +34,7 @@ pub(crate) fn check(join: &Join, config: &GroupConfig) -> Result<(), ErrorCode> 
     Ok(())
 }
 
-/// One call of JoinGroup on its way through the rules.
+/// One JoinGroup request with its caller.
 pub(crate) struct Joining {
     pub(crate) token: Token,
     pub(crate) client: Client,
@@ -62,7 +62,7 @@ impl Group {
         }
     }
 
-    /// The member whose place the caller takes: a static one is known by its name, and a gateway names the one that it resumes.
+    /// The member that the caller replaces. A static member is found by its instance id; a gateway names the member that it resumes.
     fn predecessor(&self, Joining { client, join, .. }: &Joining) -> Option<MemberId> {
         match &join.instance {
             Some(instance) => self.static_members.get(instance).cloned(),
@@ -75,8 +75,8 @@ impl Group {
         }
     }
 
-    /// Kafka's rule: while members are called back those count that are back, so that a group above a lowered limit loses who is
-    /// last. Ours besides: ids that were only promised, and all metadata together, are limited too.
+    /// During a rebalance only rejoined members count, as in Kafka, so an oversized group drops the last to rejoin. Unlike Kafka, this also
+    /// limits pending member ids and the total size of the members' metadata.
     fn has_room(&self, config: &GroupConfig, join: &Join, before: Option<&MemberId>) -> bool {
         let members_max = config.group_members_max;
         let known = self.members.get(before.unwrap_or(&join.member));
@@ -91,7 +91,7 @@ impl Group {
         match self.state {
             State::Empty | State::Dead => true,
             State::PreparingRebalance(_) => {
-                // Who is back is counted only where there may be too many: everybody asks this.
+                // This runs for every join, so rejoined members are counted only if the group may be full.
                 let others = self.members.len() - usize::from(known.is_some());
                 others < members_max
                     || known.is_some_and(|member| member.joining.is_some())
@@ -104,7 +104,7 @@ impl Group {
         }
     }
 
-    /// A full group. While members are called back, a member without a place loses its membership as well.
+    /// Refuses a join to a full group. During a rebalance, a refused member is also removed.
     fn turn_away(&mut self, step: &mut Step<'_>, joining: &Joining) {
         let id = &joining.join.member;
         self.refuse(step, joining.token, MemberId::default(), ErrorCode::GroupMaxSizeReached);
@@ -118,7 +118,7 @@ impl Group {
         step.answer(token, Response::Join(Joined::refused(member, error)));
     }
 
-    /// Somebody without an id.
+    /// A join without a member id.
     fn join_new(&mut self, step: &mut Step<'_>, joining: Joining, before: Option<MemberId>) {
         let Joining { token, client, fresh, join } = &joining;
         let made = || member::make_id(client, join.instance.as_ref(), *fresh);
@@ -126,7 +126,7 @@ impl Group {
         if let Some(old) = before {
             self.replace(step, joining, &old, id);
         } else if self.members.contains_key(&id) {
-            // A gateway repeats a join whose answer was lost, with other topics by now.
+            // A gateway is retrying a join whose answer was lost, and its topics have changed since.
             self.update(step, &id, join, *token);
             self.rebalance_or_complete(step);
         } else if join.requires_known_member && join.instance.is_none() && client.claim.is_none() {
@@ -139,11 +139,11 @@ impl Group {
         }
     }
 
-    /// Somebody with an id that was made for it a moment ago.
+    /// A join with an id from MEMBER_ID_REQUIRED.
     fn join_promised(&mut self, step: &mut Step<'_>, joining: Joining) {
         let id = joining.join.member.clone();
         if joining.join.instance.is_some() {
-            // Ids are promised to dynamic members only.
+            // Only dynamic members get such ids.
             return self.refuse(step, joining.token, id, ErrorCode::InvalidRequest);
         }
         self.promised.remove(&id);
@@ -171,7 +171,7 @@ impl Group {
         self.rebalance_or_complete(step);
     }
 
-    /// A member, in whatever state the group is.
+    /// A join that names an existing member, in any state of the group.
     fn join_again(&mut self, step: &mut Step<'_>, joining: Joining) {
         let Joining { token, join, .. } = &joining;
         let id = join.member.clone();
@@ -181,9 +181,9 @@ impl Group {
         let same = self.members.get(&id).is_some_and(|member| member.offers(&join.protocols));
         let must_rebalance = match self.state {
             State::PreparingRebalance(_) => true,
-            // Its answer may have been lost; with the same metadata it is told again.
+            // The answer may have been lost. If the metadata is unchanged, send it again.
             State::CompletingRebalance(_) => !same,
-            // A leader that joins wants to assign anew, for reasons its metadata need not show.
+            // A leader rejoins to compute a new assignment, even if its metadata is unchanged.
             State::Stable(_) => !same || self.is_leader(&id),
             State::Empty | State::Dead => {
                 return self.refuse(step, *token, id, ErrorCode::UnknownMemberId);
@@ -200,20 +200,20 @@ impl Group {
         }
     }
 
-    /// What the member says now, and whom it waits with.
+    /// Updates the member from `join`, and makes `token` its pending join.
     fn update(&mut self, step: &mut Step<'_>, id: &MemberId, join: &Join, token: Token) {
         let Some(mut member) = self.take(id) else { return };
         member.update(join);
         let before = member.joining.replace(token);
         self.insert(id.clone(), member);
         if let Some(before) = before {
-            // Asked twice: the one that waits now is the later one.
+            // The later join replaces the earlier one.
             let error = ErrorCode::RebalanceInProgress;
             self.refuse(step, before, id.clone(), error);
         }
     }
 
-    /// A static or resumed member takes the place of its former life, which is fenced.
+    /// A static or resumed member replaces its previous incarnation, which is fenced.
     fn replace(&mut self, step: &mut Step<'_>, joining: Joining, old: &MemberId, id: MemberId) {
         let Joining { token, client, join, .. } = joining;
         let leader_before = self.leader.clone();
@@ -228,11 +228,11 @@ impl Group {
             }
             return step.answer(token, Response::Join(told));
         }
-        // The leader may have been told the former id, and would assign nothing to the new one.
+        // The leader may have been sent the old id, and would assign nothing to the new one.
         self.rebalance_or_complete(step);
     }
 
-    /// The same member under another id.
+    /// Moves a member to a new id, and fences the pending requests of the old one.
     fn rename(&mut self, step: &mut Step<'_>, old: &MemberId, id: &MemberId, client: Client) {
         let Some(mut member) = self.take(old) else { return };
         let error = ErrorCode::FencedInstanceId;
@@ -257,8 +257,8 @@ impl Group {
         self.insert(id.clone(), member);
     }
 
-    /// What a static member is told that returns without a rebalance. One that leads would assign unless it can be told not to (KIP-814);
-    /// if it cannot, it is told that its former self leads.
+    /// The answer to a member that returns without a rebalance. A returning leader must not assign again. It is asked to skip that
+    /// (KIP-814) or, in older versions, is sent its old id as the leader's.
     fn rejoined(&self, id: &MemberId, join: &Join, leader_before: Option<MemberId>) -> Joined {
         let leads = self.is_leader(id);
         if join.supports_skipping_assignment {
@@ -267,7 +267,7 @@ impl Group {
         Joined { leader: leader_before.unwrap_or_default(), ..self.joined(id, false) }
     }
 
-    /// This generation, as the member is told; the leader with everybody in it.
+    /// The JoinGroup answer for this generation. The leader's answer lists all members.
     pub(super) fn joined(&self, id: &MemberId, with_members: bool) -> Joined {
         let protocol = self.protocol.clone().unwrap_or_default();
         let describe = |(id, member): (&MemberId, &Member)| JoinedMember {
@@ -299,7 +299,7 @@ impl Group {
         self.members.insert(id, member);
     }
 
-    /// Takes a member out to put it back changed. Instance, leader and state still name it.
+    /// Takes a member out so that the caller can change and reinsert it. `static_members`, `leader` and `state` still refer to it.
     fn take(&mut self, id: &MemberId) -> Option<Member> {
         let member = self.members.remove(id)?;
         self.support.remove(&member);
@@ -307,7 +307,7 @@ impl Group {
         Some(member)
     }
 
-    /// Removes a member, or an id that was promised, with all that names it; somebody else leads then. What it waits for is answered.
+    /// Removes a member or a pending id, and fails its pending requests. If it was the leader, another member becomes leader.
     pub(super) fn remove(&mut self, step: &mut Step<'_>, id: &MemberId) {
         self.promised.remove(id);
         let Some(member) = self.take(id) else { return };

@@ -1,4 +1,4 @@
-//! LeaveGroup: members go, or are sent away by their instance id.
+//! LeaveGroup: members leave, or are removed by their instance id.
 
 use thalweg_types::{ErrorCode, MemberId};
 
@@ -40,7 +40,7 @@ impl Group {
         Ok(())
     }
 
-    /// Gone for good, while nobody is in it.
+    /// Marks an empty group as deleted.
     pub(crate) fn delete(&mut self) -> Result<(), ErrorCode> {
         match self.state {
             State::Empty => {

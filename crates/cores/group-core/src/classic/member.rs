@@ -9,29 +9,29 @@ use thalweg_types::{InstanceId, MemberId, Moment, Uuid};
 use crate::Token;
 use crate::request::{Client, Join, Protocol};
 
-/// How much of a client's own text becomes part of its member id.
+/// Limit on the client id or instance id that begins a member id.
 const ID_PREFIX_BYTES_MAX: usize = 255;
 
 #[derive(Debug)]
 pub(super) struct Member {
-    /// Static members have one.
+    /// Set for static members.
     pub(super) instance: Option<InstanceId>,
     pub(super) client: Client,
-    /// Its favourite first, each name once.
+    /// In order of preference, without duplicate names.
     pub(super) protocols: Vec<Protocol>,
     pub(super) session_timeout_ms: u64,
     pub(super) rebalance_timeout_ms: u64,
-    /// Its share of this generation, or of the one before while a new one is made.
+    /// Its assignment in this generation, or the previous one during a rebalance.
     pub(super) assignment: Bytes,
-    /// Has joined the coming generation, and waits for it to begin.
+    /// Its pending JoinGroup: it has joined the next generation and waits for that to begin.
     pub(super) joining: Option<Token>,
-    /// Waits for its share.
+    /// Its pending SyncGroup.
     pub(super) syncing: Option<Token>,
-    /// Was never in a generation. Such a one is not known to be there by its waiting alone, for nobody may be waiting any more.
+    /// It has never been in a generation. A pending join does not keep a new member alive: its client may be gone.
     pub(super) is_new: bool,
-    /// It was given its id before it joined. Who was not learns it from the answer only, and cannot come back when that gets lost.
+    /// It had its id before it joined. Otherwise it learns the id only from the answer, and cannot return if that is lost.
     pub(super) knows_its_id: bool,
-    /// When its silence has lasted too long.
+    /// The end of its session.
     pub(super) expires_at: Moment,
 }
 
@@ -54,7 +54,6 @@ impl Member {
         member
     }
 
-    /// Takes over what the member says when it joins again.
     pub(super) fn update(&mut self, join: &Join) {
         self.protocols = join.protocols.clone();
         self.session_timeout_ms = join.session_timeout_ms.max(0) as u64;
@@ -65,13 +64,13 @@ impl Member {
         self.instance.is_some()
     }
 
-    /// Whether silence ends its membership at this moment. Who waits for us cannot speak.
+    /// Whether the session has timed out. A member that waits for an answer cannot send heartbeats, so it does not expire unless it is new.
     pub(super) fn is_expired(&self, now: Moment) -> bool {
         let waits = !self.is_new && (self.joining.is_some() || self.syncing.is_some());
         self.expires_at <= now && !waits
     }
 
-    /// Whether it offers the same as before, down to the metadata.
+    /// Whether its protocols, including their metadata, equal `protocols`.
     pub(super) fn offers(&self, protocols: &[Protocol]) -> bool {
         self.protocols == protocols
     }
@@ -86,17 +85,16 @@ impl Member {
     }
 }
 
-/// What the protocols of a member take.
 pub(super) fn metadata_bytes(protocols: &[Protocol]) -> usize {
     protocols.iter().map(|protocol| protocol.name.len() + protocol.metadata.len()).sum()
 }
 
-/// Each name once, where it came first.
+/// Keeps the first protocol of each name.
 pub(super) fn unique(protocols: &[Protocol]) -> Vec<Protocol> {
     let mut unique: Vec<Protocol> = Vec::with_capacity(protocols.len());
     for protocol in protocols {
         if unique.iter().all(|known| known.name != protocol.name) {
-            // Its own copy: metadata must not keep the whole request in memory.
+            // Copy, so that the metadata does not keep the whole request in memory.
             let metadata = Bytes::copy_from_slice(&protocol.metadata);
             unique.push(Protocol { name: Arc::clone(&protocol.name), metadata });
         }
@@ -104,7 +102,7 @@ pub(super) fn unique(protocols: &[Protocol]) -> Vec<Protocol> {
     unique
 }
 
-/// An id that nobody had before, in Kafka's form: a word that people recognise, and randomness.
+/// A new member id in Kafka's form: the instance id or client id, then a random UUID.
 pub(super) fn make_id(client: &Client, instance: Option<&InstanceId>, fresh: Uuid) -> MemberId {
     let word: Arc<str> = instance.map_or_else(|| Arc::clone(&client.id), InstanceId::shared);
     let mut end = word.len().min(ID_PREFIX_BYTES_MAX);

@@ -1,4 +1,4 @@
-//! Which protocols a group could use, and which one it does.
+//! Choosing a group's protocol from those that its members offer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ impl Support {
 }
 
 impl Group {
-    /// Whether the caller speaks of the same thing as the members there are, and has a way in common with all of them.
+    /// Whether the join has the group's protocol type and offers a protocol that all members support.
     pub(super) fn fits(&self, join: &Join) -> bool {
         if self.is_empty() {
             return !join.protocol_type.is_empty() && !join.protocols.is_empty();
@@ -45,7 +45,7 @@ impl Group {
             && join.protocols.iter().any(|offered| self.support.of(&offered.name) == everybody)
     }
 
-    /// The protocol that all members offer and most of them like best. Equal votes: the first by name.
+    /// Each member votes for its first choice among the protocols that all support. A tie goes to the first name.
     pub(super) fn select_protocol(&self) -> Option<Arc<str>> {
         let everybody = self.members.len();
         let mut votes: BTreeMap<&Arc<str>, usize> = BTreeMap::new();

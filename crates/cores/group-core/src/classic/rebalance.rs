@@ -1,4 +1,4 @@
-//! The way from one generation to the next.
+//! Rebalances: the steps from one generation to the next.
 
 use thalweg_types::{ErrorCode, GenerationId, MemberId};
 
@@ -19,7 +19,7 @@ impl Group {
         self.state_since = step.now.wall;
     }
 
-    /// Somebody came, went or changed: calls everybody back or, if that is done already, sees whether all are here.
+    /// Starts a rebalance after a change of members. If joins are already being collected, checks whether all members have rejoined.
     pub(super) fn rebalance_or_complete(&mut self, step: &mut Step<'_>) {
         match self.state {
             State::Empty | State::CompletingRebalance(_) | State::Stable(_) => self.prepare(step),
@@ -28,7 +28,7 @@ impl Group {
         }
     }
 
-    /// Begins to collect members. They learn of it by their heartbeats.
+    /// Starts collecting joins. Members learn of it from their heartbeats.
     pub(super) fn prepare(&mut self, step: &mut Step<'_>) {
         if let State::CompletingRebalance(_) = self.state {
             self.fail_syncs(step, ErrorCode::RebalanceInProgress);
@@ -49,7 +49,7 @@ impl Group {
         self.complete_if_all_joined(step);
     }
 
-    /// Answers whoever waits for a share that will not come.
+    /// Fails all pending syncs and clears the assignments.
     pub(super) fn fail_syncs(&mut self, step: &mut Step<'_>, error: ErrorCode) {
         let mut waiting = Vec::new();
         for (id, member) in &mut self.members {
@@ -62,7 +62,7 @@ impl Group {
         waiting.iter().for_each(|id| self.expire_later(step, id));
     }
 
-    /// Ends the collection when nobody is missing any more; not a first one, which waits for members that nobody knows of yet.
+    /// Ends the join phase once all members have rejoined. An empty group's first rebalance goes on waiting for unknown members.
     pub(super) fn complete_if_all_joined(&mut self, step: &mut Step<'_>) {
         let State::PreparingRebalance(Joins { initial: None, .. }) = self.state else { return };
         if self.promised.is_empty() && self.members.values().all(|member| member.joining.is_some())
@@ -71,7 +71,7 @@ impl Group {
         }
     }
 
-    /// The collection's time is up.
+    /// The join phase has timed out. Extends the initial delay if new members arrived during it.
     pub(super) fn end_joins(&mut self, step: &mut Step<'_>) {
         let State::PreparingRebalance(joins) = &mut self.state else { return };
         if let Some(initial) = &mut joins.initial
@@ -87,7 +87,7 @@ impl Group {
         self.complete_joins(step);
     }
 
-    /// Begins the next generation with who is here. Static members keep their place for as long as their session lasts.
+    /// Begins the next generation and removes dynamic members that did not rejoin. Static members stay until their sessions end.
     fn complete_joins(&mut self, step: &mut Step<'_>) {
         let is_late = |id: &MemberId| {
             self.members
@@ -100,7 +100,7 @@ impl Group {
             self.begin_generation(step);
             return;
         }
-        // Only static members, none of which is back: wait on, until one is or their sessions end.
+        // Only static members remain, and none has rejoined. Wait until one does or their sessions end.
         let deadline = step.now.moment.saturating_add_ms(self.rebalance_timeout_ms());
         if let State::PreparingRebalance(joins) = &mut self.state {
             *joins = Joins { deadline, initial: None };
@@ -108,7 +108,7 @@ impl Group {
         self.alarm.no_later_than(deadline);
     }
 
-    /// Sees to it that a member leads that has joined; false when there is none.
+    /// Makes sure that the leader is a member that has rejoined. Returns false if none has.
     fn elect_leader(&mut self) -> bool {
         let has_joined =
             |id: &MemberId| self.members.get(id).is_some_and(|member| member.joining.is_some());
@@ -130,7 +130,7 @@ impl Group {
         if self.members.is_empty() {
             self.leader = None;
             self.enter(step, State::Empty);
-            // Without members it fits into any record.
+            // An empty group always fits into a record.
             self.store(step);
             return;
         }
@@ -154,7 +154,7 @@ impl Group {
     }
 }
 
-/// After the last number comes 1 again: 0 is the generation of a group that never had one.
+/// Wraps around to 1, because 0 means that the group never had a generation.
 fn next(generation: GenerationId) -> GenerationId {
     generation.next().unwrap_or(GenerationId(1))
 }

@@ -1,4 +1,4 @@
-//! The states of a group, each with what exists in it alone.
+//! The states of a classic group, each with the fields that exist only in that state.
 
 use std::collections::BTreeSet;
 
@@ -8,38 +8,38 @@ use thalweg_types::{MemberId, Moment};
 pub(super) enum State {
     /// Without members.
     Empty,
-    /// Members are called back, and join.
+    /// Waiting for members to join or rejoin.
     PreparingRebalance(Joins),
-    /// A generation has begun; its leader assigns.
+    /// A generation has begun. Waiting for the leader's assignment.
     CompletingRebalance(Syncs),
-    /// Everybody's share is stored.
+    /// The assignment is stored.
     Stable(Syncs),
-    /// Deleted. Held by no group that can be asked.
+    /// Deleted. No request reaches a group in this state.
     Dead,
 }
 
-/// What ends the collection of members.
+/// When the join phase ends.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Joins {
     pub(super) deadline: Moment,
-    /// Set when the group was empty before: it waits for more members than those it knows.
+    /// Set if the group was empty before. It then waits for members that it does not know yet.
     pub(super) initial: Option<InitialDelay>,
 }
 
-/// The wait for first members: a delay, again after each in which somebody came, within the rebalance timeout.
+/// The wait for an empty group's first members. It repeats while new members arrive, up to the rebalance timeout.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct InitialDelay {
     pub(super) newcomers: bool,
     pub(super) delay_ms: u64,
-    /// What may be waited after this delay.
+    /// The time left for further delays after this one.
     pub(super) remaining_ms: u64,
 }
 
-/// Who has been told of the generation and has not fetched its share.
+/// The members of this generation that have not sent SyncGroup yet.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Syncs {
     pub(super) missing: BTreeSet<MemberId>,
-    /// Until when they may; `None` when nobody is awaited.
+    /// When missing members are removed; `None` if there is no such deadline.
     pub(super) deadline: Option<Moment>,
 }
 
@@ -55,7 +55,7 @@ impl State {
         }
     }
 
-    /// Whether a group may come from `previous` into this state.
+    /// Whether the transition from `previous` to this state is allowed.
     pub(super) fn may_follow(&self, previous: &Self) -> bool {
         match self {
             Self::Empty => matches!(previous, Self::PreparingRebalance(_)),

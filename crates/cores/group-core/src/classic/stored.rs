@@ -1,4 +1,4 @@
-//! A group as its record has it, and back.
+//! Conversion between a classic group and its record.
 
 use thalweg_types::{GroupId, Moment};
 
@@ -11,7 +11,7 @@ use crate::request::{Client, Protocol};
 use crate::step::Step;
 
 impl Group {
-    /// The group of a stored record: stable if anybody is in it.
+    /// Restores a group from its record. It is stable if it has members.
     pub(crate) fn from_stored(id: GroupId, stored: GroupMetadata) -> Self {
         let mut group = Self::new(id, stored.state_since);
         group.is_stored = true;
@@ -45,7 +45,7 @@ impl Group {
             syncing: None,
             is_new: false,
             knows_its_id: true,
-            // Sessions begin when everything is loaded.
+            // Sessions start when the replay is over.
             expires_at: Moment(u64::MAX),
         };
         if let Some(instance) = stored.instance {
@@ -77,7 +77,7 @@ impl Group {
         Record::Group(self.id.clone(), Some(stored))
     }
 
-    /// Stores the group as it is now. False if it is more than a record can hold: then nothing has happened.
+    /// Stores the group. Returns false and changes nothing if it does not fit into one record.
     pub(super) fn store(&mut self, step: &mut Step<'_>) -> bool {
         let record = self.record();
         let fits = record.encoded_bytes() <= step.config.records_bytes_max;
@@ -88,13 +88,12 @@ impl Group {
         fits
     }
 
-    /// What the group's offsets expire by.
     pub(crate) fn expiry(&self) -> Expiry {
         match self.state {
-            // Only ever used to commit, without members.
+            // The group never had members and only stores offsets.
             _ if self.protocol_type.is_none() => Expiry::SinceCommit,
             State::Empty => Expiry::SinceEmpty(self.state_since),
-            // Topics that no member reads any more; which these are must be known, and settled.
+            // Offsets of unsubscribed topics expire, but only while the subscriptions are known and stable.
             State::Stable(_) if self.is_consuming() && self.subscribed.is_some() => {
                 Expiry::SinceCommit
             }
@@ -102,7 +101,7 @@ impl Group {
         }
     }
 
-    /// Nobody is in it, and nobody has asked to come in.
+    /// Whether the group has neither members nor pending member ids.
     pub(crate) fn is_deserted(&self) -> bool {
         self.is_empty() && self.promised.is_empty()
     }

@@ -1,7 +1,7 @@
-//! What members of consumer groups tell their leader, as far as it concerns us: the topics they want.
+//! Reads the subscribed topics from the metadata that consumers send to their leader.
 //!
 //! ```text
-//!   version: i16    topics: [string]    then what is for the assignors alone
+//!   version: i16    topics: [string]    further fields, which only assignors read
 //! ```
 
 use std::collections::BTreeSet;
@@ -14,14 +14,14 @@ use super::{CONSUMER_PROTOCOL_TYPE, Group};
 use crate::record::leading_texts;
 use crate::request::{Join, Protocol};
 
-/// Topics of one member's metadata; `None` when these bytes are something else.
+/// The topics in one member's metadata; `None` if it is not a subscription.
 fn topics(metadata: &Bytes) -> Option<Vec<TopicName>> {
     let texts = leading_texts(metadata).ok()?;
     Some(texts.iter().filter_map(|text| TopicName::new(text).ok()).collect())
 }
 
 impl Group {
-    /// All members' topics, to be looked up while this generation lasts.
+    /// The topics of all members; `None` if a member's metadata is not a subscription.
     pub(super) fn read_subscriptions(&self) -> Option<BTreeSet<TopicName>> {
         if self.members.is_empty() {
             return Some(BTreeSet::new());
@@ -34,18 +34,18 @@ impl Group {
         Some(subscribed)
     }
 
-    /// Whether the join asks for the topics that the member has, so that its assignment still fits.
+    /// Whether the join subscribes to the same topics as the member, so that its assignment is still valid.
     pub(super) fn keeps_topics(&self, id: &MemberId, join: &Join) -> bool {
         let first = |protocols: &[Protocol]| topics(&protocols.first()?.metadata);
         self.members.get(id).is_some_and(|known| first(&known.protocols) == first(&join.protocols))
     }
 
-    /// Whether members consume topics, in contrast to those that share other work.
+    /// Whether the members consume topics. Other protocol types, such as `connect`, share other work.
     pub(super) fn is_consuming(&self) -> bool {
         self.protocol_type.as_deref() == Some(CONSUMER_PROTOCOL_TYPE)
     }
 
-    /// Whether somebody reads the topic, as far as can be known; who cannot be understood might.
+    /// Whether a member may be reading the topic. A consumer with unreadable metadata may be reading any topic.
     pub(crate) fn is_subscribed(&self, topic: &TopicName) -> bool {
         match &self.subscribed {
             Some(subscribed) => subscribed.contains(topic),

@@ -1,4 +1,4 @@
-//! SyncGroup: the leader brings everybody's share, all others fetch theirs.
+//! SyncGroup: the leader sends the assignment, and each member fetches its part.
 
 use std::collections::BTreeMap;
 
@@ -59,22 +59,23 @@ impl Group {
     fn wait_for_share(&mut self, step: &mut Step<'_>, id: &MemberId, token: Token) {
         let Some(member) = self.members.get_mut(id) else { return };
         if let Some(before) = member.syncing.replace(token) {
-            // Asked twice: the one that waits now is the later one.
+            // The later sync replaces the earlier one.
             let error = ErrorCode::RebalanceInProgress;
             step.answer(before, Response::Sync(Synced::refused(error)));
         }
     }
 
-    /// Stores everybody's share and hands it out. What the leader gives to strangers goes nowhere; whom it forgot gets nothing.
+    /// Stores the assignment and answers the pending syncs. Entries for unknown members are dropped; an omitted member gets an empty
+    /// assignment.
     fn assign(&mut self, step: &mut Step<'_>, assignments: Vec<(MemberId, Bytes)>) {
         let mut shares: BTreeMap<MemberId, Bytes> = assignments.into_iter().collect();
         for (id, member) in &mut self.members {
-            // Its own copy: a share must not keep the leader's whole request in memory.
+            // Copy, so that the assignment does not keep the leader's whole request in memory.
             let share = shares.remove(id).unwrap_or_default();
             member.assignment = Bytes::copy_from_slice(&share);
         }
         if !self.store(step) {
-            // Nor could it be later; clients take this error for a reason to stop.
+            // A retry would not fit either. Clients treat this error as fatal.
             self.fail_syncs(step, ErrorCode::UnknownServerError);
             return self.prepare(step);
         }
@@ -98,7 +99,6 @@ impl Group {
         self.enter(step, State::Stable(syncs));
     }
 
-    /// The member's share.
     fn synced(&self, id: &MemberId) -> Synced {
         let assignment = self.members.get(id).map(|member| member.assignment.clone());
         Synced {

@@ -1,4 +1,4 @@
-//! The calls of the consumer protocol, brought to their groups; and what makes and removes such groups.
+//! Routes the consumer protocol's requests and records to their groups, and creates and removes such groups.
 
 use std::collections::BTreeSet;
 
@@ -34,7 +34,7 @@ impl Groups {
         fresh: Uuid,
         step: &mut Step<'_>,
     ) -> Result<ConsumerHeartbeatAnswer, Refusal> {
-        // The member's record must hold them, with their lengths and its ids.
+        // The member's record must hold the topic names, their lengths and the member's ids.
         check_request(request, step.config.records_bytes_max / 2)?;
         let joins = request.member_epoch.0 == 0;
         match self.groups.get_mut(&request.group) {
@@ -50,7 +50,7 @@ impl Groups {
                          the maximum number of groups";
                     return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message));
                 }
-                // Kept only if its first member is let in.
+                // The group is kept only if its first member is admitted.
                 let mut group = Group::new(request.group.clone());
                 let answer = group.heartbeat(request, client, fresh, step)?;
                 self.groups.insert(request.group.clone(), AnyGroup::Consumer(group));
@@ -60,7 +60,7 @@ impl Groups {
         }
     }
 
-    /// Each group once, however often it is named.
+    /// Describes each group once, even if it is named twice.
     pub(crate) fn consumer_describe(
         &self,
         groups: &[GroupId],
@@ -85,7 +85,6 @@ impl Groups {
         groups.into_iter().map(describe).collect()
     }
 
-    /// Takes in a record of a group of the consumer protocol.
     pub(crate) fn replay_consumer(&mut self, record: &Record) {
         let Some(id) = record.group() else { return };
         let is_removal = match record {

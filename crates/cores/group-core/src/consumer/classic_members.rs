@@ -1,7 +1,8 @@
-//! Members of a group of the consumer protocol that still speak the classic one: what JoinGroup, SyncGroup, Heartbeat and LeaveGroup mean for them.
+//! JoinGroup, SyncGroup, Heartbeat and LeaveGroup for classic members of a consumer-protocol group.
 //!
-//! To such a client, its member epoch is the generation. It never leads: the coordinator assigns, and SyncGroup only fetches. Joining is its
-//! heartbeat with subscription and owned partitions; the error REBALANCE_IN_PROGRESS is how it is told to do so. Whoever does not in time is removed.
+//! A classic member sees its member epoch as the generation. It never leads: the coordinator assigns, and SyncGroup only fetches the
+//! result. JoinGroup acts as a heartbeat that carries the subscription and the owned partitions. REBALANCE_IN_PROGRESS asks the member to
+//! rejoin, and the member is removed if it does not rejoin in time.
 
 use std::collections::BTreeSet;
 
@@ -67,7 +68,7 @@ impl Group {
             .map_err(|_| ErrorCode::InconsistentGroupProtocol)?;
         let is_known = before.is_some() || self.members.contains_key(given);
         if !is_known && !given.is_empty() && !subscription.owned.is_empty() {
-            // It was removed and has not noticed: others may own by now what it thinks it does. This error makes it give that up.
+            // The member was removed and has not noticed. Others may own its partitions by now; this error makes it give them up.
             return Err(ErrorCode::UnknownMemberId);
         }
         match before {
@@ -97,7 +98,7 @@ impl Group {
         let is_changed = self.take_wish(id, wish, step);
         self.raise_epoch_if_changed(is_changed, step);
         self.assign_if_outdated(step);
-        // While it joins, it takes up nothing: it owns what it says.
+        // A joining member takes up no partitions, so its report of owned partitions is complete.
         let owned = by_id(&subscription.owned, step.topics);
         self.reconcile(id, Report { owned: Some(&owned), may_take_up: &MayTakeUp::NOTHING }, step);
         self.heard_of(id, step);
@@ -107,7 +108,7 @@ impl Group {
         self.alarm.no_later_than(deadline);
     }
 
-    /// Whether the caller has a protocol in common with all other members that have one.
+    /// Whether the join offers a protocol that all other classic members support.
     fn shares_protocol(&self, join: &Join) -> bool {
         let others = self.members.iter().filter(|(id, _)| **id != join.member);
         let others: Vec<_> = others.filter_map(|(_, member)| member.classic()).collect();
@@ -160,7 +161,7 @@ impl Group {
         }
         let is_behind = self.epoch.0 > member.current.epoch.0
             && member.current.state != MemberState::UnrevokedPartitions;
-        // Its version was readable when the member joined.
+        // The subscription was readable when the member joined.
         let version = Subscription::decode(metadata).map_or(0, |own| own.version);
         let assigned = by_name(&member.current.assigned, step.topics);
         if is_behind {
@@ -191,7 +192,7 @@ impl Group {
         ErrorCode::None
     }
 
-    /// There is something for it to give up or to get.
+    /// Whether the member is behind the group epoch, or has partitions to revoke or to receive.
     fn must_join_again(&self, id: &MemberId, member: &Member) -> bool {
         let is_waiting = || {
             let missing = self.target(id).difference(&member.current.assigned);
@@ -205,7 +206,7 @@ impl Group {
             }
     }
 
-    /// From now on it has its rebalance timeout to join again, if it has not been called already.
+    /// Gives the member its rebalance timeout to rejoin. A deadline that is already set stays.
     fn call_back(&mut self, id: &MemberId, step: &Step<'_>) {
         let Some(member) = self.members.get_mut(id) else { return };
         let deadline = step.now.moment.saturating_add_ms(member.rebalance_timeout_ms());
@@ -220,7 +221,7 @@ impl Group {
         let mut members = Vec::with_capacity(leave.members.len());
         for leaving in &leave.members {
             let found = self.find_leaving(leaving).and_then(|id| {
-                // Who is named twice is gone the second time.
+                // A member that is named twice is unknown the second time.
                 if leaving_ids.contains(&id) { Err(ErrorCode::UnknownMemberId) } else { Ok(id) }
             });
             let error = found.as_ref().err().copied().unwrap_or(ErrorCode::None);
@@ -238,7 +239,7 @@ impl Group {
             Some(instance) => {
                 let found = self.static_member(instance);
                 let (id, _) = found.ok_or(ErrorCode::UnknownMemberId)?;
-                // Administrators name the instance alone, whatever protocol it speaks.
+                // Administrators give only the instance id, and may remove a member of either protocol.
                 if !leaving.member.is_empty() && leaving.member != *id {
                     return Err(ErrorCode::FencedInstanceId);
                 }
@@ -252,7 +253,7 @@ impl Group {
 
     // ---- Checks ----
 
-    /// The caller is a member that speaks the classic protocol, in its present generation.
+    /// Checks that the caller is a classic member and names its current generation.
     fn check_classic(
         &self,
         id: &MemberId,
@@ -274,7 +275,7 @@ impl Group {
     }
 }
 
-/// What joining says about a member takes the place of what was known.
+/// Overwrites the member's metadata with the values from its join.
 fn say(wish: &mut MemberMetadata, join: &Join, subscription: &Subscription, client: &Client) {
     wish.client_id = client.id.clone();
     wish.client_host = client.host.clone();
@@ -291,7 +292,7 @@ fn say(wish: &mut MemberMetadata, join: &Join, subscription: &Subscription, clie
     }
     wish.classic = Some(ClassicMemberMetadata {
         session_timeout_ms: join.session_timeout_ms,
-        // Copies: metadata must not keep the whole request in memory.
+        // Copy, so that the metadata does not keep the whole request in memory.
         protocols: join
             .protocols
             .iter()
@@ -300,7 +301,7 @@ fn say(wish: &mut MemberMetadata, join: &Join, subscription: &Subscription, clie
     });
 }
 
-/// Partitions of topics that exist.
+/// Replaces topic names by ids, and drops unknown topics.
 pub(super) fn by_id(named: &NamedPartitions, topics: &dyn Topics) -> PartitionSet {
     let mut set = PartitionSet::EMPTY;
     for (name, partitions) in named {
@@ -311,7 +312,7 @@ pub(super) fn by_id(named: &NamedPartitions, topics: &dyn Topics) -> PartitionSe
     set
 }
 
-/// The same the other way.
+/// Replaces topic ids by names, and drops unknown topics.
 pub(super) fn by_name(set: &PartitionSet, topics: &dyn Topics) -> NamedPartitions {
     let named = set.topics().filter_map(|(topic, partitions)| {
         topics.name_of(topic).map(|name| (name, partitions.to_vec()))

@@ -1,9 +1,8 @@
-//! Groups that change their protocol while they run.
+//! Migrating a running group between the two protocols.
 //!
-//! A group of the classic protocol becomes one of the consumer protocol when the first member speaks that, and goes back when the last one
-//! that does has gone: so clients are upgraded one after the other, and back if need be, while the rest reads on. Members keep their ids, what
-//! they own, and their generation as member epoch; classic ones are told to join anew, as in any rebalance. A group without members simply
-//! becomes what the next member speaks.
+//! A classic group is upgraded when the first consumer-protocol member joins, and downgraded when the last one leaves. So clients can be
+//! upgraded or rolled back one by one while the others keep reading. Members keep their ids and partitions, and the generation becomes the
+//! member epoch. Classic members are asked to rejoin, as in any rebalance. An empty group takes the protocol of its next member.
 
 use bytes::Bytes;
 
@@ -33,7 +32,7 @@ use crate::topics::Topics;
 impl Groups {
     // ---- To the consumer protocol ----
 
-    /// The first member of the consumer protocol joins a group of the classic one. If it is not let in, nothing has changed.
+    /// The first consumer-protocol member joins a classic group. If it is refused, nothing changes.
     pub(super) fn upgrade(
         &mut self,
         request: &ConsumerHeartbeat,
@@ -62,14 +61,13 @@ impl Groups {
 
     // ---- To the classic protocol ----
 
-    /// A group in which only the classic protocol is left becomes one of it, unless its members are more than the one record of such a group can
-    /// hold.
+    /// Downgrades a group that has only classic members, unless they do not fit into a classic group's single record.
     pub(crate) fn downgrade_if_classic(&mut self, id: &GroupId, step: &mut Step<'_>) {
         let Some(AnyGroup::Consumer(group)) = self.groups.get(id) else { return };
         if !group.may_downgrade(step.config) {
             return;
         }
-        // Of a later epoch nobody was told. Who has come to this one may commit what it has read before it joins again.
+        // No member has seen a later epoch. A member at this epoch may still commit its offsets before it rejoins.
         let generation = GenerationId(group.assignment_epoch.0);
         let migrants = group.migrants(step.topics);
         let mut tried = Step::new(step.config, step.topics, step.now);
@@ -83,7 +81,7 @@ impl Groups {
         self.groups.insert(id.clone(), AnyGroup::Classic(classic));
     }
 
-    /// Nobody is in it, and the next member speaks the classic protocol.
+    /// Converts an empty group, because a classic member is joining it.
     pub(crate) fn empty_becomes_classic(&mut self, id: &GroupId, step: &mut Step<'_>) {
         let Some(AnyGroup::Consumer(group)) = self.groups.get(id) else { return };
         if group.is_empty() {
@@ -122,7 +120,7 @@ fn check_upgrade(
 }
 
 impl Group {
-    /// The group that members of the classic protocol make. Their generation becomes everybody's epoch, and what they own their target.
+    /// Builds a group from classic members. Their generation becomes every epoch, and their owned partitions become their targets.
     fn of_migrants(
         id: GroupId,
         generation: GenerationId,
@@ -160,12 +158,12 @@ impl Group {
             return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
         }
         let owned = match assigned {
-            // In the middle of a rebalance nothing is assigned, but it may still read what it said when it joined.
+            // During a rebalance a member may have no assignment, but still read the partitions that it reported in its join.
             assigned if assigned.is_empty() => by_id(&subscription.owned, step.topics),
             assigned => by_id(&assigned, step.topics),
         };
         let id = migrant.id.clone();
-        // Clients assign as they like; here a partition has one owner.
+        // A client's assignor may give a partition to two members. Here it has only one owner.
         let owned = owned.filtered(|topic, partition| !self.is_taken(&id, topic, partition));
         let epoch = MemberEpoch(generation.0);
         let current = Current {
@@ -183,14 +181,14 @@ impl Group {
         Ok(())
     }
 
-    /// Whether only members of the classic protocol are left, and may be a group of it.
+    /// Whether only classic members remain, and the configuration allows a downgrade.
     fn may_downgrade(&self, config: &GroupConfig) -> bool {
         config.consumer_migration.may_downgrade()
             && self.members.len() <= config.group_members_max
             && self.speaks_classic()
     }
 
-    /// Whether all members speak the classic protocol, and there are any.
+    /// Whether the group has members and all of them use the classic protocol.
     pub(crate) fn speaks_classic(&self) -> bool {
         !self.is_empty() && self.members.values().all(|member| member.classic().is_some())
     }
@@ -201,7 +199,7 @@ impl Group {
             let first = classic.protocols.first().map(|(_, metadata)| metadata.clone());
             let subscription = first.unwrap_or_default();
             let version = Subscription::decode(&subscription).map_or(0, |own| own.version);
-            // What it is to give up it still reads.
+            // The member still reads the partitions that it has to revoke.
             let owned = member.current.assigned.union(&member.current.revoking);
             let protocols = classic.protocols.iter();
             Some(Migrant {

@@ -46,7 +46,7 @@ impl Group {
     }
 }
 
-/// Topics that do not exist any more have no name, and are left out.
+/// Deleted topics have no name, and are left out.
 fn described(partitions: &PartitionSet, topics: &dyn Topics) -> Vec<DescribedPartitions> {
     let of_topic = |(topic_id, partitions): (_, &[_])| {
         let topic = topics.name_of(topic_id)?;

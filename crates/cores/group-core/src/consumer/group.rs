@@ -1,14 +1,14 @@
-//! A group of the consumer protocol (KIP-848): its state, and what stored records mean for it.
+//! The state of a consumer-protocol group (KIP-848), and how records change it.
 //!
 //! ```text
-//!   a subscription or a topic changes      the assignor has run          every member is there
+//!   a subscription or a topic changes      the assignor has run          members reconcile
 //!            group epoch        ──────►   assignment epoch   ──────►      member epochs
 //!
-//!   Empty: no members · Assigning: the assignor has to run · Reconciling: members are on their way · Stable · Dead: gone
+//!   Empty: no members · Assigning: the assignor has to run · Reconciling: members are not at their targets · Stable · Dead: deleted
 //! ```
 //!
-//! Only [`Group::apply`] changes what is stored, live as in replay, so that both come to the same. What a call decides is put into records one after the
-//! other, each applied at once ([`Group::emit`]): the next decision sees it.
+//! Only [`Group::apply`] changes stored state, both live and in a replay, so the two give the same result. A request emits its records one
+//! by one. [`Group::emit`] applies each at once, so the next decision sees it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,36 +25,35 @@ use crate::alarm::Alarm;
 use crate::record::{CurrentAssignment, MemberKey, Record};
 use crate::step::Step;
 
-/// A group, or what is known of it while it is replayed.
+/// A group. It may be incomplete during a replay.
 #[derive(Debug, Clone)]
 pub(crate) struct Group {
     pub(super) id: GroupId,
     pub(super) epoch: GroupEpoch,
-    /// Of the topics that the group subscribed to when its epoch was last raised.
+    /// The hash of the subscribed topics when the epoch was last raised.
     pub(super) metadata_hash: i64,
     pub(super) assignment_epoch: AssignmentEpoch,
     pub(super) members: BTreeMap<MemberId, Member>,
-    /// Who has which instance id.
     pub(super) instances: BTreeMap<InstanceId, MemberId>,
-    /// What each member is to own.
+    /// Each member's target assignment.
     pub(super) targets: BTreeMap<MemberId, PartitionSet>,
-    /// Who owns a partition or has to give it up; everything else is free.
+    /// The member that owns each partition or still has to revoke it. All other partitions are free.
     pub(super) owners: BTreeMap<(TopicId, PartitionIndex), MemberId>,
     /// Regular expressions of members, with the topics they matched.
     pub(super) expressions: BTreeMap<Arc<str>, BTreeSet<TopicName>>,
-    /// A record of Kafka before 4.1 says what the topics were; it is deleted with the next epoch.
+    /// The log has a topics record from Kafka before 4.1. It is deleted with the next epoch.
     pub(super) has_topics_record: bool,
 
-    /// Topics were made, have grown or are gone since the hash was computed. Not stored.
+    /// Topics may have been created, grown or deleted since the hash was computed. Not stored.
     pub(super) is_metadata_stale: bool,
-    /// Expressions that must be matched again, with the rights of a member that has them. Not stored.
+    /// Expressions that must be matched again, with the rights of a member that subscribes to them. Not stored.
     pub(super) stale_expressions: BTreeSet<Arc<str>>,
-    /// When a member last left, if that was here: an empty group is empty since then. Not stored either.
+    /// When this coordinator last removed a member; an empty group has been empty since then. Not stored.
     pub(super) empty_since: Timestamp,
     pub(super) alarm: Alarm,
 }
 
-/// Where a group is, as tools show it.
+/// The group's state, as tools show it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum State {
     Empty,
@@ -85,16 +84,16 @@ impl Group {
 
     // ---- Changing ----
 
-    /// Stores a fact, and takes it in.
+    /// Applies a record and queues it for the log.
     pub(super) fn emit(&mut self, step: &mut Step<'_>, record: Record) {
         self.apply(&record);
         step.record(record);
     }
 
-    /// Takes in a stored fact. Facts come in the order of the log, but a compacted log has lost some: none of them is needed before another.
+    /// Records come in log order, but compaction may have removed some. So no record may depend on an earlier one.
     pub(crate) fn apply(&mut self, record: &Record) {
         match record {
-            // That the group is gone is for those to know who keep it.
+            // The caller removes a deleted group.
             Record::ConsumerGroup(_, None)
             | Record::Offset(..)
             | Record::Group(..)
@@ -132,7 +131,7 @@ impl Group {
                     self.instances.insert(instance.clone(), key.member.clone());
                 }
                 member.metadata = metadata.clone();
-                // Looked up by binary search; sorted already unless somebody else wrote it.
+                // Lookups use binary search. Another implementation may have stored the names unsorted.
                 member.metadata.subscribed_names.sort_unstable();
             }
             Record::ConsumerMember(key, None) => {
@@ -172,12 +171,12 @@ impl Group {
         }
     }
 
-    /// The group's topics may be others than when it last looked.
+    /// The subscribed topics may have changed.
     pub(crate) fn metadata_changed(&mut self) {
         self.is_metadata_stale = true;
     }
 
-    // ---- Looking ----
+    // ---- Accessors ----
 
     pub(crate) fn state(&self) -> State {
         if self.members.is_empty() {
@@ -203,7 +202,7 @@ impl Group {
         self.members.get(id).is_some_and(|member| member.instance().is_none())
     }
 
-    /// The members that are there and have no partition.
+    /// The members that have no partition, except static members that are away.
     pub(crate) fn idle_members(&self) -> impl Iterator<Item = &MemberId> {
         let is_idle = |member: &Member| !member.is_away() && member.current.assigned.is_empty();
         self.members.iter().filter(move |(_, member)| is_idle(member)).map(|(id, _)| id)
@@ -213,12 +212,12 @@ impl Group {
         self.members.is_empty()
     }
 
-    /// When a deadline of a member may have come.
+    /// The earliest time at which a member's deadline may be due.
     pub(crate) fn next_deadline(&self) -> Option<Moment> {
         self.alarm.at()
     }
 
-    /// Whether somebody else than `member` owns the partition or has to give it up.
+    /// Whether another member owns the partition or still has to revoke it.
     pub(super) fn is_taken(
         &self,
         member: &MemberId,
@@ -258,7 +257,6 @@ impl Group {
         Record::CurrentAssignment(self.key(member), Some(CurrentAssignment::from(current)))
     }
 
-    /// What removes a member.
     pub(super) fn member_tombstones(&self, member: &MemberId) -> [Record; 3] {
         [
             Record::CurrentAssignment(self.key(member), None),
@@ -267,7 +265,7 @@ impl Group {
         ]
     }
 
-    /// What removes the group.
+    /// The records that delete the group.
     pub(crate) fn tombstones(&self) -> Vec<Record> {
         let id = || self.id.clone();
         let ids: BTreeSet<&MemberId> = self.members.keys().chain(self.targets.keys()).collect();
@@ -296,8 +294,7 @@ impl State {
     }
 }
 
-/// The epoch that follows. A group would have to rebalance every second for decades to use them up; it stays at the last one then, and is
-/// not rebalanced any more.
+/// The next epoch. It saturates, and the group then stops rebalancing; that takes decades at one rebalance a second.
 pub(super) fn after(epoch: GroupEpoch) -> GroupEpoch {
     epoch.next().unwrap_or(epoch)
 }

@@ -1,7 +1,7 @@
-//! ConsumerGroupHeartbeat: the one call of a member's life.
+//! ConsumerGroupHeartbeat: the one request with which a member joins, stays and leaves.
 //!
-//! In order: is the request sound, is the member who it says it is, does it want something else than before, is there a new target, and what may
-//! it be told of it. Everything that can be refused is refused before anything changes.
+//! The steps are: identify the sender, update its metadata, compute a new target if needed, and reconcile. All checks come before the first
+//! change, so a refused heartbeat changes nothing.
 
 use std::sync::Arc;
 
@@ -20,18 +20,18 @@ use crate::request::{Client, ConsumerHeartbeat};
 use crate::response::ConsumerHeartbeatAnswer;
 use crate::step::Step;
 
-/// Who sends a heartbeat, as far as the group knows it.
 enum Sender {
     Known,
     New,
-    /// A static or resumed member that comes back, under another member id than it had.
+    /// A static or resumed member that replaces the member `before`.
     Returning {
         before: MemberId,
     },
 }
 
-/// Whether the member's epoch, and what it says it owns, are those of its last answer or of the one before, which may have been the last to arrive.
-/// Epoch 0 always passes: a fenced member gives up its partitions and joins again under its id (KAFKA-19233).
+/// Accepts the current epoch. Also accepts the previous one, since the last answer may have been lost, if the member reports only
+/// partitions that are assigned to it. Epoch 0 always passes: a fenced member gives up its partitions and rejoins under its id
+/// (KAFKA-19233).
 fn check_epoch(
     member: &Member,
     received: MemberEpoch,
@@ -54,7 +54,8 @@ fn check_epoch(
 // ---- Deciding ----
 
 impl Group {
-    /// Decides a heartbeat that [`check_request`](super::request::check_request) let pass. `fresh` makes the id of a member that comes without one.
+    /// Decides a heartbeat that has passed [`check_request`](super::request::check_request). `fresh` becomes the id of a member that has
+    /// none.
     pub(crate) fn heartbeat(
         &mut self,
         request: &ConsumerHeartbeat,
@@ -85,7 +86,7 @@ impl Group {
         let own = self.members.get(&id).and_then(|member| member.metadata.subscribed_regex.clone());
         self.raise_epoch_for(own.as_deref(), is_subscription_changed, step);
         self.assign_if_outdated(step);
-        // So say those that join, and those that have missed an answer.
+        // A member sends all fields when it joins, and after it has missed an answer.
         let is_full = request.member_epoch.0 == 0
             || request.rebalance_timeout_ms.is_some()
                 && (request.subscribed_names.is_some() || request.subscribed_regex.is_some())
@@ -122,7 +123,7 @@ impl Group {
         }
     }
 
-    // ---- Who is it? ----
+    // ---- Identifying the sender ----
 
     fn check_sender(
         &self,
@@ -142,7 +143,7 @@ impl Group {
         let members_max = step.config.consumer_members_max;
         if self.members.len() >= members_max && !self.members.contains_key(id) {
             let message = format!("group is full: at most {members_max} members");
-            // A static member that returns takes its own place.
+            // A returning static member replaces itself, so the group does not grow.
             let instance = request.instance.as_ref();
             if !instance.is_some_and(|instance| self.instances.contains_key(instance)) {
                 return Err(Refusal::new(ErrorCode::GroupMaxSizeReached, message));
@@ -171,7 +172,7 @@ impl Group {
         let joins = request.member_epoch.0 == 0;
         let Some((before, member)) = self.static_member(instance) else {
             return match self.members.get(id) {
-                // A member that has joined without an instance id, or with another one, is not this one.
+                // This member id has joined without an instance id, or with another one.
                 Some(_) if joins => Err(fenced_instance(id, instance)),
                 None if joins => Ok(Sender::New),
                 _ => Err(self.unknown_member(id)),
@@ -195,7 +196,7 @@ impl Group {
         Ok(Sender::Returning { before: before.clone() })
     }
 
-    /// The member whose place a gateway takes for its client.
+    /// The member that a gateway resumes for its client.
     pub(super) fn resumed<'a>(
         &self,
         client: &'a Client,
@@ -215,7 +216,7 @@ impl Group {
         Refusal::new(ErrorCode::UnknownMemberId, message)
     }
 
-    /// The returning member gets everything that the one before had, but not its epoch.
+    /// The returning member inherits the old member's metadata, target and partitions, but not its epoch.
     pub(super) fn replace_member(&mut self, before: &MemberId, id: &MemberId, step: &mut Step<'_>) {
         let Some(old) = self.members.get(before).cloned() else { return };
         let target = self.target(before).clone();
@@ -230,9 +231,9 @@ impl Group {
         self.emit(step, record);
     }
 
-    // ---- What does it want? ----
+    // ---- Updating the member's metadata ----
 
-    /// What the member wants from now on, if that is something else than before.
+    /// The member's new metadata; `None` if it is unchanged.
     fn check_wish(
         &self,
         id: &MemberId,
@@ -263,7 +264,7 @@ impl Group {
         Ok(Some(wish))
     }
 
-    /// Stores what the member wants; whether that asks for another assignment: another subscription, or another assignor for the whole group.
+    /// Stores the member's new metadata. Returns whether a new assignment is needed: its subscription or the group's assignor has changed.
     pub(super) fn take_wish(
         &mut self,
         id: &MemberId,
@@ -281,9 +282,9 @@ impl Group {
         is_subscription_changed || self.assignor(step.config.consumer_assignor) != assignor
     }
 
-    // ---- What may it be told? ----
+    // ---- Reconciling ----
 
-    /// A member whose state a later version wrote must come back without partitions.
+    /// A member whose state was written by a newer version must rejoin without partitions.
     fn check_unknown_state(
         &self,
         id: &MemberId,
@@ -299,7 +300,7 @@ impl Group {
         Ok(())
     }
 
-    /// Takes the member a step further; whether that changed what it is to own.
+    /// Moves the member one step towards its target. Returns whether its assigned partitions changed.
     pub(super) fn reconcile(
         &mut self,
         id: &MemberId,
@@ -334,7 +335,7 @@ fn fenced_instance(id: &MemberId, instance: &InstanceId) -> Refusal {
     Refusal::new(ErrorCode::FencedInstanceId, message)
 }
 
-/// Whether the request says something about the member that was not known.
+/// Whether the request changes the member's metadata.
 fn is_changed(before: &MemberMetadata, request: &ConsumerHeartbeat, client: &Client) -> bool {
     let text = |new: &Option<Arc<str>>, old: &Option<Arc<str>>| new.is_some() && new != old;
     let regex = request.subscribed_regex.as_ref().map(some_text);
@@ -357,7 +358,7 @@ fn is_changed(before: &MemberMetadata, request: &ConsumerHeartbeat, client: &Cli
         })
 }
 
-/// What the request says takes the place of what was known.
+/// Overwrites the member's metadata with the fields that the request sets.
 fn take_over(wish: &mut MemberMetadata, request: &ConsumerHeartbeat, client: &Client) {
     wish.client_id = Arc::clone(&client.id);
     wish.client_host = Arc::clone(&client.host);
@@ -383,7 +384,7 @@ fn take_over(wish: &mut MemberMetadata, request: &ConsumerHeartbeat, client: &Cl
     }
 }
 
-/// An empty expression is none.
+/// An empty expression means no expression.
 fn some_text(text: &Arc<str>) -> Option<Arc<str>> {
     (!text.is_empty()).then(|| Arc::clone(text))
 }

@@ -13,36 +13,35 @@ use crate::record::{ClassicMemberMetadata, CurrentAssignment, MemberMetadata};
 /// Epoch of a member that leaves, and of one whose record is gone.
 pub(crate) const LEAVING: MemberEpoch = MemberEpoch(-1);
 
-/// Epoch of a static member that is away for a while, and keeps what it owns until its session ends.
+/// Epoch of a static member that has left temporarily. It keeps its partitions until its session ends.
 pub(crate) const AWAY: MemberEpoch = MemberEpoch(-2);
 
-/// A member: what it wants, what it has, and until when it is waited for.
 #[derive(Debug, Clone)]
 pub(crate) struct Member {
     pub(crate) metadata: MemberMetadata,
     pub(crate) current: Current,
-    /// The epoch from which it is known to have owned each partition without a break. It follows from the succession of its records.
+    /// For each partition, the epoch since which the member is known to have owned it without a break. Derived from its records.
     pub(crate) owned_since: BTreeMap<(TopicId, PartitionIndex), MemberEpoch>,
-    /// What the response that gave it its epoch assigned. A member that names the epoch has heard of these. It follows from the records too.
+    /// The partitions assigned in the answer that gave the member its epoch. A member that names the epoch has received them. Derived from
+    /// its records.
     pub(crate) assigned_with_epoch: PartitionSet,
     pub(crate) deadlines: Deadlines,
 }
 
-/// When the patience with a member ends. Not stored: whoever takes the group over begins anew.
+/// The member is removed at the earliest of these. They are not stored: a new coordinator restarts them.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Deadlines {
-    /// Unless it is heard of.
+    /// For its next heartbeat.
     pub(crate) session: Option<Moment>,
-    /// Unless it gives up what it has to.
+    /// For revoking its partitions.
     pub(crate) revocation: Option<Moment>,
-    /// Unless it joins again; members that speak the classic protocol only.
+    /// For rejoining. Classic members only.
     pub(crate) join: Option<Moment>,
-    /// Unless it fetches its assignment; the same.
+    /// For fetching its assignment. Classic members only.
     pub(crate) sync: Option<Moment>,
 }
 
 impl Member {
-    /// A member of which nothing is known yet.
     pub(crate) fn new() -> Self {
         let metadata = MemberMetadata {
             instance: None,
@@ -64,9 +63,9 @@ impl Member {
         }
     }
 
-    /// Moves on to `next`, and returns what was current before.
+    /// Replaces the current assignment with `next`, and returns the old one.
     pub(crate) fn advance(&mut self, next: Current) -> Current {
-        // A compacted log may lack an epoch, in which another member had the partitions.
+        // Compaction may have removed an epoch in which another member owned the partitions.
         let epoch = self.current.epoch;
         let is_unbroken = epoch.0 > 0 && (next.epoch == epoch || next.previous_epoch == epoch);
         let since = |partition| {
@@ -95,7 +94,6 @@ impl Member {
         self.current.epoch == AWAY
     }
 
-    /// How long the member may take for what a rebalance asks of it.
     pub(crate) fn rebalance_timeout_ms(&self) -> u64 {
         u64::try_from(self.metadata.rebalance_timeout_ms).unwrap_or(0).max(REBALANCE_TIMEOUT_MS_MIN)
     }

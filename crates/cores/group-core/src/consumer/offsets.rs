@@ -1,4 +1,4 @@
-//! Who may commit and fetch the offsets of a group of the consumer protocol (G2), and what they expire by.
+//! Who may commit and fetch the offsets of a consumer-protocol group (G2), and when they expire.
 
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::{ErrorCode, MemberEpoch, PartitionIndex, TopicId};
@@ -9,8 +9,8 @@ use crate::offsets::Expiry;
 use crate::request::{CommitOffsets, FetchOffsets};
 
 impl Group {
-    /// A commit is a member's, of its present epoch: whoever has been told to give a partition up and has done so is of a later epoch, and
-    /// whoever has been removed is no member. While the group is empty, tools may commit.
+    /// A commit must name a member and its current epoch. This fences former owners: a member that has revoked a partition has a later
+    /// epoch, and a removed member is unknown. Tools may commit while the group is empty.
     pub(crate) fn check_commit(&self, request: &CommitOffsets) -> Result<(), ErrorCode> {
         self.check_committer(request, request.knows_consumer_protocol)
     }
@@ -66,7 +66,7 @@ impl Group {
         check_epoch(member, request.member_epoch)
     }
 
-    /// While somebody is in the group, only those of topics that nobody reads any more.
+    /// While the group has members, only offsets of unsubscribed topics expire.
     pub(crate) fn expiry(&self) -> Expiry {
         match self.is_empty() {
             true => Expiry::SinceEmpty(self.empty_since),

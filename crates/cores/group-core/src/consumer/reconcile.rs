@@ -1,83 +1,85 @@
-//! From what a member owns to what it shall own, a step at each of its heartbeats.
+//! Moves a member from its current assignment to its target, one step for each heartbeat.
 //!
 //! ```text
-//!               something to give up                      the member no longer reports it
+//!               partitions to revoke                      the member no longer reports them
 //!   Stable ─────────────────────────► UnrevokedPartitions ───────────────────────────────┐
 //!     │ ▲                                                                                │
-//!     │ │ all free partitions of the target are its own                                  │
+//!     │ │ it has all partitions of its target                                            │
 //!     │ └──────────────────── UnreleasedPartitions ◄──────── some are still another's ───┤
 //!     │                                │     ▲                                           │
 //!     └────────────────────────────────┼─────┴───────────────────────────────────────────┘
-//!                                      └─► something to give up: UnrevokedPartitions
+//!                                      └─► partitions to revoke: UnrevokedPartitions
 //! ```
 //!
-//! A member first gives up and says so, by leaving what it gave up out of its owned partitions; only then it gets the target's epoch, and
-//! what is free of the target. A partition is free when nobody else owns it or still has to give it up. That is the whole of G3: nobody is given a
-//! partition before everyone who was told to own it has said that he does not, or is no longer in the group.
+//! A member first revokes partitions, and confirms that by leaving them out of its owned partitions. Only then does it get the target's
+//! epoch and the target's free partitions. A partition is free when no other member owns it or still has to revoke it. This is G3: a
+//! partition is assigned only after each earlier owner has confirmed the revocation or left the group.
 //!
-//! A member that does not report a partition has given it up, or has been told of it and not taken it up yet. Nothing in the protocol tells these apart, so
-//! what is asked back is believed to be gone only when the member reports without it after it was asked (Kafka believes it at once), or if it was
-//! never told of it. A member that has missed an answer reports everything again. It is believed at once, because it would never speak of what it
-//! has not heard of, except about the partitions that came with the epoch it names.
-//! Two things are relied on: a member's requests arrive in the order it sent them, and a member whose answer was lost takes up nothing
-//! more before it is answered again.
+//! A partition that is missing from a report was either revoked, or assigned and not yet taken up. The protocol does not distinguish the
+//! two. So a partition counts as revoked only if it is missing from a report sent after the request to revoke it, or if the member never
+//! received it. Kafka trusts any report at once.
+//!
+//! A member that has missed an answer sends a full report. That report is trusted at once, because the member would never confirm revoking
+//! a partition that it has not received. The exception is the partitions that came with the epoch it names.
+//!
+//! This relies on two things. A member's requests arrive in the order it sent them. A member whose answer was lost takes up no more
+//! partitions before its next answer.
 
 use thalweg_client_core::PartitionSet;
 use thalweg_types::{AssignmentEpoch, MemberEpoch, PartitionIndex, TopicId};
 
-/// How far a member is.
+/// A member's progress towards its target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MemberState {
-    /// It owns its target, of its epoch.
+    /// It owns the target of its epoch.
     Stable,
-    /// It has to give something up first.
+    /// It has to revoke partitions first.
     UnrevokedPartitions,
-    /// It waits for partitions that others have to give up.
+    /// It waits for partitions that other members have to revoke.
     UnreleasedPartitions,
-    /// Written by a later version; the member must join anew.
+    /// Written by a newer version. The member must rejoin.
     Unknown,
 }
 
-/// What a member owns and what it is told, as its record says it.
+/// A member's current assignment, as stored in its record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Current {
     pub(crate) state: MemberState,
     pub(crate) epoch: MemberEpoch,
-    /// The epoch before: of the last answer that surely arrived.
+    /// The previous epoch: that of the last answer known to have arrived.
     pub(crate) previous_epoch: MemberEpoch,
     pub(crate) assigned: PartitionSet,
-    /// To be given up.
+    /// The partitions that it has to revoke.
     pub(crate) revoking: PartitionSet,
 }
 
-/// Where a member is to get to.
+/// A member's target assignment.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Target<'a> {
     pub(crate) epoch: AssignmentEpoch,
     pub(crate) partitions: &'a PartitionSet,
 }
 
-/// What a member says of itself.
+/// The partitions that a member reports in a heartbeat.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Report<'a> {
-    /// `None` if it says nothing, which is as if it owned everything it was told.
+    /// `None` if the heartbeat omits them. The member may then own everything that it was sent.
     pub(crate) owned: Option<&'a PartitionSet>,
     pub(crate) may_take_up: &'a MayTakeUp,
 }
 
-/// The assigned partitions that a member has certainly heard of. It may be about to take them up without reporting them yet.
+/// The assigned partitions that a member has certainly received. It may be about to take them up without reporting them yet.
 #[derive(Debug)]
 pub(crate) enum MayTakeUp {
     All,
     Only(PartitionSet),
 }
 
-/// A member of an unknown state came back with partitions.
+/// A member in an unknown state has not reported that it owns nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct MustRejoin;
 
 impl Current {
-    /// A member that has only just come.
     pub(crate) const NEW: Self = Self {
         state: MemberState::Stable,
         epoch: MemberEpoch(0),
@@ -86,12 +88,12 @@ impl Current {
         revoking: PartitionSet::EMPTY,
     };
 
-    /// Whether there is nothing to do until there is another target.
+    /// Whether the member has reached the target of `epoch`.
     pub(crate) fn is_reconciled_to(&self, epoch: AssignmentEpoch) -> bool {
         self.state == MemberState::Stable && self.epoch.0 == epoch.0
     }
 
-    /// The next step towards `target`, if there is one. `is_taken` says whether *another* member owns a partition or has to give it up.
+    /// The next step towards `target`, if any. `is_taken` says whether *another* member owns a partition or has to revoke it.
     pub(crate) fn reconcile(
         &self,
         target: Target<'_>,
@@ -104,7 +106,7 @@ impl Current {
         let epoch = match self.state {
             MemberState::Stable | MemberState::UnreleasedPartitions => self.epoch,
             MemberState::UnrevokedPartitions if report.may_own(&self.revoking) => return Ok(None),
-            // A step of its own, so that the time to give up what is asked next starts anew.
+            // A new epoch, so that the timeout restarts for the next revocation.
             MemberState::UnrevokedPartitions => MemberEpoch(self.epoch.0.saturating_add(1)),
             MemberState::Unknown if report.owned.is_none_or(|owned| !owned.is_empty()) => {
                 return Err(MustRejoin);
@@ -164,7 +166,7 @@ impl MayTakeUp {
 }
 
 impl Report<'_> {
-    /// Whether the member may own something of `partitions`.
+    /// Whether the member may own any of `partitions`.
     fn may_own(&self, partitions: &PartitionSet) -> bool {
         self.owned.is_none_or(|owned| !owned.is_disjoint(partitions))
     }

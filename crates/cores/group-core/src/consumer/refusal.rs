@@ -1,8 +1,8 @@
-//! Why a call is refused, in the words of the protocol.
+//! Why a request of the consumer protocol is refused.
 
 use thalweg_types::ErrorCode;
 
-/// An error with what people should read about it.
+/// An error code with a message for the user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub(crate) error: ErrorCode,

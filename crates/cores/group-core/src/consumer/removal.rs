@@ -1,6 +1,6 @@
-//! Members that go: they leave, fall silent, or do not give up in time what they have to.
+//! Removing members: they leave, their session times out, or they do not revoke partitions in time.
 //!
-//! Removing members raises the group epoch; what they owned is free at once, and shared out anew at the next heartbeat of anybody.
+//! A removal raises the group epoch. The member's partitions are free at once, and are reassigned at the next heartbeat of any member.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use crate::step::Step;
 impl Group {
     // ---- Leaving ----
 
-    /// A heartbeat with the epoch of a member that leaves, for ever or for a while.
+    /// Handles a heartbeat that leaves the group, permanently or temporarily.
     pub(super) fn leave(
         &mut self,
         request: &ConsumerHeartbeat,
@@ -48,7 +48,8 @@ impl Group {
         Ok(left(id, request.member_epoch))
     }
 
-    /// A static member keeps what it owns until it returns or its session ends. What it had to give up it has given up: it reads no more.
+    /// A static member keeps its partitions until it returns or its session ends. It has stopped reading, so pending revocations are
+    /// complete.
     fn leave_for_a_while(&mut self, id: &MemberId, step: &mut Step<'_>) {
         let Some(member) = self.members.get_mut(id) else { return };
         member.deadlines.revocation = None;
@@ -60,7 +61,7 @@ impl Group {
 
     // ---- Removing ----
 
-    /// Removes members, all with one new epoch of the group.
+    /// Removes the members and raises the group epoch once.
     pub(crate) fn remove_members(&mut self, ids: &BTreeSet<MemberId>, step: &mut Step<'_>) {
         let mut is_any = false;
         for id in ids.iter().filter(|id| self.members.contains_key(*id)).collect::<Vec<_>>() {
@@ -72,16 +73,15 @@ impl Group {
         if is_any {
             self.empty_since = step.now.wall;
             self.raise_epoch_if_changed(true, step);
-            // No heartbeat will come to do it.
+            // An empty group gets no heartbeat that would do this.
             if self.is_empty() {
                 self.assign_if_outdated(step);
             }
         }
     }
 
-    // ---- Falling silent ----
+    // ---- Timeouts ----
 
-    /// The member has been heard of: its session begins anew.
     pub(super) fn heard_of(&mut self, id: &MemberId, step: &Step<'_>) {
         let timeout_ms = self.session_timeout_ms(step);
         let Some(member) = self.members.get_mut(id) else { return };
@@ -91,7 +91,7 @@ impl Group {
         self.alarm.no_later_than(deadline);
     }
 
-    /// Replay is over: everybody has a whole session, and whoever has to give something up all the time for it.
+    /// After the replay, each member gets a full session timeout, and a full rebalance timeout for a pending revocation.
     pub(crate) fn start(&mut self, step: &Step<'_>) {
         let now = step.now.moment;
         let session_timeout_ms = self.session_timeout_ms(step);
@@ -108,7 +108,7 @@ impl Group {
         self.set_alarm();
     }
 
-    /// Removes the members whose time is over.
+    /// Removes the members that have missed a deadline.
     pub(crate) fn handle_deadline(&mut self, step: &mut Step<'_>) {
         let now = step.now.moment;
         if self.alarm.at().is_none_or(|alarm| alarm > now) {
@@ -137,7 +137,7 @@ impl Group {
     }
 }
 
-/// What a member that speaks the classic protocol states as its session timeout; the others have the group's.
+/// A classic member's own session timeout. Other members use the group's.
 fn stated_timeout_ms(member: &Member) -> Option<u64> {
     u64::try_from(member.classic()?.session_timeout_ms).ok()
 }

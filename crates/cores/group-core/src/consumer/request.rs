@@ -1,4 +1,4 @@
-//! What is wrong with a heartbeat whatever the state of its group.
+//! Checks of a heartbeat that do not depend on the state of its group.
 
 use thalweg_client_core::assignor::Assignor;
 use thalweg_types::{ErrorCode, InstanceId};
@@ -8,7 +8,6 @@ use super::refusal::Refusal;
 use crate::config::ID_BYTES_MAX;
 use crate::request::ConsumerHeartbeat;
 
-/// What is wrong with a request whatever the state of its group.
 pub(crate) fn check_request(
     request: &ConsumerHeartbeat,
     names_bytes_max: usize,

@@ -1,8 +1,8 @@
-//! What one record of a group may hold: a record that fits into no batch could never be stored.
+//! Size limits for a group's records. A record that fits into no batch could never be stored.
 //!
-//! A record names the partitions of one member, or the topics that one expression matches. A member may be the only one of its group, so
-//! its subscription must fit into one record as a whole; who wants more is refused before anything changes. Topics that come or grow
-//! later ask nobody: then what does not fit is left out, and read by nobody until another member shares the work.
+//! A record lists one member's partitions, or the topics that one expression matches. A member may be alone in its group, so its whole
+//! subscription must fit into one record. A larger subscription is refused before anything changes. Topics that are created or grow later
+//! cannot be refused. The excess is then left out, and stays unread until another member shares the work.
 
 use std::collections::BTreeSet;
 
@@ -13,18 +13,18 @@ use super::refusal::Refusal;
 use crate::record::MemberMetadata;
 use crate::topics::Topics;
 
-/// Of a record that names partitions: ids and numbers in front, and what a topic and a partition take at most.
+/// Upper bounds in a record that lists partitions: for its ids and fixed fields, for each topic, and for each partition.
 const FRONT_BYTES: usize = 2 * (i16::MAX as usize) + 64;
 const TOPIC_BYTES: usize = 16 + 8;
 const PARTITION_BYTES: usize = 4;
 
-/// A name's length in front of it.
+/// The length prefix of a topic name.
 const LENGTH_BYTES: usize = 3;
 
-/// How many partitions fit.
+/// The space for lists in one record.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Room {
-    /// For one list of partitions. A member's current assignment has two: what it has, and what it gives up.
+    /// For one list of partitions. A current assignment has two: assigned and revoking.
     list_bytes: usize,
     /// For the names that an expression matches.
     names_bytes: usize,
@@ -36,7 +36,7 @@ impl Room {
         Self { list_bytes: names_bytes / 2, names_bytes }
     }
 
-    /// Whether all that the member subscribes to could be its own.
+    /// Checks that the member could own every partition that it subscribes to.
     pub(super) fn check(self, wish: &MemberMetadata, topics: &dyn Topics) -> Result<(), Refusal> {
         let expression = wish.subscribed_regex.as_deref().map(Pattern::new);
         let matched = match expression {
@@ -60,7 +60,7 @@ impl Room {
         }
     }
 
-    /// As much of a member's target as fits.
+    /// Truncates a member's target to fit.
     pub(super) fn cut(self, target: PartitionSet) -> PartitionSet {
         let topics = target.topics().count();
         if topics * TOPIC_BYTES + target.len() * PARTITION_BYTES <= self.list_bytes {
@@ -77,7 +77,7 @@ impl Room {
         kept
     }
 
-    /// As many of the topics that an expression matches as fit.
+    /// Truncates the topics that an expression matches to fit.
     pub(super) fn cut_names(self, matched: BTreeSet<TopicName>) -> BTreeSet<TopicName> {
         let mut left = self.names_bytes;
         let fits = move |name: &TopicName| match left.checked_sub(name_bytes(name)) {

@@ -1,8 +1,8 @@
-//! What a group subscribes to, and noticing that it is another thing than before.
+//! Detects changes in a group's subscriptions and topics.
 //!
-//! The group remembers a hash of its topics as they are: names, identities, numbers of partitions. When topics were made, grown or deleted, the
-//! next heartbeat computes it again, and another hash raises the group epoch. So a thousand new topics cost every group one look at a
-//! time of its own choosing, and a group whose topics did not change nothing else.
+//! The group stores a hash of its topics' names, ids and partition counts. After topics are created, grown or deleted, the next heartbeat
+//! recomputes the hash, and a different hash raises the group epoch. So a thousand new topics cost each group one check, and nothing more
+//! if its own topics are unchanged.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::step::Step;
 use crate::topics::Topics;
 
 impl Group {
-    /// Raises the group epoch if a member subscribes to something else, or if the topics are not what they were.
+    /// Raises the group epoch if a subscription or a subscribed topic has changed.
     pub(super) fn raise_epoch_if_changed(
         &mut self,
         is_subscription_changed: bool,
@@ -25,7 +25,7 @@ impl Group {
         self.raise_epoch_for(None, is_subscription_changed, step);
     }
 
-    /// The same, during the heartbeat of a member whose expression is `own`.
+    /// Like [`Self::raise_epoch_if_changed`], during the heartbeat of a member whose expression is `own`.
     pub(super) fn raise_epoch_for(
         &mut self,
         own: Option<&str>,
@@ -54,7 +54,7 @@ impl Group {
 
     // ---- Regular expressions ----
 
-    /// Resolves the expressions of all members, those that are known only if topics have changed, and forgets those that nobody has any more.
+    /// Drops unused expressions and resolves new ones. Known expressions are resolved again only if topics have changed.
     fn refresh_expressions(&mut self, own: Option<&str>, step: &mut Step<'_>) {
         let room = Room::of_records(step.config.records_bytes_max);
         let members = self.members.values();
@@ -74,7 +74,7 @@ impl Group {
                 self.stale_expressions.insert(expression);
                 continue;
             }
-            // It was valid when the member came with it; if another version thinks otherwise, it matches nothing.
+            // The expression was valid when the member sent it. If this version rejects it, it matches nothing.
             let matched = Pattern::new(&expression)
                 .map(|pattern| room.cut_names(matched(&pattern, step.topics)))
                 .unwrap_or_default();
@@ -100,8 +100,8 @@ impl Group {
 
     // ---- The hash ----
 
-    /// Of the subscribed topics that exist; 0 without any. Not the number that Kafka would compute of the same topics: a Kafka coordinator that takes
-    /// over the group raises its epoch once.
+    /// The hash of the subscribed topics that exist, or 0 if there are none. It differs from Kafka's hash, so a Kafka coordinator that
+    /// takes over the group raises its epoch once.
     fn current_hash(&self, topics: &dyn Topics) -> i64 {
         let mut hash = Fnv::new();
         let mut is_any = false;
@@ -109,12 +109,12 @@ impl Group {
             let Some(facts) = topics.topic(name.as_str()) else { continue };
             is_any = true;
             hash.write(name.as_str().as_bytes());
-            // No name contains it, so that no two lists of names are the same bytes.
+            // A separator that no name contains, so different lists of names give different bytes.
             hash.write(&[0]);
             hash.write(facts.id.0.as_bytes());
             hash.write(&facts.partitions.to_be_bytes());
         }
-        // 0 is taken.
+        // 0 means no topics.
         if is_any { hash.finish().max(1) } else { 0 }
     }
 }

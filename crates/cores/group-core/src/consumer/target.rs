@@ -15,11 +15,11 @@ use crate::record::Record;
 use crate::step::Step;
 use crate::topics::Topics;
 
-/// A subscription as members state it; many have the same.
+/// A member's topic names and expression. Many members have the same.
 type Stated<'a> = (&'a [TopicName], Option<&'a Arc<str>>);
 
 impl Group {
-    /// Computes targets for the group's epoch, if those that are there are older. Only those that change are stored.
+    /// Computes new targets if the group epoch is ahead of the assignment epoch. Stores only the targets that change.
     pub(super) fn assign_if_outdated(&mut self, step: &mut Step<'_>) {
         if self.epoch.0 <= self.assignment_epoch.0 {
             return;
@@ -33,7 +33,7 @@ impl Group {
         self.emit(step, Record::TargetEpoch(self.id.clone(), Some(epoch)));
     }
 
-    /// The targets that are other ones than now.
+    /// The targets that differ from the current ones.
     fn new_targets(
         &self,
         topics: &dyn Topics,
@@ -86,12 +86,12 @@ impl Group {
     }
 }
 
-/// Turns names and expressions into topics, every different subscription once.
+/// Resolves names and expressions to topics, once for each distinct subscription.
 struct Resolver<'a> {
     group: &'a Group,
     topics: &'a dyn Topics,
     known: BTreeMap<Stated<'a>, Rc<[TopicId]>>,
-    /// Of every topic that was met.
+    /// For every topic resolved so far.
     partition_counts: BTreeMap<TopicId, i32>,
 }
 

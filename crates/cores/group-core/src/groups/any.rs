@@ -1,4 +1,4 @@
-//! A group of either protocol: what can be asked of both.
+//! A group of either protocol, and the operations common to both.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::response::ListedGroup;
 use crate::step::Step;
 use crate::{classic, consumer};
 
-/// How ListGroups names groups of the consumer protocol, and what they share.
+/// The group type and protocol type that ListGroups shows for consumer-protocol groups.
 const CONSUMER_GROUP_TYPE: &str = "consumer";
 
 #[derive(Debug)]
@@ -60,7 +60,7 @@ impl AnyGroup {
         }
     }
 
-    /// Whether nothing would be missed if the entry were removed without a word to the log.
+    /// Whether the group can be dropped without a record.
     pub(super) fn is_forgettable(&self) -> bool {
         match self {
             Self::Classic(group) => group.is_forgettable(),
@@ -68,7 +68,7 @@ impl AnyGroup {
         }
     }
 
-    /// Nobody is in it, and nobody has asked to come in.
+    /// Whether the group has neither members nor pending member ids.
     pub(super) fn is_deserted(&self) -> bool {
         match self {
             Self::Classic(group) => group.is_deserted(),
@@ -127,7 +127,7 @@ impl AnyGroup {
         }
     }
 
-    /// Members of classic groups have no epoch to be asked for; whoever asks may read.
+    /// A fetch from a classic group names no epoch, so any caller may read.
     pub(super) fn check_fetch(&self, fetch: &FetchOffsets) -> Result<(), ErrorCode> {
         match self {
             Self::Classic(_) => Ok(()),
@@ -138,7 +138,7 @@ impl AnyGroup {
     pub(super) fn check_offset_delete(&self) -> Result<(), ErrorCode> {
         match self {
             Self::Classic(group) => group.check_offset_delete(),
-            // Topic by topic: what is subscribed to is refused.
+            // The caller checks each topic, and refuses subscribed ones.
             Self::Consumer(_) => Ok(()),
         }
     }
@@ -171,7 +171,7 @@ impl AnyGroup {
         }
     }
 
-    /// Whether it may be deleted; if so, it is not to be asked any more.
+    /// Checks that the group may be deleted. After success the caller must remove it.
     pub(super) fn delete(&mut self) -> Result<(), ErrorCode> {
         match self {
             Self::Classic(group) => group.delete(),
@@ -180,7 +180,7 @@ impl AnyGroup {
         }
     }
 
-    /// What removes the group from the log.
+    /// The records that delete the group.
     pub(super) fn tombstones(&self, id: &GroupId) -> Vec<Record> {
         match self {
             Self::Classic(group) if group.is_stored() => vec![Record::Group(id.clone(), None)],

@@ -1,4 +1,4 @@
-//! From a call to the group it is about, and what is said when there is none.
+//! Routes each request to its group, and answers requests for groups that do not exist.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use crate::response::{
 };
 use crate::step::Step;
 
-/// How the state of a group reads that is nothing but its offsets.
+/// The state shown for a group that only has offsets.
 const SIMPLE_GROUP_STATE: &str = "Empty";
 
 impl Groups {
@@ -47,7 +47,7 @@ impl Groups {
                 let was_classic = group.speaks_classic();
                 let joined = group.join_classic(join, client, *fresh, step);
                 step.answer(token, Response::Join(joined));
-                // It may have taken the place of the last one that spoke otherwise.
+                // The member may have replaced the last consumer-protocol member.
                 if !was_classic {
                     self.downgrade_if_classic(&id, step);
                 }
@@ -115,8 +115,9 @@ impl Groups {
         }
     }
 
-    /// A commit was on its way while its member's epoch rose (KIP-1251). It counts if nobody else has had its partitions since (G2)
-    /// and it does not undo a later commit (G1). This is not for classic members, which may give up all partitions at every join.
+    /// A commit was in flight while its member's epoch rose (KIP-1251). It is accepted if no other member has owned its partitions since
+    /// (G2) and it does not undo a later commit (G1). This does not apply to classic members, which may give up all partitions at every
+    /// join.
     fn is_merely_late(&self, step: &Step<'_>, commit: &CommitOffsets) -> bool {
         let Some(AnyGroup::Consumer(group)) = self.groups.get(&commit.group) else { return false };
         let partitions = self.offsets.advanced_by(step, commit);
@@ -127,7 +128,7 @@ impl Groups {
         check_size(step, commit)?;
         match self.groups.get_mut(&commit.group) {
             Some(group) => group.check_commit(step, commit),
-            // Who does not claim to be a member of anything needs no group.
+            // A commit without a generation needs no group.
             None if commit.generation_or_epoch < 0 => Ok(()),
             None if commit.knows_consumer_protocol => Err(ErrorCode::GroupIdNotFound),
             None => Err(ErrorCode::IllegalGeneration),
@@ -185,7 +186,7 @@ impl Groups {
         if partitions > step.config.call_partitions_max {
             return FetchedOffsets { error: ErrorCode::InvalidRequest, topics: Vec::new() };
         }
-        // Who asks for a group that is not there gets what it has committed: nothing, or the offsets of a simple group.
+        // A missing group is no error: the answer is empty, or has the offsets of a simple group.
         if let Some(Err(error)) =
             self.groups.get(&fetch.group).map(|group| group.check_fetch(fetch))
         {
@@ -239,7 +240,7 @@ impl Groups {
         ListedGroups { error: ErrorCode::None, groups }
     }
 
-    /// Each group once, however often it is named.
+    /// Describes each group once, even if it is named twice.
     pub(super) fn describe(&self, step: &Step<'_>, ids: &[GroupId]) -> Vec<DescribedGroup> {
         if ids.len() > step.config.call_items_max {
             let refused = |id| DescribedGroup::refused(id, ErrorCode::InvalidRequest);
@@ -268,7 +269,7 @@ impl Groups {
         }
     }
 
-    /// Each group once, however often it is named.
+    /// Deletes each group once, even if it is named twice.
     pub(super) fn delete(
         &mut self,
         step: &mut Step<'_>,

@@ -1,6 +1,6 @@
-//! What is done from time to time: expired offsets go, and groups that have neither members nor offsets.
+//! Periodic cleanup: removes expired offsets, and groups that have neither members nor offsets.
 //!
-//! A round goes through all groups in the order of their names, a part at a time, so that no call waits for long behind it.
+//! A round visits all groups in name order. It runs in parts, so that requests do not wait long behind it.
 
 use thalweg_types::{GroupId, Moment, TopicName};
 
@@ -9,13 +9,13 @@ use crate::config::GroupConfig;
 use crate::offsets::Expiry;
 use crate::step::Step;
 
-/// Groups and offsets that one part looks at: some milliseconds.
+/// Groups and offsets visited in one part. That takes a few milliseconds.
 const LOOKED_AT_MAX: usize = 10_000;
 
-/// Tombstones that one part makes: they go into one append.
+/// Tombstones written in one part. They fit into one append.
 const TOMBSTONES_MAX: usize = 1_000;
 
-/// How far the rounds are.
+/// The progress of the current round.
 #[derive(Debug, Default)]
 pub(super) struct Cleanup {
     /// When the next part is due; `None` before the start.
@@ -56,11 +56,11 @@ impl Groups {
             tombstones += expired;
             self.cleanup.cursor = Some(id);
         }
-        // The next part at once, after the calls that came meanwhile.
+        // Run the next part at once, after the requests that have arrived meanwhile.
         self.cleanup.next_at = Some(step.now.moment);
     }
 
-    /// Removes offsets of deleted topics, and sees to it that the rest is not forgotten.
+    /// Removes some offsets of deleted topics, and schedules the next part if more remain.
     pub(super) fn purge(&mut self, step: &mut Step<'_>) {
         self.offsets.purge(step, TOMBSTONES_MAX);
         if self.offsets.has_doomed() {
@@ -86,7 +86,7 @@ impl Groups {
         (looked.offsets, looked.expired)
     }
 
-    /// Removes a group's entry, and says so to the log if the log knows of it.
+    /// Removes a group, and writes its tombstones if it was stored.
     pub(super) fn bury(&mut self, step: &mut Step<'_>, id: &GroupId) {
         if let Some(group) = self.groups.remove(id) {
             group.tombstones(id).into_iter().for_each(|record| step.record(record));
@@ -94,7 +94,7 @@ impl Groups {
         self.alarms.set(id, None);
     }
 
-    /// The first group after this one, with an entry or only with offsets.
+    /// The first group after `cursor`, including groups that only have offsets.
     fn group_after(&self, cursor: Option<&GroupId>) -> Option<GroupId> {
         let with_entry = self.groups.name_after(cursor);
         let with_offsets = self.offsets.group_after(cursor);

@@ -22,16 +22,16 @@ const RETURN_WAIT_MS: u64 = 3_000;
 #[derive(Debug, Default)]
 pub(super) struct Orphans {
     by_group: BTreeMap<GroupId, Waiting>,
-    /// When the silence of each registration will have lasted long enough. A restarted server keeps its node id, but not its epoch.
+    /// For each gateway registration, when it will have been silent long enough. A restarted server keeps its node id, but not its epoch.
     silent_at: BTreeMap<BrokerEpoch, Moment>,
-    /// The same for the calls that the previous coordinator has answered.
+    /// The same for all gateways, to cover the calls that the previous coordinator answered.
     all_silent_at: Moment,
 }
 
 /// The orphans of one group.
 #[derive(Debug, Default)]
 struct Waiting {
-    /// Until when each may be resumed.
+    /// The deadline for resuming each orphan.
     members: BTreeMap<MemberId, Moment>,
     deadline: Option<Moment>,
 }
@@ -41,7 +41,7 @@ impl Orphans {
         self.all_silent_at = now.saturating_add_ms(HOLDER_SILENCE_MS);
     }
 
-    /// A gateway has called for this member. If it was a join, the gateway may be gone already.
+    /// Notes a gateway's call for this member. The gateway of a joining member may already have left the cluster.
     pub(super) fn heard_of(&mut self, group: &GroupId, member: &MemberId, step: &Step<'_>) {
         let Some(holder) = Holder::of(member) else { return };
         self.silent_at.insert(holder.epoch, step.now.moment.saturating_add_ms(HOLDER_SILENCE_MS));
@@ -67,7 +67,7 @@ impl Orphans {
 }
 
 impl Groups {
-    /// Looks at every member, after a load or a change of the metadata.
+    /// Checks every member, after a load or a metadata change.
     pub(super) fn find_orphans(&mut self, step: &mut Step<'_>) {
         self.orphans.silent_at.retain(|_, at| *at > step.now.moment);
         for (id, group) in self.groups.iter() {
@@ -80,7 +80,7 @@ impl Groups {
         }
     }
 
-    /// Removes the group's orphans whose time is over.
+    /// Removes the group's orphans whose deadline has passed.
     pub(super) fn remove_orphans(&mut self, id: &GroupId, step: &mut Step<'_>) {
         let Some(Waiting { mut members, .. }) = self.orphans.by_group.remove(id) else { return };
         let Some(group) = self.groups.get_mut(id) else { return };

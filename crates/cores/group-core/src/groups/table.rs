@@ -1,5 +1,5 @@
-//! Groups by name. Every heartbeat looks its group up; in a tree of ten thousand names that would be a dozen strings to compare, each
-//! in another place of the memory.
+//! Groups by name. Every heartbeat looks up its group, so this is a hash map: in a tree of ten thousand names, a lookup would compare a
+//! dozen strings scattered over memory.
 
 #![expect(clippy::disallowed_types, reason = "the hashed map is gone through for sums only")]
 
@@ -11,7 +11,7 @@ use thalweg_types::GroupId;
 
 use super::AnyGroup;
 
-/// Found by one look, gone through in the order of their names, so that the same inputs always have the same effects.
+/// Lookups are hashed. Iteration is in name order, so that the same inputs always have the same effects.
 #[derive(Debug, Default)]
 pub(crate) struct GroupTable {
     groups: HashMap<GroupId, AnyGroup>,
@@ -49,7 +49,7 @@ impl GroupTable {
         }
     }
 
-    /// Puts the group in the place of one that has its name.
+    /// Replaces any group with the same name.
     pub(crate) fn insert(&mut self, id: GroupId, group: AnyGroup) {
         if self.groups.insert(id.clone(), group).is_none() {
             self.names.insert(id);
@@ -62,7 +62,6 @@ impl GroupTable {
         Some(removed)
     }
 
-    /// Of all groups together.
     pub(crate) fn member_count(&self) -> usize {
         self.groups.values().map(AnyGroup::member_count).sum()
     }
@@ -71,7 +70,7 @@ impl GroupTable {
         self.names.iter().filter_map(|id| self.groups.get_key_value(id))
     }
 
-    /// Has each group do something, in the order of their names.
+    /// Visits the groups in name order.
     pub(crate) fn for_each_mut(&mut self, mut visit: impl FnMut(&GroupId, &mut AnyGroup)) {
         for id in &self.names {
             if let Some(group) = self.groups.get_mut(id) {
@@ -80,7 +79,6 @@ impl GroupTable {
         }
     }
 
-    /// The first name after this one.
     pub(crate) fn name_after(&self, cursor: Option<&GroupId>) -> Option<&GroupId> {
         let from = cursor.map_or(Bound::Unbounded, Bound::Excluded);
         self.names.range::<GroupId, _>((from, Bound::Unbounded)).next()

@@ -12,7 +12,7 @@ use thalweg_types::{
 use crate::record::{MarkerAuthor, Record};
 use crate::step::Step;
 
-/// How long a replaced coordinator's markers are watched for: as long as brokers remember a producer by default.
+/// How long an entry is kept: as long as brokers remember a producer by default.
 const LIFE_MS: i64 = 24 * 3_600_000;
 
 #[derive(Debug, Default)]
@@ -22,7 +22,6 @@ pub(super) struct Authors {
 }
 
 impl Authors {
-    /// Makes the entry what the record says.
     pub(super) fn apply(&mut self, producer_id: ProducerId, author: Option<MarkerAuthor>) {
         if let Some(before) = self.by_producer.remove(&producer_id) {
             self.by_age.remove(&(before.since, producer_id));
@@ -33,7 +32,8 @@ impl Authors {
         }
     }
 
-    /// Refuses the marker of a replaced coordinator, and notes a new coordinator. An operator is neither.
+    /// Refuses a replaced coordinator's marker, and records a new coordinator. An operator's marker has no coordinator epoch and always
+    /// passes.
     pub(super) fn admit(&mut self, step: &mut Step<'_>, marker: &Marker) -> Result<(), ErrorCode> {
         let Marker { producer_id, coordinator_epoch, .. } = *marker;
         if marker.protocol == TransactionProtocol::V2 || coordinator_epoch == CoordinatorEpoch::NONE

@@ -1,4 +1,4 @@
-//! OffsetCommit, once it is known that the caller may.
+//! OffsetCommit, after the group has accepted the caller.
 
 use thalweg_types::{ErrorCode, LeaderEpoch, PartitionIndex, Timestamp, TopicId, TopicName};
 
@@ -23,7 +23,7 @@ impl Offsets {
             }
             let overtaken = self.pending.has(&key.group).then(|| key.clone());
             step.record(Record::Offset(key, Some(value)));
-            // After the offset: if the batch ends between the two, no transaction has lost anything.
+            // The tombstones follow the offset, so no transaction loses anything if a batch ends between the two.
             if let Some(key) = overtaken {
                 self.pending.tombstone_all(step, &key);
             }
@@ -56,7 +56,7 @@ impl Offsets {
     }
 }
 
-/// What to store, and the answer. Every partition is decided by itself; only when all together are too much for one append, none is committed.
+/// The offsets to store, and the answer. Each partition is checked separately. If the total is too large for one append, none is committed.
 pub(super) fn decide(
     step: &Step<'_>,
     commit: &CommitOffsets,
@@ -97,13 +97,13 @@ fn check(item: &PartitionCommit, facts: &TopicFacts, step: &Step<'_>) -> Result<
     if !(0..facts.partitions).contains(&item.partition.0) {
         return Err(ErrorCode::UnknownTopicOrPartition);
     }
-    // Kafka counts Java's characters, whatever its config is called.
+    // Kafka counts UTF-16 units here, although its setting says bytes.
     if item.metadata.encode_utf16().count() > step.config.offset_metadata_bytes_max
         || item.metadata.len() > crate::ID_BYTES_MAX
     {
         return Err(ErrorCode::OffsetMetadataTooLarge);
     }
-    // A negative offset is stored like any other: KafkaJS commits one to start over, and readers take it for "none".
+    // A negative offset is stored like any other. KafkaJS commits one to start over, and readers treat it as no offset.
     Ok(())
 }
 
@@ -123,7 +123,7 @@ fn record(
     (key, value(item, facts, committed_at, expires_at))
 }
 
-/// What is kept: exactly what a record can say, for after a replay it is all there is.
+/// Keeps only what the record can hold, so that a replay gives the same value.
 fn value(
     item: &PartitionCommit,
     facts: &TopicFacts,
@@ -144,9 +144,9 @@ fn value(
     }
 }
 
-/// Whether one batch can hold them all. Few are not worth counting.
+/// Whether the records fit into one batch, by an upper bound on their size.
 fn fits(records: &[(OffsetKey, CommittedOffset)], bytes_max: usize) -> bool {
-    /// Key and value without texts, and what the batch needs for a record.
+    /// The fixed fields of key and value, and a record's overhead in the batch.
     const FIXED_BYTES_MAX: usize = 80;
     let bytes = |(key, value): &(OffsetKey, CommittedOffset)| {
         FIXED_BYTES_MAX + key.group.as_str().len() + key.topic.as_str().len() + value.metadata.len()

@@ -1,4 +1,4 @@
-//! OffsetDelete, and what a deleted group leaves.
+//! OffsetDelete, and deleting all offsets of a group.
 
 use thalweg_types::{ErrorCode, GroupId, PartitionIndex, TopicName};
 
@@ -9,8 +9,8 @@ use crate::response::TopicErrors;
 use crate::step::Step;
 
 impl Offsets {
-    /// Deletes what nobody reads. Where there is nothing, that is fine as well, unless nothing could be there: what was committed of a topic
-    /// outlives it until somebody deletes it.
+    /// Deletes offsets of unsubscribed topics. A missing offset is an error only if the partition does not exist either. A stored offset
+    /// can be deleted even if its topic is gone.
     pub(crate) fn delete(
         &mut self,
         step: &mut Step<'_>,
@@ -57,7 +57,7 @@ impl Offsets {
         if exists { ErrorCode::None } else { ErrorCode::UnknownTopicOrPartition }
     }
 
-    /// Everything that the group has committed or is about to: no marker may bring it back.
+    /// Deletes the group's committed offsets. Also deletes its pending ones, so that no marker brings them back.
     pub(crate) fn delete_group(&mut self, step: &mut Step<'_>, group: &GroupId) {
         for key in self.pending.keys_of(group).cloned().collect::<Vec<_>>() {
             self.pending.tombstone_all(step, &key);

@@ -1,4 +1,4 @@
-//! When offsets expire (KIP-211): not while they are used, and long after.
+//! Offset expiry (KIP-211): an offset expires only after it has been unused for the retention time.
 
 use std::collections::BTreeMap;
 
@@ -8,19 +8,18 @@ use super::Offsets;
 use crate::record::{CommittedOffset, OffsetKey};
 use crate::step::Step;
 
-/// What the time until expiry is counted from.
+/// When the retention time starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Expiry {
-    /// Somebody may be using any of them.
+    /// Any of the group's offsets may be in use.
     Never,
-    /// From when each was committed, except for topics that the group subscribes to.
+    /// At each offset's commit. Offsets of subscribed topics do not expire.
     SinceCommit,
-    /// From when the last member left, or from the last commit since, however old the others are. Where nobody knows when the last one left, the
-    /// last commit counts.
+    /// When the last member left or at the group's last commit, whichever is later, for all its offsets. The first time may be unknown.
     SinceEmpty(Timestamp),
 }
 
-/// What one look at a group found.
+/// The result of checking one group for expired offsets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Looked {
     pub(crate) offsets: usize,
@@ -28,7 +27,7 @@ pub(crate) struct Looked {
 }
 
 impl Offsets {
-    /// Removes what has expired of one group, at most so many at once.
+    /// Removes up to `expired_max` expired offsets of one group.
     pub(crate) fn expire(
         &mut self,
         step: &mut Step<'_>,
@@ -56,7 +55,7 @@ impl Offsets {
                 if expired.len() < expired_max && is_expired(offset, since, step) {
                     let (group, topic) = (group.clone(), topic.clone());
                     let key = OffsetKey { group, topic, partition: *partition };
-                    // A transaction uses it, and falls back to it if it aborts.
+                    // Keep an offset that has a pending commit: it applies again if the transaction aborts.
                     if self.pending.line(&key).is_empty() {
                         expired.push(key);
                     }
@@ -72,7 +71,7 @@ impl Offsets {
     }
 }
 
-/// An expiry that the client asked for holds by itself, but not against a group in use.
+/// A client's own expiry time replaces the retention time. The caller has already skipped offsets that are in use.
 fn is_expired(offset: &CommittedOffset, since: Timestamp, step: &Step<'_>) -> bool {
     let now = step.now.wall;
     match offset.expires_at {

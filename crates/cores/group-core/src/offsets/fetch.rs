@@ -72,7 +72,8 @@ impl Offsets {
         topics
     }
 
-    /// Whether the caller must wait for a transaction, or it would process again what that is about to commit (KIP-447).
+    /// Whether the caller must wait for a transaction. It would otherwise reprocess the records that the transaction is about to commit
+    /// (KIP-447).
     fn is_unstable(
         &self,
         step: &Step<'_>,
@@ -91,7 +92,7 @@ impl Offsets {
     }
 }
 
-/// Puts the refusal into a list that is sorted by names, also for a partition that has no committed offset yet.
+/// Sets UNSTABLE_OFFSET_COMMIT for the partition in a list sorted by name. Adds the partition if it has no committed offset yet.
 fn mark_unstable(topics: &mut Vec<FetchedTopic>, name: &TopicName, partition: PartitionIndex) {
     let is_before =
         |it: &FetchedTopic| matches!(&it.topic, TopicRef::Name(other) if **other < *name.as_str());
@@ -108,7 +109,7 @@ fn mark_unstable(topics: &mut Vec<FetchedTopic>, name: &TopicName, partition: Pa
     }
 }
 
-/// Not of a topic that had the same name before. Where an identity is not known, the name has to do.
+/// False for an offset of an earlier topic with the same name. If either id is unknown, the name decides.
 fn is_of_this_topic(found: &CommittedOffset, name: &TopicName, topics: &dyn Topics) -> bool {
     let current = topics.topic(name.as_str()).map_or(TopicId::ZERO, |facts| facts.id);
     found.topic_id.is_zero() || current.is_zero() || found.topic_id == current

@@ -9,10 +9,10 @@ use thalweg_types::{Moment, ProducerEpoch, ProducerId};
 
 use crate::Token;
 
-/// No verification takes longer.
+/// An upper bound on the time that a verification takes.
 const LIFE_MS: u64 = 60_000;
 
-/// Names one verification. It is made of the call that began it and that call's time, so no later core of the process makes it again.
+/// Identifies one verification by the token and time of the call that began it. So no later core in this process creates the same guard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Guard {
     pub(crate) made_at: Moment,
@@ -32,7 +32,7 @@ impl Guards {
         self.by_transaction.get(&transaction).copied()
     }
 
-    /// The transaction's guard, which is `new` if it had none. The oldest guards make room.
+    /// The transaction's guard, which is `new` if it had none. Evicts the oldest guards.
     pub(super) fn note(&mut self, transaction: Transaction, new: Guard, count_max: usize) -> Guard {
         if let Some(guard) = self.get(transaction) {
             return guard;

@@ -12,7 +12,7 @@ use crate::step::Step;
 
 #[derive(Debug, Default)]
 pub(super) struct Pending {
-    /// Each line is in the order of the log, which compaction keeps. No map or line is empty.
+    /// Each partition's entries are in log order, which compaction preserves. No inner map or list is empty.
     groups: BTreeMap<GroupId, BTreeMap<OffsetKey, Vec<Entry>>>,
     producers: BTreeMap<ProducerId, Open>,
     count: usize,
@@ -30,13 +30,12 @@ pub(super) struct Entry {
 #[derive(Debug)]
 pub(super) struct Open {
     pub(super) epoch: ProducerEpoch,
-    /// Its coordinator has confirmed it to this core. One that was replayed may be the rest of a half-written end.
+    /// Its coordinator has confirmed it to this core. A replayed transaction may be left over from a half-written marker.
     pub(super) is_verified: bool,
     pub(super) keys: BTreeSet<OffsetKey>,
 }
 
 impl Pending {
-    /// Makes the entry what a stored record says.
     pub(super) fn replay(&mut self, key: PendingKey, value: Option<PendingOffset>) {
         match value {
             Some(value) => self.insert(key, value, false),
@@ -44,13 +43,13 @@ impl Pending {
         }
     }
 
-    /// Adds an offset of a verified transaction, and says so to the log.
+    /// Adds an offset of a verified transaction and writes its record.
     pub(super) fn store(&mut self, step: &mut Step<'_>, key: PendingKey, value: PendingOffset) {
         self.insert(key.clone(), value.clone(), true);
         step.record(Record::PendingOffset(key, Some(value)));
     }
 
-    /// Removes one offset, and says so to the log.
+    /// Removes one offset and writes its tombstone.
     pub(super) fn tombstone(&mut self, step: &mut Step<'_>, key: PendingKey) {
         self.remove(&key);
         step.record(Record::PendingOffset(key, None));

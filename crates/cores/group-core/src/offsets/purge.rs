@@ -1,8 +1,8 @@
-//! Offsets of deleted topics go with them.
+//! Removes the offsets of deleted topics.
 //!
-//! Metadata may be older here than where an offset was committed, so a topic that is not in it proves nothing: only one that was seen and is
-//! gone, or is another one under the same name, has been deleted. What is missed so (a topic deleted while nobody coordinates) is found
-//! by its identity when it is fetched, and expires.
+//! This node's metadata may be older than an offset, so a missing topic proves nothing. A topic counts as deleted only if it was seen
+//! before and is now missing or has another id. This misses a topic that was deleted while the partition had no coordinator. A fetch
+//! recognises its offsets by their topic id, and they expire in time.
 
 use thalweg_types::{GroupId, TopicId, TopicName};
 
@@ -11,7 +11,7 @@ use crate::record::OffsetKey;
 use crate::step::Step;
 
 impl Offsets {
-    /// Looks which topics have gone since the last time. Their pending offsets go at once, before a marker can commit them.
+    /// Finds the topics deleted since the last call. Their pending offsets are removed at once, before a marker can commit them.
     pub(crate) fn see_topics(&mut self, step: &mut Step<'_>) {
         self.pending.purge(step);
         for (name, used) in &mut self.topics {
@@ -27,11 +27,11 @@ impl Offsets {
         !self.doomed.is_empty()
     }
 
-    /// Removes offsets of deleted topics, some at a time: `offsets_max` at most, and looks at as many groups.
+    /// Removes offsets of deleted topics, group by group. Stops once the offsets removed and the groups visited reach `offsets_max`.
     pub(crate) fn purge(&mut self, step: &mut Step<'_>, offsets_max: usize) {
         let mut left = offsets_max;
         while let Some((topic, mut cursor)) = self.doomed.pop_first() {
-            // Whatever has the name now, since the last part perhaps: its offsets stay.
+            // The topic may have been created again, even since the last part. The new topic's offsets stay.
             let current = step.topics.topic(topic.as_str()).map(|facts| facts.id);
             while let Some(group) = self.group_after(cursor.as_ref()).cloned() {
                 let keys = self.doomed_keys(&group, &topic, current);

@@ -1,7 +1,7 @@
-//! TxnOffsetCommit and markers: offsets become pending, and then committed or nothing.
+//! TxnOffsetCommit and markers: offsets become pending, and are then committed or dropped.
 //!
-//! A marker may write more records than fit into one batch, and a coordinator may fail between two batches. So each pending offset is removed
-//! only after its offset is written. The marker was not answered then: it comes again and finishes the rest.
+//! A marker may write more than one batch of records, and the coordinator may fail between two batches. So a pending offset is removed only
+//! after its committed offset is written. After such a failure the marker is unanswered, so it is sent again and finishes the rest.
 
 #[cfg(test)]
 mod tests;
@@ -40,7 +40,7 @@ impl Offsets {
         }
     }
 
-    /// The guard under which the transaction's coordinator must be asked first; `None` if its marker is certain to come here (X2).
+    /// The guard for verifying the transaction with its coordinator; `None` if its marker is already certain to arrive here (X2).
     pub(crate) fn guard_needed(
         &mut self,
         step: &Step<'_>,
@@ -75,7 +75,7 @@ impl Offsets {
         if self.pending.count() + new > step.config.pending_offsets_max {
             return commit.refused(ErrorCode::CoordinatorNotAvailable);
         }
-        // The coordinator has moved on without a marker here, so it has lost that transaction. This one's marker must not commit it.
+        // An earlier epoch got no marker here, so its coordinator has lost that transaction. Abort it, or the next marker would commit it.
         if own.is_none() {
             self.end(step, producer_id, TransactionResult::Abort);
         }
@@ -86,7 +86,7 @@ impl Offsets {
         answer
     }
 
-    /// Ends the producer's transaction if the marker is its own (X5). With nothing open, the marker was applied before, or no offset came.
+    /// Ends the producer's transaction if the marker belongs to it (X5). If none is open, the marker is a duplicate or no offset was sent.
     pub(crate) fn write_marker(
         &mut self,
         step: &mut Step<'_>,
@@ -126,7 +126,7 @@ impl Offsets {
         }
     }
 
-    /// Commits one pending offset. Those that other producers sent before it can never count any more.
+    /// Commits one pending offset, and drops those that other producers sent before it.
     fn take_effect(&mut self, step: &mut Step<'_>, producer_id: ProducerId, key: OffsetKey) {
         let mut line = self.pending.line(&key).iter().enumerate();
         let Some((position, entry)) = line.find(|(_, entry)| entry.producer_id == producer_id)

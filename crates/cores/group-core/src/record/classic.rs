@@ -13,16 +13,16 @@ use super::key::Kind;
 const VERSION: i16 = 3;
 const VERSION_MAX: i16 = 4;
 
-/// A generation of a group: who is in it, and who was assigned what.
+/// One generation of a group: its members and their assignments.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupMetadata {
     /// Empty: a group that only commits offsets.
     pub protocol_type: Arc<str>,
     pub generation: GenerationId,
-    /// `None`: nobody is in the group.
+    /// `None` if the group is empty.
     pub protocol: Option<Arc<str>>,
     pub leader: Option<MemberId>,
-    /// When the group came into its state; since when it is empty, if it is.
+    /// The time of the group's last state change.
     pub state_since: Timestamp,
     pub members: Vec<ClassicMember>,
 }
@@ -35,9 +35,8 @@ pub struct ClassicMember {
     pub client_host: Arc<str>,
     pub rebalance_timeout_ms: i32,
     pub session_timeout_ms: i32,
-    /// What the member told the leader in the chosen protocol.
+    /// The member's metadata for the chosen protocol.
     pub subscription: Bytes,
-    /// What the leader gave the member.
     pub assignment: Bytes,
 }
 
@@ -73,7 +72,7 @@ impl GroupMetadata {
 }
 
 impl ClassicMember {
-    /// Three texts, two byte fields, one number, in any version.
+    /// A lower bound for every version: three strings, two byte fields and one number.
     const BYTES_MIN: usize = 9;
 
     fn encode(&self, writer: &mut Writer) {

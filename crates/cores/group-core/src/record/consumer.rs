@@ -20,11 +20,11 @@ const VERSION: i16 = 0;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ConsumerGroupMetadata {
     pub epoch: GroupEpoch,
-    /// Of all topics that the group subscribes to; 0 when there is none (KIP-1101).
+    /// The hash of all subscribed topics; 0 if there are none (KIP-1101).
     pub metadata_hash: i64,
 }
 
-/// A topic as the group last saw it, in groups of versions before 4.1.
+/// A topic as the group last saw it. Written by Kafka before 4.1.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicMetadata {
     pub topic_id: TopicId,
@@ -34,7 +34,7 @@ pub struct TopicMetadata {
     pub racks: Vec<(PartitionIndex, Vec<Arc<str>>)>,
 }
 
-/// A member and what it wants.
+/// A member and its subscription.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberMetadata {
     pub instance: Option<InstanceId>,
@@ -49,19 +49,19 @@ pub struct MemberMetadata {
     pub classic: Option<ClassicMemberMetadata>,
 }
 
-/// What a member that speaks the classic protocol said when it joined.
+/// The fields of a classic member's JoinGroup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClassicMemberMetadata {
     pub session_timeout_ms: i32,
-    /// Names with metadata, its favourite first.
+    /// Names with metadata, in order of preference.
     pub protocols: Vec<(Arc<str>, Bytes)>,
 }
 
-/// What a member has, and how far it is on its way to its target.
+/// A member's partitions, and its progress towards its target.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CurrentAssignment {
     pub epoch: MemberEpoch,
-    /// The epoch before: a member whose answer was lost repeats with it.
+    /// A member whose answer was lost retries with this epoch.
     pub previous_epoch: MemberEpoch,
     /// Kafka's number of the member's state.
     pub state: i8,
@@ -73,7 +73,7 @@ pub struct CurrentAssignment {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RegularExpression {
     pub topics: Vec<TopicName>,
-    /// Of the metadata it was resolved on.
+    /// The version of the metadata that it was resolved against. Thalweg writes 0.
     pub version: i64,
     pub resolved_at: Timestamp,
 }
@@ -185,7 +185,7 @@ impl MemberMetadata {
 }
 
 impl ClassicMemberMetadata {
-    /// As a nullable structure: a byte that says that it is there, then its fields.
+    /// A nullable structure: a presence byte, then the fields.
     fn encode(&self) -> Bytes {
         Writer::field(|writer| {
             writer.i8(1);

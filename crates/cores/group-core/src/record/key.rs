@@ -1,4 +1,4 @@
-//! Keys: a kind, and whom the entry is about.
+//! Record keys: a kind, then the ids of the entry.
 
 use std::sync::Arc;
 
@@ -27,7 +27,6 @@ pub(super) enum Kind {
     PendingOffset = i16::from_be_bytes(*b"tp"),
 }
 
-/// Whose offset it is.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OffsetKey {
     pub group: GroupId,
@@ -69,13 +68,13 @@ impl Kind {
         Self::ALL.into_iter().find(|kind| *kind as i16 == code)
     }
 
-    /// Of a value in a version that is not known.
+    /// The error for a value with an unknown version.
     pub(super) fn unsupported(self, version: i16) -> DecodeError {
         DecodeError::UnsupportedVersion { kind: self as i16, version }
     }
 }
 
-/// Key of what a group has once.
+/// The key of a record that exists once for each group.
 pub(super) fn group(kind: Kind, group: &GroupId) -> Bytes {
     let mut writer = Writer::new(kind as i16);
     writer.text(group.as_str());

@@ -10,20 +10,20 @@ use thalweg_types::{LeaderEpoch, Offset, Timestamp, TopicId};
 use super::DecodeError;
 use super::key::Kind;
 
-/// Version with an expiry of its own, and the one that is written otherwise.
+/// The only version that has an expiry time. Offsets without one are written in `VERSION`.
 const VERSION_WITH_EXPIRY: i16 = 1;
 const VERSION: i16 = 4;
 
 /// An offset that a group has committed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommittedOffset {
-    /// The next to read.
+    /// The next offset to read.
     pub offset: Offset,
-    /// Of the last record read, or [`LeaderEpoch::NONE`].
+    /// The epoch of the last record read, or [`LeaderEpoch::NONE`].
     pub leader_epoch: LeaderEpoch,
     pub metadata: Arc<str>,
     pub committed_at: Timestamp,
-    /// Only when the client asked for one, as old versions can; it excludes the two fields that a stored value has since.
+    /// Set only if the client asked for it, as old versions can. Such a value is stored without `leader_epoch` and `topic_id`.
     pub expires_at: Option<Timestamp>,
     /// [`TopicId::ZERO`] when not known.
     pub topic_id: TopicId,
