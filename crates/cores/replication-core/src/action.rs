@@ -1,4 +1,4 @@
-//! What follows from an input, as values.
+//! The actions that a replica asks its driver to execute.
 
 use thalweg_log_core::EpochEnd;
 use thalweg_log_core::compaction::Adoption;
@@ -6,44 +6,44 @@ use thalweg_types::{ErrorCode, LeaderEpoch, NodeId, Offset, Outcome};
 
 use crate::message::{Fitness, Handshake, Proposal};
 
-/// Something to be done, in order, before the next input.
+/// The driver executes actions in order, before the next input.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Action {
     // As the leader.
     /// Make the epoch's start part of the log, before anything is appended in it. Store the log's
     /// [rebased](thalweg_log_core::compaction::Marks::rebased) marks first, if it has any.
     BeginEpoch(LeaderEpoch),
-    /// Everything below is committed: tell the log, answer who waits up to here, let readers look.
+    /// Everything below this offset is committed. Update the log, answer the producers that wait up to here, and wake readers.
     Commit(Offset),
-    /// Nobody who waits for the high watermark will be answered with success.
+    /// Fail all producers that wait for the high watermark.
     FailWaiting(AckFailure),
-    /// Send it to the controller; its fate is always reported back.
+    /// Send the proposal to the controller. Always report its outcome.
     Propose(Proposal),
 
     // As a follower.
     /// Send it to the leader.
     Handshake { leader: NodeId, handshake: Handshake },
-    /// Cut the log, flush the cut and the epoch index, then report it. `unclean` allows the cut to go below the high watermark.
+    /// Truncate the log, flush it and the epoch index, then report the cut. `unclean` allows truncating below the high watermark.
     Truncate { to: Offset, unclean: bool },
-    /// Drop every record and begin an empty log there, then report it.
+    /// Drop all records and begin an empty log at `at`, then report it like a cut.
     Restart { at: Offset },
-    /// Store the leader's marks durably, after a restart if it says so. Then report it like a cut.
+    /// Store the leader's marks durably, after restarting the log if the adoption asks for that. Then report it like a cut.
     Adopt(Adoption),
-    /// Everything below is committed, and in the local log.
+    /// Everything below this offset is committed and in the local log.
     FollowHighWatermark(Offset),
-    /// The leader's log starts here; not above the local high watermark. Asked again until [`handle_log_start`] says that it is done.
+    /// Move the log start towards the leader's, never above the local high watermark. Repeated until [`handle_log_start`] confirms it.
     ///
     /// [`handle_log_start`]: crate::Replica::handle_log_start
     MoveLogStart(Offset),
     /// Stop, raise an alarm, report it to the controller.
     Halt(Halt),
 
-    // As either.
-    /// The controller wants a replica to lead, or keeps one in sync, whose data may be incomplete: report it.
+    // In either role.
+    /// Report to the controller that this replica's data may be incomplete, so it must not lead or stay in sync.
     ReportUnfit(Fitness),
 }
 
-/// Why producers who wait are not told success. What was appended stays in the log and may yet be committed.
+/// Why waiting producers get an error. Their records stay in the log and may still be committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum AckFailure {
     #[error("this broker stopped leading the partition before the records were committed")]
@@ -57,9 +57,9 @@ pub enum AckFailure {
 pub struct Halt {
     pub leader: NodeId,
     pub leader_epoch: LeaderEpoch,
-    /// Where the leader says the histories part; `None` when it has nothing in common.
+    /// Where the leader says that the logs diverge; `None` if they have nothing in common.
     pub diverging: Option<EpochEnd>,
-    /// Where the cut would have been.
+    /// The offset that the log would have been truncated to.
     pub cut: Offset,
     pub high_watermark: Offset,
 }
@@ -72,7 +72,6 @@ impl AckFailure {
         }
     }
 
-    /// Always unknown.
     pub fn outcome(self) -> Outcome {
         Outcome::Unknown
     }

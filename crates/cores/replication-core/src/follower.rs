@@ -22,7 +22,7 @@ use crate::log_ends::{LogEnds, LogView};
 use crate::message::{Answer, Fitness, Handshake, Report, Verdict};
 use crate::partition::{Identity, Partition, Timing};
 
-/// Begins with the epoch and ends with it.
+/// A follower's state. It lives for one leader epoch.
 #[derive(Debug, Clone, Hash)]
 pub struct Follower {
     me: Identity,
@@ -33,38 +33,39 @@ pub struct Follower {
     /// From the registration.
     unclean_epoch: Option<LeaderEpoch>,
     ends: LogEnds,
-    /// Where the log begins, durably. It may not have been moved yet to where `ends` has it.
+    /// The durable log start. It may lag behind the one in `ends`.
     flushed_start: Offset,
-    /// When the log start is to be moved again, unless that is done by then.
+    /// When to repeat [`Action::MoveLogStart`] if it has not been confirmed.
     move_again_at: Option<Moment>,
-    /// Of the last batch.
+    /// The epoch of the last batch.
     last_epoch: LeaderEpoch,
-    /// As of the last look. The own cleaner may have raised them since, but not beyond the log end, which is all that a leader checks.
+    /// The log's marks when last read. The local cleaner may have raised them since, but not beyond the log end, which is all that a leader
+    /// checks.
     marks: Marks,
     state: State,
-    /// Numbers handshakes.
+    /// The number of the latest handshake.
     attempts: u32,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum State {
-    /// A handshake is to be sent, not before this.
+    /// Waiting to send a handshake.
     Connecting {
         not_before: Moment,
     },
-    /// The answer to the latest attempt is awaited, not longer than this.
+    /// Waiting for the answer to the latest handshake.
     Asked {
         until: Moment,
         told: Progress,
     },
-    /// The log is being cut or begun anew.
+    /// The log is being truncated or restarted, or is adopting marks.
     Cutting,
     Following(Following),
     /// Until another leader epoch.
     Halted(Halt),
 }
 
-/// What the leader is to know of the log.
+/// The state of the log that is reported to the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Progress {
     log_start: Offset,
@@ -77,12 +78,12 @@ struct Progress {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Following {
     session: u32,
-    /// The leader's, as last heard.
+    /// The leader's positions, as last received.
     leader_high_watermark: Offset,
     leader_log_start: Offset,
-    /// The last report taken; the handshake counts as the first.
+    /// The last report taken. The handshake counts as the first.
     reported: Progress,
-    /// Epoch of the last batch accepted, appended or not yet.
+    /// The epoch of the last accepted batch, which may not be appended yet.
     accepted_epoch: LeaderEpoch,
 }
 
@@ -114,7 +115,7 @@ impl Follower {
 
     // ---- Inputs ----
 
-    /// A newer registration of the same epoch.
+    /// Applies a newer registration of the same leader epoch.
     pub(crate) fn take_over(&mut self, partition: &Partition) {
         self.unclean_epoch = partition.unclean_epoch;
     }
@@ -160,7 +161,7 @@ impl Follower {
         actions.push_back(Action::Handshake { leader: self.leader, handshake });
     }
 
-    /// An answer to anything but the latest attempt says nothing about the log as it is now.
+    /// Ignores answers to earlier attempts, because the log may have changed since.
     pub(crate) fn handle_answer(
         &mut self,
         answer: &Answer,
@@ -180,13 +181,13 @@ impl Follower {
         }
         match answer.verdict {
             Verdict::Accepted { session, high_watermark, log_start } => {
-                // The first batch of a log follows on none, whatever was deleted before it.
+                // The first batch of an empty log may have any epoch, whatever was deleted before it.
                 let is_empty = log.ends.log_start == log.ends.log_end;
                 self.state = State::Following(Following {
                     session,
                     leader_high_watermark: high_watermark,
                     leader_log_start: log_start,
-                    // What was flushed since the handshake is still to be reported.
+                    // Progress since the handshake still has to be reported.
                     reported: told,
                     accepted_epoch: if is_empty { LeaderEpoch::NONE } else { self.last_epoch },
                 });
@@ -210,14 +211,14 @@ impl Follower {
         }
     }
 
-    /// What the log's owner appended or flushed.
+    /// The local log was appended to or flushed.
     pub(crate) fn handle_local(
         &mut self,
         log: LogView<'_>,
         now: Moment,
         actions: &mut VecDeque<Action>,
     ) {
-        // Until the log has done what it was told, what it was told counts.
+        // The log may not have executed the latest actions yet. Keep the positions that they ask for.
         let told = self.ends;
         self.ends = log.ends;
         self.ends.high_watermark = told.high_watermark.max(log.ends.high_watermark);
@@ -226,7 +227,7 @@ impl Follower {
         self.follow_ends(now, actions);
     }
 
-    /// The log begins there, durably.
+    /// The log start has durably moved to `log_start`.
     pub(crate) fn handle_log_start(&mut self, log_start: Offset) {
         self.flushed_start = self.flushed_start.max(log_start);
         if self.flushed_start >= self.ends.log_start {
@@ -234,7 +235,7 @@ impl Follower {
         }
     }
 
-    /// The log was cut or begun anew, and that is durable.
+    /// The log was durably truncated or restarted, or has adopted marks.
     pub(crate) fn handle_cut(
         &mut self,
         log: LogView<'_>,
@@ -266,7 +267,7 @@ impl Follower {
         }
     }
 
-    /// The progress that the leader does not know of yet, as a report to be sent now.
+    /// A report to send now, if there is progress that the leader does not know of.
     pub(crate) fn take_report(&mut self) -> Option<Report> {
         let news = self.progress();
         let State::Following(following) = &mut self.state else { return None };
@@ -319,7 +320,7 @@ impl Follower {
         self.state = State::Connecting { not_before };
     }
 
-    /// Moves the high watermark and the log start after the leader's, as far as the own log goes.
+    /// Advances the high watermark and the log start towards the leader's, as far as the local log allows.
     fn follow_ends(&mut self, now: Moment, actions: &mut VecDeque<Action>) {
         let State::Following(following) = &self.state else { return };
         let high_watermark = following.leader_high_watermark.min(self.ends.log_end);
@@ -334,15 +335,15 @@ impl Follower {
         }
     }
 
-    /// A log that finds no room for the note of it cannot move now.
+    /// The move is repeated until confirmed, because a full disk may have no room to record it.
     fn move_log_start(&mut self, now: Moment, actions: &mut VecDeque<Action>) {
         self.move_again_at = Some(now.saturating_add_ms(self.timing.retry_ms));
         actions.push_back(Action::MoveLogStart(self.ends.log_start));
     }
 }
 
-/// Epoch of the log's last batch. The newest entry of the index may be of a leader that wrote nothing. Where every batch was deleted, the
-/// index has the epoch at the log end, where the log goes on.
+/// The epoch of the log's last batch. The index's newest entry may belong to a leader that wrote nothing, so it is not used. If all batches
+/// were deleted, this is the epoch at the log end.
 fn last_epoch(log: LogView<'_>) -> LeaderEpoch {
     let LogEnds { log_start, log_end, .. } = log.ends;
     if log_end == Offset::ZERO {

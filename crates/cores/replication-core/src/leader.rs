@@ -1,8 +1,8 @@
 //! The leader of one partition, for one epoch.
 //!
-//! It knows of each follower how far it got in this epoch and in its present session ([`progress`]), goes by the in-sync replicas
-//! ([`isr`]) and by what counts as durable ([`durable`]), and after every input does the same two things: move the high watermark as far
-//! as it may ([`high_watermark`]) and propose what should change ([`membership`]). It never cuts its log.
+//! The leader tracks each follower's progress in this epoch and in the follower's current session ([`progress`]). It also tracks the
+//! in-sync replicas ([`isr`]) and what counts as durable ([`durable`]). After an input it advances the high watermark ([`high_watermark`])
+//! and proposes changes of the in-sync replicas ([`membership`]). It never truncates its log.
 
 mod admission;
 mod durable;
@@ -32,7 +32,7 @@ use crate::log_ends::LogEnds;
 use crate::message::PushCursor;
 use crate::partition::{Identity, Partition, Peer, Timing};
 
-/// Begins with the epoch and ends with it; see the module for where its rules are.
+/// A leader's state. It lives for one leader epoch.
 #[derive(Debug, Clone, Hash)]
 pub struct Leader {
     me: Identity,
@@ -45,16 +45,16 @@ pub struct Leader {
     partition: Partition,
     isr: Isr,
     followers: Vec<Follower>,
-    /// Numbers accepted handshakes.
+    /// The number of the latest accepted handshake.
     sessions: u32,
     lease: Lease,
     is_stopping: bool,
 }
 
 impl Leader {
-    /// Begins `partition.leader_epoch` at the log's end. Nothing of what followers had before counts: joiners' progress was measured
-    /// against another history. The high watermark begins at most at the own durable end: above it only a leader of an unclean election
-    /// can have heard of any.
+    /// Begins `partition.leader_epoch` at the log end. Followers' earlier progress is discarded, because it was measured against another
+    /// history. The high watermark starts no higher than the local durable end; only a leader from an unclean election can know of a higher
+    /// one.
     pub(crate) fn begin(
         me: Identity,
         timing: Timing,
@@ -85,7 +85,7 @@ impl Leader {
 
     // ---- Inputs ----
 
-    /// What the log's owner appended or flushed.
+    /// The local log was appended to or flushed.
     pub(crate) fn handle_local(
         &mut self,
         ends: LogEnds,
@@ -107,7 +107,7 @@ impl Leader {
         self.propose_changes(now, actions);
     }
 
-    /// Who had everything until now is behind only from now on, however long ago its last report was.
+    /// A follower that was caught up before this append starts lagging now, however old its last report is.
     fn note_caught_up(&mut self, log_end: Offset, now: Moment) {
         let (before, durable) = (self.ends.log_end, self.durable);
         for heard in self.followers.iter_mut().filter_map(Follower::heard_mut) {
@@ -117,7 +117,8 @@ impl Leader {
         }
     }
 
-    /// A registration of this epoch, from the metadata (with `peers`) or as the answer to a proposal. Older ones change nothing.
+    /// Applies a registration of this epoch, from the metadata (with `peers`) or from a proposal's answer. An older registration is
+    /// ignored.
     pub(crate) fn take_over(
         &mut self,
         partition: &Partition,
@@ -144,7 +145,7 @@ impl Leader {
         self.propose_changes(now, actions);
     }
 
-    /// Brings the followers in line with the registration and with who is registered.
+    /// Updates the followers from the assigned replicas and their brokers' registrations.
     fn update_followers(&mut self, peers: &[Peer], now: Moment) {
         let replicas = &self.partition.replicas;
         self.followers.retain(|follower| replicas.contains(&follower.node));
@@ -157,7 +158,7 @@ impl Leader {
         }
     }
 
-    /// The stream of the session is gone. What the follower had, it still has.
+    /// The session's stream has closed. The follower's progress still counts.
     pub(crate) fn handle_disconnected(&mut self, node: NodeId, session: u32) {
         let follower = self.followers.iter_mut().find(|follower| follower.node == node);
         if let Some(heard) = follower.and_then(Follower::heard_mut)
@@ -171,7 +172,7 @@ impl Leader {
         self.lease = lease;
     }
 
-    /// Nothing is appended any more; who waits goes on waiting until the leadership is moved away.
+    /// Refuses further appends. Waiting producers keep waiting until the leadership moves.
     pub(crate) fn handle_shutdown(&mut self) {
         self.is_stopping = true;
     }
@@ -208,12 +209,13 @@ impl Leader {
         })
     }
 
-    /// Followers that may have something to be sent, in the order of the assignment.
+    /// All followers, in the order of the assignment.
     pub(crate) fn followers(&self) -> impl Iterator<Item = NodeId> {
         self.followers.iter().map(|follower| follower.node)
     }
 
-    /// The cursor's push was sent with batches up to `end`. One of an earlier epoch says nothing: sessions are numbered anew in each.
+    /// The cursor's push was sent with batches up to `end`. A cursor of an earlier epoch is ignored, because session numbers restart in
+    /// each epoch.
     pub(crate) fn pushed(&mut self, node: NodeId, cursor: &PushCursor, end: Offset) {
         if cursor.leader_epoch != self.epoch {
             return;
@@ -239,7 +241,7 @@ impl Leader {
         self.ends.high_watermark
     }
 
-    /// Kafka's low watermark: no replica that lives, or is in sync, has records below it. [`Offset::NONE`] while one of them was not heard of.
+    /// Kafka's low watermark: the lowest log start of all live or in-sync replicas. [`Offset::NONE`] while one of them has not reported.
     pub fn low_watermark(&self) -> Offset {
         let counts = |follower: &&Follower| {
             follower.peer.is_some_and(|peer| peer.live) || self.isr.is_in_maximal(follower.node)
@@ -261,12 +263,12 @@ impl Leader {
         self.followers.iter().filter(counts).map(log_end).fold(self.ends.log_end, Offset::min)
     }
 
-    /// The registration it goes by.
+    /// The registration that this leader uses.
     pub fn partition(&self) -> &Partition {
         &self.partition
     }
 
-    /// In-sync followers that are connected, and where their logs end, as they have said in this epoch.
+    /// The connected in-sync followers, each with the log end that it has reported in this epoch.
     pub fn in_sync_ends(&self) -> impl Iterator<Item = (NodeId, Offset)> {
         let in_sync = |node: &NodeId| self.partition.isr.contains(node);
         self.followers.iter().filter(move |follower| in_sync(&follower.node)).filter_map(
@@ -277,7 +279,7 @@ impl Leader {
         )
     }
 
-    /// Everyone for whom the high watermark waits.
+    /// All replicas that the high watermark waits for: the committed in-sync replicas and the proposed ones.
     pub fn maximal_isr(&self) -> impl Iterator<Item = NodeId> {
         self.isr.maximal()
     }

@@ -1,36 +1,34 @@
-//! R11: how long a broker may believe that the controller still counts it as alive.
+//! R11: how long a broker may assume that the controller still considers it alive.
 //!
-//! A leader that cannot reach the controller may have been replaced. It cannot commit anything, but it could acknowledge `acks=1` and
-//! answer readers with what is no longer true. So it stops on its own, and does so before the controller gives up on it. This bounds
-//! staleness; no rule of safety depends on it.
+//! A leader that cannot reach the controller may have been replaced. It cannot commit anything, but it could acknowledge `acks=1` and serve
+//! stale reads. So it fences itself before the controller fences it. This bounds staleness; no safety rule depends on it.
 //!
 //! ```text
 //!  heartbeat sent ── sure ──► in doubt ─────────────────────────────────────────────► ended
-//!                    3/4 of the time to come back                   3/4 of the session timeout
+//!                    3/4 of the reconnect wait                      3/4 of the session timeout
 //! ```
 //!
-//! The controller gives up sooner on a broker that seems to have died, because the stream by which it holds its session has ended, and
-//! perhaps only the controller sees that end. So a heartbeat makes sure of nothing for longer than the time that the controller then waits
-//! for a broker to come back. After it the broker says nothing that a successor could have made untrue, but goes on with what is
-//! committed: most often it is the controller that has died, and nobody is replaced until there is another one.
+//! The controller fences a broker sooner if the broker's session stream closes and it does not reconnect in time. The broker may not see
+//! the stream close. So a heartbeat gives certainty only for that reconnect wait. After it the broker gives no answer that a new leader
+//! could have made wrong, but keeps serving committed records. Usually it is the controller that has failed, and no leader is replaced
+//! until there is a new controller.
 //!
-//! A broker that sees the end of its stream as well, and hears nothing of any controller, gives up then.
+//! If the broker also sees its stream close and reaches no controller, its lease ends after 3/4 of the reconnect wait.
 
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::Moment;
 
-/// Part of the times the controller waits after which a broker without contact draws its conclusions, in percent: the rest is for
-/// clocks that do not run alike.
+/// The share of the controller's timeouts that a broker relies on, in percent. The rest allows for clock drift.
 const TRUSTED_PERCENT: u64 = 75;
 
-/// What a broker may take for granted.
+/// The state of a broker's lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Lease {
-    /// The controller takes it for alive: what it leads, nobody else was given for want of a sign of life.
+    /// The controller considers it alive, and has moved none of its leaderships for lack of heartbeats.
     Sure,
-    /// It may have been replaced. What is committed is, whoever leads; nothing else is certain.
+    /// It may have been replaced. Only committed records are certain.
     InDoubt,
-    /// It was replaced, most likely: clients are better served by others.
+    /// It has most likely been replaced. Clients should use other brokers.
     Ended,
 }
 
@@ -41,7 +39,7 @@ pub struct ControllerLease {
     sure_ms: u64,
     /// When the last heartbeat that succeeded was sent; `None` before the first.
     confirmed_at: Option<Moment>,
-    /// When contact broke off, if it has not been made again.
+    /// When contact was lost; `None` once it is restored.
     doubted_at: Option<Moment>,
 }
 
@@ -53,15 +51,15 @@ impl ControllerLease {
         Self { trusted_ms, sure_ms, confirmed_at: None, doubted_at: None }
     }
 
-    /// A heartbeat sent at `sent_at` was answered with success. The moment of sending counts: the controller's own clock started after it.
+    /// A heartbeat sent at `sent_at` succeeded. The lease counts from the sending, because the controller's timer started later.
     pub fn confirm(&mut self, sent_at: Moment) {
         self.confirmed_at = self.confirmed_at.max(Some(sent_at));
-        // One that was under way when contact broke off says nothing about the time since.
+        // A heartbeat sent before contact was lost proves nothing about the time since.
         self.doubted_at = self.doubted_at.filter(|at| *at > sent_at);
     }
 
-    /// Contact broke off at `at`: what held the session has ended, and no controller tells anything. The first time counts, and nothing
-    /// before a heartbeat that succeeded.
+    /// Contact was lost at `at`: the session stream has closed, and no controller responds. Only the first loss counts. A loss before the
+    /// last successful heartbeat is ignored.
     pub fn doubt(&mut self, at: Moment) {
         if self.confirmed_at.is_none_or(|confirmed_at| confirmed_at < at) {
             self.doubted_at.get_or_insert(at);
@@ -89,7 +87,7 @@ impl ControllerLease {
         self.deadline().map(|end| end.min(until))
     }
 
-    /// When it ends unless it is confirmed again.
+    /// When the lease ends unless it is confirmed again.
     pub fn deadline(&self) -> Option<Moment> {
         let ends_at = self.confirmed_at?.saturating_add_ms(self.trusted_ms);
         let doubted = self.doubted_at.map(|at| at.saturating_add_ms(self.sure_ms));

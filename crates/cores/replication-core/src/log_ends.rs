@@ -4,18 +4,18 @@ use thalweg_log_core::compaction::Marks;
 use thalweg_log_core::{EpochIndex, LogOffsets, PartitionLog};
 use thalweg_types::Offset;
 
-/// Where the local log stands. All are exclusive ends; `log_start <= high_watermark <= log_end` and `flushed_end <= log_end`.
+/// The positions of the local log. All are exclusive ends; `log_start <= high_watermark <= log_end` and `flushed_end <= log_end`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct LogEnds {
     pub log_start: Offset,
     pub high_watermark: Offset,
-    /// Everything below is covered by a successful flush here, whatever the topic's durability asks for.
+    /// Everything below this offset is flushed here, whatever the topic's durability.
     pub flushed_end: Offset,
     /// Offset the next appended record will get.
     pub log_end: Offset,
 }
 
-/// A look at the local log.
+/// A read-only view of the local log.
 #[derive(Debug, Clone, Copy, Hash)]
 pub struct LogView<'a> {
     pub ends: LogEnds,
@@ -26,7 +26,7 @@ pub struct LogView<'a> {
 }
 
 impl<'a> LogView<'a> {
-    /// Of a log that was never compacted.
+    /// A view of a log that was never compacted.
     pub fn new(ends: LogEnds, epochs: &'a EpochIndex) -> Self {
         Self { ends, epochs, marks: Marks::NONE }
     }

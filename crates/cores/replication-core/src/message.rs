@@ -1,4 +1,4 @@
-//! What replicas say to each other and to the controller.
+//! The messages between replicas, and between a leader and the controller.
 
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_log_core::EpochEnd;
@@ -10,7 +10,7 @@ use crate::partition::Partition;
 
 // ---- Follower to leader ----
 
-/// A follower asks to be pushed to from the end of its log (R1).
+/// A follower asks the leader to push batches from the follower's log end (R1).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Handshake {
     pub node: NodeId,
@@ -25,17 +25,17 @@ pub struct Handshake {
     pub fitness: Fitness,
     /// `None` from release 0.1.0, which cannot adopt marks. No tombstone is erased while such a broker can join the cluster.
     pub marks: Option<Marks>,
-    /// Of the follower's own counting; the answer repeats it.
+    /// The follower's number for this handshake. The answer repeats it.
     pub attempt: u32,
 }
 
 /// Progress of a follower whose handshake was accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Report {
-    /// From the acceptance.
+    /// From [`Verdict::Accepted`].
     pub session: u32,
     pub leader_epoch: LeaderEpoch,
-    /// Flushed, as the end is.
+    /// The durable log start.
     pub log_start: Offset,
     pub log_end: Offset,
     pub flushed_end: Offset,
@@ -49,7 +49,7 @@ pub enum Fitness {
     Fit,
     /// Damage was found below what was flushed.
     Suspect,
-    /// Its leader wanted it to cut what it knows to be committed.
+    /// Its leader asked it to truncate records that it knows to be committed.
     HaltedDiverged,
 }
 
@@ -72,21 +72,21 @@ pub enum Verdict {
         high_watermark: Offset,
         log_start: Offset,
     },
-    /// The histories part here: cut and ask again (R2).
+    /// The logs diverge here. Truncate and repeat the handshake (R2).
     Diverging {
         end: EpochEnd,
         log_start: Offset,
     },
-    /// Nothing the follower has is of use: begin an empty log at the leader's log start.
+    /// None of the follower's records is usable. Begin an empty log at the leader's log start.
     OutOfRange {
         log_start: Offset,
     },
-    /// The histories agree, but compaction requires this of the follower before it asks again (K4, K7).
+    /// The logs agree, but the follower must adopt the leader's compaction marks and repeat the handshake (K4, K7).
     Compacted(Adoption),
     Refused(HandshakeRefusal),
 }
 
-/// What a leader sends along with, or without, batches.
+/// The leader's positions, with any number of batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Push<'a> {
     pub session: u32,
@@ -101,27 +101,27 @@ pub struct Push<'a> {
     pub log_end: Offset,
 }
 
-/// One batch as its checked header says.
+/// One batch, as described by its validated header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct BatchSpan {
     pub base_offset: Offset,
-    /// After its last record.
+    /// The offset after its last record.
     pub end_offset: Offset,
     pub leader_epoch: LeaderEpoch,
     pub size_bytes: usize,
 }
 
-/// What there is to send to one follower.
+/// The next push for one follower.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct PushCursor {
     pub session: u32,
     pub leader_epoch: LeaderEpoch,
-    /// Batches from here; none when this is the log end.
+    /// The first offset to send. If it equals `log_end`, the push has no batches.
     pub from: Offset,
     pub log_end: Offset,
     pub high_watermark: Offset,
     pub log_start: Offset,
-    /// The leader's when it accepted the follower.
+    /// The leader's marks at the follower's handshake.
     pub marks: Marks,
     /// Only the high watermark is new, and only the follower's readers wait for it: if this leader fails, enough in-sync replicas remain
     /// to commit the same records again (R3).
@@ -141,15 +141,15 @@ impl PushCursor {
 /// AlterPartition: the in-sync replicas as the leader wants them (R5, R6).
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Proposal {
-    /// Of the leader's own counting within its epoch; the outcome names it.
+    /// The leader's number for this proposal within its epoch. The outcome repeats it.
     pub attempt: u32,
     pub leader: NodeId,
     /// The leader's session.
     pub broker_epoch: BrokerEpoch,
     pub leader_epoch: LeaderEpoch,
-    /// What the registration must still have.
+    /// The proposal applies only if the registration still has this epoch.
     pub partition_epoch: PartitionEpoch,
-    /// Each with the session in which it was heard of.
+    /// Each replica with the broker epoch that the leader knows for it.
     pub isr: Vec<(NodeId, BrokerEpoch)>,
     /// The leader has not recovered from an unclean election.
     pub recovering: bool,
@@ -159,10 +159,10 @@ pub struct Proposal {
     pub proven: Vec<NodeId>,
 }
 
-/// What became of a proposal (R8).
+/// The outcome of a proposal (R8).
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum AlterOutcome {
-    /// Committed. The registration as it is now, whole: the minimum must not be taken from anywhere else.
+    /// Committed, with the whole new registration. The leader must take `min_isr` from here and nowhere else.
     Committed(Partition),
     /// The controller answered with an error.
     Refused(ErrorCode),

@@ -1,4 +1,4 @@
-//! What the metadata says of a partition and its replicas, as far as replication goes by it.
+//! The metadata of a partition and its replicas that replication needs.
 
 use thalweg_types::{
     BrokerEpoch, DirId, Durability, LeaderEpoch, LogIndex, NodeId, PartitionEpoch,
@@ -14,7 +14,7 @@ pub struct Partition {
     pub replicas: Vec<NodeId>,
     /// Committed in-sync replicas.
     pub isr: Vec<NodeId>,
-    /// Effective `min.insync.replicas`; never worked out here.
+    /// The effective `min.insync.replicas`. This crate never computes it.
     pub min_isr: u32,
     pub durability: Durability,
     /// R19: replicas not yet known to have flushed up to the high watermark since durability became `fsync`.
@@ -39,33 +39,33 @@ pub struct Peer {
 /// The metadata as of one position.
 #[derive(Debug, Clone, Copy, Hash)]
 pub struct Metadata<'a> {
-    /// Last entry of the metadata log that is in it.
+    /// The last entry of the metadata log that it includes.
     pub applied: LogIndex,
     pub partition: &'a Partition,
-    /// The assigned replicas that are registered, this one included or not.
+    /// The assigned replicas that are registered. This replica may be left out.
     pub peers: &'a [Peer],
 }
 
-/// Who this replica is.
+/// This replica's identity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Identity {
     pub node: NodeId,
-    /// This uptime session.
+    /// The broker's current session.
     pub broker_epoch: BrokerEpoch,
     pub dir_id: DirId,
 }
 
-/// How long to wait for others.
+/// The timeouts of replication.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Timing {
     /// `replica.lag.time.max.ms`: an in-sync replica that has not reached the leader's log end for this long is proposed for removal.
     pub lag_ms_max: u64,
-    /// Until something that failed, or was not answered, is tried again.
+    /// The backoff before a failed or unanswered request is retried.
     pub retry_ms: u64,
 }
 
 impl Timing {
-    /// Kafka's default lag, and a retry that a controller fail-over does not have to wait for.
+    /// Kafka's default lag, and a backoff short enough not to prolong a controller failover.
     pub const DEFAULT: Self = Self { lag_ms_max: 30_000, retry_ms: 100 };
 }
 

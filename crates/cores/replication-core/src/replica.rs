@@ -1,4 +1,4 @@
-//! One broker's replica of one partition: the role machine.
+//! One broker's replica of one partition, and its changes of role.
 
 use std::collections::VecDeque;
 
@@ -13,25 +13,24 @@ use crate::log_ends::LogView;
 use crate::message::{AlterOutcome, Answer, Fitness, Handshake, Push, PushCursor, Report, Verdict};
 use crate::partition::{Identity, Metadata, Partition, Timing};
 
-/// A replica and its role. See the crate's documentation for what the driver must keep.
+/// A replica and its role. The crate's documentation lists the driver's duties.
 #[derive(Debug, Clone, Hash)]
 pub struct Replica {
     me: Identity,
     timing: Timing,
     fitness: Fitness,
-    /// The epoch in which it last became suspect. That leader may still believe its earlier reports.
+    /// The epoch in which it last became suspect. That epoch's leader may still trust its earlier reports.
     suspect_since: LeaderEpoch,
     role: Role,
     lease: Lease,
     is_stopping: bool,
-    /// Handshakes sent by all followers this replica has been, so that no answer fits two of them.
+    /// Counts handshakes across all follower roles, so that no answer matches two of them.
     attempts: u32,
-    /// When to say again that the metadata wants a damaged replica to lead: a report may be lost, and nobody else knows of it.
+    /// When to repeat that this damaged replica cannot lead. A report may be lost, and only this replica knows of the damage.
     report_unfit_at: Option<Moment>,
     actions: VecDeque<Action>,
 }
 
-/// What the replica is to the partition.
 #[derive(Debug, Clone, Hash)]
 pub enum Role {
     /// Nobody leads, or nothing is known yet, or the metadata wants a damaged replica to lead.
@@ -44,7 +43,7 @@ pub enum Role {
 }
 
 impl Replica {
-    /// Of a log as recovery found it.
+    /// `fitness` is the result of the log's recovery.
     pub fn new(me: Identity, fitness: Fitness, timing: Timing) -> Self {
         let (epoch, partition_epoch) = (LeaderEpoch::NONE, PartitionEpoch::NONE);
         Self {
@@ -63,8 +62,8 @@ impl Replica {
 
     // ---- Inputs: metadata and machine ----
 
-    /// The metadata changed. Nothing is done before the broker's own registration is in it (R13.5), nor on what is older than what is
-    /// known. A new epoch is a new role, even for the same leader.
+    /// Applies new metadata. Ignores it if it is stale or does not yet contain this broker's registration (R13.5). A new leader epoch
+    /// starts a new role, even with the same leader.
     pub fn handle_metadata(&mut self, metadata: &Metadata<'_>, log: LogView<'_>, now: Moment) {
         let partition = metadata.partition;
         let is_registered =
@@ -143,7 +142,7 @@ impl Replica {
         now: Moment,
     ) -> Role {
         if self.fitness == Fitness::HaltedDiverged {
-            // The halt was against another leader; whether this one agrees, the handshake tells.
+            // The halt was under an earlier leader epoch. The handshake will show whether the logs still diverge.
             self.fitness = Fitness::Fit;
         }
         let followed = (leader, partition);
@@ -164,8 +163,9 @@ impl Replica {
         }
     }
 
-    /// [`Action::Truncate`], [`Action::Restart`] or [`Action::Adopt`] was executed and is durable. A new role begins with the log as it is, so no metadata may be
-    /// given while it is being cut; all other inputs may. Whoever has another role by the time has not to execute it, nor to report it.
+    /// [`Action::Truncate`], [`Action::Restart`] or [`Action::Adopt`] was executed and is durable. A new role starts from the log as it is,
+    /// so the driver must not pass metadata during a cut; other inputs are allowed. If the replica has changed role before the cut starts,
+    /// drop the action and do not report it.
     pub fn handle_cut(&mut self, log: LogView<'_>, now: Moment) {
         if let Role::Follower(follower) = &mut self.role {
             follower.handle_cut(log, now, &mut self.actions);
@@ -173,7 +173,7 @@ impl Replica {
         }
     }
 
-    /// Damage was found in the log, or has been repaired. A damaged leader resigns and asks to be replaced, until it is.
+    /// Damage was found in the log, or has been repaired. A damaged leader resigns, and repeats its report until it is replaced.
     pub fn handle_fitness(&mut self, fitness: Fitness) {
         if fitness == Fitness::Suspect && self.fitness != fitness {
             self.suspect_since = self.epoch();
@@ -187,7 +187,7 @@ impl Replica {
             Role::Leader(leader) if is_unfit => {
                 self.actions.push_back(Action::FailWaiting(AckFailure::LeadershipLost));
                 self.role = idle(leader.partition());
-                // At the next occasion; from then on now and again.
+                // Report again at the next deadline, and periodically after that.
                 self.report_unfit_at = Some(Moment(0));
             }
             Role::Follower(follower) => follower.set_fitness(fitness),
@@ -195,7 +195,7 @@ impl Replica {
         }
     }
 
-    /// What the broker's lease with the controller is worth now (R11).
+    /// The state of the broker's lease with the controller has changed (R11).
     pub fn handle_lease(&mut self, lease: Lease) {
         self.lease = lease;
         if let Role::Leader(leader) = &mut self.role {
@@ -203,7 +203,7 @@ impl Replica {
         }
     }
 
-    /// The broker wants to stop: nothing is appended any more (R12).
+    /// The broker is shutting down, so further appends are refused (R12).
     pub fn handle_shutdown(&mut self) {
         self.is_stopping = true;
         if let Role::Leader(leader) = &mut self.role {
@@ -270,7 +270,7 @@ impl Replica {
         }
     }
 
-    /// What became of [`Action::Propose`] with this attempt in this epoch.
+    /// The outcome of the [`Action::Propose`] with this epoch and attempt.
     pub fn handle_alter_outcome(
         &mut self,
         (epoch, attempt): (LeaderEpoch, u32),
@@ -297,8 +297,8 @@ impl Replica {
         }
     }
 
-    /// Checks what the leader pushed. When it is accepted, append the batches and report the local progress; when it is not, close the
-    /// stream it came on: unless that is another stream than the present one, the replica asks anew after a while.
+    /// Checks a push. If it is accepted, append the batches and report the local progress. If it is refused, close its stream. If that was
+    /// the current stream, the replica repeats its handshake after a backoff.
     pub fn handle_push(
         &mut self,
         push: &Push<'_>,
@@ -321,7 +321,7 @@ impl Replica {
         checked
     }
 
-    /// The log begins at `log_start`, and that is flushed: because of [`Action::MoveLogStart`], or of retention here.
+    /// The log start has durably moved, because of [`Action::MoveLogStart`] or local retention.
     pub fn handle_log_start(&mut self, log_start: Offset) {
         if let Role::Follower(follower) = &mut self.role {
             follower.handle_log_start(log_start);
@@ -363,18 +363,18 @@ impl Replica {
         }
     }
 
-    /// Whether readers may be answered as by the leader (R11).
+    /// Whether this replica may serve readers as the leader (R11).
     pub fn may_serve_readers(&self) -> bool {
         matches!(&self.role, Role::Leader(leader) if leader.may_serve_readers())
     }
 
-    /// Whether this replica surely leads (R11). If not, it acknowledges nothing before it is committed, and knows no current end.
+    /// Whether this replica certainly leads (R11). If not, it acknowledges only committed records and reports no end offset as current.
     pub fn surely_leads(&self) -> bool {
         matches!(&self.role, Role::Leader(leader) if leader.surely_leads())
     }
 
-    /// The epoch in which readers may be answered with what is committed by a replica that does not lead (KIP-392): its log is a prefix of
-    /// the leader's, as far as it goes, and it has not lost its controller. `None`: not that.
+    /// The epoch in which this follower may serve committed records to readers (KIP-392). `None` unless its log is undamaged and a prefix
+    /// of the leader's, and its lease has not ended.
     pub fn may_serve_as_follower(&self) -> Option<LeaderEpoch> {
         match &self.role {
             Role::Follower(follower)
@@ -388,8 +388,8 @@ impl Replica {
         }
     }
 
-    /// The leader's high watermark once it lacks nothing that any earlier leader told (R3). `None`: OFFSET_NOT_AVAILABLE, or not the
-    /// leader.
+    /// The leader's high watermark, once it is at least as high as any that an earlier leader reported (R3). `None` means
+    /// OFFSET_NOT_AVAILABLE, or that this replica does not lead.
     pub fn true_high_watermark(&self) -> Option<Offset> {
         match &self.role {
             Role::Leader(leader) => leader.true_high_watermark(),
@@ -403,8 +403,8 @@ impl Replica {
         leader.into_iter().flat_map(Leader::followers)
     }
 
-    /// What there is to send to a follower; `None` when it is not connected or knows everything. A cursor below the log start has been
-    /// overtaken by retention: close the stream, and the follower's next handshake says so.
+    /// The next push for a follower; `None` if it is disconnected or up to date. If retention has moved the log start past the cursor,
+    /// close the stream. The follower's next handshake then finds that it is out of range.
     pub fn next_push(&self, node: NodeId) -> Option<PushCursor> {
         self.as_leader()?.next_push(node)
     }
@@ -416,7 +416,7 @@ impl Replica {
         }
     }
 
-    /// As a follower: progress that the leader does not know of yet, to be sent now.
+    /// As a follower: a report to send now, if there is progress that the leader does not know of.
     pub fn take_report(&mut self) -> Option<Report> {
         match &mut self.role {
             Role::Follower(follower) => follower.take_report(),
@@ -439,13 +439,13 @@ impl Replica {
         self.fitness
     }
 
-    /// Whether it is suspect and may drop its log, given a registration of `epoch` in which it is neither in sync nor eligible. A leader
-    /// that has heard from it as fit could add it back at any moment, so that leader's epoch must be over (R5).
+    /// Whether the replica is suspect and may drop its log, given a registration of `epoch` in which it is neither in sync nor eligible. A
+    /// leader that has seen it as fit could add it back at any moment, so that leader's epoch must be over (R5).
     pub fn may_discard_log(&self, epoch: LeaderEpoch) -> bool {
         self.fitness == Fitness::Suspect && epoch > self.suspect_since
     }
 
-    /// The newest leader epoch it was told of.
+    /// The newest leader epoch that it knows of.
     pub fn epoch(&self) -> LeaderEpoch {
         match &self.role {
             Role::Idle { epoch, .. } => *epoch,

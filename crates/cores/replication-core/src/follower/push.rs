@@ -1,7 +1,7 @@
-//! What a follower takes from its leader, and what it refuses (B52).
+//! Checks of the batches that a leader pushes (B52).
 //!
-//! The batches' bytes are the caller's to check: length, checksum, and that they belong to this partition. Here it is the place of every
-//! batch in the log, its epoch, and that the leader's positions can be those of a log.
+//! The caller checks each batch's bytes: length, checksum and partition. This module checks each batch's offsets and epoch, and that the
+//! leader's positions are consistent.
 
 use std::collections::VecDeque;
 
@@ -11,7 +11,7 @@ use super::{Follower, State};
 use crate::action::Action;
 use crate::message::{BatchSpan, Push};
 
-/// Why a push is not taken. Nothing of it is; the stream is of no use any more.
+/// Why a push is refused. None of its batches is accepted, and the stream must be closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PushRefusal {
     #[error("this replica is not following a leader")]
@@ -36,7 +36,7 @@ pub enum PushRefusal {
 }
 
 impl Follower {
-    /// Checks a push as a whole. Accepted batches are to be appended at once, and reported as local progress.
+    /// Checks a whole push. The caller must append accepted batches at once, and report them as local progress.
     pub(crate) fn handle_push(
         &mut self,
         push: &Push<'_>,

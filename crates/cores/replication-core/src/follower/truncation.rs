@@ -12,8 +12,8 @@ use crate::log_ends::{LogEnds, LogView};
 use crate::message::Verdict;
 
 impl Follower {
-    /// The epoch as of which a log without records asks again: it has nothing to cut where the leader has the place but not the epoch,
-    /// which wrote nothing there, or whose records the leader has deleted.
+    /// The lower epoch with which an empty log repeats its handshake. This applies if the leader has the follower's offset but not its
+    /// epoch: that epoch wrote nothing there, or the leader has deleted its records. The follower then has nothing to truncate.
     pub(super) fn corrected_epoch(
         &self,
         verdict: &Verdict,
@@ -32,7 +32,7 @@ impl Follower {
         (log_start == log_end && epoch < self.last_epoch).then_some(epoch)
     }
 
-    /// The leader's history parts from ours at `end` at the latest: cut to the smaller of its end of that epoch and ours.
+    /// The logs diverge at `end` or earlier. Truncates to the end of that epoch here or on the leader, whichever is smaller.
     pub(super) fn diverges(
         &mut self,
         end: EpochEnd,
@@ -44,7 +44,7 @@ impl Follower {
         let to = log.epochs.truncation_point(end, log_start, log.ends.log_end);
         let keeps_nothing = to == log_start && self.may_part_below(log_start, leader_log_start);
         if end.end_offset < log_start || keeps_nothing {
-            // Nothing that is left here is surely the leader's.
+            // No remaining record is known to match the leader's log.
             self.begin_anew(leader_log_start, Some(end), actions);
             return;
         }
@@ -53,7 +53,7 @@ impl Follower {
             return;
         }
         if !log.marks.allow_truncation(to) {
-            // K7: records below the cut may have been removed in favour of records that it would take.
+            // K7: compaction may have removed records below the cut in favour of records above it.
             self.state = State::Cutting;
             actions.push_back(Action::Restart { at: leader_log_start });
             return;
@@ -64,8 +64,8 @@ impl Follower {
         actions.push_back(Action::Truncate { to, unclean });
     }
 
-    /// Nothing in common: begin an empty log at the leader's log start. What is below it there is gone by retention; what is above it here
-    /// would be lost.
+    /// The logs have nothing in common, so restart at the leader's log start. Retention has removed the leader's records below it. Local
+    /// records above it are lost, so guard G-HW applies.
     pub(super) fn begin_anew(
         &mut self,
         at: Offset,
@@ -80,14 +80,13 @@ impl Follower {
         actions.push_back(Action::Restart { at });
     }
 
-    /// Whether the leader may have other records below our log start than those that were deleted here. Only an unclean election can have
-    /// brought that about.
+    /// Whether the leader's records below our log start may differ from those deleted here. Only an unclean election can cause that.
     fn may_part_below(&self, log_start: Offset, leader_log_start: Offset) -> bool {
         leader_log_start < log_start && self.may_lose_committed()
     }
 
-    /// Guard G-HW: what is committed goes only after an unclean election that our last record is older than. A record of the very epoch
-    /// that it began came from its leader: what that one committed, the mark does not give up.
+    /// Guard G-HW: committed records may be dropped only if an unclean election is newer than our last record. A record of that election's
+    /// own epoch came from its leader, so the election is no reason to drop it.
     fn may_lose_committed(&self) -> bool {
         let is_marked = self.unclean_epoch.is_some_and(|mark| mark > self.last_epoch);
         is_marked || mutant!(Mutant::M26)

@@ -1,11 +1,11 @@
-//! R4 and R11: when a leader takes records, and when it may speak for the partition.
+//! R4 and R11: when a leader accepts appends, and when it may serve readers.
 
 use thalweg_types::{Acks, ErrorCode, LeaderEpoch, NodeId, Outcome};
 
 use super::Leader;
 use crate::lease::Lease;
 
-/// Why nothing was appended. Always definite.
+/// Why an append is refused. The records were certainly not appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AppendRefusal {
     #[error("this broker does not lead the partition in epoch {epoch}")]
@@ -34,8 +34,8 @@ impl AppendRefusal {
 }
 
 impl Leader {
-    /// The epoch to append in. With `acks=all` the producer is answered when the high watermark has passed its records, in the same epoch;
-    /// a repeated batch waits for the original's.
+    /// The epoch to append in. With `acks=all` the producer is answered when the high watermark passes its records in the same epoch. A
+    /// duplicate batch waits for the original.
     pub(crate) fn admit_append(&self, acks: Acks) -> Result<LeaderEpoch, AppendRefusal> {
         if self.is_stopping {
             return Err(AppendRefusal::ShuttingDown);
@@ -53,13 +53,13 @@ impl Leader {
         Ok(self.epoch)
     }
 
-    /// Whether readers may be answered as by the leader.
+    /// Whether this replica may serve readers as the leader.
     pub(crate) fn may_serve_readers(&self) -> bool {
         self.lease != Lease::Ended
     }
 
-    /// Whether nobody can lead in a newer epoch for want of a sign of life of this broker. A partition without other replicas has nobody
-    /// who could: none is added without this leader's doing.
+    /// Whether the controller cannot have elected another leader because it lost contact with this broker. A partition without other
+    /// replicas has no other candidate, and gets none without this leader.
     pub(crate) fn surely_leads(&self) -> bool {
         match self.lease {
             Lease::Sure => true,

@@ -1,11 +1,10 @@
 //! What counts as durable on a replica (R3, R19).
 //!
-//! Replicas always report both of their ends, appended and flushed; which of them counts follows from the topic's durability as the
-//! leader knows it, so no report has to say under which mode it was made.
+//! Replicas always report both their log end and their flushed end. The leader picks one by the topic's durability, so a report need not
+//! name a mode. When the durability changes:
 //!
 //! - To `fsync`: the flushed end counts from now on. The high watermark may be ahead of it and waits.
-//! - To `replicated`: records appended before the change keep what was promised, so the appended end counts only once everything up to
-//!   the change is flushed.
+//! - To `replicated`: earlier records keep their guarantee. The log end counts only once everything before the change is flushed.
 
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::{Durability, Offset};
@@ -13,17 +12,17 @@ use thalweg_types::{Durability, Offset};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct DurableRule {
     durability: Durability,
-    /// Records below were appended under `fsync`.
+    /// Records below this offset were appended under `fsync`.
     relaxed_from: Offset,
 }
 
 impl DurableRule {
-    /// Of a new leader: who waited for an older one's flushes was told that the outcome is unknown.
+    /// A new leader has no earlier guarantee to keep: producers that waited for the old leader's flushes got an unknown outcome.
     pub(super) fn new(durability: Durability) -> Self {
         Self { durability, relaxed_from: Offset::ZERO }
     }
 
-    /// The registration says `durability` now, and the leader's log ends at `log_end`.
+    /// Changes the durability while the leader's log ends at `log_end`.
     pub(super) fn change(&mut self, durability: Durability, log_end: Offset) {
         if self.durability == Durability::Fsync && durability == Durability::Replicated {
             self.relaxed_from = log_end;
@@ -35,7 +34,7 @@ impl DurableRule {
         self.durability
     }
 
-    /// Everything below is durable on a replica with these ends.
+    /// The durable end of a replica with these ends.
     pub(super) fn end(&self, flushed_end: Offset, log_end: Offset) -> Offset {
         let appended_counts = match self.durability {
             Durability::Fsync => mutant!(Mutant::M8),

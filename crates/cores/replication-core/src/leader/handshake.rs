@@ -1,6 +1,6 @@
-//! R1: what a leader answers a follower, and what it remembers of it.
+//! R1: how a leader answers a follower's handshake and records its progress.
 //!
-//! Nothing is recorded before every refusal has been considered, and no progress of a follower whose history diverges.
+//! All checks come before any change. No progress is recorded for a follower whose log diverges.
 
 use std::collections::VecDeque;
 
@@ -14,7 +14,7 @@ use crate::action::Action;
 use crate::log_ends::{LogEnds, LogView};
 use crate::message::{Handshake, Report, Verdict};
 
-/// Why a follower is not pushed to. Nothing that the replica knows has changed.
+/// Why a handshake is refused. The replica's state is unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum HandshakeRefusal {
     #[error("leader epoch {given} is older than the current epoch {current}")]
@@ -38,7 +38,7 @@ pub enum HandshakeRefusal {
     InvalidPosition { log_start: Offset, log_end: Offset, flushed_end: Offset },
 }
 
-/// Why a report is not believed. Nothing has changed.
+/// Why a report is refused. The replica's state is unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum ReportRefusal {
     #[error(
@@ -145,7 +145,7 @@ impl Leader {
         }
     }
 
-    /// Progress of a follower on its stream. What is not newer than what is known changes nothing.
+    /// Records a follower's progress. Its positions never move back.
     pub(crate) fn handle_report(
         &mut self,
         from: NodeId,
@@ -184,13 +184,13 @@ impl Leader {
     }
 }
 
-/// What is flushed may end below the log start: records that are deleted need no flush.
+/// The flushed end may be below the log start, because deleted records need no flush.
 fn are_positions(log_start: Offset, flushed_end: Offset, log_end: Offset) -> bool {
     let range = Offset::ZERO..=log_end;
     range.contains(&log_start) && range.contains(&flushed_end)
 }
 
-/// Whether a message of the leader epoch `given` may be looked at in `current` (KIP-320).
+/// Checks a message's leader epoch against the current one (KIP-320).
 pub(crate) fn check_epoch(
     given: LeaderEpoch,
     current: LeaderEpoch,
@@ -204,10 +204,10 @@ pub(crate) fn check_epoch(
     Ok(())
 }
 
-/// R1.3: why the follower's log is no prefix of ours, if it is not.
+/// R1.3: why the follower's log is not a prefix of ours; `None` if it is.
 ///
-/// Below our log start nothing can be compared, and none of it is of use any more: the follower begins anew there. A log that never had
-/// records agrees with any that reaches as far: it stands where it does because an earlier leader had deleted everything below.
+/// Records below our log start cannot be compared and are no longer needed, so such a follower restarts at our log start. A log that never
+/// had records matches any log that covers its position: it starts there because an earlier leader had deleted everything below.
 fn divergence(handshake: &Handshake, log: LogView<'_>) -> Option<Verdict> {
     let LogEnds { log_start, log_end, .. } = log.ends;
     let (position, last_epoch) = (handshake.log_end, handshake.last_epoch);
@@ -223,7 +223,7 @@ fn divergence(handshake: &Handshake, log: LogView<'_>) -> Option<Verdict> {
     Some(Verdict::Diverging { end, log_start })
 }
 
-/// K4 and K7: why a follower with the same history cannot continue its log yet, if it cannot.
+/// K4 and K7: the marks that a follower with the same history must adopt before it continues, if any.
 fn compaction(handshake: &Handshake, log: LogView<'_>) -> Option<Verdict> {
     let offsets = log.ends.log_start..log.ends.log_end;
     let adoption = log.marks.adoption(log.epochs, offsets, &handshake.marks?, handshake.log_end);

@@ -1,4 +1,4 @@
-//! R3: when the high watermark moves, and when it is the true one.
+//! R3: when the high watermark advances, and when it may be reported as current.
 
 use std::collections::VecDeque;
 
@@ -29,7 +29,7 @@ impl Leader {
         actions.push_back(Action::Commit(candidate));
     }
 
-    /// The least durable end over the maximal in-sync replicas and those about to join. `None` while one of them was not heard of.
+    /// The lowest durable end of the maximal in-sync replicas and those about to join. `None` while one of them has not reported.
     fn candidate(&self, now: Moment) -> Option<Offset> {
         let mut least = self.own_durable_end();
         for follower in &self.followers {
@@ -44,13 +44,13 @@ impl Leader {
         self.durable.end(self.ends.flushed_end, self.ends.log_end)
     }
 
-    /// From what was accepted in this epoch and in the follower's present session only.
+    /// Uses only progress accepted in this epoch and in the follower's current session.
     pub(super) fn durable_end_of(&self, follower: &Follower) -> Option<Offset> {
         follower.heard().map(|heard| self.durable.end(heard.flushed_end, heard.log_end))
     }
 
-    /// Without waiting for it, a follower that keeps up would chase the high watermark for ever. One that is still catching up would have
-    /// every producer wait for as long as that takes.
+    /// The high watermark waits for a follower that keeps up, or that follower might never reach it and join. It does not wait for one that
+    /// is still catching up, because that would stall all producers.
     fn is_about_to_join(&self, follower: &Follower, now: Moment) -> bool {
         let stream = follower.heard().and_then(|heard| heard.stream);
         stream.is_some_and(|stream| stream.reached_end)
@@ -58,8 +58,9 @@ impl Leader {
             && !self.is_lagging(follower, now)
     }
 
-    /// The high watermark, if it is at least what any earlier leader told anybody: every record acknowledged before this epoch is below
-    /// its start, so once the high watermark has reached it, it lacks nothing, as long as there is no later leader. `None`: OFFSET_NOT_AVAILABLE.
+    /// The high watermark, if it is at least as high as any that an earlier leader reported. All records acknowledged before this epoch are
+    /// below the epoch's start, so this holds once the high watermark reaches that start and no later leader can exist. `None` means
+    /// OFFSET_NOT_AVAILABLE.
     pub(crate) fn true_high_watermark(&self) -> Option<Offset> {
         let is_true = self.ends.high_watermark >= self.epoch_start_offset || mutant!(Mutant::M28);
         (is_true && self.surely_leads()).then_some(self.ends.high_watermark)

@@ -1,15 +1,15 @@
-//! The in-sync replicas as the leader goes by them: what is committed, and what is proposed (KIP-497, R8).
+//! The leader's view of the in-sync replicas: the committed set and pending proposals (KIP-497, R8).
 //!
 //! ```text
 //!  committed ──propose──► pending ──committed, or newer registration──► committed
 //!                            │ ▲
-//!            definite refusal│ └─ no answer, any other error: ask again, and go on waiting for everyone who was ever proposed
+//!            definite refusal│ └─ no answer, any other error: retry, and keep waiting for every proposed replica
 //!                            ▼
 //!                        committed
 //! ```
 //!
-//! The *maximal* set is the committed one and everyone whom a proposal that may still be applied would add. The high watermark waits for
-//! all of it, so whatever the controller commits, nobody becomes electable for whom it did not wait.
+//! The *maximal* set is the committed set plus every replica in a proposal that may still be applied. The high watermark waits for all of
+//! them. So whichever proposal the controller commits, every electable replica has all committed records.
 
 use thalweg_invariants::{Mutant, QUORUM_SUPERSET, check, mutant};
 use thalweg_types::{ErrorCode, Moment, NodeId, PartitionEpoch};
@@ -21,7 +21,7 @@ pub(super) struct Isr {
     committed: Vec<NodeId>,
     partition_epoch: PartitionEpoch,
     state: State,
-    /// Numbers proposals within the leader's epoch.
+    /// The number of the latest proposal in this leader epoch.
     attempts: u32,
 }
 
@@ -34,15 +34,15 @@ enum State {
     Pending(Pending),
 }
 
-/// Proposals on the present partition epoch, of which at most one can be committed.
+/// The proposals on the current partition epoch. At most one of them can be committed.
 #[derive(Debug, Clone, Hash)]
 struct Pending {
     latest: Proposal,
-    /// Everyone whom any of them would keep or add.
+    /// Every replica that any of them would keep or add.
     proposed: Vec<NodeId>,
-    /// One of them was lost: it may be applied even after a later one was refused.
+    /// One of them has an unknown outcome. It may be applied even after a later one is refused.
     uncertain: bool,
-    /// `None` while the latest one is under way.
+    /// `None` while the latest one is in flight.
     retry_at: Option<Moment>,
 }
 
@@ -68,7 +68,7 @@ impl Isr {
         matches!(self.state, State::Pending(_))
     }
 
-    /// Whether nothing is in flight and nothing was refused just now.
+    /// Whether no proposal is pending and the backoff after a refusal is over.
     pub(super) fn may_propose(&self, now: Moment) -> bool {
         matches!(self.state, State::Settled { not_before } if now >= not_before)
     }
@@ -113,7 +113,7 @@ impl Isr {
         check!(QUORUM_SUPERSET, waits_for_all, "maximal set of {self:?}");
     }
 
-    /// A registration with this partition epoch is committed. Proposals on older ones can never be applied any more.
+    /// A registration with this partition epoch is committed. Proposals on older epochs can no longer be applied.
     pub(super) fn commit(&mut self, isr: &[NodeId], partition_epoch: PartitionEpoch, now: Moment) {
         if partition_epoch <= self.partition_epoch {
             return;
@@ -124,8 +124,8 @@ impl Isr {
         self.state = State::Settled { not_before: now };
     }
 
-    /// The controller refused the proposal `attempt`. Only codes which state that the partition epoch is current *and* that nothing was
-    /// applied take it back, and only when no earlier attempt may still be under way somewhere.
+    /// The controller refused the proposal `attempt`. The proposal is withdrawn only if the code shows that the partition epoch is current
+    /// *and* that nothing was applied, and if no earlier attempt may still be in flight.
     pub(super) fn refused(&mut self, attempt: u32, code: ErrorCode, retry_at: Moment) {
         let nothing_was_applied =
             matches!(code, ErrorCode::IneligibleReplica | ErrorCode::OperationNotAttempted);
@@ -141,12 +141,11 @@ impl Isr {
         }
     }
 
-    /// Nobody knows what became of the proposal `attempt`.
+    /// The outcome of the proposal `attempt` is unknown.
     pub(super) fn lost(&mut self, attempt: u32, retry_at: Moment) {
         self.refused(attempt, ErrorCode::RequestTimedOut, retry_at);
     }
 
-    /// Whether a proposal must be asked again now.
     pub(super) fn is_retry_due(&self, now: Moment) -> bool {
         self.retry_at().is_some_and(|at| now >= at)
     }
@@ -158,7 +157,7 @@ impl Isr {
         }
     }
 
-    /// When something can be proposed again that cannot be now.
+    /// The end of the current backoff.
     pub(super) fn next_deadline(&self) -> Option<Moment> {
         match &self.state {
             State::Pending(pending) => pending.retry_at,

@@ -1,6 +1,6 @@
-//! R5 and R6: whom the leader proposes to add to and to remove from the in-sync replicas; R8: what it makes of the answer.
+//! R5 and R6: which replicas the leader proposes to add to or remove from the in-sync replicas. R8: how it handles the outcome.
 //!
-//! One proposal at a time, one kind of change each: a removal never fails because of somebody who wants to join.
+//! Only one proposal is in flight, and it either adds or removes. So a removal never fails because of a joining replica.
 
 use std::collections::VecDeque;
 
@@ -13,10 +13,10 @@ use crate::action::Action;
 use crate::message::{AlterOutcome, Fitness, Proposal};
 
 impl Leader {
-    /// Proposes what should change now, if anything, and asks again what was not answered.
+    /// Proposes any change that is due, or retries after a proposal with an unknown outcome.
     pub(super) fn propose_changes(&mut self, now: Moment, actions: &mut VecDeque<Action>) {
         if self.isr.is_retry_due(now) {
-            // What was proposed may have become wrong; the committed set never is, and committing it again ends all uncertainty.
+            // The old proposal may be wrong by now. The committed set is always safe, and committing it again ends the uncertainty.
             let isr = self.isr.committed().to_vec();
             self.propose(isr, actions);
         } else if self.isr.may_propose(now)
@@ -26,7 +26,7 @@ impl Leader {
         }
     }
 
-    /// The in-sync replicas as they should be, if they should be others or something else is to be said of them.
+    /// The in-sync replicas to propose; `None` if they are unchanged and there is no recovery or newly proven replica to report.
     fn wanted_isr(&self, now: Moment) -> Option<Vec<NodeId>> {
         let committed = self.isr.committed();
         let leaves = |f: &&Follower| committed.contains(&f.node) && self.must_leave(f, now);
@@ -64,7 +64,7 @@ impl Leader {
         self.followers.iter().filter(is_unfit).map(|follower| follower.node)
     }
 
-    /// The session in which the replica was heard of; of one that was not, the one it is registered with (KIP-903).
+    /// The broker epoch from the replica's handshake or, without one, from its registration (KIP-903).
     fn session_of(&self, node: NodeId) -> BrokerEpoch {
         if node == self.me.node {
             return self.me.broker_epoch;
@@ -78,7 +78,7 @@ impl Leader {
 
     // ---- R5 ----
 
-    /// Everything that R5 asks for, besides that nothing is in flight.
+    /// All conditions of R5, except that no proposal is in flight.
     pub(super) fn may_join(&self, follower: &Follower, now: Moment) -> bool {
         let Some(durable_end) = self.durable_end_of(follower) else { return false };
         self.is_eligible_to_join(follower)
@@ -87,7 +87,7 @@ impl Leader {
             && !self.is_lagging(follower, now)
     }
 
-    /// What R5 asks for besides progress. A leader that has not recovered stays alone (R14).
+    /// The conditions of R5 other than progress. A leader that has not recovered adds no replica (R14).
     pub(super) fn is_eligible_to_join(&self, follower: &Follower) -> bool {
         let (Some(heard), Some(peer)) = (follower.heard(), follower.peer) else { return false };
         let Heard { broker_epoch, dir_id, fitness, .. } = heard;
@@ -105,7 +105,7 @@ impl Leader {
         is_unfit || self.is_lagging(follower, now)
     }
 
-    /// Whether it has not had everything, durably, for longer than a replica may.
+    /// Whether the follower's durable end has been behind for longer than the lag limit.
     pub(super) fn is_lagging(&self, follower: &Follower, now: Moment) -> bool {
         !self.has_everything(follower)
             && now.ms_since(follower.behind_since()) > self.timing.lag_ms_max
@@ -115,7 +115,7 @@ impl Leader {
         self.durable_end_of(follower).is_some_and(|end| end >= self.ends.log_end)
     }
 
-    /// When the next replica that is behind has been so for too long.
+    /// When the next follower that is behind exceeds the lag limit.
     pub(super) fn lag_deadline(&self, now: Moment) -> Option<Moment> {
         let behind = self.followers.iter().filter(|follower| !self.has_everything(follower));
         behind
@@ -126,12 +126,13 @@ impl Leader {
 
     // ---- R14, R19 ----
 
-    /// Whether the leader of an unclean election has its own log durably, with the start of its epoch, and has not said so yet.
+    /// Whether the leader from an unclean election is durable up to its epoch's start, while the registration still says that it is
+    /// recovering.
     fn has_recovered(&self) -> bool {
         self.partition.recovering && self.own_durable_end() >= self.epoch_start_offset
     }
 
-    /// Replicas that have flushed everything committed, of whom the registration does not know it yet.
+    /// Replicas that have flushed everything committed, but are still unproven in the registration.
     fn newly_proven(&self) -> impl Iterator<Item = NodeId> {
         let unproven = match self.durable.durability() {
             Durability::Fsync => &self.partition.unproven[..],

@@ -10,21 +10,21 @@ use crate::partition::Peer;
 #[derive(Debug, Clone, Hash)]
 pub(super) struct Follower {
     pub(super) node: NodeId,
-    /// As the metadata has it; `None` while it is not registered.
+    /// Its entry in the metadata; `None` while its broker is not registered.
     pub(super) peer: Option<Peer>,
     pub(super) progress: Progress,
 }
 
 #[derive(Debug, Clone, Hash)]
 pub(super) enum Progress {
-    /// Nothing was accepted from its present session in this leader epoch.
+    /// No handshake was accepted from its broker's current session in this leader epoch.
     Unheard {
         since: Moment,
     },
     Heard(Heard),
 }
 
-/// Accepted in this leader epoch.
+/// A follower's progress, as accepted in this leader epoch.
 #[derive(Debug, Clone, Hash)]
 pub(super) struct Heard {
     pub(super) broker_epoch: BrokerEpoch,
@@ -34,7 +34,7 @@ pub(super) struct Heard {
     pub(super) log_end: Offset,
     pub(super) flushed_end: Offset,
     pub(super) caught_up: CaughtUp,
-    /// What it is to be pushed; `None` while it is not connected. Its progress outlives the connection.
+    /// `None` while it is disconnected. Its progress outlives the connection.
     pub(super) stream: Option<Stream>,
 }
 
@@ -42,19 +42,19 @@ pub(super) struct Heard {
 #[derive(Debug, Clone, Copy, Hash)]
 pub(super) struct Stream {
     pub(super) session: u32,
-    /// The leader's at the handshake.
+    /// The leader's marks at the handshake.
     pub(super) marks: Marks,
     pub(super) pushed_to: Offset,
     pub(super) told_high_watermark: Offset,
     pub(super) told_log_start: Offset,
-    /// Everything there was has been pushed once: from then on the follower only has to keep up.
+    /// Pushes have reached the log end at least once. From then on the follower only has to keep up.
     pub(super) reached_end: bool,
 }
 
-/// When the follower was last known to have everything.
+/// When the follower was last known to be caught up.
 ///
-/// Reports come much faster than a record travels, so comparing each with the log end of a moment ago would never find a follower of a
-/// busy leader caught up. Instead one place is marked: once the follower has reached it, it had everything at the time of the mark.
+/// A busy leader appends faster than a record makes the round trip, so a report may never reach the current log end. The leader therefore
+/// marks one log end with its time. A follower that reaches the mark was caught up at that time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct CaughtUp {
     pub(super) at: Moment,
@@ -81,13 +81,13 @@ impl Follower {
         }
     }
 
-    /// The stream of this session, if it is the present one.
+    /// The stream of this session, if it is the current one.
     pub(super) fn stream_mut(&mut self, session: u32) -> Option<&mut Stream> {
         self.heard_mut()?.stream.as_mut().filter(|stream| stream.session == session)
     }
 
-    /// The metadata says something else of the replica now. What an earlier session had proves nothing about this one, and one that was
-    /// given up for a while may have much to catch up.
+    /// Applies the replica's new metadata. A new broker session discards the old one's progress. A broker that is not live may have much to
+    /// catch up, so it must reach the log end again.
     pub(super) fn update(&mut self, peer: Option<Peer>, now: Moment) {
         self.peer = peer;
         if !peer.is_some_and(|peer| peer.live)
@@ -101,7 +101,7 @@ impl Follower {
         }
     }
 
-    /// Since when it has not had everything, as far as is known.
+    /// When it was last known to be caught up, or since when the leader has waited for its handshake.
     pub(super) fn behind_since(&self) -> Moment {
         match &self.progress {
             Progress::Unheard { since } => *since,
@@ -111,7 +111,7 @@ impl Follower {
 }
 
 impl CaughtUp {
-    /// Of a follower that is heard of for the first time since it was last known to have everything.
+    /// A follower that was last caught up at `at`, with a new mark at `leader_end`.
     pub(super) fn since(at: Moment, leader_end: Offset, now: Moment) -> Self {
         Self { at, mark: leader_end, marked_at: now }
     }

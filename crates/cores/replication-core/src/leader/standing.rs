@@ -1,4 +1,4 @@
-//! Why replicas are not in sync, for whoever operates the cluster. No rule goes by it.
+//! Why replicas are out of sync, for operators. No rule depends on it.
 
 use thalweg_types::{Moment, NodeId, Offset};
 
@@ -35,7 +35,7 @@ pub enum OutOfSync {
 }
 
 impl OutOfSync {
-    /// Whether somebody should be told when it lasts: a broker that is down is told of elsewhere.
+    /// Whether to warn if it lasts. A broker that is down is reported elsewhere.
     pub fn is_unexpected(&self) -> bool {
         !matches!(self, Self::NotLive)
     }
