@@ -88,13 +88,15 @@ struct Following {
 }
 
 impl Follower {
+    /// The first handshake is due at once. `attempts` continues the numbering of earlier follower roles.
     pub(crate) fn begin(
         me: Identity,
         timing: Timing,
         fitness: Fitness,
-        (leader, partition): (NodeId, &Partition),
+        leader: NodeId,
+        partition: &Partition,
         log: LogView<'_>,
-        (now, attempts): (Moment, u32),
+        attempts: u32,
     ) -> Self {
         Self {
             me,
@@ -108,7 +110,7 @@ impl Follower {
             move_again_at: None,
             last_epoch: last_epoch(log),
             marks: log.marks,
-            state: State::Connecting { not_before: now },
+            state: State::Connecting { not_before: Moment(0) },
             attempts,
         }
     }

@@ -58,7 +58,8 @@ impl Leader {
     pub(crate) fn begin(
         me: Identity,
         timing: Timing,
-        (partition, peers): (&Partition, &[Peer]),
+        partition: &Partition,
+        peers: &[Peer],
         ends: LogEnds,
         now: Moment,
     ) -> Self {

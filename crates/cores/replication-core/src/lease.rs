@@ -73,10 +73,12 @@ impl ControllerLease {
 
     pub fn at(&self, now: Moment) -> Lease {
         let is_before = |end: Option<Moment>| end.is_some_and(|end| now < end);
-        match () {
-            () if is_before(self.sure_until()) => Lease::Sure,
-            () if is_before(self.deadline()) => Lease::InDoubt,
-            () => Lease::Ended,
+        if is_before(self.sure_until()) {
+            Lease::Sure
+        } else if is_before(self.deadline()) {
+            Lease::InDoubt
+        } else {
+            Lease::Ended
         }
     }
 

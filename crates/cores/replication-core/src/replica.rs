@@ -120,8 +120,8 @@ impl Replica {
             return idle(partition);
         }
         self.actions.push_back(Action::BeginEpoch(partition.leader_epoch));
-        let known = (partition, metadata.peers);
-        let mut leader = Leader::begin(self.me, self.timing, known, log.ends, now);
+        let mut leader =
+            Leader::begin(self.me, self.timing, partition, metadata.peers, log.ends, now);
         leader.handle_lease(self.lease);
         if self.is_stopping {
             leader.handle_shutdown();
@@ -145,10 +145,15 @@ impl Replica {
             // The halt was under an earlier leader epoch. The handshake will show whether the logs still diverge.
             self.fitness = Fitness::Fit;
         }
-        let followed = (leader, partition);
-        let since = (now, self.attempts);
-        let mut follower =
-            Follower::begin(self.me, self.timing, self.fitness, followed, log, since);
+        let mut follower = Follower::begin(
+            self.me,
+            self.timing,
+            self.fitness,
+            leader,
+            partition,
+            log,
+            self.attempts,
+        );
         follower.connect(now, &mut self.actions);
         self.attempts = follower.attempts();
         Role::Follower(Box::new(follower))

@@ -32,9 +32,10 @@ impl Group {
     /// Restarts the member's session. A new member cannot send heartbeats while its first join is pending, so it has a timeout of its own.
     pub(super) fn expire_later(&mut self, step: &Step<'_>, id: &MemberId) {
         let Some(member) = self.members.get_mut(id) else { return };
-        let timeout_ms = match member.is_new && member.joining.is_some() {
-            true => step.config.new_member_timeout_ms,
-            false => member.session_timeout_ms,
+        let timeout_ms = if member.is_new && member.joining.is_some() {
+            step.config.new_member_timeout_ms
+        } else {
+            member.session_timeout_ms
         };
         member.expires_at = step.now.moment.saturating_add_ms(timeout_ms);
         self.alarm.no_later_than(member.expires_at);

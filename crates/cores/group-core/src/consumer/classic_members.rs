@@ -56,9 +56,10 @@ impl Group {
         }
         let favourite = join.protocols.first().filter(|_| self.shares_protocol(join));
         let favourite = favourite.ok_or(ErrorCode::InconsistentGroupProtocol)?;
-        let id = match given.is_empty() {
-            true => client.claimed_id().unwrap_or_else(|| fresh.to_string().into()),
-            false => given.clone(),
+        let id = if given.is_empty() {
+            client.claimed_id().unwrap_or_else(|| fresh.to_string().into())
+        } else {
+            given.clone()
         };
         let is_nameless = given.is_empty() && join.instance.is_none() && client.claim.is_none();
         if is_nameless && join.requires_known_member {

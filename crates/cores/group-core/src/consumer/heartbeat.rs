@@ -66,9 +66,10 @@ impl Group {
         if request.member_epoch == LEAVING || request.member_epoch == AWAY {
             return self.leave(request, step);
         }
-        let id = match request.member.is_empty() {
-            true => MemberId::from(fresh.to_string()),
-            false => request.member.clone(),
+        let id = if request.member.is_empty() {
+            MemberId::from(fresh.to_string())
+        } else {
+            request.member.clone()
         };
         let owned = request.owned.as_deref().map(PartitionSet::from);
         let sender = self.check_sender(&id, request, client, owned.as_ref(), step)?;

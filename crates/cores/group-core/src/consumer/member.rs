@@ -73,10 +73,12 @@ impl Member {
             (partition, before.copied().unwrap_or(next.epoch))
         };
         self.owned_since = next.assigned.iter().chain(next.revoking.iter()).map(since).collect();
-        self.assigned_with_epoch = match next.epoch == epoch {
-            true => self.assigned_with_epoch.intersection(&next.assigned),
-            false if next.previous_epoch == epoch => next.assigned.clone(),
-            false => PartitionSet::EMPTY,
+        self.assigned_with_epoch = if next.epoch == epoch {
+            self.assigned_with_epoch.intersection(&next.assigned)
+        } else if next.previous_epoch == epoch {
+            next.assigned.clone()
+        } else {
+            PartitionSet::EMPTY
         };
         std::mem::replace(&mut self.current, next)
     }

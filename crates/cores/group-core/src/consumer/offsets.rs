@@ -68,10 +68,7 @@ impl Group {
 
     /// While the group has members, only offsets of unsubscribed topics expire.
     pub(crate) fn expiry(&self) -> Expiry {
-        match self.is_empty() {
-            true => Expiry::SinceEmpty(self.empty_since),
-            false => Expiry::SinceCommit,
-        }
+        if self.is_empty() { Expiry::SinceEmpty(self.empty_since) } else { Expiry::SinceCommit }
     }
 }
 

@@ -54,9 +54,10 @@ impl Room {
             partitions += count;
             bytes += TOPIC_BYTES + count * PARTITION_BYTES;
         }
-        match bytes > self.list_bytes {
-            true => Err(too_much(format!("{partitions} partitions"))),
-            false => Ok(()),
+        if bytes > self.list_bytes {
+            Err(too_much(format!("{partitions} partitions")))
+        } else {
+            Ok(())
         }
     }
 

@@ -189,9 +189,10 @@ impl Life {
 
     fn carry(&mut self, at: usize) {
         if let Some(client) = self.clients.get_mut(at).filter(|client| client.is_alive) {
-            client.owned = match client.is_unanswered {
-                true => client.owned.intersection(&client.told),
-                false => client.told.clone(),
+            client.owned = if client.is_unanswered {
+                client.owned.intersection(&client.told)
+            } else {
+                client.told.clone()
             };
         }
     }
