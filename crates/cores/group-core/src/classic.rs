@@ -43,7 +43,7 @@ pub(crate) use convert::Migrant;
 pub(crate) use describe::GROUP_TYPE;
 pub(crate) use join::{Joining, check as check_join};
 use member::Member;
-use protocols::Support;
+use protocols::ProtocolSupport;
 use state::State;
 
 /// The protocol type of groups that consume topics. The coordinator can decode member metadata only for this type.
@@ -70,8 +70,8 @@ pub(crate) struct Group {
     members: BTreeMap<MemberId, Member>,
     static_members: BTreeMap<InstanceId, MemberId>,
     /// Member ids sent with MEMBER_ID_REQUIRED and not yet used to join, each with its deadline.
-    promised: BTreeMap<MemberId, Moment>,
-    support: Support,
+    pending_ids: BTreeMap<MemberId, Moment>,
+    support: ProtocolSupport,
     /// The total size of all members' protocols.
     metadata_bytes: usize,
     /// The topics that members subscribe to in this generation; `None` if their metadata does not show that.
@@ -93,8 +93,8 @@ impl Group {
             leader: None,
             members: BTreeMap::new(),
             static_members: BTreeMap::new(),
-            promised: BTreeMap::new(),
-            support: Support::default(),
+            pending_ids: BTreeMap::new(),
+            support: ProtocolSupport::default(),
             metadata_bytes: 0,
             subscribed: Some(BTreeSet::new()),
             alarm: Alarm::default(),
@@ -129,7 +129,7 @@ impl Group {
 
     /// Whether the group can be dropped without a record: it has no members or pending ids, and was never stored.
     pub(crate) fn is_forgettable(&self) -> bool {
-        self.is_empty() && self.promised.is_empty() && !self.is_stored
+        self.is_empty() && self.pending_ids.is_empty() && !self.is_stored
     }
 
     pub(crate) fn is_stored(&self) -> bool {

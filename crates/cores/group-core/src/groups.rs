@@ -102,7 +102,7 @@ impl Groups {
         });
         self.orphans.start(now.moment);
         self.find_orphans(&mut step);
-        self.offsets.see_topics(&mut step);
+        self.offsets.find_deleted_topics(&mut step);
         self.cleanup.start(&config, now.moment);
         self.finish(step)
     }
@@ -116,7 +116,7 @@ impl Groups {
         let claimed = call.client.claimed_id();
         self.dispatch(&mut step, call);
         if let Some(group) = group {
-            claimed.iter().for_each(|member| self.orphans.heard_of(&group, member, &step));
+            claimed.iter().for_each(|member| self.orphans.note_call(&group, member, &step));
             self.remove_orphans(&group, &mut step);
             self.settle(&group);
             if step.effects.answers.iter().all(|(answered, _)| *answered != token) {
@@ -153,7 +153,7 @@ impl Groups {
         let mut step = Step::new(&config, topics, now);
         self.groups.for_each_mut(|_, group| group.metadata_changed());
         self.find_orphans(&mut step);
-        self.offsets.see_topics(&mut step);
+        self.offsets.find_deleted_topics(&mut step);
         self.purge(&mut step);
         self.finish(step)
     }

@@ -29,7 +29,7 @@ use authors::Authors;
 pub(crate) use expiry::Expiry;
 pub use guards::Guard;
 use guards::Guards;
-use pending::Pending;
+use pending::PendingOffsets;
 
 /// All offsets of one partition of `__consumer_offsets`.
 #[derive(Debug, Default)]
@@ -37,8 +37,8 @@ pub(crate) struct Offsets {
     groups: BTreeMap<GroupId, GroupOffsets>,
     topics: BTreeMap<TopicName, TopicUse>,
     /// Deleted topics that may still have offsets, each with the last group that was purged of them.
-    doomed: BTreeMap<TopicName, Option<GroupId>>,
-    pending: Pending,
+    to_purge: BTreeMap<TopicName, Option<GroupId>>,
+    pending: PendingOffsets,
     guards: Guards,
     authors: Authors,
 }

@@ -1,7 +1,7 @@
 //! A follower of one partition, for one leader epoch.
 //!
 //! ```text
-//!  Connecting ──► Asked ──accepted──► Following ──stream lost, bad push──► Connecting
+//!  Connecting ──► Handshaking ──accepted──► Following ──stream lost, bad push──► Connecting
 //!      ▲            │ └─diverging──► Cutting ──cut is durable──► Connecting (R1 again, until nothing diverges)
 //!      └─refused────┘ └─guard G-HW─► Halted
 //! ```
@@ -54,9 +54,9 @@ enum State {
         not_before: Moment,
     },
     /// Waiting for the answer to the latest handshake.
-    Asked {
+    Handshaking {
         until: Moment,
-        told: Progress,
+        sent: ReportedProgress,
     },
     /// The log is being truncated or restarted, or is adopting marks.
     Cutting,
@@ -67,7 +67,7 @@ enum State {
 
 /// The state of the log that is reported to the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-struct Progress {
+struct ReportedProgress {
     log_start: Offset,
     log_end: Offset,
     flushed_end: Offset,
@@ -82,7 +82,7 @@ struct Following {
     leader_high_watermark: Offset,
     leader_log_start: Offset,
     /// The last report taken. The handshake counts as the first.
-    reported: Progress,
+    reported: ReportedProgress,
     /// The epoch of the last accepted batch, which may not be appended yet.
     accepted_epoch: LeaderEpoch,
 }
@@ -118,7 +118,7 @@ impl Follower {
     // ---- Inputs ----
 
     /// Applies a newer registration of the same leader epoch.
-    pub(crate) fn take_over(&mut self, partition: &Partition) {
+    pub(crate) fn apply_registration(&mut self, partition: &Partition) {
         self.unclean_epoch = partition.unclean_epoch;
     }
 
@@ -134,7 +134,7 @@ impl Follower {
     pub(crate) fn connect(&mut self, now: Moment, actions: &mut VecDeque<Action>) {
         match self.state {
             State::Connecting { not_before } if now >= not_before => {}
-            State::Asked { until, .. } if now >= until => {}
+            State::Handshaking { until, .. } if now >= until => {}
             _ => return,
         }
         if mutant!(Mutant::M6) && self.ends.high_watermark < self.ends.log_end {
@@ -144,19 +144,19 @@ impl Follower {
             return;
         }
         self.attempts += 1;
-        let told = self.progress();
+        let sent = self.progress();
         let until = now.saturating_add_ms(self.timing.retry_ms * 10);
-        self.state = State::Asked { until, told };
+        self.state = State::Handshaking { until, sent };
         let handshake = Handshake {
             node: self.me.node,
             broker_epoch: self.me.broker_epoch,
             dir_id: self.me.dir_id,
             leader_epoch: self.epoch,
-            log_start: told.log_start,
-            log_end: told.log_end,
+            log_start: sent.log_start,
+            log_end: sent.log_end,
             last_epoch: self.last_epoch,
-            flushed_end: told.flushed_end,
-            fitness: told.fitness,
+            flushed_end: sent.flushed_end,
+            fitness: sent.fitness,
             marks: Some(self.marks),
             attempt: self.attempts,
         };
@@ -171,7 +171,7 @@ impl Follower {
         now: Moment,
         actions: &mut VecDeque<Action>,
     ) {
-        let State::Asked { told, .. } = self.state else { return };
+        let State::Handshaking { sent, .. } = self.state else { return };
         if answer.leader_epoch != self.epoch || answer.attempt != self.attempts {
             return;
         }
@@ -190,13 +190,13 @@ impl Follower {
                     leader_high_watermark: high_watermark,
                     leader_log_start: log_start,
                     // Progress since the handshake still has to be reported.
-                    reported: told,
+                    reported: sent,
                     accepted_epoch: if is_empty { LeaderEpoch::NONE } else { self.last_epoch },
                 });
                 self.follow_ends(now, actions);
             }
             Verdict::Diverging { end, log_start } => self.diverges(end, log_start, log, actions),
-            Verdict::OutOfRange { log_start } => self.begin_anew(log_start, None, actions),
+            Verdict::OutOfRange { log_start } => self.restart_log(log_start, None, actions),
             // Guard G-HW does not apply: the leader has shown that its history contains all of ours.
             Verdict::Compacted(adoption) => {
                 self.state = State::Cutting;
@@ -208,7 +208,7 @@ impl Follower {
 
     /// The stream to the leader is gone.
     pub(crate) fn handle_disconnected(&mut self, now: Moment) {
-        if matches!(self.state, State::Asked { .. } | State::Following(_)) {
+        if matches!(self.state, State::Handshaking { .. } | State::Following(_)) {
             self.retry(now);
         }
     }
@@ -221,10 +221,10 @@ impl Follower {
         actions: &mut VecDeque<Action>,
     ) {
         // The log may not have executed the latest actions yet. Keep the positions that they ask for.
-        let told = self.ends;
+        let requested = self.ends;
         self.ends = log.ends;
-        self.ends.high_watermark = told.high_watermark.max(log.ends.high_watermark);
-        self.ends.log_start = told.log_start.max(log.ends.log_start);
+        self.ends.high_watermark = requested.high_watermark.max(log.ends.high_watermark);
+        self.ends.log_start = requested.log_start.max(log.ends.log_start);
         self.last_epoch = last_epoch(log);
         self.follow_ends(now, actions);
     }
@@ -263,7 +263,7 @@ impl Follower {
     pub(crate) fn next_deadline(&self) -> Option<Moment> {
         match self.state {
             State::Connecting { not_before } => Some(not_before),
-            State::Asked { until, .. } => Some(until),
+            State::Handshaking { until, .. } => Some(until),
             State::Following(_) => self.move_again_at,
             State::Cutting | State::Halted(_) => None,
         }
@@ -271,13 +271,13 @@ impl Follower {
 
     /// A report to send now, if there is progress that the leader does not know of.
     pub(crate) fn take_report(&mut self) -> Option<Report> {
-        let news = self.progress();
+        let progress = self.progress();
         let State::Following(following) = &mut self.state else { return None };
-        if following.reported == news {
+        if following.reported == progress {
             return None;
         }
-        following.reported = news;
-        let Progress { log_start, log_end, flushed_end, fitness } = news;
+        following.reported = progress;
+        let ReportedProgress { log_start, log_end, flushed_end, fitness } = progress;
         let (session, leader_epoch) = (following.session, self.epoch);
         Some(Report { session, leader_epoch, log_start, log_end, flushed_end, fitness })
     }
@@ -312,9 +312,14 @@ impl Follower {
 
     // ---- Helpers ----
 
-    fn progress(&self) -> Progress {
+    fn progress(&self) -> ReportedProgress {
         let LogEnds { log_end, flushed_end, .. } = self.ends;
-        Progress { log_start: self.flushed_start, log_end, flushed_end, fitness: self.fitness }
+        ReportedProgress {
+            log_start: self.flushed_start,
+            log_end,
+            flushed_end,
+            fitness: self.fitness,
+        }
     }
 
     fn retry(&mut self, now: Moment) {

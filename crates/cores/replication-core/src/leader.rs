@@ -111,16 +111,16 @@ impl Leader {
     /// A follower that was caught up before this append starts lagging now, however old its last report is.
     fn note_caught_up(&mut self, log_end: Offset, now: Moment) {
         let (before, durable) = (self.ends.log_end, self.durable);
-        for heard in self.followers.iter_mut().filter_map(Follower::heard_mut) {
-            if durable.end(heard.flushed_end, heard.log_end) >= before {
-                heard.caught_up = progress::CaughtUp::since(now, log_end, now);
+        for reported in self.followers.iter_mut().filter_map(Follower::reported_mut) {
+            if durable.end(reported.flushed_end, reported.log_end) >= before {
+                reported.caught_up = progress::CaughtUp::since(now, log_end, now);
             }
         }
     }
 
     /// Applies a registration of this epoch, from the metadata (with `peers`) or from a proposal's answer. An older registration is
     /// ignored.
-    pub(crate) fn take_over(
+    pub(crate) fn apply_registration(
         &mut self,
         partition: &Partition,
         peers: Option<&[Peer]>,
@@ -162,10 +162,10 @@ impl Leader {
     /// The session's stream has closed. The follower's progress still counts.
     pub(crate) fn handle_disconnected(&mut self, node: NodeId, session: u32) {
         let follower = self.followers.iter_mut().find(|follower| follower.node == node);
-        if let Some(heard) = follower.and_then(Follower::heard_mut)
-            && heard.stream.is_some_and(|stream| stream.session == session)
+        if let Some(reported) = follower.and_then(Follower::reported_mut)
+            && reported.stream.is_some_and(|stream| stream.session == session)
         {
-            heard.stream = None;
+            reported.stream = None;
         }
     }
 
@@ -193,10 +193,10 @@ impl Leader {
     /// See [`crate::Replica::next_push`].
     pub(crate) fn next_push(&self, node: NodeId) -> Option<PushCursor> {
         let follower = self.followers.iter().find(|follower| follower.node == node)?;
-        let stream = follower.heard()?.stream?;
+        let stream = follower.reported()?.stream?;
         let LogEnds { log_start, high_watermark, log_end, .. } = self.ends;
-        let is_urgent = stream.pushed_to < log_end || stream.told_log_start < log_start;
-        let is_due = is_urgent || stream.told_high_watermark < high_watermark;
+        let is_urgent = stream.pushed_to < log_end || stream.sent_log_start < log_start;
+        let is_due = is_urgent || stream.sent_high_watermark < high_watermark;
         let partition = self.partition();
         is_due.then_some(PushCursor {
             session: stream.session,
@@ -224,8 +224,8 @@ impl Leader {
         let follower = self.followers.iter_mut().find(|follower| follower.node == node);
         if let Some(stream) = follower.and_then(|follower| follower.stream_mut(cursor.session)) {
             stream.pushed_to = stream.pushed_to.max(end);
-            stream.told_high_watermark = stream.told_high_watermark.max(cursor.high_watermark);
-            stream.told_log_start = stream.told_log_start.max(cursor.log_start);
+            stream.sent_high_watermark = stream.sent_high_watermark.max(cursor.high_watermark);
+            stream.sent_log_start = stream.sent_log_start.max(cursor.log_start);
             stream.reached_end |= end >= cursor.log_end;
         }
     }
@@ -247,8 +247,9 @@ impl Leader {
         let counts = |follower: &&Follower| {
             follower.peer.is_some_and(|peer| peer.live) || self.isr.is_in_maximal(follower.node)
         };
-        let log_start =
-            |follower: &Follower| follower.heard().map_or(Offset::NONE, |heard| heard.log_start);
+        let log_start = |follower: &Follower| {
+            follower.reported().map_or(Offset::NONE, |reported| reported.log_start)
+        };
         let followers = self.followers.iter().filter(counts).map(log_start);
         followers.fold(self.ends.log_start, Offset::min)
     }
@@ -257,10 +258,11 @@ impl Leader {
     /// live and has asked for the partition, and otherwise for `patience_ms` after it fell behind. Safety does not depend on this.
     pub fn erase_limit(&self, now: Moment, patience_ms: u64) -> Offset {
         let counts = |follower: &&Follower| {
-            (follower.peer.is_some_and(|peer| peer.live) && follower.heard().is_some())
+            (follower.peer.is_some_and(|peer| peer.live) && follower.reported().is_some())
                 || now.ms_since(follower.behind_since()) < patience_ms
         };
-        let log_end = |follower: &Follower| follower.heard().map_or(Offset::ZERO, |it| it.log_end);
+        let log_end =
+            |follower: &Follower| follower.reported().map_or(Offset::ZERO, |it| it.log_end);
         self.followers.iter().filter(counts).map(log_end).fold(self.ends.log_end, Offset::min)
     }
 
@@ -274,8 +276,8 @@ impl Leader {
         let in_sync = |node: &NodeId| self.partition.isr.contains(node);
         self.followers.iter().filter(move |follower| in_sync(&follower.node)).filter_map(
             |follower| {
-                let heard = follower.heard()?;
-                heard.stream.map(|_| (follower.node, heard.log_end))
+                let reported = follower.reported()?;
+                reported.stream.map(|_| (follower.node, reported.log_end))
             },
         )
     }

@@ -78,9 +78,9 @@ impl Replica {
         self.check_leader(partition);
         match &mut self.role {
             Role::Leader(leader) => {
-                leader.take_over(partition, Some(metadata.peers), now, &mut self.actions);
+                leader.apply_registration(partition, Some(metadata.peers), now, &mut self.actions);
             }
-            Role::Follower(follower) => follower.take_over(partition),
+            Role::Follower(follower) => follower.apply_registration(partition),
             Role::Idle { partition_epoch, .. } => {
                 *partition_epoch = partition.partition_epoch.max(*partition_epoch);
             }

@@ -29,7 +29,7 @@ impl Group {
             State::CompletingRebalance(_) => Err(ErrorCode::RebalanceInProgress),
             State::Dead => Err(ErrorCode::CoordinatorNotAvailable),
             State::Empty | State::PreparingRebalance(_) | State::Stable(_) => {
-                self.expire_later(step, &commit.member);
+                self.renew_session(step, &commit.member);
                 Ok(())
             }
         }

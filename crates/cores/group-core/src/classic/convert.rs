@@ -5,7 +5,7 @@ use bytes::Bytes;
 use thalweg_types::{ErrorCode, GenerationId, GroupId, InstanceId, MemberId, Moment};
 
 use super::member::Member;
-use super::state::{State, Syncs};
+use super::state::{State, SyncPhase};
 use super::{CONSUMER_PROTOCOL_TYPE, Group};
 use crate::request::{Client, Protocol};
 use crate::response::{Joined, Response};
@@ -54,7 +54,7 @@ impl Group {
     }
 
     /// Fails all pending joins and syncs, so that their members rejoin the upgraded group.
-    pub(crate) fn dismiss(&mut self, step: &mut Step<'_>) {
+    pub(crate) fn fail_pending_requests(&mut self, step: &mut Step<'_>) {
         let error = ErrorCode::RebalanceInProgress;
         self.fail_syncs(step, error);
         for (id, member) in &mut self.members {
@@ -76,21 +76,21 @@ impl Group {
         group.generation = generation;
         group.protocol_type = Some(CONSUMER_PROTOCOL_TYPE.into());
         for migrant in migrants {
-            group.settle_down(migrant);
+            group.add_migrant(migrant);
         }
         group.protocol = group.select_protocol();
-        group.state = State::Stable(Syncs::default());
+        group.state = State::Stable(SyncPhase::default());
         group.subscribed = group.read_subscriptions();
         if !group.store(step) {
             return None;
         }
         let members: Vec<MemberId> = group.members.keys().cloned().collect();
-        members.iter().for_each(|id| group.expire_later(step, id));
-        group.prepare(step);
+        members.iter().for_each(|id| group.renew_session(step, id));
+        group.prepare_rebalance(step);
         Some(group)
     }
 
-    fn settle_down(&mut self, migrant: Migrant) {
+    fn add_migrant(&mut self, migrant: Migrant) {
         if let Some(instance) = &migrant.instance {
             self.static_members.insert(instance.clone(), migrant.id.clone());
         }

@@ -12,16 +12,16 @@ impl Group {
     /// Handles all due deadlines and sets the alarm for the remaining ones.
     pub(crate) fn handle_deadline(&mut self, step: &mut Step<'_>) {
         self.alarm.clear();
-        self.expire_promises(step);
+        self.expire_pending_ids(step);
         self.expire_sessions(step);
         self.expire_phase(step);
         self.set_alarm();
     }
 
-    fn expire_promises(&mut self, step: &mut Step<'_>) {
-        let before = self.promised.len();
-        self.promised.retain(|_, deadline| *deadline > step.now.moment);
-        if self.promised.len() < before {
+    fn expire_pending_ids(&mut self, step: &mut Step<'_>) {
+        let before = self.pending_ids.len();
+        self.pending_ids.retain(|_, deadline| *deadline > step.now.moment);
+        if self.pending_ids.len() < before {
             self.complete_if_all_joined(step);
         }
     }
@@ -51,7 +51,7 @@ impl Group {
                 let missing = std::mem::take(&mut syncs.missing);
                 if !missing.is_empty() {
                     missing.iter().for_each(|id| self.remove(step, id));
-                    self.prepare(step);
+                    self.prepare_rebalance(step);
                 }
             }
             _ => {}
@@ -70,7 +70,7 @@ impl Group {
         };
         let sessions = self.members.values().filter(waits).map(|member| member.expires_at);
         let earliest: Option<Moment> =
-            sessions.chain(self.promised.values().copied()).chain(phase).min();
+            sessions.chain(self.pending_ids.values().copied()).chain(phase).min();
         if let Some(earliest) = earliest {
             self.alarm.no_later_than(earliest);
         }
@@ -79,10 +79,10 @@ impl Group {
     /// Starts the members' sessions after the replay.
     pub(crate) fn start(&mut self, step: &mut Step<'_>) {
         let members: Vec<MemberId> = self.members.keys().cloned().collect();
-        members.iter().for_each(|id| self.expire_later(step, id));
-        let is_unled = self.leader.is_none() && !members.is_empty();
-        if is_unled || members.len() > step.config.group_members_max {
-            self.prepare(step);
+        members.iter().for_each(|id| self.renew_session(step, id));
+        let is_leaderless = self.leader.is_none() && !members.is_empty();
+        if is_leaderless || members.len() > step.config.group_members_max {
+            self.prepare_rebalance(step);
         }
     }
 

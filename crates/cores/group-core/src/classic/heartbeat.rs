@@ -19,18 +19,18 @@ impl Group {
         match self.state {
             State::Empty | State::Dead => ErrorCode::UnknownMemberId,
             State::PreparingRebalance(_) => {
-                self.expire_later(step, &heartbeat.member);
+                self.renew_session(step, &heartbeat.member);
                 ErrorCode::RebalanceInProgress
             }
             State::CompletingRebalance(_) | State::Stable(_) => {
-                self.expire_later(step, &heartbeat.member);
+                self.renew_session(step, &heartbeat.member);
                 ErrorCode::None
             }
         }
     }
 
     /// Restarts the member's session. A new member cannot send heartbeats while its first join is pending, so it has a timeout of its own.
-    pub(super) fn expire_later(&mut self, step: &Step<'_>, id: &MemberId) {
+    pub(super) fn renew_session(&mut self, step: &Step<'_>, id: &MemberId) {
         let Some(member) = self.members.get_mut(id) else { return };
         let timeout_ms = if member.is_new && member.joining.is_some() {
             step.config.new_member_timeout_ms

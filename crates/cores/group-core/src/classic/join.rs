@@ -49,14 +49,14 @@ impl Group {
         let is_unknown = joining.join.member.is_empty();
         let before = self.predecessor(&joining);
         if !self.has_room(step.config, &joining.join, before.as_ref()) {
-            self.turn_away(step, &joining);
+            self.refuse_full(step, &joining);
         } else if !self.fits(&joining.join) {
             let member = joining.join.member.clone();
             self.refuse(step, joining.token, member, ErrorCode::InconsistentGroupProtocol);
         } else if is_unknown {
             self.join_new(step, joining, before);
-        } else if self.promised.contains_key(&joining.join.member) {
-            self.join_promised(step, joining);
+        } else if self.pending_ids.contains_key(&joining.join.member) {
+            self.join_with_pending_id(step, joining);
         } else {
             self.join_again(step, joining);
         }
@@ -80,7 +80,7 @@ impl Group {
     fn has_room(&self, config: &GroupConfig, join: &Join, before: Option<&MemberId>) -> bool {
         let members_max = config.group_members_max;
         let known = self.members.get(before.unwrap_or(&join.member));
-        if join.member.is_empty() && self.promised.len() >= members_max {
+        if join.member.is_empty() && self.pending_ids.len() >= members_max {
             return false;
         }
         let before = known.map_or(0, Member::metadata_bytes);
@@ -105,7 +105,7 @@ impl Group {
     }
 
     /// Refuses a join to a full group. During a rebalance, a refused member is also removed.
-    fn turn_away(&mut self, step: &mut Step<'_>, joining: &Joining) {
+    fn refuse_full(&mut self, step: &mut Step<'_>, joining: &Joining) {
         let id = &joining.join.member;
         self.refuse(step, joining.token, MemberId::default(), ErrorCode::GroupMaxSizeReached);
         if matches!(self.state, State::PreparingRebalance(_)) {
@@ -131,7 +131,7 @@ impl Group {
             self.rebalance_or_complete(step);
         } else if join.requires_known_member && join.instance.is_none() && client.claim.is_none() {
             let deadline = step.now.moment.saturating_add_ms(join.session_timeout_ms as u64);
-            self.promised.insert(id.clone(), deadline);
+            self.pending_ids.insert(id.clone(), deadline);
             self.alarm.no_later_than(deadline);
             self.refuse(step, *token, id, ErrorCode::MemberIdRequired);
         } else {
@@ -140,13 +140,13 @@ impl Group {
     }
 
     /// A join with an id from MEMBER_ID_REQUIRED.
-    fn join_promised(&mut self, step: &mut Step<'_>, joining: Joining) {
+    fn join_with_pending_id(&mut self, step: &mut Step<'_>, joining: Joining) {
         let id = joining.join.member.clone();
         if joining.join.instance.is_some() {
             // Only dynamic members get such ids.
             return self.refuse(step, joining.token, id, ErrorCode::InvalidRequest);
         }
-        self.promised.remove(&id);
+        self.pending_ids.remove(&id);
         self.add(step, joining, id);
     }
 
@@ -167,7 +167,7 @@ impl Group {
         }
         self.leader.get_or_insert_with(|| id.clone());
         self.insert(id.clone(), member);
-        self.expire_later(step, &id);
+        self.renew_session(step, &id);
         self.rebalance_or_complete(step);
     }
 
@@ -194,7 +194,7 @@ impl Group {
             self.rebalance_or_complete(step);
         } else {
             let completing = matches!(self.state, State::CompletingRebalance(_));
-            self.expire_later(step, &id);
+            self.renew_session(step, &id);
             let members = completing && self.is_leader(&id);
             step.answer(*token, Response::Join(self.joined(&id, members)));
         }
@@ -219,14 +219,14 @@ impl Group {
         let leader_before = self.leader.clone();
         self.rename(step, old, &id, client);
         self.update(step, &id, &join, token);
-        self.expire_later(step, &id);
+        self.renew_session(step, &id);
         let is_settled = matches!(self.state, State::Stable(_));
         if is_settled && self.protocol == self.select_protocol() && self.store(step) {
-            let told = self.rejoined(&id, &join, leader_before);
+            let answer = self.rejoined(&id, &join, leader_before);
             if let Some(member) = self.members.get_mut(&id) {
                 member.joining = None;
             }
-            return step.answer(token, Response::Join(told));
+            return step.answer(token, Response::Join(answer));
         }
         // The leader may have been sent the old id, and would assign nothing to the new one.
         self.rebalance_or_complete(step);
@@ -309,7 +309,7 @@ impl Group {
 
     /// Removes a member or a pending id, and fails its pending requests. If it was the leader, another member becomes leader.
     pub(super) fn remove(&mut self, step: &mut Step<'_>, id: &MemberId) {
-        self.promised.remove(id);
+        self.pending_ids.remove(id);
         let Some(member) = self.take(id) else { return };
         if let Some(instance) = &member.instance
             && self.static_members.get(instance) == Some(id)

@@ -30,7 +30,7 @@ impl Group {
             let instance = leaving.instance.as_ref();
             let id = instance.and_then(|instance| self.static_members.get(instance));
             id.cloned().ok_or(ErrorCode::UnknownMemberId)?
-        } else if self.promised.contains_key(&leaving.member) {
+        } else if self.pending_ids.contains_key(&leaving.member) {
             leaving.member.clone()
         } else {
             self.check_member(&leaving.member, leaving.instance.as_ref())?;

@@ -9,9 +9,9 @@ use crate::request::Join;
 
 /// How many members offer each protocol.
 #[derive(Debug, Default)]
-pub(super) struct Support(BTreeMap<Arc<str>, usize>);
+pub(super) struct ProtocolSupport(BTreeMap<Arc<str>, usize>);
 
-impl Support {
+impl ProtocolSupport {
     pub(super) fn add(&mut self, member: &Member) {
         for protocol in &member.protocols {
             *self.0.entry(Arc::clone(&protocol.name)).or_default() += 1;

@@ -3,7 +3,7 @@
 use thalweg_types::{ErrorCode, GenerationId, MemberId};
 
 use super::Group;
-use super::state::{InitialDelay, Joins, State, Syncs};
+use super::state::{InitialDelay, JoinPhase, State, SyncPhase};
 use crate::response::{Response, Synced};
 use crate::step::Step;
 
@@ -22,14 +22,16 @@ impl Group {
     /// Starts a rebalance after a change of members. If joins are already being collected, checks whether all members have rejoined.
     pub(super) fn rebalance_or_complete(&mut self, step: &mut Step<'_>) {
         match self.state {
-            State::Empty | State::CompletingRebalance(_) | State::Stable(_) => self.prepare(step),
+            State::Empty | State::CompletingRebalance(_) | State::Stable(_) => {
+                self.prepare_rebalance(step)
+            }
             State::PreparingRebalance(_) => self.complete_if_all_joined(step),
             State::Dead => {}
         }
     }
 
     /// Starts collecting joins. Members learn of it from their heartbeats.
-    pub(super) fn prepare(&mut self, step: &mut Step<'_>) {
+    pub(super) fn prepare_rebalance(&mut self, step: &mut Step<'_>) {
         if let State::CompletingRebalance(_) = self.state {
             self.fail_syncs(step, ErrorCode::RebalanceInProgress);
         }
@@ -37,12 +39,12 @@ impl Group {
         let joins = if self.is_empty() {
             let delay_ms = step.config.initial_rebalance_delay_ms;
             let remaining_ms = timeout_ms.saturating_sub(delay_ms);
-            Joins {
+            JoinPhase {
                 deadline: step.now.moment.saturating_add_ms(delay_ms),
                 initial: Some(InitialDelay { newcomers: false, delay_ms, remaining_ms }),
             }
         } else {
-            Joins { deadline: step.now.moment.saturating_add_ms(timeout_ms), initial: None }
+            JoinPhase { deadline: step.now.moment.saturating_add_ms(timeout_ms), initial: None }
         };
         self.alarm.no_later_than(joins.deadline);
         self.enter(step, State::PreparingRebalance(joins));
@@ -59,13 +61,14 @@ impl Group {
                 waiting.push(id.clone());
             }
         }
-        waiting.iter().for_each(|id| self.expire_later(step, id));
+        waiting.iter().for_each(|id| self.renew_session(step, id));
     }
 
     /// Ends the join phase once all members have rejoined. An empty group's first rebalance goes on waiting for unknown members.
     pub(super) fn complete_if_all_joined(&mut self, step: &mut Step<'_>) {
-        let State::PreparingRebalance(Joins { initial: None, .. }) = self.state else { return };
-        if self.promised.is_empty() && self.members.values().all(|member| member.joining.is_some())
+        let State::PreparingRebalance(JoinPhase { initial: None, .. }) = self.state else { return };
+        if self.pending_ids.is_empty()
+            && self.members.values().all(|member| member.joining.is_some())
         {
             self.complete_joins(step);
         }
@@ -103,7 +106,7 @@ impl Group {
         // Only static members remain, and none has rejoined. Wait until one does or their sessions end.
         let deadline = step.now.moment.saturating_add_ms(self.rebalance_timeout_ms());
         if let State::PreparingRebalance(joins) = &mut self.state {
-            *joins = Joins { deadline, initial: None };
+            *joins = JoinPhase { deadline, initial: None };
         }
         self.alarm.no_later_than(deadline);
     }
@@ -136,19 +139,19 @@ impl Group {
         }
         let deadline = step.now.moment.saturating_add_ms(self.rebalance_timeout_ms());
         let syncs =
-            Syncs { missing: self.members.keys().cloned().collect(), deadline: Some(deadline) };
+            SyncPhase { missing: self.members.keys().cloned().collect(), deadline: Some(deadline) };
         self.alarm.no_later_than(deadline);
         self.enter(step, State::CompletingRebalance(syncs));
         step.generations += 1;
         let members: Vec<MemberId> = self.members.keys().cloned().collect();
         for id in members {
             let leads = self.is_leader(&id);
-            let told = self.joined(&id, leads);
+            let answer = self.joined(&id, leads);
             let Some(member) = self.members.get_mut(&id) else { continue };
             member.is_new = false;
             if let Some(token) = member.joining.take() {
-                step.answer(token, Response::Join(told));
-                self.expire_later(step, &id);
+                step.answer(token, Response::Join(answer));
+                self.renew_session(step, &id);
             }
         }
     }

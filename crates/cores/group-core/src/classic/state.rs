@@ -9,18 +9,18 @@ pub(super) enum State {
     /// Without members.
     Empty,
     /// Waiting for members to join or rejoin.
-    PreparingRebalance(Joins),
+    PreparingRebalance(JoinPhase),
     /// A generation has begun. Waiting for the leader's assignment.
-    CompletingRebalance(Syncs),
+    CompletingRebalance(SyncPhase),
     /// The assignment is stored.
-    Stable(Syncs),
+    Stable(SyncPhase),
     /// Deleted. No request reaches a group in this state.
     Dead,
 }
 
 /// When the join phase ends.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Joins {
+pub(super) struct JoinPhase {
     pub(super) deadline: Moment,
     /// Set if the group was empty before. It then waits for members that it does not know yet.
     pub(super) initial: Option<InitialDelay>,
@@ -37,7 +37,7 @@ pub(super) struct InitialDelay {
 
 /// The members of this generation that have not sent SyncGroup yet.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Syncs {
+pub(super) struct SyncPhase {
     pub(super) missing: BTreeSet<MemberId>,
     /// When missing members are removed; `None` if there is no such deadline.
     pub(super) deadline: Option<Moment>,
@@ -75,9 +75,10 @@ mod tests {
 
     #[test]
     fn a_generation_is_prepared_completed_and_stable_in_this_order_only() {
-        let preparing = || State::PreparingRebalance(Joins { deadline: Moment(0), initial: None });
-        let completing = || State::CompletingRebalance(Syncs::default());
-        let stable = || State::Stable(Syncs::default());
+        let preparing =
+            || State::PreparingRebalance(JoinPhase { deadline: Moment(0), initial: None });
+        let completing = || State::CompletingRebalance(SyncPhase::default());
+        let stable = || State::Stable(SyncPhase::default());
         let states = [State::Empty, preparing(), completing(), stable(), State::Dead];
         let mut allowed = Vec::new();
         for from in &states {

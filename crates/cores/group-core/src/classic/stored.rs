@@ -4,7 +4,7 @@ use thalweg_types::{GroupId, Moment};
 
 use super::Group;
 use super::member::Member;
-use super::state::{State, Syncs};
+use super::state::{State, SyncPhase};
 use crate::offsets::Expiry;
 use crate::record::{ClassicMember, GroupMetadata, Record};
 use crate::request::{Client, Protocol};
@@ -23,7 +23,7 @@ impl Group {
             group.restore(stored);
         }
         if !group.members.is_empty() {
-            group.state = State::Stable(Syncs::default());
+            group.state = State::Stable(SyncPhase::default());
         }
         group.subscribed = group.read_subscriptions();
         group
@@ -102,8 +102,8 @@ impl Group {
     }
 
     /// Whether the group has neither members nor pending member ids.
-    pub(crate) fn is_deserted(&self) -> bool {
-        self.is_empty() && self.promised.is_empty()
+    pub(crate) fn is_unused(&self) -> bool {
+        self.is_empty() && self.pending_ids.is_empty()
     }
 }
 

@@ -8,7 +8,7 @@ use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::{ErrorCode, MemberId};
 
 use super::Group;
-use super::state::{State, Syncs};
+use super::state::{State, SyncPhase};
 use crate::Token;
 use crate::request::Sync;
 use crate::response::{Response, Synced};
@@ -22,16 +22,16 @@ impl Group {
         match &mut self.state {
             State::CompletingRebalance(syncs) => {
                 syncs.missing.remove(&sync.member);
-                self.wait_for_share(step, &sync.member, token);
+                self.wait_for_assignment(step, &sync.member, token);
                 if self.is_leader(&sync.member) {
                     self.assign(step, sync.assignments);
                 }
             }
             State::Stable(syncs) => {
                 syncs.missing.remove(&sync.member);
-                let share = self.synced(&sync.member);
-                step.answer(token, Response::Sync(share));
-                self.expire_later(step, &sync.member);
+                let synced = self.synced(&sync.member);
+                step.answer(token, Response::Sync(synced));
+                self.renew_session(step, &sync.member);
             }
             State::PreparingRebalance(_) => {
                 let error = ErrorCode::RebalanceInProgress;
@@ -56,7 +56,7 @@ impl Group {
         Ok(())
     }
 
-    fn wait_for_share(&mut self, step: &mut Step<'_>, id: &MemberId, token: Token) {
+    fn wait_for_assignment(&mut self, step: &mut Step<'_>, id: &MemberId, token: Token) {
         let Some(member) = self.members.get_mut(id) else { return };
         if let Some(before) = member.syncing.replace(token) {
             // The later sync replaces the earlier one.
@@ -68,25 +68,25 @@ impl Group {
     /// Stores the assignment and answers the pending syncs. Entries for unknown members are dropped; an omitted member gets an empty
     /// assignment.
     fn assign(&mut self, step: &mut Step<'_>, assignments: Vec<(MemberId, Bytes)>) {
-        let mut shares: BTreeMap<MemberId, Bytes> = assignments.into_iter().collect();
+        let mut by_member: BTreeMap<MemberId, Bytes> = assignments.into_iter().collect();
         for (id, member) in &mut self.members {
             // Copy, so that the assignment does not keep the leader's whole request in memory.
-            let share = shares.remove(id).unwrap_or_default();
-            member.assignment = Bytes::copy_from_slice(&share);
+            let assignment = by_member.remove(id).unwrap_or_default();
+            member.assignment = Bytes::copy_from_slice(&assignment);
         }
         if !self.store(step) {
             // A retry would not fit either. Clients treat this error as fatal.
             self.fail_syncs(step, ErrorCode::UnknownServerError);
-            return self.prepare(step);
+            return self.prepare_rebalance(step);
         }
         self.become_stable(step);
         let waiting: Vec<MemberId> = self.members.keys().cloned().collect();
         for id in waiting {
-            let share = self.synced(&id);
+            let synced = self.synced(&id);
             let Some(member) = self.members.get_mut(&id) else { continue };
             if let Some(token) = member.syncing.take() {
-                step.answer(token, Response::Sync(share));
-                self.expire_later(step, &id);
+                step.answer(token, Response::Sync(synced));
+                self.renew_session(step, &id);
             }
         }
     }
@@ -94,7 +94,7 @@ impl Group {
     fn become_stable(&mut self, step: &Step<'_>) {
         let syncs = match &mut self.state {
             State::CompletingRebalance(syncs) => std::mem::take(syncs),
-            _ => Syncs::default(),
+            _ => SyncPhase::default(),
         };
         self.enter(step, State::Stable(syncs));
     }

@@ -15,7 +15,7 @@ use thalweg_types::{ErrorCode, GenerationId, InstanceId, MemberId, Uuid};
 
 use super::group::Group;
 use super::member::Member;
-use super::reconcile::{MayTakeUp, MemberState, Report};
+use super::reconcile::{MayTakeUp, MemberState, OwnedReport};
 use crate::classic::CONSUMER_PROTOCOL_TYPE;
 use crate::record::{ClassicMemberMetadata, MemberMetadata};
 use crate::request::{Client, Heartbeat, Join, Leave, LeavingMember, Sync};
@@ -54,8 +54,8 @@ impl Group {
         {
             return Err(ErrorCode::GroupMaxSizeReached);
         }
-        let favourite = join.protocols.first().filter(|_| self.shares_protocol(join));
-        let favourite = favourite.ok_or(ErrorCode::InconsistentGroupProtocol)?;
+        let preferred = join.protocols.first().filter(|_| self.shares_protocol(join));
+        let preferred = preferred.ok_or(ErrorCode::InconsistentGroupProtocol)?;
         let id = if given.is_empty() {
             client.claimed_id().unwrap_or_else(|| fresh.to_string().into())
         } else {
@@ -65,7 +65,7 @@ impl Group {
         if is_nameless && join.requires_known_member {
             return Ok(Joined::refused(id, ErrorCode::MemberIdRequired));
         }
-        let subscription = Subscription::decode(&favourite.metadata)
+        let subscription = Subscription::decode(&preferred.metadata)
             .map_err(|_| ErrorCode::InconsistentGroupProtocol)?;
         let is_known = before.is_some() || self.members.contains_key(given);
         if !is_known && !given.is_empty() && !subscription.owned.is_empty() {
@@ -81,7 +81,7 @@ impl Group {
             _ => {}
         }
         self.join_as(&id, join, &subscription, client, step);
-        Ok(self.joined(&id, favourite.name.clone()))
+        Ok(self.joined(&id, preferred.name.clone()))
     }
 
     fn join_as(
@@ -93,16 +93,20 @@ impl Group {
         step: &mut Step<'_>,
     ) {
         let before = self.members.get(id).map(|member| member.metadata.clone());
-        let mut wish = before.clone().unwrap_or_else(|| Member::new().metadata);
-        say(&mut wish, join, subscription, client);
-        let wish = (before.as_ref() != Some(&wish)).then_some(wish);
-        let is_changed = self.take_wish(id, wish, step);
+        let mut updated = before.clone().unwrap_or_else(|| Member::new().metadata);
+        update_from_join(&mut updated, join, subscription, client);
+        let updated = (before.as_ref() != Some(&updated)).then_some(updated);
+        let is_changed = self.store_metadata(id, updated, step);
         self.raise_epoch_if_changed(is_changed, step);
         self.assign_if_outdated(step);
         // A joining member takes up no partitions, so its report of owned partitions is complete.
         let owned = by_id(&subscription.owned, step.topics);
-        self.reconcile(id, Report { owned: Some(&owned), may_take_up: &MayTakeUp::NOTHING }, step);
-        self.heard_of(id, step);
+        self.reconcile(
+            id,
+            OwnedReport { owned: Some(&owned), may_take_up: &MayTakeUp::NOTHING },
+            step,
+        );
+        self.renew_session(id, step);
         let Some(member) = self.members.get_mut(id) else { return };
         let deadline = step.now.moment.saturating_add_ms(member.rebalance_timeout_ms());
         (member.deadlines.join, member.deadlines.sync) = (None, Some(deadline));
@@ -138,7 +142,7 @@ impl Group {
                 if let Some(member) = self.members.get_mut(&sync.member) {
                     member.deadlines.sync = None;
                 }
-                self.heard_of(&sync.member, step);
+                self.renew_session(&sync.member, step);
                 Synced {
                     error: ErrorCode::None,
                     protocol_type: sync.protocol_type.clone(),
@@ -166,7 +170,7 @@ impl Group {
         let version = Subscription::decode(metadata).map_or(0, |own| own.version);
         let assigned = by_name(&member.current.assigned, step.topics);
         if is_behind {
-            self.call_back(&sync.member, step);
+            self.request_rejoin(&sync.member, step);
             return Err(ErrorCode::RebalanceInProgress);
         }
         Ok(embedded::encode_assignment(version, &assigned))
@@ -185,9 +189,9 @@ impl Group {
             return error;
         }
         self.raise_epoch_if_changed(false, step);
-        self.heard_of(id, step);
+        self.renew_session(id, step);
         if self.members.get(id).is_some_and(|member| self.must_join_again(id, member)) {
-            self.call_back(id, step);
+            self.request_rejoin(id, step);
             return ErrorCode::RebalanceInProgress;
         }
         ErrorCode::None
@@ -208,7 +212,7 @@ impl Group {
     }
 
     /// Gives the member its rebalance timeout to rejoin. A deadline that is already set stays.
-    fn call_back(&mut self, id: &MemberId, step: &Step<'_>) {
+    fn request_rejoin(&mut self, id: &MemberId, step: &Step<'_>) {
         let Some(member) = self.members.get_mut(id) else { return };
         let deadline = step.now.moment.saturating_add_ms(member.rebalance_timeout_ms());
         let deadline = *member.deadlines.join.get_or_insert(deadline);
@@ -277,21 +281,26 @@ impl Group {
 }
 
 /// Overwrites the member's metadata with the values from its join.
-fn say(wish: &mut MemberMetadata, join: &Join, subscription: &Subscription, client: &Client) {
-    wish.client_id = client.id.clone();
-    wish.client_host = client.host.clone();
-    wish.subscribed_names = subscription.topics.clone();
-    wish.subscribed_names.sort_unstable();
-    wish.subscribed_names.dedup();
-    wish.subscribed_regex = None;
-    wish.rebalance_timeout_ms = join.rebalance_timeout_ms;
+fn update_from_join(
+    updated: &mut MemberMetadata,
+    join: &Join,
+    subscription: &Subscription,
+    client: &Client,
+) {
+    updated.client_id = client.id.clone();
+    updated.client_host = client.host.clone();
+    updated.subscribed_names = subscription.topics.clone();
+    updated.subscribed_names.sort_unstable();
+    updated.subscribed_names.dedup();
+    updated.subscribed_regex = None;
+    updated.rebalance_timeout_ms = join.rebalance_timeout_ms;
     if join.instance.is_some() {
-        wish.instance.clone_from(&join.instance);
+        updated.instance.clone_from(&join.instance);
     }
     if subscription.rack.is_some() {
-        wish.rack.clone_from(&subscription.rack);
+        updated.rack.clone_from(&subscription.rack);
     }
-    wish.classic = Some(ClassicMemberMetadata {
+    updated.classic = Some(ClassicMemberMetadata {
         session_timeout_ms: join.session_timeout_ms,
         // Copy, so that the metadata does not keep the whole request in memory.
         protocols: join

@@ -50,7 +50,7 @@ impl Groups {
         let mut group = Group::of_migrants(id.clone(), classic.generation(), migrants, &mut tried)?;
         let answer = group.heartbeat(request, client, fresh, &mut tried)?;
 
-        classic.dismiss(step);
+        classic.fail_pending_requests(step);
         if classic.is_stored() {
             step.record(Record::Group(id.clone(), None));
         }
@@ -134,16 +134,16 @@ impl Group {
         let value = ConsumerGroupMetadata { epoch: GroupEpoch(generation.0), metadata_hash: 0 };
         group.emit(step, Record::ConsumerGroup(id.clone(), Some(value)));
         for migrant in migrants {
-            group.settle_down(migrant, generation, step)?;
+            group.add_migrant(migrant, generation, step)?;
         }
         let epoch = AssignmentEpoch(generation.0);
         group.emit(step, Record::TargetEpoch(id, Some(epoch)));
         let members: Vec<MemberId> = group.members.keys().cloned().collect();
-        members.iter().for_each(|id| group.heard_of(id, step));
+        members.iter().for_each(|id| group.renew_session(id, step));
         Ok(group)
     }
 
-    fn settle_down(
+    fn add_migrant(
         &mut self,
         migrant: Migrant,
         generation: GenerationId,

@@ -12,15 +12,15 @@ use thalweg_types::{ErrorCode, InstanceId, MemberEpoch, MemberId, Uuid};
 
 use super::group::Group;
 use super::member::{AWAY, LEAVING, Member};
-use super::reconcile::{Current, MayTakeUp, MemberState, Report, Target};
+use super::reconcile::{Current, MayTakeUp, MemberState, OwnedReport, Target};
 use super::refusal::Refusal;
-use super::sizes::Room;
+use super::sizes::RecordLimits;
 use crate::record::{MemberMetadata, Record};
 use crate::request::{Client, ConsumerHeartbeat};
 use crate::response::ConsumerHeartbeatAnswer;
 use crate::step::Step;
 
-enum Sender {
+enum HeartbeatSender {
     Known,
     New,
     /// A static or resumed member that replaces the member `before`.
@@ -73,17 +73,17 @@ impl Group {
         };
         let owned = request.owned.as_deref().map(PartitionSet::from);
         let sender = self.check_sender(&id, request, client, owned.as_ref(), step)?;
-        let wish = self.check_wish(&id, &sender, request, client)?;
-        if let Some(wish) = &wish {
-            Room::of_records(step.config.records_bytes_max).check(wish, step.topics)?;
+        let updated = self.updated_metadata(&id, &sender, request, client)?;
+        if let Some(updated) = &updated {
+            RecordLimits::of_records(step.config.records_bytes_max).check(updated, step.topics)?;
         }
         self.check_unknown_state(&id, owned.as_ref())?;
 
-        let joins = !matches!(sender, Sender::Known);
-        if let Sender::Returning { before } = sender {
+        let joins = !matches!(sender, HeartbeatSender::Known);
+        if let HeartbeatSender::Returning { before } = sender {
             self.replace_member(&before, &id, step);
         }
-        let is_subscription_changed = self.take_wish(&id, wish, step);
+        let is_subscription_changed = self.store_metadata(&id, updated, step);
         let own = self.members.get(&id).and_then(|member| member.metadata.subscribed_regex.clone());
         self.raise_epoch_for(own.as_deref(), is_subscription_changed, step);
         self.assign_if_outdated(step);
@@ -98,10 +98,10 @@ impl Group {
             Some(_) => MayTakeUp::All,
             None => MayTakeUp::NOTHING,
         };
-        let report = Report { owned: owned.as_ref(), may_take_up: &may_take_up };
-        let has_news = self.reconcile(&id, report, step);
-        self.heard_of(&id, step);
-        Ok(self.answer(&id, joins || is_full || has_news, step))
+        let report = OwnedReport { owned: owned.as_ref(), may_take_up: &may_take_up };
+        let is_assignment_changed = self.reconcile(&id, report, step);
+        self.renew_session(&id, step);
+        Ok(self.answer(&id, joins || is_full || is_assignment_changed, step))
     }
 
     fn answer(
@@ -133,13 +133,13 @@ impl Group {
         client: &Client,
         owned: Option<&PartitionSet>,
         step: &Step<'_>,
-    ) -> Result<Sender, Refusal> {
+    ) -> Result<HeartbeatSender, Refusal> {
         let joins = request.member_epoch.0 == 0;
         if joins
             && !self.members.contains_key(id)
             && let Some(before) = self.resumed(client, request.instance.as_ref())
         {
-            return Ok(Sender::Returning { before: before.clone() });
+            return Ok(HeartbeatSender::Returning { before: before.clone() });
         }
         let members_max = step.config.consumer_members_max;
         if self.members.len() >= members_max && !self.members.contains_key(id) {
@@ -153,10 +153,9 @@ impl Group {
         match &request.instance {
             Some(instance) => self.check_static(id, instance, request, owned, step),
             None => match self.members.get(id) {
-                Some(member) => {
-                    check_epoch(member, request.member_epoch, owned).map(|()| Sender::Known)
-                }
-                None if joins => Ok(Sender::New),
+                Some(member) => check_epoch(member, request.member_epoch, owned)
+                    .map(|()| HeartbeatSender::Known),
+                None if joins => Ok(HeartbeatSender::New),
                 None => Err(self.unknown_member(id)),
             },
         }
@@ -169,18 +168,19 @@ impl Group {
         request: &ConsumerHeartbeat,
         owned: Option<&PartitionSet>,
         step: &Step<'_>,
-    ) -> Result<Sender, Refusal> {
+    ) -> Result<HeartbeatSender, Refusal> {
         let joins = request.member_epoch.0 == 0;
         let Some((before, member)) = self.static_member(instance) else {
             return match self.members.get(id) {
                 // This member id has joined without an instance id, or with another one.
                 Some(_) if joins => Err(fenced_instance(id, instance)),
-                None if joins => Ok(Sender::New),
+                None if joins => Ok(HeartbeatSender::New),
                 _ => Err(self.unknown_member(id)),
             };
         };
         if before == id && !(joins && member.is_away()) {
-            return check_epoch(member, request.member_epoch, owned).map(|()| Sender::Known);
+            return check_epoch(member, request.member_epoch, owned)
+                .map(|()| HeartbeatSender::Known);
         }
         if !joins {
             return Err(fenced_instance(id, instance));
@@ -194,7 +194,7 @@ impl Group {
             );
             return Err(Refusal::new(ErrorCode::UnreleasedInstanceId, message));
         }
-        Ok(Sender::Returning { before: before.clone() })
+        Ok(HeartbeatSender::Returning { before: before.clone() })
     }
 
     /// The member that a gateway resumes for its client.
@@ -235,51 +235,51 @@ impl Group {
     // ---- Updating the member's metadata ----
 
     /// The member's new metadata; `None` if it is unchanged.
-    fn check_wish(
+    fn updated_metadata(
         &self,
         id: &MemberId,
-        sender: &Sender,
+        sender: &HeartbeatSender,
         request: &ConsumerHeartbeat,
         client: &Client,
     ) -> Result<Option<MemberMetadata>, Refusal> {
         let before = match sender {
-            Sender::Known => self.members.get(id),
-            Sender::New => None,
-            Sender::Returning { before } => self.members.get(before),
+            HeartbeatSender::Known => self.members.get(id),
+            HeartbeatSender::New => None,
+            HeartbeatSender::Returning { before } => self.members.get(before),
         };
         let before = before.map(|member| &member.metadata);
         if before.is_some_and(|before| !is_changed(before, request, client)) {
             return Ok(None);
         }
-        let mut wish = before.cloned().unwrap_or_else(|| Member::new().metadata);
-        let old_regex = wish.subscribed_regex.clone();
-        take_over(&mut wish, request, client);
-        if wish.subscribed_regex != old_regex
-            && let Some(expression) = &wish.subscribed_regex
+        let mut updated = before.cloned().unwrap_or_else(|| Member::new().metadata);
+        let old_regex = updated.subscribed_regex.clone();
+        update_from_heartbeat(&mut updated, request, client);
+        if updated.subscribed_regex != old_regex
+            && let Some(expression) = &updated.subscribed_regex
         {
             Pattern::new(expression).map_err(|error| {
                 let message = format!("invalid subscription regex: {error}");
                 Refusal::new(ErrorCode::InvalidRegularExpression, message)
             })?;
         }
-        Ok(Some(wish))
+        Ok(Some(updated))
     }
 
     /// Stores the member's new metadata. Returns whether a new assignment is needed: its subscription or the group's assignor has changed.
-    pub(super) fn take_wish(
+    pub(super) fn store_metadata(
         &mut self,
         id: &MemberId,
-        wish: Option<MemberMetadata>,
+        updated: Option<MemberMetadata>,
         step: &mut Step<'_>,
     ) -> bool {
-        let Some(wish) = wish else { return false };
+        let Some(updated) = updated else { return false };
         let is_subscription_changed = self.members.get(id).is_none_or(|member| {
             let before = &member.metadata;
             (&before.subscribed_names, &before.subscribed_regex)
-                != (&wish.subscribed_names, &wish.subscribed_regex)
+                != (&updated.subscribed_names, &updated.subscribed_regex)
         });
         let assignor = self.assignor(step.config.consumer_assignor);
-        self.emit(step, Record::ConsumerMember(self.key(id), Some(wish)));
+        self.emit(step, Record::ConsumerMember(self.key(id), Some(updated)));
         is_subscription_changed || self.assignor(step.config.consumer_assignor) != assignor
     }
 
@@ -305,7 +305,7 @@ impl Group {
     pub(super) fn reconcile(
         &mut self,
         id: &MemberId,
-        report: Report<'_>,
+        report: OwnedReport<'_>,
         step: &mut Step<'_>,
     ) -> bool {
         let Some(member) = self.members.get(id) else { return false };
@@ -314,7 +314,7 @@ impl Group {
         let Ok(Some(next)) = member.current.reconcile(target, report, is_taken) else {
             return false;
         };
-        let has_news = next.assigned != member.current.assigned;
+        let is_assignment_changed = next.assigned != member.current.assigned;
         let speaks_classic = member.classic().is_some();
         let timeout_ms = member.rebalance_timeout_ms();
         let record = self.current_record(id, &next);
@@ -327,7 +327,7 @@ impl Group {
         if let Some(deadline) = deadline {
             self.alarm.no_later_than(deadline);
         }
-        has_news
+        is_assignment_changed
     }
 }
 
@@ -360,28 +360,32 @@ fn is_changed(before: &MemberMetadata, request: &ConsumerHeartbeat, client: &Cli
 }
 
 /// Overwrites the member's metadata with the fields that the request sets.
-fn take_over(wish: &mut MemberMetadata, request: &ConsumerHeartbeat, client: &Client) {
-    wish.client_id = Arc::clone(&client.id);
-    wish.client_host = Arc::clone(&client.host);
-    wish.classic = None;
+fn update_from_heartbeat(
+    updated: &mut MemberMetadata,
+    request: &ConsumerHeartbeat,
+    client: &Client,
+) {
+    updated.client_id = Arc::clone(&client.id);
+    updated.client_host = Arc::clone(&client.host);
+    updated.classic = None;
     if request.instance.is_some() {
-        wish.instance.clone_from(&request.instance);
+        updated.instance.clone_from(&request.instance);
     }
     if request.rack.is_some() {
-        wish.rack.clone_from(&request.rack);
+        updated.rack.clone_from(&request.rack);
     }
     if request.server_assignor.is_some() {
-        wish.server_assignor.clone_from(&request.server_assignor);
+        updated.server_assignor.clone_from(&request.server_assignor);
     }
     if let Some(timeout) = request.rebalance_timeout_ms {
-        wish.rebalance_timeout_ms = timeout;
+        updated.rebalance_timeout_ms = timeout;
     }
     if let Some(names) = &request.subscribed_names {
-        wish.subscribed_names.clone_from(names);
-        sort(&mut wish.subscribed_names);
+        updated.subscribed_names.clone_from(names);
+        sort(&mut updated.subscribed_names);
     }
     if let Some(regex) = &request.subscribed_regex {
-        wish.subscribed_regex = some_text(regex);
+        updated.subscribed_regex = some_text(regex);
     }
 }
 

@@ -62,7 +62,7 @@ pub(crate) struct Target<'a> {
 
 /// The partitions that a member reports in a heartbeat.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Report<'a> {
+pub(crate) struct OwnedReport<'a> {
     /// `None` if the heartbeat omits them. The member may then own everything that it was sent.
     pub(crate) owned: Option<&'a PartitionSet>,
     pub(crate) may_take_up: &'a MayTakeUp,
@@ -97,7 +97,7 @@ impl Current {
     pub(crate) fn reconcile(
         &self,
         target: Target<'_>,
-        report: Report<'_>,
+        report: OwnedReport<'_>,
         is_taken: impl Fn(TopicId, PartitionIndex) -> bool,
     ) -> Result<Option<Self>, MustRejoin> {
         if self.is_reconciled_to(target.epoch) {
@@ -121,7 +121,7 @@ impl Current {
         &self,
         epoch: MemberEpoch,
         target: Target<'_>,
-        report: Report<'_>,
+        report: OwnedReport<'_>,
         is_taken: impl Fn(TopicId, PartitionIndex) -> bool,
     ) -> Self {
         let kept = self.assigned.intersection(target.partitions);
@@ -165,7 +165,7 @@ impl MayTakeUp {
     }
 }
 
-impl Report<'_> {
+impl OwnedReport<'_> {
     /// Whether the member may own any of `partitions`.
     fn may_own(&self, partitions: &PartitionSet) -> bool {
         self.owned.is_none_or(|owned| !owned.is_disjoint(partitions))

@@ -41,7 +41,7 @@ impl Group {
             }
         }
         if request.member_epoch == AWAY {
-            self.leave_for_a_while(id, step);
+            self.leave_temporarily(id, step);
         } else {
             self.remove_members(&BTreeSet::from([id.clone()]), step);
         }
@@ -50,7 +50,7 @@ impl Group {
 
     /// A static member keeps its partitions until it returns or its session ends. It has stopped reading, so pending revocations are
     /// complete.
-    fn leave_for_a_while(&mut self, id: &MemberId, step: &mut Step<'_>) {
+    fn leave_temporarily(&mut self, id: &MemberId, step: &mut Step<'_>) {
         let Some(member) = self.members.get_mut(id) else { return };
         member.deadlines.revocation = None;
         let current =
@@ -82,7 +82,7 @@ impl Group {
 
     // ---- Timeouts ----
 
-    pub(super) fn heard_of(&mut self, id: &MemberId, step: &Step<'_>) {
+    pub(super) fn renew_session(&mut self, id: &MemberId, step: &Step<'_>) {
         let timeout_ms = self.session_timeout_ms(step);
         let Some(member) = self.members.get_mut(id) else { return };
         let deadline =
@@ -100,10 +100,10 @@ impl Group {
         for member in self.members.values_mut() {
             let timeout_ms = stated_timeout_ms(member).unwrap_or(session_timeout_ms);
             member.deadlines.session = Some(now.saturating_add_ms(timeout_ms));
-            let must_give_up = member.current.state == MemberState::UnrevokedPartitions
+            let must_revoke = member.current.state == MemberState::UnrevokedPartitions
                 && member.classic().is_none();
             let timeout_ms = member.rebalance_timeout_ms();
-            member.deadlines.revocation = must_give_up.then(|| now.saturating_add_ms(timeout_ms));
+            member.deadlines.revocation = must_revoke.then(|| now.saturating_add_ms(timeout_ms));
         }
         self.set_alarm();
     }

@@ -23,30 +23,34 @@ const LENGTH_BYTES: usize = 3;
 
 /// The space for lists in one record.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Room {
+pub(super) struct RecordLimits {
     /// For one list of partitions. A current assignment has two: assigned and revoking.
     list_bytes: usize,
     /// For the names that an expression matches.
     names_bytes: usize,
 }
 
-impl Room {
+impl RecordLimits {
     pub(super) fn of_records(records_bytes_max: usize) -> Self {
         let names_bytes = records_bytes_max.saturating_sub(FRONT_BYTES);
         Self { list_bytes: names_bytes / 2, names_bytes }
     }
 
     /// Checks that the member could own every partition that it subscribes to.
-    pub(super) fn check(self, wish: &MemberMetadata, topics: &dyn Topics) -> Result<(), Refusal> {
-        let expression = wish.subscribed_regex.as_deref().map(Pattern::new);
+    pub(super) fn check(
+        self,
+        updated: &MemberMetadata,
+        topics: &dyn Topics,
+    ) -> Result<(), Refusal> {
+        let expression = updated.subscribed_regex.as_deref().map(Pattern::new);
         let matched = match expression {
             Some(Ok(pattern)) => matched(&pattern, topics),
             _ => BTreeSet::new(),
         };
         if matched.iter().map(name_bytes).sum::<usize>() > self.names_bytes {
-            return Err(too_much(format!("{} topics", matched.len())));
+            return Err(too_large(format!("{} topics", matched.len())));
         }
-        let all: BTreeSet<&TopicName> = wish.subscribed_names.iter().chain(&matched).collect();
+        let all: BTreeSet<&TopicName> = updated.subscribed_names.iter().chain(&matched).collect();
         let counts = all.iter().filter_map(|name| topics.topic(name.as_str()));
         let counts = counts.map(|facts| usize::try_from(facts.partitions).unwrap_or(0));
         let (mut partitions, mut bytes) = (0, 0);
@@ -55,7 +59,7 @@ impl Room {
             bytes += TOPIC_BYTES + count * PARTITION_BYTES;
         }
         if bytes > self.list_bytes {
-            Err(too_much(format!("{partitions} partitions")))
+            Err(too_large(format!("{partitions} partitions")))
         } else {
             Ok(())
         }
@@ -107,7 +111,7 @@ fn name_bytes(name: &TopicName) -> usize {
     name.as_str().len() + LENGTH_BYTES
 }
 
-fn too_much(what: String) -> Refusal {
+fn too_large(what: String) -> Refusal {
     let message = format!("a subscription to {what} is too large for one member");
     Refusal::new(ErrorCode::InvalidRequest, message)
 }

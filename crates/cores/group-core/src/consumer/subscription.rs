@@ -10,7 +10,7 @@ use std::sync::Arc;
 use thalweg_client_core::Pattern;
 
 use super::group::{Group, after};
-use super::sizes::{Room, matched};
+use super::sizes::{RecordLimits, matched};
 use crate::record::{ConsumerGroupMetadata, Record, RegularExpression, RegularExpressionKey};
 use crate::step::Step;
 use crate::topics::Topics;
@@ -56,7 +56,7 @@ impl Group {
 
     /// Drops unused expressions and resolves new ones. Known expressions are resolved again only if topics have changed.
     fn refresh_expressions(&mut self, own: Option<&str>, step: &mut Step<'_>) {
-        let room = Room::of_records(step.config.records_bytes_max);
+        let limits = RecordLimits::of_records(step.config.records_bytes_max);
         let members = self.members.values();
         let used: BTreeSet<Arc<str>> =
             members.filter_map(|member| member.metadata.subscribed_regex.clone()).collect();
@@ -76,7 +76,7 @@ impl Group {
             }
             // The expression was valid when the member sent it. If this version rejects it, it matches nothing.
             let matched = Pattern::new(&expression)
-                .map(|pattern| room.cut_names(matched(&pattern, step.topics)))
+                .map(|pattern| limits.cut_names(matched(&pattern, step.topics)))
                 .unwrap_or_default();
             if self.expressions.get(&expression) != Some(&matched) {
                 let value = RegularExpression {

@@ -10,13 +10,13 @@ use thalweg_types::{AssignmentEpoch, MemberId, TopicId, TopicName};
 
 use super::group::Group;
 use super::member::Member;
-use super::sizes::Room;
+use super::sizes::RecordLimits;
 use crate::record::Record;
 use crate::step::Step;
 use crate::topics::Topics;
 
 /// A member's topic names and expression. Many members have the same.
-type Stated<'a> = (&'a [TopicName], Option<&'a Arc<str>>);
+type SubscriptionKey<'a> = (&'a [TopicName], Option<&'a Arc<str>>);
 
 impl Group {
     /// Computes new targets if the group epoch is ahead of the assignment epoch. Stores only the targets that change.
@@ -24,8 +24,9 @@ impl Group {
         if self.epoch.0 <= self.assignment_epoch.0 {
             return;
         }
-        let room = Room::of_records(step.config.records_bytes_max);
-        for (member, target) in self.new_targets(step.topics, step.config.consumer_assignor, room) {
+        let limits = RecordLimits::of_records(step.config.records_bytes_max);
+        for (member, target) in self.new_targets(step.topics, step.config.consumer_assignor, limits)
+        {
             let record = Record::Target(self.key(&member), Some(target.to_lists()));
             self.emit(step, record);
         }
@@ -38,9 +39,9 @@ impl Group {
         &self,
         topics: &dyn Topics,
         default: Assignor,
-        room: Room,
+        limits: RecordLimits,
     ) -> Vec<(MemberId, PartitionSet)> {
-        let mut resolver = Resolver {
+        let mut resolver = SubscriptionResolver {
             group: self,
             topics,
             known: BTreeMap::new(),
@@ -61,7 +62,7 @@ impl Group {
         let changed = self
             .members
             .keys()
-            .zip(targets.into_iter().map(|target| room.cut(target)))
+            .zip(targets.into_iter().map(|target| limits.cut(target)))
             .filter(|(id, target)| self.targets.get(*id) != Some(target));
         changed.map(|(id, target)| (id.clone(), target)).collect()
     }
@@ -75,8 +76,8 @@ impl Group {
     pub(super) fn assignor(&self, default: Assignor) -> Assignor {
         let mut votes: BTreeMap<Assignor, usize> = BTreeMap::new();
         for member in self.members.values() {
-            let wish = member.metadata.server_assignor.as_deref();
-            if let Some(assignor) = wish.and_then(|name| name.parse::<Assignor>().ok()) {
+            let preferred = member.metadata.server_assignor.as_deref();
+            if let Some(assignor) = preferred.and_then(|name| name.parse::<Assignor>().ok()) {
                 *votes.entry(assignor).or_default() += 1;
             }
         }
@@ -87,23 +88,24 @@ impl Group {
 }
 
 /// Resolves names and expressions to topics, once for each distinct subscription.
-struct Resolver<'a> {
+struct SubscriptionResolver<'a> {
     group: &'a Group,
     topics: &'a dyn Topics,
-    known: BTreeMap<Stated<'a>, Rc<[TopicId]>>,
+    known: BTreeMap<SubscriptionKey<'a>, Rc<[TopicId]>>,
     /// For every topic resolved so far.
     partition_counts: BTreeMap<TopicId, i32>,
 }
 
-impl<'a> Resolver<'a> {
+impl<'a> SubscriptionResolver<'a> {
     /// The topics that a member subscribes to and that exist, ascending.
     fn resolve(&mut self, member: &'a Member) -> Rc<[TopicId]> {
         let metadata = &member.metadata;
-        let stated: Stated<'_> = (&metadata.subscribed_names, metadata.subscribed_regex.as_ref());
-        if let Some(known) = self.known.get(&stated) {
+        let key: SubscriptionKey<'_> =
+            (&metadata.subscribed_names, metadata.subscribed_regex.as_ref());
+        if let Some(known) = self.known.get(&key) {
             return Rc::clone(known);
         }
-        let matched = stated.1.and_then(|expression| self.group.expressions.get(expression));
+        let matched = key.1.and_then(|expression| self.group.expressions.get(expression));
         let mut ids = Vec::new();
         for name in metadata.subscribed_names.iter().chain(matched.into_iter().flatten()) {
             if let Some(facts) = self.topics.topic(name.as_str()) {
@@ -114,7 +116,7 @@ impl<'a> Resolver<'a> {
         ids.sort_unstable();
         ids.dedup();
         let ids: Rc<[TopicId]> = ids.into();
-        self.known.insert(stated, Rc::clone(&ids));
+        self.known.insert(key, Rc::clone(&ids));
         ids
     }
 }

@@ -69,9 +69,9 @@ impl AnyGroup {
     }
 
     /// Whether the group has neither members nor pending member ids.
-    pub(super) fn is_deserted(&self) -> bool {
+    pub(super) fn is_unused(&self) -> bool {
         match self {
-            Self::Classic(group) => group.is_deserted(),
+            Self::Classic(group) => group.is_unused(),
             Self::Consumer(group) => group.is_empty(),
         }
     }

@@ -108,7 +108,7 @@ impl Groups {
     ) -> Vec<TopicErrors> {
         match self.check_commit(step, commit) {
             Ok(()) => self.offsets.commit(step, commit),
-            Err(ErrorCode::StaleMemberEpoch) if self.is_merely_late(step, commit) => {
+            Err(ErrorCode::StaleMemberEpoch) if self.is_harmless_late_commit(step, commit) => {
                 self.offsets.commit(step, commit)
             }
             Err(error) => commit.refused(error),
@@ -118,7 +118,7 @@ impl Groups {
     /// A commit was in flight while its member's epoch rose (KIP-1251). It is accepted if no other member has owned its partitions since
     /// (G2) and it does not undo a later commit (G1). This does not apply to classic members, which may give up all partitions at every
     /// join.
-    fn is_merely_late(&self, step: &Step<'_>, commit: &CommitOffsets) -> bool {
+    fn is_harmless_late_commit(&self, step: &Step<'_>, commit: &CommitOffsets) -> bool {
         let Some(AnyGroup::Consumer(group)) = self.groups.get(&commit.group) else { return false };
         let partitions = self.offsets.advanced_by(step, commit);
         partitions.is_some_and(|partitions| group.has_kept(commit, &partitions))
@@ -174,7 +174,9 @@ impl Groups {
             None => Err(ErrorCode::IllegalGeneration),
         };
         match checked {
-            Err(ErrorCode::StaleMemberEpoch) if self.is_merely_late(step, commit) => Ok(()),
+            Err(ErrorCode::StaleMemberEpoch) if self.is_harmless_late_commit(step, commit) => {
+                Ok(())
+            }
             Err(ErrorCode::StaleMemberEpoch) => Err(ErrorCode::IllegalGeneration),
             checked => checked,
         }
@@ -294,7 +296,7 @@ impl Groups {
             None => return Err(ErrorCode::GroupIdNotFound),
         }
         self.offsets.delete_group(step, id);
-        self.bury(step, id);
+        self.remove_group(step, id);
         Ok(())
     }
 }

@@ -39,7 +39,7 @@ impl Groups {
         if self.cleanup.next_at.is_none_or(|at| at > step.now.moment) {
             return;
         }
-        if self.offsets.has_doomed() {
+        if self.offsets.has_topics_to_purge() {
             return self.purge(step);
         }
         let (mut looked_at, mut tombstones) =
@@ -63,7 +63,7 @@ impl Groups {
     /// Removes some offsets of deleted topics, and schedules the next part if more remain.
     pub(super) fn purge(&mut self, step: &mut Step<'_>) {
         self.offsets.purge(step, TOMBSTONES_MAX);
-        if self.offsets.has_doomed() {
+        if self.offsets.has_topics_to_purge() {
             self.cleanup.next_at = Some(step.now.moment);
         }
     }
@@ -78,16 +78,16 @@ impl Groups {
         let expiry = group.map_or(Expiry::SinceCommit, AnyGroup::expiry);
         let is_subscribed =
             |topic: &TopicName| group.is_some_and(|group| group.is_subscribed(topic));
-        let looked = self.offsets.expire(step, id, expiry, expired_max, is_subscribed);
-        let is_over = group.is_some_and(AnyGroup::is_deserted) && !self.offsets.has_pending(id);
-        if is_over && looked.offsets == looked.expired {
-            self.bury(step, id);
+        let scan = self.offsets.expire(step, id, expiry, expired_max, is_subscribed);
+        let is_over = group.is_some_and(AnyGroup::is_unused) && !self.offsets.has_pending(id);
+        if is_over && scan.offsets == scan.expired {
+            self.remove_group(step, id);
         }
-        (looked.offsets, looked.expired)
+        (scan.offsets, scan.expired)
     }
 
     /// Removes a group, and writes its tombstones if it was stored.
-    pub(super) fn bury(&mut self, step: &mut Step<'_>, id: &GroupId) {
+    pub(super) fn remove_group(&mut self, step: &mut Step<'_>, id: &GroupId) {
         if let Some(group) = self.groups.remove(id) {
             group.tombstones(id).into_iter().for_each(|record| step.record(record));
         }

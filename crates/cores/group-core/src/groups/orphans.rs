@@ -21,7 +21,7 @@ const RETURN_WAIT_MS: u64 = 3_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Orphans {
-    by_group: BTreeMap<GroupId, Waiting>,
+    by_group: BTreeMap<GroupId, GroupOrphans>,
     /// For each gateway registration, when it will have been silent long enough. A restarted server keeps its node id, but not its epoch.
     silent_at: BTreeMap<BrokerEpoch, Moment>,
     /// The same for all gateways, to cover the calls that the previous coordinator answered.
@@ -30,7 +30,7 @@ pub(super) struct Orphans {
 
 /// The orphans of one group.
 #[derive(Debug, Default)]
-struct Waiting {
+struct GroupOrphans {
     /// The deadline for resuming each orphan.
     members: BTreeMap<MemberId, Moment>,
     deadline: Option<Moment>,
@@ -42,7 +42,7 @@ impl Orphans {
     }
 
     /// Notes a gateway's call for this member. The gateway of a joining member may already have left the cluster.
-    pub(super) fn heard_of(&mut self, group: &GroupId, member: &MemberId, step: &Step<'_>) {
+    pub(super) fn note_call(&mut self, group: &GroupId, member: &MemberId, step: &Step<'_>) {
         let Some(holder) = Holder::of(member) else { return };
         self.silent_at.insert(holder.epoch, step.now.moment.saturating_add_ms(HOLDER_SILENCE_MS));
         self.check(group, member, step);
@@ -82,7 +82,9 @@ impl Groups {
 
     /// Removes the group's orphans whose deadline has passed.
     pub(super) fn remove_orphans(&mut self, id: &GroupId, step: &mut Step<'_>) {
-        let Some(Waiting { mut members, .. }) = self.orphans.by_group.remove(id) else { return };
+        let Some(GroupOrphans { mut members, .. }) = self.orphans.by_group.remove(id) else {
+            return;
+        };
         let Some(group) = self.groups.get_mut(id) else { return };
         members.retain(|member, _| group.has_dynamic_member(member));
         let is_awaited = group.waits_for_partitions(|member| members.contains_key(member));
@@ -94,7 +96,7 @@ impl Groups {
         let over: BTreeSet<MemberId> = over.map(|(member, _)| member).collect();
         let deadline = members.iter().map(|(member, until)| due(member, *until)).min();
         if deadline.is_some() {
-            self.orphans.by_group.insert(id.clone(), Waiting { members, deadline });
+            self.orphans.by_group.insert(id.clone(), GroupOrphans { members, deadline });
         }
         if !over.is_empty() {
             group.remove_members(&over, step);

@@ -44,7 +44,7 @@ impl Offsets {
                 let stored = self.get(&commit.group, &name, item.partition);
                 let (group, topic) = (commit.group.clone(), name.clone());
                 let pending =
-                    self.pending.line(&OffsetKey { group, topic, partition: item.partition });
+                    self.pending.entries(&OffsetKey { group, topic, partition: item.partition });
                 let mut known = stored.into_iter().chain(pending.iter().map(|entry| &entry.offset));
                 if known.any(|known| item.offset < known.offset) {
                     return None;

@@ -21,7 +21,7 @@ pub(crate) enum Expiry {
 
 /// The result of checking one group for expired offsets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Looked {
+pub(crate) struct ExpiryScan {
     pub(crate) offsets: usize,
     pub(crate) expired: usize,
 }
@@ -35,8 +35,10 @@ impl Offsets {
         expiry: Expiry,
         expired_max: usize,
         is_subscribed: impl Fn(&TopicName) -> bool,
-    ) -> Looked {
-        let Some(topics) = self.groups.get(group) else { return Looked { offsets: 0, expired: 0 } };
+    ) -> ExpiryScan {
+        let Some(topics) = self.groups.get(group) else {
+            return ExpiryScan { offsets: 0, expired: 0 };
+        };
         let commits = topics.values().flat_map(BTreeMap::values).map(|offset| offset.committed_at);
         let last_commit = commits.max().unwrap_or(Timestamp::NONE);
         let mut offsets = 0;
@@ -56,18 +58,18 @@ impl Offsets {
                     let (group, topic) = (group.clone(), topic.clone());
                     let key = OffsetKey { group, topic, partition: *partition };
                     // Keep an offset that has a pending commit: it applies again if the transaction aborts.
-                    if self.pending.line(&key).is_empty() {
+                    if self.pending.entries(&key).is_empty() {
                         expired.push(key);
                     }
                 }
             }
         }
-        let looked = Looked { offsets, expired: expired.len() };
+        let scan = ExpiryScan { offsets, expired: expired.len() };
         for key in expired {
             let record = self.tombstone(key);
             step.record(record);
         }
-        looked
+        scan
     }
 }
 

@@ -86,7 +86,7 @@ impl Offsets {
         }
         let key = OffsetKey { group: fetch.group.clone(), topic: topic.clone(), partition };
         self.pending
-            .line(&key)
+            .entries(&key)
             .iter()
             .any(|entry| is_of_this_topic(&entry.offset, topic, step.topics))
     }

@@ -11,15 +11,15 @@ use crate::record::{CommittedOffset, OffsetKey, PendingKey, PendingOffset, Recor
 use crate::step::Step;
 
 #[derive(Debug, Default)]
-pub(super) struct Pending {
+pub(super) struct PendingOffsets {
     /// Each partition's entries are in log order, which compaction preserves. No inner map or list is empty.
-    groups: BTreeMap<GroupId, BTreeMap<OffsetKey, Vec<Entry>>>,
-    producers: BTreeMap<ProducerId, Open>,
+    groups: BTreeMap<GroupId, BTreeMap<OffsetKey, Vec<PendingEntry>>>,
+    producers: BTreeMap<ProducerId, OpenTransaction>,
     count: usize,
 }
 
 #[derive(Debug)]
-pub(super) struct Entry {
+pub(super) struct PendingEntry {
     pub(super) producer_id: ProducerId,
     pub(super) offset: CommittedOffset,
     /// Its topic has been in this core's metadata. If it is missing later, it was deleted.
@@ -28,14 +28,14 @@ pub(super) struct Entry {
 
 /// A transaction with pending offsets.
 #[derive(Debug)]
-pub(super) struct Open {
+pub(super) struct OpenTransaction {
     pub(super) epoch: ProducerEpoch,
     /// Its coordinator has confirmed it to this core. A replayed transaction may be left over from a half-written marker.
     pub(super) is_verified: bool,
     pub(super) keys: BTreeSet<OffsetKey>,
 }
 
-impl Pending {
+impl PendingOffsets {
     pub(super) fn replay(&mut self, key: PendingKey, value: Option<PendingOffset>) {
         match value {
             Some(value) => self.insert(key, value, false),
@@ -57,8 +57,8 @@ impl Pending {
 
     /// Removes the first `count` pending offsets of one partition, oldest first.
     pub(super) fn tombstone_first(&mut self, step: &mut Step<'_>, key: &OffsetKey, count: usize) {
-        let line = self.line(key).iter().take(count);
-        for producer_id in line.map(|entry| entry.producer_id).collect::<Vec<_>>() {
+        let entries = self.entries(key).iter().take(count);
+        for producer_id in entries.map(|entry| entry.producer_id).collect::<Vec<_>>() {
             self.tombstone(step, PendingKey { producer_id, offset: key.clone() });
         }
     }
@@ -69,22 +69,23 @@ impl Pending {
 
     /// Removes the offsets of topics that were deleted.
     pub(super) fn purge(&mut self, step: &mut Step<'_>) {
-        let mut doomed = Vec::new();
-        for (key, line) in self.groups.values_mut().flatten() {
+        let mut to_purge = Vec::new();
+        for (key, entries) in self.groups.values_mut().flatten() {
             let current = step.topics.topic(key.topic.as_str()).map(|facts| facts.id);
-            for entry in line {
+            for entry in entries {
                 if current == Some(entry.offset.topic_id) {
                     entry.is_topic_seen = true;
                 } else if entry.is_topic_seen {
-                    doomed.push(PendingKey { producer_id: entry.producer_id, offset: key.clone() });
+                    to_purge
+                        .push(PendingKey { producer_id: entry.producer_id, offset: key.clone() });
                 }
             }
         }
-        doomed.into_iter().for_each(|key| self.tombstone(step, key));
+        to_purge.into_iter().for_each(|key| self.tombstone(step, key));
     }
 
     /// The pending offsets of one partition, oldest first.
-    pub(super) fn line(&self, key: &OffsetKey) -> &[Entry] {
+    pub(super) fn entries(&self, key: &OffsetKey) -> &[PendingEntry] {
         self.groups.get(&key.group).and_then(|keys| keys.get(key)).map_or(&[], Vec::as_slice)
     }
 
@@ -92,7 +93,7 @@ impl Pending {
         self.groups.get(group).into_iter().flat_map(BTreeMap::keys)
     }
 
-    pub(super) fn open(&self, producer_id: ProducerId) -> Option<&Open> {
+    pub(super) fn open(&self, producer_id: ProducerId) -> Option<&OpenTransaction> {
         self.producers.get(&producer_id)
     }
 
@@ -112,13 +113,13 @@ impl Pending {
         self.remove(&key);
         let PendingKey { producer_id, offset: key } = key;
         let epoch = value.producer_epoch;
-        let new = || Open { epoch, is_verified: false, keys: BTreeSet::new() };
+        let new = || OpenTransaction { epoch, is_verified: false, keys: BTreeSet::new() };
         let open = self.producers.entry(producer_id).or_insert_with(new);
         open.epoch = open.epoch.max(epoch);
         open.is_verified = is_live;
         open.keys.insert(key.clone());
-        let line = self.groups.entry(key.group.clone()).or_default().entry(key).or_default();
-        line.push(Entry { producer_id, offset: value.offset, is_topic_seen: is_live });
+        let entries = self.groups.entry(key.group.clone()).or_default().entry(key).or_default();
+        entries.push(PendingEntry { producer_id, offset: value.offset, is_topic_seen: is_live });
         self.count += 1;
     }
 
@@ -132,9 +133,9 @@ impl Pending {
         }
         self.count -= 1;
         let Some(keys) = self.groups.get_mut(&key.group) else { return };
-        let Some(line) = keys.get_mut(key) else { return };
-        line.retain(|entry| entry.producer_id != *producer_id);
-        if line.is_empty() {
+        let Some(entries) = keys.get_mut(key) else { return };
+        entries.retain(|entry| entry.producer_id != *producer_id);
+        if entries.is_empty() {
             keys.remove(key);
         }
         if keys.is_empty() {

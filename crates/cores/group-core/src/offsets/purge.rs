@@ -12,29 +12,29 @@ use crate::step::Step;
 
 impl Offsets {
     /// Finds the topics deleted since the last call. Their pending offsets are removed at once, before a marker can commit them.
-    pub(crate) fn see_topics(&mut self, step: &mut Step<'_>) {
+    pub(crate) fn find_deleted_topics(&mut self, step: &mut Step<'_>) {
         self.pending.purge(step);
         for (name, used) in &mut self.topics {
             let current = step.topics.topic(name.as_str()).map(|facts| facts.id);
             if used.seen.is_some() && used.seen != current {
-                self.doomed.insert(name.clone(), None);
+                self.to_purge.insert(name.clone(), None);
             }
             used.seen = current;
         }
     }
 
-    pub(crate) fn has_doomed(&self) -> bool {
-        !self.doomed.is_empty()
+    pub(crate) fn has_topics_to_purge(&self) -> bool {
+        !self.to_purge.is_empty()
     }
 
     /// Removes offsets of deleted topics, group by group. Stops once the offsets removed and the groups visited reach `offsets_max`.
     pub(crate) fn purge(&mut self, step: &mut Step<'_>, offsets_max: usize) {
         let mut left = offsets_max;
-        while let Some((topic, mut cursor)) = self.doomed.pop_first() {
+        while let Some((topic, mut cursor)) = self.to_purge.pop_first() {
             // The topic may have been created again, even since the last part. The new topic's offsets stay.
             let current = step.topics.topic(topic.as_str()).map(|facts| facts.id);
             while let Some(group) = self.group_after(cursor.as_ref()).cloned() {
-                let keys = self.doomed_keys(&group, &topic, current);
+                let keys = self.keys_to_purge(&group, &topic, current);
                 left = left.saturating_sub(keys.len() + 1);
                 for key in keys {
                     let record = self.tombstone(key);
@@ -42,14 +42,14 @@ impl Offsets {
                 }
                 cursor = Some(group);
                 if left == 0 {
-                    self.doomed.insert(topic, cursor);
+                    self.to_purge.insert(topic, cursor);
                     return;
                 }
             }
         }
     }
 
-    fn doomed_keys(
+    fn keys_to_purge(
         &self,
         group: &GroupId,
         topic: &TopicName,

@@ -128,8 +128,8 @@ impl Offsets {
 
     /// Commits one pending offset, and drops those that other producers sent before it.
     fn take_effect(&mut self, step: &mut Step<'_>, producer_id: ProducerId, key: OffsetKey) {
-        let mut line = self.pending.line(&key).iter().enumerate();
-        let Some((position, entry)) = line.find(|(_, entry)| entry.producer_id == producer_id)
+        let mut entries = self.pending.entries(&key).iter().enumerate();
+        let Some((position, entry)) = entries.find(|(_, entry)| entry.producer_id == producer_id)
         else {
             return;
         };

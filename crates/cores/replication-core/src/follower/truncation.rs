@@ -22,7 +22,7 @@ impl Follower {
         let LogEnds { log_start, log_end, .. } = log.ends;
         let epoch = match *verdict {
             Verdict::Diverging { end, log_start: leaders }
-                if end.end_offset >= log_end && !self.may_part_below(log_start, leaders) =>
+                if end.end_offset >= log_end && !self.may_diverge_below(log_start, leaders) =>
             {
                 end.epoch
             }
@@ -42,10 +42,10 @@ impl Follower {
     ) {
         let log_start = log.ends.log_start;
         let to = log.epochs.truncation_point(end, log_start, log.ends.log_end);
-        let keeps_nothing = to == log_start && self.may_part_below(log_start, leader_log_start);
+        let keeps_nothing = to == log_start && self.may_diverge_below(log_start, leader_log_start);
         if end.end_offset < log_start || keeps_nothing {
             // No remaining record is known to match the leader's log.
-            self.begin_anew(leader_log_start, Some(end), actions);
+            self.restart_log(leader_log_start, Some(end), actions);
             return;
         }
         if to < self.ends.high_watermark && !self.may_lose_committed() {
@@ -66,7 +66,7 @@ impl Follower {
 
     /// The logs have nothing in common, so restart at the leader's log start. Retention has removed the leader's records below it. Local
     /// records above it are lost, so guard G-HW applies.
-    pub(super) fn begin_anew(
+    pub(super) fn restart_log(
         &mut self,
         at: Offset,
         diverging: Option<EpochEnd>,
@@ -81,7 +81,7 @@ impl Follower {
     }
 
     /// Whether the leader's records below our log start may differ from those deleted here. Only an unclean election can cause that.
-    fn may_part_below(&self, log_start: Offset, leader_log_start: Offset) -> bool {
+    fn may_diverge_below(&self, log_start: Offset, leader_log_start: Offset) -> bool {
         leader_log_start < log_start && self.may_lose_committed()
     }
 

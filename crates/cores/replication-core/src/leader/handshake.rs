@@ -9,7 +9,7 @@ use thalweg_log_core::compaction::Marks;
 use thalweg_types::{BrokerEpoch, ErrorCode, LeaderEpoch, Moment, NodeId, Offset};
 
 use super::Leader;
-use super::progress::{CaughtUp, Heard, Progress, Stream};
+use super::progress::{CaughtUp, FollowerPosition, Progress, PushStream};
 use crate::action::Action;
 use crate::log_ends::{LogEnds, LogView};
 use crate::message::{Handshake, Report, Verdict};
@@ -115,18 +115,18 @@ impl Leader {
         self.sessions += 1;
         let (session, leader_end) = (self.sessions, self.ends.log_end);
         let durable_end = self.durable.end(handshake.flushed_end, handshake.log_end);
-        let stream = Stream {
+        let stream = PushStream {
             session,
             marks,
             pushed_to: handshake.log_end,
-            told_high_watermark: self.ends.high_watermark,
-            told_log_start: self.ends.log_start,
+            sent_high_watermark: self.ends.high_watermark,
+            sent_log_start: self.ends.log_start,
             reached_end: handshake.log_end >= leader_end,
         };
         if let Some(follower) = self.followers.iter_mut().find(|f| f.node == handshake.node) {
             let mut caught_up = CaughtUp::since(follower.behind_since(), leader_end, now);
             caught_up.reached(durable_end, leader_end, now);
-            follower.progress = Progress::Heard(Heard {
+            follower.progress = Progress::Reported(FollowerPosition {
                 broker_epoch: handshake.broker_epoch,
                 dir_id: handshake.dir_id,
                 fitness: handshake.fitness,
@@ -137,11 +137,11 @@ impl Leader {
                 stream: Some(stream),
             });
         }
-        let Stream { told_high_watermark, told_log_start, .. } = stream;
+        let PushStream { sent_high_watermark, sent_log_start, .. } = stream;
         Verdict::Accepted {
             session,
-            high_watermark: told_high_watermark,
-            log_start: told_log_start,
+            high_watermark: sent_high_watermark,
+            log_start: sent_log_start,
         }
     }
 
@@ -164,20 +164,20 @@ impl Leader {
                 ReportRefusal::InvalidPosition { log_start, log_end, flushed_end, leader_end };
             return Err(refusal);
         }
-        let heard = self
+        let reported = self
             .followers
             .iter_mut()
             .find(|follower| follower.node == from)
             .filter(|follower| follower.peer.is_some())
-            .and_then(super::Follower::heard_mut)
-            .filter(|heard| heard.stream.is_some_and(|stream| stream.session == session));
-        let Some(heard) = heard else { return Err(ReportRefusal::UnknownSession(session)) };
-        heard.log_start = heard.log_start.max(log_start);
-        heard.log_end = heard.log_end.max(log_end);
-        heard.flushed_end = heard.flushed_end.max(flushed_end);
-        heard.fitness = fitness;
-        let durable_end = durable.end(heard.flushed_end, heard.log_end);
-        heard.caught_up.reached(durable_end, leader_end, now);
+            .and_then(super::Follower::reported_mut)
+            .filter(|reported| reported.stream.is_some_and(|stream| stream.session == session));
+        let Some(reported) = reported else { return Err(ReportRefusal::UnknownSession(session)) };
+        reported.log_start = reported.log_start.max(log_start);
+        reported.log_end = reported.log_end.max(log_end);
+        reported.flushed_end = reported.flushed_end.max(flushed_end);
+        reported.fitness = fitness;
+        let durable_end = durable.end(reported.flushed_end, reported.log_end);
+        reported.caught_up.reached(durable_end, leader_end, now);
         self.advance(now, actions);
         self.propose_changes(now, actions);
         Ok(())

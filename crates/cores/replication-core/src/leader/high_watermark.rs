@@ -46,13 +46,13 @@ impl Leader {
 
     /// Uses only progress accepted in this epoch and in the follower's current session.
     pub(super) fn durable_end_of(&self, follower: &Follower) -> Option<Offset> {
-        follower.heard().map(|heard| self.durable.end(heard.flushed_end, heard.log_end))
+        follower.reported().map(|reported| self.durable.end(reported.flushed_end, reported.log_end))
     }
 
     /// The high watermark waits for a follower that keeps up, or that follower might never reach it and join. It does not wait for one that
     /// is still catching up, because that would stall all producers.
     fn is_about_to_join(&self, follower: &Follower, now: Moment) -> bool {
-        let stream = follower.heard().and_then(|heard| heard.stream);
+        let stream = follower.reported().and_then(|reported| reported.stream);
         stream.is_some_and(|stream| stream.reached_end)
             && self.is_eligible_to_join(follower)
             && !self.is_lagging(follower, now)

@@ -8,7 +8,7 @@ use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::{BrokerEpoch, Durability, Moment, NodeId};
 
 use super::Leader;
-use super::progress::{Follower, Heard};
+use super::progress::{Follower, FollowerPosition};
 use crate::action::Action;
 use crate::message::{AlterOutcome, Fitness, Proposal};
 
@@ -60,7 +60,8 @@ impl Leader {
     }
 
     fn unfit(&self) -> impl Iterator<Item = NodeId> {
-        let is_unfit = |f: &&Follower| f.heard().is_some_and(|heard| heard.fitness != Fitness::Fit);
+        let is_unfit =
+            |f: &&Follower| f.reported().is_some_and(|reported| reported.fitness != Fitness::Fit);
         self.followers.iter().filter(is_unfit).map(|follower| follower.node)
     }
 
@@ -73,7 +74,7 @@ impl Leader {
             return BrokerEpoch::NONE;
         };
         let registered = follower.peer.map_or(BrokerEpoch::NONE, |peer| peer.broker_epoch);
-        follower.heard().map_or(registered, |heard| heard.broker_epoch)
+        follower.reported().map_or(registered, |reported| reported.broker_epoch)
     }
 
     // ---- R5 ----
@@ -89,8 +90,10 @@ impl Leader {
 
     /// The conditions of R5 other than progress. A leader that has not recovered adds no replica (R14).
     pub(super) fn is_eligible_to_join(&self, follower: &Follower) -> bool {
-        let (Some(heard), Some(peer)) = (follower.heard(), follower.peer) else { return false };
-        let Heard { broker_epoch, dir_id, fitness, .. } = heard;
+        let (Some(reported), Some(peer)) = (follower.reported(), follower.peer) else {
+            return false;
+        };
+        let FollowerPosition { broker_epoch, dir_id, fitness, .. } = reported;
         !self.partition.recovering
             && (*broker_epoch == peer.broker_epoch || mutant!(Mutant::M4))
             && *dir_id == peer.dir_id
@@ -101,23 +104,23 @@ impl Leader {
     // ---- R6 ----
 
     fn must_leave(&self, follower: &Follower, now: Moment) -> bool {
-        let is_unfit = follower.heard().is_some_and(|heard| heard.fitness != Fitness::Fit);
+        let is_unfit = follower.reported().is_some_and(|reported| reported.fitness != Fitness::Fit);
         is_unfit || self.is_lagging(follower, now)
     }
 
     /// Whether the follower's durable end has been behind for longer than the lag limit.
     pub(super) fn is_lagging(&self, follower: &Follower, now: Moment) -> bool {
-        !self.has_everything(follower)
+        !self.is_caught_up(follower)
             && now.ms_since(follower.behind_since()) > self.timing.lag_ms_max
     }
 
-    fn has_everything(&self, follower: &Follower) -> bool {
+    fn is_caught_up(&self, follower: &Follower) -> bool {
         self.durable_end_of(follower).is_some_and(|end| end >= self.ends.log_end)
     }
 
     /// When the next follower that is behind exceeds the lag limit.
     pub(super) fn lag_deadline(&self, now: Moment) -> Option<Moment> {
-        let behind = self.followers.iter().filter(|follower| !self.has_everything(follower));
+        let behind = self.followers.iter().filter(|follower| !self.is_caught_up(follower));
         behind
             .map(|follower| follower.behind_since().saturating_add_ms(self.timing.lag_ms_max + 1))
             .filter(|deadline| *deadline > now)
@@ -149,7 +152,7 @@ impl Leader {
             Some(self.ends.flushed_end)
         } else {
             let follower = self.followers.iter().find(|follower| follower.node == node);
-            follower.and_then(Follower::heard).map(|heard| heard.flushed_end)
+            follower.and_then(Follower::reported).map(|reported| reported.flushed_end)
         };
         flushed_end.is_some_and(|end| end >= self.ends.high_watermark)
     }
@@ -165,7 +168,9 @@ impl Leader {
     ) {
         let retry_at = now.saturating_add_ms(self.timing.retry_ms);
         match outcome {
-            AlterOutcome::Committed(partition) => self.take_over(partition, None, now, actions),
+            AlterOutcome::Committed(partition) => {
+                self.apply_registration(partition, None, now, actions)
+            }
             AlterOutcome::Refused(code) => self.isr.refused(attempt, *code, retry_at),
             AlterOutcome::Lost => self.isr.lost(attempt, retry_at),
         }

@@ -18,15 +18,15 @@ pub(super) struct Follower {
 #[derive(Debug, Clone, Hash)]
 pub(super) enum Progress {
     /// No handshake was accepted from its broker's current session in this leader epoch.
-    Unheard {
+    Unreported {
         since: Moment,
     },
-    Heard(Heard),
+    Reported(FollowerPosition),
 }
 
 /// A follower's progress, as accepted in this leader epoch.
 #[derive(Debug, Clone, Hash)]
-pub(super) struct Heard {
+pub(super) struct FollowerPosition {
     pub(super) broker_epoch: BrokerEpoch,
     pub(super) dir_id: DirId,
     pub(super) fitness: Fitness,
@@ -35,18 +35,18 @@ pub(super) struct Heard {
     pub(super) flushed_end: Offset,
     pub(super) caught_up: CaughtUp,
     /// `None` while it is disconnected. Its progress outlives the connection.
-    pub(super) stream: Option<Stream>,
+    pub(super) stream: Option<PushStream>,
 }
 
 /// The leader's side of one accepted handshake.
 #[derive(Debug, Clone, Copy, Hash)]
-pub(super) struct Stream {
+pub(super) struct PushStream {
     pub(super) session: u32,
     /// The leader's marks at the handshake.
     pub(super) marks: Marks,
     pub(super) pushed_to: Offset,
-    pub(super) told_high_watermark: Offset,
-    pub(super) told_log_start: Offset,
+    pub(super) sent_high_watermark: Offset,
+    pub(super) sent_log_start: Offset,
     /// Pushes have reached the log end at least once. From then on the follower only has to keep up.
     pub(super) reached_end: bool,
 }
@@ -64,26 +64,26 @@ pub(super) struct CaughtUp {
 
 impl Follower {
     pub(super) fn new(node: NodeId, peer: Option<Peer>, now: Moment) -> Self {
-        Self { node, peer, progress: Progress::Unheard { since: now } }
+        Self { node, peer, progress: Progress::Unreported { since: now } }
     }
 
-    pub(super) fn heard(&self) -> Option<&Heard> {
+    pub(super) fn reported(&self) -> Option<&FollowerPosition> {
         match &self.progress {
-            Progress::Heard(heard) => Some(heard),
-            Progress::Unheard { .. } => None,
+            Progress::Reported(reported) => Some(reported),
+            Progress::Unreported { .. } => None,
         }
     }
 
-    pub(super) fn heard_mut(&mut self) -> Option<&mut Heard> {
+    pub(super) fn reported_mut(&mut self) -> Option<&mut FollowerPosition> {
         match &mut self.progress {
-            Progress::Heard(heard) => Some(heard),
-            Progress::Unheard { .. } => None,
+            Progress::Reported(reported) => Some(reported),
+            Progress::Unreported { .. } => None,
         }
     }
 
     /// The stream of this session, if it is the current one.
-    pub(super) fn stream_mut(&mut self, session: u32) -> Option<&mut Stream> {
-        self.heard_mut()?.stream.as_mut().filter(|stream| stream.session == session)
+    pub(super) fn stream_mut(&mut self, session: u32) -> Option<&mut PushStream> {
+        self.reported_mut()?.stream.as_mut().filter(|stream| stream.session == session)
     }
 
     /// Applies the replica's new metadata. A new broker session discards the old one's progress. A broker that is not live may have much to
@@ -91,21 +91,24 @@ impl Follower {
     pub(super) fn update(&mut self, peer: Option<Peer>, now: Moment) {
         self.peer = peer;
         if !peer.is_some_and(|peer| peer.live)
-            && let Some(stream) = self.heard_mut().and_then(|heard| heard.stream.as_mut())
+            && let Some(stream) = self.reported_mut().and_then(|reported| reported.stream.as_mut())
         {
             stream.reached_end = false;
         }
         let session = peer.map(|peer| peer.broker_epoch);
-        if self.heard().is_some_and(|heard| session.is_some_and(|new| heard.broker_epoch < new)) {
-            self.progress = Progress::Unheard { since: now };
+        if self
+            .reported()
+            .is_some_and(|reported| session.is_some_and(|new| reported.broker_epoch < new))
+        {
+            self.progress = Progress::Unreported { since: now };
         }
     }
 
     /// When it was last known to be caught up, or since when the leader has waited for its handshake.
     pub(super) fn behind_since(&self) -> Moment {
         match &self.progress {
-            Progress::Unheard { since } => *since,
-            Progress::Heard(heard) => heard.caught_up.at,
+            Progress::Unreported { since } => *since,
+            Progress::Reported(reported) => reported.caught_up.at,
         }
     }
 }

@@ -53,9 +53,9 @@ impl Leader {
         if !follower.peer.is_some_and(|peer| peer.live) {
             return OutOfSync::NotLive;
         }
-        let Some(heard) = follower.heard() else { return OutOfSync::Unheard };
-        let Some(stream) = heard.stream else { return OutOfSync::Disconnected };
-        if heard.fitness != Fitness::Fit {
+        let Some(reported) = follower.reported() else { return OutOfSync::Unheard };
+        let Some(stream) = reported.stream else { return OutOfSync::Disconnected };
+        if reported.fitness != Fitness::Fit {
             return OutOfSync::Unfit;
         }
         if self.partition.recovering {
@@ -65,7 +65,7 @@ impl Leader {
             return OutOfSync::OtherSession;
         }
         if !self.may_join(follower, now) {
-            let has = self.durable.end(heard.flushed_end, heard.log_end);
+            let has = self.durable.end(reported.flushed_end, reported.log_end);
             let (pushed_to, log_end) = (stream.pushed_to, self.ends.log_end);
             return OutOfSync::Behind { has, pushed_to, log_end };
         }

@@ -38,7 +38,7 @@ fn step(
     let target = Target { epoch: AssignmentEpoch(epoch), partitions };
     let taken = set(taken);
     let owned = owned.map(set);
-    let report = Report { owned: owned.as_ref(), may_take_up: &MayTakeUp::All };
+    let report = OwnedReport { owned: owned.as_ref(), may_take_up: &MayTakeUp::All };
     from.reconcile(target, report, |topic, index| taken.contains(topic, index)).unwrap()
 }
 
@@ -46,7 +46,7 @@ fn step(
 fn step_unheard(from: &Current, epoch: i32, target: &[i32], owned: &[i32]) -> Option<Current> {
     let partitions = &set(target);
     let target = Target { epoch: AssignmentEpoch(epoch), partitions };
-    let report = Report { owned: Some(&set(owned)), may_take_up: &MayTakeUp::NOTHING };
+    let report = OwnedReport { owned: Some(&set(owned)), may_take_up: &MayTakeUp::NOTHING };
     from.reconcile(target, report, |_, _| false).unwrap()
 }
 
@@ -129,7 +129,7 @@ fn a_member_of_an_unknown_state_must_come_back_without_partitions() {
     let partitions = &set(&[1]);
     let target = Target { epoch: AssignmentEpoch(4), partitions };
     for owned in [None, Some(&set(&[1]))] {
-        let report = Report { owned, may_take_up: &MayTakeUp::All };
+        let report = OwnedReport { owned, may_take_up: &MayTakeUp::All };
         assert_eq!(unknown.reconcile(target, report, |_, _| false), Err(MustRejoin));
     }
     let done = step(&unknown, 4, &[1], Some(&[]), &[]);
