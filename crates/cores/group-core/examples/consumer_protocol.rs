@@ -1,6 +1,6 @@
 //! What the consumer protocol costs a coordinator: assignments, a group that forms, quiet heartbeats.
 //!
-//! `cargo run --release -p thalweg-group-core --example consumer_protocol`. Times are of this machine and this minute; compare them with each other.
+//! `cargo run --release -p thalweg-group-core --example consumer_protocol`. Compare times only within one run.
 
 #![expect(clippy::disallowed_methods, reason = "what measures a core reads the clock")]
 
@@ -16,7 +16,7 @@ use thalweg_group_core::{
 };
 use thalweg_types::{MemberEpoch, Moment, PartitionIndex, Timestamp, TopicId, TopicName, Uuid};
 
-/// Partitions as a heartbeat has them; `None`: nothing new.
+/// Partitions as a heartbeat lists them; `None` if unchanged.
 type Partitions = Option<Vec<(TopicId, Vec<PartitionIndex>)>>;
 
 fn main() {
@@ -126,7 +126,7 @@ impl Coordinator {
         Self { groups: Groups::new(GroupConfig::default()), topics, calls: 0, records: 0 }
     }
 
-    /// The epoch that the member is told, and what it is to own if that is news.
+    /// The member's epoch from the answer, and its assignment if that has changed.
     fn heartbeat(
         &mut self,
         group: &str,
@@ -167,7 +167,7 @@ impl Coordinator {
     }
 }
 
-/// Members join one after the other, and beat until nothing changes any more.
+/// Members join one by one, and send heartbeats until the group is stable.
 fn formation(partitions: i32, members: usize) {
     let mut coordinator = Coordinator::new(partitions);
     let ids: Vec<String> = (0..members).map(|number| format!("member-{number:0>36}")).collect();
@@ -204,7 +204,7 @@ fn quiet_heartbeats(groups: usize, members: usize) {
         .collect();
     let mut epochs: Vec<i32> =
         ids.iter().map(|(group, member)| coordinator.heartbeat(group, member, 0, None).0).collect();
-    // Whoever has to give up half says so.
+    // Members that have to revoke half of their partitions confirm it.
     for _ in 0..3 {
         for ((group, member), epoch) in ids.iter().zip(&mut epochs) {
             let (next, told) = coordinator.heartbeat(group, member, *epoch, None);

@@ -1,6 +1,6 @@
 //! What the rules themselves cost: heartbeats of many groups, a rebalance of a large one, commits, and loading.
 //!
-//! No log, no network: what is measured is the processor time between a call and its effects.
+//! There is no log and no network. It measures the processor time between a call and its effects.
 //!
 //! `cargo run --release -p thalweg-group-core --example speed`
 
@@ -25,7 +25,7 @@ const BIG_GROUP: usize = 100;
 const SHARE_BYTES: usize = 10 * 4 + 20;
 const COMMITS: usize = 1_000_000;
 
-/// One topic with as many partitions as anybody asks for.
+/// One topic with enough partitions for every run.
 #[derive(Debug)]
 struct OneTopic(TopicName);
 
@@ -73,7 +73,7 @@ impl Driver {
         self.groups.handle(call, &self.topics, self.now)
     }
 
-    /// Members of one group join and share; what they were told, the leader first.
+    /// The members of one group join and sync. Returns their JoinGroup answers, the leader's first.
     fn form(&mut self, group: &GroupId, members: usize) -> Vec<Joined> {
         let mut effects: Vec<Effects> =
             (0..members).map(|_| self.call(Request::Join(join(group, "")))).collect();
@@ -87,7 +87,7 @@ impl Driver {
         told
     }
 
-    /// Everybody fetches its share; the leader, who comes last, brings them.
+    /// All members sync. The leader comes last and sends the assignment.
     fn share(&mut self, group: &GroupId, told: &[Joined]) -> usize {
         let share = Bytes::from(vec![0; SHARE_BYTES]);
         let mut answers = 0;
@@ -173,7 +173,7 @@ fn heartbeats() {
         }
     });
     report("heartbeats, 10,000 groups of 2", count, took);
-    // Every member beats once in three seconds.
+    // Every member sends a heartbeat every three seconds.
     let share = took.as_secs_f64() / (HEARTBEAT_ROUNDS as f64 * 3.0) * 100.0;
     println!("  at one in 3 s each: {share:.2} % of a core");
 }
@@ -184,7 +184,7 @@ fn rebalance() {
     let told = driver.form(&group, BIG_GROUP);
     let (answers, took) = timed(|| {
         let mut effects = Vec::new();
-        // The leader first: it makes the rebalance.
+        // The leader joins first, which starts the rebalance.
         for member in &told {
             effects.push(driver.call(Request::Join(join(&group, member.member.as_str()))));
         }

@@ -1,4 +1,4 @@
-//! A world for tests: a core, its topics, its clock, its log, and everybody's answers.
+//! The fixture: a core with its topics, clock, log and answers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -65,7 +65,7 @@ impl Topics for FakeTopics {
     }
 }
 
-/// A core and all around it. The log is written and read in its real bytes.
+/// A core and its surroundings. The log holds encoded records.
 #[derive(Debug)]
 pub(crate) struct World {
     pub(crate) groups: Groups,
@@ -146,7 +146,7 @@ impl World {
         self.answers.remove(&token).expect("answered at once")
     }
 
-    /// Time passes; deadlines are seen to when they come.
+    /// Advances the clock and handles deadlines as they come due.
     pub(crate) fn pass(&mut self, ms: u64) {
         let end = self.now.moment.saturating_add_ms(ms);
         let mut at_once = 0;
@@ -192,7 +192,7 @@ impl World {
         !self.answers.contains_key(&token)
     }
 
-    /// A new member comes in, in two steps; the token of the second.
+    /// A new member joins in two steps. Returns the second step's token.
     pub(crate) fn enter(&mut self) -> (MemberId, Token) {
         let token = self.call(Request::Join(join("")));
         let member = self.joined(token).member;
@@ -234,7 +234,7 @@ impl World {
         }
     }
 
-    /// A stable group of that many members: what each was told when it joined, the leader first.
+    /// A stable group of that many members. Returns their JoinGroup answers, the leader's first.
     pub(crate) fn stable(&mut self, members: usize) -> Vec<Joined> {
         let tokens: Vec<Token> = (0..members).map(|_| self.enter().1).collect();
         while tokens.iter().any(|token| self.waits(*token)) {
@@ -253,7 +253,7 @@ impl World {
         joined
     }
 
-    /// Time passes for a group of one, which is heard of as often as it must.
+    /// Advances the clock while the group's only member sends heartbeats in time.
     pub(crate) fn keep(&mut self, member: &Joined, ms: u64) {
         let mut left = ms;
         while left > 0 {
@@ -309,7 +309,7 @@ impl World {
     }
 }
 
-/// Metadata of a consumer of one topic.
+/// The metadata of a consumer of one topic.
 pub(crate) fn subscription(topics: &[&str]) -> Bytes {
     let mut bytes = vec![0, 3];
     bytes.extend((topics.len() as u32).to_be_bytes());

@@ -1,4 +1,4 @@
-//! What is committed, found again, and forgotten.
+//! Committing, fetching and removing offsets.
 
 use thalweg_types::{ErrorCode, MemberEpoch, Offset, PartitionIndex, TopicId, Uuid};
 
@@ -193,7 +193,7 @@ fn offsets_of_a_group_expire_a_retention_after_it_became_empty_however_old_they_
     world.leave(members[0].member.as_str(), None);
     world.pass(WEEK_MS - 1);
     assert_eq!(world.committed("t").0, 42);
-    // The time counts on over a change of coordinators.
+    // The retention time keeps running across a coordinator failover.
     world.reload();
     world.pass(700_000);
     assert_eq!(world.committed("t").0, -1);

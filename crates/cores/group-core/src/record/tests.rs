@@ -1,4 +1,4 @@
-//! The records' bytes: those of Kafka, there and back, and never more than they are.
+//! The records' encoding: it matches Kafka's, round-trips, and copes with damaged input.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -296,7 +296,7 @@ proptest! {
         prop_assert_eq!(decode(&key, value.as_ref()), Ok(Some(record)));
     }
 
-    /// What is damaged is refused or read as something else, which then comes back the same; nothing panics.
+    /// A damaged record is refused, or decodes to a value that round-trips. Nothing panics.
     #[test]
     fn damaged_records_are_refused_or_read(
         which in 0..22_usize,

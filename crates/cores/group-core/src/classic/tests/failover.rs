@@ -1,4 +1,4 @@
-//! Another coordinator takes over, and knows what is in the log.
+//! Coordinator failover: the new coordinator knows only the log.
 
 use thalweg_types::{ErrorCode, GenerationId};
 

@@ -1,9 +1,9 @@
-//! Random histories of clients that come, go, die, return, repeat themselves and speak from the past, on coordinators that fail.
+//! Random histories in which clients join, leave, crash, restart, retry and send stale requests, and coordinators fail.
 //!
-//! Effects reach the log late and in order, as behind a real log; their answers go out then. A failing coordinator takes along what has not
-//! reached it. Checked on the way: G1 (what was acknowledged is found again), G2 (no commit of a generation after a newer one was stored), G3
-//! (nobody is told to own what another one was told in the same generation), G4 (nothing is found that nobody committed). At the end,
-//! when the clients behave, everything is owned by somebody.
+//! Effects reach the log late and in order, and their answers are sent then. A failing coordinator loses the effects that have not reached
+//! it. Checked throughout: G1 (an acknowledged commit can be fetched), G2 (no commit from a generation after a newer one was stored), G3
+//! (no partition is assigned twice in one generation) and G4 (every fetched offset was committed). At the end the faults stop, and every
+//! partition must have an owner.
 
 mod client;
 
@@ -23,7 +23,7 @@ use client::{Actor, PARTITIONS};
 const SEEDS: u64 = 150;
 const STEPS: usize = 400;
 
-/// Numbers that look random and are the same for the same seed (xorshift64*).
+/// Seeded random numbers (xorshift64*).
 #[derive(Debug)]
 struct Dice(u64);
 
@@ -40,7 +40,7 @@ impl Dice {
 #[derive(Debug)]
 struct Underway {
     effects: Effects,
-    /// The generation that the call claimed which made these effects, if it was a member's commit.
+    /// The generation that the request named, if it was a member's commit.
     commit_of: Option<i32>,
 }
 
@@ -51,12 +51,12 @@ struct History {
     now: Now,
     log: Vec<(Bytes, Option<Bytes>)>,
     underway: VecDeque<Underway>,
-    /// What each call was, until it is answered.
+    /// The requests that are not answered yet.
     calls: BTreeMap<Token, Request>,
-    /// Whose answer it is: which client, in which life.
+    /// The client that waits for each answer, and its incarnation.
     callers: BTreeMap<Token, (usize, u32)>,
     actors: Vec<Actor>,
-    /// Calls of the past, to be said again at a bad time.
+    /// Old requests, to be sent again later.
     said: VecDeque<Request>,
     last_token: u64,
     last_offset: i64,
@@ -64,7 +64,7 @@ struct History {
     decided: BTreeMap<i32, i64>,
     stored: BTreeMap<i32, i64>,
     stored_generation: i32,
-    /// Who was told to own what.
+    /// The owner that each partition was assigned to.
     owners: BTreeMap<(i32, u8), String>,
 }
 
@@ -131,7 +131,7 @@ impl History {
         }
     }
 
-    /// Everybody behaves for a while: somebody owns each partition then, and it is one of those who are there.
+    /// Runs without faults for a while. Each partition must then be owned by a live member.
     fn settle(&mut self) -> Verdict {
         for _ in 0..200 {
             for who in 0..self.actors.len() {
@@ -192,7 +192,7 @@ impl History {
         Ok(())
     }
 
-    /// G1, G4: what is found is what was last committed.
+    /// G1, G4: a fetch returns the last committed offset.
     fn judge_fetch(&self, answer: &Response) -> Verdict {
         let Response::FetchOffsets(fetched) = answer else { return Ok(()) };
         for found in fetched.topics.iter().flat_map(|topic| &topic.partitions) {
@@ -204,7 +204,7 @@ impl History {
         Ok(())
     }
 
-    /// Effects reach the log, and their answers whoever waits for them.
+    /// Appends effects to the log, and delivers their answers.
     fn deliver(&mut self, count: usize) -> Verdict {
         for _ in 0..count {
             let Some(Underway { effects, commit_of }) = self.underway.pop_front() else { break };
@@ -241,7 +241,7 @@ impl History {
         Ok(())
     }
 
-    /// G3: whoever is told a share is the only one who is, in this generation.
+    /// G3: each partition is assigned to only one member in a generation.
     fn judge_share(&mut self, request: &Request, answer: &Response) -> Verdict {
         let (Request::Sync(sync), Response::Sync(synced)) = (request, answer) else {
             return Ok(());
@@ -260,7 +260,7 @@ impl History {
         Ok(())
     }
 
-    /// The coordinator fails, and with it what did not reach the log; another one takes over.
+    /// The coordinator fails and loses what has not reached the log. Another one takes over.
     fn fail_over(&mut self) {
         self.underway.clear();
         self.calls.clear();
@@ -306,7 +306,7 @@ impl History {
         commit.map_or(Ok(()), |commit| self.call(Some(who), commit))
     }
 
-    /// A member says what it would have said some generations ago, or will in one to come.
+    /// A member sends a request with a past or future generation.
     fn commit_from_the_past(&mut self, who: usize) -> Verdict {
         let shift = self.dice.below(4) as i32 - 2;
         let Some(Request::CommitOffsets(mut commit)) = self.actors[who].commit(0, 0) else {

@@ -8,7 +8,7 @@ use crate::request::Join;
 use crate::testing::{GROUP, World, join, protocol, static_join, sync};
 use crate::{GroupConfig, Request, Response};
 
-/// Makes a good request bad; is given a text that is too long.
+/// Makes a valid request invalid, given a string that is too long.
 type Change = fn(&mut Join, &str);
 
 fn refused(world: &mut World, request: Join) -> ErrorCode {
@@ -173,7 +173,7 @@ fn members_that_want_no_wait_at_all_do_not_keep_the_coordinator_busy() {
     let token = world.sync(&leader, &[]);
     assert_eq!(world.synced(token).error, ErrorCode::None);
     assert_eq!(world.synced(waiting).error, ErrorCode::None);
-    // One goes for good, the other one is away: it is looked for, and not without end.
+    // One member leaves and the other is away. The group waits for it, but not for ever.
     world.leave(leader.member.as_str(), None);
     world.pass(9_000);
     assert_eq!(world.state(), "PreparingRebalance");

@@ -1,4 +1,4 @@
-//! Coming in, staying, going, and who is taken for whom.
+//! Joining, staying and leaving, and how members are identified.
 
 use thalweg_types::{ErrorCode, GenerationId, MemberId};
 

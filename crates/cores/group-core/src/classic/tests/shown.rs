@@ -1,4 +1,4 @@
-//! What people see: ListGroups, DescribeGroups, DeleteGroups.
+//! ListGroups, DescribeGroups and DeleteGroups.
 
 use thalweg_types::{ErrorCode, GroupId};
 

@@ -129,7 +129,7 @@ fn a_static_member_that_is_away_keeps_its_place_for_its_session() {
     let mut world = World::new(&[("t", 4)]);
     let members = stable(&mut world, true);
     let (_, newcomer) = world.enter();
-    // A generation without it: it is away, but not out.
+    // A generation begins without it, but it remains a member.
     let back = world.call(Request::Join(join(members[1].member.as_str())));
     world.pass(9_000);
     assert!(world.waits(newcomer) && world.waits(back), "its session is waited for");

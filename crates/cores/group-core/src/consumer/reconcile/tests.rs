@@ -1,4 +1,4 @@
-//! Each way from one state of a member to the next.
+//! Each transition between a member's states.
 
 use thalweg_types::Uuid;
 
@@ -26,7 +26,7 @@ fn current(
     }
 }
 
-/// A step towards a target, with the given partitions in others' hands.
+/// A step towards a target, while other members own the given partitions.
 fn step(
     from: &Current,
     epoch: i32,
@@ -42,7 +42,7 @@ fn step(
     from.reconcile(target, report, |topic, index| taken.contains(topic, index)).unwrap()
 }
 
-/// The same of a member that has not heard yet what it is to own.
+/// The same for a member that has not received its assignment yet.
 fn step_unheard(from: &Current, epoch: i32, target: &[i32], owned: &[i32]) -> Option<Current> {
     let partitions = &set(target);
     let target = Target { epoch: AssignmentEpoch(epoch), partitions };

@@ -1,4 +1,4 @@
-//! What a heartbeat may say, what it is answered, and how partitions change hands.
+//! Valid heartbeats, their answers, and how partitions move between members.
 
 use thalweg_types::{ErrorCode, MemberEpoch, TopicName};
 
@@ -27,7 +27,7 @@ fn a_heartbeat_without_news_stores_and_says_nothing() {
         assert_eq!((answer.error, answer.assignment), (ErrorCode::None, None));
         assert_eq!(records, []);
     }
-    // Everything said anew, as after an error: the answer is whole again, and nothing is stored.
+    // A full heartbeat, as after an error, gets a full answer and stores nothing.
     let full = ConsumerHeartbeat { member_epoch: MemberEpoch(1), ..join("a", &["t", "t"]) };
     let (answer, records) = world.heartbeat(&owning(&[(t, &[0, 1])], full));
     assert_eq!(answer.assignment, Some(lists(&[(t, &[0, 1, 2])])));
@@ -91,7 +91,7 @@ fn a_member_whose_answer_was_lost_repeats_with_the_epoch_before() {
     world.accepted(&join("b", &["t"]));
     world.accepted(&beat("a", 1));
     world.accepted(&owning(&[(t, &[0])], beat("a", 1)));
-    // It is of epoch 2 now, and does not know.
+    // Its epoch is 2 now, but it does not know that.
     assert_eq!(world.accepted(&owning(&[(t, &[0])], beat("a", 1))).member_epoch, MemberEpoch(2));
     assert_eq!(world.refused(&beat("a", 1)), ErrorCode::FencedMemberEpoch, "it does not say");
     let strange = owning(&[(t, &[0, 1])], beat("a", 1));

@@ -1,5 +1,5 @@
-//! Random lives of a group: members that come, change their minds, are slow, lose answers, die, and come back; topics that come, grow
-//! and go; coordinators that are replaced. After every event what must always hold is looked at, and at the end that the group gets to rest.
+//! Random histories of a group. Members join, change subscriptions, lag, lose answers, crash and return. Topics are created, grown and
+//! deleted, and coordinators are replaced. The invariants are checked after every event, and the group must become stable at the end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,7 @@ enum Event {
         member: usize,
         is_lost: bool,
     },
-    /// A member does what its last answer said.
+    /// A member applies the assignment from its last answer.
     Carry {
         member: usize,
     },
@@ -40,7 +40,7 @@ enum Event {
     Leave {
         member: usize,
     },
-    /// A static member leaves for a while, and is back in another process.
+    /// A static member leaves temporarily, and returns in another process.
     Restart {
         member: usize,
     },
@@ -68,7 +68,7 @@ struct Wish {
     is_range: bool,
 }
 
-/// A client with its own idea of things.
+/// A client's own view of the group.
 #[derive(Debug)]
 struct Client {
     id: String,
@@ -77,14 +77,14 @@ struct Client {
     epoch: i32,
     /// What it reads.
     owned: PartitionSet,
-    /// What it was last told to read.
+    /// The last assignment that it received.
     told: PartitionSet,
-    /// What it last said that it reads.
+    /// The partitions that it last reported as owned.
     said: Option<PartitionSet>,
     is_alive: bool,
-    /// It says everything again at its next heartbeat.
+    /// Its next heartbeat is a full one.
     is_unsure: bool,
-    /// Its last heartbeat was not answered: until the next one is, it takes up nothing more.
+    /// Its last heartbeat was not answered. It takes up no partitions until the next answer.
     is_unanswered: bool,
 }
 
@@ -278,7 +278,7 @@ impl Life {
         let owners: PartitionSet = group.owners.keys().copied().collect();
         require!(owners == told, "owners {owners:?}, told {told:?}");
 
-        // G3 as clients see it; G2: whoever was removed while it did not notice commits nothing.
+        // G3 as clients see it. G2: a member that has not noticed its removal cannot commit.
         let mut read = PartitionSet::EMPTY;
         for client in self.clients.iter().filter(|client| client.is_alive && client.epoch > 0) {
             let is_member = group.members.get(client.id.as_str());
@@ -295,7 +295,7 @@ impl Life {
 
     // ---- The end ----
 
-    /// Nothing happens any more but heartbeats: soon everybody reads what he shall, and everything is read.
+    /// Only heartbeats follow. Soon every member must read its target, and every partition must be read.
     fn come_to_rest(&mut self) -> Verdict {
         for _ in 0..30 {
             self.world.pass(3_000);
@@ -371,7 +371,7 @@ impl Client {
                     self.told = PartitionSet::from(assignment.as_slice());
                 }
             }
-            // It gives everything up and begins anew.
+            // It gives up its partitions and rejoins.
             ErrorCode::FencedMemberEpoch
             | ErrorCode::UnknownMemberId
             | ErrorCode::GroupIdNotFound => {

@@ -1,4 +1,4 @@
-//! Coming, going, falling silent, coming back; and other coordinators.
+//! Joining, leaving, timing out and returning, and coordinator failover.
 
 use thalweg_types::{ErrorCode, MemberEpoch};
 
@@ -94,7 +94,7 @@ fn what_a_member_never_heard_of_is_anothers_at_once() {
     let lost = world.accepted(&beat("b", 2));
     assert_eq!(lost.assignment, Some(lists(&[(t, &[2, 3])])));
     world.accepted(&join("c", &["t"]));
-    // b says everything anew, as after every answer that it missed.
+    // b sends a full heartbeat, as after every missed answer.
     let again = ConsumerHeartbeat { member_epoch: MemberEpoch(2), ..join("b", &["t"]) };
     let answer = world.accepted(&again);
     assert_eq!(

@@ -175,7 +175,7 @@ fn a_classic_group_is_upgraded_by_its_first_member_of_the_new_protocol() {
     let types = described.members.iter().map(|member| member.member_type);
     assert_eq!(types.sum::<i8>(), 1, "the others are classic");
 
-    // Both are called back, give up one partition each, and say so by joining again.
+    // Both are asked to rejoin, revoke one partition each, and confirm that by joining again.
     for (member, old, kept) in [(a, [0, 1, 2], [0, 1]), (b, [3, 4, 5], [3, 4])] {
         assert_eq!(world.beat_classic(member, 1), ErrorCode::RebalanceInProgress);
         let joined = world.join_classic(classic_join(member, &[("t", &old)]));
@@ -209,7 +209,7 @@ fn the_group_goes_back_when_the_last_member_of_the_new_protocol_has_gone() {
     world.check_log();
     world.fail_over();
     assert!(world.is_classic(), "the log says so too");
-    // The generation went on: 1, 2 with the new member, of which this one has not heard.
+    // The generation rose from 1 to 2 with the new member, and this member does not know that yet.
     assert_eq!(world.beat_classic(&ids[0], 1), ErrorCode::IllegalGeneration);
     let (token, _) = world.send(Request::Join(classic_join(&ids[0], &[])));
     let joined = world.joined(token);
@@ -230,7 +230,7 @@ fn members_commit_what_they_have_read_before_they_join_the_group_that_went_back(
         if fails_over {
             world.fail_over();
         }
-        // What the other one has left is nobody's until then.
+        // Until then, the partitions of the member that left have no owner.
         assert_eq!(world.beat_classic(&member, 2), ErrorCode::RebalanceInProgress);
         let commit = CommitOffsets { group: "g".into(), ..commit(&member, 2, "t", 2, 42) };
         let (response, _) = world.call(Request::CommitOffsets(commit));
@@ -250,7 +250,7 @@ fn what_a_member_has_still_to_give_up_is_its_own_in_the_group_that_went_back() {
     assert_eq!(partitions(&world.synced(&ids[0], 1).assignment), t(&[0, 1]));
     world.accepted(&beat("new", -1));
     assert!(world.is_classic());
-    // Nobody knows whether it reads the rest no more.
+    // It may still be reading the other partitions.
     let answer = world.accepted(&join("other", &["t"]));
     assert_eq!(answer.assignment, Some(vec![]));
 }
@@ -329,7 +329,7 @@ fn groups_that_may_not_change_do_not() {
         world.join_classic(classic_join(&member, &[]));
         world.accepted(&beat("new", -1));
         assert_eq!(world.is_classic(), downgrades, "{migration:?}");
-        // Where it may not, the coordinator assigns for classic members alone.
+        // Without a downgrade, the coordinator keeps assigning for the classic members.
         if !downgrades {
             assert_eq!(world.beat_classic(&member, 2), ErrorCode::RebalanceInProgress);
             let joined = world.join_classic(classic_join(&member, &[]));
@@ -528,13 +528,13 @@ fn static_members_change_their_protocol_when_they_restart() {
     assert_eq!(world.join_classic(stranger).error, ErrorCode::UnknownMemberId);
     assert_eq!(world.join_classic(static_join("one", "x")).error, ErrorCode::FencedInstanceId);
 
-    // It comes back with the consumer protocol, without having left: classic clients do not say so.
+    // It returns with the consumer protocol. It has not left, because classic static members send no LeaveGroup.
     let answer = world.accepted(&as_instance("one", join("b", &["t"])));
     assert_eq!((answer.member, answer.member_epoch), (Some(id("b")), MemberEpoch(2)));
     assert_eq!(world.beat_classic(&old, 2), ErrorCode::UnknownMemberId);
     assert!(world.group().unwrap().members.values().all(|member| member.classic().is_none()));
 
-    // And back again; the last one that speaks the consumer protocol makes the group classic.
+    // And back again. The group is downgraded once no member uses the consumer protocol.
     let again = world.join_classic(static_join("one", ""));
     assert_eq!(again.error, ErrorCode::None);
     assert!(!world.is_classic());

@@ -1,5 +1,5 @@
-//! Random lives of a group whose clients speak both protocols, so that it changes from one to the other and back: nobody reads what
-//! another member reads, and in the end everything is read.
+//! Random histories of a group with clients of both protocols, which is upgraded and downgraded repeatedly. No two members may read the
+//! same partition, and in the end every partition must be read.
 
 use proptest::prelude::*;
 use thalweg_client_core::PartitionSet;
@@ -50,7 +50,7 @@ enum Event {
 #[derive(Debug, Clone, PartialEq)]
 enum Phase {
     Join,
-    /// Fetch its share; whoever leads has all members here.
+    /// Sync. For the leader, this lists all members.
     Sync(Vec<JoinedMember>),
     Beat,
 }
@@ -61,7 +61,7 @@ struct Client {
     is_classic: bool,
     is_alive: bool,
     owned: PartitionSet,
-    /// Of the consumer protocol: what it was last told.
+    /// The last assignment that it received by the consumer protocol.
     told: PartitionSet,
     said: Option<PartitionSet>,
     /// Member epoch or generation.
@@ -230,7 +230,7 @@ impl Life {
         }
         let read = alive.iter().fold(PartitionSet::EMPTY, |read, client| read.union(&client.owned));
         let facts = self.world.cluster.topic(TOPIC).ok_or("no topic")?;
-        // Clients of a classic group look at the topic themselves, which these do not: they know what it was at first.
+        // Real classic clients watch the topic's metadata. These do not, and know only its initial partitions.
         let known = if is_classic { PARTITIONS } else { facts.partitions };
         if read.len() < usize::try_from(known).unwrap_or(0) {
             return Err(format!("read {read:?} of {}: {alive:?}", facts.partitions));
@@ -314,7 +314,7 @@ impl Client {
         }
     }
 
-    /// With everybody's share if it leads: who owns a partition keeps it, the rest goes round.
+    /// The leader sends the assignment: owners keep their partitions, and the rest is assigned round-robin.
     fn sync(&self, world: &World, members: &[JoinedMember]) -> request::Sync {
         let facts = world.cluster.topic(TOPIC).expect("it is there");
         let owned = |member: &JoinedMember| {
@@ -380,7 +380,7 @@ impl Client {
         }
         let told = embedded::decode_assignment(&synced.assignment).map_err(|e| e.to_string())?;
         let told = by_id(&told, &world.cluster);
-        // Whoever gave something up joins again, to say so.
+        // A member that has revoked partitions rejoins to confirm it.
         self.phase = if self.owned.is_subset(&told) { Phase::Beat } else { Phase::Join };
         self.owned = told;
         Ok(())

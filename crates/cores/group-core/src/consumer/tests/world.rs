@@ -1,4 +1,4 @@
-//! What the tests call groups through: a cluster with topics, a clock, and a log that is read back after every call.
+//! The fixture: a cluster with topics, a clock, and a log that is replayed after every call.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -21,9 +21,9 @@ use crate::{
 pub(super) struct Cluster {
     topics: BTreeMap<TopicName, TopicFacts>,
     made: u8,
-    /// How often somebody has gone through all of them.
+    /// How often all topics were listed.
     pub(super) searches: Cell<usize>,
-    /// Of every group.
+    /// The settings of every group.
     pub(super) own_times: OwnTimes,
 }
 
@@ -75,7 +75,7 @@ pub(super) struct World {
     pub(super) now: u64,
     /// Everything stored, as bytes.
     log: Vec<(bytes::Bytes, Option<bytes::Bytes>)>,
-    /// That nobody has taken yet.
+    /// Answers that no test has taken yet.
     answers: BTreeMap<Token, Response>,
     calls: u64,
 }
@@ -107,7 +107,7 @@ impl World {
         Now { moment: Moment(self.now), wall }
     }
 
-    /// Stores what was decided; the records of it.
+    /// Stores the effects and returns their records.
     fn store(&mut self, effects: Effects) -> Vec<Record> {
         for stored in &effects.records {
             assert!(stored.encoded_bytes() <= self.config.records_bytes_max, "it can be stored");
@@ -211,7 +211,7 @@ impl World {
         self.store(effects);
     }
 
-    /// What the log says.
+    /// A core replayed from the log.
     pub(super) fn replayed(&self) -> Groups {
         let mut groups = Groups::new(self.config.clone());
         for (key, value) in &self.log {
@@ -246,13 +246,13 @@ impl World {
         durable(&self.groups)
     }
 
-    /// The log says what the coordinator believes.
+    /// Checks that replaying the log gives the coordinator's state.
     pub(super) fn check_log(&self) {
         assert_eq!(durable(&self.replayed()), self.durable());
     }
 }
 
-/// What of the group is stored, in words.
+/// The group's stored state, as text.
 fn durable(groups: &Groups) -> String {
     let mut text = String::new();
     for (_, group) in groups.groups.iter() {

@@ -58,7 +58,7 @@ impl World {
         self.call_with(Some(claim.clone()), Request::Join(join))
     }
 
-    /// A stable classic group of one member, whose share is "all".
+    /// A stable classic group of one member, whose assignment is "all".
     fn classic(&mut self, claim: &Claim) -> Joined {
         let token = self.join_as(claim, join(""));
         self.pass(self.config.initial_rebalance_delay_ms);

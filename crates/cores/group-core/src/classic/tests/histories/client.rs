@@ -1,4 +1,4 @@
-//! A client as it is in histories: it does what the protocol says, as far as it knows.
+//! The client of the random histories. It follows the protocol, based on the answers it has received.
 
 use bytes::Bytes;
 
@@ -9,13 +9,13 @@ use crate::response::Joined;
 use crate::testing::{GROUP, commit, join, sync};
 use crate::{Request, Response};
 
-/// Partitions that are shared; each is a byte in a share.
+/// The number of partitions. Each is one byte in an assignment.
 pub(super) const PARTITIONS: u8 = 7;
 
 #[derive(Debug)]
 pub(super) struct Actor {
     instance: Option<InstanceId>,
-    /// Rises with every restart: answers to a former life are not heard.
+    /// Rises with every restart. Answers to an earlier incarnation are dropped.
     pub(super) life: u32,
     id: MemberId,
     pub(super) generation: i32,
@@ -27,7 +27,7 @@ pub(super) struct Actor {
 #[derive(Debug)]
 enum Phase {
     Out,
-    /// Told of a generation; fetches its share next.
+    /// Has joined a generation, and syncs next.
     Joined(Box<Joined>),
     In,
 }
@@ -49,18 +49,18 @@ impl Actor {
         matches!(self.phase, Phase::In)
     }
 
-    /// Dies, and is there again: knows nothing but its configuration.
+    /// Crashes and restarts with only its configuration.
     pub(super) fn restart(&mut self) {
         let (instance, life) = (self.instance.clone(), self.life + 1);
         *self = Self { instance, life, ..Self::new(0, false) };
     }
 
-    /// The connection broke: asks again, whatever it was.
+    /// The connection broke, so it retries its pending request.
     pub(super) fn hear_nothing(&mut self) {
         self.waits = false;
     }
 
-    /// What it asks next; nothing while it waits.
+    /// Its next request; none while it waits for an answer.
     pub(super) fn next(&mut self) -> Option<Request> {
         if std::mem::replace(&mut self.waits, true) {
             return None;
@@ -85,7 +85,7 @@ impl Actor {
         })
     }
 
-    /// A commit of the generation that it takes itself to be in.
+    /// A commit with the generation that it believes to be current.
     pub(super) fn commit(&self, partition: i32, offset: i64) -> Option<Request> {
         if self.generation < 0 {
             return None;
@@ -153,7 +153,7 @@ impl Actor {
     }
 }
 
-/// Everything, dealt to everybody in turn; nothing if somebody else leads, or it need not.
+/// Assigns all partitions round-robin. Empty if it is not the leader or may skip the assignment.
 fn shares(joined: &Joined) -> Vec<(MemberId, Bytes)> {
     if joined.leader != joined.member || joined.skips_assignment {
         return Vec::new();
