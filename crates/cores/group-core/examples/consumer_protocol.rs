@@ -12,7 +12,8 @@ use thalweg_client_core::PartitionSet;
 use thalweg_client_core::assignor::Subscriber;
 use thalweg_group_core::request::ConsumerHeartbeat;
 use thalweg_group_core::{
-    Assignor, Call, Client, GroupConfig, Groups, Now, Request, Response, Token, TopicFacts, Topics,
+    Assignor, Client, GroupCall, GroupConfig, Groups, Now, Request, Response, Token, TopicFacts,
+    Topics,
 };
 use thalweg_types::{MemberEpoch, Moment, PartitionIndex, Timestamp, TopicId, TopicName, Uuid};
 
@@ -149,7 +150,7 @@ impl Coordinator {
             owned: if joins { Some(Vec::new()) } else { owned },
             requires_client_made_id: true,
         };
-        let call = Call {
+        let call = GroupCall {
             token: Token(self.calls),
             client: Client { id: "client".into(), host: "/127.0.0.1".into(), claim: None },
             fresh: Uuid::ZERO,

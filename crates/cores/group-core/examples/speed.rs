@@ -13,7 +13,8 @@ use thalweg_group_core::request::{
 };
 use thalweg_group_core::response::{Joined, Response};
 use thalweg_group_core::{
-    Call, Client, Effects, GroupConfig, Groups, Now, Request, Token, TopicFacts, Topics, record,
+    Client, Effects, GroupCall, GroupConfig, Groups, Now, Request, Token, TopicFacts, Topics,
+    record,
 };
 use thalweg_types::{
     GroupId, LeaderEpoch, Moment, Offset, PartitionIndex, Timestamp, TopicId, TopicName, Uuid,
@@ -64,7 +65,7 @@ impl Driver {
 
     fn call(&mut self, request: Request) -> Effects {
         self.last_token += 1;
-        let call = Call {
+        let call = GroupCall {
             token: Token(self.last_token),
             client: Client { id: "client".into(), host: "/127.0.0.1".into(), claim: None },
             fresh: Uuid::from_bytes(u128::from(self.last_token).to_be_bytes()),

@@ -16,7 +16,7 @@ use crate::classic;
 use crate::config::GroupConfig;
 use crate::offsets::Offsets;
 use crate::record::Record;
-use crate::request::{Call, Request};
+use crate::request::{GroupCall, Request};
 use crate::response::Response;
 use crate::step::Step;
 use crate::topics::Topics;
@@ -108,7 +108,7 @@ impl Groups {
     }
 
     /// Decides a call. Its answer is in these effects or, if it has to wait for other members, in later ones.
-    pub fn handle(&mut self, call: Call, topics: &dyn Topics, now: Now) -> Effects {
+    pub fn handle(&mut self, call: GroupCall, topics: &dyn Topics, now: Now) -> Effects {
         let config = Arc::clone(&self.config);
         let mut step = Step::new(&config, topics, now);
         let token = call.token;
@@ -182,8 +182,8 @@ impl Groups {
 
     // ---- Helpers ----
 
-    fn dispatch(&mut self, step: &mut Step<'_>, call: Call) {
-        let Call { token, client, fresh, request } = call;
+    fn dispatch(&mut self, step: &mut Step<'_>, call: GroupCall) {
+        let GroupCall { token, client, fresh, request } = call;
         let response = match request {
             Request::Join(join) => {
                 return self.join(step, classic::Joining { token, client, fresh, join });

@@ -52,7 +52,7 @@ pub use config::{GroupConfig, ID_BYTES_MAX, Migration};
 pub use groups::{Counts, Groups};
 pub use offsets::Guard;
 pub use record::Record;
-pub use request::{Call, Client, Request};
+pub use request::{Client, GroupCall, Request};
 pub use response::Response;
 pub use thalweg_client_core::assignor::Assignor;
 pub use thalweg_client_core::{InvalidPattern, Pattern, REGEX_BYTES_MAX};

@@ -16,7 +16,7 @@ use crate::offsets::Guard;
 
 /// One call of a client.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Call {
+pub struct GroupCall {
     pub token: Token,
     pub client: Client,
     /// Randomness: becomes part of a member id if one has to be made.

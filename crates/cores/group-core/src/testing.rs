@@ -15,7 +15,7 @@ use crate::request::{
     Sync, TopicCommits, TopicRef,
 };
 use crate::response::{Joined, Left, Response, Synced};
-use crate::{Call, Client, Effects, GroupConfig, Groups, Now, Record, Request, Token};
+use crate::{Client, Effects, GroupCall, GroupConfig, Groups, Now, Record, Request, Token};
 use crate::{TopicFacts, Topics, record};
 
 /// The group of most tests.
@@ -129,7 +129,7 @@ impl World {
     pub(crate) fn call_with(&mut self, claim: Option<Claim>, request: Request) -> Token {
         self.last_token += 1;
         let token = Token(self.last_token);
-        let call = Call {
+        let call = GroupCall {
             token,
             client: Client { id: "client".into(), host: "/127.0.0.1".into(), claim },
             fresh: Uuid::from_bytes(u128::from(self.last_token).to_be_bytes()),

@@ -8,7 +8,7 @@ use thalweg_coordinator_runtime::{
     Core, CorruptRecord, Effects, NoOrders, Now, Token, decode_record, encode_records,
 };
 use thalweg_group_core as core;
-use thalweg_group_core::{Call, Client, Groups, OwnTimes, TopicFacts, Topics};
+use thalweg_group_core::{Client, GroupCall, Groups, OwnTimes, TopicFacts, Topics};
 use thalweg_metadata_core::access::Mode;
 use thalweg_metadata_core::config::GroupConfig;
 use thalweg_metadata_core::{Image, Record as Fact};
@@ -143,7 +143,7 @@ impl Core for Hosted {
     fn handle(&mut self, token: Token, ask: Ask, now: Now) -> Effects<core::Response> {
         let Ask { client: ClientRef { id, host, caller, claim }, fresh, request } = ask;
         let client = Client { id: id.into(), host: host.into(), claim };
-        let call = Call { token, client, fresh, request };
+        let call = GroupCall { token, client, fresh, request };
         let topics = ImageTopics { image: self.feed.image(), caller: Some(&caller) };
         let effects = self.groups.handle(call, &topics, now);
         if !effects.records.is_empty() {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use thalweg_group_core::{
-    Call, Client, Effects, GroupConfig, Groups, Now, Request, Response, Token,
+    Client, Effects, GroupCall, GroupConfig, Groups, Now, Request, Response, Token,
 };
 use thalweg_types::{Moment, Uuid};
 use tokio::sync::oneshot;
@@ -52,7 +52,8 @@ impl State {
         let token = Token(self.next_number());
         let (caller, answer) = oneshot::channel();
         self.groups.waiting.insert(token, caller);
-        let call = Call { token, client, fresh: Uuid::from_random_bits(token.0.into()), request };
+        let call =
+            GroupCall { token, client, fresh: Uuid::from_random_bits(token.0.into()), request };
         let now = self.group_now();
         let effects = self.groups.core.handle(call, &self.topics, now);
         self.groups.answer(effects);

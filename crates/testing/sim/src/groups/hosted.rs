@@ -7,7 +7,7 @@ use thalweg_coordinator_runtime::{
 };
 use thalweg_group_core as core;
 use thalweg_group_core::{
-    Call, Client, GroupConfig, Groups, Request, Response, TopicFacts, Topics,
+    Client, GroupCall, GroupConfig, Groups, Request, Response, TopicFacts, Topics,
 };
 use thalweg_types::{Moment, TopicId, TopicName, Uuid};
 
@@ -55,7 +55,7 @@ impl Core for Hosted {
         // In the low bits, which the version of a UUID does not overwrite.
         let fresh = Uuid::from_random_bits(u128::from(token.0));
         let client = Client { id: "sim".into(), host: "/sim".into(), claim: None };
-        let call = Call { token, client, fresh, request };
+        let call = GroupCall { token, client, fresh, request };
         effects(self.0.handle(call, &Work, now))
     }
 

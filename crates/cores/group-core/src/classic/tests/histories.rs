@@ -17,7 +17,9 @@ use thalweg_types::{ErrorCode, Moment, Timestamp, Uuid};
 use crate::record;
 use crate::request::{FetchOffsets, TopicPartitions, TopicRef};
 use crate::testing::{FakeTopics, GROUP};
-use crate::{Call, Client, Effects, GroupConfig, Groups, Now, Record, Request, Response, Token};
+use crate::{
+    Client, Effects, GroupCall, GroupConfig, Groups, Now, Record, Request, Response, Token,
+};
 use client::{Actor, PARTITIONS};
 
 const SEEDS: u64 = 150;
@@ -168,7 +170,7 @@ impl History {
             _ => None,
         };
         self.calls.insert(token, request.clone());
-        let call = Call {
+        let call = GroupCall {
             token,
             client: Client { id: "c".into(), host: "/127.0.0.1".into(), claim: None },
             fresh: Uuid::from_bytes(u128::from(token.0).to_be_bytes()),

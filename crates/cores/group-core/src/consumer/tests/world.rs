@@ -10,7 +10,7 @@ use thalweg_types::{
 
 use crate::consumer::Group;
 use crate::groups::AnyGroup;
-use crate::request::{Call, Client, ConsumerHeartbeat, Request};
+use crate::request::{Client, ConsumerHeartbeat, GroupCall, Request};
 use crate::response::{ConsumerHeartbeatAnswer, DescribedConsumerGroup, Response};
 use crate::{
     Effects, GroupConfig, Groups, Now, OwnTimes, Record, Token, TopicFacts, Topics, record,
@@ -129,7 +129,7 @@ impl World {
         let client = Client { id: "client".into(), host: "/127.0.0.1".into(), claim: None };
         let fresh = Uuid::from_random_bits(u128::from(self.calls));
         let now = self.time();
-        let call = Call { token, client, fresh, request };
+        let call = GroupCall { token, client, fresh, request };
         let effects = self.groups.handle(call, &self.cluster, now);
         (token, self.store(effects))
     }

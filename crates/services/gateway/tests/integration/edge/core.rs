@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
 use thalweg_group_core::{
-    Call, Client, Effects, GroupConfig, Groups, Now, Request, Response, Token,
+    Client, Effects, GroupCall, GroupConfig, Groups, Now, Request, Response, Token,
 };
 use thalweg_group_core::{TopicFacts, Topics, request, response};
 use thalweg_kafka::messages::{
@@ -108,7 +108,7 @@ impl CoreCoordinator {
         let token = Token(hosted.last_token);
         let mut fresh = [7; 16];
         fresh[..8].copy_from_slice(&hosted.last_token.to_be_bytes());
-        let call = Call {
+        let call = GroupCall {
             token,
             client: Client {
                 id: client.id.as_str().into(),
