@@ -19,7 +19,7 @@ pub use push::PushRefusal;
 
 use crate::action::{Action, Halt};
 use crate::log_ends::{LogEnds, LogView};
-use crate::message::{Answer, Fitness, Handshake, Report, Verdict};
+use crate::message::{Fitness, Handshake, HandshakeAnswer, Report, Verdict};
 use crate::partition::{Identity, Partition, Timing};
 
 /// A follower's state. It lives for one leader epoch.
@@ -166,7 +166,7 @@ impl Follower {
     /// Ignores answers to earlier attempts, because the log may have changed since.
     pub(crate) fn handle_answer(
         &mut self,
-        answer: &Answer,
+        answer: &HandshakeAnswer,
         log: LogView<'_>,
         now: Moment,
         actions: &mut VecDeque<Action>,

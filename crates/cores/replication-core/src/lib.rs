@@ -54,8 +54,8 @@ pub use leader::{AppendRefusal, HandshakeRefusal, Leader, OutOfSync, ReportRefus
 pub use lease::{ControllerLease, Lease};
 pub use log_ends::{LogEnds, LogView};
 pub use message::{
-    AlterOutcome, Answer, BatchSpan, Fitness, Handshake, Proposal, Push, PushCursor, Report,
-    Verdict,
+    AlterOutcome, BatchSpan, Fitness, Handshake, HandshakeAnswer, Proposal, Push, PushCursor,
+    Report, Verdict,
 };
 pub use partition::{Identity, Metadata, Partition, Peer, Timing};
 pub use replica::{Replica, Role};

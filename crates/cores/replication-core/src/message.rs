@@ -57,7 +57,7 @@ pub enum Fitness {
 
 /// The leader's answer to a handshake.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Answer {
+pub struct HandshakeAnswer {
     pub leader_epoch: LeaderEpoch,
     /// The handshake's.
     pub attempt: u32,

@@ -10,7 +10,9 @@ use crate::follower::{Follower, PushRefusal};
 use crate::leader::{AppendRefusal, HandshakeRefusal, Leader, ReportRefusal, check_epoch};
 use crate::lease::Lease;
 use crate::log_ends::LogView;
-use crate::message::{AlterOutcome, Answer, Fitness, Handshake, Push, PushCursor, Report, Verdict};
+use crate::message::{
+    AlterOutcome, Fitness, Handshake, HandshakeAnswer, Push, PushCursor, Report, Verdict,
+};
 use crate::partition::{Identity, Metadata, Partition, Timing};
 
 /// A replica and its role. The crate's documentation lists the driver's duties.
@@ -239,7 +241,7 @@ impl Replica {
         handshake: &Handshake,
         log: LogView<'_>,
         now: Moment,
-    ) -> Answer {
+    ) -> HandshakeAnswer {
         let current = self.epoch();
         let verdict = match &mut self.role {
             Role::Leader(leader) => {
@@ -251,7 +253,7 @@ impl Replica {
             }
         };
         let Handshake { leader_epoch, attempt, .. } = *handshake;
-        Answer { leader_epoch, attempt, verdict }
+        HandshakeAnswer { leader_epoch, attempt, verdict }
     }
 
     pub fn handle_report(
@@ -278,7 +280,8 @@ impl Replica {
     /// The outcome of the [`Action::Propose`] with this epoch and attempt.
     pub fn handle_alter_outcome(
         &mut self,
-        (epoch, attempt): (LeaderEpoch, u32),
+        epoch: LeaderEpoch,
+        attempt: u32,
         outcome: &AlterOutcome,
         now: Moment,
     ) {
@@ -291,7 +294,7 @@ impl Replica {
 
     // ---- Inputs as a follower ----
 
-    pub fn handle_answer(&mut self, answer: &Answer, log: LogView<'_>, now: Moment) {
+    pub fn handle_answer(&mut self, answer: &HandshakeAnswer, log: LogView<'_>, now: Moment) {
         if let Role::Follower(follower) = &mut self.role {
             follower.handle_answer(answer, log, now, &mut self.actions);
             self.attempts = follower.attempts();

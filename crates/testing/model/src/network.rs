@@ -3,7 +3,9 @@
 //! Between two replicas messages keep their order, as on a stream; a broken stream loses all of them. A copy of a message may be kept
 //! back and come at any later time, to whichever process is there then: late, twice, or out of order.
 
-use thalweg_replication_core::{AlterOutcome, Answer, Handshake, Proposal, PushCursor, Report};
+use thalweg_replication_core::{
+    AlterOutcome, Handshake, HandshakeAnswer, Proposal, PushCursor, Report,
+};
 use thalweg_types::{BrokerEpoch, NodeId};
 
 use crate::log::Entry;
@@ -28,7 +30,7 @@ pub(crate) struct Message {
 #[derive(Debug, Clone, Hash)]
 pub(crate) enum Body {
     Handshake(Handshake),
-    Answer(Answer),
+    Answer(HandshakeAnswer),
     Push { cursor: PushCursor, entries: Vec<Entry> },
     Report(Report),
 }

@@ -346,12 +346,12 @@ impl State {
 
     fn end_proposal(&mut self, ask: &Ask, outcome: &AlterOutcome, scope: &Scope) {
         let (at, now) = (position(ask.leader), self.now());
-        let attempt = (ask.proposal.leader_epoch, ask.proposal.attempt);
+        let (epoch, attempt) = (ask.proposal.leader_epoch, ask.proposal.attempt);
         self.brokers[at].edit(|broker| {
             let same_process =
                 broker.process.as_mut().filter(|p| p.broker_epoch == ask.broker_epoch);
             if let Some(replica) = same_process.and_then(|process| process.replica.as_mut()) {
-                replica.handle_alter_outcome(attempt, outcome, now);
+                replica.handle_alter_outcome(epoch, attempt, outcome, now);
             }
         });
         self.settle(at, scope);

@@ -5,7 +5,7 @@ use thalweg_log_core::Continuation;
 use thalweg_metadata_core::{
     Candidate, HoldId, Image, ProducerIdBlock, Reassign, RegisterNode, Stock,
 };
-use thalweg_replication_core::{AlterOutcome, Answer, Handshake, Proposal, Report};
+use thalweg_replication_core::{AlterOutcome, Handshake, HandshakeAnswer, Proposal, Report};
 use thalweg_types::{
     AbortedRange, Acks, BrokerEpoch, CoordinatorEpoch, Durability, ErrorCode, LeaderEpoch,
     LogIndex, Marker, NodeId, Offset, Outcome, PartitionEpoch, TopicId, TopicIdPartition,
@@ -263,7 +263,7 @@ impl CallResult {
 #[derive(Debug, Clone)]
 pub(crate) enum StreamMessage {
     Handshake(TopicIdPartition, Handshake),
-    Answer(TopicIdPartition, Answer),
+    Answer(TopicIdPartition, HandshakeAnswer),
     Push(TopicIdPartition, OwnedPush),
     Report(TopicIdPartition, Report),
     /// The leader has ended the session, and the follower must send a new handshake.

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use thalweg_replication_core::Answer;
+use thalweg_replication_core::HandshakeAnswer;
 use thalweg_rpc::Error;
 use thalweg_types::{NodeId, TopicIdPartition};
 
@@ -28,7 +28,7 @@ pub(crate) trait Downstream: Debug + Send + Sync + 'static {
     /// # Errors
     ///
     /// The follower has too many unacknowledged responses.
-    fn answer(&self, id: TopicIdPartition, answer: &Answer) -> Result<(), Error>;
+    fn answer(&self, id: TopicIdPartition, answer: &HandshakeAnswer) -> Result<(), Error>;
 
     fn is_closed(&self) -> bool;
 }

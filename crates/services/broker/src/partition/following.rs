@@ -8,7 +8,7 @@ use thalweg_log_core::TruncateError;
 use thalweg_log_core::compaction::Adoption;
 use thalweg_record::{BatchError, Batches};
 use thalweg_replication_core::{
-    Answer, BatchSpan, Handshake, Push, PushRefusal, Replica, Report, Role,
+    BatchSpan, Handshake, HandshakeAnswer, Push, PushRefusal, Replica, Report, Role,
 };
 use thalweg_storage::{AppendError, StorageError};
 use thalweg_types::{BATCH_BYTES_MAX, Durability, LeaderEpoch, NodeId, Offset};
@@ -92,7 +92,7 @@ impl ReceivedPush {
 impl Partition {
     // ---- Inputs ----
 
-    pub(crate) fn handle_answer(&self, answer: &Answer) {
+    pub(crate) fn handle_answer(&self, answer: &HandshakeAnswer) {
         self.enter(|entered| {
             let (replica, now) = (&mut entered.inner.replica, entered.now);
             self.log.inspect(|core| replica.handle_answer(answer, core.into(), now));

@@ -151,10 +151,15 @@ impl Partition {
     }
 
     /// Handles the outcome of an ISR proposal.
-    pub(crate) fn handle_alter_outcome(&self, attempt: (LeaderEpoch, u32), outcome: &AlterOutcome) {
+    pub(crate) fn handle_alter_outcome(
+        &self,
+        epoch: LeaderEpoch,
+        attempt: u32,
+        outcome: &AlterOutcome,
+    ) {
         self.enter(|entered| {
             let now = entered.now;
-            entered.inner.replica.handle_alter_outcome(attempt, outcome, now);
+            entered.inner.replica.handle_alter_outcome(epoch, attempt, outcome, now);
             self.align_durability(&entered.inner);
         });
     }

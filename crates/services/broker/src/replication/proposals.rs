@@ -100,8 +100,7 @@ fn deliver_outcome(
     outcome: &AlterOutcome,
 ) {
     if let Some(partition) = hosted.get(id) {
-        let attempt = (proposal.leader_epoch, proposal.attempt);
-        partition.handle_alter_outcome(attempt, outcome);
+        partition.handle_alter_outcome(proposal.leader_epoch, proposal.attempt, outcome);
     }
 }
 

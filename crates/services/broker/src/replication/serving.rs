@@ -28,7 +28,7 @@ use thalweg_proto::internal::replication::v1 as proto;
 use thalweg_proto::internal::replication::v1::replication_server::{
     Replication, ReplicationServer,
 };
-use thalweg_replication_core::{Answer, Handshake, HandshakeRefusal, Verdict};
+use thalweg_replication_core::{Handshake, HandshakeAnswer, HandshakeRefusal, Verdict};
 use thalweg_rpc::frames::{Connection, Messages};
 use thalweg_rpc::nodes::node_of;
 use thalweg_rpc::{Error, NodeIdentity, Routes};
@@ -281,7 +281,7 @@ impl Serving {
         // This broker's metadata may be older than the follower's.
         let Handshake { leader_epoch, attempt, .. } = *handshake;
         let verdict = Verdict::Refused(HandshakeRefusal::NotLeader);
-        stream.answer(id, &Answer { leader_epoch, attempt, verdict })
+        stream.answer(id, &HandshakeAnswer { leader_epoch, attempt, verdict })
     }
 }
 

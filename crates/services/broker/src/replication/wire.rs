@@ -8,7 +8,7 @@ use thalweg_log_core::compaction::{Adoption, Marks};
 use thalweg_metadata_feed::codec;
 use thalweg_proto::internal::replication::v1 as proto;
 use thalweg_replication_core::{
-    Answer, Fitness, Handshake, HandshakeRefusal, PushCursor, Report, Verdict,
+    Fitness, Handshake, HandshakeAnswer, HandshakeRefusal, PushCursor, Report, Verdict,
 };
 use thalweg_rpc::slices::Slices;
 use thalweg_types::{
@@ -154,7 +154,7 @@ pub(crate) fn report_from_proto(
 
 // ---- Leader to follower ----
 
-pub(crate) fn answer_to_proto(id: TopicIdPartition, answer: &Answer) -> proto::Answer {
+pub(crate) fn answer_to_proto(id: TopicIdPartition, answer: &HandshakeAnswer) -> proto::Answer {
     use proto::answer::Verdict as ProtoVerdict;
     let verdict = match answer.verdict {
         Verdict::Accepted { session, high_watermark, log_start } => {
@@ -194,7 +194,7 @@ pub(crate) fn answer_to_proto(id: TopicIdPartition, answer: &Answer) -> proto::A
 /// Also returns the code of a refusal, because the core treats all refusals alike.
 pub(crate) fn answer_from_proto(
     answer: proto::Answer,
-) -> Result<(TopicIdPartition, Answer, Option<ErrorCode>), Malformed> {
+) -> Result<(TopicIdPartition, HandshakeAnswer, Option<ErrorCode>), Malformed> {
     use proto::answer::Verdict as ProtoVerdict;
     let id = id_from_proto(answer.partition)?;
     let mut refused = None;
@@ -227,7 +227,7 @@ pub(crate) fn answer_from_proto(
         }
     };
     let leader_epoch = LeaderEpoch(answer.leader_epoch);
-    Ok((id, Answer { leader_epoch, attempt: answer.attempt, verdict }, refused))
+    Ok((id, HandshakeAnswer { leader_epoch, attempt: answer.attempt, verdict }, refused))
 }
 
 fn position(offset: i64, field: &'static str) -> Result<Offset, Malformed> {
@@ -315,13 +315,16 @@ mod tests {
             Verdict::Diverging { end, log_start: Offset(1) },
             Verdict::OutOfRange { log_start: Offset(11) },
         ] {
-            let answer = Answer { leader_epoch: LeaderEpoch(4), attempt: 5, verdict };
+            let answer = HandshakeAnswer { leader_epoch: LeaderEpoch(4), attempt: 5, verdict };
             let heard = answer_from_proto(answer_to_proto(id(), &answer));
             assert_eq!(heard, Ok((id(), answer, None)));
         }
         let refusal = HandshakeRefusal::NotAssigned { node: NodeId(2) };
-        let answer =
-            Answer { leader_epoch: LeaderEpoch(4), attempt: 5, verdict: Verdict::Refused(refusal) };
+        let answer = HandshakeAnswer {
+            leader_epoch: LeaderEpoch(4),
+            attempt: 5,
+            verdict: Verdict::Refused(refusal),
+        };
         let (_, heard, code) = answer_from_proto(answer_to_proto(id(), &answer)).unwrap();
         assert_eq!(code, Some(refusal.code()));
         assert!(matches!(heard.verdict, Verdict::Refused(_)));

@@ -247,7 +247,7 @@ impl Broker {
                 if matches!(told_code(&outcome), Some(thalweg_types::ErrorCode::NotController)) {
                     self.try_another_controller();
                 }
-                self.alter_ended(env, partition, (epoch, attempt), &outcome);
+                self.alter_ended(env, partition, epoch, attempt, &outcome);
             }
             (
                 Asked::Heartbeat { .. },

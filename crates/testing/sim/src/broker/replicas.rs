@@ -294,11 +294,12 @@ impl Broker {
         &mut self,
         env: &mut Env,
         id: TopicIdPartition,
-        attempt: (LeaderEpoch, u32),
+        epoch: LeaderEpoch,
+        attempt: u32,
         outcome: &AlterOutcome,
     ) {
         self.with(env, id, |broker, env, part| {
-            part.replica.handle_alter_outcome(attempt, outcome, broker.moment(env));
+            part.replica.handle_alter_outcome(epoch, attempt, outcome, broker.moment(env));
         });
     }
 
@@ -316,7 +317,7 @@ impl Broker {
         if let Some(asked) = found {
             self.asked.remove(&asked);
             self.try_another_controller();
-            self.alter_ended(env, id, (epoch, attempt), &AlterOutcome::Lost);
+            self.alter_ended(env, id, epoch, attempt, &AlterOutcome::Lost);
         }
     }
 

@@ -1,6 +1,6 @@
 //! Messages under way: in any order, some lost, some twice.
 
-use thalweg_replication_core::{Answer, Handshake, PushCursor, Report};
+use thalweg_replication_core::{Handshake, HandshakeAnswer, PushCursor, Report};
 use thalweg_types::{BrokerEpoch, NodeId};
 
 use super::log::Entry;
@@ -24,7 +24,7 @@ pub(crate) struct Message {
 #[derive(Debug, Clone)]
 pub(crate) enum Body {
     Handshake(Handshake),
-    Answer(Answer),
+    Answer(HandshakeAnswer),
     Push { cursor: PushCursor, entries: Vec<Entry> },
     Report(Report),
 }

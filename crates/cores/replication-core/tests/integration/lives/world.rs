@@ -290,7 +290,7 @@ impl World {
             && process.broker_epoch == sent.broker_epoch
             && let Some(replica) = &mut process.replica
         {
-            replica.handle_alter_outcome(sent.attempt, &sent.what, now);
+            replica.handle_alter_outcome(sent.attempt.0, sent.attempt.1, &sent.what, now);
         }
         self.execute(at);
     }

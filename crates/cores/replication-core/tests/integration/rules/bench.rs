@@ -3,9 +3,9 @@
 use thalweg_log_core::EpochIndex;
 use thalweg_log_core::compaction::Marks;
 use thalweg_replication_core::{
-    Action, AlterOutcome, Answer, BatchSpan, Fitness, Handshake, Identity, LogEnds, LogView,
-    Metadata, Partition, Peer, Proposal, Push, PushRefusal, Replica, Report, ReportRefusal, Timing,
-    Verdict,
+    Action, AlterOutcome, BatchSpan, Fitness, Handshake, HandshakeAnswer, Identity, LogEnds,
+    LogView, Metadata, Partition, Peer, Proposal, Push, PushRefusal, Replica, Report,
+    ReportRefusal, Timing, Verdict,
 };
 use thalweg_types::{
     BrokerEpoch, DirId, Durability, LeaderEpoch, LogIndex, Moment, NodeId, Offset, PartitionEpoch,
@@ -176,7 +176,7 @@ impl Bench {
 
     pub(crate) fn ask(&mut self, handshake: &Handshake) -> Verdict {
         let log = LogView { ends: self.ends, epochs: &self.epochs, marks: self.marks };
-        let Answer { verdict, .. } =
+        let HandshakeAnswer { verdict, .. } =
             self.replica.handle_handshake(handshake.node, handshake, log, self.now);
         verdict
     }
@@ -215,7 +215,7 @@ impl Bench {
     }
 
     pub(crate) fn outcome(&mut self, attempt: u32, outcome: &AlterOutcome) -> Vec<Action> {
-        self.replica.handle_alter_outcome((EPOCH, attempt), outcome, self.now);
+        self.replica.handle_alter_outcome(EPOCH, attempt, outcome, self.now);
         self.actions()
     }
 
@@ -223,7 +223,7 @@ impl Bench {
 
     pub(crate) fn answer(&mut self, handshake: &Handshake, verdict: Verdict) -> Vec<Action> {
         let Handshake { leader_epoch, attempt, .. } = *handshake;
-        let answer = Answer { leader_epoch, attempt, verdict };
+        let answer = HandshakeAnswer { leader_epoch, attempt, verdict };
         let log = LogView { ends: self.ends, epochs: &self.epochs, marks: self.marks };
         self.replica.handle_answer(&answer, log, self.now);
         self.actions()

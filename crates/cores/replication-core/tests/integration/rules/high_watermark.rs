@@ -71,7 +71,7 @@ fn the_high_watermark_waits_for_whoever_is_proposed() {
 fn a_follower_that_keeps_up_is_waited_for_before_it_joins() {
     let mut bench = Bench::leading_with(|partition| partition.isr = nodes(&[1, 2]));
     let two = bench.connect(2, 10);
-    bench.replica.handle_alter_outcome((EPOCH, 99), &AlterOutcome::Lost, bench.now);
+    bench.replica.handle_alter_outcome(EPOCH, 99, &AlterOutcome::Lost, bench.now);
     bench.append_and_flush(5);
     let three = bench.connect(3, 12);
     assert!(proposal_in(&bench.actions()).is_some_and(|p| members(p).len() == 3));

@@ -20,7 +20,7 @@ const LEADER: NodeId = NodeId(9);
 fn answer(partition: &Partition, verdict: Verdict) {
     let (handshake, _) = partition.take_for_leader(LEADER);
     let Handshake { leader_epoch, attempt, .. } = handshake.expect("it asks");
-    partition.handle_answer(&Answer { leader_epoch, attempt, verdict });
+    partition.handle_answer(&HandshakeAnswer { leader_epoch, attempt, verdict });
 }
 
 fn append(partition: &Partition) -> Result<(), AppendError> {

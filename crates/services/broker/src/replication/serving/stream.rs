@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures_util::Stream;
 use parking_lot::Mutex;
 use thalweg_proto::internal::replication::v1 as proto;
-use thalweg_replication_core::{Answer, PushCursor};
+use thalweg_replication_core::{HandshakeAnswer, PushCursor};
 use thalweg_rpc::Error;
 use thalweg_storage::{ReadError, ReadSlice};
 use thalweg_types::{BrokerEpoch, NodeId, TopicIdPartition};
@@ -397,7 +397,7 @@ impl Downstream for FollowerStream {
         }
     }
 
-    fn answer(&self, id: TopicIdPartition, answer: &Answer) -> Result<(), Error> {
+    fn answer(&self, id: TopicIdPartition, answer: &HandshakeAnswer) -> Result<(), Error> {
         let answer = wire::answer_to_proto(id, answer);
         let mut state = self.state.lock();
         if state.answers.len() >= ANSWERS_MAX || state.window.responses() >= RESPONSES_MAX {
