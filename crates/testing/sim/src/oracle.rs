@@ -19,6 +19,9 @@ use crate::log::Log;
 use crate::message::Host;
 use history::History;
 
+/// Stands for a record that the leader of an unclean election had deleted before it began.
+const GONE: (u64, LeaderEpoch) = (0, LeaderEpoch::NONE);
+
 #[derive(Debug, Default)]
 pub(crate) struct Oracle {
     truths: BTreeMap<TopicIdPartition, Truth>,
@@ -51,6 +54,8 @@ pub(crate) struct Oracle {
 struct Truth {
     /// By offset: the value, and the epoch of the leader that wrote it.
     values: Vec<(u64, LeaderEpoch)>,
+    /// Those that retention or DeleteRecords has taken from some replica.
+    deleted: BTreeSet<(u64, LeaderEpoch)>,
     leaders: BTreeMap<LeaderEpoch, (Host, u64)>,
     /// Of the last unclean election.
     unclean: Option<LeaderEpoch>,
@@ -66,6 +71,7 @@ impl Default for Truth {
     fn default() -> Self {
         Self {
             values: Vec::new(),
+            deleted: BTreeSet::new(),
             leaders: BTreeMap::new(),
             unclean: None,
             is_unclean_due: false,
@@ -119,7 +125,7 @@ impl Oracle {
         self.kept_ends.extend((given_up > 0).then_some((id, agreed)));
         let restored = agreed.max(log.log_start())..log.high_watermark();
         let values = &mut self.truths.entry(id).or_default().values;
-        values.resize(restored.start.0 as usize, (0, LeaderEpoch::NONE));
+        values.resize(restored.start.0 as usize, GONE);
         let records = batches.iter().flat_map(Batch::written);
         values.extend(records.filter(|(at, _)| restored.contains(at)).map(|(_, value)| value));
     }
@@ -246,6 +252,22 @@ impl Oracle {
             self.violated("I17", || {
                 format!("{id}: broker {who} begins at {log_start}, committed is {high_watermark}")
             });
+        }
+    }
+
+    /// Retention or DeleteRecords has moved a log start from `from` to `to`.
+    pub(crate) fn deletes(&mut self, id: TopicIdPartition, from: Offset, to: Offset) {
+        let truth = self.truths.entry(id).or_default();
+        truth.deleted.extend(truth.values.iter().take(to.0 as usize).skip(from.0 as usize));
+    }
+
+    /// I4: a log lacks only deleted records. An unclean election can put new ones at the offsets of deleted ones.
+    pub(crate) fn check_log_start(&mut self, id: TopicIdPartition, who: Host, log: &Log) {
+        let Some(truth) = self.truths.get(&id) else { return };
+        let mut below = truth.values.iter().take(log.log_start().0 as usize);
+        let lacking = below.position(|value| *value != GONE && !truth.deleted.contains(value));
+        if let Some(at) = lacking.filter(|_| !self.has_liar) {
+            self.violated("I4", || format!("{id}: broker {who} lacks {at}, which nobody deleted"));
         }
     }
 

@@ -186,10 +186,12 @@ impl Broker {
         let ids: Vec<_> = self.parts.keys().copied().collect();
         for id in ids {
             self.with(env, id, |broker, env, part| {
+                let log_start = part.log.log_start();
                 if part.replica.fitness() == Fitness::Fit && part.log.retain(now) {
                     env.oracle.check_positions(id, broker.host, &part.log);
                     part.replica.handle_local(part.log.view(), broker.moment(env));
                 }
+                env.oracle.deletes(id, log_start, part.log.log_start());
             });
         }
     }

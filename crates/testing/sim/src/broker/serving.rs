@@ -84,6 +84,7 @@ impl Broker {
                 env.fault(|| {
                     format!("broker {} deletes the records of {id} below {to}", broker.host)
                 });
+                env.oracle.deletes(id, part.log.log_start(), to);
                 part.log.move_log_start(to);
                 part.replica.handle_local(part.log.view(), broker.moment(env));
             }

@@ -109,7 +109,7 @@ fn is_copying(sim: &Sim) -> bool {
     part.is_some_and(|part| part.log.is_unfinished() && part.log.end().0 > 0)
 }
 
-fn leave_follower_alone(sim: &mut Sim) {
+pub(super) fn leave_follower_alone(sim: &mut Sim) {
     sim.nemesis.overdo();
     sim.kill_for_long(sim.actors().leader);
     sim.kill_for_long(sim.actors().other);

@@ -2,6 +2,7 @@
 
 use thalweg_types::Offset;
 
+use super::compaction::leave_follower_alone;
 use super::{Step, at, when};
 use crate::message::{CONTROLLERS, FIRST_CONTROLLER};
 use crate::network::SECOND;
@@ -130,6 +131,39 @@ pub(super) fn unclean_by_command() -> Vec<Step> {
         ),
         at(15_000, Sim::power_on_all),
         at(20_000, Sim::command_unclean_election),
+    ]
+}
+
+/// Two replicas have deleted all their records when the third is elected, whose log ends before theirs begin.
+pub(super) fn unclean_below_log_start() -> Vec<Step> {
+    fn emptied_at(sim: &Sim) -> Option<Offset> {
+        let log = sim.disk_log(sim.actors().other, sim.first()?)?;
+        (log.log_start == log.end()).then_some(log.log_start)
+    }
+    vec![
+        at(8_000, |sim| sim.kill_for_long(sim.actors().follower)),
+        when(12_000, |sim| sim.in_sync() == 2, |sim| sim.cut_clients(sim.actors().leader)),
+        at(14_000, |sim| {
+            let (leader, end) = (sim.actors().leader, sim.end_of(sim.actors().leader));
+            if let Some(id) = sim.first() {
+                sim.brokers[leader].delete_records(&mut sim.env, id, end);
+            }
+        }),
+        when(15_000, |sim| emptied_at(sim).is_some(), leave_follower_alone),
+        when(
+            15_000,
+            |sim| sim.leader_now().is_none() && sim.is_live(sim.actors().follower),
+            |sim| {
+                sim.heal_network();
+                sim.command_unclean_election();
+            },
+        ),
+        when(
+            15_000,
+            |sim| emptied_at(sim).is_some_and(|end| sim.end_of(sim.actors().follower) > end),
+            Sim::power_on_all,
+        ),
+        when(30_000, |sim| sim.in_sync() == 3, |_| {}),
     ]
 }
 

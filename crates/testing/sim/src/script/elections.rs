@@ -222,6 +222,8 @@ pub(super) fn moves() -> Vec<Step> {
         at(38_000, |sim| sim.reassign(Some(&[1, 3, 0]))),
         at(38_010, |sim| sim.reassign(None)),
         at(39_000, |sim| sim.reassign(Some(&[3, 1, 2]))),
+        at(45_000, |sim| sim.reassign(Some(&[1]))),
+        when(47_000, |sim| sim.replica_hosts() == [1], |sim| sim.reassign(Some(&[1, 0, 4]))),
     ]
 }
 

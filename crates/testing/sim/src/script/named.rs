@@ -85,7 +85,7 @@ catalogue! {
     StaleSnapshot => elections::stale_snapshot,
     /// F19: the minimum is lowered while fewer are in sync, and raised again.
     MinimumChanged => elections::minimum_changed,
-    /// F20: moves with kills in them: all replaced, cancelled, grown and shrunk.
+    /// F20: moves with kills in them: all replaced, cancelled, grown, and shrunk to one replica.
     Moves => elections::moves,
     /// F21: a topic is deleted and made again while a replica of the first one is away.
     MadeAgain => elections::made_again,
@@ -113,6 +113,8 @@ catalogue! {
     ManyPartitions => disks::many_partitions,
     /// F46: the only complete replica is gone for good, and the operator elects another one.
     UncleanByCommand => disks::unclean_by_command,
+    /// F46: the same where the others had deleted all their records, and the new leader writes below their log start.
+    UncleanBelowLogStart => disks::unclean_below_log_start,
     /// TLA+ of KIP-320: a leader whose high watermark is behind may not let anybody in who is behind the start of its epoch.
     NewLeaderBehind => disks::new_leader_behind,
     /// R13: a replica that was in memory only restarts while hardly anybody else is in sync.
@@ -188,7 +190,9 @@ impl Named {
             | Self::UnfinishedCopyElected
             | Self::CopyThroughFailovers => Stage { is_compacted: true, ..usual },
             Self::ManyPartitions => Stage { topics: 24, ..usual },
-            Self::UncleanByCommand | Self::LyingAfterUnclean => Stage { min_isr: 1, ..usual },
+            Self::UncleanByCommand | Self::UncleanBelowLogStart | Self::LyingAfterUnclean => {
+                Stage { min_isr: 1, ..usual }
+            }
             Self::CoordinatorGone | Self::ZombieCoordinator | Self::GroupChurn => {
                 Stage { groups: Groups::Few, ..usual }
             }

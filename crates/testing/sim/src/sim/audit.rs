@@ -119,6 +119,7 @@ impl Sim {
                         format!("{id}: broker {host} has {have} (ends at {log_end}) of {end}")
                     });
                 }
+                self.env.oracle.check_log_start(id, host, &part.log);
                 let leading = leader.and_then(|leader| self.brokers[leader].parts.get(&id));
                 if let Some(leading) = leading.filter(|_| part.log.is_compacted()) {
                     self.env.oracle.check_compacted(id, host, &part.log);
