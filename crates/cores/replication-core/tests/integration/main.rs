@@ -1,4 +1,3 @@
-//! The rules on one replica, and whole lives of a partition.
+//! The rules on one replica. `thalweg-sim` and `thalweg-model` test whole partitions.
 
-mod lives;
 mod rules;
