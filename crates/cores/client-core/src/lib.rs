@@ -16,8 +16,6 @@
 
 pub mod assignor;
 pub mod classic;
-pub mod codec;
-pub mod embedded;
 pub mod fetches;
 mod hidden;
 pub mod key_order;
@@ -31,3 +29,4 @@ pub mod wire;
 pub use hidden::Hidden;
 pub use partitions::PartitionSet;
 pub use pattern::{InvalidPattern, Pattern, REGEX_BYTES_MAX};
+pub use thalweg_kafka_codec::{consumer_protocol as embedded, handwritten as codec};

@@ -11,6 +11,7 @@ pub mod codec;
 pub mod consumer_protocol;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
+pub mod handwritten;
 pub mod messages;
 mod refusal;
 mod versions;

@@ -1,6 +1,6 @@
 //! Groups as their coordinators know them, of both types in one shape.
 
-use thalweg_kafka::consumer_protocol::{Assignment, PROTOCOL_TYPE, Subscription};
+use thalweg_kafka::consumer_protocol::{PROTOCOL_TYPE, Subscription, decode_assignment};
 use thalweg_kafka::messages::consumer_group_describe as consumer;
 use thalweg_kafka::messages::describe_groups as classic;
 use thalweg_kafka::messages::{
@@ -176,11 +176,11 @@ fn classic_member(
         .flatten()
         .unwrap_or_default();
     let assignment = are_consumers
-        .then(|| Assignment::decode(&member.member_assignment).ok())
+        .then(|| decode_assignment(&member.member_assignment).ok())
         .flatten()
         .unwrap_or_default();
-    let assignment = by_topic(assignment.assigned_partitions.iter().flat_map(|one| {
-        one.partitions.iter().map(|partition| (one.topic.to_string(), *partition))
+    let assignment = by_topic(assignment.iter().flat_map(|(topic, partitions)| {
+        partitions.iter().map(|partition| (topic.to_string(), partition.0))
     }));
     proto::GroupMember {
         member_id: member.member_id.to_string(),

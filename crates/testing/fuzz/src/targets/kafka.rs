@@ -3,9 +3,12 @@
 //! A message's input begins with the call's number and the version, one byte each.
 
 use bytes::{Bytes, BytesMut};
-use thalweg_kafka::consumer_protocol::{Assignment, Subscription, TopicPartitions, VERSION_MAX};
+use thalweg_kafka::consumer_protocol::{
+    Memory, SUBSCRIPTION_VERSION, Subscription, decode_assignment, encode_assignment,
+};
 use thalweg_kafka::fuzzing::{self, SampleMessage, samples};
 use thalweg_kafka::{ApiKey, DecodeError, Reader, Request, Response, Writer};
+use thalweg_types::{GenerationId, PartitionIndex, TopicName};
 
 use crate::{Seeds, peak};
 
@@ -51,12 +54,13 @@ pub(super) fn consumer_protocol(input: &[u8]) {
     let allowed = allowed_bytes(&body);
     if kind & 1 == 0 {
         let Ok(said) = peak::within(allowed, || Subscription::decode(&body)) else { return };
-        let again = said.encode(VERSION_MAX).expect("what was understood can be said");
-        assert_eq!(Subscription::decode(&again), Ok(said));
+        let memory = peak::within(allowed, || Memory::decode(said.user_data.as_ref()));
+        assert_eq!(Memory::decode(Some(&memory.encode_whole())).owned, memory.owned);
+        let again = Subscription::decode(&said.encode());
+        assert_eq!(again, Ok(Subscription { version: SUBSCRIPTION_VERSION, ..said }));
     } else {
-        let Ok(said) = peak::within(allowed, || Assignment::decode(&body)) else { return };
-        let again = said.encode(VERSION_MAX).expect("what was understood can be said");
-        assert_eq!(Assignment::decode(&again), Ok(said));
+        let Ok(said) = peak::within(allowed, || decode_assignment(&body)) else { return };
+        assert_eq!(decode_assignment(&encode_assignment(SUBSCRIPTION_VERSION, &said)), Ok(said));
     }
 }
 
@@ -98,19 +102,19 @@ pub(super) fn frame_seeds() -> Seeds {
 }
 
 pub(super) fn consumer_protocol_seeds() -> Seeds {
-    let partitions = || vec![TopicPartitions { topic: "orders".into(), partitions: vec![0, 7] }];
+    let topic = |name| TopicName::new(name).expect("a valid name");
+    let owned = vec![(topic("orders"), vec![PartitionIndex(0), PartitionIndex(7)])];
     let subscription = Subscription {
-        topics: vec!["orders".into(), "o2".into()],
+        version: SUBSCRIPTION_VERSION,
+        topics: vec![topic("orders"), topic("o2")],
         user_data: Some(Bytes::from_static(b"u")),
-        owned_partitions: partitions(),
-        generation_id: 5,
-        rack_id: Some("r".into()),
+        owned: owned.clone(),
+        generation: Some(GenerationId(5)),
+        rack: Some("r".into()),
     };
-    let assignment = Assignment { assigned_partitions: partitions(), user_data: None };
-    let versions = 0..=VERSION_MAX;
-    let said = versions.flat_map(|version| {
-        let subscription = subscription.encode(version).expect("a version there is");
-        let assignment = assignment.encode(version).expect("a version there is");
+    let said = (0..=SUBSCRIPTION_VERSION).flat_map(|version| {
+        let (subscription, assignment) =
+            (subscription.encode_in(version), encode_assignment(version, &owned));
         [[&[0], &subscription[..]].concat(), [&[1], &assignment[..]].concat()]
     });
     super::numbered(said)

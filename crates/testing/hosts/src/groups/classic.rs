@@ -2,7 +2,7 @@
 
 use thalweg_kafka::KafkaString;
 use thalweg_kafka::consumer_protocol::{
-    Assignment, PROTOCOL_TYPE, Subscription, TopicPartitions, VERSION_MAX,
+    PROTOCOL_TYPE, SUBSCRIPTION_VERSION, Subscription, decode_assignment, encode_assignment,
 };
 use thalweg_kafka::messages::join_group::JoinGroupRequestProtocol;
 use thalweg_kafka::messages::sync_group::SyncGroupRequestAssignment;
@@ -10,7 +10,7 @@ use thalweg_kafka::messages::{
     HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
     LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
-use thalweg_types::ErrorCode;
+use thalweg_types::{ErrorCode, PartitionIndex, TopicName};
 
 use super::link::{Link, Ownership};
 use super::member::Membership;
@@ -31,8 +31,7 @@ pub(super) struct Classic {
 
 impl Classic {
     async fn join(&mut self, link: &mut Link<'_>) -> Result<JoinGroupResponse, ErrorCode> {
-        let subscription = Subscription { topics: vec![TOPIC.name.into()], ..Default::default() };
-        let metadata = subscription.encode(VERSION_MAX).expect("a subscription encodes");
+        let metadata = Subscription { topics: vec![topic()], ..Default::default() }.encode();
         let request = JoinGroupRequest {
             group_id: link.group.into(),
             session_timeout_ms: MEMBER_TIMEOUT_MS.into(),
@@ -97,9 +96,9 @@ async fn sync(link: &mut Link<'_>, joined: JoinGroupResponse) -> Result<Ownershi
     };
     let synced: SyncGroupResponse = link.call(SYNC_VERSION, request).await?;
     check(synced.error_code)?;
-    let assignment = Assignment::decode(&synced.assignment).expect("an assignment decodes");
-    let topics = assignment.assigned_partitions.into_iter();
-    let partitions = topics.flat_map(|topic| topic.partitions).collect();
+    let assignment = decode_assignment(&synced.assignment).expect("an assignment decodes");
+    let partitions =
+        assignment.into_iter().flat_map(|(_, partitions)| partitions).map(|it| it.0).collect();
     Ok(Ownership { member_id: joined.member_id, epoch: joined.generation_id, partitions })
 }
 
@@ -107,13 +106,18 @@ async fn sync(link: &mut Link<'_>, joined: JoinGroupResponse) -> Result<Ownershi
 fn assign(joined: &JoinGroupResponse) -> Vec<SyncGroupRequestAssignment> {
     let owner = |partition: i32| (partition + joined.generation_id) as usize % joined.members.len();
     let assignments = joined.members.iter().enumerate().map(|(at, member)| {
-        let partitions = (0..TOPIC.partitions).filter(|one| owner(*one) == at).collect();
-        let assigned_partitions = vec![TopicPartitions { topic: TOPIC.name.into(), partitions }];
-        let assignment = Assignment { assigned_partitions, user_data: None };
+        let partitions = (0..TOPIC.partitions).filter(|one| owner(*one) == at).map(PartitionIndex);
         SyncGroupRequestAssignment {
             member_id: member.member_id.clone(),
-            assignment: assignment.encode(VERSION_MAX).expect("an assignment encodes"),
+            assignment: encode_assignment(
+                SUBSCRIPTION_VERSION,
+                &vec![(topic(), partitions.collect())],
+            ),
         }
     });
     assignments.collect()
+}
+
+fn topic() -> TopicName {
+    TopicName::new(TOPIC.name).expect("a valid name")
 }

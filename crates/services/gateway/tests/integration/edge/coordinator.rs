@@ -5,7 +5,7 @@ use std::sync::Mutex;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use thalweg_kafka::consumer_protocol::{Assignment, Subscription, TopicPartitions};
+use thalweg_kafka::consumer_protocol::{Subscription, encode_assignment};
 use thalweg_kafka::messages::{
     ConsumerGroupDescribeResponse, DeleteGroupsResponse, DescribeGroupsResponse,
     DescribeTransactionsResponse, ListGroupsResponse, ListTransactionsResponse,
@@ -264,21 +264,19 @@ impl MemoryCoordinator {
             return describe_groups::DescribedGroup { error_code, ..answer };
         };
         let members = group.members.iter().map(|(member, partitions)| {
-            let assigned = partitions.iter().map(|(topic, partition)| TopicPartitions {
-                topic: topic.as_str().into(),
-                partitions: vec![*partition],
-            });
-            let assignment =
-                Assignment { assigned_partitions: assigned.collect(), ..Default::default() };
-            let subscription = Subscription { topics: vec!["orders".into()], ..Default::default() };
+            let name = |topic: &str| thalweg_types::TopicName::new(topic).unwrap();
+            let assigned = partitions
+                .iter()
+                .map(|(topic, at)| (name(topic), vec![thalweg_types::PartitionIndex(*at)]));
+            let subscription = Subscription { topics: vec![name("orders")], ..Default::default() };
             describe_groups::DescribedGroupMember {
                 member_id: member.as_str().into(),
                 client_id: "app".into(),
                 client_host: "10.0.0.1".into(),
-                member_metadata: subscription.encode(1).unwrap(),
+                member_metadata: subscription.encode_in(1),
                 member_assignment: match member.as_str() {
                     "garbled" => Bytes::from_static(b"\x00\x01\xff\xff"),
-                    _ => assignment.encode(1).unwrap(),
+                    _ => encode_assignment(1, &assigned.collect()),
                 },
                 ..Default::default()
             }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use thalweg_kafka::KafkaString;
-use thalweg_kafka::consumer_protocol::{Assignment, Subscription, TopicPartitions};
+use thalweg_kafka::consumer_protocol::{SUBSCRIPTION_VERSION, Subscription, encode_assignment};
 use thalweg_kafka::messages::consumer_group_heartbeat::OwnedTopicPartitions;
 use thalweg_kafka::messages::join_group::JoinGroupRequestProtocol;
 use thalweg_kafka::messages::sync_group::SyncGroupRequestAssignment;
@@ -11,7 +11,7 @@ use thalweg_kafka::messages::{
     HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
 use thalweg_testkit::wire::Connection;
-use thalweg_types::ErrorCode;
+use thalweg_types::{ErrorCode, PartitionIndex, TopicName};
 use tokio::time::{Duration, sleep};
 
 use super::Protocol;
@@ -134,8 +134,7 @@ impl Member {
     }
 
     fn join_request(&self) -> JoinGroupRequest {
-        let subscription = Subscription { topics: vec![TOPIC.into()], ..Subscription::default() };
-        let metadata = subscription.encode(3).expect("it can be encoded");
+        let metadata = Subscription { topics: vec![topic()], ..Subscription::default() }.encode();
         JoinGroupRequest {
             group_id: self.group.clone(),
             session_timeout_ms: 60_000,
@@ -151,10 +150,8 @@ impl Member {
         let count = joined.members.len();
         let share = |at: usize| -> Bytes {
             let of_member = (at..partitions).step_by(count);
-            let partitions = of_member.map(|index| i32::try_from(index).expect("small")).collect();
-            let topics = vec![TopicPartitions { topic: TOPIC.into(), partitions }];
-            let assignment = Assignment { assigned_partitions: topics, user_data: None };
-            assignment.encode(3).expect("it can be encoded")
+            let partitions = of_member.map(|index| PartitionIndex(index as i32)).collect();
+            encode_assignment(SUBSCRIPTION_VERSION, &vec![(topic(), partitions)])
         };
         let members = joined.members.iter().enumerate();
         let assignments = members.map(|(at, member)| SyncGroupRequestAssignment {
@@ -171,6 +168,10 @@ impl Member {
             ..Default::default()
         }
     }
+}
+
+fn topic() -> TopicName {
+    TopicName::new(TOPIC).expect("a valid name")
 }
 
 fn known(code: i16) -> ErrorCode {

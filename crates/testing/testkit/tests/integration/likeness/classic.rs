@@ -10,6 +10,7 @@ use thalweg_kafka::messages::{
     HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
     LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
+use thalweg_types::TopicName;
 
 use crate::likeness::administration::{delete_groups, describe};
 use crate::likeness::offsets::{commit_by, delete_offset};
@@ -17,8 +18,8 @@ use crate::likeness::talk::Talk;
 
 /// The protocols that a member offers.
 pub(crate) fn protocols(names: &[&str]) -> Vec<JoinGroupRequestProtocol> {
-    let subscription = Subscription { topics: vec!["topic".into()], ..Subscription::default() };
-    let metadata = subscription.encode(1).expect("encodes");
+    let topics = vec![TopicName::new("topic").expect("a valid name")];
+    let metadata = Subscription { topics, ..Subscription::default() }.encode_in(1);
     let protocol = |name: &&str| JoinGroupRequestProtocol {
         name: KafkaString::from(*name),
         metadata: metadata.clone(),
