@@ -12,9 +12,9 @@ use std::thread;
 use bytes::{BufMut as _, BytesMut};
 use clap::Args;
 use thalweg_env::fs::{BLOCK_BYTES, BlockBuffer, Fs as _, OpenMode, RealFs};
+use thalweg_kafka::ApiKey;
 
 use crate::error::Error;
-use crate::kafka::wire::{self, put_partition};
 
 /// What is received before it is written: many batches of usual size, or one of the largest.
 const BUFFER_BYTES: usize = 32 << 20;
@@ -23,6 +23,9 @@ const BUFFER_BYTES: usize = 32 << 20;
 const FILE_BYTES: u64 = 64 << 20;
 
 const LENGTH_BYTES: usize = 4;
+
+/// How answers to Produce and ListOffsets begin: one topic without a name, and its partition 0.
+pub(crate) const PARTITION: [u8; 14] = [0, 0, 0, 1, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0];
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Bare {
@@ -98,12 +101,12 @@ fn answer(received: &[u8]) -> Result<(usize, BytesMut, bool), Error> {
         };
         let mut answer = BytesMut::new();
         answer.put_slice(&[*a, *b, *c, *d]);
-        put_partition(&mut answer, "", 0);
+        answer.put_slice(&PARTITION);
         answer.put_i16(0);
         // An offset and a timestamp; or a timestamp and an offset. The client looks at neither.
         answer.put_i64(0);
         answer.put_i64(0);
-        if *key == wire::PRODUCE.key.to_be_bytes() {
+        if *key == (ApiKey::Produce as i16).to_be_bytes() {
             answer.put_i32(0);
             has_records = true;
         }

@@ -17,7 +17,7 @@ use thalweg_types::CompressionType;
 use crate::compare::{touch, turns};
 use crate::error::Error;
 use crate::figures::{Figures, Meter, Tally};
-use crate::kafka::wire::Resource;
+use crate::kafka::Resource;
 use crate::pace::Pace;
 use crate::produce::Flow;
 use crate::system::{self, Running, Site, System};

@@ -1,8 +1,7 @@
 //! Moves records through a server and measures what that costs: time, and the server's CPU and memory.
 //!
-//! Clients as thin as they can be, so that the server is what is measured. On the Kafka protocol: blocking sockets and a few
-//! hand-written requests of fixed versions that every broker since Kafka 0.11 answers, so that it also tells whether the protocol is
-//! spoken as others expect it. Transactions need newer versions, and use the server's codec for them.
+//! Clients as thin as they can be, so that the server is what is measured. On the Kafka protocol: blocking sockets, prebuilt
+//! batches, and fixed versions that every broker since Kafka 0.11 answers. Transactions need newer versions.
 //! On gRPC: the public streams. `compare` runs whole systems side by side on the same load.
 
 use std::net::SocketAddr;

@@ -1,25 +1,24 @@
 //! A Kafka connection without a client library: one typed call after the other, in any version, whatever the server may think of it.
 
-use std::collections::VecDeque;
+pub mod frames;
+
 use std::fmt::Debug;
 use std::io;
 
-use bytes::{Bytes, BytesMut};
 use thalweg_kafka::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use thalweg_kafka::messages::{
-    OffsetCommitRequest, RequestHeader, ResponseHeader, SaslAuthenticateRequest,
-    SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+    OffsetCommitRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+    SaslHandshakeResponse,
 };
 use thalweg_kafka::{
     ApiKey, DecodeError, EncodeError, KafkaString, Message, Reader, Request, Response, Writer,
 };
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// Largest answer that is taken.
-const FRAME_BYTES_MAX: usize = 64 << 20;
+use frames::invalid;
 
 /// TCP, or TLS over it.
 pub trait Stream: AsyncRead + AsyncWrite + Debug + Unpin + Send + Sync + 'static {}
@@ -30,9 +29,9 @@ impl<T: AsyncRead + AsyncWrite + Debug + Unpin + Send + Sync + 'static> Stream f
 pub struct Connection {
     socket: Box<dyn Stream>,
     client: KafkaString,
-    next: i32,
-    /// Correlation ids of what is not answered yet: answers come in the order of requests.
-    unanswered: VecDeque<i32>,
+    /// Correlation ids count up from 0, and answers come in the same order.
+    sent: i32,
+    received: i32,
 }
 
 impl Connection {
@@ -45,8 +44,7 @@ impl Connection {
     }
 
     pub fn over(stream: impl Stream, client: &str) -> Self {
-        let (socket, unanswered) = (Box::new(stream), VecDeque::new());
-        Self { socket, client: KafkaString::from(client), next: 0, unanswered }
+        Self { socket: Box::new(stream), client: client.into(), sent: 0, received: 0 }
     }
 
     /// Logs in with PLAIN.
@@ -99,7 +97,7 @@ impl Connection {
     pub async fn ask(&mut self, version: i16, request: Request) -> io::Result<Response> {
         let key = request.api_key();
         self.write(key, version, |writer| request.encode(version, writer)).await?;
-        self.read(key, version, |reader| Response::decode(key, version, reader)).await
+        self.read(key, version, |version, reader| Response::decode(key, version, reader)).await
     }
 
     /// # Errors
@@ -115,7 +113,7 @@ impl Connection {
     /// When the connection ends, or the answer is none in that version.
     pub async fn receive<A: Message>(&mut self, version: i16) -> io::Result<A> {
         let key = A::API_KEY.ok_or_else(|| invalid("not an answer"))?;
-        self.read(key, version, |reader| A::decode(version, reader)).await
+        self.read(key, version, A::decode).await
     }
 
     async fn write(
@@ -124,10 +122,9 @@ impl Connection {
         version: i16,
         body: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
     ) -> io::Result<()> {
-        let frame = frame(key, version, self.next, self.client.clone(), body)?;
-        self.unanswered.push_back(self.next);
-        self.next = self.next.wrapping_add(1);
-        self.socket.write_all(&frame).await?;
+        let frame = frames::request(key as i16, version, self.sent, self.client.clone(), body)?;
+        self.sent += 1;
+        self.socket.write_all(&frame.to_bytes()).await?;
         self.socket.flush().await
     }
 
@@ -135,23 +132,11 @@ impl Connection {
         &mut self,
         key: ApiKey,
         version: i16,
-        body: impl FnOnce(&mut Reader) -> Result<A, DecodeError>,
+        body: impl FnOnce(i16, &mut Reader) -> Result<A, DecodeError>,
     ) -> io::Result<A> {
-        let expected = self.unanswered.pop_front().ok_or_else(|| invalid("nothing was asked"))?;
-        let length = usize::try_from(self.socket.read_i32().await?);
-        let length = length.ok().filter(|length| *length <= FRAME_BYTES_MAX);
-        let mut frame = BytesMut::zeroed(length.ok_or_else(|| invalid("a frame too large"))?);
-        self.socket.read_exact(&mut frame).await?;
-        let mut reader = Reader::new(frame);
-        // ApiVersions keeps the first header for ever (KIP-511).
-        let flexible = key != ApiKey::ApiVersions && version >= key.response_flexible_from();
-        let header = ResponseHeader::decode(i16::from(flexible), &mut reader).map_err(invalid)?;
-        if header.correlation_id != expected {
-            return Err(invalid("the answer to another request"));
-        }
-        let answer = body(&mut reader).map_err(invalid)?;
-        reader.finish().map_err(invalid)?;
-        Ok(answer)
+        self.received += 1;
+        let frame = frames::read(&mut self.socket).await?;
+        frames::response(key, version, self.received - 1, frame, body)
     }
 }
 
@@ -170,28 +155,4 @@ pub fn commit_request(
     let partitions = (0..).zip(offsets).map(partition).collect();
     let topic = OffsetCommitRequestTopic { name: topic.into(), partitions, ..Default::default() };
     OffsetCommitRequest { group_id: group.into(), topics: vec![topic], ..Default::default() }
-}
-
-fn frame(
-    key: ApiKey,
-    version: i16,
-    correlation_id: i32,
-    client: KafkaString,
-    body: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
-) -> io::Result<Bytes> {
-    let header = RequestHeader {
-        request_api_key: key as i16,
-        request_api_version: version,
-        correlation_id,
-        client_id: Some(client),
-    };
-    let header_version = if version >= key.request_flexible_from() { 2 } else { 1 };
-    let mut writer = Writer::frame();
-    header.encode(header_version, &mut writer).map_err(invalid)?;
-    body(&mut writer).map_err(invalid)?;
-    Ok(writer.finish_frame().map_err(invalid)?.to_bytes())
-}
-
-fn invalid(why: impl ToString) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, why.to_string())
 }

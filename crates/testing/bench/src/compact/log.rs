@@ -6,7 +6,7 @@ use thalweg_types::{CompressionType, Timestamp};
 
 use crate::batches::{Noise, finished, now};
 use crate::error::Error;
-use crate::kafka::wire::Resource;
+use crate::kafka::Resource;
 use crate::produce::Flow;
 use crate::system::Running;
 use crate::{Fetch, fetch, kafka};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use super::Connection;
-use super::wire::Metadata;
+use super::calls::Metadata;
 use crate::connections::share;
 use crate::error::Error;
 use crate::produce::Route;
@@ -65,7 +65,7 @@ impl Leaders {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::wire::Replicas;
+    use crate::kafka::calls::Replicas;
 
     /// From each partition's leader and number of in-sync replicas. A broker's port is its id.
     fn checked(partitions: &[(i32, usize)]) -> Result<Leaders, Error> {

@@ -6,9 +6,10 @@ use std::thread;
 use std::time::Instant;
 
 use rustix::process::setpriority_process;
+use thalweg_kafka::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
 use crate::error::Error;
-use crate::kafka::{Connection, wire};
+use crate::kafka::Connection;
 use crate::pace::Pace;
 use crate::system::Secured;
 
@@ -33,7 +34,8 @@ pub(super) fn beside<T>(
         let mut count = 0_u32;
         while !is_over.load(Ordering::Relaxed) {
             pace.wait();
-            Connection::open_with(address, Some(tls))?.call(wire::API_VERSIONS, &[])?;
+            let _: ApiVersionsResponse =
+                Connection::open_with(address, Some(tls))?.ask(0, ApiVersionsRequest::default())?;
             count += 1;
         }
         Ok::<_, Error>(count)

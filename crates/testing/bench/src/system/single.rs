@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::process::{Process, START_SECONDS_MAX, free_addresses};
 use super::{Server, Site, System, TopicConfigs, apache_kafka, thalweg};
 use crate::error::Error;
-use crate::kafka::wire::{self, Resource};
+use crate::kafka::Resource;
 use crate::{Place, Protocol, kafka, usage};
 
 const PAUSE: Duration = Duration::from_millis(5);
@@ -93,9 +93,7 @@ impl Running {
         name: &str,
         value: &str,
     ) -> Result<(), Error> {
-        let mut connection = kafka::Connection::open(self.address(Protocol::Kafka))?;
-        let request = wire::set_config(resource, name, value);
-        wire::read_configured(connection.call(wire::INCREMENTAL_ALTER_CONFIGS, &request)?)
+        kafka::set_config(self.address(Protocol::Kafka), resource, name, value)
     }
 
     /// The topic's first partition, over one Kafka connection.

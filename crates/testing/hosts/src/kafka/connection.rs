@@ -6,12 +6,12 @@
 use std::io;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use thalweg_env::simulation::entropy;
-use thalweg_kafka::messages::{RequestHeader, ResponseHeader};
-use thalweg_kafka::{ApiKey, EncodeError, Message, Reader, Request, Writer};
+use thalweg_kafka::{ApiKey, Message, Request};
+use thalweg_testkit::wire::frames;
 use thalweg_types::ErrorCode;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::AsyncWriteExt as _;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -33,15 +33,11 @@ pub(crate) struct Connection(UnboundedSender<Call>);
 struct Call {
     request: Request,
     version: i16,
-    response: oneshot::Sender<Reader>,
+    response: Responder,
 }
 
-/// A call that has been written.
-struct Sent {
-    correlation_id: i32,
-    header_version: i16,
-    response: oneshot::Sender<Reader>,
-}
+/// Takes the correlation id that the response must have, and its frame.
+type Responder = oneshot::Sender<(i32, BytesMut)>;
 
 impl Connection {
     /// Connects to `host:port` in the background.
@@ -64,10 +60,9 @@ impl Connection {
         let (response, received) = oneshot::channel();
         let call = Call { request: request.into(), version, response };
         self.0.send(call).map_err(|_| ErrorCode::NetworkException)?;
-        let mut reader = received.await.map_err(|_| ErrorCode::NetworkException)?;
-        let response = R::decode(version, &mut reader).expect("a Kafka response decodes");
-        reader.finish().expect("a Kafka response fills its frame");
-        Ok(response)
+        let (id, frame) = received.await.map_err(|_| ErrorCode::NetworkException)?;
+        let key = R::API_KEY.expect("a response");
+        Ok(frames::response(key, version, id, frame, R::decode).expect("a Kafka response decodes"))
     }
 }
 
@@ -81,55 +76,36 @@ async fn run(address: String, queued: UnboundedReceiver<Call>) -> io::Result<()>
 async fn write(
     mut stream: OwnedWriteHalf,
     mut queued: UnboundedReceiver<Call>,
-    sent: UnboundedSender<Sent>,
+    sent: UnboundedSender<(i32, Responder)>,
 ) -> io::Result<()> {
     let mut correlation_id = 0;
     while let Some(Call { request, version, response }) = queued.recv().await {
         correlation_id += 1;
-        let header_version = i16::from(version >= request.api_key().response_flexible_from());
-        let frame = encode(request, version, correlation_id).expect("a Kafka request encodes");
+        let key = request.api_key();
+        let is_padded = key == ApiKey::Produce && entropy().is_multiple_of(2);
+        let client = if is_padded { "x".repeat(PADDING_BYTES).into() } else { "hosts".into() };
+        let frame = frames::request(key as i16, version, correlation_id, client, |writer| {
+            request.encode(version, writer)
+        });
+        let frame = frame.expect("a Kafka request encodes").to_bytes();
         // Two segments with their own delays: the listener sees frames cut anywhere, and a fault may strike between the two.
         let (first, second) = frame.split_at(entropy() as usize % frame.len());
         stream.write_all(first).await?;
         stream.write_all(second).await?;
-        sent.send(Sent { correlation_id, header_version, response })
-            .map_err(|_| io::ErrorKind::BrokenPipe)?;
+        sent.send((correlation_id, response)).map_err(|_| io::ErrorKind::BrokenPipe)?;
     }
     Ok(())
-}
-
-fn encode(request: Request, version: i16, correlation_id: i32) -> Result<Bytes, EncodeError> {
-    let key = request.api_key();
-    let is_padded = key == ApiKey::Produce && entropy().is_multiple_of(2);
-    let header = RequestHeader {
-        request_api_key: key as i16,
-        request_api_version: version,
-        correlation_id,
-        client_id: Some(if is_padded { "x".repeat(PADDING_BYTES).into() } else { "hosts".into() }),
-    };
-    let mut writer = Writer::frame();
-    header.encode(if version >= key.request_flexible_from() { 2 } else { 1 }, &mut writer)?;
-    request.encode(version, &mut writer)?;
-    Ok(writer.finish_frame()?.to_bytes())
 }
 
 async fn read(
     mut stream: OwnedReadHalf,
-    mut unanswered: UnboundedReceiver<Sent>,
+    mut unanswered: UnboundedReceiver<(i32, Responder)>,
 ) -> io::Result<()> {
-    while let Some(sent) = unanswered.recv().await {
-        let mut reader = Reader::new(timeout(RESPONSE_TIME_MAX, read_frame(&mut stream)).await??);
-        let header = ResponseHeader::decode(sent.header_version, &mut reader);
-        let header = header.expect("a Kafka response header decodes");
-        assert_eq!(header.correlation_id, sent.correlation_id, "Kafka response out of order");
-        // The caller may have stopped waiting.
-        let _ = sent.response.send(reader);
+    while let Some((correlation_id, response)) = unanswered.recv().await {
+        let frame = timeout(RESPONSE_TIME_MAX, frames::read(&mut stream)).await??;
+        // Checked here too, because the caller may have stopped waiting.
+        assert!(frame.starts_with(&correlation_id.to_be_bytes()), "Kafka response out of order");
+        let _ = response.send((correlation_id, frame));
     }
     Ok(())
-}
-
-async fn read_frame(stream: &mut OwnedReadHalf) -> io::Result<BytesMut> {
-    let mut frame = BytesMut::zeroed(stream.read_u32().await? as usize);
-    stream.read_exact(&mut frame).await?;
-    Ok(frame)
 }

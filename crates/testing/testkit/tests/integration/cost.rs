@@ -6,17 +6,21 @@
 mod replicated;
 
 use std::fmt;
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use bytes::BytesMut;
+use thalweg_kafka::KafkaString;
 use thalweg_kafka::messages::produce::{PartitionProduceData, TopicProduceData};
-use thalweg_kafka::messages::{ProduceRequest, RequestHeader};
-use thalweg_kafka::{KafkaString, Message, Writer};
+use thalweg_kafka::messages::{ProduceRequest, ProduceResponse};
 use thalweg_record::BatchBuilder;
+use thalweg_testkit::wire::frames;
 use thalweg_testkit::{Server, skip};
 use thalweg_types::{CompressionType, Timestamp};
+
+use crate::hostile::wire::{decode, frame};
 
 const TOPIC: &str = "cost";
 const VERSION: i16 = 3;
@@ -186,16 +190,8 @@ impl Producer {
 
     /// The error code of the next answer.
     fn take_answer(&mut self) -> i16 {
-        let mut length = [0; 4];
-        self.socket.read_exact(&mut length).expect("an answer");
-        let mut answer = vec![0; u32::from_be_bytes(length) as usize];
-        self.socket.read_exact(&mut answer).expect("all of the answer");
-        // Correlation id, one topic with its name, one partition: then its number, and then its error.
-        let at = 4 + 4 + 2 + TOPIC.len() + 4 + 4;
-        match answer.get(at..at + 2) {
-            Some(&[high, low]) => i16::from_be_bytes([high, low]),
-            _ => panic!("too short: {answer:?}"),
-        }
+        let answer = frames::read_blocking(&mut self.socket, BytesMut::new()).expect("an answer");
+        decode::<ProduceResponse>(VERSION, answer).responses[0].partition_responses[0].error_code
     }
 }
 
@@ -221,16 +217,5 @@ fn request() -> Vec<u8> {
         }],
         ..Default::default()
     };
-    let header = RequestHeader {
-        request_api_key: ProduceRequest::API_KEY.expect("a request") as i16,
-        request_api_version: VERSION,
-        correlation_id: 1,
-        client_id: Some(KafkaString::from("cost")),
-    };
-    let mut writer = Writer::new();
-    header.encode(1, &mut writer).expect("encodes");
-    message.encode(VERSION, &mut writer).expect("encodes");
-    let frame = writer.finish().to_bytes();
-    let length = i32::try_from(frame.len()).expect("small").to_be_bytes();
-    [&length[..], &frame].concat()
+    frame(message, VERSION)
 }

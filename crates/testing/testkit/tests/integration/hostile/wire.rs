@@ -1,12 +1,12 @@
 //! A Kafka connection without a client library: what is sent is bytes, what comes back is bytes or the connection's end.
 
-use std::io::{ErrorKind, Read, Write};
+use std::io::{ErrorKind, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use thalweg_kafka::messages::{RequestHeader, ResponseHeader};
-use thalweg_kafka::{ApiKey, KafkaString, Message, Reader, Writer};
+use thalweg_kafka::{Message, Writer};
+use thalweg_testkit::wire::frames;
 
 /// Long enough for a slow machine; reached only when something is broken.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
@@ -56,8 +56,7 @@ impl Connection {
 
     pub(crate) fn receive(&mut self, wait: Duration) -> Arrival {
         self.socket.set_read_timeout(Some(wait)).expect("settable");
-        let mut length = [0; 4];
-        match self.socket.read(&mut length[..1]) {
+        match self.socket.peek(&mut [0]) {
             Ok(0) => return Arrival::Closed,
             Ok(_) => {}
             Err(error) => match error.kind() {
@@ -67,11 +66,8 @@ impl Connection {
             },
         }
         self.socket.set_read_timeout(Some(PATIENCE)).expect("settable");
-        self.socket.read_exact(&mut length[1..]).expect("all of the length");
-        let length = usize::try_from(i32::from_be_bytes(length)).expect("positive");
-        let mut frame = BytesMut::zeroed(length);
-        self.socket.read_exact(&mut frame).expect("all of the answer");
-        Arrival::Frame(frame)
+        let frame = frames::read_blocking(&mut self.socket, BytesMut::new());
+        Arrival::Frame(frame.expect("all of the answer"))
     }
 
     /// A call that must be answered.
@@ -99,17 +95,8 @@ pub(crate) fn body<M: Message>(message: M, version: i16) -> Vec<u8> {
 
 /// `body` behind the right header for that call and version, and the length of both.
 pub(crate) fn frame_of(key: i16, version: i16, body: &[u8]) -> Vec<u8> {
-    let known = ApiKey::from_code(key);
-    let flexible = known.is_some_and(|key| version >= key.request_flexible_from());
-    let header = RequestHeader {
-        request_api_key: key,
-        request_api_version: version,
-        correlation_id: CORRELATION_ID,
-        client_id: Some(KafkaString::from("a test")),
-    };
-    let mut writer = Writer::new();
-    header.encode(if flexible { 2 } else { 1 }, &mut writer).expect("encodes");
-    with_length(&[&writer.finish().to_bytes()[..], body].concat())
+    let header = frames::request(key, version, CORRELATION_ID, "a test".into(), |_| Ok(()));
+    with_length(&[&header.expect("encodes").to_bytes()[4..], body].concat())
 }
 
 /// `rest` behind the part of the header that never changes, and the length of both.
@@ -125,13 +112,6 @@ pub(crate) fn with_length(frame: &[u8]) -> Vec<u8> {
 
 /// An answer to a request of [`CORRELATION_ID`].
 pub(crate) fn decode<M: Message>(version: i16, answer: BytesMut) -> M {
-    let mut reader = Reader::new(answer);
     let key = M::API_KEY.expect("an answer");
-    // ApiVersions keeps the first header for ever (KIP-511).
-    let flexible = key != ApiKey::ApiVersions && version >= key.response_flexible_from();
-    let header = ResponseHeader::decode(i16::from(flexible), &mut reader).expect("a header");
-    assert_eq!(header.correlation_id, CORRELATION_ID, "{}", M::NAME);
-    let message = M::decode(version, &mut reader).expect("an answer");
-    reader.finish().expect("nothing more");
-    message
+    frames::response(key, version, CORRELATION_ID, answer, M::decode).expect(M::NAME)
 }
