@@ -30,6 +30,8 @@ pub(crate) enum Error {
     Failed(String, String),
     #[error(transparent)]
     Client(#[from] thalweg_client::Error),
+    #[error("set THALWEG_BIN to the path of `thalweg`")]
+    NoProgram,
     #[error("there is nothing to send")]
     NothingToSend,
     #[error("{0} was not ready after {1} seconds; see {2}")]

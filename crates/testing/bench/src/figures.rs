@@ -71,9 +71,7 @@ impl Figures {
 
     /// Milliseconds that this share of all answers took at most.
     pub(crate) fn answered_ms(&self, share: f64) -> Option<f64> {
-        let times = &self.tally.answered_us;
-        let rank = (times.len() as f64 * share).ceil() as usize;
-        times.get(rank.saturating_sub(1)).map(|time_us| f64::from(*time_us) / 1e3)
+        percentile(&self.tally.answered_us, share).map(|time_us| f64::from(time_us) / 1e3)
     }
 }
 
@@ -100,6 +98,19 @@ impl fmt::Display for Figures {
         }
         Ok(())
     }
+}
+
+/// The smallest value that this share of all does not exceed.
+pub(crate) fn percentile<T: Copy>(sorted: &[T], share: f64) -> Option<T> {
+    let rank = (sorted.len() as f64 * share).ceil() as usize;
+    sorted.get(rank.saturating_sub(1)).copied()
+}
+
+/// `p50, p99, most` in milliseconds.
+pub(crate) fn percentiles(mut times: Vec<Duration>) -> String {
+    times.sort_unstable();
+    let at = |share| percentile(&times, share).map_or(f64::NAN, |time| time.as_secs_f64() * 1e3);
+    format!("p50 {:.2} ms, p99 {:.2} ms, most {:.2} ms", at(0.5), at(0.99), at(1.0))
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use thalweg_types::CompressionType;
 mod bare;
 mod batches;
 mod client;
+mod cluster;
 mod compact;
 mod compare;
 mod connections;
@@ -21,6 +22,8 @@ mod console;
 mod error;
 mod fetch;
 mod figures;
+mod flood;
+mod groups;
 mod grpc;
 mod kafka;
 mod pace;
@@ -72,6 +75,17 @@ enum Command {
     Console(console::Console),
     /// Kill a server under load and print how long it takes to acknowledge again.
     Recover(recover::Recover),
+    /// Measure failover and many partitions on a cluster of the program that THALWEG_BIN names.
+    #[command(subcommand)]
+    Cluster(cluster::Measure),
+    /// Measure a group coordinator of the program that THALWEG_BIN names.
+    #[command(subcommand)]
+    Groups(groups::Measure),
+    /// The server that only answers in `groups steady`.
+    #[command(hide = true)]
+    Answer,
+    /// Start the program that THALWEG_BIN names, and time a gRPC client's calls beside HTTP/2 floods.
+    Flood(flood::Floods),
     /// Run a minimal server for `produce` that only writes and flushes, as a baseline for this
     /// machine.
     Bare(bare::Bare),
@@ -167,6 +181,20 @@ impl Produce {
 }
 
 impl Place {
+    /// Over one Kafka connection.
+    fn first_partition(address: SocketAddr, topic: &str) -> Self {
+        Self {
+            protocol: Protocol::Kafka,
+            address: Some(address),
+            tls: None,
+            topic: topic.to_owned(),
+            partition: 0,
+            partitions: 1,
+            connections: 1,
+            server_pid: None,
+        }
+    }
+
     fn address(&self) -> SocketAddr {
         let port = match self.protocol {
             Protocol::Kafka => 9092,
@@ -195,6 +223,10 @@ fn main() -> ExitCode {
         Command::ClientRun(arguments) => ("client-run", client::run_ours(&arguments)),
         Command::Console(arguments) => ("console", console::run(&arguments)),
         Command::Recover(arguments) => ("recover", recover::run(&arguments)),
+        Command::Cluster(measure) => ("cluster", cluster::run(&measure)),
+        Command::Groups(measure) => ("groups", groups::run(&measure)),
+        Command::Answer => ("answer", groups::answer()),
+        Command::Flood(arguments) => ("flood", flood::run(&arguments)),
         Command::Bare(arguments) => ("bare", bare::run(&arguments)),
     };
     match outcome {
@@ -216,14 +248,9 @@ mod tests {
 
     fn place(partitions: i32, connections: u32) -> Place {
         Place {
-            protocol: Protocol::Kafka,
-            address: None,
-            tls: None,
-            topic: "load".to_owned(),
-            partition: 0,
             partitions,
             connections,
-            server_pid: None,
+            ..Place::first_partition(([127, 0, 0, 1], 9092).into(), "load")
         }
     }
 

@@ -154,7 +154,7 @@ pub(crate) fn mebibytes(bytes: u64) -> f64 {
 }
 
 /// The middle value, or the upper of the two in the middle.
-pub(super) fn median(values: impl Iterator<Item = f64>) -> Option<f64> {
+pub(crate) fn median(values: impl Iterator<Item = f64>) -> Option<f64> {
     let mut sorted: Vec<_> = values.collect();
     sorted.sort_by(f64::total_cmp);
     sorted.get(sorted.len() / 2).copied()
@@ -162,8 +162,8 @@ pub(super) fn median(values: impl Iterator<Item = f64>) -> Option<f64> {
 
 /// Prints as `median (least-most)`.
 pub(crate) struct Spread {
-    values: Vec<f64>,
-    decimals: usize,
+    pub(crate) values: Vec<f64>,
+    pub(crate) decimals: usize,
 }
 
 impl fmt::Display for Spread {

@@ -99,14 +99,8 @@ impl Running {
     /// The topic's first partition, over one Kafka connection.
     pub(crate) fn place(&self, topic: &str) -> Place {
         Place {
-            protocol: Protocol::Kafka,
-            address: Some(self.address(Protocol::Kafka)),
-            tls: None,
-            topic: topic.to_owned(),
-            partition: 0,
-            partitions: 1,
-            connections: 1,
             server_pid: Some(self.pid()),
+            ..Place::first_partition(self.address(Protocol::Kafka), topic)
         }
     }
 

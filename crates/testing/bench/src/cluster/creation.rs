@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use thalweg_testkit::cluster::Cluster;
 use thalweg_testkit::network::Party;
 
-use crate::topics::{create, describe};
+use super::topics::{create, describe};
+use crate::compare::table::Spread;
 
 /// Started when all partitions are there.
 pub(crate) const NEW_BROKER: usize = 4;
@@ -23,9 +24,9 @@ pub(crate) fn creation(cluster: &mut Cluster, partitions: usize) {
     println!("{partitions} partitions: created in {} ms", begun.elapsed().as_millis());
     let last = format!("figures-{}", partitions.div_ceil(1_000) - 1);
     let gateways = (0..NEW_NODES).map(|_| new_gateway(cluster, &last));
-    print("a new gateway has answered for the last of them", gateways.collect());
+    print("a new gateway has answered for the last of them", gateways);
     let brokers = (0..NEW_NODES).map(|_| new_broker(cluster));
-    print("a new broker has them, and is ready", brokers.collect());
+    print("a new broker has them, and is ready", brokers);
 }
 
 /// From the start of the process until it can tell of the topic.
@@ -51,9 +52,7 @@ fn new_broker(cluster: &mut Cluster) -> u128 {
     took
 }
 
-fn print(what: &str, mut took_ms: Vec<u128>) {
-    took_ms.sort_unstable();
-    let (least, most) = (took_ms.first().unwrap_or(&0), took_ms.last().unwrap_or(&0));
-    let median = took_ms.get(took_ms.len() / 2).unwrap_or(&0);
-    println!("{what} after {median} ms ({least} to {most})");
+fn print(what: &str, took_ms: impl Iterator<Item = u128>) {
+    let values = took_ms.map(|ms| ms as f64).collect();
+    println!("{what} after {} ms", Spread { values, decimals: 0 });
 }

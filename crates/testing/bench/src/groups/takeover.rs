@@ -7,7 +7,8 @@ use thalweg_testkit::network::Party;
 use thalweg_testkit::wire::Connection;
 use tokio::runtime::Runtime;
 
-use super::calls::{commit, create_topic, until_served};
+use super::calls::{commit, until_served};
+use crate::cluster::topics::{TOPIC, create};
 
 /// Offsets of one commit.
 const PARTITIONS: usize = 1_000;
@@ -15,7 +16,7 @@ const PARTITIONS: usize = 1_000;
 const COMMITTERS: usize = 8;
 
 pub(crate) fn run(runtime: &Runtime, cluster: &mut Cluster, offsets: usize) {
-    create_topic(cluster, PARTITIONS);
+    create(cluster, TOPIC, PARTITIONS, 1);
     let address = runtime.block_on(until_served(cluster, "group"));
     let begun = Instant::now();
     runtime.block_on(fill(&address, offsets.div_ceil(PARTITIONS)));

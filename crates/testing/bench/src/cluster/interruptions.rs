@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use clap::Args;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
 use thalweg_proto::producer::v1::{self as producer, produce_request::Payload};
 use thalweg_rpc::{Error, channel};
@@ -14,7 +15,8 @@ use thalweg_testkit::finish;
 use thalweg_testkit::network::Party;
 use thalweg_types::Outcome;
 
-use crate::topics::{PATIENCE, TOPIC, create, describe, wait_in_sync};
+use super::topics::{PATIENCE, TOPIC, create, describe, wait_in_sync};
+use crate::figures::percentiles;
 
 /// Producers, each on a partition of its own.
 const PRODUCERS: usize = 12;
@@ -31,6 +33,14 @@ pub(crate) enum End {
     Stopped,
 }
 
+#[derive(Debug, Clone, Copy, Args)]
+pub(crate) struct Runs {
+    #[arg(default_value_t = 10)]
+    runs: usize,
+    #[arg(default_value_t = 1_000)]
+    partitions: usize,
+}
+
 /// What one producer saw.
 #[derive(Debug, Default)]
 struct Seen {
@@ -41,12 +51,7 @@ struct Seen {
     refused: AtomicU64,
 }
 
-pub(crate) fn run(
-    cluster: &mut Cluster,
-    end: End,
-    (runs, partitions): (Option<usize>, Option<usize>),
-) {
-    let (runs, partitions) = (runs.unwrap_or(10), partitions.unwrap_or(1_000));
+pub(crate) fn run(cluster: &mut Cluster, end: End, Runs { runs, partitions }: Runs) {
     create(cluster, TOPIC, partitions, 3);
     let (mut gaps, mut unknown, mut refused) = (Vec::new(), 0, 0);
     for run in 0..runs {
@@ -62,18 +67,13 @@ pub(crate) fn run(
             of_run.first().map_or(0, |gap| gap / 1_000),
             of_run.last().map_or(0, |gap| gap / 1_000),
         );
-        gaps.extend(of_run);
+        gaps.extend(of_run.into_iter().map(Duration::from_micros));
         unknown += of_run_unknown;
         refused += seen.iter().map(|it| it.refused.load(Ordering::Relaxed)).sum::<u64>();
     }
-    gaps.sort_unstable();
-    let at = |percent: usize| gaps.get((gaps.len() * percent / 100).min(gaps.len() - 1));
-    let ms = |gap: Option<&u64>| gap.map_or(0, |gap| gap / 1_000);
+    let gaps = percentiles(gaps);
     println!(
-        "{end:?}, {partitions} partitions, {runs} runs: p50 {} ms, p99 {} ms, most {} ms; {unknown} unknown, {refused} refused",
-        ms(at(50)),
-        ms(at(99)),
-        ms(gaps.last()),
+        "{end:?}, {partitions} partitions, {runs} runs: {gaps}; {unknown} unknown, {refused} refused"
     );
 }
 

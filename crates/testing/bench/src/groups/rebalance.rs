@@ -9,9 +9,11 @@ use thalweg_types::ErrorCode;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::calls::{create_topic, percentiles, until_served};
+use super::calls::until_served;
 use super::members::Member;
 use super::{PATIENCE, Protocol};
+use crate::cluster::topics::{TOPIC, create};
+use crate::figures::percentiles;
 
 const ROUNDS: usize = 10;
 
@@ -24,7 +26,7 @@ struct Client {
 }
 
 pub(crate) async fn run(cluster: &Cluster, protocol: Protocol, count: usize, partitions: usize) {
-    create_topic(cluster, partitions);
+    create(cluster, TOPIC, partitions, 1);
     until_served(cluster, "group").await;
     let address = cluster.kafka_itself(Party::Coordinator(1)).to_string();
     let mut clients = Vec::new();

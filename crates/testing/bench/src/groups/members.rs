@@ -15,7 +15,7 @@ use thalweg_types::{ErrorCode, PartitionIndex, TopicName};
 use tokio::time::{Duration, sleep};
 
 use super::Protocol;
-use super::calls::TOPIC;
+use crate::cluster::topics::TOPIC;
 
 /// Before a call that may succeed later is made again.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! The calls that the figures are about, and how long they took.
+//! The calls that the figures are about, and the CPU time that they cost.
 
 use std::time::{Duration, Instant};
 
@@ -6,19 +6,13 @@ use thalweg_kafka::KafkaString;
 use thalweg_kafka::messages::{
     FindCoordinatorRequest, FindCoordinatorResponse, OffsetCommitResponse,
 };
+use thalweg_testkit::Cluster;
 use thalweg_testkit::wire::{Connection, commit_request};
-use thalweg_testkit::{Cluster, finish};
 use tokio::time::sleep;
 
 use super::PATIENCE;
-
-pub(crate) const TOPIC: &str = "topic";
-
-pub(crate) fn create_topic(cluster: &Cluster, partitions: usize) {
-    let count = partitions.to_string();
-    let arguments = ["topic", "create", TOPIC, "--partitions", &count, "--replication-factor", "1"];
-    finish(&mut cluster.command(&arguments), b"").expect_success();
-}
+use crate::cluster::topics::TOPIC;
+use crate::usage::cpu_seconds;
 
 /// Address of the coordinator of a group, which is asked for until there is one.
 pub(crate) async fn coordinator(cluster: &Cluster, group: &str) -> String {
@@ -62,21 +56,10 @@ pub(crate) async fn until_served(cluster: &Cluster, group: &str) -> String {
     }
 }
 
-/// `p50, p99, most` in milliseconds.
-pub(crate) fn percentiles(mut times: Vec<Duration>) -> String {
-    times.sort_unstable();
-    let Some(last) = times.len().checked_sub(1) else { return "none".to_owned() };
-    let at = |percent: usize| times[(times.len() * percent / 100).min(last)].as_secs_f64() * 1e3;
-    format!("p50 {:.2} ms, p99 {:.2} ms, most {:.2} ms", at(50), at(99), at(100))
-}
-
-/// Processor time that a process has taken so far.
-pub(crate) fn processor_time(process: u32) -> Duration {
-    /// Ticks in a second, which Linux has fixed for programs.
-    const TICKS: f64 = 100.0;
-    let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).expect("it runs");
-    let (_, fields) = stat.rsplit_once(')').expect("the name is in parentheses");
-    let ticks = |at: usize| fields.split_whitespace().nth(at).and_then(|text| text.parse().ok());
-    let (user, system): (f64, f64) = (ticks(11).expect("user"), ticks(12).expect("system"));
-    Duration::from_secs_f64((user + system) / TICKS)
+/// The share of a core, in percent, that a process takes during the next `time`.
+pub(crate) async fn percent_of_a_core(pid: u32, time: Duration) -> f64 {
+    let used = || cpu_seconds(pid).expect("it runs");
+    let (since, before) = (Instant::now(), used());
+    sleep(time).await;
+    100.0 * (used() - before) / since.elapsed().as_secs_f64()
 }

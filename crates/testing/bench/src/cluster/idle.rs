@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use thalweg_testkit::cluster::Cluster;
 use thalweg_testkit::network::Party;
 
-use crate::topics::{TOPIC, create, wait_in_sync};
+use super::topics::{TOPIC, create, wait_in_sync};
 
 const MEASURED: Duration = Duration::from_secs(20);
 

@@ -10,17 +10,15 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::calls::processor_time;
-
-/// The first argument of the process that answers.
-pub(crate) const ANSWER: &str = "answer";
+use super::calls::percent_of_a_core;
+use crate::error::Error;
 
 /// About those of a heartbeat and of its answer.
 const REQUEST_BYTES: usize = 130;
 const ANSWER_BYTES: usize = 60;
 
 /// The share of a core, in percent, that so many connections take of a server which only answers, each with a request per `pause`.
-pub(crate) async fn percent_of_a_core(connections: usize, pause: Duration, time: Duration) -> f64 {
+pub(crate) async fn measure(connections: usize, pause: Duration, time: Duration) -> f64 {
     let (mut server, address) = start();
     let mut clients = JoinSet::new();
     for number in 0..connections {
@@ -28,10 +26,7 @@ pub(crate) async fn percent_of_a_core(connections: usize, pause: Duration, time:
         clients.spawn(ask(address.clone(), first, pause));
     }
     sleep(2 * pause).await;
-    let (since, before) = (Instant::now(), processor_time(server.id()));
-    sleep(time).await;
-    let taken = processor_time(server.id()).saturating_sub(before);
-    let percent = 100.0 * taken.as_secs_f64() / since.elapsed().as_secs_f64();
+    let percent = percent_of_a_core(server.id(), time).await;
     clients.shutdown().await;
     server.kill().expect("it runs");
     server.wait().expect("it was killed");
@@ -41,7 +36,7 @@ pub(crate) async fn percent_of_a_core(connections: usize, pause: Duration, time:
 fn start() -> (Child, String) {
     let program = std::env::current_exe().expect("this program");
     let mut command = Command::new(program);
-    let command = command.arg(ANSWER).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let command = command.arg("answer").stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut server = command.spawn().expect("starts once more");
     let mut address = String::new();
     let output = server.stdout.take().expect("piped");
@@ -62,18 +57,18 @@ async fn ask(address: String, first: Instant, pause: Duration) {
 }
 
 /// Answers on an address that it prints first, until its input ends.
-pub(crate) fn answer() {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build();
+pub(crate) fn answer() -> Result<(), Error> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     std::thread::spawn(|| {
         let _ = std::io::stdin().read(&mut [0]);
         std::process::exit(0);
     });
-    runtime.expect("a runtime").block_on(async {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        println!("{}", listener.local_addr().expect("bound"));
+    runtime.block_on(async {
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        println!("{}", listener.local_addr()?);
         loop {
-            let (mut socket, _) = listener.accept().await.expect("a client");
-            socket.set_nodelay(true).expect("a socket");
+            let (mut socket, _) = listener.accept().await?;
+            socket.set_nodelay(true)?;
             tokio::spawn(async move {
                 let mut request = [0; REQUEST_BYTES];
                 while socket.read_exact(&mut request).await.is_ok() {
@@ -83,5 +78,5 @@ pub(crate) fn answer() {
                 }
             });
         }
-    });
+    })
 }

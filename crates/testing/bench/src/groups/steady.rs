@@ -11,9 +11,11 @@ use thalweg_types::ErrorCode;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::calls::{commit, create_topic, percentiles, processor_time, until_served};
+use super::calls::{commit, percent_of_a_core, until_served};
 use super::members::Member;
 use super::{PATIENCE, Protocol, reference};
+use crate::cluster::topics::{TOPIC, create};
+use crate::figures::percentiles;
 
 /// Members on one connection: 20,000 sockets, three times over with the proxies, are more than a test machine hands out without being asked.
 const MEMBERS_PER_CONNECTION: usize = 20;
@@ -42,7 +44,7 @@ pub(crate) async fn run(
     time: Duration,
     pause: Duration,
 ) {
-    create_topic(cluster, PARTITIONS);
+    create(cluster, TOPIC, PARTITIONS, 1);
     until_served(cluster, "group").await;
     let address = cluster.kafka_itself(Party::Coordinator(1)).to_string();
     let shared = Arc::new(Shared {
@@ -69,19 +71,13 @@ pub(crate) async fn run(
     sleep(2 * pause).await;
 
     let process = cluster.process_id(Party::Coordinator(1));
-    let percent_of_a_core = async || {
-        let (since, before) = (Instant::now(), processor_time(process));
-        sleep(time).await;
-        let taken = processor_time(process).saturating_sub(before);
-        100.0 * taken.as_secs_f64() / since.elapsed().as_secs_f64()
-    };
     shared.measures.store(true, Ordering::Relaxed);
-    let alone = percent_of_a_core().await;
+    let alone = percent_of_a_core(process, time).await;
     let mut committers = JoinSet::new();
     for number in 0..COMMITTERS {
         committers.spawn(commits(address.clone(), number, Arc::clone(&shared)));
     }
-    let with_commits = percent_of_a_core().await;
+    let with_commits = percent_of_a_core(process, time).await;
     shared.stops.store(true, Ordering::Relaxed);
     let beats = tasks.join_all().await.concat();
     let commits = committers.join_all().await.concat();
@@ -93,7 +89,7 @@ pub(crate) async fn run(
     println!("{} OffsetCommits: {}", commits.len(), percentiles(commits));
     let connections = 2 * pairs;
     let pause = pause.mul_f64(connections as f64 / (2 * groups) as f64);
-    let reference = reference::percent_of_a_core(connections, pause, time).await;
+    let reference = reference::measure(connections, pause, time).await;
     println!(
         "A server that only answers takes {reference:.1} % for as many requests: {:.1} times less",
         alone / reference

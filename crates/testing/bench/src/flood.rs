@@ -1,19 +1,23 @@
-//! `flood-figures [SECONDS [ROUNDS]]`: how long a well-behaved gRPC client waits while another one floods the server by HTTP/2's own means.
+//! How long a well-behaved gRPC client waits while another one floods the server by HTTP/2's own means.
 //!
-//! One client calls DescribeCluster over and over, alone, beside a thread that only computes, and beside each flood in turn, SECONDS (5) each, ROUNDS (3) times. Printed are the medians of the
-//! p99 and their ratio to that without a flood. Client, flood and server share the machine. `THALWEG_BIN` names the program.
+//! One client calls DescribeCluster over and over, alone, beside a thread that only computes, and beside each flood in turn. Printed are the medians of the
+//! p99 and their ratio to that without a flood. Client, flood and server share the machine.
 
 use std::net::SocketAddr;
-use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
 use std::time::{Duration, Instant};
-use std::{env, thread};
 
+use clap::Args;
 use thalweg_proto::admin::v1::DescribeClusterRequest;
 use thalweg_proto::admin::v1::admin_client::AdminClient;
 use thalweg_testkit::Server;
 use thalweg_testkit::http2::Http2;
 use thalweg_testkit::http2::abuses::ABUSES;
+
+use crate::compare::table::median;
+use crate::error::Error;
+use crate::figures::percentile;
 
 /// Those of [`ABUSES`] that go on for as long as somebody wants.
 const FLOODS: [&str; 5] = ["opened and reset", "CONTINUATION", "empty DATA", "SETTINGS", "PINGs"];
@@ -23,17 +27,22 @@ const CONNECTIONS: usize = 100;
 
 type Flood = Box<dyn Fn(SocketAddr) + Send + Sync>;
 
-fn main() -> ExitCode {
-    let numbers: Vec<u64> = env::args().skip(1).filter_map(|word| word.parse().ok()).collect();
-    let time = Duration::from_secs(numbers.first().copied().unwrap_or(5));
-    let rounds = numbers.get(1).copied().unwrap_or(3);
-    let Some(server) = Server::start("flood figures") else { return ExitCode::from(2) };
+#[derive(Debug, Args)]
+pub(crate) struct Floods {
+    /// Duration of each flood.
+    #[arg(default_value_t = 5)]
+    seconds: u64,
+    #[arg(default_value_t = 3)]
+    rounds: u32,
+}
+
+pub(crate) fn run(&Floods { seconds, rounds }: &Floods) -> Result<(), Error> {
+    let time = Duration::from_secs(seconds);
+    let server = Server::start("flood figures").ok_or(Error::NoProgram)?;
     let address = server.grpc();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.expect("a runtime");
-    let mut client = runtime.block_on(async {
-        AdminClient::new(thalweg_rpc::channel(&address.to_string()).expect("an address"))
-    });
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let mut client =
+        AdminClient::new(runtime.block_on(async { thalweg_rpc::channel(&address.to_string()) })?);
 
     // What a busy neighbour costs who says nothing to the server.
     let computing: Flood = Box::new(|_| {
@@ -64,13 +73,12 @@ fn main() -> ExitCode {
         }
     }
     let mut alone = None;
-    for (what, _, mut taken) in floods {
-        taken.sort_unstable();
-        let p99 = taken[taken.len() / 2].as_secs_f64() * 1e3;
+    for (what, _, taken) in floods {
+        let p99 = median(taken.iter().map(|time| time.as_secs_f64() * 1e3)).unwrap_or(f64::NAN);
         let ratio = p99 / *alone.get_or_insert(p99);
         println!("{what:<60} p99 {p99:7.2} ms  {ratio:5.1}");
     }
-    ExitCode::SUCCESS
+    Ok(())
 }
 
 /// The p99 of calls while the flood goes on.
@@ -99,5 +107,5 @@ fn beside(
         is_over.store(true, Ordering::Relaxed);
     });
     times.sort_unstable();
-    times[times.len() * 99 / 100]
+    percentile(&times, 0.99).unwrap_or_default()
 }
