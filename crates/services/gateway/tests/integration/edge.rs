@@ -1,20 +1,14 @@
-//! The whole gateway over a live connection: a real client, the real services, and behind them a small log in memory that really
-//! keeps batches and a controller that really makes topics.
-
-#![expect(clippy::unwrap_used, reason = "a test may panic, its helpers too")]
+//! The public gRPC services, from a real client to a real controller, broker and coordinator.
 
 mod admin;
-mod broker;
 mod cluster;
 mod configs;
-mod controller;
-mod coordinator;
-mod core;
+mod faults;
 mod fetching;
 mod groups;
 mod producing;
-mod rig;
+pub(crate) mod rig;
 mod subscribing;
 mod subscribing_classic;
 mod surface;
-mod transactions;
+pub(crate) mod transactions;

@@ -6,7 +6,6 @@ use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::Error;
 use thalweg_types::ErrorCode;
 
-use crate::edge::controller::LEADER_ID;
 use crate::edge::rig::{Rig, assert_refused};
 
 fn named(name: &str) -> proto::NewTopic {
@@ -119,10 +118,12 @@ async fn the_cluster_shows_its_nodes_and_its_controller() {
     let rig = Rig::start(&[]).await;
     let request = proto::DescribeClusterRequest {};
     let cluster = rig.admin().describe_cluster(request).await.unwrap().into_inner();
-    assert_eq!((cluster.cluster_id.len(), cluster.controller_id), (22, Some(LEADER_ID)));
+    assert_eq!((cluster.cluster_id.len(), cluster.controller_id), (22, Some(7)));
     let [node] = &cluster.nodes[..] else { panic!("{cluster:?}") };
     assert_eq!((node.node_id, node.role.as_str(), node.fenced), (1, "broker", false));
-    assert_eq!((node.endpoints[0].listener.as_str(), node.endpoints[0].port), ("kafka", 9092));
+    let listeners: Vec<_> = node.endpoints.iter().map(|one| one.listener.as_str()).collect();
+    assert_eq!(listeners, ["kafka", "internal"]);
+    assert_eq!(node.endpoints[1].port, u32::from(rig.nodes.brokers[0].port()));
 }
 
 #[tokio::test]

@@ -5,16 +5,15 @@ use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, NodeId, PartitionIndex};
 
-use crate::edge::controller::BROKER;
 use crate::edge::rig::{Rig, assert_refused};
 
 fn partition(topic: &str, partition: i32) -> proto::TopicPartition {
     proto::TopicPartition { topic: topic.to_owned(), partition }
 }
 
-/// Publishes that a partition is being moved from node 1 to node 2.
-fn begin_move(rig: &Rig, topic: &str, index: i32) {
-    let image = rig.feed.image();
+/// The fact that a partition is being moved from node 1 to node 2.
+fn moving(rig: &Rig, topic: &str, index: i32) -> Record {
+    let image = rig.nodes.feed.image();
     let found = image.topic(topic).unwrap();
     let old = found.partitions[&PartitionIndex(index)].clone();
     let state = Partition {
@@ -24,14 +23,14 @@ fn begin_move(rig: &Rig, topic: &str, index: i32) {
         ..old
     };
     let (topic_id, partition) = (found.id, PartitionIndex(index));
-    rig.controller.publish(vec![Record::PartitionChanged { topic_id, partition, state }]);
+    Record::PartitionChanged { topic_id, partition, state }
 }
 
 #[tokio::test]
 async fn moves_under_way_are_listed_all_or_those_asked_for() {
     let rig = Rig::start(&[("b", 2), ("a", 1)]).await;
-    begin_move(&rig, "b", 1);
-    begin_move(&rig, "a", 0);
+    let moves = [moving(&rig, "b", 1), moving(&rig, "a", 0)];
+    let rig = rig.pretend(&moves).await;
     let list = async |partitions| {
         let request = proto::ListReassignmentsRequest { partitions };
         rig.admin().list_reassignments(request).await.unwrap().into_inner().reassignments
@@ -63,14 +62,15 @@ async fn brokers_tell_of_their_log_directories_and_who_is_none_is_told_as_such()
     let all = describe(Vec::new(), true).await;
     assert_eq!(all.brokers.len(), 1);
     let broker = &all.brokers[0];
-    assert_eq!((broker.node_id, &*broker.log_dir, broker.failed), (BROKER.0, "/memory", false));
-    assert_eq!((broker.total_bytes, broker.usable_bytes), (Some(1_000), Some(400)));
-    assert!(broker.clock_ahead_ms < 0, "its clock stands at 0");
+    assert_eq!((broker.node_id, broker.failed), (1, false));
+    assert!(broker.log_dir.contains("broker-1"), "{broker:?}");
+    assert!(broker.total_bytes.unwrap() > broker.usable_bytes.unwrap(), "{broker:?}");
+    assert!(broker.clock_ahead_ms > 0, "the gateway's clock stands in the past");
     assert!(all.now_ms > 0 && !all.version.is_empty());
 
-    let some = describe(vec![77, BROKER.0, 77], false).await;
+    let some = describe(vec![77, 1, 77], false).await;
     let told: Vec<_> = some.brokers.iter().map(|one| (one.node_id, one.error.is_some())).collect();
-    assert_eq!(told, [(BROKER.0, false), (77, true)]);
+    assert_eq!(told, [(1, false), (77, true)]);
     let request = proto::DescribeStorageRequest { node_ids: vec![1; 1_001], sizes: false };
     let error = Error::from(rig.admin().describe_storage(request).await.unwrap_err());
     assert_refused(&error, ErrorCode::InvalidRequest);

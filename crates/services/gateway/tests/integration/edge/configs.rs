@@ -64,7 +64,7 @@ async fn a_value_is_that_of_the_strongest_who_set_it() {
     use proto::ConfigSource::{AllBrokers, Broker, Default, Settings, Topic};
     let rig = Rig::start(&[("orders", 1)]).await;
     let retention = || rig.value(topic("orders"), "retention.ms");
-    assert_eq!(retention().await, ("7200000".to_owned(), Settings), "from hours");
+    assert_eq!(retention().await, ("7200000".to_owned(), Settings));
     for (of, name, value, source) in [
         (all_brokers(), "log.retention.ms", "3000", AllBrokers),
         (Resource::Broker(1), "log.retention.ms", "2000", Broker),
@@ -83,7 +83,7 @@ async fn a_value_is_that_of_the_strongest_who_set_it() {
             ("retention.ms", "1000"),
             ("log.retention.ms", "2000"),
             ("log.retention.ms", "3000"),
-            ("log.retention.hours", "2"),
+            ("log.retention.ms", "7200000"),
             ("log.retention.hours", "168"),
         ]
     );

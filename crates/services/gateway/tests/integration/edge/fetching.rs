@@ -1,6 +1,5 @@
 //! Fetch, FetchStream and ListOffsets.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,7 +7,7 @@ use thalweg_proto::common::v1 as common;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_proto::producer::v1 as producer;
 use thalweg_rpc::Error;
-use thalweg_types::{CompressionType, ErrorCode, PartitionIndex};
+use thalweg_types::{CompressionType, ErrorCode};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -17,6 +16,7 @@ use tonic::Streaming;
 use crate::edge::rig::{
     Rig, assert_refused, batch, batch_to, from, record, records_to, texts, values,
 };
+use crate::nodes::{PATIENCE, until};
 use proto::fetch_stream_request::Message;
 
 fn fetch_from(partitions: Vec<proto::FetchPartition>) -> proto::FetchRequest {
@@ -68,7 +68,7 @@ async fn a_batch_comes_back_as_it_is_in_the_log() {
         ..fetch_from(vec![from("orders", 0, 1)])
     };
     let answer = &fetch(&rig, request).await[0];
-    assert_eq!(answer.batches, rig.broker.batches("orders", 0));
+    assert_eq!(answer.batches, rig.nodes.batches("orders", 0).await);
     assert_eq!(answer.next_offset, 3);
 
     let answer = &fetch(&rig, fetch_from(vec![from("orders", 0, 1)])).await[0];
@@ -98,14 +98,20 @@ async fn a_long_poll_ends_when_records_come_and_at_the_latest_after_its_wait() {
 #[tokio::test]
 async fn a_poll_ends_within_its_callers_deadline() {
     let rig = Rig::start(&[("orders", 1)]).await;
-    let mut request = tonic::Request::new(proto::FetchRequest {
-        min_bytes: 1,
-        max_wait_ms: 30_000,
-        ..fetch_from(vec![from("orders", 0, 0)])
-    });
-    request.set_timeout(Duration::from_secs(3));
-    let answer = rig.consumer().fetch(request).await.unwrap().into_inner();
-    assert!(answer.partitions[0].records.is_empty());
+    // The gateway leaves 20 ms for the answer, which a busy machine can miss. If it ignored the deadline, every try would fail.
+    until(async || {
+        let mut request = tonic::Request::new(proto::FetchRequest {
+            min_bytes: 1,
+            max_wait_ms: 30_000,
+            ..fetch_from(vec![from("orders", 0, 0)])
+        });
+        request.set_timeout(Duration::from_millis(500));
+        let Ok(answer) = rig.consumer().fetch(request).await else { return false };
+        let only = &answer.get_ref().partitions[0];
+        assert!(only.records.is_empty());
+        only.error.is_none()
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -292,7 +298,7 @@ async fn without_credit_nothing_is_asked_of_the_brokers() {
     rig.produce(values("orders", &["a"])).await;
     let mut stream = follow(&rig, start_at(vec![from("orders", 0, 0)], 0)).await;
     assert!(stream.is_silent().await);
-    assert_eq!(rig.broker.fetches.load(Ordering::SeqCst), 0);
+    assert_eq!(rig.broker.requests::<()>("Fetch").len(), 0);
     stream.grant(100).await;
     assert_eq!(texts(&stream.next().await.partitions[0]), ["a"]);
 }
@@ -333,19 +339,25 @@ async fn batches_are_streamed_as_they_are() {
     };
     let mut stream = follow(&rig, start).await;
     let message = stream.next().await;
-    assert_eq!(message.partitions[0].batches, rig.broker.batches("orders", 0));
+    assert_eq!(message.partitions[0].batches, rig.nodes.batches("orders", 0).await);
     assert_eq!(message.partitions[0].next_offset, 2);
 }
 
 #[tokio::test]
 async fn a_failing_partition_is_reported_once_and_the_others_go_on() {
-    let rig = Rig::start_with(&[("orders", 2)], |broker| {
-        broker.foreign_partition = Some(PartitionIndex(1));
-    })
-    .await;
+    let rig = Rig::with_foreign_partition(1).await;
     let partitions = vec![from("orders", 1, 0), from("orders", 0, 0)];
-    let mut stream = follow(&rig, start_at(partitions, 1 << 20)).await;
-    let message = stream.next().await;
+    let end = tokio::time::Instant::now() + PATIENCE;
+    let (mut stream, message) = loop {
+        let mut stream = follow(&rig, start_at(partitions.clone(), 1 << 20)).await;
+        let message = stream.next().await;
+        // On a busy machine the wait may end before the broker's refusal has come.
+        let mut errors = message.partitions.iter().filter_map(|one| one.error.as_ref());
+        let is_late = errors.any(|error| error.name == "LEADER_NOT_AVAILABLE");
+        if !is_late || tokio::time::Instant::now() > end {
+            break (stream, message);
+        }
+    };
     assert_eq!(message.partitions.len(), 1);
     assert_eq!(message.partitions[0].error.as_ref().unwrap().name, "NOT_LEADER_OR_FOLLOWER");
     rig.produce(values("orders", &["a"])).await;

@@ -2,12 +2,21 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+use thalweg_kafka::consumer_protocol::{Subscription, encode_assignment};
+use thalweg_kafka::messages::{
+    ConsumerGroupHeartbeatRequest, DeleteGroupsResponse, JoinGroupRequest, OffsetCommitResponse,
+    SyncGroupRequest, delete_groups, join_group, offset_commit, sync_group,
+};
+use thalweg_kafka::{ApiKey, Response};
 use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::consumer::v1 as consumer;
 use thalweg_rpc::Error;
-use thalweg_types::{ErrorCode, NodeId, Outcome};
+use thalweg_types::{ErrorCode, NodeId, Outcome, PartitionIndex, TopicName};
 
+use crate::edge::faults::Fault;
 use crate::edge::rig::{NOW_MS, Rig, assert_refused, record, records_to, values};
+use crate::edge::subscribing::throw_out;
 use admin::reset_group_offsets_request::To;
 
 /// A record of an age.
@@ -52,13 +61,83 @@ fn reset(group: &str, to: To) -> admin::ResetGroupOffsetsRequest {
     }
 }
 
+/// With a coordinator that has loaded its groups, so that each further call is made once.
+async fn loaded() -> Rig {
+    let rig = Rig::with_coordinator(&[("orders", 1)]).await;
+    committed(&rig, "g").await;
+    rig.coordinator.calls.lock().clear();
+    rig
+}
+
+/// Joins by the consumer protocol as the only member that reads `topic`; returns the member's epoch.
+async fn join(rig: &Rig, group: &str, member: &str, topic: &str) -> i32 {
+    committed(rig, group).await;
+    let request = ConsumerGroupHeartbeatRequest {
+        group_id: group.into(),
+        member_id: member.into(),
+        rebalance_timeout_ms: 60_000,
+        subscribed_topic_names: Some(vec![topic.into()]),
+        topic_partitions: Some(Vec::new()),
+        ..Default::default()
+    };
+    match rig.coordinator.ask(group, request, 1).await {
+        Response::ConsumerGroupHeartbeat(joined) if joined.error_code == 0 => joined.member_epoch,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn orders() -> TopicName {
+    TopicName::new("orders").unwrap()
+}
+
+/// Joins an empty group by the classic protocol as a reader of `orders`, and gives itself `assignment`.
+async fn join_classic(rig: &Rig, group: &str, assignment: Bytes) {
+    let subscription = Subscription { topics: vec![orders()], ..Default::default() };
+    join_classic_with(rig, group, subscription.encode_in(1), assignment).await;
+}
+
+async fn join_classic_with(rig: &Rig, group: &str, metadata: Bytes, assignment: Bytes) {
+    committed(rig, group).await;
+    let name = "range".into();
+    let join = JoinGroupRequest {
+        group_id: group.into(),
+        session_timeout_ms: 60_000,
+        rebalance_timeout_ms: 60_000,
+        protocol_type: "consumer".into(),
+        protocols: vec![join_group::JoinGroupRequestProtocol { name, metadata }],
+        ..Default::default()
+    };
+    let Response::JoinGroup(joined) = rig.coordinator.ask(group, join, 3).await else {
+        panic!("an answer to JoinGroup")
+    };
+    let member_id = joined.member_id.clone();
+    let sync = SyncGroupRequest {
+        group_id: group.into(),
+        generation_id: joined.generation_id,
+        member_id: joined.member_id,
+        assignments: vec![sync_group::SyncGroupRequestAssignment { member_id, assignment }],
+        ..Default::default()
+    };
+    rig.coordinator.ask(group, sync, 3).await;
+}
+
+fn commit_refused(code: ErrorCode) -> OffsetCommitResponse {
+    let partition = offset_commit::OffsetCommitResponsePartition {
+        partition_index: 0,
+        error_code: code.code(),
+    };
+    let (name, partitions) = ("orders".into(), vec![partition]);
+    let topic = offset_commit::OffsetCommitResponseTopic { name, partitions, ..Default::default() };
+    OffsetCommitResponse { topics: vec![topic], ..Default::default() }
+}
+
 fn error_code(detail: &Option<thalweg_proto::common::v1::ErrorDetail>) -> Option<ErrorCode> {
     detail.clone().map(|detail| Error::from_detail(detail).code)
 }
 
 #[tokio::test]
 async fn what_is_committed_is_there_with_its_epoch_and_metadata() {
-    let rig = Rig::start(&[("orders", 2)]).await;
+    let rig = Rig::with_coordinator(&[("orders", 2)]).await;
     let answer = rig.consumer().commit(commit("g", 1, 42)).await.unwrap().into_inner();
     assert_eq!(error_code(&answer.partitions[0].error), None);
     let partition = |index| consumer::PartitionRef { topic: "orders".to_owned(), partition: index };
@@ -78,7 +157,7 @@ async fn what_is_committed_is_there_with_its_epoch_and_metadata() {
 
 #[tokio::test]
 async fn a_partition_that_is_refused_says_so_in_its_place() {
-    let rig = Rig::start(&[("orders", 2)]).await;
+    let rig = Rig::with_coordinator(&[("orders", 2)]).await;
     let mut request = commit("g", 1, 5);
     let mut long = request.offsets[0].clone();
     (long.partition, long.metadata) = (0, "x".repeat(100));
@@ -91,17 +170,14 @@ async fn a_partition_that_is_refused_says_so_in_its_place() {
 
 #[tokio::test]
 async fn commits_in_the_name_of_a_member_need_its_epoch() {
-    let rig = Rig::start(&[("orders", 1)]).await;
-    rig.coordinator.with("g", |group| {
-        group.members.insert("m-1".to_owned(), vec![("orders".to_owned(), 0)]);
-        group.committer = Some(("m-1".to_owned(), 4));
-    });
+    let rig = Rig::with_coordinator(&[("orders", 1)]).await;
+    let epoch = join(&rig, "g", "m-1", "orders").await;
     let member = |epoch| {
         Some(consumer::GroupMembership { member_id: "m-1".to_owned(), epoch, ..Default::default() })
     };
     for (member, expected) in [
-        (member(4), None),
-        (member(3), Some(ErrorCode::UnknownMemberId)),
+        (member(epoch), None),
+        (member(epoch + 1), Some(ErrorCode::StaleMemberEpoch)),
         (None, Some(ErrorCode::UnknownMemberId)),
     ] {
         let request = consumer::CommitRequest { member, ..commit("g", 0, 9) };
@@ -112,7 +188,7 @@ async fn commits_in_the_name_of_a_member_need_its_epoch() {
 
 #[tokio::test]
 async fn commits_that_make_no_sense_are_refused_before_a_coordinator_is_asked() {
-    let rig = Rig::start(&[("orders", 1)]).await;
+    let rig = Rig::with_coordinator(&[("orders", 1)]).await;
     let twice = {
         let mut request = commit("g", 0, 1);
         request.offsets.extend(request.offsets.clone());
@@ -143,39 +219,39 @@ async fn commits_that_make_no_sense_are_refused_before_a_coordinator_is_asked() 
         let error = Error::from(rig.consumer().commit(request).await.unwrap_err());
         assert_refused(&error, code);
     }
-    assert!(rig.coordinator.calls.lock().unwrap().is_empty());
+    assert!(rig.coordinator.calls.lock().is_empty());
 }
 
 #[tokio::test]
 async fn a_coordinator_that_loads_or_moves_is_asked_again() {
-    let rig = Rig::start(&[("orders", 1)]).await;
-    rig.coordinator.refuse(&[
+    let rig = loaded().await;
+    let unreached = Error::from(ErrorCode::NetworkException).not_applied();
+    rig.coordinator.inject([Fault::Fail(unreached)]);
+    let codes = [
         ErrorCode::NotCoordinator,
         ErrorCode::CoordinatorLoadInProgress,
         ErrorCode::CoordinatorNotAvailable,
-    ]);
-    let unreached = Error::from(ErrorCode::NetworkException).not_applied();
-    rig.coordinator.failures.lock().unwrap().push_back(unreached);
+    ];
+    rig.coordinator.script(codes.map(commit_refused));
     let answer = rig.consumer().commit(commit("g", 0, 7)).await.unwrap().into_inner();
     assert_eq!(error_code(&answer.partitions[0].error), None);
-    assert_eq!(rig.coordinator.call_count("OffsetCommit"), 5);
+    assert_eq!(*rig.coordinator.calls.lock(), [ApiKey::OffsetCommit; 5]);
     assert_eq!(committed(&rig, "g").await, [(0, Some(7))]);
 }
 
 #[tokio::test]
 async fn a_commit_whose_fate_is_unknown_is_not_repeated_and_says_so() {
-    let rig = Rig::start(&[("orders", 1)]).await;
-    let lost = Error::from(ErrorCode::NetworkException).outcome_unknown();
-    rig.coordinator.failures.lock().unwrap().push_back(lost);
+    let rig = loaded().await;
+    rig.coordinator.inject([Fault::LoseAnswer]);
     let error = Error::from(rig.consumer().commit(commit("g", 0, 7)).await.unwrap_err());
     assert_eq!((error.code, error.outcome), (ErrorCode::NetworkException, Outcome::Unknown));
-    assert_eq!(rig.coordinator.call_count("OffsetCommit"), 1);
+    assert_eq!(*rig.coordinator.calls.lock(), [ApiKey::OffsetCommit; 1]);
 }
 
 #[tokio::test]
 async fn a_coordinator_that_never_comes_is_not_waited_for_beyond_the_deadline() {
-    let rig = Rig::start(&[("orders", 1)]).await;
-    rig.coordinator.refuse(&[ErrorCode::NotCoordinator; 1_000]);
+    let rig = Rig::with_coordinator(&[("orders", 1)]).await;
+    rig.coordinator.script(vec![commit_refused(ErrorCode::NotCoordinator); 1_000]);
     let mut request = tonic::Request::new(commit("g", 0, 7));
     request.set_timeout(Duration::from_secs(2));
     let error = Error::from(rig.consumer().commit(request).await.unwrap_err());
@@ -188,17 +264,20 @@ async fn a_coordinator_that_never_comes_is_not_waited_for_beyond_the_deadline() 
 
 #[tokio::test]
 async fn what_is_refused_after_a_coordinator_was_lost_may_have_been_done_before() {
-    let rig = Rig::start(&[("orders", 1)]).await;
+    let rig = loaded().await;
     let delete = || admin::DeleteGroupsRequest { group_ids: vec!["gone".to_owned()] };
     for (lost, expected) in [(true, Outcome::Unknown), (false, Outcome::NotApplied)] {
         if lost {
-            rig.coordinator.refuse(&[ErrorCode::CoordinatorLoadInProgress]);
+            let error_code = ErrorCode::CoordinatorLoadInProgress.code();
+            let results =
+                vec![delete_groups::DeletableGroupResult { error_code, ..Default::default() }];
+            rig.coordinator.script([DeleteGroupsResponse { results, ..Default::default() }]);
         }
         let answer = rig.admin().delete_groups(delete()).await.unwrap().into_inner();
         let error = Error::from_detail(answer.groups[0].error.clone().unwrap());
         assert_eq!((error.code, error.outcome), (ErrorCode::GroupIdNotFound, expected));
     }
-    rig.coordinator.refuse(&[ErrorCode::NotCoordinator]);
+    rig.coordinator.script([commit_refused(ErrorCode::NotCoordinator)]);
     let mut request = commit("g", 0, 7);
     request.offsets[0].metadata = "x".repeat(100);
     let answer = rig.consumer().commit(request).await.unwrap().into_inner();
@@ -209,11 +288,10 @@ async fn what_is_refused_after_a_coordinator_was_lost_may_have_been_done_before(
 
 #[tokio::test]
 async fn groups_are_listed_in_pages_and_by_state_and_what_is_missing_is_told() {
-    let rig = Rig::start(&[]).await;
-    for id in ["c", "a", "b"] {
-        rig.coordinator.with(id, |group| group.is_consumer = id == "b");
-    }
-    rig.coordinator.with("a", |group| group.members.insert("m".to_owned(), Vec::new()));
+    let rig = Rig::with_coordinator(&[("orders", 1)]).await;
+    rig.consumer().commit(commit("c", 0, 0)).await.unwrap();
+    join_classic(&rig, "a", Bytes::new()).await;
+    join(&rig, "b", "m", "orders").await;
     let list = |request: admin::ListGroupsRequest| {
         let mut client = rig.admin();
         async move { client.list_groups(request).await.map(tonic::Response::into_inner) }
@@ -229,12 +307,12 @@ async fn groups_are_listed_in_pages_and_by_state_and_what_is_missing_is_told() {
     assert_eq!((ids(&rest), rest.next_page_token.as_str()), (vec!["c".into()], ""));
     let states = vec![admin::GroupState::Stable.into()];
     let stable = list(admin::ListGroupsRequest { states, ..Default::default() }).await.unwrap();
-    assert_eq!(ids(&stable), ["a"]);
+    assert_eq!(ids(&stable), ["a", "b"]);
     let types = vec![admin::GroupType::Consumer.into()];
     let consumer = list(admin::ListGroupsRequest { types, ..Default::default() }).await.unwrap();
     assert_eq!(ids(&consumer), ["b"]);
     assert_eq!(consumer.unreached, []);
-    *rig.coordinator.lost.lock().unwrap() = Some(NodeId(8));
+    *rig.coordinator.lost.lock() = Some(NodeId(8));
     let partial = list(admin::ListGroupsRequest::default()).await.unwrap();
     assert_eq!((ids(&partial).len(), partial.unreached[0].node_id), (3, 8));
     let states = vec![99];
@@ -244,18 +322,15 @@ async fn groups_are_listed_in_pages_and_by_state_and_what_is_missing_is_told() {
 
 #[tokio::test]
 async fn groups_of_both_types_are_described_alike() {
-    let rig = Rig::start(&[("orders", 2)]).await;
-    for (id, is_consumer) in [("new", true), ("old", false)] {
-        rig.coordinator.with(id, |group| {
-            group.is_consumer = is_consumer;
-            group.members.insert("m-1".to_owned(), vec![("orders".to_owned(), 1)]);
-        });
-    }
-    rig.coordinator.with("old", |group| group.members.insert("garbled".to_owned(), Vec::new()));
-    let group_ids = ["new", "old", "none", ""].map(str::to_owned).to_vec();
+    let rig = Rig::with_coordinator(&[("orders", 2)]).await;
+    let epoch = join(&rig, "new", "m-1", "orders").await;
+    let assignment = encode_assignment(1, &vec![(orders(), vec![PartitionIndex(1)])]);
+    join_classic(&rig, "old", assignment).await;
+    join_classic(&rig, "garbled", Bytes::from_static(b"\x00\x01\xff\xff")).await;
+    let group_ids = ["new", "old", "garbled", "none", ""].map(str::to_owned).to_vec();
     let request = admin::DescribeGroupsRequest { group_ids };
     let answer = rig.admin().describe_groups(request).await.unwrap().into_inner();
-    let [new, old, none, empty] = &answer.groups[..] else { panic!("{answer:?}") };
+    let [new, old, garbled, none, empty] = &answer.groups[..] else { panic!("{answer:?}") };
     let list = |partitions: &[i32]| {
         vec![admin::TopicPartitionList {
             topic: "orders".to_owned(),
@@ -266,33 +341,44 @@ async fn groups_of_both_types_are_described_alike() {
         (new.r#type(), new.state()),
         (admin::GroupType::Consumer, admin::GroupState::Stable)
     );
-    assert_eq!((new.assignor.as_str(), new.group_epoch), ("uniform", Some(3)));
-    assert_eq!(new.members[0].assignment, list(&[1]));
+    assert_eq!((new.assignor.as_str(), new.group_epoch), ("uniform", Some(epoch)));
+    assert_eq!(new.members[0].assignment, list(&[0, 1]));
     assert_eq!((old.r#type(), old.assignor.as_str()), (admin::GroupType::Classic, "range"));
-    let member = old.members.iter().find(|member| member.member_id == "m-1").unwrap();
-    assert_eq!(member.assignment, list(&[1]));
-    assert_eq!(member.subscribed_topics, ["orders"]);
-    let garbled = old.members.iter().find(|member| member.member_id == "garbled").unwrap();
-    assert_eq!(garbled.assignment, []);
+    assert_eq!(old.members[0].assignment, list(&[1]));
+    assert_eq!(old.members[0].subscribed_topics, ["orders"]);
+    assert_eq!(garbled.members[0].assignment, []);
     assert_eq!(error_code(&none.error), Some(ErrorCode::GroupIdNotFound));
     assert_eq!(error_code(&empty.error), Some(ErrorCode::InvalidGroupId));
 }
 
 #[tokio::test]
+async fn a_subscription_that_names_an_invalid_topic_still_shows_the_valid_ones() {
+    let rig = Rig::with_coordinator(&[("orders", 1)]).await;
+    // Version 0, three topics and no user data. `Subscription` cannot hold an invalid name.
+    let mut subscription = vec![0, 0, 0, 0, 0, 3];
+    for topic in ["orders", "größe", "returns"] {
+        subscription.extend(u16::try_from(topic.len()).unwrap().to_be_bytes());
+        subscription.extend(topic.as_bytes());
+    }
+    subscription.extend((-1_i32).to_be_bytes());
+    join_classic_with(&rig, "g", subscription.into(), Bytes::new()).await;
+    let request = admin::DescribeGroupsRequest { group_ids: vec!["g".to_owned()] };
+    let answer = rig.admin().describe_groups(request).await.unwrap().into_inner();
+    assert_eq!(answer.groups[0].members[0].subscribed_topics, ["orders", "returns"]);
+}
+
+#[tokio::test]
 async fn lag_is_told_in_records_and_in_time_by_partition_and_by_member() {
-    let rig = Rig::start(&[("orders", 3)]).await;
+    let rig = Rig::with_coordinator(&[("orders", 3), ("returns", 1)]).await;
     for (age_ms, value) in [(90_000, "a"), (60_000, "b"), (30_000, "c")] {
         produce_at(&rig, 0, NOW_MS - age_ms, value).await;
     }
     produce_at(&rig, 1, NOW_MS - 5_000, "d").await;
-    rig.coordinator.with("g", |group| {
-        group.is_consumer = true;
-        let orders = |partition| ("orders".to_owned(), partition);
-        group.members.insert("m-1".to_owned(), vec![orders(0), orders(2)]);
-        group.members.insert("m-2".to_owned(), vec![orders(1)]);
-        group.offsets.insert(orders(0), (1, -1, String::new()));
-        group.offsets.insert(orders(1), (1, -1, String::new()));
-    });
+    for partition in 0..2 {
+        rig.consumer().commit(commit("g", partition, 1)).await.unwrap();
+    }
+    join(&rig, "g", "m-1", "orders").await;
+    join(&rig, "g", "m-2", "returns").await;
     let group_ids = vec!["g".to_owned(), "none".to_owned()];
     let request = admin::GroupLagRequest { group_ids: group_ids.clone(), records_only: false };
     let answer = rig.admin().group_lag(request).await.unwrap().into_inner();
@@ -306,6 +392,7 @@ async fn lag_is_told_in_records_and_in_time_by_partition_and_by_member() {
         (0, Some(1), Some(2), Some(60_000)),
         (1, Some(1), Some(0), Some(0)),
         (2, None, None, None),
+        (0, None, None, None),
     ];
     assert_eq!(rows, expected);
     assert_eq!((lag.lag_records, lag.lag_ms), (2, Some(60_000)));
@@ -314,7 +401,7 @@ async fn lag_is_told_in_records_and_in_time_by_partition_and_by_member() {
         .iter()
         .map(|member| (member.member_id.as_str(), member.partition_count, member.lag_records))
         .collect();
-    assert_eq!(members, [("m-1", 2, 2), ("m-2", 1, 0)]);
+    assert_eq!(members, [("m-1", 3, 2), ("m-2", 1, 0)]);
     assert_eq!(error_code(&none.error), Some(ErrorCode::GroupIdNotFound));
     let request = admin::GroupLagRequest { group_ids, records_only: true };
     let answer = rig.admin().group_lag(request).await.unwrap().into_inner();
@@ -323,11 +410,16 @@ async fn lag_is_told_in_records_and_in_time_by_partition_and_by_member() {
 
 #[tokio::test]
 async fn an_offset_behind_the_log_is_no_lag_and_a_topic_that_is_gone_is_told() {
-    let rig = Rig::start(&[("orders", 1)]).await;
+    let rig = Rig::with_coordinator(&[("orders", 1)]).await;
     rig.produce(values("orders", &["a", "b"])).await;
-    rig.coordinator.with("g", |group| {
-        group.offsets.insert(("orders".to_owned(), 0), (50, -1, String::new()));
-        group.offsets.insert(("gone".to_owned(), 0), (1, -1, String::new()));
+    rig.consumer().commit(commit("g", 0, 50)).await.unwrap();
+    // The coordinator has not yet dropped the offset of a deleted topic.
+    *rig.coordinator.edit.lock() = Box::new(|response| {
+        if let Response::OffsetFetch(fetched) = response {
+            let topics = &mut fetched.groups[0].topics;
+            topics.push(topics[0].clone());
+            topics[0].name = "gone".into();
+        }
     });
     let request = admin::GroupLagRequest { group_ids: vec!["g".to_owned()], records_only: false };
     let answer = rig.admin().group_lag(request).await.unwrap().into_inner();
@@ -338,7 +430,7 @@ async fn an_offset_behind_the_log_is_no_lag_and_a_topic_that_is_gone_is_told() {
 
 #[tokio::test]
 async fn offsets_are_reset_to_places_times_and_by_steps() {
-    let rig = Rig::start(&[("orders", 2)]).await;
+    let rig = Rig::with_coordinator(&[("orders", 2)]).await;
     for (at, value) in [(1_000, "a"), (2_000, "b"), (3_000, "c"), (4_000, "d")] {
         produce_at(&rig, 0, at, value).await;
     }
@@ -368,7 +460,7 @@ async fn offsets_are_reset_to_places_times_and_by_steps() {
 
 #[tokio::test]
 async fn a_reset_of_a_topic_makes_a_group_where_there_was_none() {
-    let rig = Rig::start(&[("orders", 3)]).await;
+    let rig = Rig::with_coordinator(&[("orders", 3)]).await;
     rig.produce(values("orders", &["a", "b"])).await;
     let scope = |partitions: &[i32]| {
         vec![admin::ResetScope { topic: "orders".to_owned(), partitions: partitions.to_vec() }]
@@ -391,9 +483,9 @@ async fn a_reset_of_a_topic_makes_a_group_where_there_was_none() {
 
 #[tokio::test]
 async fn a_group_with_members_is_neither_reset_nor_deleted() {
-    let rig = Rig::start(&[("orders", 1)]).await;
+    let rig = Rig::with_coordinator(&[("orders", 1)]).await;
     rig.consumer().commit(commit("g", 0, 2)).await.unwrap();
-    rig.coordinator.with("g", |group| group.members.insert("m".to_owned(), Vec::new()));
+    join(&rig, "g", "m", "orders").await;
     let refused = rig.admin().reset_group_offsets(reset("g", To::Earliest(true))).await;
     let error = Error::from(refused.unwrap_err());
     assert_refused(&error, ErrorCode::NonEmptyGroup);
@@ -403,7 +495,7 @@ async fn a_group_with_members_is_neither_reset_nor_deleted() {
     let answer = rig.admin().delete_groups(request.clone()).await.unwrap().into_inner();
     let codes: Vec<_> = answer.groups.iter().map(|group| error_code(&group.error)).collect();
     assert_eq!(codes, [Some(ErrorCode::NonEmptyGroup), Some(ErrorCode::GroupIdNotFound)]);
-    rig.coordinator.with("g", |group| group.members.clear());
+    throw_out(&rig, "m").await;
     let answer = rig.admin().delete_groups(request).await.unwrap().into_inner();
     assert_eq!(error_code(&answer.groups[0].error), None);
     assert_eq!(committed(&rig, "g").await, []);
@@ -411,7 +503,7 @@ async fn a_group_with_members_is_neither_reset_nor_deleted() {
 
 #[tokio::test]
 async fn resets_that_say_nothing_or_nonsense_are_refused() {
-    let rig = Rig::start(&[("orders", 1)]).await;
+    let rig = Rig::with_coordinator(&[("orders", 1)]).await;
     let scope = |topic: &str| admin::ResetScope { topic: topic.to_owned(), partitions: vec![] };
     let latest = || reset("g", To::Latest(true));
     let cases = [
@@ -444,7 +536,7 @@ async fn resets_that_say_nothing_or_nonsense_are_refused() {
 
 #[tokio::test]
 async fn a_group_nobody_is_in_is_diagnosed_as_such() {
-    let rig = Rig::start(&[("orders", 1)]).await;
+    let rig = Rig::with_coordinator(&[("orders", 1)]).await;
     rig.produce(values("orders", &["a", "b"])).await;
     rig.consumer().commit(commit("g", 0, 0)).await.unwrap();
     let request = admin::DiagnoseGroupRequest { group_id: "g".to_owned(), watch_ms: 50 };

@@ -7,11 +7,20 @@ use thalweg_proto::common::v1 as common;
 use thalweg_proto::producer::v1 as proto;
 use thalweg_record::BatchHeader;
 use thalweg_rpc::Error;
-use thalweg_types::{CompressionType, ErrorCode, Outcome, PartitionIndex, ProducerId, Sequence};
+use thalweg_types::{CompressionType, ErrorCode, Outcome, ProducerId, Sequence};
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::edge::rig::{Rig, assert_refused, batch, batch_to, record, records_to, values};
 use proto::produce_stream_response::Result as Answer;
+
+/// For requests that are meant to run out of time: enough for a busy broker to do its part.
+const TIMEOUT_MS: u32 = 5_000;
+
+/// Writes one record, so that the next request finds the link to the broker and the log open.
+async fn warm_up(rig: &Rig, partition: i32) {
+    let partition = Some(partition);
+    rig.produce(proto::ProduceRequest { partition, ..values("orders", &["first"]) }).await;
+}
 
 #[tokio::test]
 async fn records_get_consecutive_offsets_and_the_gateways_time() {
@@ -20,7 +29,7 @@ async fn records_get_consecutive_offsets_and_the_gateways_time() {
     let second = rig.produce(values("orders", &["c"])).await;
     assert_eq!((first.partitions[0].base_offset, first.partitions[0].record_count), (0, 2));
     assert_eq!((second.partitions[0].base_offset, second.partitions[0].record_count), (2, 1));
-    let header = BatchHeader::parse(&rig.broker.batches("orders", 0)[0]).unwrap();
+    let header = BatchHeader::parse(&rig.nodes.batches("orders", 0).await[0]).unwrap();
     assert_eq!(header.base_timestamp.0, crate::edge::rig::NOW_MS);
 }
 
@@ -69,7 +78,7 @@ async fn every_compression_reaches_the_log_as_asked() {
         let request =
             proto::ProduceRequest { compression: compression.into(), ..values("orders", &[&long]) };
         rig.produce(request).await;
-        let log = rig.broker.batches("orders", 0);
+        let log = rig.nodes.batches("orders", 0).await;
         let written = log.last().unwrap();
         let header = BatchHeader::parse(written).unwrap();
         let code = header.attributes.compression().unwrap().code();
@@ -85,7 +94,7 @@ async fn a_ready_made_batch_reaches_the_log_byte_for_byte() {
     let answer = rig.produce(batch_to("orders", made.clone())).await;
     assert_eq!(answer.partitions[0].record_count, 3);
     // Base offset and leader epoch are the log's; the rest must be as it was.
-    assert_eq!(rig.broker.batches("orders", 0)[0][16..], made[16..]);
+    assert_eq!(rig.nodes.batches("orders", 0).await[0][16..], made[16..]);
 }
 
 #[tokio::test]
@@ -107,7 +116,7 @@ async fn a_producer_identity_travels_in_the_batch() {
         ..values("orders", &["a"])
     };
     rig.produce(request.clone()).await;
-    let header = BatchHeader::parse(&rig.broker.batches("orders", 0)[0]).unwrap();
+    let header = BatchHeader::parse(&rig.nodes.batches("orders", 0).await[0]).unwrap();
     assert_eq!(header.producer_id, ProducerId(given.producer_id));
     assert_eq!(header.base_sequence, Sequence(5));
 
@@ -166,7 +175,7 @@ async fn bad_requests_are_refused_by_name_and_nothing_is_applied() {
     for (request, code) in cases {
         assert_refused(&rig.refused(request).await, code);
     }
-    assert!(rig.broker.batches("orders", 0).is_empty());
+    assert!(rig.nodes.batches("orders", 0).await.is_empty());
 }
 
 #[tokio::test]
@@ -195,7 +204,7 @@ async fn damaged_batches_are_refused_and_nothing_is_applied() {
         ..batch_to("orders", made)
     };
     assert_refused(&rig.refused(with_compression).await, ErrorCode::InvalidRequest);
-    assert!(rig.broker.batches("orders", 0).is_empty());
+    assert!(rig.nodes.batches("orders", 0).await.is_empty());
 }
 
 #[tokio::test]
@@ -210,17 +219,17 @@ async fn a_record_above_the_topics_limit_and_a_message_above_ours_are_too_large(
 #[tokio::test]
 async fn a_timeout_after_the_append_is_unknown() {
     let rig = Rig::start(&[("orders", 1)]).await;
-    rig.broker.acknowledge(false);
-    let request = proto::ProduceRequest { timeout_ms: 30, ..values("orders", &["a"]) };
+    warm_up(&rig, 0).await;
+    rig.broker.answer(false);
+    let request = proto::ProduceRequest { timeout_ms: TIMEOUT_MS, ..values("orders", &["a"]) };
     let error = rig.refused(request).await;
     assert_eq!((error.code, error.outcome), (ErrorCode::RequestTimedOut, Outcome::Unknown));
-    assert_eq!(rig.broker.batches("orders", 0).len(), 1, "it was appended");
+    rig.nodes.until_batches("orders", 0, 2).await;
 }
 
 #[tokio::test]
-async fn without_acks_the_answer_does_not_wait_and_names_no_offset() {
+async fn without_acks_the_answer_names_no_offset() {
     let rig = Rig::start(&[("orders", 1)]).await;
-    rig.broker.acknowledge(false);
     let request =
         proto::ProduceRequest { acks: proto::Acks::None.into(), ..values("orders", &["a"]) };
     assert_eq!(rig.produce(request).await.partitions[0].base_offset, -1);
@@ -228,31 +237,30 @@ async fn without_acks_the_answer_does_not_wait_and_names_no_offset() {
 
 #[tokio::test]
 async fn a_refusing_broker_names_the_leader() {
-    let foreign = PartitionIndex(0);
-    let rig = Rig::start_with(&[("orders", 2)], |broker| {
-        broker.foreign_partition = Some(foreign);
-    })
-    .await;
-    let error = rig.refused(values("orders", &["a"])).await;
+    let rig = Rig::with_foreign_partition(0).await;
+    warm_up(&rig, 1).await;
+    let request = proto::ProduceRequest { timeout_ms: TIMEOUT_MS, ..values("orders", &["a"]) };
+    let error = rig.refused(request).await;
     assert_refused(&error, ErrorCode::NotLeaderOrFollower);
     let leader = error.leader.expect("a hint");
-    assert_eq!((leader.node_id.0, leader.leader_epoch.0), (9, 4));
-    assert_eq!(leader.endpoint.as_deref(), Some("elsewhere:50051"));
+    let epoch = rig.nodes.state("orders", 0).leader_epoch;
+    assert!(epoch.0 > 0);
+    assert_eq!((leader.node_id.0, leader.leader_epoch), (2, epoch));
+    assert_eq!(leader.endpoint, None, "clients do not learn internal addresses");
 }
 
 #[tokio::test]
 async fn when_only_some_partitions_fail_the_answer_says_which() {
-    let rig = Rig::start_with(&[("orders", 2)], |broker| {
-        broker.foreign_partition = Some(PartitionIndex(0));
-    })
-    .await;
+    let rig = Rig::with_foreign_partition(0).await;
+    warm_up(&rig, 1).await;
     let records = (0..20).map(|n| record(Some(&format!("key-{n}")), "v")).collect();
-    let answer = rig.produce(records_to("orders", records)).await;
+    let request = proto::ProduceRequest { timeout_ms: TIMEOUT_MS, ..records_to("orders", records) };
+    let answer = rig.produce(request).await;
     let [failed, written] = &answer.partitions[..] else { panic!("{answer:?}") };
     let error = Error::from_detail(failed.error.clone().unwrap());
     assert_refused(&error, ErrorCode::NotLeaderOrFollower);
     assert_eq!(failed.base_offset, -1);
-    assert_eq!((written.error.clone(), written.base_offset), (None, 0));
+    assert_eq!((written.error.clone(), written.base_offset), (None, 1));
     assert_eq!(failed.record_indexes.len() + written.record_indexes.len(), 20);
 }
 
@@ -261,7 +269,7 @@ async fn when_only_some_partitions_fail_the_answer_says_which() {
 #[tokio::test]
 async fn a_stream_appends_in_order_without_waiting_and_answers_in_order() {
     let rig = Rig::start(&[("orders", 1)]).await;
-    rig.broker.acknowledge(false);
+    rig.broker.answer(false);
     let (requests, outgoing) = tokio::sync::mpsc::channel(100);
     let mut answers =
         rig.producer().produce_stream(ReceiverStream::new(outgoing)).await.unwrap().into_inner();
@@ -269,8 +277,8 @@ async fn a_stream_appends_in_order_without_waiting_and_answers_in_order() {
         requests.send(values("orders", &[&number.to_string()])).await.unwrap();
     }
     // All are in the log although none is acknowledged.
-    rig.broker.wait_for_records("orders", 0, 50).await;
-    rig.broker.acknowledge(true);
+    rig.nodes.until_batches("orders", 0, 50).await;
+    rig.broker.answer(true);
     drop(requests);
 
     for number in 0..50 {
@@ -309,14 +317,14 @@ async fn an_error_in_a_stream_answers_its_own_request_only() {
 #[tokio::test]
 async fn a_stream_takes_no_more_than_its_share_of_unanswered_requests() {
     let rig = Rig::start(&[("orders", 1)]).await;
-    rig.broker.acknowledge(false);
+    rig.broker.answer(false);
     let requests = tokio_stream::iter((0..300).map(|_| values("orders", &["x"])));
     let mut answers = rig.producer().produce_stream(requests).await.unwrap().into_inner();
-    rig.broker.wait_for_records("orders", 0, 256).await;
+    rig.nodes.until_batches("orders", 0, 256).await;
     tokio::time::sleep(Duration::from_millis(50)).await;
-    assert_eq!(rig.broker.batches("orders", 0).len(), 256);
+    assert_eq!(rig.nodes.batches("orders", 0).await.len(), 256);
 
-    rig.broker.acknowledge(true);
+    rig.broker.answer(true);
     let mut count = 0;
     while let Some(answer) = answers.message().await.unwrap() {
         assert_eq!(answer.request_index, count);

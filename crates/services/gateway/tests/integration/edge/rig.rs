@@ -5,30 +5,23 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_access::Authorizer;
+use thalweg_controller_client::ControllerClient;
 use thalweg_env::SimClock;
 use thalweg_gateway::{Gateway, GatewayHandle, GatewayOptions, Metrics, Parts};
-use thalweg_metadata_core::{Image, NodeRole, Record, Registration, SupportedFeatures};
+use thalweg_metadata_core::{Image, Record};
 use thalweg_metadata_feed::Feed;
 use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::consumer::v1 as consumer;
-use thalweg_proto::internal::controller::v1::controller_server::ControllerServer;
 use thalweg_proto::producer::v1 as producer;
-use thalweg_routes::CoordinatorPort;
-use thalweg_rpc::{
-    Error, MESSAGE_BYTES_MAX, Routes, Server, ServerHandle, ServerOptions, channel,
-    channel_in_memory,
-};
+use thalweg_routes::{CoordinatorPort, RoutedBrokers, RoutedCoordinators, RoutedOptions};
+use thalweg_rpc::{Error, MESSAGE_BYTES_MAX, ServerHandle, channel};
 use thalweg_telemetry::Registry;
-use thalweg_types::{
-    BrokerEpoch, ClusterId, CompressionType, DirId, ErrorCode, IncarnationId, NodeId, Outcome,
-    Timestamp, Uuid,
-};
+use thalweg_types::{CompressionType, ErrorCode, NodeId, Outcome, Timestamp};
 use tonic::transport::Channel;
 
-use crate::edge::broker::MemoryBroker;
-use crate::edge::controller::{BROKER, MemoryController};
-use crate::edge::coordinator::MemoryCoordinator;
-use crate::edge::core::CoreCoordinator;
+use crate::edge::faults::Coordinators;
+use crate::nodes::{Nodes, until};
+use crate::tap::Tap;
 use admin::admin_client::AdminClient;
 use consumer::consumer_client::ConsumerClient;
 use producer::producer_client::ProducerClient;
@@ -36,88 +29,68 @@ use producer::producer_client::ProducerClient;
 pub(crate) const NOW_MS: i64 = 1_700_000_000_000;
 
 pub(crate) struct Rig {
-    pub(crate) broker: Arc<MemoryBroker>,
-    pub(crate) coordinator: Arc<MemoryCoordinator>,
+    /// Every call of the gateway to a broker goes through this to broker 1.
+    pub(crate) broker: Tap,
+    pub(crate) coordinator: Arc<Coordinators>,
     pub(crate) registry: Registry,
     pub(crate) gateway: GatewayHandle,
     pub(crate) channel: Channel,
-    pub(crate) controller: MemoryController,
-    pub(crate) feed: Feed,
-    _controller: ServerHandle,
+    pub(crate) nodes: Nodes,
+    _tap: ServerHandle,
 }
 
 impl Rig {
-    /// With the topics given, of so many partitions each.
+    /// With the topics given, of so many partitions each, and without a coordinator.
     pub(crate) async fn start(topics: &[(&str, u32)]) -> Self {
-        Self::start_with(topics, |_| {}).await
-    }
-
-    pub(crate) async fn start_with(
-        topics: &[(&str, u32)],
-        adjust: impl FnOnce(&mut MemoryBroker),
-    ) -> Self {
-        Self::build(topics, adjust, |_, coordinator| Arc::clone(coordinator) as _).await
-    }
-
-    /// With a coordinator that decides by the real rules.
-    pub(crate) async fn start_with_core(topics: &[(&str, u32)]) -> (Self, Arc<CoreCoordinator>) {
-        let mut core = None;
-        let rig = Self::build(
-            topics,
-            |_| {},
-            |feed, _| {
-                let coordinator = Arc::new(CoreCoordinator::new(feed.clone()));
-                core = Some(Arc::clone(&coordinator));
-                coordinator
-            },
-        )
-        .await;
-        (rig, core.unwrap())
-    }
-
-    async fn build(
-        topics: &[(&str, u32)],
-        adjust: impl FnOnce(&mut MemoryBroker),
-        coordinators: impl FnOnce(&Feed, &Arc<MemoryCoordinator>) -> Arc<dyn CoordinatorPort>,
-    ) -> Self {
-        let (feed, publisher) = Feed::manual(Image::default());
-        let controller = MemoryController::new(publisher);
-        controller.publish(cluster());
-        let mut broker = MemoryBroker::new(feed.clone());
-        adjust(&mut broker);
-        let broker = Arc::new(broker);
-        let (served, connector) = Server::new(ServerOptions::default())
-            .serve_in_memory(Routes::new().with(ControllerServer::new(controller.clone())));
-        let registry = Registry::new();
-        let coordinator = Arc::new(MemoryCoordinator::default());
-        let parts = Parts {
-            session: None,
-            audit: thalweg_audit::Recorder::new(Arc::new(thalweg_env::SystemClock::new())),
-            broker: Arc::clone(&broker) as _,
-            coordinators: coordinators(&feed, &coordinator),
-            feed: feed.clone(),
-            authorizer: Authorizer::new(feed.clone(), Arc::new(SimClock::default())),
-            controller: channel_in_memory(connector).into(),
-            clock: Arc::new(SimClock::new(Timestamp(NOW_MS))),
-            metrics: Arc::new(Metrics::register(&registry)),
-        };
-        let address = "127.0.0.1:0".parse().unwrap();
-        // Nobody will ever lead what the broker here does not.
-        let options = GatewayOptions { leader_wait_max: Duration::ZERO, ..Default::default() };
-        let gateway = Gateway::serve(address, options, parts).await.unwrap();
-        let channel = channel(&gateway.local_addr().to_string()).unwrap();
-        let rig = Self {
-            broker,
-            coordinator,
-            registry,
-            gateway,
-            channel,
-            controller,
-            feed,
-            _controller: served,
-        };
+        let rig = Self::with_brokers(1).await;
         rig.create(topics).await;
         rig
+    }
+
+    pub(crate) async fn with_brokers(count: usize) -> Self {
+        let nodes = Nodes::start(count).await;
+        Self::serve(nodes.feed.clone(), nodes).await
+    }
+
+    pub(crate) async fn with_coordinator(topics: &[(&str, u32)]) -> Self {
+        let mut rig = Self::start(topics).await;
+        rig.nodes.add_coordinator().await;
+        rig
+    }
+
+    /// With a topic `orders` of two partitions. Broker 2 has taken the `foreign` one over, so broker 1 refuses it.
+    pub(crate) async fn with_foreign_partition(foreign: i32) -> Self {
+        let rig = Self::with_brokers(2).await;
+        rig.create_on("orders", std::iter::repeat_n(vec![1, 2], 2)).await;
+        rig.elect("orders", foreign, vec![2, 1]).await;
+        rig
+    }
+
+    /// Replaces the gateway by one whose metadata has these facts too, and never changes.
+    pub(crate) async fn pretend(self, facts: &[Record]) -> Self {
+        let mut image = Image::clone(&self.nodes.feed.image());
+        for fact in facts {
+            image.apply(image.position(), fact);
+        }
+        Self::serve(Feed::manual(image).0, self.nodes).await
+    }
+
+    async fn serve(feed: Feed, nodes: Nodes) -> Self {
+        let broker = Tap::new(nodes.brokers[0]);
+        let tap = broker.serve();
+        let to_tap = channel(&tap.local_addr().unwrap().to_string()).unwrap();
+        let controller = ControllerClient::new(nodes.controller.clone());
+        let coordinator = RoutedCoordinators::new(feed.clone(), controller);
+        let coordinator = Arc::new(Coordinators::new(coordinator));
+        let port = Arc::new(RoutedBrokers::local(feed.clone(), to_tap, RoutedOptions::default()));
+        let mut options = GatewayOptions::default();
+        if nodes.brokers.len() > 1 {
+            // Broker 1 will never lead a partition that it does not lead now.
+            options.leader_wait_max = Duration::ZERO;
+        }
+        let (gateway, channel, registry) =
+            gateway(&nodes, feed, port, coordinator.clone(), options).await;
+        Self { broker, coordinator, registry, gateway, channel, nodes, _tap: tap }
     }
 
     pub(crate) async fn create(&self, topics: &[(&str, u32)]) {
@@ -129,7 +102,34 @@ impl Rig {
             partition_count: *partition_count,
             ..Default::default()
         });
-        let request = admin::CreateTopicsRequest { topics: topics.collect(), validate_only: false };
+        self.create_as(topics.collect()).await;
+    }
+
+    /// With these replicas for each partition.
+    pub(crate) async fn create_on(&self, topic: &str, replicas: impl Iterator<Item = Vec<i32>>) {
+        let assign = |(partition, replicas)| admin::ReplicaAssignment { partition, replicas };
+        let (name, assignments) = (topic.to_owned(), (0..).zip(replicas).map(assign).collect());
+        self.create_as(vec![admin::NewTopic { name, assignments, ..Default::default() }]).await;
+        self.nodes.served().await;
+    }
+
+    /// Makes the first of `replicas` the leader.
+    pub(crate) async fn elect(&self, topic: &str, partition: i32, replicas: Vec<i32>) {
+        let leader = Some(NodeId(replicas[0]));
+        let at = admin::TopicPartition { topic: topic.to_owned(), partition };
+        let reassignments = vec![admin::Reassignment { partition: Some(at.clone()), replicas }];
+        self.admin().reassign(admin::ReassignRequest { reassignments }).await.unwrap();
+        let election = admin::ElectPreferredLeadersRequest { partitions: vec![at] };
+        until(async || {
+            self.admin().elect_preferred_leaders(election.clone()).await.unwrap();
+            self.nodes.state(topic, partition).leader == leader
+        })
+        .await;
+        self.nodes.served().await;
+    }
+
+    async fn create_as(&self, topics: Vec<admin::NewTopic>) {
+        let request = admin::CreateTopicsRequest { topics, validate_only: false };
         let answer = self.admin().create_topics(request).await.unwrap().into_inner();
         assert!(answer.topics.iter().all(|topic| topic.error.is_none()), "{answer:?}");
     }
@@ -160,30 +160,29 @@ impl Rig {
     }
 }
 
-/// A cluster of one broker.
-fn cluster() -> Vec<Record> {
-    let id = |byte| Uuid::from_bytes([byte; 16]);
-    vec![
-        Record::ClusterCreated { cluster_id: ClusterId(id(200)) },
-        Record::NodeRegistered(Registration {
-            node_id: BROKER,
-            role: NodeRole::Broker,
-            dir_id: DirId(id(201)),
-            incarnation: IncarnationId(id(202)),
-            broker_epoch: Some(BrokerEpoch(1)),
-            endpoints: vec![thalweg_metadata_core::Endpoint {
-                listener: "kafka".to_owned(),
-                host: "127.0.0.1".to_owned(),
-                port: 9092,
-            }],
-            rack: None,
-            features: SupportedFeatures::known(),
-            fingerprint: None,
-            fenced: false,
-            shutting_down_at: None,
-        }),
-        Record::NodeUnfenced { node_id: NodeId(BROKER.0) },
-    ]
+/// A gateway whose clock stands at [`NOW_MS`], a channel to it, and its metrics.
+pub(crate) async fn gateway(
+    nodes: &Nodes,
+    feed: Feed,
+    broker: Arc<RoutedBrokers>,
+    coordinators: Arc<dyn CoordinatorPort>,
+    options: GatewayOptions,
+) -> (GatewayHandle, Channel, Registry) {
+    let (registry, clock) = (Registry::new(), Arc::new(SimClock::new(Timestamp(NOW_MS))));
+    let parts = Parts {
+        session: None,
+        audit: thalweg_audit::Recorder::new(clock.clone()),
+        broker,
+        coordinators,
+        authorizer: Authorizer::new(feed.clone(), clock.clone()),
+        feed,
+        controller: nodes.controller.clone(),
+        clock,
+        metrics: Arc::new(Metrics::register(&registry)),
+    };
+    let gateway = Gateway::serve("127.0.0.1:0".parse().unwrap(), options, parts).await.unwrap();
+    let channel = channel(&gateway.local_addr().to_string()).unwrap();
+    (gateway, channel, registry)
 }
 
 // ------------------------------------------------------------------- Builders

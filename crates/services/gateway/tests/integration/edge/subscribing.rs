@@ -1,9 +1,8 @@
-//! Subscribe: members of a group whose coordinator decides by the real rules.
+//! Subscribe: members of a group, by the consumer protocol.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::time::Duration;
 
+use thalweg_kafka::messages::ConsumerGroupHeartbeatRequest;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_rpc::Error;
 use thalweg_types::ErrorCode;
@@ -12,13 +11,11 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use crate::edge::core::CoreCoordinator;
+use crate::edge::faults::Fault;
 use crate::edge::rig::{Rig, assert_refused, record, records_to, texts};
+use crate::nodes::PATIENCE;
 use proto::subscribe_request::Message as Asked;
 use proto::subscribe_response::Message as Told;
-
-/// Long enough for a slow machine; reached only when something is broken.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 pub(crate) struct Member {
     pub(crate) requests: mpsc::Sender<proto::SubscribeRequest>,
@@ -165,13 +162,25 @@ pub(crate) async fn committed(rig: &Rig) -> Vec<(i32, Option<i64>)> {
     answer.offsets.iter().map(|one| (one.partition, one.offset)).collect()
 }
 
-pub(crate) async fn rig(partitions: u32) -> (Rig, Arc<CoreCoordinator>) {
-    Rig::start_with_core(&[("orders", partitions)]).await
+/// Lets a member of `g` leave without its knowledge.
+pub(crate) async fn throw_out(rig: &Rig, member: &str) {
+    let (group_id, member_id) = ("g".into(), member.into());
+    let leave = ConsumerGroupHeartbeatRequest {
+        group_id,
+        member_id,
+        member_epoch: -1,
+        ..Default::default()
+    };
+    rig.coordinator.ask("g", leave, 1).await;
+}
+
+pub(crate) async fn rig(partitions: u32) -> Rig {
+    Rig::with_coordinator(&[("orders", partitions)]).await
 }
 
 #[tokio::test]
 async fn a_member_reads_what_it_is_assigned_and_only_what_it_acknowledges_is_committed() {
-    let (rig, _) = rig(1).await;
+    let rig = rig(1).await;
     produce(&rig, 0, &["a", "b", "c"]).await;
     let mut member = Member::enter(&rig, start()).await;
     let Told::Joined(joined) = member.next().await.unwrap() else { panic!("not joined") };
@@ -195,7 +204,7 @@ async fn a_member_reads_what_it_is_assigned_and_only_what_it_acknowledges_is_com
 
 #[tokio::test]
 async fn what_was_acknowledged_is_committed_when_a_member_closes_and_when_it_disappears() {
-    let (rig, _) = rig(1).await;
+    let rig = rig(1).await;
     produce(&rig, 0, &["a", "b", "c"]).await;
     let mut member = Member::enter(&rig, start()).await;
     member.records(3).await;
@@ -214,7 +223,7 @@ async fn what_was_acknowledged_is_committed_when_a_member_closes_and_when_it_dis
 
 #[tokio::test]
 async fn a_second_member_gets_its_share_when_the_first_has_given_it_up() {
-    let (rig, _) = rig(4).await;
+    let rig = rig(4).await;
     for partition in 0..4 {
         produce(&rig, partition, &["a", "b"]).await;
     }
@@ -245,7 +254,7 @@ async fn a_second_member_gets_its_share_when_the_first_has_given_it_up() {
 
 #[tokio::test]
 async fn a_group_that_begins_at_the_end_goes_on_from_there_whoever_reads() {
-    let (rig, _) = rig(1).await;
+    let rig = rig(1).await;
     produce(&rig, 0, &["old"]).await;
     let latest =
         || proto::SubscribeStart { offset_reset: proto::OffsetReset::Latest.into(), ..start() };
@@ -260,7 +269,7 @@ async fn a_group_that_begins_at_the_end_goes_on_from_there_whoever_reads() {
 
 #[tokio::test]
 async fn a_member_that_acknowledges_nothing_gives_up_in_time_all_the_same() {
-    let (rig, _) = rig(2).await;
+    let rig = rig(2).await;
     produce(&rig, 0, &["a"]).await;
     produce(&rig, 1, &["a"]).await;
     let slow = proto::SubscribeStart { revocation_wait_ms: 300, ..start() };
@@ -275,7 +284,7 @@ async fn a_member_that_acknowledges_nothing_gives_up_in_time_all_the_same() {
 
 #[tokio::test]
 async fn paused_partitions_send_nothing_until_they_are_resumed() {
-    let (rig, _) = rig(2).await;
+    let rig = rig(2).await;
     let mut member = Member::enter(&rig, start()).await;
     assert_eq!(member.assigned().await.len(), 2);
     member.say(Asked::Pause(named(0))).await;
@@ -291,7 +300,7 @@ async fn paused_partitions_send_nothing_until_they_are_resumed() {
 
 #[tokio::test]
 async fn a_seek_reads_on_elsewhere_and_is_what_is_committed() {
-    let (rig, _) = rig(1).await;
+    let rig = rig(1).await;
     produce(&rig, 0, &["a", "b", "c"]).await;
     let mut member = Member::enter(&rig, start()).await;
     member.records(3).await;
@@ -309,7 +318,7 @@ async fn a_seek_reads_on_elsewhere_and_is_what_is_committed() {
 
 #[tokio::test]
 async fn no_more_is_sent_than_there_is_credit_for() {
-    let (rig, _) = rig(1).await;
+    let rig = rig(1).await;
     let values: Vec<String> = (0..20).map(|number| format!("{number:0>100}")).collect();
     let values: Vec<&str> = values.iter().map(String::as_str).collect();
     produce(&rig, 0, &values).await;
@@ -326,13 +335,13 @@ async fn no_more_is_sent_than_there_is_credit_for() {
 
 #[tokio::test]
 async fn lost_answers_cost_neither_the_membership_nor_a_commit() {
-    let (rig, core) = rig(2).await;
-    *core.lost_answers.lock().unwrap() = 2;
+    let rig = rig(2).await;
+    rig.coordinator.inject(vec![Fault::LoseAnswer; 2]);
     produce(&rig, 0, &["a"]).await;
     let mut member = Member::enter(&rig, start()).await;
     assert_eq!(member.assigned().await.len(), 2);
     assert_eq!(member.records(1).await.len(), 1);
-    *core.lost_answers.lock().unwrap() = 1;
+    rig.coordinator.inject(vec![Fault::LoseAnswer; 1]);
     member.ack(0, 1).await;
     while !member.commit().await.is_empty() {}
     assert_eq!(committed(&rig).await, [(0, Some(1))]);
@@ -340,14 +349,14 @@ async fn lost_answers_cost_neither_the_membership_nor_a_commit() {
 
 #[tokio::test]
 async fn a_member_that_was_thought_dead_is_told_and_joins_anew() {
-    let (rig, core) = rig(1).await;
+    let rig = rig(1).await;
     produce(&rig, 0, &["a", "b"]).await;
     let mut member = Member::enter(&rig, start()).await;
     let Told::Joined(joined) = member.next().await.unwrap() else { panic!("not joined") };
     member.records(2).await;
     member.ack(0, 1).await;
     member.commit().await;
-    core.throw_out("g", &joined.member_id);
+    throw_out(&rig, &joined.member_id).await;
     assert_eq!(member.gone().await, BTreeSet::from([0]));
     assert_eq!(member.assigned().await, [(0, 1)]);
     assert_eq!(member.records(1).await, [(0, "b".to_owned())]);
@@ -358,7 +367,7 @@ async fn a_member_that_was_thought_dead_is_told_and_joins_anew() {
 
 #[tokio::test]
 async fn a_group_by_pattern_gets_topics_as_they_are_made() {
-    let (rig, _) = rig(1).await;
+    let rig = rig(1).await;
     let by_pattern =
         proto::SubscribeStart { topics: Vec::new(), pattern: "ord.*".to_owned(), ..start() };
     let mut member = Member::enter(&rig, by_pattern).await;
@@ -367,7 +376,7 @@ async fn a_group_by_pattern_gets_topics_as_they_are_made() {
 
 #[tokio::test]
 async fn requests_that_make_no_sense_end_the_stream_with_a_reason() {
-    let (rig, _) = rig(1).await;
+    let rig = rig(1).await;
     produce(&rig, 0, &["a"]).await;
     let bad_starts = [
         proto::SubscribeStart { group_id: String::new(), ..start() },
@@ -422,7 +431,7 @@ async fn requests_that_make_no_sense_end_the_stream_with_a_reason() {
 
 #[tokio::test]
 async fn a_client_that_acknowledges_nothing_for_too_long_is_taken_for_stuck() {
-    let (rig, _) = rig(1).await;
+    let rig = rig(1).await;
     produce(&rig, 0, &["a"]).await;
     let mut member =
         Member::enter(&rig, proto::SubscribeStart { idle_wait_ms: 200, ..start() }).await;
@@ -436,7 +445,7 @@ async fn a_client_that_acknowledges_nothing_for_too_long_is_taken_for_stuck() {
 
 #[tokio::test]
 async fn a_gateway_that_stops_ends_its_members_and_they_leave() {
-    let (rig, core) = rig(1).await;
+    let rig = rig(1).await;
     produce(&rig, 0, &["a"]).await;
     let mut member = Member::enter(&rig, start()).await;
     member.records(1).await;
@@ -449,5 +458,5 @@ async fn a_gateway_that_stops_ends_its_members_and_they_leave() {
         }
     };
     assert_eq!(error.code, ErrorCode::BrokerNotAvailable);
-    assert_eq!(core.member_count("g"), 0);
+    assert_eq!(rig.coordinator.member_count().await, 0);
 }

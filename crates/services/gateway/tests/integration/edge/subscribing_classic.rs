@@ -1,11 +1,13 @@
-//! Subscribe by the classic protocol: members that elect a leader among themselves, before a coordinator that decides by the real rules.
+//! Subscribe by the classic protocol: members that elect a leader among themselves.
 
 use std::collections::BTreeSet;
 
+use thalweg_kafka::messages::LeaveGroupRequest;
 use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_types::ErrorCode;
 
+use crate::edge::faults::Fault;
 use crate::edge::rig::Rig;
 use crate::edge::subscribing::{Member, committed, produce, rig, start};
 use proto::subscribe_response::Message as Told;
@@ -40,7 +42,7 @@ async fn owns(member: &mut Member, partitions: &[i32]) {
 #[tokio::test]
 async fn a_member_by_itself_leads_reads_and_commits() {
     for assignor in ["", "range", "roundrobin", "sticky", "cooperative-sticky"] {
-        let (rig, core) = rig(2).await;
+        let rig = rig(2).await;
         produce(&rig, 0, &["a", "b"]).await;
         produce(&rig, 1, &["c"]).await;
         let mut member = Member::enter(&rig, classic(assignor)).await;
@@ -52,13 +54,13 @@ async fn a_member_by_itself_leads_reads_and_commits() {
         assert_eq!(member.commit().await, []);
         assert_eq!(committed(&rig).await, [(0, Some(2))]);
         member.close().await;
-        assert_eq!(core.classic_members("g"), 0, "it has left");
+        assert_eq!(rig.coordinator.member_count().await, 0, "it has left");
     }
 }
 
 #[tokio::test]
 async fn an_eager_member_gives_up_everything_before_a_second_one_is_let_in() {
-    let (rig, core) = rig(4).await;
+    let rig = rig(4).await;
     for partition in 0..4 {
         produce(&rig, partition, &["a", "b"]).await;
     }
@@ -75,7 +77,7 @@ async fn an_eager_member_gives_up_everything_before_a_second_one_is_let_in() {
     let mut all = [of_first, of_second].concat();
     all.sort_unstable();
     assert_eq!(all, [(0, 2), (1, 2), (2, 2), (3, 2)], "from what was acknowledged, each once");
-    assert_eq!(core.classic_members("g"), 2);
+    assert_eq!(rig.coordinator.member_count().await, 2);
     // Who leaves gives its share back.
     second.close().await;
     owns(&mut first, &[0, 1, 2, 3]).await;
@@ -83,7 +85,7 @@ async fn an_eager_member_gives_up_everything_before_a_second_one_is_let_in() {
 
 #[tokio::test]
 async fn a_cooperative_member_goes_on_with_what_it_keeps() {
-    let (rig, _) = rig(4).await;
+    let rig = rig(4).await;
     let mut first = Member::enter(&rig, classic("cooperative-sticky")).await;
     assert_eq!(first.assigned().await.len(), 4);
     for partition in 0..4 {
@@ -109,14 +111,14 @@ async fn a_cooperative_member_goes_on_with_what_it_keeps() {
 
 #[tokio::test]
 async fn members_of_both_protocols_share_a_group() {
-    let (rig, core) = rig(4).await;
+    let rig = rig(4).await;
     let mut modern = Member::enter(&rig, start()).await;
     assert_eq!(modern.assigned().await.len(), 4);
     let mut old = Member::enter(&rig, classic("range,cooperative-sticky")).await;
     let given_up = modern.gone().await;
     assert_eq!(given_up.len(), 2);
     owns(&mut old, &given_up.iter().copied().collect::<Vec<_>>()).await;
-    assert_eq!(core.member_count("g"), 2);
+    assert_eq!(rig.coordinator.member_count().await, 2);
     modern.close().await;
     owns_rest(&mut old, given_up).await;
 }
@@ -140,7 +142,7 @@ async fn owns_rest(member: &mut Member, mut owned: BTreeSet<i32>) {
 
 #[tokio::test]
 async fn the_leader_sees_topics_that_grow_and_topics_that_come() {
-    let (rig, _) = rig(1).await;
+    let rig = rig(1).await;
     let by_pattern = proto::SubscribeStart {
         topics: Vec::new(),
         pattern: "ord.*".to_owned(),
@@ -176,26 +178,29 @@ async fn grow(rig: &Rig, total: u32) {
 
 #[tokio::test]
 async fn a_classic_member_that_was_thought_dead_is_told_and_joins_anew() {
-    let (rig, core) = rig(1).await;
+    let rig = rig(1).await;
     produce(&rig, 0, &["a", "b"]).await;
     let mut member = Member::enter(&rig, classic("")).await;
     let Told::Joined(joined) = member.next().await.unwrap() else { panic!("not joined") };
     member.records(2).await;
     member.ack(0, 1).await;
     member.commit().await;
-    core.throw_out_classic("g", &joined.member_id);
+    let (group_id, member_id) = ("g".into(), joined.member_id.as_str().into());
+    rig.coordinator
+        .ask("g", LeaveGroupRequest { group_id, member_id, ..Default::default() }, 2)
+        .await;
     assert_eq!(member.gone().await, BTreeSet::from([0]));
     assert_eq!(member.assigned().await, [(0, 1)]);
 }
 
 #[tokio::test]
 async fn lost_answers_cost_a_classic_member_nothing() {
-    let (rig, core) = rig(2).await;
-    *core.lost_answers.lock().unwrap() = 2;
+    let rig = rig(2).await;
+    rig.coordinator.inject(vec![Fault::LoseAnswer; 2]);
     produce(&rig, 0, &["a"]).await;
     let mut member = Member::enter(&rig, classic("roundrobin")).await;
     assert_eq!(member.records(1).await.len(), 1);
-    *core.lost_answers.lock().unwrap() = 2;
+    rig.coordinator.inject(vec![Fault::LoseAnswer; 2]);
     member.ack(0, 1).await;
     while !member.commit().await.is_empty() {}
     assert_eq!(committed(&rig).await, [(0, Some(1))]);
@@ -203,7 +208,7 @@ async fn lost_answers_cost_a_classic_member_nothing() {
 
 #[tokio::test]
 async fn what_no_classic_member_can_be_is_refused() {
-    let (rig, _) = rig(1).await;
+    let rig = rig(1).await;
     let by =
         |protocol: i32, assignor: &str| proto::SubscribeStart { protocol, ..classic(assignor) };
     let is = proto::GroupProtocol::Classic.into();

@@ -139,13 +139,13 @@ async fn a_compressed_bomb_is_too_large_and_nothing_is_applied() {
     let bomb = values("orders", &[&"x".repeat(60 << 20)]);
     let error = Error::from(client.produce(bomb).await.unwrap_err());
     assert_eq!((error.code, error.outcome), (ErrorCode::MessageTooLarge, Outcome::NotApplied));
-    assert!(rig.broker.batches("orders", 0).is_empty());
+    assert!(rig.nodes.batches("orders", 0).await.is_empty());
 }
 
 #[tokio::test]
 async fn a_callers_deadline_ends_a_produce_that_waits() {
     let rig = Rig::start(&[("orders", 1)]).await;
-    rig.broker.acknowledge(false);
+    rig.broker.answer(false);
     let mut request = tonic::Request::new(values("orders", &["a"]));
     request.set_timeout(Duration::from_millis(500));
     let error = Error::from(rig.producer().produce(request).await.unwrap_err());

@@ -4,48 +4,51 @@ mod operating;
 mod producing;
 mod reading;
 
-use thalweg_metadata_core::{Record, TRANSACTION_VERSION};
 use thalweg_proto::producer::v1 as producer;
-use thalweg_routes::{BrokerPort as _, MarkerAuthor};
-use thalweg_types::{
-    CoordinatorEpoch, Marker, PartitionIndex, ProducerEpoch, ProducerId, TopicName, TopicPartition,
-    TransactionProtocol, TransactionResult,
-};
 
 use crate::edge::rig::{Rig, values};
+use crate::edge::subscribing;
 
-fn enable(rig: &Rig) {
-    let level = Record::FeatureSet { name: TRANSACTION_VERSION.to_owned(), level: 2 };
-    rig.controller.publish(vec![level]);
-}
-
-/// With transactions, and a topic `orders` of one partition.
+/// With a topic `orders` of one partition.
 async fn rig() -> Rig {
-    let rig = Rig::start(&[("orders", 1)]).await;
-    enable(&rig);
-    rig
+    subscribing::rig(1).await
 }
 
-fn in_transaction(producer_id: i64, texts: &[&str]) -> producer::ProduceRequest {
-    let transactional_id = "pay".to_owned();
-    let sequence =
-        producer::ProducerSequence { producer_id, transactional_id, ..Default::default() };
-    producer::ProduceRequest { producer: Some(sequence), ..values("orders", texts) }
-}
-
-/// Writes the marker, as a coordinator would.
-async fn end(rig: &Rig, producer_id: i64, result: TransactionResult) {
-    let at =
-        TopicPartition { topic: TopicName::new("orders").unwrap(), partition: PartitionIndex(0) };
-    let marker = Marker {
-        producer_id: ProducerId(producer_id),
-        producer_epoch: ProducerEpoch(1),
-        coordinator_epoch: CoordinatorEpoch(0),
-        result,
-        protocol: TransactionProtocol::V2,
+pub(crate) async fn init(rig: &Rig, transactional_id: &str) -> producer::ProducerSequence {
+    let request = producer::InitProducerRequest {
+        transactional_id: transactional_id.to_owned(),
+        transaction_timeout_ms: 600_000,
+        ..Default::default()
     };
-    rig.broker
-        .write_marker(at, marker, MarkerAuthor::Coordinator(PartitionIndex(0)))
-        .await
-        .unwrap();
+    let given = rig.producer().init_producer(request).await.unwrap().into_inner();
+    producer::ProducerSequence {
+        producer_id: given.producer_id,
+        producer_epoch: given.producer_epoch,
+        base_sequence: 0,
+        transactional_id: transactional_id.to_owned(),
+    }
+}
+
+fn in_transaction(of: &producer::ProducerSequence, texts: &[&str]) -> producer::ProduceRequest {
+    producer::ProduceRequest { producer: Some(of.clone()), ..values("orders", texts) }
+}
+
+/// Opens a transaction of a new producer with one batch.
+async fn begin(rig: &Rig, transactional_id: &str, texts: &[&str]) -> producer::ProducerSequence {
+    let producer = init(rig, transactional_id).await;
+    rig.produce(in_transaction(&producer, texts)).await;
+    producer
+}
+
+/// Returns when the marker is in the log.
+async fn end(rig: &Rig, of: producer::ProducerSequence, result: producer::TransactionResult) {
+    let before = rig.nodes.batches("orders", 0).await.len();
+    let request = producer::EndTransactionRequest {
+        transactional_id: of.transactional_id,
+        producer_id: of.producer_id,
+        producer_epoch: of.producer_epoch,
+        result: result.into(),
+    };
+    rig.producer().end_transaction(request).await.unwrap();
+    rig.nodes.until_batches("orders", 0, before + 1).await;
 }

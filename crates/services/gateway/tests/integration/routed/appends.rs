@@ -1,6 +1,7 @@
 //! Producing while leaders change, freeze and die: each batch once, in order, and no lie about what became of it.
 
 use std::future::ready;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,63 +14,15 @@ use thalweg_rpc::{Error, REQUEST_BYTES_MAX};
 use thalweg_types::{Acks, ErrorCode, Offset, Outcome, PartitionIndex};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::routed::cluster::{Cluster, PATIENCE, idempotent, numbered};
+use crate::nodes::PATIENCE;
+use crate::routed::cluster::{Cluster, idempotent, numbered};
 
-/// Hands over so many batches without waiting for answers, a pause after every few, and returns all verdicts in order.
-async fn produce_all(
-    cluster: &Cluster,
-    count: i32,
-    call: impl Fn(i32) -> ProduceCall,
-) -> Vec<Result<Produced, Error>> {
+/// Hands over these batches without waiting for answers, with a pause after every few.
+async fn hand_over(cluster: &Cluster, numbers: Range<i32>) -> FuturesOrdered<Verdict<'_>> {
     let mut verdicts = FuturesOrdered::new();
-    for number in 0..count {
-        let mut verdict = Box::pin(cluster.produce(call(number)));
+    for number in numbers {
+        let mut verdict = Box::pin(cluster.produce(numbered("orders", number)));
         // The first poll hands it over.
-        match poll_immediate(&mut verdict).await {
-            Some(verdict) => verdicts.push_back(Box::pin(ready(verdict)) as Verdict),
-            None => verdicts.push_back(verdict),
-        }
-        if number % 8 == 7 {
-            sleep(Duration::from_millis(1)).await;
-        }
-    }
-    verdicts.collect().await
-}
-
-type Verdict<'a> = std::pin::Pin<Box<dyn Future<Output = Result<Produced, Error>> + Send + 'a>>;
-
-fn each_once(count: i32) -> Vec<i32> {
-    (0..count).collect()
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_of_leader_in_the_middle_of_a_stream_costs_neither_a_batch_nor_the_order() {
-    let cluster = Cluster::start(2, "orders").await;
-    let (one, two) = (cluster.script(1), cluster.script(2));
-    let cluster = Arc::new(tokio::sync::Mutex::new(cluster));
-    let routed = Arc::clone(&cluster.lock().await.routed);
-    let changes = tokio::spawn({
-        let cluster = Arc::clone(&cluster);
-        async move {
-            for turn in 0..6 {
-                sleep(Duration::from_millis(15)).await;
-                let (old, new, leader) =
-                    if turn % 2 == 0 { (&one, &two, 2) } else { (&two, &one, 1) };
-                old.resign("orders", 0);
-                sleep(Duration::from_millis(5)).await;
-                cluster.lock().await.announce("orders", 0, Some(leader));
-                // The new leader takes over a little later than the metadata say.
-                sleep(Duration::from_millis(5)).await;
-                new.lead("orders", 0, 9);
-            }
-        }
-    });
-    let mut verdicts = FuturesOrdered::new();
-    for number in 0..400 {
-        let routed = Arc::clone(&routed);
-        let mut verdict = Box::pin(async move {
-            timeout(PATIENCE, routed.produce(numbered("orders", number))).await.expect("in time")
-        });
         match poll_immediate(&mut verdict).await {
             Some(verdict) => verdicts.push_back(Box::pin(ready(verdict)) as Verdict),
             None => verdicts.push_back(verdict),
@@ -78,47 +31,87 @@ async fn a_change_of_leader_in_the_middle_of_a_stream_costs_neither_a_batch_nor_
             sleep(Duration::from_millis(3)).await;
         }
     }
-    let offsets: Vec<i64> = verdicts.map(|verdict| verdict.unwrap().base_offset.0).collect().await;
-    changes.await.unwrap();
-    assert_eq!(offsets, (0..400).collect::<Vec<i64>>());
-    assert_eq!(cluster.lock().await.numbers("orders", 0), each_once(400));
+    verdicts
+}
+
+async fn offsets(verdicts: FuturesOrdered<Verdict<'_>>) -> Vec<i64> {
+    verdicts.map(|verdict| verdict.unwrap().base_offset.0).collect().await
+}
+
+/// Produces the numbers from 0 to `count`, and expects each at its own offset.
+async fn produce_all(cluster: &Cluster, count: i32) {
+    assert_eq!(
+        offsets(hand_over(cluster, 0..count).await).await,
+        Vec::from_iter(0..i64::from(count))
+    );
+    assert_eq!(cluster.numbers("orders", 0).await, each_once(count));
+}
+
+/// Two brokers; a former leader has all the time it needs to answer.
+async fn patient() -> Cluster {
+    Cluster::with(2, &["orders"], RoutedOptions { drain_time_max: PATIENCE, ..Default::default() })
+        .await
+}
+
+type Verdict<'a> = std::pin::Pin<Box<dyn Future<Output = Result<Produced, Error>> + 'a>>;
+
+fn each_once(count: i32) -> Vec<i32> {
+    (0..count).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_of_leader_in_the_middle_of_a_stream_costs_neither_a_batch_nor_the_order() {
+    let cluster = patient().await;
+    let mut given = Vec::new();
+    for (first, old, new) in [(0, 1, 2), (100, 2, 1), (200, 1, 2), (300, 2, 1)] {
+        let sent = cluster.tap(old).requests::<()>("Append").len();
+        let before = hand_over(&cluster, first..first + 20).await;
+        cluster.tap(old).until_requests("Append", sent + 20).await;
+        cluster.announce("orders", Some(new));
+        // The new leader takes over later than the metadata say, and refuses until then.
+        let (after, ()) = tokio::join!(hand_over(&cluster, first + 20..first + 100), async {
+            given.extend(offsets(before).await);
+            cluster.elect("orders", new).await;
+        });
+        given.extend(offsets(after).await);
+    }
+    assert_eq!(given, Vec::from_iter(0..400));
+    assert_eq!(cluster.numbers("orders", 0).await, each_once(400));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_hesitates_does_not_turn_the_order_round() {
-    let cluster = Cluster::start(1, "orders").await;
-    let script = cluster.script(1);
-    let flapping = tokio::spawn(async move {
-        for _ in 0..100 {
-            script.resign("orders", 0);
-            tokio::task::yield_now().await;
-            script.lead("orders", 0, 1);
-            sleep(Duration::from_millis(1)).await;
-        }
-    });
-    let verdicts = produce_all(&cluster, 300, |number| numbered("orders", number)).await;
-    flapping.await.unwrap();
-    assert!(verdicts.iter().all(Result::is_ok), "{verdicts:?}");
-    assert_eq!(cluster.numbers("orders", 0), each_once(300));
+    let cluster = patient().await;
+    let sent_to_2 = || cluster.tap(2).requests::<()>("Append").len();
+    let mut handed_over = Vec::new();
+    // Broker 2 does not lead, so the gateway is refused and accepted in turns.
+    for first in (0..300).step_by(30) {
+        let refused = sent_to_2();
+        cluster.announce("orders", Some(2));
+        handed_over.push(hand_over(&cluster, first..first + 15).await);
+        cluster.tap(2).until_requests("Append", refused + 1).await;
+        cluster.announce("orders", Some(1));
+        handed_over.push(hand_over(&cluster, first + 15..first + 30).await);
+    }
+    let mut given = Vec::new();
+    for verdicts in handed_over {
+        given.extend(offsets(verdicts).await);
+    }
+    assert!(sent_to_2() >= 10, "there was a refusal in each turn");
+    assert_eq!(given, Vec::from_iter(0..300));
+    assert_eq!(cluster.numbers("orders", 0).await, each_once(300));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broker_that_is_killed_leaves_unknown_outcomes_but_never_a_wrong_one() {
-    let mut cluster = Cluster::start(1, "orders").await;
-    let first = produce_all(&cluster, 20, |number| numbered("orders", number)).await;
-    assert!(first.iter().all(Result::is_ok), "{first:?}");
+    let cluster = Cluster::start(1).await;
+    produce_all(&cluster, 20).await;
 
-    cluster.script(1).answer(false);
+    cluster.tap(1).answer(false);
     let routed = Arc::clone(&cluster.routed);
     let under_way = tokio::spawn(async move { routed.produce(numbered("orders", 20)).await });
-    timeout(PATIENCE, async {
-        while cluster.numbers("orders", 0).len() < 21 {
-            sleep(Duration::from_millis(2)).await;
-        }
-    })
-    .await
-    .unwrap();
-    let dead = cluster.kill(1);
+    cluster.real.nodes.until_batches("orders", 0, 21).await;
+    cluster.kill(1);
     let error = timeout(PATIENCE, under_way).await.unwrap().unwrap().unwrap_err();
     assert_eq!((error.code, error.outcome), (ErrorCode::NetworkException, Outcome::Unknown));
 
@@ -127,54 +120,56 @@ async fn a_broker_that_is_killed_leaves_unknown_outcomes_but_never_a_wrong_one()
     let error = cluster.produce(call).await.unwrap_err();
     assert_eq!(error.outcome, Outcome::NotApplied, "{error}");
 
-    cluster.script_of(&dead).answer(true);
-    cluster.revive(dead);
+    cluster.tap(1).answer(true);
+    cluster.revive(1);
     cluster.produce(numbered("orders", 22)).await.unwrap();
     let numbers: Vec<i32> = each_once(21).into_iter().chain([22]).collect();
-    assert_eq!(cluster.numbers("orders", 0), numbers);
+    assert_eq!(cluster.numbers("orders", 0).await, numbers);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_an_idempotent_producer_sent_to_a_killed_broker_is_sent_again() {
-    let mut cluster = Cluster::start(2, "orders").await;
-    cluster.script(1).answer(false);
+    let cluster = Cluster::start(2).await;
+    cluster.tap(1).answer(false);
     let routed = Arc::clone(&cluster.routed);
     let under_way = tokio::spawn(async move {
         let calls = (0..50).map(|number| routed.produce(idempotent("orders", number)));
         futures_util::future::join_all(calls).await
     });
-    timeout(PATIENCE, async {
-        while cluster.numbers("orders", 0).is_empty() {
-            sleep(Duration::from_millis(2)).await;
-        }
-    })
-    .await
-    .unwrap();
-    let _dead = cluster.kill(1);
+    cluster.real.nodes.until_batches("orders", 0, 50).await;
+    cluster.kill(1);
     sleep(Duration::from_millis(50)).await;
-    cluster.script(2).lead("orders", 0, 2);
-    cluster.announce("orders", 0, Some(2));
+    cluster.elect("orders", 2).await;
+    cluster.announce("orders", Some(2));
     let verdicts = timeout(PATIENCE, under_way).await.unwrap().unwrap();
-    let offsets: Vec<i64> =
-        verdicts.into_iter().map(|verdict| verdict.unwrap().base_offset.0).collect();
-    assert_eq!(offsets, (0..50).collect::<Vec<i64>>());
-    assert_eq!(cluster.numbers("orders", 0), each_once(50));
+    // R16: a broker recognises the last five. Of the others the gateway must not say that they are missing.
+    let (forgotten, remembered) = verdicts.split_at(45);
+    for verdict in forgotten {
+        let error = verdict.as_ref().unwrap_err();
+        assert_eq!(
+            (error.code, error.outcome),
+            (ErrorCode::OutOfOrderSequenceNumber, Outcome::Unknown)
+        );
+    }
+    let offsets = remembered.iter().map(|verdict| verdict.as_ref().unwrap().base_offset.0);
+    assert_eq!(Vec::from_iter(offsets), Vec::from_iter(45..50));
+    assert_eq!(cluster.numbers("orders", 0).await, each_once(50));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_frozen_broker_holds_up_its_own_partitions_only_and_not_after_a_new_leader_is_known() {
     let options =
         RoutedOptions { drain_time_max: Duration::from_millis(100), ..RoutedOptions::default() };
-    let mut cluster = Cluster::with_options(2, "orders", options).await;
+    let cluster = Cluster::with(2, &["orders"], options).await;
     cluster.produce(numbered("orders", 0)).await.unwrap();
-    cluster.script(1).freeze(true);
+    cluster.tap(1).freeze(true);
     let routed = Arc::clone(&cluster.routed);
     let produce = move |call: ProduceCall| {
         let routed = Arc::clone(&routed);
         tokio::spawn(async move { routed.produce(call).await })
     };
     let plain = produce(numbered("orders", 1));
-    sleep(Duration::from_millis(100)).await;
+    cluster.tap(1).until_requests("Append", 2).await;
     let repeatable = produce(idempotent("orders", 2));
     sleep(Duration::from_millis(100)).await;
     assert!(!plain.is_finished() && !repeatable.is_finished());
@@ -182,33 +177,28 @@ async fn a_frozen_broker_holds_up_its_own_partitions_only_and_not_after_a_new_le
     let beside = ProduceCall { partition: PartitionIndex(1), ..numbered("orders", 9) };
     cluster.produce(beside).await.unwrap();
 
-    cluster.script(2).lead("orders", 0, 2);
-    cluster.announce("orders", 0, Some(2));
+    cluster.elect("orders", 2).await;
+    cluster.announce("orders", Some(2));
     let error = timeout(PATIENCE, plain).await.unwrap().unwrap().unwrap_err();
     assert_eq!((error.code, error.outcome), (ErrorCode::RequestTimedOut, Outcome::Unknown));
     timeout(PATIENCE, repeatable).await.unwrap().unwrap().unwrap();
     cluster.produce(numbered("orders", 3)).await.unwrap();
-    assert_eq!(cluster.numbers("orders", 0), [0, 2, 3]);
+    assert_eq!(cluster.numbers("orders", 0).await, [0, 2, 3]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_hint_is_followed_before_the_metadata_say_the_same() {
-    let cluster = Cluster::start(2, "orders").await;
-    cluster.script(1).resign("orders", 0);
-    cluster.script(1).point_to(2, 5);
-    cluster.script(2).lead("orders", 0, 5);
-    let verdicts = produce_all(&cluster, 20, |number| numbered("orders", number)).await;
-    assert!(verdicts.iter().all(Result::is_ok), "{verdicts:?}");
-    assert_eq!(cluster.numbers("orders", 0), each_once(20));
+    let cluster = Cluster::start(2).await;
+    cluster.elect("orders", 2).await;
+    produce_all(&cluster, 20).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_not_sent_is_surely_not_applied_and_what_was_sent_is_unknown() {
-    let mut cluster = Cluster::start(1, "orders").await;
-    cluster.announce("orders", 0, None);
-    let short =
-        |number| ProduceCall { timeout: Duration::from_millis(100), ..numbered("orders", number) };
-    let error = cluster.produce(short(0)).await.unwrap_err();
+    let cluster = Cluster::start(1).await;
+    cluster.announce("orders", None);
+    let within = |timeout, number| ProduceCall { timeout, ..numbered("orders", number) };
+    let error = cluster.produce(within(Duration::from_millis(100), 0)).await.unwrap_err();
     assert_eq!((error.code, error.outcome), (ErrorCode::LeaderNotAvailable, Outcome::NotApplied));
 
     let nowhere = ProduceCall { partition: PartitionIndex(9), ..numbered("orders", 0) };
@@ -218,23 +208,25 @@ async fn what_was_not_sent_is_surely_not_applied_and_what_was_sent_is_unknown() 
         (ErrorCode::UnknownTopicOrPartition, Outcome::NotApplied)
     );
 
-    cluster.announce("orders", 0, Some(1));
-    cluster.script(1).answer(false);
-    let error = cluster.produce(short(1)).await.unwrap_err();
+    cluster.announce("orders", Some(1));
+    // Opens the link, so that the next batch is sent at once.
+    cluster.produce(numbered("orders", 1)).await.unwrap();
+    cluster.tap(1).answer(false);
+    let error = cluster.produce(within(Duration::from_secs(3), 2)).await.unwrap_err();
     assert_eq!((error.code, error.outcome), (ErrorCode::RequestTimedOut, Outcome::Unknown));
-    cluster.script(1).answer(true);
-    cluster.produce(numbered("orders", 2)).await.unwrap();
-    assert_eq!(cluster.numbers("orders", 0), [1, 2]);
+    cluster.tap(1).answer(true);
+    cluster.produce(numbered("orders", 3)).await.unwrap();
+    assert_eq!(cluster.numbers("orders", 0).await, [1, 2, 3]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_waits_for_a_topic_that_is_deleted_is_told() {
-    let mut cluster = Cluster::start(1, "orders").await;
-    cluster.announce("orders", 0, None);
+    let cluster = Cluster::start(1).await;
+    cluster.announce("orders", None);
     let routed = Arc::clone(&cluster.routed);
     let waiting = tokio::spawn(async move { routed.produce(numbered("orders", 0)).await });
     sleep(Duration::from_millis(50)).await;
-    cluster.delete("orders");
+    cluster.announce_deletion("orders");
     let error = timeout(PATIENCE, waiting).await.unwrap().unwrap().unwrap_err();
     assert_eq!(
         (error.code, error.outcome),
@@ -244,8 +236,8 @@ async fn who_waits_for_a_topic_that_is_deleted_is_told() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_producer_that_gives_up_leaves_no_gap_and_takes_nothing_with_it() {
-    let mut cluster = Cluster::start(1, "orders").await;
-    cluster.announce("orders", 0, None);
+    let cluster = Cluster::start(1).await;
+    cluster.announce("orders", None);
     let began = Instant::now();
     let mut given_up = Box::pin(cluster.routed.produce(numbered("orders", 0)));
     assert!(poll_immediate(&mut given_up).await.is_none());
@@ -253,17 +245,17 @@ async fn a_producer_that_gives_up_leaves_no_gap_and_takes_nothing_with_it() {
     let routed = Arc::clone(&cluster.routed);
     let kept = tokio::spawn(async move { routed.produce(numbered("orders", 1)).await });
     sleep(Duration::from_millis(20)).await;
-    cluster.announce("orders", 0, Some(1));
+    cluster.announce("orders", Some(1));
     timeout(PATIENCE, kept).await.unwrap().unwrap().unwrap();
-    assert_eq!(cluster.numbers("orders", 0), [1]);
+    assert_eq!(cluster.numbers("orders", 0).await, [1]);
     assert!(began.elapsed() < PATIENCE);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_silent_broker_cannot_take_all_memory_for_batches() {
     let options = RoutedOptions { append_bytes_max: 2_000, ..RoutedOptions::default() };
-    let cluster = Cluster::with_options(2, "orders", options).await;
-    cluster.script(1).freeze(true);
+    let cluster = Cluster::with(2, &["orders"], options).await;
+    cluster.tap(1).freeze(true);
     let mut waiting = Vec::new();
     let error = loop {
         let mut verdict = Box::pin(cluster.routed.produce(numbered("orders", 0)));
@@ -284,31 +276,32 @@ async fn a_silent_broker_cannot_take_all_memory_for_batches() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_acks_a_refusal_is_still_acted_upon() {
-    let mut cluster = Cluster::start(2, "orders").await;
-    cluster.script(1).resign("orders", 0);
+    let cluster = Cluster::start(2).await;
+    // Broker 2 does not lead, and refuses.
+    cluster.announce("orders", Some(2));
     let routed = Arc::clone(&cluster.routed);
     let under_way = tokio::spawn(async move {
         routed.produce(ProduceCall { acks: Acks::None, ..numbered("orders", 0) }).await
     });
-    sleep(Duration::from_millis(30)).await;
-    cluster.script(2).lead("orders", 0, 2);
-    cluster.announce("orders", 0, Some(2));
+    cluster.tap(2).until_requests("Append", 1).await;
+    cluster.announce("orders", Some(1));
     let produced = timeout(PATIENCE, under_way).await.unwrap().unwrap().unwrap();
     assert_eq!(produced.log_append_time, None);
     assert!(produced.base_offset >= Offset::NONE);
-    assert_eq!(cluster.numbers("orders", 0), [0]);
+    cluster.real.nodes.until_batches("orders", 0, 1).await;
+    assert_eq!(cluster.numbers("orders", 0).await, [0]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_batch_that_no_broker_reads_is_refused_and_others_under_way_are_not_lost_by_it() {
-    let cluster = Cluster::start(1, "orders").await;
-    cluster.script(1).answer(false);
+    let cluster = Cluster::start(1).await;
+    cluster.tap(1).answer(false);
     let mut under_way = Box::pin(cluster.produce(numbered("orders", 0)));
     assert!(poll_immediate(&mut under_way).await.is_none());
     let batch = BytesMut::zeroed(REQUEST_BYTES_MAX);
     let error = cluster.produce(ProduceCall { batch, ..numbered("orders", 1) }).await.unwrap_err();
     assert_eq!((error.code, error.outcome), (ErrorCode::MessageTooLarge, Outcome::NotApplied));
-    cluster.script(1).answer(true);
+    cluster.tap(1).answer(true);
     under_way.await.unwrap();
-    assert_eq!(cluster.numbers("orders", 0), [0]);
+    assert_eq!(cluster.numbers("orders", 0).await, [0]);
 }

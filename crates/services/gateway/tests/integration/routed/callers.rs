@@ -4,24 +4,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use thalweg_access::Authorizer;
 use thalweg_controller_client::ControllerClient;
-use thalweg_env::SystemClock;
-use thalweg_gateway::{Gateway, GatewayOptions, Parts};
+use thalweg_gateway::GatewayOptions;
 use thalweg_kafka::messages::{HeartbeatRequest, MetadataRequest};
 use thalweg_kafka::{Reply, Response};
+use thalweg_metadata_core::NodeRole;
 use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::consumer::v1 as consumer;
 use thalweg_proto::internal::coordinator::v1::CallRequest;
 use thalweg_routes::{NoCoordinators, RoutedCoordinators, wire};
-use thalweg_rpc::{Error, Routes, Server, ServerHandle, ServerOptions, channel};
+use thalweg_rpc::{Error, Routes, Server, ServerHandle, ServerOptions};
 use thalweg_types::{Caller, Identity};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::StreamExt as _;
-use tonic::transport::Channel;
 
-use crate::routed::cluster::{Cluster, PATIENCE};
+use crate::edge::rig::gateway;
+use crate::nodes::PATIENCE;
+use crate::routed::cluster::Cluster;
 use crate::routed::kafka::{ask_as, backend_with};
 use crate::routed::kafka_calls::KafkaCalls;
 
@@ -38,25 +38,22 @@ impl KafkaCalls for Recorder {
 struct Rig {
     cluster: Cluster,
     coordinators: Arc<RoutedCoordinators>,
-    /// Never called.
-    controller: Channel,
     callers: mpsc::UnboundedReceiver<Arc<Caller>>,
     _server: ServerHandle,
 }
 
 impl Rig {
     async fn start() -> Self {
-        let cluster = Cluster::start(1, "orders").await;
+        let cluster = Cluster::start(1).await;
         let (recorder, callers) = mpsc::unbounded_channel();
         let routes = Routes::new().with(KafkaCalls::into_service(Recorder(recorder)));
         let address = "127.0.0.1:0".parse().unwrap();
         let server = Server::new(ServerOptions::default()).serve(address, routes).unwrap();
         let address = server.local_addr().unwrap();
         cluster.coordinate(7, address.port());
-        let controller = channel(&address.to_string()).unwrap();
-        let client = ControllerClient::new(controller.clone());
-        let coordinators = Arc::new(RoutedCoordinators::new(cluster.feed(), client));
-        Self { cluster, coordinators, controller, callers, _server: server }
+        let client = ControllerClient::new(cluster.real.nodes.controller.clone());
+        let coordinators = Arc::new(RoutedCoordinators::new(cluster.feed.clone(), client));
+        Self { cluster, coordinators, callers, _server: server }
     }
 
     async fn next_caller(&mut self) -> Arc<Caller> {
@@ -78,20 +75,10 @@ async fn a_kafka_caller_reaches_the_coordinator() {
 #[tokio::test]
 async fn a_grpc_caller_reaches_the_coordinator() {
     let mut rig = Rig::start().await;
-    let parts = Parts {
-        session: None,
-        audit: thalweg_audit::Recorder::new(Arc::new(thalweg_env::SystemClock::new())),
-        broker: Arc::clone(&rig.cluster.routed) as _,
-        coordinators: Arc::clone(&rig.coordinators) as _,
-        feed: rig.cluster.feed(),
-        authorizer: Authorizer::new(rig.cluster.feed(), Arc::new(SystemClock::new())),
-        controller: rig.controller.clone().into(),
-        clock: Arc::new(SystemClock::new()),
-        metrics: Arc::default(),
-    };
+    let Cluster { real, feed, routed, .. } = &rig.cluster;
     let options = GatewayOptions { lag_interval: Duration::ZERO, ..Default::default() };
-    let gateway = Gateway::serve("127.0.0.1:0".parse().unwrap(), options, parts).await.unwrap();
-    let channel = channel(&gateway.local_addr().to_string()).unwrap();
+    let (_gateway, channel, _) =
+        gateway(&real.nodes, feed.clone(), routed.clone(), rig.coordinators.clone(), options).await;
 
     let request = admin::DeleteGroupsRequest { group_ids: vec!["g".into()] };
     admin::admin_client::AdminClient::new(channel.clone()).delete_groups(request).await.unwrap();
@@ -117,13 +104,16 @@ async fn a_grpc_caller_reaches_the_coordinator() {
 
 #[tokio::test]
 async fn metadata_shows_the_nodes_of_the_listener_that_was_asked() {
-    let cluster = Cluster::start(1, "orders").await;
-    cluster.add_gateway(50);
+    let cluster = Cluster::start(1).await;
+    cluster.register(50, 1, NodeRole::Gateway);
     let backend = backend_with(&cluster, Arc::new(NoCoordinators));
     for (listener, is_shown) in [("kafka", false), ("internal", true)] {
         let caller = Caller::anonymous(listener, None);
         let reply = ask_as(caller, &backend, 12, MetadataRequest::default()).await;
         let Reply::Response(Response::Metadata(answer)) = reply else { panic!("{reply:?}") };
-        assert_eq!(answer.brokers.iter().any(|node| node.node_id == 50), is_shown);
+        assert_eq!(
+            answer.brokers.iter().any(|node| (&*node.host, node.port) == ("127.0.0.1", 1)),
+            is_shown
+        );
     }
 }

@@ -1,171 +1,184 @@
-//! Scripted brokers on loopback, the metadata that names them, and the gateway's way to them.
+//! Real brokers, each behind a [`Tap`], and a gateway's way to them. The gateway's metadata is the test's, and may be late or wrong.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use parking_lot::Mutex;
+use thalweg_controller_client::{ControllerClient, NodeSession, SessionOptions};
+use thalweg_env::SystemClock;
 use thalweg_metadata_core::{
-    Endpoint, Image, LeaderRecovery, NodeRole, Partition, Position, Record, Registration,
-    SupportedFeatures,
+    Endpoint, Image, NodeRole, Partition, Position, Record, Registration, SupportedFeatures,
 };
 use thalweg_metadata_feed::{Feed, Publisher};
-use thalweg_proto::internal::broker::v1::broker_server::BrokerServer;
-use thalweg_record::{BatchBuilder, BatchHeader, DecompressLimits, records};
+use thalweg_proto::admin::v1 as admin;
+use thalweg_record::{BatchBuilder, DecompressLimits, records};
 use thalweg_routes::{BrokerPort as _, ProduceCall, Produced, RoutedBrokers, RoutedOptions};
-use thalweg_rpc::{Error, Routes, Server, ServerHandle, ServerOptions};
+use thalweg_rpc::{Error, ServerHandle};
 use thalweg_types::{
-    Acks, BrokerEpoch, CompressionType, ControllerEpoch, CoordinatorEpoch, DirId, Durability,
-    IncarnationId, LeaderEpoch, LogIndex, NodeId, PartitionEpoch, PartitionIndex, ProducerEpoch,
-    ProducerId, Sequence, Timestamp, TopicId, TopicName, Uuid,
+    Acks, BrokerEpoch, CompressionType, ControllerEpoch, CoordinatorEpoch, DirId, IncarnationId,
+    LeaderEpoch, LogIndex, NodeId, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,
+    TopicId, TopicIdPartition, TopicName, Uuid,
 };
 
-use crate::routed::brokers::{Logs, Script, ScriptedBroker};
-
-/// Far more than anything takes on a machine that does much else.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+use crate::edge::rig::{NOW_MS, Rig};
+use crate::nodes::{PATIENCE, until};
+use crate::tap::Tap;
 
 pub(crate) struct Cluster {
-    pub(crate) logs: Arc<Logs>,
     pub(crate) routed: Arc<RoutedBrokers>,
-    brokers: BTreeMap<i32, Running>,
-    feed: Feed,
+    /// The metadata that `routed` goes by.
+    pub(crate) feed: Feed,
     publisher: Publisher,
-    epoch: i32,
-}
-
-struct Running {
-    broker: ScriptedBroker,
-    server: ServerHandle,
+    taps: Vec<Tap>,
+    listeners: Mutex<BTreeMap<i32, ServerHandle>>,
+    /// The nodes, and a gateway with the true metadata.
+    pub(crate) real: Rig,
 }
 
 impl Cluster {
-    /// Brokers 1, 2, ... and a topic whose partition 0 is led by broker 1, partition 1 by broker 2, and so on.
-    pub(crate) async fn start(brokers: i32, topic: &str) -> Self {
-        Self::with_options(brokers, topic, RoutedOptions::default()).await
+    /// Brokers 1, 2, ... and a topic `orders` on all of them, whose partition 0 is led by broker 1, partition 1 by broker 2, and so on.
+    pub(crate) async fn start(brokers: i32) -> Self {
+        Self::with(brokers, &["orders"], RoutedOptions::default()).await
     }
 
-    pub(crate) async fn with_options(brokers: i32, topic: &str, options: RoutedOptions) -> Self {
-        let (feed, publisher) = Feed::manual(Image::default());
-        let logs = Arc::new(Logs::default());
+    pub(crate) async fn with(brokers: i32, topics: &[&str], options: RoutedOptions) -> Self {
+        let real = Rig::with_brokers(brokers.try_into().unwrap()).await;
+        for topic in topics {
+            real.create_on(topic, (1..=brokers).map(|leader| led_by(leader, brokers))).await;
+        }
+        let (feed, publisher) = Feed::manual(Image::clone(&real.nodes.feed.image()));
         let routed = Arc::new(RoutedBrokers::new(feed.clone(), options));
-        let mut cluster =
-            Self { logs, routed, brokers: BTreeMap::new(), feed, publisher, epoch: 1 };
-        for id in 1..=brokers {
-            let broker = ScriptedBroker::new(NodeId(id), Arc::clone(&cluster.logs));
-            cluster.serve(id, broker);
-        }
-        let topic_id = id_of(topic);
-        let name = TopicName::new(topic).unwrap();
-        let mut facts = vec![Record::TopicCreated { topic_id, name }];
-        for id in 1..=brokers {
-            cluster.script(id).lead(topic, id - 1, 1);
-            facts.push(Record::PartitionRegistered {
-                topic_id,
-                partition: PartitionIndex(id - 1),
-                state: led_by(Some(id), 1, brokers),
-            });
-        }
-        cluster.publish(facts);
+        let taps = real.nodes.brokers.iter().copied().map(Tap::new).collect();
+        let cluster = Self { routed, feed, publisher, taps, listeners: Mutex::default(), real };
+        (1..=brokers).for_each(|id| cluster.revive(id));
         cluster
     }
 
-    /// The metadata, as a gateway follows it.
-    pub(crate) fn feed(&self) -> Feed {
-        self.feed.clone()
+    pub(crate) fn tap(&self, id: i32) -> &Tap {
+        &self.taps[usize::try_from(id - 1).unwrap()]
     }
 
-    pub(crate) fn script(&self, id: i32) -> Arc<Script> {
-        Arc::clone(&self.brokers[&id].broker.script)
+    /// Cuts the gateway's connections to a broker and takes its port away.
+    pub(crate) fn kill(&self, id: i32) {
+        self.listeners.lock().remove(&id);
     }
 
-    pub(crate) fn script_of(&self, dead: &Dead) -> Arc<Script> {
-        Arc::clone(&dead.broker.script)
+    /// The broker is back at another port, and the metadata says so.
+    pub(crate) fn revive(&self, id: i32) {
+        self.serve(id, self.tap(id));
     }
 
-    /// Lets the metadata say who leads; the brokers are not told.
-    pub(crate) fn announce(&mut self, topic: &str, partition: i32, leader: Option<i32>) -> i32 {
-        self.epoch += 1;
-        let state = led_by(leader, self.epoch, i32::try_from(self.brokers.len()).unwrap());
-        let topic_id = id_of(topic);
-        let partition = PartitionIndex(partition);
+    /// The gateway finds `tap` when it looks for broker `id`.
+    pub(crate) fn serve(&self, id: i32, tap: &Tap) {
+        let listener = tap.serve();
+        self.register(id, listener.local_addr().unwrap().port(), NodeRole::Broker);
+        self.listeners.lock().insert(id, listener);
+    }
+
+    /// Makes a broker the leader of partition 0; the gateway is not told.
+    pub(crate) async fn elect(&self, topic: &str, leader: i32) {
+        self.real.elect(topic, 0, led_by(leader, self.taps.len().try_into().unwrap())).await;
+    }
+
+    /// Lets the gateway's metadata say who leads partition 0, in an epoch that outranks every hint. The brokers are not told.
+    pub(crate) fn announce(&self, topic: &str, leader: Option<i32>) {
+        let old = self.feed.image().partition(topic, PartitionIndex(0)).unwrap().clone();
+        let leader_epoch = LeaderEpoch(old.leader_epoch.0 + 100);
+        self.announce_state(topic, Partition { leader: leader.map(NodeId), leader_epoch, ..old });
+    }
+
+    /// Of partition 0.
+    pub(crate) fn announce_state(&self, topic: &str, state: Partition) {
+        let (topic_id, partition) = (self.id_of(topic), PartitionIndex(0));
         self.publish(vec![Record::PartitionChanged { topic_id, partition, state }]);
-        self.epoch
     }
 
-    pub(crate) fn delete(&self, topic: &str) {
-        self.publish(vec![Record::TopicDeleted { topic_id: id_of(topic) }]);
+    /// Of partition 0.
+    pub(crate) fn true_state(&self, topic: &str) -> Partition {
+        self.real.nodes.state(topic, 0)
     }
 
-    /// Another topic of that name takes its place, with one partition that broker 1 leads.
-    pub(crate) fn recreate(&self, topic: &str, topic_id: TopicId) {
-        self.delete(topic);
-        self.create(topic, topic_id);
+    /// In the gateway's metadata.
+    pub(crate) fn id_of(&self, topic: &str) -> TopicId {
+        self.feed.image().topic(topic).unwrap().id
     }
 
-    fn create(&self, topic: &str, topic_id: TopicId) {
-        let name = TopicName::new(topic).unwrap();
-        let state = led_by(Some(1), 1, i32::try_from(self.brokers.len()).unwrap());
+    /// Deletes a topic; the gateway is not told.
+    pub(crate) async fn delete(&self, topic: &str) {
+        let request =
+            admin::DeleteTopicsRequest { names: vec![topic.to_owned()], topic_ids: vec![] };
+        self.real.admin().delete_topics(request).await.unwrap();
+        self.real.nodes.served().await;
+    }
+
+    pub(crate) fn announce_deletion(&self, topic: &str) {
+        self.publish(vec![Record::TopicDeleted { topic_id: self.id_of(topic) }]);
+    }
+
+    /// Lets the gateway's metadata have a topic of one partition, placed as that of `orders` is.
+    pub(crate) fn announce_topic(&self, topic: &str, topic_id: TopicId) {
+        let (name, state) = (TopicName::new(topic).unwrap(), self.true_state("orders"));
         self.publish(vec![
             Record::TopicCreated { topic_id, name },
             Record::PartitionRegistered { topic_id, partition: PartitionIndex(0), state },
         ]);
     }
 
+    /// Registers a coordinator at this port with the real controller, and waits until the brokers know that it has partition 0 of `topic`.
+    pub(crate) async fn seat_coordinator(&self, topic: &str, port: u16) -> NodeSession {
+        let (listener, host) = (Endpoint::INTERNAL.to_owned(), "127.0.0.1".to_owned());
+        let options = SessionOptions {
+            role: NodeRole::Coordinator,
+            identity: DirId(Uuid::from_bytes([1; 16])),
+            incarnation: IncarnationId(Uuid::from_bytes([2; 16])),
+            endpoints: vec![Endpoint { listener, host, port }],
+            rack: None,
+            heartbeat_interval: Duration::from_millis(100),
+            session_timeout: PATIENCE,
+            return_timeout: PATIENCE,
+            clock: Arc::new(SystemClock::new()),
+        };
+        let nodes = &self.real.nodes;
+        let controller = ControllerClient::new(nodes.controller.clone());
+        let session = NodeSession::start(controller, nodes.feed.clone(), options);
+        until(async || self.coordinator_epoch(topic) > 0).await;
+        nodes.served().await;
+        session
+    }
+
+    /// The true one of partition 0, or 0 if it has no coordinator.
+    pub(crate) fn coordinator_epoch(&self, topic: &str) -> i32 {
+        let id = TopicIdPartition { topic_id: self.id_of(topic), partition: PartitionIndex(0) };
+        self.real.nodes.feed.image().coordinator_of(id).map_or(0, |assigned| assigned.epoch.0)
+    }
+
     /// Lets the metadata say that all groups are coordinated by a node at this port.
     pub(crate) fn coordinate(&self, id: i32, port: u16) {
-        let (topic, partition) = ("__consumer_offsets", PartitionIndex(0));
-        let (topic_id, node) = (id_of(topic), Some(NodeId(id)));
-        self.create(topic, topic_id);
-        self.publish(vec![
-            registered(id, port, NodeRole::Coordinator),
-            Record::NodeUnfenced { node_id: NodeId(id) },
-            Record::CoordinatorAssigned { topic_id, partition, node, epoch: CoordinatorEpoch(1) },
-        ]);
+        self.register(id, port, NodeRole::Coordinator);
+        self.assign("__consumer_offsets", id);
+        self.publish(vec![transaction_level(0)]);
     }
 
     /// The same for all transactions, at the node that coordinates the groups.
     pub(crate) fn coordinate_transactions(&self, id: i32) {
-        let (topic, partition) = ("__transaction_state", PartitionIndex(0));
-        let (topic_id, node) = (id_of(topic), Some(NodeId(id)));
-        self.create(topic, topic_id);
-        self.publish(vec![
-            Record::FeatureSet { name: "transaction.version".to_owned(), level: 2 },
-            Record::CoordinatorAssigned { topic_id, partition, node, epoch: CoordinatorEpoch(1) },
-        ]);
+        self.assign("__transaction_state", id);
+        self.publish(vec![transaction_level(2)]);
     }
 
-    /// Registers another gateway, which has only an internal listener.
-    pub(crate) fn add_gateway(&self, id: i32) {
+    fn assign(&self, topic: &str, id: i32) {
+        let topic_id = TopicId(Uuid::from_bytes([topic.len().try_into().unwrap(); 16]));
+        let (partition, node, epoch) = (PartitionIndex(0), Some(NodeId(id)), CoordinatorEpoch(1));
+        self.announce_topic(topic, topic_id);
+        self.publish(vec![Record::CoordinatorAssigned { topic_id, partition, node, epoch }]);
+    }
+
+    /// Lets the metadata have a live node with only an internal listener.
+    pub(crate) fn register(&self, id: i32, port: u16, role: NodeRole) {
         self.publish(vec![
-            registered(id, 1, NodeRole::Gateway),
+            registered(id, port, role),
             Record::NodeUnfenced { node_id: NodeId(id) },
         ]);
-    }
-
-    /// Cuts every connection of a broker and takes its port away.
-    pub(crate) fn kill(&mut self, id: i32) -> Dead {
-        let Running { broker, server } = self.brokers.remove(&id).unwrap();
-        drop(server);
-        Dead { id, broker }
-    }
-
-    /// The broker is back at another port, and the metadata says so.
-    pub(crate) fn revive(&mut self, dead: Dead) {
-        self.serve(dead.id, dead.broker);
-    }
-
-    fn serve(&mut self, id: i32, broker: ScriptedBroker) {
-        let routes = Routes::new().with(BrokerServer::new(broker.clone()));
-        let address: SocketAddr = "127.0.0.1:0".parse().unwrap();
-        let server = Server::new(ServerOptions::default()).serve(address, routes).unwrap();
-        let port = server.local_addr().unwrap().port();
-        self.publish(vec![
-            registered(id, port, NodeRole::Broker),
-            Record::NodeUnfenced { node_id: NodeId(id) },
-        ]);
-        self.brokers.insert(id, Running { broker, server });
     }
 
     pub(crate) fn publish(&self, facts: Vec<Record>) {
@@ -179,20 +192,14 @@ impl Cluster {
     }
 
     /// The numbers in a partition's log, in order.
-    pub(crate) fn numbers(&self, topic: &str, partition: i32) -> Vec<i32> {
+    pub(crate) async fn numbers(&self, topic: &str, partition: i32) -> Vec<i32> {
         let number = |batch: &bytes::Bytes| {
             let records = records(batch, &DecompressLimits::default()).unwrap();
             let record = records.iter().next().unwrap().unwrap();
             String::from_utf8(record.value.unwrap().to_vec()).unwrap().parse().unwrap()
         };
-        self.logs.of(topic, partition).iter().map(number).collect()
+        self.real.nodes.batches(topic, partition).await.iter().map(number).collect()
     }
-}
-
-/// A broker that was killed, to be revived.
-pub(crate) struct Dead {
-    id: i32,
-    broker: ScriptedBroker,
 }
 
 /// To partition 0, with a number as its only record.
@@ -210,14 +217,14 @@ pub(crate) fn idempotent(topic: &str, number: i32) -> ProduceCall {
     call(topic, builder, number)
 }
 
-fn call(topic: &str, mut builder: BatchBuilder, number: i32) -> ProduceCall {
-    builder.push(Timestamp(1), None, Some(number.to_string().as_bytes()), &[]).unwrap();
-    let batch: BytesMut = builder.finish().unwrap();
-    assert_eq!(BatchHeader::parse(&batch).unwrap().record_count, 1);
+pub(crate) fn call(topic: &str, mut builder: BatchBuilder, number: i32) -> ProduceCall {
+    builder
+        .push(Timestamp(NOW_MS), Some(b"key"), Some(number.to_string().as_bytes()), &[])
+        .unwrap();
     ProduceCall {
         topic: TopicName::new(topic).unwrap(),
         partition: PartitionIndex(0),
-        batch,
+        batch: builder.finish().unwrap(),
         acks: Acks::All,
         timeout: PATIENCE,
         expected_offset: None,
@@ -246,26 +253,11 @@ fn registered(id: i32, port: u16, role: NodeRole) -> Record {
     })
 }
 
-fn led_by(leader: Option<i32>, epoch: i32, brokers: i32) -> Partition {
-    let replicas: Vec<NodeId> = (1..=brokers).map(NodeId).collect();
-    Partition {
-        isr: replicas.clone(),
-        replicas,
-        adding: Vec::new(),
-        removing: Vec::new(),
-        elr: Vec::new(),
-        leader: leader.map(NodeId),
-        leader_epoch: LeaderEpoch(epoch),
-        partition_epoch: PartitionEpoch(epoch),
-        min_isr: 1,
-        durability: Durability::Fsync,
-        recovery: LeaderRecovery::Recovered,
-        unclean_epoch: None,
-        unproven: Vec::new(),
-    }
+/// All brokers, `leader` first.
+fn led_by(leader: i32, brokers: i32) -> Vec<i32> {
+    (leader..=brokers).chain(1..leader).collect()
 }
 
-/// One topic has one id.
-pub(crate) fn id_of(topic: &str) -> TopicId {
-    TopicId(Uuid::from_bytes([topic.len().try_into().unwrap(); 16]))
+fn transaction_level(level: i16) -> Record {
+    Record::FeatureSet { name: "transaction.version".to_owned(), level }
 }

@@ -14,22 +14,23 @@ use thalweg_kafka::{ApiKey, Reply, Request, Response};
 use thalweg_metadata_core::Record;
 use thalweg_proto::internal::coordinator::v1::CallRequest;
 use thalweg_routes::{ClientRef, CoordinatorKey, CoordinatorPort, RoutedCoordinators};
-use thalweg_rpc::{Error, Routes, Server, ServerOptions, channel};
+use thalweg_rpc::{Error, Routes, Server, ServerOptions};
 use thalweg_types::{Caller, ErrorCode, NodeId, Outcome};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use crate::routed::cluster::{Cluster, PATIENCE};
+use crate::nodes::PATIENCE;
+use crate::routed::cluster::Cluster;
 use crate::routed::kafka::{ask, backend_with};
 use crate::routed::kafka_calls::{KafkaCalls, body};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_coordinator_that_cannot_be_reached_is_not_looked_for_without_end() {
-    let cluster = Cluster::start(1, "orders").await;
+    let cluster = Cluster::start(1).await;
     // Nobody listens there.
     cluster.coordinate(7, 1);
-    let controller = ControllerClient::new(channel("127.0.0.1:1").unwrap());
-    let coordinators = RoutedCoordinators::new(cluster.feed(), controller);
+    let controller = ControllerClient::new(cluster.real.nodes.controller.clone());
+    let coordinators = RoutedCoordinators::new(cluster.feed.clone(), controller);
     let client = ClientRef::new("c", "/127.0.0.1", Caller::local().into());
     let request = HeartbeatRequest { group_id: "g".into(), ..Default::default() };
     let asked =
@@ -61,10 +62,10 @@ async fn a_call_that_a_replaced_coordinator_may_have_stored_gets_no_definite_ref
     let routes = Routes::new().with(Scripted(Arc::clone(&script)).into_service());
     let address = "127.0.0.1:0".parse().unwrap();
     let server = Server::new(ServerOptions::default()).serve(address, routes).unwrap();
-    let cluster = Cluster::start(1, "orders").await;
+    let cluster = Cluster::start(1).await;
     cluster.coordinate(7, server.local_addr().unwrap().port());
-    let controller = ControllerClient::new(channel("127.0.0.1:1").unwrap());
-    let coordinators = Arc::new(RoutedCoordinators::new(cluster.feed(), controller));
+    let controller = ControllerClient::new(cluster.real.nodes.controller.clone());
+    let coordinators = Arc::new(RoutedCoordinators::new(cluster.feed.clone(), controller));
     let backend = backend_with(&cluster, coordinators);
     let code = async |request: Request, codes: &[ErrorCode]| {
         *script.lock().unwrap() = codes.iter().rev().copied().collect();
@@ -92,11 +93,11 @@ async fn a_call_that_a_replaced_coordinator_may_have_stored_gets_no_definite_ref
 async fn a_call_to_a_coordinator_that_stands_still_ends_when_that_is_replaced() {
     // It accepts connections and says nothing.
     let still = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let cluster = Cluster::start(1, "orders").await;
+    let cluster = Cluster::start(1).await;
     cluster.coordinate(7, still.local_addr().unwrap().port());
     cluster.coordinate_transactions(7);
-    let controller = ControllerClient::new(channel("127.0.0.1:1").unwrap());
-    let coordinators = RoutedCoordinators::new(cluster.feed(), controller);
+    let controller = ControllerClient::new(cluster.real.nodes.controller.clone());
+    let coordinators = RoutedCoordinators::new(cluster.feed.clone(), controller);
     let (key, end) = (CoordinatorKey::Transaction("t"), EndTxnRequest::default().into());
     let replacing = async {
         let connection = still.accept().await.unwrap();
@@ -147,7 +148,7 @@ impl CoordinatorPort for Hesitant {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_commit_is_not_overtaken_by_the_next_one_of_the_same_consumer() {
-    let cluster = Cluster::start(1, "orders").await;
+    let cluster = Cluster::start(1).await;
     let coordinator =
         Arc::new(Hesitant { committed: Mutex::default(), answers: Semaphore::new(0) });
     let backend = backend_with(&cluster, Arc::<Hesitant>::clone(&coordinator));

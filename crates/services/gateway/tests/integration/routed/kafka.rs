@@ -1,7 +1,7 @@
-//! The Kafka calls through a gateway, to scripted brokers: split, put together, and told as Kafka tells it.
+//! The Kafka calls through a gateway, to several brokers: split, put together, and told as Kafka tells it.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use futures_util::future::poll_immediate;
@@ -14,16 +14,18 @@ use thalweg_kafka::messages::{
     delete_records, describe_log_dirs, fetch, list_offsets, offset_for_leader_epoch, produce,
 };
 use thalweg_kafka::{ApiKey, Backend as _, Reply, Request, RequestContext, Response};
+use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_routes::{CoordinatorPort, NoCoordinators, RoutedOptions};
-use thalweg_rpc::channel;
-use thalweg_types::{BrokerEpoch, Caller, ClusterId, ErrorCode, NodeId, Outcome, TopicId, Uuid};
+use thalweg_types::{BrokerEpoch, Caller, ClusterId, ErrorCode, NodeId, Outcome, TopicId};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::routed::brokers::TOO_SHORT_MS;
-use crate::routed::cluster::{Cluster, PATIENCE, id_of, numbered};
+use crate::nodes::PATIENCE;
+use crate::routed::cluster::{Cluster, numbered};
 
 const ME: i32 = 40;
+/// Clients know a gateway by an id that is made from its address, here `gateway:9092`.
+const SHOWN_AS: i32 = 1_405_724;
 const PRODUCE: i16 = 9;
 const FETCH: i16 = 11;
 /// Of Produce and Fetch, with topics named by id.
@@ -46,9 +48,8 @@ pub(crate) fn backend_with(
     let parts = KafkaParts {
         brokers: Arc::clone(&cluster.routed),
         coordinators,
-        feed: cluster.feed(),
-        // Nothing here asks it anything.
-        controller: ControllerClient::new(channel("127.0.0.1:1").unwrap()),
+        feed: cluster.feed.clone(),
+        controller: ControllerClient::new(cluster.real.nodes.controller.clone()),
         standing: watch::channel(Standing::Held(registered)).1,
         advertised: Advertised {
             endpoints: vec![thalweg_metadata_core::Endpoint {
@@ -140,7 +141,8 @@ pub(crate) fn fetch_request(session: (i32, i32), offsets: &[(i32, i64)]) -> Fetc
         ..Default::default()
     };
     FetchRequest {
-        max_wait_ms: 50,
+        // After a wait the brokers have only 250 ms to answer, which is too little on a busy machine.
+        max_wait_ms: 0,
         min_bytes: 1,
         session_id: session.0,
         session_epoch: session.1,
@@ -165,7 +167,7 @@ fn told(answer: &FetchResponse) -> Vec<(i32, i16, usize)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_for_several_leaders_is_split_and_answered_as_one() {
-    let cluster = Cluster::start(3, "orders").await;
+    let cluster = Cluster::start(3).await;
     let backend = backend(&cluster);
     let batches = (0..3).rev().map(|index| (index, numbered("orders", index).batch));
     assert_eq!(produced(&backend, produce_request(-1, batches)).await, [(0, 0), (0, 0), (0, 0)]);
@@ -174,20 +176,21 @@ async fn a_request_for_several_leaders_is_split_and_answered_as_one() {
     assert_eq!(produced(&backend, unknown).await, [(refused, -1)]);
 
     let answer = fetched(&backend, fetch_request((0, -1), &[(2, 0), (0, 0), (1, 1), (9, 0)])).await;
-    let size = cluster.logs.of("orders", 0)[0].len();
+    let size = cluster.real.nodes.batches("orders", 0).await[0].len();
     let expected = [(2, 0, size), (0, 0, size), (1, 0, 0), (9, refused, 0)];
     assert_eq!(told(&answer), expected);
     let bytes = answer.responses[0].partitions[0].records.concat();
-    assert_eq!(bytes, cluster.logs.of("orders", 2)[0], "as the broker has them");
+    assert_eq!(bytes, cluster.real.nodes.batches("orders", 2).await[0], "as the broker has them");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_wants_no_answer_gets_none_and_hears_of_a_refusal_by_the_end_of_the_connection() {
-    let cluster = Cluster::start(1, "orders").await;
+    let cluster = Cluster::start(1).await;
     let backend = backend(&cluster);
     let request = produce_request(0, [(0, numbered("orders", 1).batch)]);
     assert!(matches!(ask(&backend, PRODUCE, request).await, Reply::None));
-    assert_eq!(cluster.numbers("orders", 0), [1]);
+    cluster.real.nodes.until_batches("orders", 0, 1).await;
+    assert_eq!(cluster.numbers("orders", 0).await, [1]);
     let request = produce_request(0, [(5, numbered("orders", 1).batch)]);
     assert!(matches!(ask(&backend, PRODUCE, request).await, Reply::Close));
     let request = produce_request(2, [(0, numbered("orders", 1).batch)]);
@@ -197,36 +200,34 @@ async fn who_wants_no_answer_gets_none_and_hears_of_a_refusal_by_the_end_of_the_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_of_leader_is_hidden_and_a_lost_answer_is_not() {
-    let mut cluster = Cluster::start(2, "orders").await;
+    let cluster = Cluster::start(2).await;
     let backend = backend(&cluster);
-    cluster.script(1).resign("orders", 0);
+    // Broker 2 does not lead, and refuses.
+    cluster.announce("orders", Some(2));
     let waiting = tokio::spawn({
         let backend = Arc::clone(&backend);
         async move { produced(&backend, produce_request(-1, [(0, numbered("orders", 0).batch)])).await }
     });
-    tokio::time::sleep(Duration::from_millis(20)).await;
-    cluster.script(2).lead("orders", 0, 2);
-    cluster.announce("orders", 0, Some(2));
+    cluster.tap(2).until_requests("Append", 1).await;
+    cluster.announce("orders", Some(1));
     assert_eq!(waiting.await.unwrap(), [(0, 0)]);
 
     // Appended, and never answered.
-    cluster.script(2).answer(false);
+    cluster.tap(1).answer(false);
     let plain = tokio::spawn({
         let backend = Arc::clone(&backend);
         let request = produce_request(-1, [(0, numbered("orders", 1).batch)]);
         async move { produced(&backend, request).await }
     });
-    while cluster.logs.of("orders", 0).len() < 2 {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    let _dead = cluster.kill(2);
+    cluster.real.nodes.until_batches("orders", 0, 2).await;
+    cluster.kill(1);
     let code = ErrorCode::from_code(plain.await.unwrap()[0].0).unwrap();
     assert_eq!(code, ErrorCode::RequestTimedOut, "it may be there");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_is_told_what_is_news_from_all_brokers() {
-    let cluster = Cluster::start(2, "orders").await;
+    let cluster = Cluster::start(2).await;
     let backend = backend(&cluster);
     let first = fetched(&backend, fetch_request((0, 0), &[(0, 0), (1, 0)])).await;
     assert_eq!(told(&first), [(0, 0, 0), (1, 0, 0)]);
@@ -238,29 +239,42 @@ async fn a_session_is_told_what_is_news_from_all_brokers() {
     let request = produce_request(-1, [(1, numbered("orders", 5).batch)]);
     produced(&backend, request).await;
     let news = fetched(&backend, fetch_request((id, 2), &[])).await;
-    let size = cluster.logs.of("orders", 1)[0].len();
+    let size = cluster.real.nodes.batches("orders", 1).await[0].len();
     assert_eq!(told(&news), [(1, 0, size)]);
     let again = fetched(&backend, fetch_request((id, 2), &[])).await;
     assert_eq!(again.error_code, ErrorCode::InvalidFetchSessionEpoch.code());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_session_waits_for_news() {
+    let cluster = Cluster::start(1).await;
+    let backend = backend(&cluster);
+    let id = fetched(&backend, fetch_request((0, 0), &[(0, 0)])).await.session_id;
+    let waiting = FetchRequest { max_wait_ms: 30_000, ..fetch_request((id, 1), &[]) };
+    let (news, _) = tokio::join!(fetched(&backend, waiting), async {
+        cluster.tap(1).until_requests("Fetch", 2).await;
+        cluster.produce(numbered("orders", 0)).await.unwrap()
+    });
+    let size = cluster.real.nodes.batches("orders", 0).await[0].len();
+    assert_eq!(told(&news), [(0, 0, size)]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reader_that_says_where_it_is_is_read_for_at_the_replica_there() {
-    let cluster = Cluster::start(2, "orders").await;
+    let cluster = Cluster::start(2).await;
     let backend = backend(&cluster);
     let at =
         |rack: &str| FetchRequest { rack_id: rack.into(), ..fetch_request((0, -1), &[(0, 0)]) };
-    let asked = |broker: i32| cluster.script(broker).fetches.lock().unwrap().len();
+    let asked = |broker: i32| cluster.tap(broker).requests::<proto::FetchRequest>("Fetch");
     fetched(&backend, at("")).await;
-    assert_eq!((asked(1), asked(2)), (1, 0), "1 leads");
+    assert_eq!((asked(1).len(), asked(2).len()), (1, 0), "1 leads");
     fetched(&backend, at("rack-2")).await;
-    assert!(asked(2) > 0);
-    assert!(cluster.script(2).fetches.lock().unwrap()[0].followers_too);
+    assert!(asked(2)[0].followers_too);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_log_directories_of_all_brokers_are_those_of_the_only_gateway() {
-    let mut cluster = Cluster::start(2, "orders").await;
+    let cluster = Cluster::start(2).await;
     let backend = backend(&cluster);
     let request = DescribeLogDirsRequest { topics: None };
     let ask_all = async |request: DescribeLogDirsRequest| {
@@ -275,15 +289,20 @@ async fn the_log_directories_of_all_brokers_are_those_of_the_only_gateway() {
         });
         dirs.collect::<Vec<_>>()
     };
-    let expected =
-        [("1:/data/logs".to_owned(), 0, vec![0]), ("2:/data/logs".to_owned(), 0, vec![1])];
-    assert_eq!(ask_all(request.clone()).await, expected);
+    for (id, (dir, code, indexes)) in (1..=2).zip(ask_all(request.clone()).await) {
+        assert!(
+            dir.starts_with(&format!("{id}:/")) && dir.contains(&format!("broker-{id}")),
+            "{dir}"
+        );
+        assert_eq!((code, indexes), (0, vec![0, 1]));
+    }
     let only =
         describe_log_dirs::DescribableLogDirTopic { topic: "orders".into(), partitions: vec![1] };
     let some = DescribeLogDirsRequest { topics: Some(vec![only]) };
-    assert_eq!(ask_all(some).await[0].2, Vec::<i32>::new());
+    let some = ask_all(some).await;
+    assert_eq!((&some[0].2[..], &some[1].2[..]), (&[1][..], &[1][..]));
     // What cannot be asked is told, not left out.
-    let _dead = cluster.kill(2);
+    cluster.kill(2);
     let told = ask_all(request).await;
     assert_eq!((told.len(), &*told[1].0), (2, "2:"));
     assert_ne!(told[1].1, 0);
@@ -291,8 +310,16 @@ async fn the_log_directories_of_all_brokers_are_those_of_the_only_gateway() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn offsets_and_epochs_are_asked_for_at_the_leaders() {
-    let cluster = Cluster::start(2, "orders").await;
+    let cluster = Cluster::start(2).await;
     let backend = backend(&cluster);
+    // Partition 0 gets one record in its first epoch and one in a later epoch.
+    cluster.produce(numbered("orders", 0)).await.unwrap();
+    cluster.elect("orders", 2).await;
+    cluster.elect("orders", 1).await;
+    let epoch = cluster.true_state("orders").leader_epoch.0;
+    assert!(epoch > 0);
+    cluster.announce_state("orders", cluster.true_state("orders"));
+    cluster.produce(numbered("orders", 1)).await.unwrap();
     for number in 0..3 {
         produced(&backend, produce_request(-1, [(1, numbered("orders", number).batch)])).await;
     }
@@ -308,31 +335,42 @@ async fn offsets_and_epochs_are_asked_for_at_the_leaders() {
         panic!("an answer to ListOffsets")
     };
     let unknown = ErrorCode::UnknownTopicOrPartition.code();
-    let listed: Vec<_> =
-        answer.topics[0].partitions.iter().map(|one| (one.error_code, one.offset)).collect();
-    assert_eq!(listed, [(0, 0), (0, 3), (unknown, -1)]);
+    let listed: Vec<_> = answer.topics[0]
+        .partitions
+        .iter()
+        .map(|one| (one.error_code, one.offset, one.leader_epoch))
+        .collect();
+    assert_eq!(listed, [(0, 2, epoch), (0, 3, 0), (unknown, -1, -1)]);
 
-    let partition = offset_for_leader_epoch::OffsetForLeaderPartition {
-        partition: 1,
-        current_leader_epoch: 1,
-        leader_epoch: 1,
-    };
-    let topic = offset_for_leader_epoch::OffsetForLeaderTopic {
-        topic: "orders".into(),
-        partitions: vec![partition],
-    };
-    let request = OffsetForLeaderEpochRequest { topics: vec![topic], ..Default::default() };
-    let Reply::Response(Response::OffsetForLeaderEpoch(answer)) = ask(&backend, 3, request).await
-    else {
-        panic!("an answer to OffsetForLeaderEpoch")
-    };
-    let end = &answer.topics[0].partitions[0];
-    assert_eq!((end.error_code, end.leader_epoch, end.end_offset), (0, 1, 3));
+    for (partition, current_leader_epoch, leader_epoch, end_offset) in
+        [(0, epoch, epoch, 2), (0, epoch, 0, 1), (1, 0, 0, 3)]
+    {
+        let partition = offset_for_leader_epoch::OffsetForLeaderPartition {
+            partition,
+            current_leader_epoch,
+            leader_epoch,
+        };
+        let topic = offset_for_leader_epoch::OffsetForLeaderTopic {
+            topic: "orders".into(),
+            partitions: vec![partition],
+        };
+        let request = OffsetForLeaderEpochRequest { topics: vec![topic], ..Default::default() };
+        let Reply::Response(Response::OffsetForLeaderEpoch(answer)) =
+            ask(&backend, 3, request).await
+        else {
+            panic!("an answer to OffsetForLeaderEpoch")
+        };
+        let end = &answer.topics[0].partitions[0];
+        assert_eq!(
+            (end.error_code, end.leader_epoch, end.end_offset),
+            (0, leader_epoch, end_offset)
+        );
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_gateway_shows_itself_as_the_leader_and_true_replicas() {
-    let cluster = Cluster::start(2, "orders").await;
+    let cluster = Cluster::start(2).await;
     let backend = backend(&cluster);
     let request = MetadataRequest { topics: None, ..Default::default() };
     let Reply::Response(Response::Metadata(answer)) = ask(&backend, 9, request).await else {
@@ -340,17 +378,20 @@ async fn the_gateway_shows_itself_as_the_leader_and_true_replicas() {
     };
     let nodes: Vec<_> =
         answer.brokers.iter().map(|node| (node.node_id, &*node.host, node.port)).collect();
-    assert_eq!(nodes, [(ME, "gateway", 9092)]);
-    assert_eq!(answer.controller_id, ME);
-    for partition in &answer.topics[0].partitions {
-        assert_eq!(partition.leader_id, ME);
-        assert_eq!((&*partition.replica_nodes, &*partition.isr_nodes), (&[1, 2][..], &[1, 2][..]));
+    assert_eq!(nodes, [(SHOWN_AS, "gateway", 9092)]);
+    assert_eq!(answer.controller_id, SHOWN_AS);
+    for (partition, replicas) in answer.topics[0].partitions.iter().zip([[1, 2], [2, 1]]) {
+        assert_eq!(partition.leader_id, SHOWN_AS);
+        assert_eq!(partition.replica_nodes, replicas);
+        let mut in_sync = partition.isr_nodes.clone();
+        in_sync.sort_unstable();
+        assert_eq!(in_sync, [1, 2]);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_of_groups_are_told_to_look_for_their_coordinator() {
-    let cluster = Cluster::start(1, "orders").await;
+    let cluster = Cluster::start(1).await;
     let backend = backend(&cluster);
     assert!(backend.apis().get(ApiKey::Heartbeat).is_some());
     let request = HeartbeatRequest { group_id: "g".into(), ..Default::default() };
@@ -362,16 +403,18 @@ async fn members_of_groups_are_told_to_look_for_their_coordinator() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_meant_for_a_topic_that_is_gone_does_not_go_to_another_of_its_name() {
-    let cluster = Cluster::start(1, "orders").await;
+    let cluster = Cluster::start(1).await;
     let backend = backend(&cluster);
-    let (gone, new) = (id_of("orders"), TopicId(Uuid::from_bytes([200; 16])));
     let unknown = ErrorCode::UnknownTopicId.code();
     // The broker knows it before the gateway does.
-    cluster.script(1).identify("orders", new);
+    cluster.delete("orders").await;
+    cluster.real.create(&[("orders", 1)]).await;
+    let new = cluster.real.nodes.feed.image().topic("orders").unwrap().id;
+    let gone = cluster.id_of("orders");
     cluster.produce(numbered("orders", 0)).await.unwrap();
 
     let read = async |id: TopicId| {
-        let mut request = FetchRequest { max_wait_ms: 0, ..fetch_request((0, -1), &[(0, 0)]) };
+        let mut request = fetch_request((0, -1), &[(0, 0)]);
         request.topics[0].topic_id = id.0;
         let Reply::Response(Response::Fetch(answer)) = ask(&backend, BY_ID, request).await else {
             panic!("an answer to Fetch")
@@ -390,21 +433,22 @@ async fn what_is_meant_for_a_topic_that_is_gone_does_not_go_to_another_of_its_na
     assert_eq!(read(gone).await, [(0, unknown, 0)]);
     let mut writing = Box::pin(write(gone, 1));
     assert!(poll_immediate(&mut writing).await.is_none());
-    cluster.recreate("orders", new);
+    cluster.announce_deletion("orders");
+    cluster.announce_topic("orders", new);
     assert_eq!(writing.await, unknown);
-    assert_eq!(cluster.numbers("orders", 0), [0]);
+    assert_eq!(cluster.numbers("orders", 0).await, [0]);
 
     assert_eq!(write(new, 2).await, 0);
-    let bytes = cluster.logs.of("orders", 0).iter().map(Bytes::len).sum();
+    let bytes = cluster.real.nodes.batches("orders", 0).await.iter().map(Bytes::len).sum();
     assert_eq!(read(new).await, [(0, 0, bytes)]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_does_not_answer_holds_up_no_other_topic_of_the_request() {
     let options = RoutedOptions { leader_wait_max: 2 * PATIENCE, ..RoutedOptions::default() };
-    let cluster = Cluster::with_options(2, "orders", options).await;
+    let cluster = Cluster::with(2, &["orders"], options).await;
     let backend = backend(&cluster);
-    cluster.script(1).freeze(true);
+    cluster.tap(1).freeze(true);
     let topic = |partition_index| list_offsets::ListOffsetsTopic {
         name: "orders".into(),
         partitions: vec![list_offsets::ListOffsetsPartition {
@@ -415,9 +459,8 @@ async fn a_leader_that_does_not_answer_holds_up_no_other_topic_of_the_request() 
     };
     let request = ListOffsetsRequest { topics: vec![topic(0), topic(1)], ..Default::default() };
     let asking = tokio::spawn(async move { ask(&backend, 5, request).await });
-    let mut lookups = cluster.script(2).lookup_count.subscribe();
-    timeout(PATIENCE, lookups.wait_for(|count| *count > 0)).await.expect("it is asked").unwrap();
-    cluster.script(1).freeze(false);
+    cluster.tap(2).until_requests("FindOffset", 1).await;
+    cluster.tap(1).freeze(false);
     let Reply::Response(Response::ListOffsets(answer)) = asking.await.unwrap() else {
         panic!("an answer to ListOffsets")
     };
@@ -425,7 +468,7 @@ async fn a_leader_that_does_not_answer_holds_up_no_other_topic_of_the_request() 
     assert_eq!(indexes.collect::<Vec<_>>(), [0, 1]);
 }
 
-async fn delete(backend: Arc<KafkaBackend>, offset: i64, timeout_ms: i32) -> ErrorCode {
+pub(crate) async fn delete(backend: Arc<KafkaBackend>, offset: i64, timeout_ms: i32) -> ErrorCode {
     let partition = delete_records::DeleteRecordsPartition { partition_index: 0, offset };
     let (name, partitions) = ("orders".into(), vec![partition]);
     let topics = vec![delete_records::DeleteRecordsTopic { name, partitions }];
@@ -438,39 +481,44 @@ async fn delete(backend: Arc<KafkaBackend>, offset: i64, timeout_ms: i32) -> Err
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_leader_waits_for_a_deletion_on_other_replicas_as_long_as_the_client() {
-    let cluster = Cluster::start(1, "orders").await;
+    let mut cluster = Cluster::start(2).await;
     let backend = backend(&cluster);
-    let too_short = i32::try_from(TOO_SHORT_MS).unwrap();
-    let late = timeout(PATIENCE, delete(Arc::clone(&backend), 3, too_short)).await.unwrap();
-    assert_eq!(late, ErrorCode::RequestTimedOut);
-    assert_eq!(delete(backend, 3, 30_000).await, ErrorCode::None);
-    assert_eq!(*cluster.script(1).deletions.subscribe().borrow(), [3, 3], "each asked once");
+    for number in 0..2 {
+        cluster.produce(numbered("orders", number)).await.unwrap();
+    }
+    assert_eq!(delete(Arc::clone(&backend), 1, 30_000).await, ErrorCode::None);
+    cluster.real.nodes.crash(2);
+    assert_eq!(delete(backend, 2, 300).await, ErrorCode::RequestTimedOut);
+    assert_eq!(deletions(&cluster), [(1, 30_000), (2, 300)]);
+}
+
+/// The offsets and timeouts that broker 1 was sent.
+fn deletions(cluster: &Cluster) -> Vec<(i64, u32)> {
+    let requests = cluster.tap(1).requests::<proto::DeleteRecordsRequest>("DeleteRecords");
+    requests.iter().map(|one| (one.partitions[0].before_offset, one.timeout_ms)).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deletion_whose_answer_is_lost_is_made_again_only_if_it_means_the_same() {
-    let mut cluster = Cluster::start(1, "orders").await;
-    let backend = backend(&cluster);
-    let script = cluster.script(1);
-    let delete = |offset| tokio::spawn(delete(Arc::clone(&backend), offset, 0));
-    let made = async |deletions: &[i64]| {
-        let mut made = script.deletions.subscribe();
-        timeout(PATIENCE, made.wait_for(|made| made == deletions)).await.unwrap().unwrap();
+    let cluster = Cluster::start(1).await;
+    cluster.produce(numbered("orders", 0)).await.unwrap();
+    let (backend, tap) = (backend(&cluster), cluster.tap(1));
+    let begin = |offset| tokio::spawn(delete(Arc::clone(&backend), offset, 0));
+    let interrupt_after = async |request_count| {
+        tap.until_requests("DeleteRecords", request_count).await;
+        cluster.kill(1);
+        cluster.revive(1);
     };
-    script.answer(false);
-    let up_to_3 = delete(3);
-    made(&[3]).await;
-    let dead = cluster.kill(1);
-    cluster.revive(dead);
-    made(&[3, 3]).await;
-    script.answer(true);
-    assert_eq!(up_to_3.await.unwrap(), ErrorCode::None);
+    tap.answer(false);
+    let up_to_1 = begin(1);
+    interrupt_after(1).await;
+    tap.until_requests("DeleteRecords", 2).await;
+    tap.answer(true);
+    assert_eq!(up_to_1.await.unwrap(), ErrorCode::None);
 
-    script.answer(false);
-    let all = delete(-1);
-    made(&[3, 3, -1]).await;
-    let dead = cluster.kill(1);
-    cluster.revive(dead);
+    tap.answer(false);
+    let all = begin(-1);
+    interrupt_after(3).await;
     assert_eq!(all.await.unwrap().outcome(), Outcome::Unknown);
-    made(&[3, 3, -1]).await;
+    assert_eq!(deletions(&cluster), [(1, 0), (1, 0), (-1, 0)]);
 }

@@ -1,24 +1,27 @@
-//! A coordinator's internal service for tests that send it only Kafka's calls.
+//! A coordinator's internal service whose answers the test makes up. It takes every call for one of Kafka's.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use thalweg_kafka::{Response, Writer};
-use thalweg_proto::internal::broker::v1::MarkerWrite;
 use thalweg_proto::internal::coordinator::v1 as proto;
-use thalweg_proto::internal::coordinator::v1::coordinator_server::{
-    Coordinator, CoordinatorServer,
-};
+use tonic::body::Body;
+use tonic::server::{Grpc, NamedService};
 use tonic::{Request, Status};
 
 pub(crate) trait KafkaCalls: Send + Sync + Sized + 'static {
     /// The body of the response.
     fn call(&self, call: proto::CallRequest) -> impl Future<Output = Result<Bytes, Status>> + Send;
 
-    fn into_service(self) -> CoordinatorServer<Service<Self>> {
-        CoordinatorServer::new(Service(self))
+    fn into_service(self) -> Service<Self> {
+        Service(Arc::new(self))
     }
 }
 
-pub(crate) struct Service<T>(T);
+pub(crate) struct Service<T>(Arc<T>);
 
 pub(crate) fn body(version: i16, response: impl Into<Response>) -> Bytes {
     let mut writer = Writer::new();
@@ -26,27 +29,36 @@ pub(crate) fn body(version: i16, response: impl Into<Response>) -> Bytes {
     writer.finish().to_bytes()
 }
 
-#[tonic::async_trait]
-impl<T: KafkaCalls> Coordinator for Service<T> {
-    async fn call(
-        &self,
-        request: Request<proto::CallRequest>,
-    ) -> Result<tonic::Response<proto::CallResponse>, Status> {
-        let body = self.0.call(request.into_inner()).await?;
-        Ok(tonic::Response::new(proto::CallResponse { body }))
+impl<T> Clone for Service<T> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<T> NamedService for Service<T> {
+    const NAME: &'static str = proto::coordinator_server::SERVICE_NAME;
+}
+
+impl<T: KafkaCalls> tower::Service<http::Request<Body>> for Service<T> {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
     }
 
-    async fn write_marker(
-        &self,
-        _: Request<MarkerWrite>,
-    ) -> Result<tonic::Response<proto::WriteMarkerResponse>, Status> {
-        Err(Status::unimplemented("not a Kafka call"))
-    }
-
-    async fn abort_transaction(
-        &self,
-        _: Request<proto::AbortTransactionRequest>,
-    ) -> Result<tonic::Response<proto::AbortTransactionResponse>, Status> {
-        Err(Status::unimplemented("not a Kafka call"))
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        let calls = Arc::clone(&self.0);
+        let answer = tower::service_fn(move |call: Request<proto::CallRequest>| {
+            let calls = Arc::clone(&calls);
+            async move {
+                let body = calls.call(call.into_inner()).await;
+                body.map(|body| tonic::Response::new(proto::CallResponse { body }))
+            }
+        });
+        Box::pin(async {
+            Ok(Grpc::new(tonic_prost::ProstCodec::default()).unary(answer, request).await)
+        })
     }
 }

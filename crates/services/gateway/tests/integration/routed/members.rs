@@ -11,13 +11,14 @@ use thalweg_kafka::messages::{
 use thalweg_kafka::{ApiKey, Request};
 use thalweg_proto::internal::coordinator::v1 as proto;
 use thalweg_routes::{ClientRef, CoordinatorKey, CoordinatorPort as _, RoutedCoordinators};
-use thalweg_rpc::{Routes, STREAMS_PER_CONNECTION_MAX, Server, ServerOptions, channel};
+use thalweg_rpc::{Routes, STREAMS_PER_CONNECTION_MAX, Server, ServerOptions};
 use thalweg_types::Caller;
 use tokio::sync::{Barrier, Semaphore};
 use tokio::time::timeout;
 use tonic::Status;
 
-use crate::routed::cluster::{Cluster, PATIENCE};
+use crate::nodes::PATIENCE;
+use crate::routed::cluster::Cluster;
 use crate::routed::kafka_calls::{KafkaCalls, body};
 
 const MEMBERS: usize = STREAMS_PER_CONNECTION_MAX as usize + 10;
@@ -50,10 +51,10 @@ async fn members_that_wait_for_each_other_keep_nobody_out() {
     let routes = Routes::new().with(KafkaCalls::into_service(rebalance));
     let address = "127.0.0.1:0".parse().unwrap();
     let server = Server::new(ServerOptions::default()).serve(address, routes).unwrap();
-    let cluster = Cluster::start(1, "orders").await;
+    let cluster = Cluster::start(1).await;
     cluster.coordinate(7, server.local_addr().unwrap().port());
-    let controller = ControllerClient::new(channel("127.0.0.1:1").unwrap());
-    let coordinators = Arc::new(RoutedCoordinators::new(cluster.feed(), controller));
+    let controller = ControllerClient::new(cluster.real.nodes.controller.clone());
+    let coordinators = Arc::new(RoutedCoordinators::new(cluster.feed.clone(), controller));
     let call = |version: i16, request: Request| {
         let coordinators = Arc::clone(&coordinators);
         let client = ClientRef::new("c", "/127.0.0.1", Caller::local().into());

@@ -1,9 +1,10 @@
-//! A producer's calls, before a coordinator that answers as the test says.
+//! A producer's calls, and what it hears when a coordinator refuses them.
 
 use thalweg_kafka::messages::txn_offset_commit::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 use thalweg_kafka::messages::{EndTxnResponse, TxnOffsetCommitResponse};
+use thalweg_metadata_core::{Record, TRANSACTION_VERSION};
 use thalweg_proto::consumer::v1::OffsetToCommit;
 use thalweg_proto::producer::v1 as proto;
 use thalweg_record::{BatchBuilder, BatchHeader};
@@ -14,7 +15,7 @@ use thalweg_types::ErrorCode::{
 use thalweg_types::Outcome::{NotApplied, Unknown};
 use thalweg_types::{CompressionType, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
-use super::{in_transaction, rig};
+use super::{in_transaction, init, rig};
 use crate::edge::rig::{Rig, assert_refused, batch, batch_to};
 
 const OK: ErrorCode = ErrorCode::None;
@@ -22,27 +23,34 @@ const OK: ErrorCode = ErrorCode::None;
 #[tokio::test]
 async fn only_batches_that_are_what_their_request_says_are_written() {
     let rig = rig().await;
-    let builder = BatchBuilder::new(CompressionType::None);
-    let mut builder =
-        builder.producer(ProducerId(7), ProducerEpoch(0), Sequence(0)).transactional();
-    builder.push(Timestamp(1), None, Some(b"a"), &[]).unwrap();
-    let made = builder.finish().unwrap().freeze();
-    let named = |producer_id, batch| proto::ProduceRequest {
-        producer: in_transaction(producer_id, &[]).producer,
+    // Producer id 0 in a request means "that of the batch", so the producer here needs another one.
+    init(&rig, "first").await;
+    let pay = init(&rig, "pay").await;
+    let made = |sequence| {
+        let (id, epoch) = (ProducerId(pay.producer_id), ProducerEpoch(0));
+        let builder = BatchBuilder::new(CompressionType::None);
+        let mut builder = builder.producer(id, epoch, Sequence(sequence)).transactional();
+        builder.push(Timestamp(1), None, Some(b"a"), &[]).unwrap();
+        builder.finish().unwrap().freeze()
+    };
+    let named = |producer_id, base_sequence, batch| proto::ProduceRequest {
+        producer: Some(proto::ProducerSequence { producer_id, base_sequence, ..pay.clone() }),
         ..batch_to("orders", batch)
     };
-    for request in [in_transaction(7, &["a"]), named(7, made.clone()), named(0, made.clone())] {
+    for request in
+        [in_transaction(&pay, &["a"]), named(pay.producer_id, 1, made(1)), named(0, 0, made(2))]
+    {
         rig.produce(request).await;
     }
     let plain = batch(CompressionType::None, &["a"]);
-    for request in [named(8, made), named(0, plain)] {
+    for request in [named(pay.producer_id + 1, 3, made(3)), named(0, 0, plain)] {
         assert_refused(&rig.refused(request).await, ErrorCode::InvalidRequest);
     }
     let hasty =
-        proto::ProduceRequest { acks: proto::Acks::Leader.into(), ..in_transaction(7, &["a"]) };
+        proto::ProduceRequest { acks: proto::Acks::Leader.into(), ..in_transaction(&pay, &["a"]) };
     assert_refused(&rig.refused(hasty).await, ErrorCode::InvalidRequiredAcks);
 
-    let stored = rig.broker.batches("orders", 0);
+    let stored = rig.nodes.batches("orders", 0).await;
     assert_eq!(stored.len(), 3);
     assert!(
         stored.iter().all(|batch| BatchHeader::parse(batch).unwrap().attributes.is_transactional())
@@ -51,11 +59,13 @@ async fn only_batches_that_are_what_their_request_says_are_written() {
 
 #[tokio::test]
 async fn a_cluster_without_the_feature_says_how_to_get_it() {
-    let rig = Rig::start(&[("orders", 1)]).await;
+    let off = Record::FeatureSet { name: TRANSACTION_VERSION.to_owned(), level: 0 };
+    let rig = Rig::start(&[("orders", 1)]).await.pretend(&[off]).await;
+    let pay = proto::ProducerSequence { transactional_id: "pay".to_owned(), ..Default::default() };
     let init =
         proto::InitProducerRequest { transactional_id: "pay".to_owned(), ..Default::default() };
     let refused = Error::from(rig.producer().init_producer(init).await.unwrap_err());
-    for error in [refused, rig.refused(in_transaction(7, &["a"])).await] {
+    for error in [refused, rig.refused(in_transaction(&pay, &["a"])).await] {
         assert_refused(&error, ErrorCode::TransactionalIdAuthorizationFailed);
         assert!(error.message.contains("cluster features"), "{error}");
     }
@@ -84,7 +94,7 @@ async fn requests_that_make_no_sense_reach_no_coordinator() {
     let undecided = proto::EndTransactionRequest { result: 0, ..commit() };
     let error = rig.producer().end_transaction(undecided).await.unwrap_err().into();
     assert_refused(&error, ErrorCode::InvalidRequest);
-    assert_eq!(*rig.coordinator.calls.lock().unwrap(), []);
+    assert_eq!(*rig.coordinator.calls.lock(), []);
 }
 
 fn commit() -> proto::EndTransactionRequest {
@@ -119,7 +129,7 @@ async fn a_commit_fails_definitely_only_if_the_coordinator_knows_that_it_did() {
         let ended = rig.producer().end_transaction(commit()).await.map_err(Error::from);
         let ended = ended.map(|next| next.get_ref().producer_epoch);
         assert_eq!(ended.map_err(|error| (error.code, error.outcome)), expected, "{codes:?}");
-        assert!(rig.coordinator.scripted.lock().unwrap().is_empty(), "{codes:?}");
+        assert!(rig.coordinator.faults.lock().is_empty(), "{codes:?}");
     }
 }
 

@@ -5,27 +5,25 @@ use std::time::Duration;
 use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::common::v1::IsolationLevel;
 use thalweg_proto::consumer::v1 as proto;
-use thalweg_types::TransactionResult::{Abort, Commit};
+use thalweg_proto::producer::v1::TransactionResult::{Abort, Commit};
 use tokio::time::timeout;
 
-use super::{enable, end, in_transaction, rig};
+use super::{begin, end, rig};
 use crate::edge::rig::{Rig, from, texts};
 use crate::edge::subscribing::{self, Member, committed, start};
 use proto::subscribe_response::Message as Told;
 
 /// `a` at 0 is committed at 1; `x` and `y` at 2 and 3 are aborted at 4.
 async fn fill(rig: &Rig) {
-    rig.produce(in_transaction(1, &["a"])).await;
-    end(rig, 1, Commit).await;
-    rig.produce(in_transaction(2, &["x", "y"])).await;
-    end(rig, 2, Abort).await;
+    end(rig, begin(rig, "kept", &["a"]).await, Commit).await;
+    end(rig, begin(rig, "dropped", &["x", "y"]).await, Abort).await;
 }
 
 #[tokio::test]
 async fn a_fetch_moves_past_what_it_leaves_out_and_stops_at_an_open_transaction() {
     let rig = rig().await;
     fill(&rig).await;
-    rig.produce(in_transaction(3, &["open"])).await;
+    begin(&rig, "open", &["open"]).await;
     let cases: [(_, _, &[&str], _); 3] = [
         (IsolationLevel::ReadCommitted, 0, &["a"], 5),
         (IsolationLevel::ReadCommitted, 3, &[], 5),
@@ -69,8 +67,7 @@ async fn a_stream_tells_its_position_when_it_has_nothing_else_to_send() {
 #[tokio::test]
 async fn acknowledging_the_last_record_commits_the_end_of_the_log() {
     for format in [proto::FetchFormat::Records, proto::FetchFormat::Batches] {
-        let (rig, _) = subscribing::rig(1).await;
-        enable(&rig);
+        let rig = subscribing::rig(1).await;
         fill(&rig).await;
         let isolation_level = IsolationLevel::ReadCommitted.into();
         let start = proto::SubscribeStart { isolation_level, format: format.into(), ..start() };
@@ -84,7 +81,7 @@ async fn acknowledging_the_last_record_commits_the_end_of_the_log() {
 
 #[tokio::test]
 async fn a_member_that_commits_in_transactions_learns_each_epoch_and_the_gateway_commits_nothing() {
-    let (rig, _) = subscribing::rig(2).await;
+    let rig = subscribing::rig(2).await;
     subscribing::produce(&rig, 0, &["a"]).await;
     let start = proto::SubscribeStart { transactional_commits: true, ..start() };
     let joined = |told| if let Told::Joined(member) = told { Some(member) } else { None };
@@ -105,8 +102,13 @@ async fn lag_counts_neither_markers_nor_aborted_nor_held_records() {
     let rig = rig().await;
     fill(&rig).await;
     let lag_at = async |offset| {
-        let kept = (offset, -1, String::new());
-        rig.coordinator.with("g", |group| group.offsets.insert(("orders".to_owned(), 0), kept));
+        let offset =
+            proto::OffsetToCommit { topic: "orders".to_owned(), offset, ..Default::default() };
+        let (group_id, offsets) = ("g".to_owned(), vec![offset]);
+        rig.consumer()
+            .commit(proto::CommitRequest { group_id, member: None, offsets })
+            .await
+            .unwrap();
         let request =
             admin::GroupLagRequest { group_ids: vec!["g".to_owned()], records_only: false };
         let lag = rig.admin().group_lag(request).await.unwrap().into_inner();
@@ -114,10 +116,10 @@ async fn lag_counts_neither_markers_nor_aborted_nor_held_records() {
         (row.lag_records.unwrap(), row.held_records, row.held_by.map(|one| one.producer_id))
     };
     assert_eq!(lag_at(1).await, (0, 0, None));
-    rig.produce(in_transaction(3, &["open", "open"])).await;
-    rig.produce(in_transaction(4, &["open"])).await;
-    assert_eq!(lag_at(1).await, (0, 3, Some(3)));
+    let first = begin(&rig, "first", &["open", "open"]).await;
+    let second = begin(&rig, "second", &["open"]).await;
+    assert_eq!(lag_at(1).await, (0, 3, Some(first.producer_id)));
     assert_eq!(lag_at(6).await, (2, 0, None), "this group reads uncommitted records");
-    end(&rig, 3, Commit).await;
-    assert_eq!(lag_at(1).await, (2, 2, Some(4)));
+    end(&rig, first, Commit).await;
+    assert_eq!(lag_at(1).await, (2, 2, Some(second.producer_id)));
 }
