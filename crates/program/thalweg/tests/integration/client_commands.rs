@@ -1,33 +1,95 @@
-//! The client commands as a shell runs them, against a server that keeps topics in memory.
+//! The client commands as a shell runs them, against a real server behind a proxy for faults.
 
-mod log_server;
+mod proxy;
 
 use std::io::Write as _;
 use std::process::{Command, Output, Stdio};
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
-use log_server::{LogServer, Mishap};
+use proxy::{Mishap, Proxy};
 use serde_json::Value;
+use thalweg_proto::consumer::v1 as consumer;
+use thalweg_proto::producer::v1 as producer;
 use thalweg_rpc::ServerHandle;
+use thalweg_testkit::Server;
 use tokio::runtime::Runtime;
+use tokio_stream::StreamExt as _;
+
+const SETTINGS: &[(&str, &str)] = &[
+    // The longest of `lines` must fit.
+    ("broker.log.max_message_bytes", "4194304"),
+    ("broker.offsets_topic_partitions", "1"),
+];
 
 /// A server, and the commands that talk to it.
 struct Shell {
-    server: LogServer,
+    proxy: Arc<Proxy>,
     bootstrap: String,
     _handle: ServerHandle,
-    _runtime: Runtime,
+    runtime: Runtime,
+    _server: Server,
 }
 
 impl Shell {
     fn new() -> Self {
+        let server = Server::start_with("client commands", SETTINGS).expect("the binary");
         let runtime = Runtime::new().expect("a runtime");
-        let server = LogServer::default();
-        let handle = {
-            let _entered = runtime.enter();
-            server.start()
-        };
+        let (proxy, handle) = runtime.block_on(async { Proxy::start(server.grpc()) });
         let bootstrap = handle.local_addr().expect("on TCP").to_string();
-        Self { server, bootstrap, _handle: handle, _runtime: runtime }
+        Self { proxy, bootstrap, _handle: handle, runtime, _server: server }
+    }
+
+    /// `orders` has 100 records in each of two partitions: 60 from the times 1000, 1010, ..., and 40 from 90 minutes ago.
+    /// In partition 0, `audit` has committed 50 and has no members; `billing` has committed 60, and its two members read nothing.
+    fn with_groups() -> Self {
+        let shell = Self::new();
+        shell.ok(&["topic", "create", "orders", "--partitions", "2"]);
+        shell.ok(&["topic", "create", "returns", "--partitions", "4"]);
+        let now_ms = UNIX_EPOCH.elapsed().expect("after 1970").as_millis() as i64;
+        let record = |n: i64| producer::Record {
+            timestamp_ms: Some(if n < 60 { 1_000 + 10 * n } else { now_ms - 90 * 60_000 }),
+            ..Default::default()
+        };
+        let mut client = producer::producer_client::ProducerClient::new(shell.proxy.server.clone());
+        for partition in 0..2 {
+            let records = producer::Records { records: (0..100).map(record).collect() };
+            let request = producer::ProduceRequest {
+                topic: "orders".to_owned(),
+                partition: Some(partition),
+                payload: Some(producer::produce_request::Payload::Records(records)),
+                ..Default::default()
+            };
+            shell.runtime.block_on(client.produce(request)).expect("it is stored");
+        }
+        for (group, offset) in [("audit", "50"), ("billing", "60")] {
+            shell.ok(&["group", "reset", group, "--to", offset, "--partition", "orders:0"]);
+        }
+        shell.runtime.block_on(shell.join("orders"));
+        shell.runtime.block_on(shell.join("returns"));
+        shell
+    }
+
+    /// A member of `billing` that grants no credit, and stays until the runtime ends.
+    async fn join(&self, topic: &str) {
+        let start = consumer::SubscribeStart {
+            group_id: "billing".to_owned(),
+            topics: vec![topic.to_owned()],
+            client_id: "app\u{1b}[2J".to_owned(),
+            offset_reset: consumer::OffsetReset::Earliest.into(),
+            ..Default::default()
+        };
+        let message = Some(consumer::subscribe_request::Message::Start(start));
+        let requests = tokio_stream::once(consumer::SubscribeRequest { message });
+        let mut client = consumer::consumer_client::ConsumerClient::new(self.proxy.server.clone());
+        let stream = client.subscribe(requests.chain(tokio_stream::pending())).await;
+        let mut stream = stream.expect("a stream").into_inner();
+        while let Some(told) = stream.message().await.expect("no error") {
+            if let Some(consumer::subscribe_response::Message::Assigned(_)) = told.message {
+                break;
+            }
+        }
+        tokio::spawn(async move { while stream.next().await.is_some() {} });
     }
 
     fn run(&self, arguments: &[&str]) -> Output {
@@ -100,7 +162,7 @@ fn a_file_comes_back_byte_for_byte() {
         shell.ok(&["topic", "create", &topic]);
         shell.ok(&["produce", &topic, "--file", path, "--compression", compression]);
         assert!(shell.ok(&["consume", &topic]) == text, "{compression}");
-        assert!(shell.server.batch_count(&topic) > 2, "{compression}");
+        assert!(shell.proxy.take_batch_count() > 2, "{compression}");
     }
 }
 
@@ -228,7 +290,7 @@ fn mishaps_on_the_way_are_lived_through_and_everything_is_stored_once() {
     shell.ok(&["topic", "create", "t", "--partitions", "2"]);
     let (well, refused) = (None, Some(Mishap::Refused));
     let (unknown, broken) = (Some(Mishap::Unknown), Some(Mishap::Broken));
-    shell.server.mishaps(&[
+    shell.proxy.mishaps(&[
         // The first ones of all, in the middle, and several in a row.
         refused, broken, unknown, well, well, well, well, unknown, well, well, well, refused, well,
         well, broken, broken, refused, well, unknown, unknown,
@@ -251,11 +313,11 @@ fn records_get_the_offsets_they_are_expected_to_get_or_are_not_written() {
     let expecting = |offset| {
         ["produce", "t", "--partition", "1", "--batch-bytes", "10", "--expected-offset", offset]
     };
-    shell.server.mishaps(&[None, Some(Mishap::Broken), Some(Mishap::Unknown)]);
+    shell.proxy.mishaps(&[None, Some(Mishap::Broken), Some(Mishap::Unknown)]);
     // Several batches, some of them sent twice.
     let text = b"one\ntwo\nthree\nfour\nfive\n";
     shell.ok_with(&expecting("0"), text);
-    assert!(shell.server.batch_count("t") > 1);
+    assert!(shell.proxy.take_batch_count() > 1);
     let output = shell.run_with(&expecting("4"), b"late\n");
     assert_eq!(output.status.code(), Some(1), "{}", errors(&output));
     assert!(errors(&output).contains("INVALID_UPDATE_VERSION"), "{}", errors(&output));
@@ -276,7 +338,7 @@ fn records_get_the_offsets_they_are_expected_to_get_or_are_not_written() {
 fn what_cannot_be_delivered_in_time_is_told_with_the_last_error() {
     let shell = Shell::new();
     shell.ok(&["topic", "create", "t"]);
-    shell.server.mishaps(&[Some(Mishap::Refused); 1_000]);
+    shell.proxy.mishaps(&[Some(Mishap::Refused); 1_000]);
     let output = shell.run_with(&["produce", "t", "--delivery-timeout", "300ms"], b"a\nb\n");
     assert_eq!(output.status.code(), Some(1));
     for part in ["2 records were not acknowledged within 0.3 s", "NOT_LEADER", "0 records were"] {
@@ -302,23 +364,24 @@ fn a_reader_that_has_enough_is_no_failure() {
 
 #[test]
 fn groups_are_listed_described_and_their_lag_is_told() {
-    let shell = Shell::new();
+    let shell = Shell::with_groups();
     let names = |facts: &Value| -> Vec<String> {
         let groups = facts.as_array().expect("a list").iter();
         groups.map(|group| group["group"].as_str().expect("text").to_owned()).collect()
     };
     assert_eq!(names(&shell.json(&["group", "list", "--output", "json"])), ["audit", "billing"]);
-    let stable = shell.json(&["group", "list", "--state", "stable", "--output", "json"]);
-    assert_eq!(names(&stable), ["billing"]);
+    let empty = shell.json(&["group", "list", "--state", "empty", "--output", "json"]);
+    assert_eq!(names(&empty), ["audit"]);
     let text = String::from_utf8(shell.ok(&["group", "describe", "billing"])).unwrap();
     assert!(text.contains("orders:0,1") && text.contains("app\\u{1b}[2J"), "{text}");
     assert_eq!(text.lines().count(), 3, "{text}");
     let text = String::from_utf8(shell.ok(&["group", "lag", "billing"])).unwrap();
     let rows: Vec<Vec<&str>> = text.lines().map(|line| line.split_whitespace().collect()).collect();
-    assert_eq!(rows[1], ["billing", "orders", "0", "60", "100", "40", "1m", "30s", "m-1"]);
-    assert_eq!(rows[2], ["billing", "orders", "1", "-", "100", "-", "-", "m-1"]);
+    let member = rows[1][8];
+    assert_eq!(rows[1], ["billing", "orders", "0", "60", "100", "40", "1h", "30m", member]);
+    assert_eq!(rows[2], ["billing", "orders", "1", "-", "100", "-", "-", member]);
     let text = String::from_utf8(shell.ok(&["group", "lag", "billing", "--members"])).unwrap();
-    assert!(text.contains("m-1") && text.contains("40"), "{text}");
+    assert!(text.lines().any(|row| row.contains(member) && row.contains(" 40 ")), "{text}");
     let output = shell.run(&["group", "describe", "billing", "nobody", "--output", "json"]);
     assert_eq!(output.status.code(), Some(1));
     assert!(errors(&output).contains("group nobody: GROUP_ID_NOT_FOUND"), "{}", errors(&output));
@@ -331,14 +394,18 @@ fn a_member_of_a_group_acknowledges_what_it_has_written_and_goes_on_behind_it() 
     let shell = Shell::new();
     shell.ok(&["topic", "create", "t", "--partitions", "1"]);
     shell.ok_with(&["produce", "t", "--batch-bytes", "8"], b"a\nb\nc\nd\ne\n");
+    let committed = || {
+        let lag = shell.json(&["group", "lag", "g", "--output", "json"]);
+        lag[0]["partitions"][0]["committed_offset"].clone()
+    };
     let text = shell.ok(&["consume", "t", "--group", "g", "--count", "3"]);
     assert_eq!(text, b"a\nb\nc\n");
-    assert_eq!(shell.server.acknowledged(0), 3);
+    assert_eq!(committed(), 3);
     let text = shell.ok(&["consume", "t", "--group", "g", "--count", "2", "--output", "json"]);
     assert!(
         String::from_utf8(text).unwrap().starts_with(r#"{"topic":"t","partition":0,"offset":3"#)
     );
-    assert_eq!(shell.server.acknowledged(0), 5);
+    assert_eq!(committed(), 5);
     for wrong in [&["--partition", "0"][..], &["--follow"], &["--from", "7"]] {
         let output = shell.run(&[&["consume", "t", "--group", "g"], wrong].concat());
         assert_eq!(output.status.code(), Some(2), "{wrong:?}: {}", errors(&output));
@@ -347,7 +414,7 @@ fn a_member_of_a_group_acknowledges_what_it_has_written_and_goes_on_behind_it() 
 
 #[test]
 fn resets_say_what_they_do_and_what_they_are_refused_for() {
-    let shell = Shell::new();
+    let shell = Shell::with_groups();
     let offsets = |arguments: &[&str]| -> Vec<(String, i64, i64)> {
         let facts = shell.json(&[&["group", "reset"], arguments, &["--output", "json"]].concat());
         let number = |value: &Value| value.as_i64().expect("a number");
@@ -358,21 +425,21 @@ fn resets_say_what_they_do_and_what_they_are_refused_for() {
         facts.as_array().expect("a list").iter().map(row).collect()
     };
     let orders = |partition, offset| ("orders".to_owned(), partition, offset);
-    assert_eq!(offsets(&["audit", "--to", "latest"]), [orders(0, 100)]);
     assert_eq!(offsets(&["audit", "--shift", "-7", "--dry-run"]), [orders(0, 43)]);
-    assert_eq!(offsets(&["audit", "--to", "@1234"]), [orders(0, 1_234)]);
+    assert_eq!(offsets(&["audit", "--to", "@1234"]), [orders(0, 24)]);
+    assert_eq!(offsets(&["audit", "--to", "latest"]), [orders(0, 100)]);
     assert_eq!(
         offsets(&["new", "--to", "8", "--topic", "orders", "--partition", "returns:3"]),
-        [orders(0, 8), orders(1, 8), ("returns".to_owned(), 3, 8)]
+        [orders(0, 8), orders(1, 8), ("returns".to_owned(), 3, 0)]
     );
     let codes = [
         (&["group", "reset", "billing", "--to", "latest"][..], 1, "NON_EMPTY_GROUP"),
-        (&["group", "reset", "new", "--to", "latest"], 2, "specify topics with --topic"),
+        (&["group", "reset", "other", "--to", "latest"], 2, "specify topics with --topic"),
         (&["group", "reset", "audit"], 2, "--to"),
         (&["group", "reset", "audit", "--to", "1", "--shift", "1"], 2, "cannot be used with"),
         (&["group", "reset", "", "--to", "1"], 2, "GROUP"),
-        (&["group", "delete", "audit", "nobody"], 1, "1 of 2 failed"),
-        (&["group", "diagnose", "billing"], 1, "stuck-member"),
+        (&["group", "delete", "new", "nobody"], 1, "1 of 2 failed"),
+        (&["group", "diagnose", "billing", "--watch", "1s"], 1, "stuck-member"),
         (&["group", "diagnose", "audit", "--watch", "2m"], 2, "--watch"),
         (&["group", "diagnose", "audit", "--watch", "1s"], 0, ""),
     ];
@@ -396,11 +463,14 @@ fn the_build_profile_of_the_scripts_is_not_a_connection_profile() {
 
 #[test]
 fn completions_and_help_need_no_server() {
-    let shell = Shell::new();
+    let printed = |arguments: &[&str]| {
+        let output = Command::new(env!("CARGO_BIN_EXE_thalweg")).args(arguments).output().unwrap();
+        String::from_utf8(succeeded(arguments, output)).unwrap()
+    };
     for name in ["bash", "zsh", "fish"] {
-        let script = String::from_utf8(shell.ok(&["completions", name])).unwrap();
+        let script = printed(&["completions", name]);
         assert!(script.contains("thalweg"), "{name}");
     }
-    let help = String::from_utf8(shell.ok(&["produce", "--help"])).unwrap();
+    let help = printed(&["produce", "--help"]);
     assert!(help.contains("Examples:"), "{help}");
 }
