@@ -88,7 +88,7 @@ pub struct Topic {
     pub partitions: BTreeMap<PartitionIndex, Partition>,
 }
 
-/// One partition's registration: the state that rules R1 to R15 of docs/rules.md act on.
+/// One partition's registration: the state that rules R1 to R15 of docs/internals/rules.md act on.
 ///
 /// Always: leader in `isr`; `isr` and `elr` are disjoint and within `replicas`; `elr` is empty while `isr` has `min_isr` members.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

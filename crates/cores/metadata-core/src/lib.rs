@@ -11,7 +11,7 @@
 //! [`Position`] amount to. Deciding reads an image and returns facts; only applying facts makes another image. The crate knows no
 //! clock, no randomness and no I/O: identities, seeds and times are arguments.
 //!
-//! Which rule of docs/rules.md is where:
+//! Which rule of docs/internals/rules.md is where:
 //!
 //! | rule | what | where |
 //! |---|---|---|

@@ -14,7 +14,7 @@
 //! The leader pushes batches, and keeps a cursor for each follower. Its driver calls [`Replica::next_push`] when the stream has room, and
 //! [`Replica::pushed`] to say how far it got. A follower's driver sends every report from [`Replica::take_report`]. Neither path allocates.
 //!
-//! Which rule of docs/rules.md is where:
+//! Which rule of docs/internals/rules.md is where:
 //!
 //! | rule | what | where |
 //! |---|---|---|

@@ -1,4 +1,4 @@
-//! The reference of all keys, written from the catalogue into docs/configuration.md.
+//! The reference of all keys, written from the catalogue into docs/reference/configuration.md.
 
 use std::fmt::Write as _;
 

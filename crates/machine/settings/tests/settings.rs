@@ -352,7 +352,8 @@ fn every_default_lies_within_its_own_range() {
 fn the_reference_in_the_documentation_is_the_catalogue() {
     const BEGIN: &str = "<!-- keys: begin -->\n";
     const END: &str = "\n<!-- keys: end -->";
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/configuration.md");
+    let path =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference/configuration.md");
     let text = std::fs::read_to_string(&path).unwrap();
     let (before, rest) = text.split_once(BEGIN).unwrap();
     let (_, after) = rest.split_once(END).unwrap();
@@ -364,7 +365,7 @@ fn the_reference_in_the_documentation_is_the_catalogue() {
     }
     assert!(
         std::fs::read_to_string(&path).unwrap() == expected,
-        "docs/configuration.md is behind the catalogue: run the tests of thalweg-settings with UPDATE_DOCS=1"
+        "docs/reference/configuration.md is behind the catalogue: run the tests of thalweg-settings with UPDATE_DOCS=1"
     );
 }
 

@@ -11,7 +11,7 @@ use crate::broker::{Broker, Health};
 use crate::controller::Controller;
 use crate::log::{Entry, Log};
 
-/// An invariant that does not hold, by its name in docs/rules.md.
+/// An invariant that does not hold, by its name in docs/internals/rules.md.
 pub(crate) type Broken = &'static str;
 
 #[derive(Debug, Clone, Default, Hash)]

@@ -52,7 +52,7 @@ pub enum Step {
     ElectUncleanly,
 }
 
-/// Every invariant that is looked at, as docs/rules.md names it; and the assumption that the model left nothing out.
+/// Every invariant that is looked at, as docs/internals/rules.md names it; and the assumption that the model left nothing out.
 const INVARIANTS: &[Broken] =
     &["I1", "I2", "I3", "I4", "I5", "I6", "I7", "I8", "I12", "I13", "I15", "unexpected"];
 

@@ -35,7 +35,7 @@ pub use scope::{QUICK, Scope, THOROUGH, named};
 use state::State;
 pub use state::{Call, Reply, Step};
 
-/// As docs/rules.md names them; and the assumption that no core panics.
+/// As docs/internals/rules.md names them; and the assumption that no core panics.
 const INVARIANTS: [&str; 12] =
     ["T1", "T2", "T3", "T4", "T5", "T6", "T7", "T8", "X6", "V5", "I1", "unexpected"];
 

@@ -47,7 +47,7 @@ def commands(program: str, path: tuple[str, ...] = ()) -> Iterator[str]:
 
 def settings(checkout: Path) -> Iterator[str]:
     """From the reference, which a test of the settings holds against their catalogue."""
-    reference = (checkout / "docs/configuration.md").read_text(encoding="utf-8")
+    reference = (checkout / "docs/reference/configuration.md").read_text(encoding="utf-8")
     for key in re.findall(r"^\| `([a-z][a-z0-9_.]+)` \|", reference, re.MULTILINE):
         yield f"setting {key}"
 

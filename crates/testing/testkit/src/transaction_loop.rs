@@ -140,7 +140,7 @@ impl Run {
         let mut tellers = Vec::new();
         for ((name, library, _), client) in TELLERS.into_iter().zip(clients) {
             let kafka = match library {
-                // It can hang when the broker that stands for its group leaves the metadata (docs/compatibility.md).
+                // It can hang when the broker that stands for its group leaves the metadata (docs/reference/compatibility.md).
                 Library::Librdkafka => cluster.gateway_bootstrap(),
                 _ => cluster.bootstrap(),
             };

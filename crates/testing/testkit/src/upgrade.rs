@@ -1,5 +1,5 @@
-//! A cluster of an earlier release under load from both protocols, upgraded node by node as docs/operations.md says: first to this build,
-//! then to one that supports one feature level more. The same two rounds of restarts secure it, as docs/security.md says.
+//! A cluster of an earlier release under load from both protocols, upgraded node by node as docs/guides/operations.md says: first to this build,
+//! then to one that supports one feature level more. The same two rounds of restarts secure it, as docs/guides/security.md says.
 
 mod securing;
 

@@ -6,7 +6,7 @@
 //! - Nothing names a package registry's host or a path of one machine: both differ from reader to reader. The lock file names the
 //!   public index and nothing else.
 //! - The links, source files, scripts and make targets that a document names exist (`references`).
-//! - Every cited rule id is defined exactly once in docs/rules.md (`rules`).
+//! - Every cited rule id is defined exactly once in docs/internals/rules.md (`rules`).
 
 use std::path::{Path, PathBuf};
 

@@ -2,7 +2,7 @@
 //!
 //! openraft counts its batches in histograms of a crate of this name, which computes the bounds of the buckets of sixteen widths when the
 //! first one is made: 26 MiB, more than all the rest of an idle process, for one width that is used. This crate stands in its place (see
-//! `[patch.crates-io]` in the workspace's manifest and docs/adr/0008-a-dependency-of-openraft-is-replaced.md). It has what openraft calls, no more.
+//! `[patch.crates-io]` in the workspace's manifest and docs/internals/adr/0008-a-dependency-of-openraft-is-replaced.md). It has what openraft calls, no more.
 
 use std::fmt;
 use std::marker::PhantomData;

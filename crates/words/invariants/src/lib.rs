@@ -14,7 +14,7 @@ pub use mutants::Plant;
 #[doc(hidden)]
 pub use mutants::is_planted;
 
-/// An invariant's name, as reports and docs/rules.md use it, and its meaning in one sentence.
+/// An invariant's name, as reports and docs/internals/rules.md use it, and its meaning in one sentence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Invariant {
     pub id: &'static str,

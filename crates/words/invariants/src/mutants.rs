@@ -14,7 +14,7 @@
 
 macro_rules! catalogue {
     ($($name:ident $meaning:literal,)+) => {
-        /// A bug that can be planted. The names are those of docs/rules.md.
+        /// A bug that can be planted. The names are those of docs/internals/rules.md.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Mutant {
             $(#[doc = $meaning] $name,)+

@@ -1,7 +1,7 @@
 //! What must hold for a batch that a client sends, before the log looks at it.
 //!
 //! Checked here is everything the header and the length tell, the CRC, and the form of the records, compressed or not: what is stored as
-//! it came must be readable (docs/adr/0012). What depends on the log (sequences, epochs, allowed clock difference, the topic's size limit) is
+//! it came must be readable (docs/internals/adr/0012). What depends on the log (sequences, epochs, allowed clock difference, the topic's size limit) is
 //! given in or decided there.
 
 use thalweg_types::CompressionType;

@@ -2,7 +2,7 @@
 //!
 //! Each code also says whether the refused write definitely did not happen ([`Outcome`]) and whether trying again can help. The
 //! numbers and retry flags are facts of the Kafka protocol's error table; the outcomes are our promise (R4.1, R4.3 and I10 in
-//! docs/rules.md). A place that knows better than its code (an error raised before anything was appended) says so itself.
+//! docs/internals/rules.md). A place that knows better than its code (an error raised before anything was appended) says so itself.
 
 use std::fmt;
 

@@ -29,7 +29,7 @@ fn every_line_of_rust_in_the_documents_is_from_an_example_or_a_test() {
     let files = [sources(&in_crate("examples")), sources(&in_crate("tests"))].concat();
     let code: String = files.iter().map(|file| squeezed(&read(file))).collect();
     let mut unknown = Vec::new();
-    for page in ["../../../docs/client.md", "README.md"] {
+    for page in ["../../../docs/guides/client.md", "README.md"] {
         let blocks = blocks(&read(&in_crate(page)));
         let quoted: Vec<_> = blocks.iter().filter(|block| block.language() == "rust").collect();
         assert!(!quoted.is_empty(), "{page} shows no code");

@@ -18,9 +18,9 @@ const BATCH_BYTES_MAX: i64 = thalweg_types::BATCH_BYTES_MAX as i64;
 /// Limits without a technical bound end here, so that sums of a few of them cannot overflow.
 const UNBOUNDED: i64 = i64::MAX / 16;
 
-const PROTOCOL: &str =
-    "[Security](security.md) at `address`: SSL turns on TLS, and SASL makes clients log in.";
-const LISTENERS: &str = "Further [listeners](security.md#several-listeners), comma-separated. The \
+const PROTOCOL: &str = "[Security](../guides/security.md) at `address`: SSL turns on TLS, and \
+                        SASL makes clients log in.";
+const LISTENERS: &str = "Further [listeners](../guides/security.md#several-listeners), comma-separated. The \
                          advertised address follows the `@` and is optional.";
 
 /// All keys, in the order they are printed; keys of one section stand together.
@@ -182,7 +182,7 @@ pub const KEYS: &[Key] = &[
         "security.internal",
         Kind::Choice(&["off", "migrate", "require"]),
         Default::Text("off"),
-        "[Mutual TLS between nodes](security.md#secure-the-nodes). `migrate` also works with \
+        "[Mutual TLS between nodes](../guides/security.md#secure-the-nodes). `migrate` also works with \
          nodes that have none.",
     )
     .in_cluster_only(),
@@ -213,13 +213,13 @@ pub const KEYS: &[Key] = &[
         Kind::Choice(&["warn", "refuse", "accept"]),
         Default::Text("warn"),
         "What the start does about a listener beyond loopback that \
-         [strangers can use](security.md#open-listeners).",
+         [strangers can use](../guides/security.md#open-listeners).",
     ),
     Key::new(
         "security.first_user",
         Kind::Secret,
         Default::Text(""),
-        "Where a controller finds `NAME:PASSWORD` of an admin. It [adds that user](security.md#the-first-user) \
+        "Where a controller finds `NAME:PASSWORD` of an admin. It [adds that user](../guides/security.md#the-first-user) \
          if none has this name.",
     ),
     Key::new(

@@ -31,7 +31,8 @@ pub(crate) struct Common {
   thalweg standalone --data-dir ./data --print-config
 
 Every setting can also come from a TOML file (--config) or from the environment
-(THALWEG__BROKER__LOG__SEGMENT_BYTES=536870912); see docs/configuration.md.")]
+(THALWEG__BROKER__LOG__SEGMENT_BYTES=536870912).
+See docs/reference/configuration.md.")]
 pub(crate) struct Standalone {
     /// Directory for all of the node's data; created if missing.
     #[arg(long, value_name = "DIR")]
@@ -57,7 +58,8 @@ The controller is ready once it has joined the quorum and an active controller
 is known. This requires a majority of the voters.
 
 Every setting can also come from a TOML file (--config) or from the environment
-(THALWEG__CONTROLLER__NODE_ID=1); see docs/configuration.md."
+(THALWEG__CONTROLLER__NODE_ID=1).
+See docs/reference/configuration.md."
 )]
 pub(crate) struct Controller {
     /// This controller's id in --voters; permanently tied to its data directory.
@@ -88,7 +90,8 @@ the data directory. The broker is ready once it is unfenced and serves the
 partitions it leads.
 
 Every setting can also come from a TOML file (--config) or from the environment
-(THALWEG__CLUSTER__CONTROLLERS=controller-1:9190); see docs/configuration.md.")]
+(THALWEG__CLUSTER__CONTROLLERS=controller-1:9190).
+See docs/reference/configuration.md.")]
 pub(crate) struct Broker {
     /// Controller addresses, comma-separated; a subset is enough.
     #[arg(long, value_name = "HOST:PORT,...")]
@@ -121,7 +124,8 @@ and take over if one fails. A coordinator is ready once it has registered with
 the controllers.
 
 Every setting can also come from a TOML file (--config) or from the environment
-(THALWEG__CLUSTER__CONTROLLERS=controller-1:9190); see docs/configuration.md.")]
+(THALWEG__CLUSTER__CONTROLLERS=controller-1:9190).
+See docs/reference/configuration.md.")]
 pub(crate) struct Coordinator {
     /// Controller addresses, comma-separated; a subset is enough.
     #[arg(long, value_name = "HOST:PORT,...")]
@@ -148,7 +152,8 @@ host name). It is ready once it has registered and received the cluster
 metadata.
 
 Every setting can also come from a TOML file (--config) or from the environment
-(THALWEG__CLUSTER__CONTROLLERS=controller-1:9190); see docs/configuration.md.")]
+(THALWEG__CLUSTER__CONTROLLERS=controller-1:9190).
+See docs/reference/configuration.md.")]
 pub(crate) struct Gateway {
     /// Controller addresses, comma-separated; a subset is enough.
     #[arg(long, value_name = "HOST:PORT,...")]
@@ -172,7 +177,8 @@ Each new connection goes to the gateway with the fewest connections. Gateways
 can be added and removed at any time.
 
 Every setting can also come from a TOML file (--config) or from the environment
-(THALWEG__EDGE__KAFKA__GATEWAYS=gateway:9092); see docs/configuration.md.")]
+(THALWEG__EDGE__KAFKA__GATEWAYS=gateway:9092).
+See docs/reference/configuration.md.")]
 pub(crate) struct Edge {
     /// Address for Kafka clients [default: 127.0.0.1:9092].
     #[arg(long, value_name = "ADDRESS")]

@@ -172,8 +172,13 @@ fn documents_name_only_commands_and_flags_that_exist() {
     let mut root = Cli::command();
     root.build();
     let mut checked = 0;
-    for page in std::fs::read_dir(thalweg_testkit::documents::repository().join("docs")).unwrap() {
-        let text = std::fs::read_to_string(page.unwrap().path()).unwrap_or_default();
+    let mut paths = vec![thalweg_testkit::documents::repository().join("docs")];
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(std::fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));
+        }
+        // Folders and pictures have no text.
+        let text = std::fs::read_to_string(&path).unwrap_or_default();
         let pieces = text
             .split(['\n', '`', '|', ';'])
             .map(|piece| piece.trim().trim_start_matches("scripts/"));

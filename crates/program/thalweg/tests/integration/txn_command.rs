@@ -168,7 +168,7 @@ fn a_member_resumes_only_when_the_offsets_of_a_transaction_are_decided() {
 
 #[test]
 fn the_manuals_program_copies_each_order_once_and_its_commands_show_that() {
-    const PAGE: &str = "docs/transactions.md";
+    const PAGE: &str = "docs/guides/transactions.md";
     let python = Client::find(Library::Librdkafka, "the manual of transactions");
     let Some((server, shell)) = python.and_then(|_| start()) else { return };
     shell.ok("topic create orders");

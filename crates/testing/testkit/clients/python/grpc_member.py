@@ -1,4 +1,4 @@
-"""A group member over gRPC that outlives its gateway, as docs/grpc.md describes: the verb `group` of ../README.md."""
+"""A group member over gRPC that outlives its gateway, as docs/reference/grpc.md describes: the verb `group` of ../README.md."""
 
 import itertools
 import os

@@ -18,7 +18,7 @@ PASSING = {
 class Transactor:
     def __init__(self, bootstrap, name):
         config = {"bootstrap.servers": bootstrap, "reconnect.backoff.max.ms": 500, "log_level": 2}
-        # As docs/compatibility.md advises.
+        # As docs/reference/compatibility.md advises.
         self.producer = Producer({**config, "transactional.id": name, "metadata.recovery.strategy": "none"})
         self.producer.init_transactions(PATIENCE)
         self.consumer = Consumer({

@@ -6,7 +6,7 @@
 //!   clients       every kind of client, through the published ports
 //!   failover      a broker and a gateway are killed under default clients, which must go on within two seconds
 //!   misfortunes   what goes wrong around a container, which says so and recovers
-//!   quick-start   the commands of docs/quickstart.md
+//!   quick-start   the commands of docs/guides/quickstart.md
 //!   secure        `make up SECURE=1`: users get in, strangers do not, and the scripts still work
 //!   load          under load, containers are killed, paused, disconnected, scaled, restarted and made anew
 //!   figures       how long it takes; not among those that are run without a word

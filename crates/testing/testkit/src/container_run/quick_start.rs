@@ -1,4 +1,4 @@
-//! The README's first commands and docs/quickstart.md, typed word for word, on this machine's usual ports; and that nothing is left when it says so.
+//! The README's first commands and docs/guides/quickstart.md, typed word for word, on this machine's usual ports; and that nothing is left when it says so.
 
 use std::env;
 use std::fs;
@@ -53,7 +53,7 @@ pub fn quick_start(image: &str) {
         printed.contains(r#""value": "aGVsbG8=""#),
         "README.md: no record came back:\n{printed}"
     );
-    let blocks = blocks(&read("docs/quickstart.md"));
+    let blocks = blocks(&read("docs/guides/quickstart.md"));
     for (words, _) in SHOWN {
         let is_run = |block: &Block| block.file.is_none() && block.text.contains(words);
         assert!(blocks.iter().any(is_run), "nothing runs {words}");
@@ -106,7 +106,7 @@ fn assert_shown(block: &Block, printed: &str) {
         for text in *shown {
             assert!(
                 printed.contains(text),
-                "docs/quickstart.md, line {}: {words} does not show {text:?}:\n{printed}",
+                "docs/guides/quickstart.md, line {}: {words} does not show {text:?}:\n{printed}",
                 block.line
             );
         }

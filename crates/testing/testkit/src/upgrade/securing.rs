@@ -1,4 +1,4 @@
-//! The steps of "Secure a running cluster" in docs/security.md. The clients of the upgrade stay on their plain listeners throughout.
+//! The steps of "Secure a running cluster" in docs/guides/security.md. The clients of the upgrade stay on their plain listeners throughout.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

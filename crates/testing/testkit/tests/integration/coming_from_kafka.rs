@@ -1,4 +1,4 @@
-//! The commands of `docs/coming-from-kafka.md`, with MirrorMaker 2, Kafka Streams and Kafka Connect, while rules are enforced.
+//! The commands of `docs/guides/coming-from-kafka.md`, with MirrorMaker 2, Kafka Streams and Kafka Connect, while rules are enforced.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -13,7 +13,7 @@ use thalweg_testkit::documents::{Shell, script};
 use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, Files, SecureServer};
 use thalweg_testkit::{ApacheKafka, Client, Cluster, KafkaTools, Library, Operator, Shape, finish};
 
-const PAGE: &str = "docs/coming-from-kafka.md";
+const PAGE: &str = "docs/guides/coming-from-kafka.md";
 
 /// A JVM with Kafka Connect can take a minute to start on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(300);

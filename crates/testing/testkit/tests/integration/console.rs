@@ -1,6 +1,6 @@
 //! The console in a real browser. The steps are in `clients/browser`; these tests start the servers for them.
 //!
-//! With `UPDATE_DOCS=1`, the pictures that the browser takes replace those in `docs/console`.
+//! With `UPDATE_DOCS=1`, the pictures that the browser takes replace those in `docs/guides/console`.
 
 use std::path::Path;
 use std::process::Command;
@@ -13,7 +13,7 @@ use thalweg_testkit::{Cluster, Server, Shape, browser, finish};
 fn run(mut script: Command, program: &Command, arguments: &[String]) {
     let scratch = tempfile::tempdir().expect("a temporary directory");
     let pictures = match std::env::var_os("UPDATE_DOCS") {
-        Some(_) => Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/console"),
+        Some(_) => Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/guides/console"),
         None => scratch.path().to_owned(),
     };
     script.arg("--program").arg(program.get_program()).arg("--pictures").arg(pictures);

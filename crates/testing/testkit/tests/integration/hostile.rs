@@ -1,5 +1,5 @@
 //! Bad input on a live Kafka socket. Each case must get its expected response and leave the server working.
-//! `docs/limits.md` summarises the responses.
+//! `docs/reference/limits.md` summarises the responses.
 
 mod batches;
 mod calls;

@@ -1,11 +1,11 @@
-//! Every way to install and start the program in docs/install.md, run outside the checkout.
+//! Every way to install and start the program in docs/guides/install.md, run outside the checkout.
 
 use std::fs;
 use std::time::Duration;
 
 use thalweg_testkit::documents::{Shell, repository, script};
 
-const PAGE: &str = "docs/install.md";
+const PAGE: &str = "docs/guides/install.md";
 
 /// Puts the archive of `make dist` into the shell's directory.
 fn pack(shell: &Shell) {

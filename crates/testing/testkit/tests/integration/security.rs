@@ -1,4 +1,4 @@
-//! TLS as users meet it: docs/security.md, real clients, mistakes, renewal, and a cluster with two listeners.
+//! TLS as users meet it: docs/guides/security.md, real clients, mistakes, renewal, and a cluster with two listeners.
 
 mod administration;
 mod audit;
@@ -139,7 +139,7 @@ fn the_documented_commands_work_also_through_the_edge() {
         until thalweg health; do sleep 0.2; done
         thalweg consume orders --bootstrap https://127.0.0.1:15051
         curl -s --noproxy '*' http://127.0.0.1:8080/metrics";
-    let script = format!("PATH=$PATH:$CLIENTS\n{}{edge}", script("docs/security.md", "tls"));
+    let script = format!("PATH=$PATH:$CLIENTS\n{}{edge}", script("docs/guides/security.md", "tls"));
     let said = shell.run(&script, &[("CLIENTS", repository().join("target/clients").as_os_str())]);
     assert_eq!(said.lines().filter(|line| *line == "first").count(), 2, "{said}");
     assert!(said.contains("thalweg.admin.v1.Admin"), "{said}");
@@ -148,7 +148,10 @@ fn the_documented_commands_work_also_through_the_edge() {
         let rests = text.lines().filter_map(|line| line.strip_prefix(prefix));
         rests.filter_map(|rest| rest.split([' ', '`']).next()).map(str::to_owned).collect()
     };
-    assert_eq!(names(&said, "thalweg_tls_"), names(&read("docs/security.md"), "| `thalweg_tls_"));
+    assert_eq!(
+        names(&said, "thalweg_tls_"),
+        names(&read("docs/guides/security.md"), "| `thalweg_tls_")
+    );
 }
 
 #[test]

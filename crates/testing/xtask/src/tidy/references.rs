@@ -73,12 +73,12 @@ mod tests {
 
     fn complaints(text: &str) -> Vec<String> {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
-        check(&root, Path::new("docs/install.md"), text)
+        check(&root, Path::new("docs/guides/install.md"), text)
     }
 
     #[test]
     fn references_that_exist_pass() {
-        let text = "[a](../README.md#thalweg), [`b`](#installing), [c](https://example.com) make sense.\n\
+        let text = "[a](../../README.md#thalweg), [`b`](#installing), [c](https://example.com) make sense.\n\
                     `make test`, `types/src/lib.rs`\n```sh\nscripts/test # make sure\n```\n";
         assert_eq!(complaints(text), Vec::<String>::new());
     }
@@ -87,7 +87,7 @@ mod tests {
     fn each_kind_of_broken_reference_is_found() {
         for text in [
             "[a](gone.md)",
-            "[a](../README.md#gone)",
+            "[a](../../README.md#gone)",
             "[a](#gone)",
             "`make gone`",
             "`types/src/gone.rs`",

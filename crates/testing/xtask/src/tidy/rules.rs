@@ -1,4 +1,4 @@
-//! Checks that docs/rules.md defines every cited rule id exactly once.
+//! Checks that docs/internals/rules.md defines every cited rule id exactly once.
 //!
 //! An id is any capital letter with a number from 1 to 99 (R13), a clause of such a rule (R13.4), or a guard (G-HW). A table row that
 //! begins with an id defines it. A citation is an id that stands as a word in prose; a range cites its two ends. In source code, prose
@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The page that defines the ids.
-pub(super) const PAGE: &str = "docs/rules.md";
+pub(super) const PAGE: &str = "docs/internals/rules.md";
 
 /// The tests in this file cite undefined ids on purpose.
 const THIS_FILE: &str = "crates/testing/xtask/src/tidy/rules.rs";
@@ -167,7 +167,7 @@ mod tests {
     #[test]
     fn a_second_definition_is_found() {
         let (_, found) = Defined::parse(&format!("{TABLE}|R1| again |\n"));
-        assert_eq!(found, ["docs/rules.md:6: R1 is defined twice"]);
+        assert_eq!(found, ["docs/internals/rules.md:6: R1 is defined twice"]);
     }
 
     #[test]
@@ -186,7 +186,10 @@ mod tests {
     #[test]
     fn a_complaint_names_the_line() {
         let found = complaints("a.rs", "f(\"a\nb\");\n\n/* c\nK1 */");
-        assert!(found[0].starts_with("a.rs:5: K1 is not defined in docs/rules.md"), "{found:?}");
+        assert!(
+            found[0].starts_with("a.rs:5: K1 is not defined in docs/internals/rules.md"),
+            "{found:?}"
+        );
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Reading, transforming and writing over gRPC streams, as docs/transactions.md describes it.
+//! Reading, transforming and writing over gRPC streams, as docs/guides/transactions.md describes it.
 
 use thalweg_proto::consumer::v1 as consumer;
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;

@@ -15,7 +15,11 @@ fn the_readme_writes_a_record_and_reads_it_back() {
 #[test]
 fn the_tour_of_the_command_line_shows_its_records_and_its_config() {
     let Some(shell) = Shell::open("the tour of the command line") else { return };
-    let pages = [("install", "standalone"), ("command-line", "tour"), ("compaction", "compact")];
+    let pages = [
+        ("guides/install", "standalone"),
+        ("reference/command-line", "tour"),
+        ("guides/compaction", "compact"),
+    ];
     let commands = pages.map(|(page, tag)| script(&format!("docs/{page}.md"), tag)).concat();
     let printed = shell.run(&commands, &[]);
     for text in ["\nfirst\nsecond\n", r#""value":"second""#, "86400000"] {
@@ -30,7 +34,7 @@ fn the_python_example_prints_its_record_and_leaves_its_group() {
     else {
         return;
     };
-    let blocks = blocks(&read("docs/quickstart.md"));
+    let blocks = blocks(&read("docs/guides/quickstart.md"));
     let example = blocks.iter().find(|block| block.language() == "python").unwrap();
     let example = example.text.replace("127.0.0.1:9092", &server.kafka().to_string());
     let printed = finish(&mut Client::python(), example.as_bytes()).expect_success();

@@ -1,4 +1,4 @@
-//! Clients generated from the protobuf files as they are, with the commands of docs/grpc-clients.md.
+//! Clients generated from the protobuf files as they are, with the commands of docs/guides/grpc-clients.md.
 
 use std::fs;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use thalweg_testkit::documents::{Shell, repository, script};
 
-const PAGE: &str = "docs/grpc-clients.md";
+const PAGE: &str = "docs/guides/grpc-clients.md";
 
 /// A language's tag on the page, and commands that fail unless its generated code is usable.
 const LANGUAGES: [(&str, &str); 5] = [

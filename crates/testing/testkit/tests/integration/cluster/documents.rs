@@ -1,5 +1,5 @@
-//! What the documents say of a cluster is so: the examples of docs/grpc.md run, and docs/operations.md, the alerts and the dashboard name the
-//! metrics there are.
+//! What the documents say of a cluster is so: the examples of docs/reference/grpc.md run, and docs/guides/operations.md, the alerts and
+//! the dashboard name the metrics there are.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader};
@@ -44,10 +44,14 @@ fn public_methods() -> BTreeSet<String> {
 fn every_call_has_an_example_that_runs() {
     let _alone = crate::cluster::alone();
     let test = "examples of the gRPC document";
-    let document = read("docs/grpc.md");
+    let document = read("docs/reference/grpc.md");
     let titles = document.lines().filter_map(|line| line.strip_prefix("### `")?.strip_suffix('`'));
     let described: BTreeSet<String> = titles.map(str::to_owned).collect();
-    assert_eq!(described, public_methods(), "sections of docs/grpc.md against the protobuf files");
+    assert_eq!(
+        described,
+        public_methods(),
+        "sections of docs/reference/grpc.md against the protobuf files"
+    );
 
     let Some(cluster) = Cluster::start(test, &shape()) else { return };
     let address = cluster.grpc(1);
@@ -79,7 +83,7 @@ fn every_call_has_an_example_that_runs() {
         let is_nonsense = nonsense.iter().any(|code| finished.stderr.contains(code));
         assert!(
             was_understood && !is_nonsense,
-            "docs/grpc.md, line {}:\n{example}\n{answer}\n{}",
+            "docs/reference/grpc.md, line {}:\n{example}\n{answer}\n{}",
             block.line,
             finished.stderr
         );
@@ -205,14 +209,14 @@ fn every_metric_is_described_and_what_is_described_exists() {
         std::thread::sleep(Duration::from_millis(500));
     };
 
-    let operations = read("docs/operations.md");
+    let operations = read("docs/guides/operations.md");
     let rows = operations.lines().filter_map(|line| line.strip_prefix("| `")?.split_once("` |"));
     let described: BTreeSet<String> = rows.map(|(name, _)| name.to_owned()).collect();
-    assert_eq!(described, spoken_names(&told), "docs/operations.md against /metrics");
+    assert_eq!(described, spoken_names(&told), "docs/guides/operations.md against /metrics");
 
     let mut known = sample_names(&told);
     // Only processes with TLS or logins have these. The tests of security and of the alerts look for them.
-    known.extend(mentioned(&(read("docs/security.md") + &read("docs/logins.md"))));
+    known.extend(mentioned(&(read("docs/guides/security.md") + &read("docs/reference/logins.md"))));
     for file in ["alerts.yaml", "grafana/dashboards/thalweg.json"] {
         let used = mentioned(&read(&format!("deploy/observability/{file}")));
         assert!(!used.is_empty());
@@ -229,5 +233,5 @@ fn every_alert_is_explained() {
     };
     let rules = named(&read("deploy/observability/alerts.yaml"), "- alert: ");
     assert!(!rules.is_empty());
-    assert_eq!(rules, named(&read("docs/operations.md"), "#### "));
+    assert_eq!(rules, named(&read("docs/guides/operations.md"), "#### "));
 }

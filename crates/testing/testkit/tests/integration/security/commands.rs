@@ -60,8 +60,8 @@ fn the_walk_through_leads_from_nothing_to_rights_and_an_audit_log() {
     let token = Issuer(1).token("carol", &json!({ "groups": ["finance"] }));
     fs::write(shell.directory().join("keys.json"), Issuer(1).keys()).unwrap();
     fs::write(shell.directory().join("carol.token"), &token).unwrap();
-    let pages =
-        ["security", "rights", "audit"].map(|page| script(&format!("docs/{page}.md"), "secure"));
+    let pages = ["security", "rights", "audit"]
+        .map(|page| script(&format!("docs/guides/{page}.md"), "secure"));
     // Failures are shown too, but not the shell's trace.
     let start =
         "PATH=$PATH:$CLIENTS HOME=$PWD; unset XDG_CONFIG_HOME; exec 3>&2 2>&1; BASH_XTRACEFD=3";
@@ -72,7 +72,7 @@ fn the_walk_through_leads_from_nothing_to_rights_and_an_audit_log() {
     // kcat with three mechanisms, the profile, and the rehearsal.
     assert_eq!(said.lines().filter(|line| *line == "first").count(), 5, "{said}");
     for expected in [
-        script("docs/security.md", "refusal").trim_end(),
+        script("docs/guides/security.md", "refusal").trim_end(),
         "\"principal\": \"User:alice\"",
         "\"principal\": \"User:carol\"",
         "User:carol  token",

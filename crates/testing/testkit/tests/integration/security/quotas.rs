@@ -56,7 +56,7 @@ async fn every_kind_of_quota_holds_its_clients_and_no_others() {
     let metrics = get(server.http(), "/metrics").unwrap();
     let exceeded = metrics.lines().filter(|it| it.starts_with("thalweg_quota_exceeded_total{"));
     assert_eq!(exceeded.filter(|it| !it.ends_with(" 0")).count(), 5, "{metrics}");
-    for line in script("docs/quotas.md", "quotas").lines() {
+    for line in script("docs/guides/quotas.md", "quotas").lines() {
         server.ok(&line.replace("thalweg ", "").replace('\'', ""));
     }
 }
