@@ -1,4 +1,4 @@
-# Alert rules. docs/guides/operations.md explains each alert and its fix.
+# Alert rules. docs/reference/metrics.md explains each alert and its fix.
 # Each alert has cases in crates/testing/testkit/tests/integration/alerts.
 
 groups:

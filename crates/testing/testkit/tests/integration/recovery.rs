@@ -1,4 +1,4 @@
-//! The procedures of docs/guides/operations.md for an operator's worst day, with the page's own commands.
+//! The procedures of docs/guides/recovery.md for an operator's worst day, with the page's own commands.
 //!
 //! The tests that are ignored try further orders and disks, and belong to `make soak`.
 
@@ -48,7 +48,7 @@ fn follow_in(
     let programs = Path::new(thalweg.get_program()).parent().expect("a program is in a folder");
     let mut shell = Command::new("bash");
     shell
-        .args(["-euo", "pipefail", "-c", &script("docs/guides/operations.md", tag)])
+        .args(["-euo", "pipefail", "-c", &script("docs/guides/recovery.md", tag)])
         .current_dir(directory)
         .env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").expect("is set")))
         .envs(thalweg.get_envs().filter_map(|(name, value)| Some((name, value?))))

@@ -1,4 +1,4 @@
-//! What the documents say of a cluster is so: the examples of docs/reference/grpc.md run, and docs/guides/operations.md, the alerts and
+//! What the documents say of a cluster is so: the examples of docs/reference/grpc.md run, and docs/reference/metrics.md, the alerts and
 //! the dashboard name the metrics there are.
 
 use std::collections::BTreeSet;
@@ -186,7 +186,7 @@ fn use_it(cluster: &Cluster, grpcurl: &Grpcurl, client: &Client) {
 #[test]
 fn every_metric_is_described_and_what_is_described_exists() {
     let _alone = crate::cluster::alone();
-    let test = "metrics of the operations document";
+    let test = "metrics of the reference";
     let Some(client) = Client::find(Library::Librdkafka, test) else { return };
     let Some(cluster) = Cluster::start(test, &shape()) else { return };
     let Some(grpcurl) = Grpcurl::find(cluster.grpc(1), test) else { return };
@@ -209,10 +209,10 @@ fn every_metric_is_described_and_what_is_described_exists() {
         std::thread::sleep(Duration::from_millis(500));
     };
 
-    let operations = read("docs/guides/operations.md");
-    let rows = operations.lines().filter_map(|line| line.strip_prefix("| `")?.split_once("` |"));
+    let page = read("docs/reference/metrics.md");
+    let rows = page.lines().filter_map(|line| line.strip_prefix("| `")?.split_once("` |"));
     let described: BTreeSet<String> = rows.map(|(name, _)| name.to_owned()).collect();
-    assert_eq!(described, spoken_names(&told), "docs/guides/operations.md against /metrics");
+    assert_eq!(described, spoken_names(&told), "docs/reference/metrics.md against /metrics");
 
     let mut known = sample_names(&told);
     // Only processes with TLS or logins have these. The tests of security and of the alerts look for them.
@@ -233,5 +233,5 @@ fn every_alert_is_explained() {
     };
     let rules = named(&read("deploy/observability/alerts.yaml"), "- alert: ");
     assert!(!rules.is_empty());
-    assert_eq!(rules, named(&read("docs/guides/operations.md"), "#### "));
+    assert_eq!(rules, named(&read("docs/reference/metrics.md"), "### "));
 }
