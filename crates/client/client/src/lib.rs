@@ -2,6 +2,16 @@
 //!
 //! A [`Client`] stands for one cluster. Producers, consumers and the admin interface are made from it and share its metadata.
 //! Settings have the names and defaults of the Java client. Every [`Error`] says whether the call may have taken effect.
+//!
+//! For readers of the source: the rules are in `thalweg-client-core`, and these modules drive them.
+//!
+//! | topic | modules |
+//! |---|---|
+//! | connections | `cluster`, `cluster::driver`; TLS and logins `security` |
+//! | the producer's task | `producer::sender`, `producer::transaction` |
+//! | the consumer's task | `consumer::shared` |
+//! | listeners | `listener::member`; exactly once `listener::ledger` |
+//! | finding nodes and retrying administrative calls | `admin::rounds` |
 
 #![deny(missing_docs)]
 

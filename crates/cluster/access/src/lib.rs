@@ -1,4 +1,10 @@
 //! Applies the security metadata to clients: credentials, rights, quotas and audit.
+//!
+//! | topic | modules |
+//! |---|---|
+//! | passwords | `users` |
+//! | the decision for a Kafka call or gRPC method | `authorizer` |
+//! | quotas | `quota` |
 
 mod authorizer;
 mod quota;

@@ -8,6 +8,8 @@
 //!
 //! A request never waits for its event, and never fails because of it. So a process that is killed loses its last events, and a full
 //! backlog drops events and counts them.
+//!
+//! The format of the records is in `record`.
 
 mod backlog;
 mod changes;

@@ -2,6 +2,8 @@
 //!
 //! Every call goes to whichever controller is the active one ([`LeaderChannel`]) and is repeated only where that is harmless. What the
 //! controller refuses comes back as a typed [`Error`], of the whole call or of one of its items.
+//!
+//! The session of a coordinator or gateway is in `session`. The stream that closes when a node dies is in `hold`.
 
 mod administration;
 mod heartbeat_log;

@@ -4,6 +4,13 @@
 //! behind [`Member`]; which nodes and leaders a client is shown is a [`View`].
 //!
 //! An answer that reports a change is sent when the node that sends it goes by the change, so that the client's next request finds it.
+//!
+//! | topic | modules |
+//! |---|---|
+//! | the rights that each call needs | `gate::table` |
+//! | quotas | `throttle` |
+//! | FindCoordinator | `coordinators` |
+//! | calls meant for another kind of node | `refused` |
 
 mod acls;
 mod alter_configs;

@@ -10,6 +10,13 @@
 //!
 //! Callers and brokers share the types of calls and answers. [`wire`] converts them to and from protobuf, [`kafka`] to and from Kafka's
 //! messages. The crate knows no service, no storage and no rules of groups, so any service may use it.
+//!
+//! | topic | modules |
+//! |---|---|
+//! | appends, and their order through retries | `brokers::appends::lanes` |
+//! | fetches | `brokers::reads` |
+//! | verifying transactional batches | `verification` |
+//! | Kafka calls meant for coordinators | `relay` |
 
 mod brokers;
 mod calls;

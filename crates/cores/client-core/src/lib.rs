@@ -5,6 +5,7 @@
 //! | which partition does a key belong to? | [`partitioner`] |
 //! | when is a batch sent, sent again, or given up? | [`producer`] |
 //! | what does a consumer fetch, and what does it hand out? | [`fetches`] |
+//! | which batches does a reader never get? | `hidden` |
 //! | how does a consumer stay in its group? | [`membership`] |
 //! | which records may run at the same time, and what may be committed? | [`key_order`] |
 //! | how does the leader of a classic group assign partitions? | [`classic`] |

@@ -10,6 +10,7 @@
 //!
 //! ```text
 //! log_start <= last_stable <= high_watermark <= log_end        offsets.rs   positions, and who may move them
+//! a batch -> its offsets, or a refusal                         append.rs    what may be appended
 //! epoch -> start offset                                        epochs.rs    which leader wrote what (KIP-101, KIP-279)
 //! producer id -> epoch, last five batches                      producers.rs what is a repetition (KIP-98)
 //! open transactions, their markers                             marker.rs    what ends one; guards.rs: what may open one (KIP-890)

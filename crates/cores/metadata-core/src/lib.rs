@@ -28,6 +28,8 @@
 //! | R15 | reassignment; plans for brokers that come or go | `decide/reassignment.rs`, `placement/moves.rs`, `placement/balance.rs` |
 //! | S5 | who may do what | `access.rs`, `decide/security.rs` |
 //! | | balancing by itself | `decide/balancing.rs` |
+//! | | topic creation | `decide/topics.rs` |
+//! | S6 | a node speaks only for its own id | `sender.rs` |
 //!
 //! Who is alive is not a fact until somebody is fenced: [`Sessions`] keeps it beside the image, for the active controller only.
 

@@ -6,6 +6,12 @@
 //! values (`kv`) are never the truth: snapshot and log rebuild them.
 //!
 //! It knows nothing of topics, brokers or any other fact's meaning, and serves nothing by itself.
+//!
+//! | topic | modules |
+//! |---|---|
+//! | forming a quorum | `quorum::form` |
+//! | conditions for voting | `quorum::serve`, `quorum::open` |
+//! | restored disks | `quorum::contradiction` |
 
 mod apply;
 mod codec;

@@ -7,6 +7,8 @@
 //!
 //! A key the table does not know and a value outside its range are errors that name key, value, origin and what is allowed; all
 //! problems are reported at once.
+//!
+//! Listeners are parsed in `listeners`, and the encodings of text files in `text`.
 
 pub mod catalogue;
 pub mod text;

@@ -21,6 +21,18 @@
 //! [`AppendError::Throttled`], and in time [`LogObserver::room_available`]; a disk with less left than the [`Reserve`] in
 //! [`AppendError::NoSpace`] until space is freed (D5). A log whose files are damaged below what was durable is
 //! not cut but set aside ([`Suspect`]); one in which a reader meets damage goes on but for that place ([`Damage`]).
+//!
+//! | topic | modules |
+//! |---|---|
+//! | crash recovery | `dir::recovery`, `journal::recovery` |
+//! | corruption | at startup `dir::recovery::suspects`; on a read `damage`; in the background `scrub` |
+//! | verifying files without a server | `inspect` |
+//! | truncation | `log::truncate`, `cut` |
+//! | compaction | `clean`, `log::rewrite` |
+//! | aborted ranges | `log::aborted`, `segment::aborts` |
+//! | creating partitions | `dir::create` |
+//! | a full disk | `dir::space`, and `fs::ballast` in `env` |
+//! | a removed directory | `dir::presence` |
 
 mod checkpoint;
 mod chunk;

@@ -15,6 +15,8 @@
 //! * [`Deadline`]: when the caller stops waiting, for services that wait themselves.
 //!
 //! It knows no service, no storage and no consensus.
+//!
+//! Logins are in `stack::identify`, and the table of roles and methods is in `nodes::permissions`.
 
 mod accept;
 mod channel;

@@ -7,6 +7,13 @@
 //! | `doctor` | checks of a cluster or of this machine |
 //! | `log` | the files of a data directory, without a server |
 //! | `security` | certificates |
+//!
+//! | topic | modules |
+//! |---|---|
+//! | logins and profiles | `arguments::connection` |
+//! | `produce` and `consume` | `client::link`; over gRPC `client::link::bridge`; encodings `client::produce::text` |
+//! | decommissioning | `client::cluster::decommission` |
+//! | the checks of this machine | `doctor::local::rules` |
 
 use std::process::ExitCode;
 

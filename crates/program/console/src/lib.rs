@@ -8,6 +8,8 @@
 //!
 //! A page has no rights of its own: it calls the public services as the user who has logged in. Only the survey sees everything, so a page
 //! checks the user's rights before it shows any of that. The console keeps no sessions, so any gateway can serve any request.
+//!
+//! `admission` and `session` decide who may use it.
 
 mod admission;
 mod command;

@@ -3,6 +3,8 @@
 //! ```text
 //!  gather (asks, changes nothing) ──► Facts ──► judge (pure) ──► findings
 //! ```
+//!
+//! The checks are in `rules`.
 
 pub mod advice;
 pub mod blocking;

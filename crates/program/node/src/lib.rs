@@ -4,7 +4,9 @@
 //! |---|---|
 //! | `process` | what a process adds to a node: settings, logs, signals, exit code |
 //! | `standalone`, `controller`, `broker`, `coordinator`, `gateway`, `edge` | which parts run in it, in which order they start and stop |
-//! | the others | the parts: a machine, listeners, data directories |
+//! | `data_dir` | who owns a data directory; `data_dir::slot` for brokers that share a volume |
+//! | `tls` | loading and reloading certificates |
+//! | the others | the parts: a machine, listeners, logins |
 
 mod audit;
 mod broker;

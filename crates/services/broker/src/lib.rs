@@ -22,6 +22,19 @@
 //!
 //! `log-core` has the rules of a log, `storage` its files, and `kafka` the wire protocol. This crate ties them together and decides when a
 //! request may be answered.
+//!
+//! | topic | modules |
+//! |---|---|
+//! | naming refused records | `record_errors` |
+//! | acknowledging producers | `partition::waiters` |
+//! | conditional appends | `partition::condition` |
+//! | driving `replication-core` | `partition::settle` |
+//! | fetching from leaders and followers | `partition::reading` |
+//! | guards and markers | `partition::transactions` |
+//! | partitions that wait to be created | `hosting::backlog` |
+//! | the replication throttle | `replication::serving::throttle` |
+//! | repairs | `replication::repairs` |
+//! | restored disks | `start::registration` |
 
 mod admission;
 mod append;

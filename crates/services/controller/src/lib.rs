@@ -10,6 +10,14 @@
 //!
 //! One task makes all decisions, one at a time, on the image with all earlier decisions applied. The quorum makes them durable. They are
 //! applied by the same code that every watching node runs. A call is answered only after its decision is committed and applied.
+//!
+//! | topic | modules |
+//! |---|---|
+//! | the task that decides | `task` |
+//! | Raft over gRPC | `transport` |
+//! | the metadata stream | `server::watch` |
+//! | noticing that a node has died | `server::hold` |
+//! | unclean elections | `server::unclean` |
 
 mod balancing;
 mod contact;

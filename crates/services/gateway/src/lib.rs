@@ -13,6 +13,15 @@
 //!                            health, reflection
 //!  Kafka clients ─► kafka's listener ─► KafkaBackend ─► the same ways
 //! ```
+//!
+//! | topic | modules |
+//! |---|---|
+//! | gRPC clients in groups | `consumer::subscribe` |
+//! | group lag and its diagnosis | `groups::lag`, `groups::diagnose::rules` |
+//! | transactions over gRPC | `transactions` |
+//! | the rights that each method needs | `rights::table` |
+//! | quotas | `throttle` |
+//! | reading the audit log | `security::audit` |
 
 mod admin;
 mod cluster_figures;

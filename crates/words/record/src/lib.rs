@@ -25,6 +25,8 @@
 //!
 //! All numbers are big-endian; inside records they are zigzag varints. What comes from outside is never trusted: every length is
 //! compared with the bytes that are there before it is used, and no error path panics or allocates by a number that was sent.
+//!
+//! The checks before an append are in `produce`.
 
 #![warn(clippy::indexing_slicing)]
 
