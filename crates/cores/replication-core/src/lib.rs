@@ -37,7 +37,7 @@
 //! Times are [`Moment`](thalweg_types::Moment)s, used for lag and retries. No safety rule depends on them.
 //!
 //! The driver must use each replica from one thread at a time. After every input it must drain [`Replica::poll_action`] and execute the
-//! actions in order. It must deliver a proposal at most once per attempt, and always report its outcome or its loss.
+//! actions in order, before the next input. It must deliver a proposal at most once per attempt, and always report its outcome or its loss.
 
 mod action;
 mod follower;

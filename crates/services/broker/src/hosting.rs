@@ -306,7 +306,8 @@ impl Reconciler {
         self.delete(&self.hosted.remove_topic(topic_id));
     }
 
-    /// Deletes the local replica, if any, after a committed reassignment has moved it away.
+    /// Deletes the local replica, if any, after a committed reassignment has moved it away. That registration must be newer than the one
+    /// that was served here.
     fn give_up(&self, id: TopicIdPartition) {
         if let Some(partition) = self.hosted.remove(id) {
             tracing::info!(

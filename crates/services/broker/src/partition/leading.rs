@@ -230,7 +230,8 @@ impl Partition {
         })
     }
 
-    /// Whether this follower is outside the maximal ISR. No acknowledgement waits for it then, so its pushes can wait.
+    /// Whether this follower is outside the maximal ISR. The catch-up rate limit then applies. Acknowledgements wait for it only once it is
+    /// about to join.
     pub(crate) fn is_catching_up(&self, node: NodeId) -> bool {
         let inner = self.inner.lock();
         inner.replica.as_leader().is_some_and(|leader| !leader.maximal_isr().any(|id| id == node))
