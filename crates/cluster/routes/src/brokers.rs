@@ -155,7 +155,7 @@ impl RoutedBrokers {
         before: Offset,
         wait: Duration,
     ) -> Result<Offset, Error> {
-        self.reads.delete_records(at, before, wait).await
+        self.reads.delete_records(at, before, wait).await.map_err(errors::for_clients)
     }
 }
 
@@ -234,5 +234,9 @@ impl BrokerPort for RoutedBrokers {
 
     async fn init_producer(&self) -> Result<(ProducerId, ProducerEpoch), Error> {
         self.reads.init_producer().await
+    }
+
+    fn routed(&self) -> &Self {
+        self
     }
 }

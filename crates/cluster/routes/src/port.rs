@@ -18,6 +18,7 @@ use thalweg_types::{
     PartitionIndex, ProducerEpoch, ProducerId, TopicName, TopicPartition,
 };
 
+use crate::brokers::RoutedBrokers;
 use crate::calls::{
     BrokerStorage, FetchCall, FetchedPartition, ListedOffset, OffsetQuery, ProduceCall, Produced,
 };
@@ -96,6 +97,10 @@ pub trait BrokerPort: Send + Sync + 'static {
 
     /// A new identity for an idempotent producer.
     async fn init_producer(&self) -> Result<(ProducerId, ProducerEpoch), Error>;
+
+    /// The way through the brokers' internal service, also within one process. A call that is not on the path of records takes this
+    /// way, and so needs no method here and no second implementation.
+    fn routed(&self) -> &RoutedBrokers;
 }
 
 /// The coordinators of a cluster. Calls and answers are Kafka's messages.

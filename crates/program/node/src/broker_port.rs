@@ -13,6 +13,7 @@ use thalweg_routes::maintenance::MaintenanceCall;
 use thalweg_routes::{
     BrokerPort, BrokerStorage, FetchCall, FetchPartition, FetchedPartition, ListedOffset,
     MarkerAuthor, OffsetQuery, PartitionProducers, ProduceCall, Produced, ProducerFilter,
+    RoutedBrokers,
 };
 use thalweg_rpc::Error;
 use thalweg_types::{
@@ -24,11 +25,12 @@ use thalweg_types::{
 #[derive(Debug)]
 pub(super) struct LocalBroker {
     broker: Arc<Broker>,
+    routed: RoutedBrokers,
 }
 
 impl LocalBroker {
-    pub(super) fn new(broker: Arc<Broker>) -> Self {
-        Self { broker }
+    pub(super) fn new(broker: Arc<Broker>, routed: RoutedBrokers) -> Self {
+        Self { broker, routed }
     }
 
     /// The partition by name, for reading. One that was just made may be in the metadata a moment before the broker serves it.
@@ -188,6 +190,10 @@ impl BrokerPort for LocalBroker {
 
     async fn init_producer(&self) -> Result<(ProducerId, ProducerEpoch), Error> {
         Ok((self.broker.new_producer_id().await?, ProducerEpoch(0)))
+    }
+
+    fn routed(&self) -> &RoutedBrokers {
+        &self.routed
     }
 }
 

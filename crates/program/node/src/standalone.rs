@@ -116,12 +116,14 @@ impl Composition for Standalone {
             Server::new(ServerOptions::default()).serve_in_memory(Routes::new().with(service));
         let to_broker = channel_in_memory(connector);
         controller.connect_own_broker(to_broker.clone());
+        let routed =
+            || RoutedBrokers::local(feed.clone(), to_broker.clone(), RoutedOptions::default());
         let (coordinator, session) = coordination::start(
             settings,
             &machine,
             &feed,
             &client,
-            RoutedBrokers::local(feed.clone(), to_broker, RoutedOptions::default()),
+            routed(),
             Node { configs, identity, endpoints: addresses.kafka.endpoints() },
         );
         coordinators.connect(&coordinator);
@@ -136,7 +138,7 @@ impl Composition for Standalone {
             &feed,
             &machine,
         )?;
-        let port = Arc::new(LocalBroker::new(Arc::clone(&broker)));
+        let port = Arc::new(LocalBroker::new(Arc::clone(&broker), routed()));
         let audit =
             audit::start(&machine, "standalone".into(), &feed, &client, Arc::clone(&port) as _);
         let cluster = gateway::Cluster {

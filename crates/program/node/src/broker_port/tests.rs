@@ -16,11 +16,16 @@ use super::LocalBroker;
 use cluster::{Cluster, PATIENCE};
 use suite::{Suite, batch, idempotent_batch, produce, read};
 
+async fn local(cluster: &Cluster) -> LocalBroker {
+    let routed = RoutedBrokers::new(cluster.feed().await, RoutedOptions::default());
+    LocalBroker::new(cluster.broker(0), routed)
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_broker_in_the_process_keeps_the_contract() {
     let cluster = Cluster::start(1).await;
     cluster.create("orders", 2).await;
-    let port = LocalBroker::new(cluster.broker(0));
+    let port = local(&cluster).await;
     Suite { port: &port, topic: "orders" }.run().await;
     cluster.stop().await;
 }
@@ -39,7 +44,7 @@ async fn the_brokers_of_a_cluster_keep_the_contract() {
 async fn both_ways_tell_the_same_configs() {
     let cluster = Cluster::start(1).await;
     cluster.create("orders", 1).await;
-    let local = LocalBroker::new(cluster.broker(0));
+    let local = local(&cluster).await;
     let routed = RoutedBrokers::new(cluster.feed().await, RoutedOptions::default());
     let targets = [
         ConfigTarget::Topic("orders".to_owned()),

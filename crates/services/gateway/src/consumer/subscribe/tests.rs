@@ -20,7 +20,7 @@ use thalweg_routes::maintenance::MaintenanceCall;
 use thalweg_routes::{
     BrokerPort, BrokerStorage, ClientRef, CoordinatorKey, CoordinatorPort, FetchCall,
     FetchedPartition, ListedOffset, MarkerAuthor, OffsetQuery, PartitionProducers, ProduceCall,
-    Produced, ProducerFilter,
+    Produced, ProducerFilter, RoutedBrokers,
 };
 use thalweg_rpc::{CallContext, Deadline};
 use thalweg_telemetry::Registry;
@@ -116,6 +116,10 @@ impl BrokerPort for Logs {
 
     async fn init_producer(&self) -> Result<(ProducerId, ProducerEpoch), Error> {
         unreachable!("nobody writes")
+    }
+
+    fn routed(&self) -> &RoutedBrokers {
+        unreachable!("not asked for here")
     }
 }
 
