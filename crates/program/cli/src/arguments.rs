@@ -3,7 +3,9 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
+use clap::{
+    ArgGroup, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum,
+};
 use clap_complete::Shell;
 use thalweg_types::{Acks, CompressionType, TopicName};
 
@@ -170,6 +172,26 @@ pub(crate) enum Topic {
         /// Also delete internal topics, and permanently lose the offsets or transactions in them.
         #[arg(long)]
         accept_data_loss: bool,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Permanently delete a topic's oldest records, or all of them.
+    #[command(group(ArgGroup::new("records").required(true)))]
+    #[command(after_help = "Examples:
+  thalweg topic delete-records orders --partition 0 --before 1000
+  thalweg topic delete-records orders --all")]
+    DeleteRecords {
+        name: TopicName,
+        /// Only this partition [default: all].
+        #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(i32).range(0..))]
+        partition: Option<i32>,
+        /// The first offset to keep.
+        #[arg(long, group = "records", requires = "partition", value_name = "OFFSET")]
+        #[arg(value_parser = clap::value_parser!(i64).range(0..))]
+        before: Option<i64>,
+        /// Delete every committed record.
+        #[arg(long, group = "records")]
+        all: bool,
         #[command(flatten)]
         output: Output,
     },

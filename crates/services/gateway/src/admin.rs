@@ -8,6 +8,7 @@ mod features;
 mod groups;
 mod maintenance;
 mod page;
+mod records;
 mod recovery;
 mod storage;
 mod transactions;
@@ -55,6 +56,7 @@ methods! {
     compact_topic(CompactTopicRequest) -> CompactTopicResponse = maintenance::compact;
     scrub_topic(ScrubTopicRequest) -> ScrubTopicResponse = maintenance::scrub;
     drop_damaged_records(DropDamagedRecordsRequest) -> DropDamagedRecordsResponse = maintenance::drop_damaged;
+    delete_records(DeleteRecordsRequest) -> DeleteRecordsResponse = records::delete;
     describe_configs(DescribeConfigsRequest) -> DescribeConfigsResponse = configs::describe;
     alter_configs(AlterConfigsRequest) -> AlterConfigsResponse = configs::alter;
     describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse = describe::describe_cluster;

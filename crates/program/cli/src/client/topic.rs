@@ -1,4 +1,4 @@
-//! `thalweg topic`: create, delete, list, describe, add partitions, compact, scrub.
+//! `thalweg topic`: create, delete, list, describe, add partitions, delete records, compact, scrub.
 
 mod compact;
 mod describe;
@@ -9,6 +9,7 @@ use serde::Serialize;
 use serde_json::json;
 use thalweg_doctor::advice;
 use thalweg_proto::admin::v1 as proto;
+use thalweg_proto::admin::v1::delete_records_request::Records;
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicName};
 
@@ -31,6 +32,12 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Topic) -> Result<(), Fai
                 refuse_internal(&names)?;
             }
             delete(&server, &names, output.format).await
+        }
+        Topic::DeleteRecords { name, partition, before, all, output } => {
+            let records = Some(before.map_or(Records::All(all), Records::BeforeOffset));
+            let request =
+                proto::DeleteRecordsRequest { topic: name.to_string(), partition, records };
+            delete_records(&server, request, output.format).await
         }
         Topic::List { internal, output } => list(&server, internal, output.format).await,
         Topic::Describe { names, output } => describe::run(&server, &names, output.format).await,
@@ -144,6 +151,20 @@ async fn delete(server: &Server, names: &[TopicName], format: OutputFormat) -> R
         .map(|topic| Answer::new(topic.name, "deleted", topic.error))
         .collect();
     write_answers(format, &answers)
+}
+
+async fn delete_records(
+    server: &Server,
+    request: proto::DeleteRecordsRequest,
+    format: OutputFormat,
+) -> Result<(), Failure> {
+    let topic = request.topic.clone();
+    let response = server.answer(server.admin().delete_records(request).await)?;
+    let answers = response.partitions.into_iter().map(|deleted| {
+        let result = format!("begins at offset {}", deleted.log_start_offset());
+        Answer::new(format!("{topic}:{}", deleted.partition), &result, deleted.error)
+    });
+    write_answers(format, &answers.collect::<Vec<_>>())
 }
 
 async fn add_partitions(

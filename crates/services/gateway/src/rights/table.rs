@@ -55,6 +55,7 @@ const ADMIN: &[(&str, Row)] = &[
     ("CompactTopic", Named),
     ("ScrubTopic", Named),
     ("DropDamagedRecords", Named),
+    ("DeleteRecords", Named),
     ("DescribeConfigs", Named),
     ("AlterConfigs", Named),
     ("ListGroups", Named),

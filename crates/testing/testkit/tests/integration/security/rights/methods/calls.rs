@@ -181,6 +181,7 @@ fn topics() -> Vec<Call> {
         admin("CompactTopic", &alter, &maintain),
         admin("ScrubTopic", &alter, &maintain),
         admin("DropDamagedRecords", &delete, &maintain),
+        admin("DeleteRecords", &delete, &maintain),
         admin("DeleteTopics", &[Delete.on_topic(SECRET)], &deleted),
     ]
 }
