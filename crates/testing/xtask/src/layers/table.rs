@@ -171,11 +171,11 @@ pub(super) const NEVER_REACHED: &[(&str, &[Never])] = &[
     ("inline", &[Any(Floor::Cores)]),
     ("telemetry", &[Any(Floor::Cores)]),
     ("notation", &[Any(Floor::Cores)]),
-    ("doctor", &[AnyCoreBut("metadata-core"), Crate("storage"), Crate("raft")]),
+    ("doctor", &[Any(Floor::Cores), Crate("routes"), Crate("storage"), Crate("raft")]),
     ("console", &[Crate("raft"), Crate("storage"), Any(Floor::Services)]),
     ("broker", &[Crate("raft")]),
     ("coordinator", &[Crate("raft")]),
-    ("gateway", &[Crate("raft"), Crate("storage")]),
+    ("gateway", &[Crate("raft"), Crate("storage"), Crate("group-core"), Crate("txn-core")]),
     ("model", &[AnyAbove(Floor::Cores)]),
     ("xtask", &[AnyWorkspaceCrate]),
 ];
