@@ -20,8 +20,10 @@ const ANSWER_BYTES_DEFAULT: u32 = 3 * 1024 * 1024;
 pub(super) const BYTES_MAX: u32 = 32 * 1024 * 1024;
 pub(super) const WAIT_MS_MAX: u32 = 60_000;
 
-/// Time left to send an answer home when the caller's deadline ends a wait.
-const ANSWER_MARGIN: Duration = Duration::from_millis(20);
+/// When the caller's deadline ends a wait, the answer still has to come from the brokers and reach the caller. It gets a quarter of the
+/// time, within these bounds.
+const ANSWER_MARGIN_MIN: Duration = Duration::from_millis(20);
+const ANSWER_MARGIN_MAX: Duration = Duration::from_millis(500);
 
 pub(super) async fn fetch(
     shared: &Shared,
@@ -39,7 +41,9 @@ pub(super) async fn fetch(
     let limits: Vec<usize> =
         partitions.iter().map(|partition| partition.wanted.max_bytes).collect();
 
-    let patience = context.deadline.remaining().saturating_sub(ANSWER_MARGIN);
+    let remaining = context.deadline.remaining();
+    let margin = (remaining / 4).clamp(ANSWER_MARGIN_MIN, ANSWER_MARGIN_MAX);
+    let patience = remaining.saturating_sub(margin);
     let call = FetchCall {
         partitions,
         bounds: Bounds {

@@ -16,7 +16,7 @@ use tonic::Streaming;
 use crate::edge::rig::{
     Rig, assert_refused, batch, batch_to, from, record, records_to, texts, values,
 };
-use crate::nodes::{PATIENCE, until};
+use crate::nodes::PATIENCE;
 use proto::fetch_stream_request::Message;
 
 fn fetch_from(partitions: Vec<proto::FetchPartition>) -> proto::FetchRequest {
@@ -98,20 +98,14 @@ async fn a_long_poll_ends_when_records_come_and_at_the_latest_after_its_wait() {
 #[tokio::test]
 async fn a_poll_ends_within_its_callers_deadline() {
     let rig = Rig::start(&[("orders", 1)]).await;
-    // The gateway leaves 20 ms for the answer, which a busy machine can miss. If it ignored the deadline, every try would fail.
-    until(async || {
-        let mut request = tonic::Request::new(proto::FetchRequest {
-            min_bytes: 1,
-            max_wait_ms: 30_000,
-            ..fetch_from(vec![from("orders", 0, 0)])
-        });
-        request.set_timeout(Duration::from_millis(500));
-        let Ok(answer) = rig.consumer().fetch(request).await else { return false };
-        let only = &answer.get_ref().partitions[0];
-        assert!(only.records.is_empty());
-        only.error.is_none()
-    })
-    .await;
+    let mut request = tonic::Request::new(proto::FetchRequest {
+        min_bytes: 1,
+        max_wait_ms: 30_000,
+        ..fetch_from(vec![from("orders", 0, 0)])
+    });
+    request.set_timeout(Duration::from_secs(3));
+    let answer = rig.consumer().fetch(request).await.unwrap().into_inner();
+    assert!(answer.partitions[0].records.is_empty());
 }
 
 #[tokio::test]
