@@ -36,11 +36,20 @@ const GROWTH_BYTES_MAX: u64 = 96 * 1024 * 1024;
 /// that grows is held twice.
 const PEAK_GROWTH_BYTES_MAX: u64 = 192 * 1024 * 1024;
 
+/// Tests build without jemalloc. Once glibc has freed a large buffer, it keeps such buffers for ever in each thread's arena, unless these
+/// thresholds are fixed.
+const RETURN_FREED_MEMORY: [(&str, &str); 2] =
+    [("MALLOC_TRIM_THRESHOLD_", "1048576"), ("MALLOC_MMAP_THRESHOLD_", "1048576")];
+
 #[test]
 fn every_bad_input_gets_its_answer_and_harms_nobody() {
     let settings =
         [("broker.offsets_topic_partitions", "2"), ("broker.transactions_topic_partitions", "2")];
-    let Some(mut server) = Server::start_with("bad input", &settings) else { return };
+    let Some(mut server) =
+        Server::start_with_environment("bad input", &settings, &RETURN_FREED_MEMORY)
+    else {
+        return;
+    };
     let mut witness = Witness::begin(server.kafka());
     witness.works();
     let before = server.resident_bytes();
