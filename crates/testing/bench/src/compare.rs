@@ -1,5 +1,7 @@
 //! Systems side by side on the same load.
 //!
+//! [`steady`] keeps its servers running. The other sets are short runs, described here.
+//!
 //! What is claimed is a ratio from one run: the same client, the same machine, fresh processes and wiped directories for each run, systems
 //! taking turns so that a machine that grows slower or faster does so for all of them. Each run first warms the system up on another
 //! topic, because a virtual machine of Java is slow until it has compiled itself, and a fresh directory is dear for everybody. The
@@ -7,6 +9,7 @@
 
 mod cases;
 mod replicas;
+mod steady;
 pub(crate) mod table;
 
 use std::fmt::Display;
@@ -36,28 +39,36 @@ pub(crate) struct Compare {
     /// Another `thalweg` program to measure by turns, with default settings.
     #[arg(long, value_name = "PROGRAM")]
     baseline: Option<PathBuf>,
+    /// Do not measure Apache Kafka. `steady` still uses its clients.
+    #[arg(long)]
+    without_kafka: bool,
     /// Set of workloads to run.
-    #[arg(long, value_enum, default_value = "sizes")]
+    #[arg(long, value_enum, default_value = "steady")]
     cases: Cases,
     /// Run only the workloads whose printed name contains this text. Repeat it to add more.
     #[arg(long, value_name = "TEXT")]
     only: Vec<String>,
+    /// Multiplies all amounts and the warm-up of `steady`; 0.1 gives a first impression.
+    #[arg(long, default_value_t = 1.0, value_parser = parse_scale)]
+    scale: f64,
     /// Duration of each workload with a fixed rate.
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..=3600))]
     seconds: u64,
     /// Number of runs per system and workload.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: u32,
-    /// Bytes of batches in each run at full speed; `replicas` sends half of it.
+    /// Bytes of batches in each run at full speed; `replicas` sends half of it. Not for `steady`.
     #[arg(long, default_value_t = 512 << 20)]
     bytes: u64,
-    /// Bytes of batches to warm each system up with.
+    /// Bytes of batches to warm each system up with. Not for `steady`.
     #[arg(long, default_value_t = 256 << 20)]
     warm_up_bytes: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Cases {
+    /// Beside a warm Kafka, with its own clients and kcat: live readers, full speed, backlogs, a slow disk, gRPC.
+    Steady,
     /// One connection, records of 1 KiB, batches of 16 KiB, 64 KiB and 1 MiB.
     Sizes,
     /// One connection, batches of 64 KiB, 1 and 1,000 partitions.
@@ -70,6 +81,20 @@ enum Cases {
     Matrix,
     /// Three brokers and three replicas: fixed rates and full speed, 1 and 100 partitions, CPU time by kind of thread.
     Replicas,
+}
+
+impl Compare {
+    fn systems(&self, usual: fn(&Site) -> Vec<System>) -> Vec<System> {
+        let mut systems = usual(&self.site);
+        systems.retain(|system| system.is_ours() || !self.without_kafka);
+        systems.extend(self.baseline.as_deref().map(system::baseline));
+        systems
+    }
+}
+
+fn parse_scale(text: &str) -> Result<f64, &'static str> {
+    let scale = text.parse().ok().filter(|scale| (0.01..=4.0).contains(scale));
+    scale.ok_or("expected a number from 0.01 to 4")
 }
 
 /// What one system did with one load in one round.
@@ -85,6 +110,7 @@ struct Outcome {
 /// Prints the table when all is done, and how it goes on standard error.
 pub(crate) fn run(arguments: &Compare) -> Result<(), Error> {
     let cases = match arguments.cases {
+        Cases::Steady => return steady::run(arguments),
         Cases::Sizes => cases::sizes(),
         Cases::Partitions => cases::partitions(),
         Cases::Latency => cases::latency(),
@@ -93,9 +119,8 @@ pub(crate) fn run(arguments: &Compare) -> Result<(), Error> {
         Cases::Replicas => return replicas::run(arguments),
     };
     let cases = select(cases, &arguments.only)?;
-    let mut systems = system::all(&arguments.site);
+    let mut systems = arguments.systems(system::all);
     systems.retain(|system| system.is_ours() || arguments.cases != Cases::Matrix);
-    systems.extend(arguments.baseline.as_deref().map(system::baseline));
     let mut table = Table::new(&systems);
     arguments.site.clear()?;
     for round in 0..arguments.rounds as usize {

@@ -30,6 +30,10 @@ pub(crate) enum Error {
     Failed(String, String),
     #[error(transparent)]
     Client(#[from] thalweg_client::Error),
+    #[error("it needs Apache Kafka's own clients; pass --kafka-jars")]
+    NoJars,
+    #[error("{0} measurements failed; see above")]
+    Incomplete(usize),
     #[error("set THALWEG_BIN to the path of `thalweg`")]
     NoProgram,
     #[error("there is nothing to send")]

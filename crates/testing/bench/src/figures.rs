@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use crate::usage::{cpu_seconds, resident_bytes};
+use crate::usage::{resident_bytes, serving_seconds};
 
 /// What one or several connections moved.
 #[derive(Debug, Clone, Default)]
@@ -27,6 +27,7 @@ pub(crate) struct Figures {
     /// With the times sorted.
     pub(crate) tally: Tally,
     pub(crate) elapsed: Duration,
+    /// Without a JIT compiler's.
     pub(crate) server_cpu_seconds: Option<f64>,
     /// Memory of the server that is resident at the end.
     pub(crate) server_resident_bytes: Option<u64>,
@@ -42,13 +43,13 @@ impl Tally {
 
 impl Meter {
     pub(crate) fn start(server_pid: Option<u32>) -> Self {
-        let server_cpu_seconds = server_pid.and_then(cpu_seconds);
+        let server_cpu_seconds = server_pid.and_then(serving_seconds);
         Self { server_pid, server_cpu_seconds, started: Instant::now() }
     }
 
     pub(crate) fn end(self, mut tally: Tally) -> Figures {
         let elapsed = self.started.elapsed();
-        let now = self.server_pid.and_then(cpu_seconds);
+        let now = self.server_pid.and_then(serving_seconds);
         let server_cpu_seconds =
             now.zip(self.server_cpu_seconds).map(|(after, before)| after - before);
         let server_resident_bytes = self.server_pid.and_then(resident_bytes);

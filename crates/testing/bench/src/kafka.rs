@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::fetch::Taker;
 use crate::produce::Sender;
 use crate::{Fetch, Place};
-pub(crate) use calls::{Resource, create_topic, metadata, set_config};
+pub(crate) use calls::{Resource, create_topic, delete_topic, metadata, set_config};
 pub(crate) use connection::Connection;
 pub(crate) use leaders::Leaders;
 pub(crate) use stream::Tls;

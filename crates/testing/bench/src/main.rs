@@ -44,6 +44,7 @@ mod usage;
   thalweg-bench produce --topic lines --file /var/log/dpkg.log --compression lz4
   thalweg-bench fetch --topic lines --output lines.txt
   thalweg-bench compare --thalweg target/release/thalweg --kafka-jars target/kafka/libs --rounds 5
+  thalweg-bench compare --kafka-jars target/kafka/libs --only backlog --scale 0.1 --rounds 1
   thalweg-bench compare --cases replicas --baseline old/thalweg --only '16 KiB, 10 MB/s'
   thalweg-bench compact --kafka-jars target/kafka/libs
   thalweg-bench transact --kafka-jars target/kafka/libs --producers 1,16")]
@@ -58,7 +59,7 @@ enum Command {
     Produce(Produce),
     /// Read partitions from the beginning to their current end.
     Fetch(Fetch),
-    /// Run systems side by side, with fresh processes and directories for each run, and print medians and ratios as Markdown.
+    /// Run systems side by side, by turns, and print medians and ratios as Markdown.
     Compare(compare::Compare),
     /// Compact the same log with each system by turns, and print rate, CPU, memory and the latency of a producer meanwhile.
     Compact(compact::Compact),

@@ -18,8 +18,8 @@ use clap::Args;
 use crate::compare::turns;
 use crate::error::Error;
 use crate::figures::{Figures, Tally};
-use crate::system::{self, Cluster, Running, Site, System};
-use crate::{Protocol, connections, usage};
+use crate::system::{self, Servers, Site, System};
+use crate::{connections, usage};
 use committer::Committer;
 use producer::Producer;
 use reader::Reader;
@@ -79,11 +79,6 @@ struct Contender {
     /// Whether it commits offsets instead of transactions.
     commits_offsets: bool,
     committed: u64,
-}
-
-enum Servers {
-    One(Running),
-    Three(Cluster),
 }
 
 /// One workload in one round. The tally has a time for each transaction.
@@ -160,20 +155,11 @@ fn by_turns(
 
 impl Contender {
     fn start(arguments: &Transact, site: &Site, system: &System) -> Result<Self, Error> {
-        let mut servers = match arguments.replicas {
-            true => Servers::Three(Cluster::start(site, system)?),
-            false => Servers::One(Running::start(site, system)?),
-        };
+        let mut servers = Servers::start(site, system, arguments.replicas)?;
         for (topic, partitions) in [(LOAD, PARTITIONS), (BEHIND_ABORTED, 1), (ALONE, 1)] {
-            match &mut servers {
-                Servers::One(running) => running.make_topic(topic, partitions).map(drop)?,
-                Servers::Three(cluster) => cluster.make_topic(topic, partitions)?,
-            }
+            servers.make_topic(topic, partitions)?;
         }
-        let address = match &servers {
-            Servers::One(running) => running.address(Protocol::Kafka),
-            Servers::Three(cluster) => cluster.address(),
-        };
+        let address = servers.address();
         let mut contender = Self {
             name: system.name,
             servers,
@@ -258,10 +244,7 @@ impl Contender {
     }
 
     fn cpu_seconds(&self) -> f64 {
-        match &self.servers {
-            Servers::One(running) => usage::cpu_seconds(running.pid()).unwrap_or(f64::NAN),
-            Servers::Three(cluster) => cluster.pids().filter_map(usage::cpu_seconds).sum(),
-        }
+        self.servers.pids().into_iter().filter_map(usage::serving_seconds).sum()
     }
 }
 

@@ -10,6 +10,9 @@ const TICKS_PER_SECOND: f64 = 100.0;
 /// The kernel rounds a process's user time and system time down to a tick each. Threads are counted in nanoseconds.
 const ROUNDING_SECONDS: f64 = 2.0 / TICKS_PER_SECOND;
 
+/// Part of the names of Java's JIT compiler threads, as far as the kernel keeps them.
+pub(crate) const COMPILER_THREAD: &str = "CompilerThre";
+
 /// The counters of one process at one moment.
 #[derive(Debug)]
 pub(crate) struct Sample {
@@ -47,6 +50,17 @@ impl Sample {
             .map(|thread| (thread.id, thread))
             .collect();
         (!threads.is_empty()).then_some(Self { cpu_seconds, threads })
+    }
+
+    pub(crate) fn compiler_seconds(&self) -> f64 {
+        let compilers =
+            self.threads.values().filter(|thread| thread.name.contains(COMPILER_THREAD));
+        compilers.map(|thread| thread.cpu_ns).sum::<u64>() as f64 / 1e9
+    }
+
+    /// CPU time without the JIT compiler, whose work a server that runs for days has behind it.
+    pub(crate) fn serving_seconds(&self) -> f64 {
+        self.cpu_seconds - self.compiler_seconds()
     }
 }
 
@@ -96,6 +110,17 @@ impl Cost {
 /// User and system time of a process so far.
 pub(crate) fn cpu_seconds(pid: u32) -> Option<f64> {
     parse_cpu_seconds(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
+}
+
+/// See [`Sample::serving_seconds`]. Without scheduler statistics, the compiler is included.
+pub(crate) fn serving_seconds(pid: u32) -> Option<f64> {
+    Sample::take(pid).map(|sample| sample.serving_seconds()).or_else(|| cpu_seconds(pid))
+}
+
+/// CPU time of the calling thread so far.
+pub(crate) fn own_thread_seconds() -> Option<f64> {
+    let thread = Thread::read(&fs::canonicalize("/proc/thread-self").ok()?)?;
+    Some(thread.cpu_ns as f64 / 1e9)
 }
 
 /// Fields 14 and 15 of the kernel's line; counted after the program's name, which may hold anything.
@@ -165,6 +190,13 @@ mod tests {
         let cost = cost(&before, &after);
         assert_eq!(cost.cpu_seconds_by_kind, [("a".into(), 1.25), ("ended".into(), 0.75)].into());
         assert_eq!((cost.cpu_seconds(), cost.switch_count), (2.0, 6));
+    }
+
+    #[test]
+    fn the_compiler_does_not_count_as_serving() {
+        let threads = [(1, "java", "1000000000 0 1"), (2, "C2 CompilerThre", "500000000 0 1")];
+        let sample = sample(2.0, &threads);
+        assert_eq!((sample.serving_seconds(), sample.compiler_seconds()), (1.5, 0.5));
     }
 
     #[test]

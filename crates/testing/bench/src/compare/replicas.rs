@@ -2,7 +2,7 @@
 //!
 //! Starting and warming three Java processes takes longer than a load, so one cluster runs all loads of a round. It settles before each
 //! load. The cost of a load is counted from its first batch to its last acknowledgement, in the server processes only: the kernel's
-//! write-back threads are not included.
+//! write-back threads are not included. Java's compiler shows among the kinds of thread, but not in the total.
 
 mod loads;
 mod table;
@@ -40,8 +40,7 @@ struct Outcome {
 /// Prints the tables at the end, and progress on standard error.
 pub(super) fn run(arguments: &Compare) -> Result<(), Error> {
     let loads = select(loads::all(), &arguments.only)?;
-    let mut systems = system::with_defaults(&arguments.site);
-    systems.extend(arguments.baseline.as_deref().map(system::baseline));
+    let systems = arguments.systems(system::with_defaults);
     let mut table = Table::new(systems.iter().map(|system| system.name), &loads);
     arguments.site.clear()?;
     for round in 0..arguments.rounds as usize {

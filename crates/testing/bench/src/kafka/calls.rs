@@ -8,9 +8,9 @@ use thalweg_kafka::messages::incremental_alter_configs::{AlterConfigsResource, A
 use thalweg_kafka::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use thalweg_kafka::messages::metadata::MetadataRequestTopic;
 use thalweg_kafka::messages::{
-    CreateTopicsRequest, CreateTopicsResponse, IncrementalAlterConfigsRequest,
-    IncrementalAlterConfigsResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest,
-    MetadataResponse,
+    CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
+    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, ListOffsetsRequest,
+    ListOffsetsResponse, MetadataRequest, MetadataResponse,
 };
 
 use super::{Connection, TIMEOUT_MS, only};
@@ -19,6 +19,7 @@ use crate::error::Error;
 const LIST_OFFSETS: i16 = 1;
 const METADATA: i16 = 4;
 const CREATE_TOPICS: i16 = 2;
+const DELETE_TOPICS: i16 = 1;
 const INCREMENTAL_ALTER_CONFIGS: i16 = 0;
 
 const NOT_A_REPLICA: i32 = -1;
@@ -103,6 +104,13 @@ pub(crate) fn create_topic(
     let request = CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false };
     let answer: CreateTopicsResponse = connection.ask(CREATE_TOPICS, request)?;
     Error::check(only(answer.topics)?.error_code)
+}
+
+pub(crate) fn delete_topic(address: SocketAddr, topic: &str) -> Result<(), Error> {
+    let topic_names = vec![topic.into()];
+    let request = DeleteTopicsRequest { topic_names, timeout_ms: TIMEOUT_MS, ..Default::default() };
+    let answer: DeleteTopicsResponse = Connection::open(address)?.ask(DELETE_TOPICS, request)?;
+    Error::check(only(answer.responses)?.error_code)
 }
 
 pub(crate) fn set_config(

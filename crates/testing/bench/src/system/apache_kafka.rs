@@ -37,7 +37,9 @@ impl Node<'_> {
         fs::write(&properties, self.properties() + extra)?;
         let classes = format!("{}/*", jars.display());
         let mut command = Command::new("java");
-        command.args(JAVA_OPTIONS).args(["-cp", &classes, "kafka.Kafka"]).arg(&properties);
+        // A compiler thread that ended would take its CPU time with it, which then counts as serving.
+        command.args(JAVA_OPTIONS).arg("-XX:-UseDynamicNumberOfCompilerThreads");
+        command.args(["-cp", &classes, "kafka.Kafka"]).arg(&properties);
         if self.data.join("meta.properties").exists() {
             return Ok(command);
         }

@@ -48,7 +48,7 @@ impl Cluster {
     pub(crate) fn start(site: &Site, system: &System) -> Result<Self, Error> {
         site.renew_data()?;
         let Plan { nodes, brokers } = match &system.server {
-            Server::Thalweg { program } => Plan::thalweg(site, program)?,
+            Server::Thalweg { program, settings } => Plan::thalweg(site, program, settings)?,
             Server::Kafka { jars, settings } => Plan::kafka(site, jars, settings)?,
         };
         let mut cluster = Self { nodes: Vec::new(), brokers, topic_configs: system.topic_configs };
@@ -133,14 +133,14 @@ impl Cluster {
 }
 
 impl Plan {
-    fn thalweg(site: &Site, program: &Path) -> Result<Self, Error> {
+    fn thalweg(site: &Site, program: &Path, settings: &[(String, String)]) -> Result<Self, Error> {
         const PROCESS_COUNT: usize = 2 * BROKER_COUNT + 1;
         let addresses = free_addresses::<{ 3 * PROCESS_COUNT }>()?;
         let (listeners, _) = addresses.as_chunks();
         let (controllers, others) = listeners.split_at(BROKER_COUNT);
         let (brokers, coordinator) = (&others[..BROKER_COUNT], others[BROKER_COUNT]);
         let voters: Vec<_> = controllers.iter().map(|[_, grpc, _]| *grpc).collect();
-        let services = Services { program, voters: &voters };
+        let services = Services { program, settings, voters: &voters };
         let mut plan = Self::default();
         for (id, &listeners) in (1..).zip(controllers) {
             let name = format!("controller-{id}");

@@ -1,10 +1,12 @@
-//! A server process with its log file, and addresses for it to listen on.
+//! A process with its log file, and addresses for a server to listen on.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::thread;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -13,20 +15,38 @@ use crate::error::Error;
 /// A system that takes longer to start is broken.
 pub(super) const START_SECONDS_MAX: u64 = 60;
 
+/// A client that runs for longer hangs.
+const RUN_MAX: Duration = Duration::from_secs(300);
+const PAUSE: Duration = Duration::from_millis(10);
+
 /// Killed when dropped.
-pub(super) struct Process {
+pub(crate) struct Process {
     child: Child,
     log: PathBuf,
 }
 
 impl Process {
     /// Standard output and standard error both go to `log`.
-    pub(super) fn spawn(mut command: Command, log: PathBuf) -> Result<Self, Error> {
+    pub(crate) fn spawn(mut command: Command, log: PathBuf) -> Result<Self, Error> {
         let output = File::create(&log)?;
         command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
         let program = command.get_program().display().to_string();
         let child = command.spawn().map_err(|error| Error::NotStarted(program, error))?;
         Ok(Self { child, log })
+    }
+
+    /// Waits until it has ended well, and returns what it printed.
+    pub(crate) fn finish(mut self) -> Result<String, Error> {
+        let started = Instant::now();
+        let cause = loop {
+            match self.child.try_wait()? {
+                Some(status) if status.success() => return Ok(fs::read_to_string(&self.log)?),
+                Some(status) => break status.to_string(),
+                None if started.elapsed() > RUN_MAX => break format!("no end after {RUN_MAX:?}"),
+                None => thread::sleep(PAUSE),
+            }
+        };
+        Err(Error::Failed("a client".to_owned(), format!("{cause}; see {}", self.log.display())))
     }
 
     pub(super) fn signal(&mut self, signal: Signal) -> Result<(), Error> {

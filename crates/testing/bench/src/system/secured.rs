@@ -37,7 +37,7 @@ impl Secured {
         let [kafka, second, http, tls_address] = free_addresses()?;
         let addresses = [kafka, second, http];
         let (settings, program) = match &system.server {
-            Server::Thalweg { program } => {
+            Server::Thalweg { program, .. } => {
                 (thalweg_settings(&secrets, tls_address), Some(program.clone()))
             }
             Server::Kafka { .. } => (kafka_settings(&secrets, addresses, tls_address), None),

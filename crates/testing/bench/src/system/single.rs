@@ -45,9 +45,10 @@ impl Running {
     ) -> Result<Self, Error> {
         let data = site.data();
         let command = match &system.server {
-            Server::Thalweg { program } => {
+            Server::Thalweg { program, settings } => {
                 let mut command = thalweg::standalone(program, &data, addresses);
-                command.envs(extra.iter().map(|(key, value)| (thalweg::variable(key), value)));
+                command.envs(thalweg::variables(settings));
+                command.envs(thalweg::variables(extra));
                 command
             }
             Server::Kafka { jars, settings } => {

@@ -17,17 +17,49 @@ pub(crate) struct Site {
     /// Directory of Apache Kafka's jars, from `scripts/install-kafka`. Without it, only Thalweg is
     /// measured.
     #[arg(long)]
-    pub(super) kafka_jars: Option<PathBuf>,
+    pub(crate) kafka_jars: Option<PathBuf>,
+    /// A setting of Thalweg, by its key in the configuration file. Repeat it to add more. A
+    /// baseline does not get it.
+    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_setting)]
+    pub(super) settings: Vec<(String, String)>,
     /// Directory for data and logs, on the file system to measure. Data from earlier runs in it is
     /// deleted.
     #[arg(long, default_value = "target/compare")]
     work: PathBuf,
+    /// Takes the data instead of the work directory.
+    #[arg(skip)]
+    volume: Option<PathBuf>,
 }
 
 impl Site {
     /// A work directory of its own, for one of several systems that run at the same time.
     pub(crate) fn part(&self, number: usize) -> Self {
-        Self { work: self.work.join(format!("system-{number}")), ..self.clone() }
+        let name = format!("system-{number}");
+        let volume = self.volume.as_ref().map(|volume| volume.join(&name));
+        Self { work: self.work.join(name), volume, ..self.clone() }
+    }
+
+    /// With the data on another file system. The logs stay in the work directory.
+    pub(crate) fn on(&self, volume: &Path) -> Self {
+        Self { volume: Some(volume.to_owned()), ..self.clone() }
+    }
+
+    /// The running servers' directories of the topic's partitions, also those that Kafka has renamed for deletion.
+    pub(crate) fn directories_of(&self, topic: &str) -> Vec<PathBuf> {
+        let (mut found, mut open) = (Vec::new(), vec![self.data()]);
+        while let Some(directory) = open.pop() {
+            // A server may delete a directory at any moment.
+            for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+                let name = entry.file_name();
+                let rest = name.to_str().and_then(|name| name.strip_prefix(topic));
+                if rest.is_some_and(|rest| rest.starts_with('-')) {
+                    found.push(entry.path());
+                } else if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                    open.push(entry.path());
+                }
+            }
+        }
+        found
     }
 
     /// Deletes the data of earlier runs, and nothing else that may be there. Before the first run and after the last one, never between:
@@ -61,12 +93,13 @@ impl Site {
             fs::rename(&data, free.expect("there are not so many"))?;
         }
         fs::create_dir_all(&data)?;
+        fs::create_dir_all(&self.work)?;
         self.flush()
     }
 
     /// Waits until the file system has written all its dirty pages.
     pub(crate) fn flush(&self) -> Result<(), Error> {
-        Ok(rustix::fs::syncfs(File::open(&self.work)?).map_err(io::Error::from)?)
+        Ok(rustix::fs::syncfs(File::open(self.volume())?).map_err(io::Error::from)?)
     }
 
     /// The path of a log or a settings file. It outlasts the data.
@@ -81,13 +114,23 @@ impl Site {
     }
 
     pub(super) fn data(&self) -> PathBuf {
-        self.work.join("data")
+        self.volume().join("data")
+    }
+
+    /// A directory on the data's file system.
+    pub(crate) fn volume(&self) -> &Path {
+        self.volume.as_ref().unwrap_or(&self.work)
     }
 
     /// Where the emptied data of a run waits for its deletion.
     fn aside(&self, number: u32) -> PathBuf {
-        self.work.join(format!("aside-{number}"))
+        self.volume().join(format!("aside-{number}"))
     }
+}
+
+fn parse_setting(text: &str) -> Result<(String, String), &'static str> {
+    let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;
+    Ok((key.to_owned(), value.to_owned()))
 }
 
 /// Gives back the space of all files, which stay.

@@ -12,6 +12,7 @@ pub(super) type Listeners = [SocketAddr; 3];
 /// The services of one cluster.
 pub(super) struct Services<'a> {
     pub(super) program: &'a Path,
+    pub(super) settings: &'a [(String, String)],
     pub(super) voters: &'a [SocketAddr],
 }
 
@@ -24,9 +25,10 @@ pub(super) fn standalone(program: &Path, data: &Path, [kafka, grpc, http]: Liste
     command
 }
 
-/// The environment variable of a setting.
-pub(super) fn variable(key: &str) -> String {
-    format!("THALWEG__{}", key.replace('.', "__").to_uppercase())
+/// Settings as environment variables.
+pub(super) fn variables(settings: &[(impl AsRef<str>, String)]) -> Vec<(String, &str)> {
+    let name = |key: &str| format!("THALWEG__{}", key.replace('.', "__").to_uppercase());
+    settings.iter().map(|(key, value)| (name(key.as_ref()), value.as_str())).collect()
 }
 
 impl Services<'_> {
@@ -57,6 +59,7 @@ impl Services<'_> {
 
     fn service(&self, name: &str, [_, grpc, http]: Listeners) -> Command {
         let mut command = Command::new(self.program);
+        command.envs(variables(self.settings));
         command.args([name, "--internal-address", &grpc.to_string()]);
         command.args(["--http-address", &http.to_string()]);
         command

@@ -11,14 +11,16 @@ use rustix::process::Signal;
 
 use super::process::Process;
 use crate::error::Error;
-use crate::usage::Thread;
+use crate::usage::{COMPILER_THREAD, Thread};
+
+pub(crate) const COMPILER_KIND: &str = "JIT compiler";
 
 /// Part of a thread's name, and its kind.
 const KAFKA_KINDS: [(&str, &str); 6] = [
     ("kafka-network-thread", "network"),
     ("kafka-request-handler", "request handlers"),
     ("ReplicaFetcher", "replica fetchers"),
-    ("CompilerThre", "JIT compiler"),
+    (COMPILER_THREAD, COMPILER_KIND),
     ("GC Thread", "GC"),
     ("G1 ", "GC"),
 ];

@@ -5,6 +5,7 @@ use std::fmt::{self, Display, Formatter};
 
 use super::{Load, Outcome};
 use crate::compare::table::{Figure, mebibytes, median};
+use crate::system::COMPILER_KIND;
 
 const FIGURES: &[Figure<Outcome>] = &[
     Figure { name: "MB/s", of: |o| Some(o.produced.megabytes_per_second()), decimals: 1 },
@@ -12,7 +13,7 @@ const FIGURES: &[Figure<Outcome>] = &[
     Figure { name: "p99 ms", of: |o| o.produced.answered_ms(0.99), decimals: 1 },
     Figure {
         name: "CPU µs/batch",
-        of: |o| Some(o.per_batch(o.cost.cpu_seconds() * 1e6)),
+        of: |o| Some(o.per_batch(o.cost.cpu_seconds() * 1e6) - o.cpu_us_per_batch(COMPILER_KIND)),
         decimals: 0,
     },
     Figure {

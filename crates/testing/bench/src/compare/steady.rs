@@ -1,0 +1,183 @@
+//! Thalweg beside an Apache Kafka that has compiled itself, mostly with the clients that people use.
+//!
+//! Each system starts once for each [`Stage`] and stays up, idle while the others take their turns. It first carries the selected cases
+//! until its JIT compiler is quiet. A turn has its own topics and deletes them at its end.
+
+mod cases;
+mod ceilings;
+mod clients;
+mod disk;
+mod table;
+mod turn;
+
+use std::time::{Duration, Instant};
+
+use super::{Compare, select, turns};
+use crate::error::Error;
+use crate::system::{self, Site, System};
+use cases::Case;
+use ceilings::Ceilings;
+use clients::Clients;
+use disk::SlowDisk;
+use table::Table;
+use turn::{Contender, Turn};
+
+/// A system is warm when its compiler takes less than this share of its CPU time in one pass over the cases.
+const COMPILER_SHARE_MAX: f64 = 0.05;
+
+/// What the systems run on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    OneNode,
+    ThreeNodes,
+    SlowDisk,
+}
+
+impl Stage {
+    /// The share of the cases' amounts in one pass of the warm-up, and the seconds that all passes may take.
+    fn warm_up(self) -> (f64, f64) {
+        match self {
+            Self::OneNode => (0.2, 120.0),
+            Self::ThreeNodes => (1.5, 80.0),
+            // The disk is the limit here, and CPU time is not reported.
+            Self::SlowDisk => (0.5, 25.0),
+        }
+    }
+}
+
+struct Run<'a> {
+    arguments: &'a Compare,
+    systems: Vec<System>,
+    clients: Clients,
+    failure_count: usize,
+}
+
+/// Prints each table when it is complete, and each round's figures on standard error. What fails does not stop the rest.
+pub(super) fn run(arguments: &Compare) -> Result<(), Error> {
+    let cases = select(cases::all(), &arguments.only)?;
+    let systems = arguments.systems(system::for_long_runs);
+    let clients = Clients::prepare(&arguments.site)?;
+    let mut run = Run { arguments, systems, clients, failure_count: 0 };
+    println!(
+        "Medians of {} rounds (least-most), at scale {}. CPU time is the servers', without a JIT compiler's. Disk bytes are the whole \
+         device's.\n",
+        arguments.rounds, arguments.scale
+    );
+    for cases in cases.chunk_by(|a, b| a.group.stage == b.group.stage) {
+        let stage = cases[0].group.stage;
+        let outcome = match stage {
+            Stage::SlowDisk => run.on_slow_disk(cases),
+            _ => run.on(&arguments.site, stage, cases),
+        };
+        run.note(cases[0].group.title, outcome);
+    }
+    if run.failure_count == 0 { Ok(()) } else { Err(Error::Incomplete(run.failure_count)) }
+}
+
+impl Run<'_> {
+    fn on_slow_disk(&mut self, cases: &[Case]) -> Result<(), Error> {
+        let site = &self.arguments.site;
+        match SlowDisk::make(site, self.arguments.scale) {
+            Ok(disk) => self.on(&site.on(disk.path()), Stage::SlowDisk, cases),
+            Err(error) => {
+                println!("The slow disk is skipped: {error}\n");
+                Ok(())
+            }
+        }
+    }
+
+    /// Starts the systems, warms them up and measures the cases, which all belong to the stage.
+    fn on(&mut self, site: &Site, stage: Stage, cases: &[Case]) -> Result<(), Error> {
+        let Compare { rounds, scale, .. } = *self.arguments;
+        let ceilings = match stage {
+            Stage::OneNode => Some(Ceilings::of_machine(site.volume(), scale, rounds)?),
+            Stage::ThreeNodes => None,
+            Stage::SlowDisk => Some(Ceilings::of_slow_disk(site.volume())?),
+        };
+        ceilings.iter().for_each(|ceilings| println!("{ceilings}"));
+        let sites: Vec<_> = (0..self.systems.len()).map(|index| site.part(index)).collect();
+        let mut contenders = Vec::new();
+        for (system, site) in self.systems.iter().zip(&sites) {
+            let started = Contender::start(site, system, stage == Stage::ThreeNodes);
+            contenders.push(started.map_err(|error| error.during(&system.name))?);
+        }
+        for contender in &mut contenders {
+            self.warm_up(contender, stage, cases);
+        }
+        for cases in cases.chunk_by(|a, b| a.group == b.group) {
+            let table = self.measure(&mut contenders, cases);
+            println!("{}", table.markdown(cases[0].group.title, ceilings.as_ref()));
+        }
+        drop(contenders);
+        sites.iter().try_for_each(Site::clear)
+    }
+
+    fn warm_up(&mut self, contender: &mut Contender, stage: Stage, cases: &[Case]) {
+        let (share, seconds_max) = stage.warm_up();
+        let time_max = Duration::from_secs_f64(seconds_max * self.arguments.scale.min(1.0));
+        let (name, started) = (contender.name, Instant::now());
+        loop {
+            let (before, pass_started) = (contender.cpu(), Instant::now());
+            let mut turn = Turn::new(contender, &self.clients, self.arguments, share, None);
+            for case in cases {
+                if let Err(error) = (case.run)(&mut turn) {
+                    eprintln!("warm-up, {name}, {case}: {error}");
+                }
+            }
+            let ended = turn.end();
+            self.note(name, ended);
+            let compiling = contender.cpu().compiler_share_since(before);
+            let reached = format!(
+                "{name} after {:.0} s of warm-up: {:.1} % of the last pass's CPU time in a JIT compiler.",
+                started.elapsed().as_secs_f64(),
+                compiling * 100.0
+            );
+            eprintln!("{reached}");
+            let is_late = started.elapsed() + pass_started.elapsed() / 2 > time_max;
+            if compiling < COMPILER_SHARE_MAX || is_late {
+                if !contender.is_ours {
+                    println!("{reached}\n");
+                }
+                return;
+            }
+        }
+    }
+
+    /// All rounds of the cases of one group.
+    fn measure(&mut self, contenders: &mut [Contender], cases: &[Case]) -> Table {
+        let mut table = Table::new(contenders.iter().map(|contender| contender.name));
+        let rounds = self.arguments.rounds as usize;
+        for round in 0..rounds {
+            for index in turns(round, contenders.len()) {
+                let contender = &mut contenders[index];
+                let step = format!("round {} of {rounds}, {}", round + 1, contender.name);
+                let mut turn =
+                    Turn::new(contender, &self.clients, self.arguments, 1.0, Some(round));
+                let mut failures = Vec::new();
+                for case in cases {
+                    let started = Instant::now();
+                    match (case.run)(&mut turn) {
+                        Ok(readings) if readings.is_empty() => {}
+                        Ok(readings) => {
+                            let (line, took) = (table::line(&readings), started.elapsed());
+                            eprintln!("{step}, {case} ({took:.1?}): {line}");
+                            table.add(case.name, index, round, &readings);
+                        }
+                        Err(error) => failures.push(error.during(case)),
+                    }
+                }
+                failures.extend(turn.end().err());
+                failures.into_iter().for_each(|error| self.note(&step, Err(error)));
+            }
+        }
+        table
+    }
+
+    /// A failure goes among the tables, whose figures it leaves short of a round.
+    fn note(&mut self, step: &str, outcome: Result<(), Error>) {
+        if let Err(error) = outcome {
+            println!("Failed: {step}: {error}\n");
+            self.failure_count += 1;
+        }
+    }
+}

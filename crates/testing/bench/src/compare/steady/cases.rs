@@ -1,0 +1,369 @@
+//! The cases, in the order they run, and the figures that each reports.
+
+use std::fmt;
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use rustix::process::setpriority_process;
+
+use super::ceilings::Ceiling;
+use super::clients::{Payload, RECORD_BYTES, Sending, Sent};
+use super::disk::{self, SLOW_BYTES_PER_SECOND, Traffic};
+use super::table::{Figure, Readings};
+use super::turn::{Spent, Turn};
+use super::{Stage, turns};
+use crate::compare::table::mebibytes;
+use crate::compare::touch;
+use crate::error::Error;
+use crate::system::Process;
+use crate::{Fetch, Place, Produce, Protocol, connections, fetch, kafka, produce};
+
+const PARTITIONS: i32 = 12;
+const FEW_PARTITIONS: i32 = 3;
+const BACKLOG_RECORDS: u64 = 1_500_000;
+
+/// 10 MB/s.
+const LIVE_RECORDS_PER_SECOND: u64 = 10_000;
+
+const LARGE_BATCHES: &[&str] = &["batch.size=262144", "linger.ms=5"];
+
+const WRITE_RATE: Figure = Figure::new("MB/s", 0).under(Ceiling::Write);
+const READ_RATE: Figure = Figure::new("MB/s", 0).under(Ceiling::Read);
+const WRITE_CPU: Figure = Figure::new("CPU s/GB", 2).under(Ceiling::ReceivingCpu);
+const READ_CPU: Figure = Figure::new("CPU s/GB", 2).under(Ceiling::SendingCpu);
+const DISK_WRITES: Figure = Figure::new("disk bytes written per byte", 2);
+const DISK_READS: Figure = Figure::new("disk bytes read per byte", 2);
+const RESIDENT: Figure = Figure::new("resident MiB, without the page cache", 0);
+
+/// Cases that share their turns and a table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Group {
+    pub(super) title: &'static str,
+    pub(super) stage: Stage,
+}
+
+pub(super) struct Case {
+    pub(super) group: Group,
+    pub(super) name: &'static str,
+    /// Returns nothing for a system that the case is not about.
+    pub(super) run: fn(&mut Turn<'_>) -> Result<Readings, Error>,
+}
+
+impl fmt::Display for Case {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name)
+    }
+}
+
+pub(super) fn all() -> Vec<Case> {
+    let one = |title| Group { title, stage: Stage::OneNode };
+    let (tail, backlog, batches) = (one("live readers"), one("backlog"), one("batches"));
+    let three = Group { title: "three nodes", stage: Stage::ThreeNodes };
+    let slow = Group { title: "disk of 125 MB/s", stage: Stage::SlowDisk };
+    let case = |group, name, run| Case { group, name, run };
+    vec![
+        case(tail, "10 MB/s, 1 live reader", |turn| live(turn, 1)),
+        case(tail, "10 MB/s, 8 live readers", |turn| live(turn, 8)),
+        case(backlog, "full speed, defaults", write_backlog),
+        case(backlog, "backlog, 1 kcat", |turn| kcats(turn, 1)),
+        case(backlog, "backlog, 4 kcats", |turn| kcats(turn, 4)),
+        case(backlog, "backlog, 16 kcats", many_kcats),
+        case(backlog, "backlog, Java consumer", java_consumer),
+        case(backlog, "backlog, 1 thin reader", |turn| thin_readers(turn, 1)),
+        case(backlog, "backlog, 4 thin readers", |turn| thin_readers(turn, 4)),
+        case(backlog, "producer beside a cold reader", cold_reader),
+        case(batches, "full speed, lz4", |turn| {
+            Ok(full_speed(turn, PARTITIONS, 500_000, Payload::Text, &["compression.type=lz4"])?.1)
+        }),
+        case(batches, "full speed, large batches", |turn| {
+            Ok(full_speed(turn, FEW_PARTITIONS, 800_000, Payload::Text, LARGE_BATCHES)?.1)
+        }),
+        case(one("protocols"), "gRPC", protocols),
+        // The last on its servers: after so many files are deleted, some file systems are slow to make new ones.
+        case(one("many partitions"), "1,000 partitions", many_partitions),
+        case(three, "10 MB/s, three replicas", |turn| live(turn, 1)),
+        case(slow, "slow disk, defaults", |turn| slow_disk(turn, PARTITIONS, &[])),
+        case(slow, "slow disk, large batches", |turn| {
+            slow_disk(turn, FEW_PARTITIONS, LARGE_BATCHES)
+        }),
+    ]
+}
+
+fn live(turn: &mut Turn<'_>, reader_count: u32) -> Result<Readings, Error> {
+    let topic = turn.new_topic(PARTITIONS)?;
+    let records = turn.scaled(turn.paced_seconds * LIVE_RECORDS_PER_SECOND);
+    let rate = Some(LIVE_RECORDS_PER_SECOND);
+    let sending = Sending { topic: &topic, records, rate, payload: Payload::Random, settings: &[] };
+    let (sent, spent) = turn.writing(|| {
+        let readers = start_kcats(turn, &topic, &vec![(None, records); reader_count as usize])?;
+        let sent = turn.clients.produce(turn.address(), &sending)?;
+        finish(readers).map(|()| sent)
+    })?;
+    Ok(vec![
+        // Below 10, the system did not keep up, and its latency is that of a queue.
+        (Figure::new("MB/s", 1), sent.megabytes_per_second()),
+        (Figure::new("CPU s/GB produced", 1), spent.cpu_seconds * 1e9 / bytes_of(records)),
+        (Figure::new("producer's p99 ms", 0), sent.p99_ms),
+    ])
+}
+
+/// Also returns the topic.
+fn full_speed(
+    turn: &mut Turn<'_>,
+    partitions: i32,
+    records: u64,
+    payload: Payload,
+    settings: &[&str],
+) -> Result<(String, Readings), Error> {
+    let (topic, records) = (turn.new_topic(partitions)?, turn.scaled(records));
+    let sending = Sending { topic: &topic, records, rate: None, payload, settings };
+    touch(records * RECORD_BYTES);
+    let (sent, spent) = turn.writing(|| turn.clients.produce(turn.address(), &sending))?;
+    let readings = vec![
+        (WRITE_RATE, sent.megabytes_per_second()),
+        (WRITE_CPU, spent.cpu_seconds * 1e9 / bytes_of(records)),
+        (DISK_WRITES, spent.disk.written_bytes / bytes_of(records)),
+        (RESIDENT, mebibytes(turn.contender.resident_bytes())),
+    ];
+    Ok((topic, readings))
+}
+
+fn write_backlog(turn: &mut Turn<'_>) -> Result<Readings, Error> {
+    let (topic, readings) = full_speed(turn, PARTITIONS, BACKLOG_RECORDS, Payload::Random, &[])?;
+    turn.backlog = Some(topic);
+    Ok(readings)
+}
+
+/// The topic and its number of records. Written now if the case that writes it was not selected.
+fn backlog(turn: &mut Turn<'_>) -> Result<(String, u64), Error> {
+    if turn.backlog.is_none() {
+        write_backlog(turn)?;
+    }
+    Ok((turn.backlog.clone().expect("it is written"), turn.scaled(BACKLOG_RECORDS)))
+}
+
+fn kcats(turn: &mut Turn<'_>, count: usize) -> Result<Readings, Error> {
+    let (topic, records) = backlog(turn)?;
+    read_with_kcats(turn, &topic, &vec![(None, records); count])
+}
+
+/// Four readers on each of four partitions. That bounds their time and memory, where a short queue would not: kcat pauses for a second
+/// when its queue is full.
+fn many_kcats(turn: &mut Turn<'_>) -> Result<Readings, Error> {
+    let (topic, _) = backlog(turn)?;
+    let mut connection = kafka::Connection::open(turn.address())?;
+    let mut parts = Vec::new();
+    for partition in 0..4 {
+        parts.extend([(Some(partition), connection.end_of(&topic, partition)?.unsigned_abs()); 4]);
+    }
+    parts.retain(|(_, records)| *records > 0);
+    read_with_kcats(turn, &topic, &parts)
+}
+
+/// What one kcat reads: a partition or all of them, and how many records.
+type Part = (Option<i32>, u64);
+
+fn read_with_kcats(turn: &Turn<'_>, topic: &str, parts: &[Part]) -> Result<Readings, Error> {
+    let ((), spent) = turn.reading(|| finish(start_kcats(turn, topic, parts)?))?;
+    let mut readings = delivered(bytes_of(parts.iter().map(|part| part.1).sum()), &spent);
+    readings.push((RESIDENT, mebibytes(turn.contender.resident_bytes())));
+    Ok(readings)
+}
+
+fn start_kcats(turn: &Turn<'_>, topic: &str, parts: &[Part]) -> Result<Vec<Process>, Error> {
+    let start = |(number, &(partition, records)): (usize, &Part)| {
+        turn.clients.start_kcat(number, turn.address(), topic, partition, records)
+    };
+    parts.iter().enumerate().map(start).collect()
+}
+
+fn finish(readers: Vec<Process>) -> Result<(), Error> {
+    readers.into_iter().try_for_each(|reader| reader.finish().map(drop))
+}
+
+fn java_consumer(turn: &mut Turn<'_>) -> Result<Readings, Error> {
+    let (topic, records) = backlog(turn)?;
+    let (seconds, spent) =
+        turn.reading(|| turn.clients.consume(turn.address(), &topic, records))?;
+    Ok(delivered(bytes_of(records), &Spent { seconds, ..spent }))
+}
+
+/// Each reads the whole backlog with our load generator, which costs so little that the server is the limit.
+fn thin_readers(turn: &mut Turn<'_>, count: u32) -> Result<Readings, Error> {
+    let (topic, records) = backlog(turn)?;
+    let fetching = fetching(turn.place(Protocol::Kafka, &topic, PARTITIONS));
+    let (_, spent) = turn.reading(|| {
+        connections::run(count, None, |_, start| {
+            start.go();
+            Ok(fetch::run(&fetching)?.tally)
+        })
+    })?;
+    Ok(delivered(bytes_of(records) * f64::from(count), &spent))
+}
+
+fn delivered(bytes: f64, spent: &Spent) -> Readings {
+    vec![
+        (READ_RATE, bytes / 1e6 / spent.seconds),
+        (READ_CPU, spent.cpu_seconds * 1e9 / bytes),
+        (DISK_READS, spent.disk.read_bytes / bytes),
+    ]
+}
+
+/// The producer sends one record at a time. The reader's files are dropped from the page cache, so that it is cold for Kafka too.
+fn cold_reader(turn: &mut Turn<'_>) -> Result<Readings, Error> {
+    const RATE: u64 = 500 * RECORD_BYTES;
+    const LOWEST_PRIORITY: i32 = 19;
+    let ((cold, _), topic) = (backlog(turn)?, turn.new_topic(1)?);
+    let watched = Produce {
+        batch_bytes: RECORD_BYTES as u32,
+        rate: Some(RATE),
+        ..Produce::at_full_speed(turn.place(Protocol::Kafka, &topic, 1), turn.scaled(3 * RATE))
+    };
+    let p99_ms = || Ok::<_, Error>(produce::run(&watched)?.answered_ms(0.99).unwrap_or(f64::NAN));
+    let place = turn.place(Protocol::Kafka, &cold, 1);
+    let directories = turn.contender.site.directories_of(&cold);
+    disk::drop_from_page_cache(&directories)?;
+    let alone = p99_ms()?;
+    let mut bytes = 0;
+    let read = |is_over: &AtomicBool| {
+        // The reader stands for another machine, so its own computing must not delay the producer. Its threads inherit this.
+        setpriority_process(None, LOWEST_PRIORITY).map_err(io::Error::from)?;
+        for partition in (0..PARTITIONS).cycle().take_while(|_| !is_over.load(Ordering::Relaxed)) {
+            bytes += fetch::run(&fetching(Place { partition, ..place.clone() }))?.tally.bytes;
+            if partition == PARTITIONS - 1 {
+                disk::drop_from_page_cache(&directories)?;
+            }
+        }
+        Ok(())
+    };
+    let (disturbed, spent) = turn.reading(|| beside(read, p99_ms))?;
+    Ok(vec![
+        (Figure::new("p99 ms alone", 2), alone),
+        (Figure::new("p99 ms beside the reader", 2), disturbed),
+        (Figure::new("p99 beside ÷ alone", 2), disturbed / alone),
+        (Figure { name: "reader's MB/s", ..READ_RATE }, bytes as f64 / 1e6 / spent.seconds),
+        (DISK_READS, spent.disk.read_bytes / bytes as f64),
+    ])
+}
+
+/// Runs `background` on a thread of its own, and tells it when `work` is over.
+fn beside<T>(
+    background: impl FnOnce(&AtomicBool) -> Result<(), Error> + Send,
+    work: impl FnOnce() -> Result<T, Error>,
+) -> Result<T, Error> {
+    let is_over = AtomicBool::new(false);
+    thread::scope(|scope| {
+        let running = scope.spawn(|| background(&is_over));
+        let outcome = work();
+        is_over.store(true, Ordering::Relaxed);
+        running.join().expect("it returns its errors").and(outcome)
+    })
+}
+
+/// Our load generator writes a new topic and reads it back, over one connection. Returns MB/s and CPU s/GB of both.
+fn transfer(
+    turn: &mut Turn<'_>,
+    protocol: Protocol,
+    partitions: i32,
+    bytes: u64,
+) -> Result<[f64; 4], Error> {
+    let topic = turn.new_topic(partitions)?;
+    let (place, bytes) = (turn.place(protocol, &topic, partitions), turn.scaled(bytes));
+    touch(bytes);
+    let producing = Produce::at_full_speed(place.clone(), bytes);
+    let (produced, writing) = turn.writing(|| produce::run(&producing))?;
+    let (fetched, reading) = turn.reading(|| fetch::run(&fetching(place)))?;
+    let gigabytes = produced.tally.bytes as f64 / 1e9;
+    Ok([
+        produced.megabytes_per_second(),
+        writing.cpu_seconds / gigabytes,
+        fetched.megabytes_per_second(),
+        reading.cpu_seconds / gigabytes,
+    ])
+}
+
+const TRANSFER: [Figure; 4] = [
+    Figure { name: "produce MB/s", ..WRITE_RATE },
+    Figure { name: "produce CPU s/GB", ..WRITE_CPU },
+    Figure { name: "fetch MB/s", ..READ_RATE },
+    Figure { name: "fetch CPU s/GB", ..READ_CPU },
+];
+
+fn many_partitions(turn: &mut Turn<'_>) -> Result<Readings, Error> {
+    // Making partitions takes long and compiles little.
+    let partitions = if turn.round.is_some() { 1000 } else { PARTITIONS };
+    Ok(TRANSFER.into_iter().zip(transfer(turn, Protocol::Kafka, partitions, 512 << 20)?).collect())
+}
+
+fn protocols(turn: &mut Turn<'_>) -> Result<Readings, Error> {
+    const RATIOS: [&str; 4] = [
+        "produce MB/s ÷ the Kafka protocol's",
+        "produce CPU ÷ the Kafka protocol's",
+        "fetch MB/s ÷ the Kafka protocol's",
+        "fetch CPU ÷ the Kafka protocol's",
+    ];
+    if !turn.contender.is_ours {
+        return Ok(Vec::new());
+    }
+    let mut both = [[0.0; 4]; 2];
+    for index in turns(turn.round.unwrap_or(0), 2) {
+        let protocol = [Protocol::Grpc, Protocol::Kafka][index];
+        both[index] = transfer(turn, protocol, PARTITIONS, 512 << 20)?;
+    }
+    let [grpc, kafka] = both;
+    let pair =
+        |at: usize| [(TRANSFER[at], grpc[at]), (Figure::new(RATIOS[at], 2), grpc[at] / kafka[at])];
+    Ok((0..RATIOS.len()).flat_map(pair).collect())
+}
+
+/// The rate that could go on for ever: its time includes what the disk still has to write when the producer ends.
+fn slow_disk(turn: &mut Turn<'_>, partitions: i32, settings: &[&str]) -> Result<Readings, Error> {
+    const SYNC_PAUSE: Duration = Duration::from_millis(200);
+    let (topic, records) = (turn.new_topic(partitions)?, turn.scaled(400_000));
+    let sending = Sending { topic: &topic, records, rate: None, payload: Payload::Text, settings };
+    let (site, is_ours) = (&turn.contender.site, turn.contender.is_ours);
+    // In a long run the kernel writes Kafka's pages while more arrive. In a short one it would leave the disk idle until the end.
+    let write_back = |is_over: &AtomicBool| {
+        while !is_ours && !is_over.load(Ordering::Relaxed) {
+            site.flush()?;
+            thread::sleep(SYNC_PAUSE);
+        }
+        Ok(())
+    };
+    let produce = || -> Result<(Sent, Traffic), Error> {
+        let sent = turn.clients.produce(turn.address(), &sending)?;
+        Ok((sent, Traffic::so_far(site.volume())))
+    };
+    let ((sent, at_end), spent) = turn.writing(|| beside(write_back, produce))?;
+    // By bytes and not by the clock, which would count a server's wait for more records.
+    let left_bytes = Traffic::so_far(site.volume()).since(at_end).written_bytes;
+    let seconds = sent.seconds() + left_bytes / SLOW_BYTES_PER_SECOND as f64;
+    Ok(vec![
+        (Figure { name: "sustained MB/s", ..WRITE_RATE }, bytes_of(sent.records) / 1e6 / seconds),
+        (DISK_WRITES, spent.disk.written_bytes / bytes_of(records)),
+    ])
+}
+
+fn fetching(place: Place) -> Fetch {
+    Fetch { place, output: None, fetch_bytes: 4 << 20 }
+}
+
+/// Of their values, before compression.
+fn bytes_of(records: u64) -> f64 {
+    (records * RECORD_BYTES) as f64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::compare::select;
+
+    #[test]
+    fn each_case_can_be_selected_alone() {
+        for case in all() {
+            assert_eq!(select(all(), &[case.name.to_owned()]).unwrap().len(), 1, "{case}");
+        }
+    }
+}
