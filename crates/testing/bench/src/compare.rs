@@ -51,7 +51,7 @@ pub(crate) struct Compare {
     /// Multiplies all amounts and the warm-up of `steady`; 0.1 gives a first impression.
     #[arg(long, default_value_t = 1.0, value_parser = parse_scale)]
     scale: f64,
-    /// Duration of each workload with a fixed rate.
+    /// Duration of each workload with a fixed rate. Not for `steady`.
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..=3600))]
     seconds: u64,
     /// Number of runs per system and workload.

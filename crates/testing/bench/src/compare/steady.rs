@@ -38,7 +38,7 @@ impl Stage {
     fn warm_up(self) -> (f64, f64) {
         match self {
             Self::OneNode => (0.2, 120.0),
-            Self::ThreeNodes => (1.5, 80.0),
+            Self::ThreeNodes => (2.0, 70.0),
             // The disk is the limit here, and CPU time is not reported.
             Self::SlowDisk => (0.5, 25.0),
         }

@@ -26,6 +26,7 @@ const BACKLOG_RECORDS: u64 = 1_500_000;
 
 /// 10 MB/s.
 const LIVE_RECORDS_PER_SECOND: u64 = 10_000;
+const LIVE_SECONDS: u64 = 6;
 
 const LARGE_BATCHES: &[&str] = &["batch.size=262144", "linger.ms=5"];
 
@@ -75,14 +76,14 @@ pub(super) fn all() -> Vec<Case> {
         case(backlog, "backlog, 4 thin readers", |turn| thin_readers(turn, 4)),
         case(backlog, "producer beside a cold reader", cold_reader),
         case(batches, "full speed, lz4", |turn| {
-            Ok(full_speed(turn, PARTITIONS, 500_000, Payload::Text, &["compression.type=lz4"])?.1)
+            Ok(full_speed(turn, PARTITIONS, 400_000, Payload::Text, &["compression.type=lz4"])?.1)
         }),
         case(batches, "full speed, large batches", |turn| {
-            Ok(full_speed(turn, FEW_PARTITIONS, 800_000, Payload::Text, LARGE_BATCHES)?.1)
+            Ok(full_speed(turn, FEW_PARTITIONS, 600_000, Payload::Text, LARGE_BATCHES)?.1)
         }),
         case(one("protocols"), "gRPC", protocols),
-        // The last on its servers: after so many files are deleted, some file systems are slow to make new ones.
-        case(one("many partitions"), "1,000 partitions", many_partitions),
+        // The last on its servers, because its topic stays.
+        case(one("many partitions"), "fetch from 1,000 partitions", many_partitions),
         case(three, "10 MB/s, three replicas", |turn| live(turn, 1)),
         case(slow, "slow disk, defaults", |turn| slow_disk(turn, PARTITIONS, &[])),
         case(slow, "slow disk, large batches", |turn| {
@@ -93,7 +94,7 @@ pub(super) fn all() -> Vec<Case> {
 
 fn live(turn: &mut Turn<'_>, reader_count: u32) -> Result<Readings, Error> {
     let topic = turn.new_topic(PARTITIONS)?;
-    let records = turn.scaled(turn.paced_seconds * LIVE_RECORDS_PER_SECOND);
+    let records = turn.scaled(LIVE_SECONDS * LIVE_RECORDS_PER_SECOND);
     let rate = Some(LIVE_RECORDS_PER_SECOND);
     let sending = Sending { topic: &topic, records, rate, payload: Payload::Random, settings: &[] };
     let (sent, spent) = turn.writing(|| {
@@ -219,7 +220,7 @@ fn cold_reader(turn: &mut Turn<'_>) -> Result<Readings, Error> {
     let watched = Produce {
         batch_bytes: RECORD_BYTES as u32,
         rate: Some(RATE),
-        ..Produce::at_full_speed(turn.place(Protocol::Kafka, &topic, 1), turn.scaled(3 * RATE))
+        ..Produce::at_full_speed(turn.place(Protocol::Kafka, &topic, 1), turn.scaled(2 * RATE))
     };
     let p99_ms = || Ok::<_, Error>(produce::run(&watched)?.answered_ms(0.99).unwrap_or(f64::NAN));
     let place = turn.place(Protocol::Kafka, &cold, 1);
@@ -262,15 +263,32 @@ fn beside<T>(
     })
 }
 
+/// All rounds read the same topic, because Kafka takes longer to make and delete it than any other case takes to run.
+fn many_partitions(turn: &mut Turn<'_>) -> Result<Readings, Error> {
+    const MANY: i32 = 1000;
+    const TOPIC: &str = "many";
+    if turn.round.is_none() {
+        // So that the topic burdens no earlier case.
+        return transfer(turn, Protocol::Kafka).map(|_| Vec::new());
+    }
+    let place = turn.place(Protocol::Kafka, TOPIC, MANY);
+    if !turn.contender.has_many_partitions {
+        turn.contender.servers.make_topic(TOPIC, MANY)?;
+        turn.writing(|| {
+            produce::run(&Produce::at_full_speed(place.clone(), turn.scaled(512 << 20)))
+        })?;
+        turn.contender.has_many_partitions = true;
+    }
+    let (fetched, spent) = turn.reading(|| fetch::run(&fetching(place)))?;
+    // Asking for the ends of so many partitions is not part of the rate.
+    let seconds = fetched.elapsed.as_secs_f64();
+    Ok(delivered(fetched.tally.bytes as f64, &Spent { seconds, ..spent }))
+}
+
 /// Our load generator writes a new topic and reads it back, over one connection. Returns MB/s and CPU s/GB of both.
-fn transfer(
-    turn: &mut Turn<'_>,
-    protocol: Protocol,
-    partitions: i32,
-    bytes: u64,
-) -> Result<[f64; 4], Error> {
-    let topic = turn.new_topic(partitions)?;
-    let (place, bytes) = (turn.place(protocol, &topic, partitions), turn.scaled(bytes));
+fn transfer(turn: &mut Turn<'_>, protocol: Protocol) -> Result<[f64; 4], Error> {
+    let topic = turn.new_topic(PARTITIONS)?;
+    let (place, bytes) = (turn.place(protocol, &topic, PARTITIONS), turn.scaled(512 << 20));
     touch(bytes);
     let producing = Produce::at_full_speed(place.clone(), bytes);
     let (produced, writing) = turn.writing(|| produce::run(&producing))?;
@@ -291,12 +309,6 @@ const TRANSFER: [Figure; 4] = [
     Figure { name: "fetch CPU s/GB", ..READ_CPU },
 ];
 
-fn many_partitions(turn: &mut Turn<'_>) -> Result<Readings, Error> {
-    // Making partitions takes long and compiles little.
-    let partitions = if turn.round.is_some() { 1000 } else { PARTITIONS };
-    Ok(TRANSFER.into_iter().zip(transfer(turn, Protocol::Kafka, partitions, 512 << 20)?).collect())
-}
-
 fn protocols(turn: &mut Turn<'_>) -> Result<Readings, Error> {
     const RATIOS: [&str; 4] = [
         "produce MB/s ÷ the Kafka protocol's",
@@ -310,7 +322,7 @@ fn protocols(turn: &mut Turn<'_>) -> Result<Readings, Error> {
     let mut both = [[0.0; 4]; 2];
     for index in turns(turn.round.unwrap_or(0), 2) {
         let protocol = [Protocol::Grpc, Protocol::Kafka][index];
-        both[index] = transfer(turn, protocol, PARTITIONS, 512 << 20)?;
+        both[index] = transfer(turn, protocol)?;
     }
     let [grpc, kafka] = both;
     let pair =
@@ -321,7 +333,7 @@ fn protocols(turn: &mut Turn<'_>) -> Result<Readings, Error> {
 /// The rate that could go on for ever: its time includes what the disk still has to write when the producer ends.
 fn slow_disk(turn: &mut Turn<'_>, partitions: i32, settings: &[&str]) -> Result<Readings, Error> {
     const SYNC_PAUSE: Duration = Duration::from_millis(200);
-    let (topic, records) = (turn.new_topic(partitions)?, turn.scaled(400_000));
+    let (topic, records) = (turn.new_topic(partitions)?, turn.scaled(300_000));
     let sending = Sending { topic: &topic, records, rate: None, payload: Payload::Text, settings };
     let (site, is_ours) = (&turn.contender.site, turn.contender.is_ours);
     // In a long run the kernel writes Kafka's pages while more arrive. In a short one it would leave the disk idle until the end.

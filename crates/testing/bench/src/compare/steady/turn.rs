@@ -26,7 +26,9 @@ pub(super) struct Contender {
     pub(super) name: &'static str,
     pub(super) is_ours: bool,
     pub(super) site: Site,
-    servers: Servers,
+    pub(super) servers: Servers,
+    /// Whether the one topic that outlasts its turn is written.
+    pub(super) has_many_partitions: bool,
     /// No name is used twice.
     topic_count: u32,
 }
@@ -45,8 +47,6 @@ pub(super) struct Turn<'a> {
     pub(super) round: Option<usize>,
     /// The topic that the readers of a backlog share, once it is written.
     pub(super) backlog: Option<String>,
-    /// Of a load with a fixed rate, before scaling.
-    pub(super) paced_seconds: u64,
     scale: f64,
     topics: Vec<String>,
 }
@@ -66,7 +66,14 @@ impl Contender {
         // Only this waits for a single node's start.
         servers.make_topic("first", 3)?;
         let (name, is_ours) = (system.name, system.is_ours());
-        Ok(Self { name, is_ours, site: site.clone(), servers, topic_count: 0 })
+        Ok(Self {
+            name,
+            is_ours,
+            site: site.clone(),
+            servers,
+            has_many_partitions: false,
+            topic_count: 0,
+        })
     }
 
     pub(super) fn cpu(&self) -> Cpu {
@@ -109,8 +116,8 @@ impl<'a> Turn<'a> {
         share: f64,
         round: Option<usize>,
     ) -> Self {
-        let (scale, paced_seconds) = (arguments.scale * share, arguments.seconds);
-        Self { contender, clients, round, backlog: None, paced_seconds, scale, topics: Vec::new() }
+        let scale = arguments.scale * share;
+        Self { contender, clients, round, backlog: None, scale, topics: Vec::new() }
     }
 
     pub(super) fn scaled(&self, amount: u64) -> u64 {
