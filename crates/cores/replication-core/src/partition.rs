@@ -14,6 +14,8 @@ pub struct Partition {
     pub replicas: Vec<NodeId>,
     /// Committed in-sync replicas.
     pub isr: Vec<NodeId>,
+    /// R10: replicas outside the ISR that have every committed record.
+    pub eligible: Vec<NodeId>,
     /// The effective `min.insync.replicas`. This crate never computes it.
     pub min_isr: u32,
     pub durability: Durability,

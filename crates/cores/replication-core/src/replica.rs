@@ -156,6 +156,7 @@ impl Replica {
             log,
             self.attempts,
         );
+        follower.forget_doubtful_start(partition, &mut self.actions);
         follower.connect(now, &mut self.actions);
         self.attempts = follower.attempts();
         Role::Follower(Box::new(follower))

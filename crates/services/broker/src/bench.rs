@@ -148,6 +148,7 @@ pub(crate) fn led_by(leader: i32, epoch: i32) -> Registration {
         partition_epoch: PartitionEpoch(epoch),
         replicas: vec![NodeId(1), NodeId(leader)],
         isr: vec![NodeId(leader)],
+        eligible: Vec::new(),
         min_isr: 1,
         durability: Durability::Fsync,
         unproven: Vec::new(),

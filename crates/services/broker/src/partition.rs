@@ -350,6 +350,7 @@ impl Partition {
             partition_epoch: PartitionEpoch(i32::MAX),
             replicas: Vec::new(),
             isr: Vec::new(),
+            eligible: Vec::new(),
             min_isr: 1,
             durability: Durability::Fsync,
             unproven: Vec::new(),

@@ -297,6 +297,7 @@ fn translate(state: &Partition) -> core::Partition {
         partition_epoch: state.partition_epoch,
         replicas: state.replicas.clone(),
         isr: state.isr.clone(),
+        eligible: state.elr.clone(),
         min_isr: state.min_isr,
         durability: state.durability,
         unproven: state.unproven.clone(),

@@ -16,6 +16,7 @@ pub(crate) fn of_image(state: &Partition) -> replication::Partition {
         partition_epoch: state.partition_epoch,
         replicas: state.replicas.clone(),
         isr: state.isr.clone(),
+        eligible: state.elr.clone(),
         min_isr: state.min_isr,
         durability: state.durability,
         unproven: state.unproven.clone(),

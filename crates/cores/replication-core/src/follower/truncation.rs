@@ -10,8 +10,28 @@ use super::{Follower, State};
 use crate::action::{Action, Halt};
 use crate::log_ends::{LogEnds, LogView};
 use crate::message::Verdict;
+use crate::partition::Partition;
 
 impl Follower {
+    /// R2.1: an empty log without an epoch cannot show which history it belongs to, and every leader accepts it at its offset. After an
+    /// unclean election the leader may have other records below that offset, so the log restarts at zero and learns its start anew.
+    ///
+    /// A member of the ISR or an eligible replica has been compared since that election. It may be elected, so it keeps its offset.
+    pub(crate) fn forget_doubtful_start(
+        &mut self,
+        partition: &Partition,
+        actions: &mut VecDeque<Action>,
+    ) {
+        let LogEnds { log_start, log_end, .. } = self.ends;
+        let is_emptied = log_start == log_end && log_start > Offset::ZERO;
+        let is_electable =
+            partition.isr.iter().chain(&partition.eligible).any(|node| *node == self.me.node);
+        let is_doubtful = self.last_epoch == LeaderEpoch::NONE && self.unclean_epoch.is_some();
+        if is_emptied && is_doubtful && !is_electable {
+            self.restart_log(Offset::ZERO, None, actions);
+        }
+    }
+
     /// The lower epoch with which an empty log repeats its handshake. This applies if the leader has the follower's offset but not its
     /// epoch: that epoch wrote nothing there, or the leader has deleted its records. The follower then has nothing to truncate.
     pub(super) fn corrected_epoch(

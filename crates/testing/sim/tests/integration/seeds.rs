@@ -63,20 +63,12 @@ fn the_same_seed_is_the_same_run() {
 
 #[test]
 fn named_scripts_lose_nothing() {
-    for named in Named::ALL.iter().filter(|named| !matches!(named, Named::UncleanBelowLogStart)) {
+    for named in Named::ALL {
         for seed in 1..=3 {
             let report = run_named(seed, *named, false);
             assert_eq!(report.violation, None, "{} with seed {seed}", named.name());
             assert!(report.faults > 0 && report.counts.acknowledged > 100, "{named:?} {seed}");
         }
-    }
-}
-
-#[test]
-#[ignore = "fails: a known fault, listed in docs/guides/operations.md; part of make soak"]
-fn an_emptied_replica_copies_what_was_written_below_its_log_start_after_an_unclean_election() {
-    for seed in 1..=3 {
-        assert_eq!(run_named(seed, Named::UncleanBelowLogStart, false).violation, None, "{seed}");
     }
 }
 

@@ -64,6 +64,7 @@ impl Bench {
                 partition_epoch: PartitionEpoch(20),
                 replicas: nodes(&[1, 2, 3]),
                 isr: nodes(&[1, 2, 3]),
+                eligible: Vec::new(),
                 min_isr: 2,
                 durability: Durability::Fsync,
                 unproven: Vec::new(),

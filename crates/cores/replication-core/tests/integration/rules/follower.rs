@@ -3,7 +3,8 @@
 use thalweg_invariants::{Mutant, Plant};
 use thalweg_log_core::EpochEnd;
 use thalweg_replication_core::{
-    Action, Fitness, Handshake, HandshakeRefusal, Push, PushRefusal, Report, Role, Verdict,
+    Action, Fitness, Handshake, HandshakeRefusal, LogEnds, Partition, Push, PushRefusal, Report,
+    Role, Verdict,
 };
 use thalweg_types::{LeaderEpoch, NodeId, Offset};
 
@@ -94,6 +95,46 @@ fn a_log_without_records_is_compared_by_the_epoch_of_the_last_one() {
     let (mut bench, handshake) = emptied(None, None);
     bench.answer(&handshake, diverging(2, 8));
     assert!(is_halted(&bench));
+}
+
+/// What a follower does first whose log is empty at offset 10 and, as after a restart, has no epoch.
+fn without_epoch(adapt: impl FnOnce(&mut Partition)) -> (Bench, Vec<Action>) {
+    let mut bench = Bench::following();
+    bench.ends.log_start = Offset(10);
+    bench.ends.high_watermark = Offset(10);
+    bench.epochs = Default::default();
+    bench.partition.isr = nodes(&[2]);
+    bench.partition.unclean_epoch = Some(LeaderEpoch(4));
+    adapt(&mut bench.partition);
+    let told = bench.metadata();
+    (bench, told)
+}
+
+/// R2.1: the leader would accept it at 10, whatever it has written below.
+#[test]
+fn after_an_unclean_election_an_empty_log_without_an_epoch_learns_its_start_anew() {
+    let (mut bench, told) = without_epoch(|_| {});
+    assert_eq!(told, [Action::Restart { at: Offset(0) }]);
+    bench.ends = LogEnds::default();
+    let handshake = handshake_in(&bench.cut(0));
+    assert_eq!(handshake.log_end, Offset(0));
+    let told = bench.answer(&handshake, Verdict::OutOfRange { log_start: Offset(7) });
+    assert_eq!(told, [Action::Restart { at: Offset(7) }]);
+    bench.ends.log_start = Offset(7);
+    assert_eq!(handshake_in(&bench.cut(7)).log_end, Offset(7), "once is enough");
+}
+
+/// R2.1, I4.
+#[test]
+fn an_empty_log_keeps_its_offset_if_it_may_be_elected_or_no_election_was_unclean() {
+    let cases: [fn(&mut Partition); 3] = [
+        |partition| partition.isr = nodes(&[1, 2]),
+        |partition| partition.eligible = nodes(&[1]),
+        |partition| partition.unclean_epoch = None,
+    ];
+    for adapt in cases {
+        assert_eq!(handshake_in(&without_epoch(adapt).1).log_end, Offset(10));
+    }
 }
 
 /// R2: the cut would change nothing, and the next answer would be the same.
