@@ -152,6 +152,10 @@ pub trait File: Debug + Send + Sync {
         Ok(filled)
     }
 
+    /// Has the disk begin with what was written, and does not wait. Several files are then written side by side, before each is synced. The
+    /// sync reports what fails.
+    fn start_writeback(&self) {}
+
     /// Makes the bytes, and a length that is needed to read them, durable.
     fn sync_data(&self) -> io::Result<()>;
 

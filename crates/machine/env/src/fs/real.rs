@@ -4,7 +4,7 @@ mod direct;
 
 use std::fs;
 use std::io::{self, IoSlice, IoSliceMut};
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -210,6 +210,14 @@ impl File for RealFile {
 
     fn read_blocks_at(&self, blocks: &mut [u8], position: u64) -> io::Result<usize> {
         self.direct.read_blocks(&self.file, blocks, position)
+    }
+
+    fn start_writeback(&self) {
+        #[expect(unsafe_code, reason = "rustix lacks this call")]
+        // SAFETY: the descriptor is open, and the call touches no memory of the process.
+        unsafe {
+            libc::sync_file_range(self.file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE);
+        }
     }
 
     fn sync_data(&self) -> io::Result<()> {
