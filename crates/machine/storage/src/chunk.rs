@@ -1,5 +1,6 @@
 //! What a read hands out: batches in memory, or a place in a file.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -9,11 +10,13 @@ use thalweg_record::{BatchError, BatchHeader, Batches};
 use thalweg_types::Offset;
 
 use crate::error::ReadError;
-use crate::read_buffers::ReadBuffers;
+use crate::read_cache::{Claim, Lookup, RUN_BYTES, ReadCache, Run};
 use crate::segment::{Miss, Patience, Segment, check_batch};
 
-/// Reads of this size and more go past the page cache: who asks for so much reads on and on, and old records are rarely read twice.
-/// Smaller ones are better served by the kernel, which reads ahead for them.
+const BLOCK: u64 = BLOCK_BYTES as u64;
+
+/// Reads of this size and more go past the page cache and fill the [`ReadCache`]: who asks for so much reads on and on. Smaller ones are
+/// better served by the kernel, which reads ahead for them.
 const DIRECT_BYTES_MIN: usize = 128 << 10;
 
 /// Read beyond what was asked for: batches between the index entry and the offset wanted.
@@ -45,10 +48,12 @@ pub struct FileRange {
     /// Which leader wrote what: no checksum covers a batch's own word.
     pub(crate) epochs: EpochIndex,
     pub(crate) from: Offset,
+    /// Where the batch with `from` begins in the file, if an earlier read has shown that.
+    pub(crate) position: Option<u64>,
     pub(crate) end: Offset,
     pub(crate) bytes_max: usize,
     pub(crate) at_least_one: bool,
-    pub(crate) buffers: Arc<ReadBuffers>,
+    pub(crate) cache: Arc<ReadCache>,
 }
 
 /// Whole batches that were read from disk, each checked against its CRC (D2).
@@ -79,8 +84,9 @@ impl FileRange {
 
     /// Reads without waiting for the disk; `None` when something is not in memory. For event loops.
     pub fn read_cached(&self) -> Result<Option<FileSlice>, ReadError> {
-        if self.bytes_max >= DIRECT_BYTES_MIN {
-            return Ok(None);
+        let shared = self.is_shareable().then(|| self.cache.find(self)).flatten();
+        if shared.is_some() || self.is_large() {
+            return Ok(shared);
         }
         match self.read_with(Patience::CachedOnly) {
             Ok(slice) => Ok(Some(slice)),
@@ -99,6 +105,13 @@ impl FileRange {
             // Cut off while it was read: what is there now is another history's.
             Err(_) if self.segment.is_cut() => Ok(self.nothing()),
             read => read.inspect_err(|error| self.segment.note_damage(error)),
+        }
+    }
+
+    /// Has it read in the background, because a reader will soon ask for it. Does not wait.
+    pub fn prefetch(&self) {
+        if self.is_large() && self.is_shareable() {
+            self.cache.expect(self);
         }
     }
 
@@ -125,46 +138,88 @@ impl FileRange {
         FileSlice { bytes: Bytes::new(), next_offset: self.from }
     }
 
+    pub(crate) fn is_large(&self) -> bool {
+        self.bytes_max >= DIRECT_BYTES_MIN
+    }
+
+    fn is_shareable(&self) -> bool {
+        !self.segment.has_damage() && !self.segment.is_cut()
+    }
+
+    /// The key in the [`ReadCache`].
+    pub(crate) fn place(&self) -> (u64, Offset) {
+        (self.segment.id, self.from)
+    }
+
     fn read_waiting(&self) -> Result<FileSlice, ReadError> {
-        if self.bytes_max >= DIRECT_BYTES_MIN
-            && !self.segment.has_damage()
-            && let Some(slice) = self.read_direct()?
-        {
-            return Ok(slice);
+        if self.is_large() && self.is_shareable() {
+            let claim = match self.cache.find_or_claim(self) {
+                Lookup::Hit(slice) => return Ok(slice),
+                Lookup::Miss(claim) => claim,
+            };
+            let start = self.segment.scan_start(self.from)?;
+            let asked = self.bytes_max.saturating_add(WALK_BYTES + BLOCK_BYTES);
+            let kept = self.positions(start, asked.max(RUN_BYTES));
+            let has_room = self.cache.make_room(whole_blocks(&kept));
+            let positions = if has_room { kept } else { self.positions(start, asked) };
+            if let Some(run) = self.read_run(positions)? {
+                if has_room {
+                    claim.keep(&run);
+                }
+                return Ok(self.cache.serve(&run, self));
+            }
         }
         self.read_with(Patience::Wait).map_err(Miss::into_error)
     }
 
-    /// One read past the page cache, from the index entry before the wanted offset on; `None` when that does not bring the whole first
-    /// batch.
-    fn read_direct(&self) -> Result<Option<FileSlice>, ReadError> {
-        let block = BLOCK_BYTES as u64;
-        let scan_start = self.segment.scan_start(self.from)?;
-        let start = scan_start / block * block;
-        let left = self.segment.written_bytes().saturating_sub(start);
-        let wanted = self.bytes_max.saturating_add(WALK_BYTES + BLOCK_BYTES);
-        let readable = usize::try_from(left).map_or(wanted, |left| wanted.min(left));
-        let whole_blocks = readable.next_multiple_of(BLOCK_BYTES);
-        let mut buffer = self.buffers.take(whole_blocks);
-        let read = self.segment.read_blocks(&mut buffer[..whole_blocks], start)?;
-        let bytes = self.buffers.lend(buffer).slice(..read.min(readable));
-        let Some(first) = self.find_first(&bytes, usize::try_from(scan_start - start).unwrap_or(0))
-        else {
-            return Ok(None);
-        };
-        let (at, header) = first;
-        let first_bytes = header.size_bytes();
-        if first_bytes > self.bytes_max && !self.at_least_one {
-            return Ok(Some(self.nothing()));
+    /// Loads a run into the cache, if that has room. Its reader meets a failure again, and reports it.
+    pub(crate) fn read_ahead(&self, claim: Claim<'_>) {
+        let start = self.position.or_else(|| self.segment.scan_start(self.from).ok());
+        let Some(start) = start.filter(|_| self.is_shareable()) else { return };
+        let positions = self.positions(start, self.bytes_max.max(RUN_BYTES));
+        if self.cache.make_room(whole_blocks(&positions))
+            && let Ok(Some(run)) = self.read_run(positions)
+        {
+            claim.keep(&run);
         }
-        let end = at.saturating_add(self.bytes_max.max(first_bytes)).min(bytes.len());
-        if first_bytes > end - at {
-            return Ok(None);
+    }
+
+    /// What to read from the batch at `start` on, into a buffer of at most `bytes`. It ends with a batch where the index knows of one,
+    /// because a part of a batch would be read again.
+    fn positions(&self, start: u64, bytes: usize) -> Range<u64> {
+        let end = (start / BLOCK * BLOCK).saturating_add(bytes as u64);
+        let written_bytes = self.segment.written_bytes();
+        if end >= written_bytes {
+            return start..written_bytes.max(start);
         }
-        let bytes = bytes.slice(at..end);
+        let indexed = self.segment.indexed_position_at_most(end);
+        start..indexed.filter(|it| *it > start + (end - start) / 2).unwrap_or(end)
+    }
+
+    /// One read past the page cache; `None` when that does not bring the whole first batch.
+    fn read_run(&self, positions: Range<u64>) -> Result<Option<Run>, ReadError> {
+        let (blocks, skipped) = (whole_blocks(&positions), positions.start % BLOCK);
+        let start = positions.start - skipped;
+        // Buffers of one size can all be reused, and a huge page is the cheapest.
+        let mut buffer = self.cache.buffers.take(if blocks > RUN_BYTES * 3 / 4 {
+            blocks.max(RUN_BYTES)
+        } else {
+            blocks
+        });
+        let read = self.segment.read_blocks(&mut buffer[..blocks], start)?;
+        let (memory_bytes, readable) = (buffer.len(), (positions.end - start) as usize);
+        let bytes = self.cache.buffers.lend(buffer).slice(..read.min(readable));
+        let Some((at, first)) = self.find_first(&bytes, skipped as usize) else { return Ok(None) };
         // The index may have led to a place where no batch begins: whether there is damage is for the slow way to say.
-        let checked = self.check_batches(&bytes, start + at as u64).ok();
-        Ok(checked.map(|(kept, next_offset)| FileSlice { bytes: bytes.slice(..kept), next_offset }))
+        let position = start + at as u64;
+        let checked = self.check_batches(&bytes[at..], position).ok();
+        Ok(checked.filter(|(kept, _)| *kept > 0).map(|(kept, next_offset)| Run {
+            bytes: bytes.slice(at..at + kept),
+            base_offset: first.base_offset,
+            next_offset,
+            end_position: position + kept as u64,
+            memory_bytes,
+        }))
     }
 
     /// The batch in `bytes` that holds the wanted offset. Whatever does not fit is left to the slow way to report.
@@ -256,4 +311,9 @@ impl FileRange {
         }
         Ok((kept, next_offset))
     }
+}
+
+/// The size of the blocks that `positions` touch.
+fn whole_blocks(positions: &Range<u64>) -> usize {
+    (positions.end.next_multiple_of(BLOCK) - positions.start / BLOCK * BLOCK) as usize
 }

@@ -17,11 +17,13 @@ use crate::damage::Damage;
 use crate::error::{DirFailed, OpenError, StorageError, WriteError};
 use crate::layout::{self, StorageMeta};
 use crate::log::Log;
+use crate::read_cache::READ_THREADS;
 
 mod background;
 mod checkpoints;
 mod create;
 mod erasure;
+mod flush;
 mod notes;
 mod pace;
 mod presence;
@@ -53,6 +55,10 @@ pub struct LogDirOptions {
     pub journal_bytes_max: u64,
     /// Memory for the newest batches of all logs. Default 256 MiB.
     pub tail_bytes_max: u64,
+    /// Memory for batches that were read from segments. Default 512 MiB.
+    pub read_cache_bytes_max: u64,
+    /// The bytes for each flush from which a busy log bypasses the journal; `None` for never. Default 128 KiB.
+    pub bypass_bytes_min: Option<u64>,
     /// Segment files open at a time, besides those that readers keep from deletion. One that is written past the page cache takes two
     /// descriptors. Default 256: at worst half of the 1024 that a process may usually have.
     pub segment_files_max: usize,
@@ -101,7 +107,7 @@ pub trait LogObserver: std::fmt::Debug + Send + Sync + 'static {
     fn write_behind_wanted(&self) {}
 }
 
-/// One flush of the journal.
+/// One flush of the journal, or of the segments that bypass it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TimedFlush {
     pub took: Duration,
@@ -154,7 +160,7 @@ pub(crate) struct Inner {
     session: Mutex<Option<BrokerEpoch>>,
     meta: Mutex<StorageMeta>,
     /// Held by whoever flushes, so that groups are reported in order.
-    flushing: Mutex<work::Unreported>,
+    flushing: Mutex<flush::Flushing>,
     /// Held by whoever writes behind.
     writing: Mutex<work::Writing>,
     /// Folders of deleted partitions, to be removed.
@@ -184,6 +190,8 @@ impl LogDirOptions {
             journal_file_bytes: 32 << 20,
             journal_bytes_max: 512 << 20,
             tail_bytes_max: 256 << 20,
+            read_cache_bytes_max: 512 << 20,
+            bypass_bytes_min: Some(128 << 10),
             segment_files_max: 256,
             reserve: Reserve::Automatic { bytes_min: (2 << 30) + (512 << 20) },
             ballast_bytes: 0,
@@ -209,7 +217,12 @@ impl LogDir {
             .start_thread("log-flush", Inner::flush_forever)
             .and_then(|()| self.start_thread("log-write", Inner::write_behind_forever))
             .and_then(|()| self.start_thread("log-reclaim", Inner::reclaim_forever))
-            .and_then(|()| self.start_thread("log-scrub", Inner::scrub_forever));
+            .and_then(|()| self.start_thread("log-scrub", Inner::scrub_forever))
+            .and_then(|()| {
+                let read_ahead = |inner: &Inner| inner.shared.read_cache.read_ahead_forever();
+                (0..READ_THREADS)
+                    .try_for_each(|it| self.start_thread(&format!("log-read-{it}"), read_ahead))
+            });
         started.map_err(|source| OpenError::Io {
             path: self.inner.shared.path.clone(),
             operation: "start a thread",
@@ -343,6 +356,11 @@ impl LogDir {
     /// Bytes of recent batches in memory.
     pub fn tail_bytes(&self) -> u64 {
         self.inner.shared.tail_budget.bytes()
+    }
+
+    /// Bytes in memory of batches that were read from segments.
+    pub fn read_cache_bytes(&self) -> u64 {
+        self.inner.shared.read_cache.bytes() as u64
     }
 
     /// Segment files open now, besides those kept for readers of deleted segments.

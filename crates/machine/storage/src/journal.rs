@@ -53,7 +53,6 @@ pub(crate) use recovery::{Found, FoundEntry, scan};
 use entry::{FILE_HEADER, FileHeader};
 use erase::Remains;
 use flush::Gathering;
-pub(crate) use flush::Group;
 use space::{PREWRITE_BYTES, create_file};
 use stage::{Piece, Stage};
 

@@ -9,8 +9,10 @@
 //!     │
 //!     └─────► tail (newest batches, in memory) ──► write behind ──► segments ──► checkpoint ──► journal space is freed
 //!                                    ▲                                ▲
-//!  read ─────────────────────────────┴── else ────────────────────────┘
+//!  read ─────────────────────────────┴── else ──► read cache ── else ─┘
 //! ```
+//!
+//! The few logs that carry most of the bytes are flushed in their segments instead, and so written once (`log::bypass`).
 //!
 //! This crate executes; what may be appended, where a segment ends and what retention may take is decided in `log-core`. Two threads
 //! belong to an open dir, one that flushes and one that writes behind; both only loop over [`LogDir::step_flush`] and
@@ -50,7 +52,7 @@ mod layout;
 mod log;
 mod open_files;
 mod parallel;
-mod read_buffers;
+mod read_cache;
 mod replay;
 mod scrub;
 mod segment;

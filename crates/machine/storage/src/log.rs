@@ -2,7 +2,7 @@
 //!
 //! Three places hold a log's batches, each covering for the next one's slowness: the journal has everything at once, the tail has the
 //! newest in memory, the segments have everything but the newest, later. An append decides under the log's lock, writes one journal
-//! frame, and keeps the bytes; it never waits for a disk flush.
+//! frame unless the log bypasses the journal, and keeps the bytes; it never waits for a disk flush.
 //!
 //! Lock order: `files` (held while segments are written, cut or deleted) before `state` (held for microseconds) before the journal's
 //! own. A reader takes `state` only to learn where to read.
@@ -36,6 +36,7 @@ use crate::tail::{self, Tail, TailBatch};
 
 mod aborted;
 mod age;
+mod bypass;
 mod maintain;
 mod marks;
 mod read;
@@ -47,9 +48,11 @@ mod transactions;
 mod truncate;
 mod write_behind;
 
+use bypass::Bypass;
 use truncate::Cuts;
 
 pub(crate) use aborted::Aborted;
+pub(crate) use bypass::{Begun, SegmentWrite};
 pub use maintain::Retained;
 pub use repair::Repair;
 pub(crate) use rewrite::{Claim, Rewrite};
@@ -82,6 +85,7 @@ pub struct Log {
 struct State {
     core: PartitionLog,
     tail: Tail,
+    bypass: Bypass,
     /// By base offset; those whose files exist.
     segments: BTreeMap<Offset, Arc<Segment>>,
     /// Producer states where segments begin whose files do not exist yet: a later cut in such a segment starts from them.
@@ -118,6 +122,8 @@ struct Files {
     doomed: Vec<Weak<Segment>>,
     /// How often `checkpoint` has changed.
     passes: u64,
+    /// The dir's durable checkpoint is newer than any truncation. Until then a start cuts the segments again, and needs the journal.
+    may_bypass: bool,
 }
 
 /// What became of an accepted batch.
@@ -146,6 +152,8 @@ pub(crate) struct LogParts {
     pub(crate) checkpoint: LogCheckpoint,
     /// Whether `checkpoint` was found, or is of a new log; else it was made up from a scan and must be replaced soon.
     pub(crate) is_checkpointed: bool,
+    /// Its truncation is newer than the dir's checkpoint.
+    pub(crate) is_cut_again: bool,
     pub(crate) snapshots: Vec<Offset>,
     pub(crate) sound_snapshot: Option<Offset>,
 }
@@ -159,12 +167,12 @@ impl State {
         }
     }
 
-    /// The rules and the tail take a batch whose frame is at this position of the journal.
+    /// The rules and the tail take a batch. See [`Shared::arrival`].
     fn apply(
         &mut self,
         (batch, header, control): (Bytes, &BatchHeader, Option<ControlRecord>),
         roll: Option<RollReason>,
-        position: u64,
+        arrival: u64,
         shared: &Shared,
         now: Timestamp,
     ) {
@@ -174,7 +182,7 @@ impl State {
         let (placement, aborted) = self.core.apply_append_with(header, control, roll, now);
         let note = Note::of(header, aborted, self.core.producers());
         self.tail
-            .push(TailBatch::new(batch, header, placement, position, note), &shared.tail_budget);
+            .push(TailBatch::new(batch, header, placement, arrival, note), &shared.tail_budget);
     }
 }
 
@@ -199,6 +207,7 @@ impl Log {
             state: Mutex::new(State {
                 core: parts.core,
                 tail: Tail::default(),
+                bypass: Bypass::default(),
                 unindexed: unindexed(parts.segments.values().next_back()),
                 segments: parts.segments,
                 begun_with: Vec::new(),
@@ -220,6 +229,7 @@ impl Log {
                 bytes_since_snapshot: 0,
                 doomed: Vec::new(),
                 passes: 0,
+                may_bypass: !parts.is_cut_again,
             }),
             // Without a checkpoint, due at once.
             oldest_uncovered: AtomicU64::new(if parts.is_checkpointed { u64::MAX } else { 0 }),
@@ -344,22 +354,35 @@ impl Log {
         if !self.shared.tail_has_space(batch.len()) {
             return Err(self.shared.throttled());
         }
-        let kind = EntryKind::Batch {
-            base_offset: stamped.base_offset,
-            leader_epoch: stamped.leader_epoch,
-            rolled: roll.is_some(),
-            batch: &batch,
+        let deferred = self.defer(state, stamped, roll.is_some());
+        let arrival = match deferred {
+            Some(arrival) => arrival,
+            None => {
+                let kind = EntryKind::of_batch(stamped, &batch, roll.is_some());
+                let awaited = state.core.config().durability == Durability::Fsync;
+                let written = self.write_journal(state, kind, stamped.next_offset(), awaited)?;
+                self.shared.arrival_at(written.position)
+            }
         };
-        let awaited = state.core.config().durability == Durability::Fsync;
-        let written = self.write_journal(state, kind, stamped.next_offset(), awaited)?;
         let kept = (tail::into_kept(batch), stamped, control);
-        state.apply(kept, roll, written.position, &self.shared, now);
+        state.apply(kept, roll, arrival, &self.shared, now);
         state.tail.evict_below(self.shared.evict_below(), &self.shared.tail_budget);
         Ok(())
     }
 
-    /// Writes one frame about this log. `end_offset` is the log end that a flush of it covers.
+    /// Writes one frame about this log, after its deferred batches. `end_offset` is the log end that a flush of it covers.
     fn write_journal(
+        &self,
+        state: &mut State,
+        kind: EntryKind<'_>,
+        end_offset: Offset,
+        awaited: bool,
+    ) -> Result<Written, AppendError> {
+        self.journal_deferred(state)?;
+        self.write_frame(state, kind, end_offset, awaited)
+    }
+
+    fn write_frame(
         &self,
         state: &mut State,
         kind: EntryKind<'_>,
@@ -560,7 +583,9 @@ impl Log {
         let before = state.core.offsets().recovery_point();
         self.progress(&mut state, |core| core.flushed(end_offset));
         let offsets = state.core.offsets();
-        (offsets.recovery_point() > before).then_some(offsets.durable_end())
+        let has_advanced = offsets.recovery_point() > before;
+        state.bypass.flush_count += u64::from(has_advanced);
+        has_advanced.then_some(offsets.durable_end())
     }
 
     /// [`Log::flushed`] for the dir's flusher, for which other logs wait. Refused during a truncation, which holds the log's state while it

@@ -71,6 +71,8 @@ impl Miss {
 
 #[derive(Debug)]
 pub(crate) struct Segment {
+    /// No other segment of this process has it.
+    pub(crate) id: u64,
     fs: Arc<dyn Fs>,
     open_files: Arc<OpenFiles>,
     folder: PathBuf,
@@ -107,7 +109,9 @@ impl Segment {
         base_offset: Offset,
         written_bytes: u64,
     ) -> Self {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         Self {
+            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             fs,
             open_files,
             folder,
@@ -281,6 +285,15 @@ impl Segment {
     /// wait for the disk.
     pub(crate) fn scan_start(&self, offset: Offset) -> Result<u64, ReadError> {
         Ok(self.index_entry(offset)?.map_or(0, |entry| u64::from(entry.position)))
+    }
+
+    /// The last position up to `position` at which the index says that a batch begins. May wait for the disk.
+    pub(crate) fn indexed_position_at_most(&self, position: u64) -> Option<u64> {
+        let last = self.with_index(|index| {
+            let count = index.partition_point(|entry| u64::from(entry.position) <= position);
+            index[..count].last().map(|entry| u64::from(entry.position))
+        });
+        last.ok().flatten()
     }
 
     fn index_entry(&self, offset: Offset) -> Result<Option<IndexEntry>, ReadError> {

@@ -53,8 +53,8 @@ pub(crate) struct TailBatch {
     pub(crate) base_offset: Offset,
     pub(crate) next_offset: Offset,
     pub(crate) placement: Placement,
-    /// Where its frame is in the journal's stream.
-    pub(crate) journal_position: u64,
+    /// Its place among the batches of all logs, in bytes. See [`Shared::arrival`](crate::dir::Shared::arrival).
+    pub(crate) arrival: u64,
     /// Boxed, so that logs without transactions do not pay for it.
     pub(crate) note: Option<Box<Note>>,
 }
@@ -74,7 +74,7 @@ impl TailBatch {
         bytes: Bytes,
         header: &BatchHeader,
         placement: Placement,
-        journal_position: u64,
+        arrival: u64,
         note: Option<Note>,
     ) -> Self {
         Self {
@@ -82,7 +82,7 @@ impl TailBatch {
             base_offset: header.base_offset,
             next_offset: header.next_offset(),
             placement,
-            journal_position,
+            arrival,
             note: note.map(Box::new),
         }
     }
@@ -123,10 +123,10 @@ impl Tail {
         Some(self.batches.range(at..))
     }
 
-    /// A reader asks for `from`. It lags unless that is in memory at or after the stream position `recent_from`.
+    /// A reader asks for `from`. It lags unless that is in memory and arrived at or after `recent_from`.
     pub(crate) fn note_read(&mut self, from: Offset, recent_from: u64, clock: &dyn Clock) {
         let first = self.from(from).and_then(|mut batches| batches.next());
-        if first.is_none_or(|batch| batch.journal_position < recent_from) {
+        if first.is_none_or(|batch| batch.arrival < recent_from) {
             self.lagging_reader_until_ns = clock.monotonic_ns() + LAGGING_READER_NS;
         }
     }
@@ -144,6 +144,12 @@ impl Tail {
         self.batches.range(self.written..)
     }
 
+    /// Those of them that begin at or after `offset`.
+    pub(crate) fn unwritten_from(&self, offset: Offset) -> impl Iterator<Item = &TailBatch> {
+        let at = self.batches.partition_point(|batch| batch.base_offset < offset);
+        self.batches.range(at.max(self.written)..)
+    }
+
     /// The next `count` batches are in their segments now.
     pub(crate) fn mark_written(&mut self, count: usize, budget: &TailBudget) {
         let end = self.written + count;
@@ -152,10 +158,10 @@ impl Tail {
         self.written = end;
     }
 
-    /// Lets go of written batches whose journal position is below `position`.
+    /// Lets go of written batches that arrived before `position`.
     pub(crate) fn evict_below(&mut self, position: u64, budget: &TailBudget) {
         while self.written > 0
-            && let Some(batch) = self.batches.pop_front_if(|b| b.journal_position < position)
+            && let Some(batch) = self.batches.pop_front_if(|b| b.arrival < position)
         {
             self.evicted(&batch, budget);
         }

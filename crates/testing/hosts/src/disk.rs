@@ -66,6 +66,8 @@ impl Disk {
         options.journal_file_bytes = JOURNAL_FILE_BYTES;
         options.journal_bytes_max = JOURNAL_BYTES_MAX;
         options.tail_bytes_max = TAIL_BYTES_MAX;
+        // So that the small batches of a simulation take both ways to the disk.
+        options.bypass_bytes_min = Some(1);
         options.reserve = Reserve::Bytes(0);
         let dir = Arc::new(LogDir::open(options)?);
         let loops = [

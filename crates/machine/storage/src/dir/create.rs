@@ -125,6 +125,7 @@ impl LogDir {
             core,
             segments: BTreeMap::new(),
             is_checkpointed: true,
+            is_cut_again: false,
             snapshots: Vec::new(),
             sound_snapshot: None,
         };

@@ -30,7 +30,9 @@ use crate::layout::{self, StorageMeta};
 use crate::log::{Log, Unpacking};
 use crate::open_files::OpenFiles;
 use crate::parallel::{self, in_parallel};
+use crate::read_cache::ReadCache;
 use crate::scrub::Scrubber;
+use crate::segment::Segment;
 use crate::tail::TailBudget;
 
 mod folder;
@@ -79,6 +81,7 @@ pub(super) fn open(options: LogDirOptions) -> Result<Inner, OpenError> {
         was_clean,
         logs: BTreeMap::new(),
         missing: BTreeMap::new(),
+        torn: BTreeMap::new(),
         undecided: BTreeMap::new(),
         suspects: Vec::new(),
     };
@@ -91,6 +94,7 @@ pub(super) fn open(options: LogDirOptions) -> Result<Inner, OpenError> {
         Ok(())
     })?;
     replay.judge_missing();
+    replay.cut_torn_ends().map_err(at("cut the end of a segment"))?;
     replay.note_suspects(&journal_dir)?;
     let suspect_checkpoints = replay.suspect_checkpoints();
     let limits = JournalLimits {
@@ -138,7 +142,11 @@ fn shared(options: &LogDirOptions, volume: Option<Box<dyn fs::Volume>>) -> Share
             options.ballast_bytes,
         )),
         open_files: Arc::new(OpenFiles::new(options.segment_files_max)),
-        read_buffers: Arc::default(),
+        read_cache: Arc::new(ReadCache::new(
+            usize::try_from(options.read_cache_bytes_max).unwrap_or(usize::MAX),
+            Arc::clone(&options.clock),
+            options.threads,
+        )),
         unpacking: Unpacking::default(),
         clock: Arc::clone(&options.clock),
         random: Arc::clone(&options.random),
@@ -149,6 +157,11 @@ fn shared(options: &LogDirOptions, volume: Option<Box<dyn fs::Volume>>) -> Share
         journal: OnceLock::new(),
         tail_budget: TailBudget::default(),
         tail_bytes_max: options.tail_bytes_max,
+        bypass_bytes_min: options.bypass_bytes_min,
+        deferring: Mutex::default(),
+        catching_up: Mutex::default(),
+        deferred_bytes: AtomicU64::new(0),
+        deferred_bytes_passed: AtomicU64::new(0),
         evict_below: AtomicU64::new(0),
         recent_from: AtomicU64::new(0),
         failed: OnceLock::new(),
@@ -248,6 +261,8 @@ struct Replay {
     logs: BTreeMap<TopicIdPartition, Log>,
     /// First segments that are not there, and of which the journal has not yet told that they need not be.
     missing: BTreeMap<TopicIdPartition, folder::Missing>,
+    /// See [`folder::Opened::torn`].
+    torn: BTreeMap<TopicIdPartition, Arc<Segment>>,
     /// Log ends that the journal says were taken back, and of which the folder does not know.
     undecided: BTreeMap<TopicIdPartition, Offset>,
     suspects: Vec<Suspect>,
@@ -295,9 +310,10 @@ impl Replay {
         opened: Result<folder::Opened, folder::FolderError>,
     ) -> io::Result<()> {
         match opened {
-            Ok(folder::Opened { log, missing }) => match self.logs.get(&log.id()) {
+            Ok(folder::Opened { log, missing, torn }) => match self.logs.get(&log.id()) {
                 None => {
                     self.missing.extend(missing.map(|missing| (log.id(), missing)));
+                    self.torn.extend(torn.map(|segment| (log.id(), segment)));
                     self.logs.insert(log.id(), log);
                 }
                 Some(other) => {
@@ -341,6 +357,16 @@ impl Replay {
         }
     }
 
+    /// The journal has not shown that anything flushed lies there (D3).
+    fn cut_torn_ends(&mut self) -> io::Result<()> {
+        let mut torn = std::mem::take(&mut self.torn);
+        torn.retain(|id, _| self.logs.contains_key(id));
+        let torn: Vec<_> = torn.into_values().collect();
+        let cut =
+            |segment: &Arc<Segment>| self.shared.ballast.spend_on(|| folder::cut_torn_end(segment));
+        in_parallel(&torn, self.shared.workers, cut)?.into_iter().collect()
+    }
+
     /// Sets aside the logs whose first segments nobody gave up.
     fn judge_missing(&mut self) {
         for (id, folder::Missing { log_start, first }) in std::mem::take(&mut self.missing) {
@@ -372,7 +398,9 @@ fn note_undecided(
                 return Err(format!("no truncation to offset {base_offset} is recorded"));
             }
         }
-        EntryKind::EpochStart { .. } | EntryKind::LogStart { .. } => {}
+        EntryKind::EpochStart { .. }
+        | EntryKind::SegmentFlush { .. }
+        | EntryKind::LogStart { .. } => {}
     }
     Ok(())
 }
@@ -403,8 +431,11 @@ fn replay_entry(log: &Log, found: &FoundEntry<'_>, now: Timestamp) -> Result<(),
             log.note_replayed(position, end_position);
             Ok(())
         }
-        // The folder does not say so: it was never decided.
-        EntryKind::Truncation { .. } => {
+        EntryKind::SegmentFlush { end } if log_end < end => {
+            Err(format!("the log ends at offset {log_end}, but was durable up to {end}"))
+        }
+        // Of a truncation the folder does not say so: it was never decided.
+        EntryKind::Truncation { .. } | EntryKind::SegmentFlush { .. } => {
             log.note_replayed(position, end_position);
             Ok(())
         }

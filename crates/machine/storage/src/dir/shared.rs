@@ -1,5 +1,6 @@
 //! What the logs of a dir share: its health, its memory, its journal, and the signals to its threads.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -19,7 +20,7 @@ use crate::error::{AppendError, DirFailed, WriteError};
 use crate::journal::{Journal, Written};
 use crate::log::Unpacking;
 use crate::open_files::OpenFiles;
-use crate::read_buffers::ReadBuffers;
+use crate::read_cache::ReadCache;
 use crate::scrub::Scrubber;
 use crate::segment::Segment;
 use crate::tail::TailBudget;
@@ -34,7 +35,7 @@ pub(crate) struct Shared {
     pub(crate) room: Room,
     pub(crate) ballast: Arc<Ballast>,
     pub(crate) open_files: Arc<OpenFiles>,
-    pub(crate) read_buffers: Arc<ReadBuffers>,
+    pub(crate) read_cache: Arc<ReadCache>,
     pub(crate) unpacking: Unpacking,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) random: Arc<dyn Random>,
@@ -45,6 +46,14 @@ pub(crate) struct Shared {
     pub(super) journal: OnceLock<Journal>,
     pub(crate) tail_budget: TailBudget,
     pub(crate) tail_bytes_max: u64,
+    pub(crate) bypass_bytes_min: Option<u64>,
+    /// The logs with batches for the next flush that are not in the journal.
+    pub(super) deferring: Mutex<BTreeSet<TopicIdPartition>>,
+    /// The logs that would bypass the journal if their segments were up to date.
+    pub(super) catching_up: Mutex<BTreeSet<TopicIdPartition>>,
+    /// The bytes of all batches that were ever deferred, and their number when the segment writer last came for them.
+    pub(super) deferred_bytes: AtomicU64,
+    pub(super) deferred_bytes_passed: AtomicU64,
     pub(super) evict_below: AtomicU64,
     pub(super) recent_from: AtomicU64,
     pub(super) failed: OnceLock<DirFailed>,
@@ -120,12 +129,51 @@ impl Shared {
         if written.flush_wanted {
             self.wake_flusher();
         }
+        self.watch_memory(written.switched);
+    }
+
+    /// A batch bypasses the journal: wakes whoever has to act on it.
+    pub(crate) fn deferred(&self, id: TopicIdPartition, bytes: usize) {
+        self.deferred_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        self.deferring.lock().insert(id);
+        self.wake_flusher();
+        self.watch_memory(self.has_deferred_much());
+    }
+
+    /// Asks the segment writer for this log soon.
+    pub(crate) fn catch_up(&self, id: TopicIdPartition) {
+        self.catching_up.lock().insert(id);
+        self.wake_writer();
+    }
+
+    /// Whether as much has bypassed the journal as would have ended one of its files. A pass bounds memory and recovery then too.
+    pub(super) fn has_deferred_much(&self) -> bool {
+        let passed = self.deferred_bytes_passed.load(Ordering::Relaxed);
+        let bytes = self.deferred_bytes.load(Ordering::Relaxed).saturating_sub(passed);
+        bytes >= self.pass_bytes()
+    }
+
+    /// About how much is appended from one pass of the segment writer to the next.
+    pub(crate) fn pass_bytes(&self) -> u64 {
+        self.journal().file_bytes().min(self.tail_bytes_max / 4)
+    }
+
+    /// The bytes appended to all logs so far, through the journal or past it. It orders the batches of all tails by age.
+    pub(crate) fn arrival(&self) -> u64 {
+        self.arrival_at(self.journal().position())
+    }
+
+    /// The arrival of a frame that was just written at this stream position.
+    pub(crate) fn arrival_at(&self, position: u64) -> u64 {
+        position + self.deferred_bytes.load(Ordering::Relaxed)
+    }
+
+    fn watch_memory(&self, is_pass_due: bool) {
         let over = self.tail_budget.bytes() > self.tail_bytes_max;
         if over {
             self.move_eviction();
         }
-        if over || written.switched || self.tail_budget.unwritten_bytes() > self.tail_bytes_max / 2
-        {
+        if over || is_pass_due || self.tail_budget.unwritten_bytes() > self.tail_bytes_max / 2 {
             self.wake_writer();
         }
     }
@@ -174,6 +222,7 @@ impl Shared {
     pub(super) fn stop(&self) {
         self.stop.store(true, Ordering::Release);
         self.background.wake();
+        self.read_cache.stop();
         let _guard = self.signal.lock();
         self.flusher.notify_all();
         self.writer.notify_all();
@@ -270,15 +319,15 @@ impl Shared {
         }
     }
 
-    /// Stream position below which written batches leave memory when there are too many.
+    /// The arrival below which written batches leave memory when there are too many.
     pub(crate) fn evict_below(&self) -> u64 {
         self.evict_below.load(Ordering::Relaxed)
     }
 
-    /// Batches that were journaled within the last three quarters of the budget's bytes stay.
+    /// Batches that arrived within the last three quarters of the budget's bytes stay.
     pub(super) fn move_eviction(&self) {
         let kept = self.tail_bytes_max / 4 * 3;
-        let below = self.journal().position().saturating_sub(kept);
+        let below = self.arrival().saturating_sub(kept);
         if self.tail_budget.bytes() > self.tail_bytes_max {
             self.evict_below.fetch_max(below, Ordering::Relaxed);
         }
@@ -289,13 +338,13 @@ impl Shared {
         self.tail_bytes_max / 16
     }
 
-    /// Stream position below which written batches stay in memory only for lagging readers.
+    /// The arrival below which written batches stay in memory only for lagging readers.
     pub(crate) fn recent_from(&self) -> u64 {
         self.recent_from.load(Ordering::Relaxed)
     }
 
     pub(super) fn move_recent(&self) {
-        let from = self.journal().position().saturating_sub(self.recent_bytes());
+        let from = self.arrival().saturating_sub(self.recent_bytes());
         self.recent_from.store(from, Ordering::Relaxed);
     }
 

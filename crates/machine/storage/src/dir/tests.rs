@@ -19,6 +19,8 @@ use crate::AppendError;
 use crate::checkpoint::ProducersAt;
 use crate::chunk::Chunk;
 
+mod backlog;
+mod bypass;
 mod compaction;
 mod crashes;
 mod damage;
@@ -83,6 +85,8 @@ impl Bench {
             tail_bytes_max: 32 << 10,
             reserve: Reserve::Bytes(0),
             threads: false,
+            // With a part of the seeds, every log bypasses the journal whenever it may.
+            bypass_bytes_min: (seed % 4 == 2).then_some(1),
             ..LogDirOptions::new(
                 "/data".into(),
                 Arc::new(fs.clone()),
@@ -164,7 +168,8 @@ pub(super) fn read_all(log: &Log, mut from: Offset) -> Vec<(Offset, Vec<u8>)> {
                 Chunk::File(range) => {
                     let read = range.read().unwrap();
                     if let Some(cached) = range.read_cached().unwrap() {
-                        assert_eq!(cached.bytes, read.bytes);
+                        // A run of the read cache may end earlier.
+                        assert!(!cached.bytes.is_empty() && read.bytes.starts_with(&cached.bytes));
                     }
                     read.bytes.to_vec()
                 }

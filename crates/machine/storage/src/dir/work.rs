@@ -1,25 +1,22 @@
-//! The two threads that appends depend on: flush, and write behind.
+//! The segment writer's thread: passes that bring segments and checkpoint up to date, and free the journal.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use thalweg_env::fs;
-use thalweg_types::{Offset, TopicIdPartition};
+use thalweg_types::TopicIdPartition;
 
+use super::Inner;
 use super::erasure::Sweep;
+use super::flush::{LAZY_FLUSH, NO_SPACE_PAUSE};
 use super::presence::Presence;
-use super::{Inner, TimedFlush};
-use crate::error::{DirFailed, StorageError, WriteError};
-use crate::journal::Group;
-use crate::log::{BeingCut, Log, Unsynced};
+use crate::error::{StorageError, WriteError};
+use crate::log::{Log, Unsynced};
 use crate::parallel::in_parallel;
 use crate::segment::Segment;
-
-/// How long appends that nobody waits for may stay unflushed when nothing else causes a flush.
-const LAZY_FLUSH: Duration = Duration::from_secs(1);
 
 /// A pass that writes less for each log than this costs more for opening and syncing files than for what it writes.
 const WORTHWHILE_BYTES: u64 = 256 << 10;
@@ -35,96 +32,6 @@ const TOGETHER_MAX: Duration = Duration::from_secs(1);
 
 /// How many passes sync each file by itself after that.
 const ALONE_PASSES: u32 = 32;
-
-/// How long either thread rests after a full disk.
-const NO_SPACE_PAUSE: Duration = Duration::from_millis(200);
-
-// ---- Flushing ----
-
-/// What ended flushes cover and their logs have not heard of yet: up to which offset, and the stream position that the flush reached to.
-pub(super) type Unreported = BTreeMap<TopicIdPartition, (Offset, u64)>;
-
-impl Inner {
-    pub(super) fn step_flush(&self, only_wanted: bool) -> Result<bool, WriteError> {
-        let flushed = self.flush_group(only_wanted);
-        if flushed.is_err() {
-            self.shared.report_failure();
-        }
-        flushed
-    }
-
-    fn flush_group(&self, only_wanted: bool) -> Result<bool, WriteError> {
-        let mut unreported = self.flushing.lock();
-        self.shared.check_health()?;
-        let group = self.shared.journal().begin_flush(only_wanted);
-        let has_flushed = group.is_some();
-        if let Some(mut group) = group {
-            let synced = self.sync_timed(&mut group);
-            self.shared.room.flushed(!synced.as_ref().is_err_and(fs::is_out_of_space));
-            synced.map_err(|error| self.shared.classify("flush the journal", error))?;
-            let position = group.position;
-            let covered = group.covered.into_iter();
-            unreported.extend(covered.map(|(id, end_offset)| (id, (end_offset, position))));
-        }
-        self.report_flushed(&mut unreported)?;
-        // What was staged for this flush is not any more.
-        self.shared.report_room();
-        Ok(has_flushed)
-    }
-
-    fn sync_timed(&self, group: &mut Group) -> io::Result<()> {
-        let shared = &self.shared;
-        let (begun_ns, was_writing) = (shared.clock.monotonic_ns(), self.writing.is_locked());
-        shared.journal().sync(group)?;
-        shared.observer.flush_timed(TimedFlush {
-            took: Duration::from_nanos(shared.clock.monotonic_ns().saturating_sub(begun_ns)),
-            bytes: group.bytes,
-            beside_segment_writes: was_writing || self.writing.is_locked(),
-        });
-        Ok(())
-    }
-
-    /// Tells logs how far they are flushed, and their observer. Those that are being cut are told by the next call.
-    fn report_flushed(&self, unreported: &mut Unreported) -> Result<(), DirFailed> {
-        for (id, (end_offset, position)) in std::mem::take(unreported) {
-            // A writer may have failed while the flush ran: what it would cover is not certain any more.
-            self.shared.check_health()?;
-            let Some(log) = self.logs.read().get(&id).cloned() else { continue };
-            match log.flushed_unless_cut(end_offset, position) {
-                Ok(Some(durable_end)) => self.shared.observer.flushed(&log, durable_end),
-                Ok(None) => {}
-                Err(BeingCut) => drop(unreported.insert(id, (end_offset, position))),
-            }
-        }
-        Ok(())
-    }
-
-    pub(super) fn flush_forever(&self) {
-        let shared = &self.shared;
-        while !shared.is_stopping() {
-            shared.flush_wanted.store(false, Ordering::Release);
-            let mut flushed = Ok(false);
-            shared.observer.around_flush(&mut || flushed = self.step_flush(true));
-            let pause = match flushed {
-                Ok(true) => continue,
-                Ok(false) => LAZY_FLUSH,
-                Err(WriteError::NoSpace) => NO_SPACE_PAUSE,
-                Err(WriteError::Failed(_)) => return,
-            };
-            let mut guard = shared.signal.lock();
-            if shared.flush_wanted.load(Ordering::Acquire) || shared.is_stopping() {
-                continue;
-            }
-            let waited = shared.flusher.wait_for(&mut guard, pause);
-            drop(guard);
-            if waited.timed_out() && matches!(self.step_flush(false), Err(WriteError::Failed(_))) {
-                return;
-            }
-        }
-    }
-}
-
-// ---- Writing behind ----
 
 /// What the segment writer remembers from one pass to the next.
 #[derive(Debug, Default)]
@@ -176,6 +83,11 @@ impl Inner {
         done |= self.step_sweep(&mut writing.sweep)?;
         done |= passed?;
         self.evict();
+        self.shared.read_cache.expire();
+        if done && !self.shared.deferring.lock().is_empty() {
+            // They may have found the journal full.
+            self.shared.wake_flusher();
+        }
         self.shared.report_room();
         Ok(done)
     }
@@ -208,7 +120,7 @@ impl Inner {
         target: u64,
         writing: &mut Writing,
     ) -> Result<bool, StorageError> {
-        let written = self.write_behind_below(target, &[], writing);
+        let written = self.write_behind_below(target, &self.take_bypassing(), writing);
         match &written {
             Ok(_) => self.shared.room.wrote(true),
             Err(StorageError::NoSpace) => self.shared.room.wrote(false),
@@ -216,6 +128,19 @@ impl Inner {
         }
         self.shared.measure_space();
         written
+    }
+
+    /// The logs that are due because they bypass the journal, or want to.
+    fn take_bypassing(&self) -> Vec<TopicIdPartition> {
+        let shared = &self.shared;
+        let mut due = Vec::from_iter(std::mem::take(&mut *shared.catching_up.lock()));
+        if shared.has_deferred_much() {
+            let bytes = shared.deferred_bytes.load(Ordering::Relaxed);
+            shared.deferred_bytes_passed.store(bytes, Ordering::Relaxed);
+            let logs: Vec<_> = self.logs.read().values().cloned().collect();
+            due.extend(logs.iter().filter(|log| log.has_bypassed()).map(|log| log.id()));
+        }
+        due
     }
 
     pub(super) fn write_all_behind(&self) -> Result<(), StorageError> {

@@ -9,6 +9,8 @@
 //! truncation   new log end 8
 //! ```
 //!
+//! A *segment flush* is an epoch start with the epoch -1, and the end of the flushed batches as its offset. Earlier releases ignore it.
+//!
 //! A truncation counts only if the log's folder says so too, see `cut.rs`: the entry gives it its place in the stream.
 
 use bytes::Buf;
@@ -42,6 +44,8 @@ pub(crate) enum EntryKind<'a> {
     Batch { base_offset: Offset, leader_epoch: LeaderEpoch, rolled: bool, batch: &'a [u8] },
     /// A leader began.
     EpochStart { epoch: LeaderEpoch, start_offset: Offset },
+    /// The log's segments are synced up to `end`, with batches that bypassed the journal.
+    SegmentFlush { end: Offset },
     /// Records below are no longer readable.
     LogStart { to: Offset },
     /// What came before this entry may count no more: the log is to end at `to`, whatever this log's earlier entries say.
@@ -85,11 +89,18 @@ impl std::ops::Deref for Payload {
     }
 }
 
+impl<'a> EntryKind<'a> {
+    pub(crate) fn of_batch(header: &BatchHeader, batch: &'a [u8], rolled: bool) -> Self {
+        let BatchHeader { base_offset, leader_epoch, .. } = *header;
+        Self::Batch { base_offset, leader_epoch, rolled, batch }
+    }
+}
+
 impl<'a> Entry<'a> {
     pub(super) fn kind_byte(&self) -> u8 {
         match self.kind {
             EntryKind::Batch { .. } => BATCH,
-            EntryKind::EpochStart { .. } => EPOCH_START,
+            EntryKind::EpochStart { .. } | EntryKind::SegmentFlush { .. } => EPOCH_START,
             EntryKind::LogStart { .. } => LOG_START,
             EntryKind::Truncation { .. } => TRUNCATION,
         }
@@ -116,6 +127,10 @@ impl<'a> Entry<'a> {
                 payload.put(&epoch.0.to_le_bytes());
                 payload.put(&start_offset.0.to_le_bytes());
             }
+            EntryKind::SegmentFlush { end } => {
+                payload.put(&LeaderEpoch::NONE.0.to_le_bytes());
+                payload.put(&end.0.to_le_bytes());
+            }
             EntryKind::LogStart { to } | EntryKind::Truncation { to } => {
                 payload.put(&to.0.to_le_bytes());
             }
@@ -136,10 +151,14 @@ impl<'a> Entry<'a> {
                 rolled: rest.try_get_u8().ok()? != 0,
                 batch: &frame.attachment,
             },
-            EPOCH_START => EntryKind::EpochStart {
-                epoch: LeaderEpoch(rest.try_get_i32_le().ok()?),
-                start_offset: Offset(rest.try_get_i64_le().ok()?),
-            },
+            EPOCH_START => {
+                let epoch = LeaderEpoch(rest.try_get_i32_le().ok()?);
+                let offset = Offset(rest.try_get_i64_le().ok()?);
+                match epoch {
+                    LeaderEpoch::NONE => EntryKind::SegmentFlush { end: offset },
+                    _ => EntryKind::EpochStart { epoch, start_offset: offset },
+                }
+            }
             LOG_START => EntryKind::LogStart { to: Offset(rest.try_get_i64_le().ok()?) },
             TRUNCATION => EntryKind::Truncation { to: Offset(rest.try_get_i64_le().ok()?) },
             _ => return None,

@@ -28,6 +28,10 @@ impl Journal {
         self.limits.file_bytes.saturating_sub(overhead) as usize
     }
 
+    pub(crate) fn file_bytes(&self) -> u64 {
+        self.limits.file_bytes
+    }
+
     pub(crate) fn position(&self) -> u64 {
         self.inner.lock().position
     }

@@ -142,16 +142,16 @@ impl Log {
         drop(state);
         let written_bytes = segment.written_bytes();
         let left = usize::try_from(reachable_bytes.unwrap_or(written_bytes)).unwrap_or(usize::MAX);
-        let buffers = Arc::clone(&self.shared.read_buffers);
         let range = FileRange {
             segment,
             written_bytes,
             epochs,
             from,
+            position: None,
             end,
             bytes_max,
             at_least_one,
-            buffers,
+            cache: Arc::clone(&self.shared.read_cache),
         };
         Ok(ReadSlice { chunks: vec![Chunk::File(range)], bytes: bytes_max.min(left) })
     }

@@ -15,7 +15,7 @@ use thalweg_types::Offset;
 
 use super::maintain::append_error;
 use super::write_behind::{checkpoint_of, read_snapshot};
-use super::{Files, Log, State, unindexed};
+use super::{Bypass, Files, Log, State, unindexed};
 use crate::checkpoint::ProducersAt;
 use crate::cut;
 use crate::error::{ReadError, StorageError};
@@ -318,6 +318,7 @@ impl Log {
         self.shared.note_erasure();
         state.core = core;
         state.begun_with.clear();
+        state.bypass = Bypass::default();
         state.truncated_at = written.end_position;
         files.snapshots.retain(|snapshot| cut::keeps_snapshot(&checkpoint, *snapshot));
         files.sound_snapshot = None;
@@ -331,6 +332,7 @@ impl Log {
         files.checkpoint = checkpoint;
         files.is_checkpointed = true;
         files.passes += 1;
+        files.may_bypass = false;
         self.oldest_uncovered.store(u64::MAX, std::sync::atomic::Ordering::Release);
         Ok(())
     }

@@ -28,6 +28,9 @@ use crate::tail::TailBatch;
 
 const BLOCK: u64 = BLOCK_BYTES as u64;
 
+/// A log that is to bypass the journal is written again and again, until little has come in the meantime. Other logs must get their turn.
+const CATCH_UP_ROUNDS_MAX: u32 = 4;
+
 /// Producer snapshots kept besides the one that the checkpoint names, should that be damaged.
 const OLDER_SNAPSHOTS_KEPT: usize = 1;
 
@@ -44,6 +47,8 @@ const SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
 #[derive(Debug)]
 struct Work {
     batches: Vec<TailBatch>,
+    /// A flush has put those below into their file already.
+    stored_to: Offset,
     /// Facts of the segment that the batches before these ended in, and of the ones these go to.
     segments: Vec<SegmentFacts>,
     /// What the folder will hold then.
@@ -72,7 +77,17 @@ impl Log {
     /// [`Log::covered`].
     pub(crate) fn write_behind(&self) -> Result<(), WriteError> {
         let mut files = self.files.lock();
-        self.write_behind_holding(&mut files)
+        self.choose_way();
+        for _ in 0..CATCH_UP_ROUNDS_MAX {
+            // Its flushes go through the journal as long as this takes.
+            let _hurry = self.state.lock().bypass.is_on.then(|| self.shared.hurry());
+            self.write_behind_holding(&mut files)?;
+            let state = self.state.lock();
+            if !(state.bypass.is_on && state.lags_segment(&files)) {
+                break;
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn write_behind_holding(&self, files: &mut Files) -> Result<(), WriteError> {
@@ -106,13 +121,14 @@ impl Log {
     /// brought up to date for good, because more is to be done than to lengthen a segment.
     pub(crate) fn write_unsynced(&self) -> Result<Option<Unsynced>, WriteError> {
         let mut files = self.files.lock();
+        self.choose_way();
         let work = self.collect(&self.state.lock(), &files);
         let Some(segment) = self.lengthened(&work, &files) else {
             self.write_behind_holding(&mut files)?;
             return Ok(None);
         };
         let written = segment.log_file().and_then(|file| {
-            let end_position = self.write_batches(&*file, &work.batches)?;
+            let end_position = self.write_batches(&*file, &work.batches, work.stored_to)?;
             if work.epochs_changed {
                 self.write_epochs(&work.checkpoint)?;
             }
@@ -170,9 +186,11 @@ impl Log {
         }
         files.durable_active_base = checkpoint.active.base_offset;
         files.durable_log_start = checkpoint.log_start;
+        files.may_bypass = true;
         let position = checkpoint.covered_position;
         let state = self.state.lock();
-        let oldest = if state.journal_end <= position { u64::MAX } else { position };
+        let is_all = state.journal_end <= position && state.tail.unwritten().next().is_none();
+        let oldest = if is_all { u64::MAX } else { position };
         self.oldest_uncovered.store(oldest, std::sync::atomic::Ordering::Release);
         Ok(())
     }
@@ -211,6 +229,7 @@ impl Log {
             begun_with: state.begun_with.clone(),
             epochs_changed: *core.epochs() != files.checkpoint.epochs,
             checkpoint: checkpoint_of(self.id, core, state.journal_end, producers),
+            stored_to: state.bypass.stored_to,
             batches,
         }
     }
@@ -246,8 +265,11 @@ impl Log {
                 }
             };
             let file = segment.log_file()?;
-            let end_position = self.write_batches(&*file, batches)?;
-            file.sync_data().map_err(failed_sync)?;
+            let end_position = self.write_batches(&*file, batches, work.stored_to)?;
+            // Small flushes went through the page cache. Its pages are cheaper to use again than new ones.
+            let has_bypassed = batches[0].base_offset < work.stored_to;
+            if has_bypassed { file.sync_and_forget() } else { file.sync_data() }
+                .map_err(failed_sync)?;
             cover_batches(&segment, batches, end_position)?;
         }
         if let Some((offset, states)) = &work.snapshot {
@@ -268,10 +290,17 @@ impl Log {
         Ok(created)
     }
 
-    /// Writes batches of one segment where they belong, and says where in the file they end. Not durable yet.
-    fn write_batches(&self, file: &dyn File, batches: &[TailBatch]) -> io::Result<u64> {
-        let mut position = batches[0].placement.position;
-        let end = position + bytes_of(batches);
+    /// Writes batches of one segment where they belong, from `stored_to` on, and says where in the file they end. Not durable yet.
+    fn write_batches(
+        &self,
+        file: &dyn File,
+        batches: &[TailBatch],
+        stored_to: Offset,
+    ) -> io::Result<u64> {
+        let end = batches[0].placement.position + bytes_of(batches);
+        let stored_count = batches.partition_point(|batch| batch.base_offset < stored_to);
+        let batches = &batches[stored_count..];
+        let mut position = end - bytes_of(batches);
         let mut rest: VecDeque<&[u8]> = batches.iter().map(|batch| &batch.bytes[..]).collect();
         let (mut pacer, mut piece) = (self.shared.pacer(), Vec::new());
         while position < end {
@@ -425,7 +454,7 @@ fn take<'a>(from: &mut VecDeque<&'a [u8]>, mut bytes: u64, to: &mut Vec<IoSlice<
     }
 }
 
-fn bytes_of(batches: &[TailBatch]) -> u64 {
+pub(super) fn bytes_of(batches: &[TailBatch]) -> u64 {
     batches.iter().map(|batch| batch.bytes.len() as u64).sum()
 }
 

@@ -2,7 +2,7 @@
 //!
 //! With a checkpoint, everything up to it is taken as it says and only newer batches are read; without one, every batch of every
 //! segment is. Newer batches that are whole and follow on are kept; the first that does not ends the log, and if the checkpoint did not
-//! reach beyond it, the rest of the file is the torn end of a write and is cut. Cutting loses nothing: the journal has it.
+//! reach beyond it, the rest of the file is taken for the torn end of a write. It is cut later, unless the journal shows that it was flushed.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -65,6 +65,8 @@ impl FolderError {
 pub(super) struct Opened {
     pub(super) log: Log,
     pub(super) missing: Option<Missing>,
+    /// The last segment, if its file goes on behind its last whole batch.
+    pub(super) torn: Option<Arc<Segment>>,
 }
 
 /// The log begins, by the checkpoint, before the first of its segments. That is right only if the journal tells that it was moved behind
@@ -140,6 +142,7 @@ pub(super) fn open(
         floor,
         found: Found::new(checkpoint),
         segments: BTreeMap::new(),
+        torn: None,
     };
     let snapshots = layout::offsets_of(&names, "snapshot");
     let scan_from = opening.take_closed(&bases, checkpoint)?;
@@ -151,6 +154,7 @@ pub(super) fn open(
     opening.require_checkpointed(checkpoint)?;
     remove_orphans(shared, path, &names, bases.last().copied())?;
     let missing = opening.missing_first(checkpoint);
+    let torn = opening.torn.take();
     let snapshots = (snapshots, sound_snapshot);
     let begins = Begins::new(created_position, cut);
     let log = opening.finish(name.clone(), checkpoint, begins, snapshots);
@@ -159,28 +163,19 @@ pub(super) fn open(
         return Err(FolderError::damaged(id, reason));
     }
     log.restore_compaction(compaction);
-    Ok(Opened { log, missing })
+    Ok(Opened { log, missing, torn })
 }
 
-/// Stream position below which the journal has nothing of a partition that its folder lacks; 0 for a folder too damaged to say.
-pub(super) fn covered_position(
-    shared: &Shared,
-    checkpoints: Option<&HashMap<TopicIdPartition, LogCheckpoint>>,
-    name: &TopicPartition,
-    path: &Path,
-) -> io::Result<u64> {
-    let (id, created_position) = match read_id(shared, name, path) {
-        Ok(found) => found,
-        Err(FolderError::Damaged { .. }) => return Ok(0),
-        Err(FolderError::Io(error)) => return Err(error),
-    };
-    let checkpoint = checkpoints.and_then(|checkpoints| checkpoints.get(&id));
-    let checkpointed = checkpoint.map_or(0, |checkpoint| checkpoint.covered_position);
-    let cut = match cut::read(&*shared.fs, path)? {
-        cut::Found::Cut { to, .. } => to.covered_position,
-        cut::Found::Nothing | cut::Found::Damaged => 0,
-    };
-    Ok(created_position.max(checkpointed).max(cut))
+/// Cuts a segment's file to its whole batches, durably.
+pub(super) fn cut_torn_end(segment: &Segment) -> io::Result<()> {
+    let file = segment.log_file()?;
+    tracing::info!(
+        segment = %segment.path("log").display(),
+        bytes = file.len()?.saturating_sub(segment.written_bytes()),
+        "truncating an incomplete write at the end of a segment"
+    );
+    file.set_len(segment.written_bytes())?;
+    file.sync_all()
 }
 
 /// What the log is known to be no less than, when there is no checkpoint.
@@ -190,6 +185,8 @@ struct Begins {
     position: u64,
     log_start: Offset,
     leader_epoch: LeaderEpoch,
+    /// By a truncation that is newer than the dir's checkpoint.
+    is_cut: bool,
 }
 
 impl Begins {
@@ -198,6 +195,7 @@ impl Begins {
             position: cut.map_or(created_position, |cut| cut.covered_position),
             log_start: cut.map_or(Offset::ZERO, |cut| cut.log_start),
             leader_epoch: cut.map_or(LeaderEpoch::NONE, |cut| cut.leader_epoch),
+            is_cut: cut.is_some(),
         }
     }
 }
@@ -253,7 +251,7 @@ fn remove_orphans(
 }
 
 /// The partition's identity. A folder has its name since that was durable, so it can only be missing by damage.
-fn read_id(
+pub(super) fn read_id(
     shared: &Shared,
     name: &TopicPartition,
     path: &Path,
@@ -279,6 +277,7 @@ struct Opening<'a> {
     floor: Offset,
     found: Found,
     segments: BTreeMap<Offset, Arc<Segment>>,
+    torn: Option<Arc<Segment>>,
 }
 
 /// What the folder shows so far.
@@ -465,6 +464,12 @@ impl Opening<'_> {
             scanned.time_entries.extend(scanned.facts.index_time());
         }
         self.keep_scanned(&segment, start, &scanned)?;
+        if file_bytes > scanned.facts.size_bytes {
+            match next_base {
+                Some(_) => cut_torn_end(&segment)?,
+                None => self.torn = Some(segment),
+            }
+        }
         self.found.facts.push(scanned.facts);
         Ok(())
     }
@@ -507,7 +512,7 @@ impl Opening<'_> {
         Replay::new(states, offset, self.floor, self.shared.clock.now())
     }
 
-    /// Cuts the file and its indexes to what was read, durably.
+    /// Brings the indexes to what was read, and makes all of it durable.
     fn keep_scanned(
         &self,
         segment: &Segment,
@@ -515,14 +520,6 @@ impl Opening<'_> {
         scanned: &Scanned,
     ) -> Result<(), FolderError> {
         let file = segment.log_file()?;
-        if segment.written_bytes() > scanned.facts.size_bytes {
-            tracing::info!(
-                segment = %segment.path("log").display(),
-                bytes = segment.written_bytes() - scanned.facts.size_bytes,
-                "truncating an incomplete write at the end of a segment"
-            );
-            file.set_len(scanned.facts.size_bytes)?;
-        }
         segment.set_written_bytes(start.size_bytes);
         segment.restore_indexes(&start).map_err(|error| FolderError::reading(self.id, error))?;
         segment.set_written_bytes(scanned.facts.size_bytes);
@@ -679,6 +676,7 @@ impl Opening<'_> {
             segments: self.segments,
             checkpoint,
             is_checkpointed,
+            is_cut_again: begins.is_cut,
             snapshots,
             sound_snapshot,
         };
@@ -695,7 +693,7 @@ struct Scanned {
 }
 
 /// The header and control record of the batch at `position`, if it is whole and its checksum is right.
-fn whole_batch(
+pub(super) fn whole_batch(
     window: &mut Window,
     file: &dyn fs::File,
     position: u64,

@@ -12,20 +12,25 @@
 //! and the dir's checkpoint keeps what it says of the partition. Whoever repairs the folder, puts the batches behind its last segment and
 //! removes `suspect` has the whole log again. Setting the folder aside takes all of it along.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use thalweg_env::fs::{self, File, Fs, OpenMode};
+use thalweg_log_core::SegmentFacts;
 use thalweg_record::BatchHeader;
-use thalweg_types::{Offset, TopicIdPartition};
+use thalweg_types::{Offset, TopicIdPartition, TopicPartition};
 
-use super::{Replay, folder};
+use super::Replay;
+use super::folder::{self, FolderError};
 use crate::checkpoint::LogCheckpoint;
+use crate::cut;
+use crate::dir::Shared;
 use crate::error::OpenError;
 use crate::journal::{self, EntryKind, FoundEntry};
 use crate::layout;
+use crate::segment::{Patience, Window};
 
 /// Why the partition of this folder was found damaged, at this start or an earlier one.
 pub(super) fn noted_reason(fs: &dyn Fs, folder: &Path) -> io::Result<String> {
@@ -48,9 +53,8 @@ impl Replay {
             // Of two folders of one partition, the journal is about the one that is served.
             if let Some(id) = suspect.id.filter(|id| !self.logs.contains_key(id)) {
                 let checkpoints = self.checkpoints.as_ref();
-                let covered =
-                    folder::covered_position(&self.shared, checkpoints, &suspect.name, &folder);
-                rescued.insert(id, Rescued::new(Arc::clone(fs), &folder, covered.map_err(at)?));
+                let held = Held::find(&self.shared, checkpoints, &suspect.name, &folder);
+                rescued.insert(id, Rescued::new(Arc::clone(fs), &folder, held.map_err(at)?));
             }
             new.push((folder, &suspect.reason));
         }
@@ -85,26 +89,84 @@ fn io_error(folder: &Path, source: io::Error) -> OpenError {
     OpenError::Io { path: folder.to_owned(), operation: "mark a log as damaged", source }
 }
 
+/// What the journal has of a partition below either of these is in its folder, or was before its present history.
+#[derive(Debug, Default)]
+struct Held {
+    position: u64,
+    offset: Offset,
+}
+
+impl Held {
+    /// Nothing counts as held in a folder that is too damaged to say.
+    fn find(
+        shared: &Shared,
+        checkpoints: Option<&HashMap<TopicIdPartition, LogCheckpoint>>,
+        name: &TopicPartition,
+        path: &Path,
+    ) -> io::Result<Self> {
+        let (id, created_position) = match folder::read_id(shared, name, path) {
+            Ok(found) => found,
+            Err(FolderError::Damaged { .. }) => return Ok(Self::default()),
+            Err(FolderError::Io(error)) => return Err(error),
+        };
+        let checkpoint = checkpoints.and_then(|checkpoints| checkpoints.get(&id));
+        let checkpointed = checkpoint.map_or(0, |checkpoint| checkpoint.covered_position);
+        let cut = match cut::read(&*shared.fs, path)? {
+            cut::Found::Cut { to, .. } => to.covered_position,
+            cut::Found::Nothing | cut::Found::Damaged => 0,
+        };
+        // After a truncation that is newer than the checkpoint, the next start cuts the segments again.
+        let checkpoint = checkpoint.filter(|_| checkpointed >= cut.max(created_position));
+        let offset = checkpoint.map(|it| whole_end(&*shared.fs, path, &it.active)).transpose()?;
+        Ok(Self {
+            position: created_position.max(checkpointed).max(cut),
+            offset: offset.unwrap_or_default(),
+        })
+    }
+}
+
+/// Where the whole batches of a folder's last segment end. They may go beyond `checkpointed`: the segment writer was interrupted, or the
+/// log bypassed the journal.
+fn whole_end(fs: &dyn Fs, folder: &Path, checkpointed: &SegmentFacts) -> io::Result<Offset> {
+    let names: Vec<_> = fs.list(folder)?.into_iter().map(|entry| entry.name).collect();
+    let (base_offset, mut position, mut end) = match layout::offsets_of(&names, "log").pop() {
+        Some(last) if last > checkpointed.base_offset => (last, 0, last),
+        Some(last) if last == checkpointed.base_offset => {
+            (last, checkpointed.size_bytes, checkpointed.next_offset)
+        }
+        _ => return Ok(Offset::ZERO),
+    };
+    let file = fs.open(&folder.join(layout::file_name(base_offset, "log")), OpenMode::Read)?;
+    let (mut window, file_bytes) = (Window::new(Patience::Wait), file.len()?);
+    while position < file_bytes
+        && let Some((header, _)) = folder::whole_batch(&mut window, &*file, position, file_bytes)?
+        && header.base_offset == end
+    {
+        position += header.size_bytes() as u64;
+        end = header.next_offset();
+    }
+    Ok(end)
+}
+
 /// The batches of one partition that only the journal has, on their way to files of their own.
 struct Rescued {
     fs: Arc<dyn Fs>,
     folder: PathBuf,
-    /// What the journal has below is in the folder, or was before the partition's present history.
-    covered_position: u64,
+    held: Held,
     /// The file being written, and where its next batch goes.
     file: Option<(Arc<dyn File>, u64)>,
     next_offset: Offset,
 }
 
 impl Rescued {
-    fn new(fs: Arc<dyn Fs>, partition: &Path, covered_position: u64) -> Self {
+    fn new(fs: Arc<dyn Fs>, partition: &Path, held: Held) -> Self {
         let folder = partition.join(layout::FROM_JOURNAL_DIR);
-        Self { fs, folder, covered_position, file: None, next_offset: Offset::NONE }
+        Self { fs, folder, held, file: None, next_offset: Offset::NONE }
     }
 
     fn take(&mut self, found: &FoundEntry<'_>) -> io::Result<()> {
         let EntryKind::Batch { base_offset, batch, .. } = found.entry.kind else { return Ok(()) };
-        if found.position < self.covered_position {
+        if found.position < self.held.position || base_offset < self.held.offset {
             return Ok(());
         }
         let (file, position) = match self.file.take() {

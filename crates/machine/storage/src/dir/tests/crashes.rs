@@ -43,12 +43,14 @@ enum Promise {
     Replicated,
     /// Those with an odd number.
     Mixed,
+    /// None, and they bypass the journal whenever they may.
+    Bypassing,
 }
 
 impl Promise {
     fn durability(self, partition: i32) -> Durability {
         match self {
-            Self::Fsync => Durability::Fsync,
+            Self::Fsync | Self::Bypassing => Durability::Fsync,
             Self::Mixed if partition % 2 == 0 => Durability::Fsync,
             Self::Replicated | Self::Mixed => Durability::Replicated,
         }
@@ -126,8 +128,10 @@ fn summary(states: &ProducerStates) -> BTreeMap<i64, (i16, Vec<ProducerBatch>)> 
 
 impl World {
     fn new(seed: u64, promise: Promise) -> Self {
+        let mut bench = Bench::new(seed);
+        bench.options.bypass_bytes_min = matches!(promise, Promise::Bypassing).then_some(1);
         Self {
-            bench: Bench::new(seed),
+            bench,
             random: SeededRandom::new(seed ^ 0xabcdef),
             models: BTreeMap::new(),
             promise,
@@ -142,7 +146,8 @@ impl World {
 
     fn config(&self, partition: i32) -> LogConfig {
         LogConfig {
-            segment_bytes: 2_500,
+            // A log returns to the journal whenever a segment begins.
+            segment_bytes: if matches!(self.promise, Promise::Bypassing) { 12_000 } else { 2_500 },
             index_interval_bytes: 300,
             retention_bytes: Some(7_000),
             durability: self.promise.durability(partition),
@@ -501,14 +506,14 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 96, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_crash_loses_a_flushed_batch_or_invents_one(seed: u64, kind in 0..3) {
-        let promise = [Promise::Fsync, Promise::Replicated, Promise::Mixed][kind as usize];
+    fn no_crash_loses_a_flushed_batch_or_invents_one(seed: u64, kind in 0..4) {
+        let promise = [Promise::Fsync, Promise::Replicated, Promise::Mixed, Promise::Bypassing][kind as usize];
         run(seed, promise, 5, false);
     }
 
     #[test]
-    fn no_failed_write_or_sync_loses_a_flushed_batch_either(seed: u64, kind in 0..3) {
-        let promise = [Promise::Fsync, Promise::Replicated, Promise::Mixed][kind as usize];
+    fn no_failed_write_or_sync_loses_a_flushed_batch_either(seed: u64, kind in 0..4) {
+        let promise = [Promise::Fsync, Promise::Replicated, Promise::Mixed, Promise::Bypassing][kind as usize];
         run(seed, promise, 5, true);
     }
 }
@@ -645,6 +650,37 @@ fn sweeping_script(world: &mut World, dir: &LogDir) -> Result<(), ()> {
         }
     }
     Ok(())
+}
+
+/// A script of logs that bypass the journal, with everything in between that sends them back to it.
+fn bypassing_script(world: &mut World, dir: &LogDir) -> Result<(), ()> {
+    let mut bypassed = 0;
+    (0..2).try_for_each(|partition| world.create(dir, partition))?;
+    let (log, other) = (dir.log(&id(0)).ok_or(())?, dir.log(&id(1)).ok_or(())?);
+    for round in 0..16 {
+        for step in 0..3 {
+            world.append(dir, &log, 0)?;
+            world.append(dir, &other, 1)?;
+            match (round, step) {
+                (2, 1) => world.begin_epoch(&log, 0)?,
+                (4, 1) => world.delete_records(&log, 0)?,
+                (6, 1) => world.truncate(&log, 0, Offset(log.offsets().log_end().0 - 5))?,
+                (9, 1) => world.begin_anew(&other, 1, Offset(3))?,
+                (11, 1) => world.retain(&log, 0)?,
+                (_, 2) if round % 2 == 1 => dir.write_all_behind().map_err(|_| ())?,
+                _ => {}
+            }
+            world.flush(dir)?;
+            bypassed += usize::from(log.has_bypassed()) + usize::from(other.has_bypassed());
+        }
+    }
+    assert!(bypassed > 30, "{bypassed}");
+    Ok(())
+}
+
+#[test]
+fn power_may_go_at_every_single_operation_of_logs_that_bypass_the_journal() {
+    cut_everywhere(bypassing_script, Promise::Bypassing, 300, 1);
 }
 
 #[test]

@@ -3,21 +3,23 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use thalweg_env::fs::BlockBuffer;
 
 /// Memory kept for the next reads of a dir, beside what readers hold.
-const SPARE_BYTES_MAX: usize = 16 << 20;
+const SPARE_BYTES_MAX: usize = 32 << 20;
 
 /// Sizes are rounded up to this, so that one reader's buffer does for the next one.
 const SIZE_STEP_BYTES: usize = 256 << 10;
 
-/// The buffers of one dir that nobody uses now.
+/// The buffers of one dir.
 #[derive(Debug, Default)]
 pub(crate) struct ReadBuffers {
     spare: Mutex<Vec<BlockBuffer>>,
+    lent_bytes: AtomicUsize,
 }
 
 /// A buffer in use. Goes back when the last slice of it is dropped.
@@ -43,7 +45,7 @@ impl ReadBuffers {
         }
     }
 
-    pub(crate) fn give_back(&self, buffer: BlockBuffer) {
+    fn give_back(&self, buffer: BlockBuffer) {
         let mut spare = self.spare.lock();
         spare.push(buffer);
         let mut bytes: usize = spare.iter().map(|buffer| buffer.len()).sum();
@@ -55,7 +57,16 @@ impl ReadBuffers {
 
     /// Hands a filled buffer out; its memory comes back by itself.
     pub(crate) fn lend(self: &Arc<Self>, buffer: BlockBuffer) -> Bytes {
+        self.lent_bytes.fetch_add(buffer.len(), Ordering::Relaxed);
         Bytes::from_owner(Lent { buffer: Some(buffer), home: Arc::clone(self) })
+    }
+
+    pub(super) fn lent_bytes(&self) -> usize {
+        self.lent_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn release_spare(&self) {
+        let _freed_without_the_lock = std::mem::take(&mut *self.spare.lock());
     }
 }
 
@@ -68,6 +79,7 @@ impl AsRef<[u8]> for Lent {
 impl Drop for Lent {
     fn drop(&mut self) {
         if let Some(buffer) = self.buffer.take() {
+            self.home.lent_bytes.fetch_sub(buffer.len(), Ordering::Relaxed);
             self.home.give_back(buffer);
         }
     }

@@ -1,0 +1,155 @@
+//! The flushing thread: one flush covers the journal and the segments of the logs that bypass it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use thalweg_env::fs;
+use thalweg_types::{Offset, TopicIdPartition};
+
+use super::{Inner, TimedFlush};
+use crate::error::{DirFailed, WriteError};
+use crate::log::{Begun, BeingCut, Log, SegmentWrite};
+
+/// How long appends that nobody waits for may stay unflushed when nothing else causes a flush.
+pub(super) const LAZY_FLUSH: Duration = Duration::from_secs(1);
+
+/// How long a thread rests after a full disk.
+pub(super) const NO_SPACE_PAUSE: Duration = Duration::from_millis(200);
+
+/// While only segments are flushed, the journal is flushed this often for the frames that say how far they reach.
+const JOURNAL_INTERVAL_NS: u64 = 10_000_000;
+
+/// What ended flushes cover and their logs have not heard of yet: up to which offset, and the stream position that the flush reached to.
+type Unreported = BTreeMap<TopicIdPartition, (Offset, u64)>;
+
+/// What the flusher remembers from one flush to the next.
+#[derive(Debug, Default)]
+pub(super) struct Flushing {
+    unreported: Unreported,
+    /// When, on the monotonic clock, the journal was last flushed.
+    journal_flushed_ns: u64,
+}
+
+impl Inner {
+    pub(super) fn step_flush(&self, only_wanted: bool) -> Result<bool, WriteError> {
+        let flushed = self.flush_group(only_wanted);
+        if flushed.is_err() {
+            self.shared.report_failure();
+        }
+        flushed
+    }
+
+    /// The segments' writes are begun first, so that the disk does them beside the journal's.
+    fn flush_group(&self, only_wanted: bool) -> Result<bool, WriteError> {
+        let shared = &self.shared;
+        let mut flushing = self.flushing.lock();
+        shared.check_health()?;
+        let (begun_ns, was_writing) = (shared.clock.monotonic_ns(), self.writing.is_locked());
+        let deferring = self.take_deferring();
+        let writes = self.begin_segment_flushes(&deferring)?;
+        let is_journal_due =
+            !writes.is_empty() && begun_ns >= flushing.journal_flushed_ns + JOURNAL_INTERVAL_NS;
+        let journaled = self.flush_journal(only_wanted && !is_journal_due, &mut flushing);
+        let mut bytes = journaled.as_ref().ok().copied().flatten();
+        for write in writes {
+            // A sync that succeeds after a failed one proves nothing (D1).
+            shared.check_health()?;
+            *bytes.get_or_insert(0) += write.bytes;
+            let id = write.log.id();
+            let journaled = flushing.unreported.get(&id).copied();
+            flushing.unreported.insert(id, write.sync(journaled)?);
+        }
+        if let Some(bytes) = bytes {
+            let now_ns = shared.clock.monotonic_ns();
+            shared.read_cache.note_flush(now_ns);
+            shared.observer.flush_timed(TimedFlush {
+                took: Duration::from_nanos(now_ns.saturating_sub(begun_ns)),
+                bytes,
+                beside_segment_writes: was_writing || self.writing.is_locked(),
+            });
+        }
+        self.report_flushed(&mut flushing.unreported)?;
+        journaled?;
+        // What was staged for this flush is not any more.
+        shared.report_room();
+        Ok(bytes.is_some())
+    }
+
+    fn take_deferring(&self) -> Vec<Arc<Log>> {
+        let ids = std::mem::take(&mut *self.shared.deferring.lock());
+        ids.iter().filter_map(|id| self.logs.read().get(id).cloned()).collect()
+    }
+
+    fn begin_segment_flushes<'a>(
+        &self,
+        logs: &'a [Arc<Log>],
+    ) -> Result<Vec<SegmentWrite<'a>>, DirFailed> {
+        let mut writes = Vec::with_capacity(logs.len());
+        for log in logs {
+            match log.begin_segment_flush()? {
+                Begun::Writing(write) => writes.push(write),
+                Begun::Journaled => {}
+                Begun::Postponed => drop(self.shared.deferring.lock().insert(log.id())),
+            }
+        }
+        Ok(writes)
+    }
+
+    /// Returns the bytes that it has flushed; `None` if there was nothing to do.
+    fn flush_journal(
+        &self,
+        only_wanted: bool,
+        flushing: &mut Flushing,
+    ) -> Result<Option<u64>, WriteError> {
+        let shared = &self.shared;
+        let Some(mut group) = shared.journal().begin_flush(only_wanted) else { return Ok(None) };
+        let synced = shared.journal().sync(&mut group);
+        shared.room.flushed(!synced.as_ref().is_err_and(fs::is_out_of_space));
+        synced.map_err(|error| shared.classify("flush the journal", error))?;
+        flushing.journal_flushed_ns = shared.clock.monotonic_ns();
+        let covered = group.covered.into_iter();
+        flushing.unreported.extend(covered.map(|(id, end)| (id, (end, group.position))));
+        Ok(Some(group.bytes))
+    }
+
+    /// Tells logs how far they are flushed, and their observer. Those that are being cut are told by the next call.
+    fn report_flushed(&self, unreported: &mut Unreported) -> Result<(), DirFailed> {
+        for (id, (end_offset, position)) in std::mem::take(unreported) {
+            // A writer may have failed while the flush ran: what it would cover is not certain any more.
+            self.shared.check_health()?;
+            let Some(log) = self.logs.read().get(&id).cloned() else { continue };
+            match log.flushed_unless_cut(end_offset, position) {
+                Ok(Some(durable_end)) => self.shared.observer.flushed(&log, durable_end),
+                Ok(None) => {}
+                Err(BeingCut) => drop(unreported.insert(id, (end_offset, position))),
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn flush_forever(&self) {
+        let shared = &self.shared;
+        while !shared.is_stopping() {
+            shared.flush_wanted.store(false, Ordering::Release);
+            let mut flushed = Ok(false);
+            shared.observer.around_flush(&mut || flushed = self.step_flush(true));
+            let pause = match flushed {
+                Ok(true) => continue,
+                Ok(false) => LAZY_FLUSH,
+                Err(WriteError::NoSpace) => NO_SPACE_PAUSE,
+                Err(WriteError::Failed(_)) => return,
+            };
+            let mut guard = shared.signal.lock();
+            if shared.flush_wanted.load(Ordering::Acquire) || shared.is_stopping() {
+                continue;
+            }
+            let waited = shared.flusher.wait_for(&mut guard, pause);
+            drop(guard);
+            if waited.timed_out() && matches!(self.step_flush(false), Err(WriteError::Failed(_))) {
+                return;
+            }
+        }
+    }
+}

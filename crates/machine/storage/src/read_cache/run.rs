@@ -1,0 +1,51 @@
+//! The unit of the read cache.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use thalweg_record::Batches;
+use thalweg_types::Offset;
+
+use crate::chunk::{FileRange, FileSlice};
+
+/// Consecutive whole batches of one segment, from one read, all verified (D2).
+#[derive(Debug, Clone)]
+pub(crate) struct Run {
+    pub(crate) bytes: Bytes,
+    pub(crate) base_offset: Offset,
+    pub(crate) next_offset: Offset,
+    /// In the segment's file.
+    pub(crate) end_position: u64,
+    /// The size of the buffer that `bytes` lie in.
+    pub(crate) memory_bytes: usize,
+}
+
+impl Run {
+    pub(super) fn offsets(&self) -> Range<Offset> {
+        self.base_offset..self.next_offset
+    }
+
+    /// The batches that `range` asks for, as far as they are in this run. It has the first one.
+    pub(super) fn part_for(&self, range: &FileRange) -> FileSlice {
+        let (mut start, mut bytes, mut next_offset) = (0, 0, range.from);
+        for (header, batch) in Batches::new(&self.bytes).map_while(Result::ok) {
+            if header.next_offset() <= range.from {
+                start += batch.len();
+                continue;
+            }
+            let fits = bytes + batch.len() <= range.bytes_max || (bytes == 0 && range.at_least_one);
+            if !fits || header.next_offset() > range.end {
+                break;
+            }
+            bytes += batch.len();
+            next_offset = header.next_offset();
+        }
+        FileSlice { bytes: self.bytes.slice(start..start + bytes), next_offset }
+    }
+
+    /// Where a part of this run ends in the segment's file.
+    pub(super) fn position_after(&self, part: &FileSlice) -> u64 {
+        let rest = self.bytes.as_ptr_range().end.addr() - part.bytes.as_ptr_range().end.addr();
+        self.end_position - rest as u64
+    }
+}
