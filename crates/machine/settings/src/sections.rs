@@ -123,6 +123,7 @@ pub struct Broker {
     pub transactions_topic_replication_factor: i32,
     pub auto_create_topics: bool,
     pub tail_bytes_max: u64,
+    pub read_cache_bytes_max: u64,
     /// -1: off.
     pub trace_slow_ms: i64,
     /// -1 = automatic.
@@ -205,6 +206,8 @@ pub struct Scrub {
 pub struct Journal {
     pub file_bytes: u64,
     pub space_bytes_max: u64,
+    /// -1: never.
+    pub bypass_bytes_min: i64,
 }
 
 /// The public edge.

@@ -33,6 +33,8 @@ pub(super) async fn open(
     options.journal_file_bytes = settings.broker.journal.file_bytes;
     options.journal_bytes_max = settings.broker.journal.space_bytes_max;
     options.tail_bytes_max = settings.broker.tail_bytes_max;
+    options.read_cache_bytes_max = settings.broker.read_cache_bytes_max;
+    options.bypass_bytes_min = u64::try_from(settings.broker.journal.bypass_bytes_min).ok();
     options.reserve = reserve(settings);
     options.ballast_bytes = Ballast::USUAL_BYTES;
     options.segment_files_max = segment_files_max(machine.open_files_max);

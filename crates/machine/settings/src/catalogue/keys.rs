@@ -424,6 +424,15 @@ pub const KEYS: &[Key] = &[
     )
     .within_memory(8),
     Key::integer(
+        "broker.read_cache_bytes_max",
+        512 * MIB,
+        0,
+        UNBOUNDED,
+        "Memory for records that were read from disk, for consumers of a backlog. It holds what is \
+         read ahead and what a slower consumer is about to reach, and is released when idle.",
+    )
+    .within_memory(16),
+    Key::integer(
         "broker.trace_slow_ms",
         -1,
         -1,
@@ -747,6 +756,14 @@ pub const KEYS: &[Key] = &[
         UNBOUNDED,
         "Maximum disk space for the journal, at least four files. This limits the recovery work \
          after a crash.",
+    ),
+    Key::integer(
+        "broker.journal.bypass_bytes_min",
+        128 * KIB,
+        -1,
+        UNBOUNDED,
+        "A partition with 1/16 of the broker's bytes, and at least this many in an average flush, \
+         is flushed in its segment and so written only once. -1 sends everything through the journal.",
     ),
     Key::new(
         "gateway.rack",

@@ -3,6 +3,7 @@
 //! A server with small bounds, so that it soon works as it does after hours: journal files and memory used again. Then one connection
 //! produces with acks=all, five batches in flight, and the kernel's own accounts of the server process are read before and after.
 
+mod reading;
 mod replicated;
 
 use std::fmt;
@@ -55,6 +56,8 @@ struct Account {
     writes: u64,
     /// Bytes for the disk.
     disk_bytes: u64,
+    /// Bytes from the disk.
+    disk_read_bytes: u64,
     /// Pages of memory touched for the first time, or again after they were given back.
     faults: u64,
 }
@@ -73,6 +76,7 @@ impl Account {
             reads: io("syscr:")?,
             writes: io("syscw:")?,
             disk_bytes: io("write_bytes:")?,
+            disk_read_bytes: io("read_bytes:")?,
             faults: after_name.split_ascii_whitespace().nth(7)?.parse().ok()?,
         })
     }
@@ -82,6 +86,7 @@ impl Account {
             reads: self.reads - before.reads,
             writes: self.writes - before.writes,
             disk_bytes: self.disk_bytes - before.disk_bytes,
+            disk_read_bytes: self.disk_read_bytes - before.disk_read_bytes,
             faults: self.faults - before.faults,
         }
     }
@@ -104,26 +109,29 @@ impl fmt::Display for PerBatch {
     }
 }
 
-#[test]
-fn a_durable_batch_costs_few_system_calls_little_new_memory_and_two_writes_of_its_bytes() {
-    const TEST: &str = "the cost of a batch";
-    let Some(server) = Server::start_with_environment(TEST, &SETTINGS, &ALLOCATOR) else { return };
-    if Account::of(server.process_id()).is_none() {
-        return skip(TEST, "/proc/PID/io cannot be read here");
-    }
+/// A server with the topic, and its producer. `None` if the test must be skipped.
+fn start(test: &str, settings: &[(&str, &str)]) -> Option<(Server, Producer)> {
+    let server = Server::start_with_environment(test, &[&SETTINGS, settings].concat(), &ALLOCATOR)?;
     create_topic(&server);
     let mut producer = Producer::connect(server.kafka());
     producer.produce(WARM_UP_BATCHES);
+    match Account::of(server.process_id()) {
+        None => skip(test, "/proc/PID/io cannot be read here"),
+        Some(it) if it.disk_bytes == 0 => skip(test, "the temporary directory is not on a disk"),
+        Some(_) => return Some((server, producer)),
+    }
+    None
+}
 
+/// Checks the system calls and the memory of each batch, and that its bytes reach the disk at most so many times.
+fn assert_cost(test: &str, settings: &[(&str, &str)], disk_factor_max: f64) {
+    let Some((server, mut producer)) = start(test, settings) else { return };
     let account = || Account::of(server.process_id()).expect("as before");
     let before = account();
     let sent = producer.produce(BATCHES);
     let cost = account().since(before);
     let figures = PerBatch(cost);
     println!("{figures}");
-    if cost.disk_bytes == 0 {
-        return skip(TEST, "the temporary directory is not on a disk");
-    }
 
     let batches = BATCHES as u64;
     // Appending makes no call: frames are staged. A flush writes once, its answers leave in one call and may wake their thread by another; a
@@ -131,13 +139,41 @@ fn a_durable_batch_costs_few_system_calls_little_new_memory_and_two_writes_of_it
     assert!(cost.writes * 2 <= batches * 7, "{figures}");
     // Nothing is read to be written: old contents of journal files and segments are no business of an append. 0.00 was measured.
     assert!(cost.reads <= batches / 10, "{figures}");
+    assert!(cost.disk_bytes >= sent, "a batch is on the disk before it is acknowledged; {figures}");
+    assert!(cost.disk_bytes as f64 <= sent as f64 * disk_factor_max, "{figures}");
+    // A batch has 16 pages. Its memory is used again, and 0.04 was measured; when it is held on to, all 16 are new.
+    assert!(cost.faults <= batches * 2, "{figures}");
+}
+
+#[test]
+fn a_journaled_batch_costs_few_system_calls_little_new_memory_and_two_writes_of_its_bytes() {
     // Once to the journal and once to the segment makes 2.0. A journal block that is not full is written again with the next flush, which
     // is 0.06 when each batch is flushed alone, as much for a file system that writes its inode at each flush, and a little for frames,
     // indexes and checkpoints: 2.06 was measured with a few batches in a flush. A third writing of the bytes is far beyond the bound.
-    assert!(cost.disk_bytes >= sent, "a batch is on the disk before it is acknowledged; {figures}");
-    assert!(cost.disk_bytes * 10 <= sent * 22, "{figures}");
-    // A batch has 16 pages. Its memory is used again, and 0.04 was measured; when it is held on to, all 16 are new.
-    assert!(cost.faults <= batches * 2, "{figures}");
+    assert_cost("the cost of a batch", &[("broker.journal.bypass_bytes_min", "-1")], 2.2);
+}
+
+#[test]
+fn the_bytes_of_a_busy_partition_are_written_once() {
+    // Besides blocks that are written again, the batches that arrive during a pass of the segment writer go through the journal. Passes
+    // are eight times as frequent here as by default.
+    // How many batches share a flush depends on the disk, so one must be enough.
+    let settings = [("broker.journal.bypass_bytes_min", "32768")];
+    assert_cost("the cost of a busy partition", &settings, 1.6);
+}
+
+/// A counter in a file of `/proc/PID/task/*`, summed over the threads whose names begin with `threads`.
+fn count(process: u32, threads: &str, (file, label): (&str, &str)) -> u64 {
+    let of_thread = |task: std::fs::DirEntry| {
+        let read = |name| std::fs::read_to_string(task.path().join(name)).ok();
+        read("comm").filter(|name| name.starts_with(threads))?;
+        read(file)?.lines().find_map(|line| line.strip_prefix(label)?.trim().parse::<u64>().ok())
+    };
+    std::fs::read_dir(format!("/proc/{process}/task"))
+        .expect("it runs")
+        .flatten()
+        .filter_map(of_thread)
+        .sum()
 }
 
 fn create_topic(server: &Server) {

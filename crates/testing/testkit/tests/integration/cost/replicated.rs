@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use thalweg_testkit::network::Party;
 use thalweg_testkit::{Cluster, Shape, finish};
 
-use super::{PATIENCE, Producer, TOPIC};
+use super::{PATIENCE, Producer, TOPIC, count};
 
 /// A cluster with the topic, a producer, and the node ids of the replicas. The leader is the first.
 fn start(test: &str, shape: &Shape) -> Option<(Cluster, Producer, [i64; 3])> {
@@ -27,20 +27,6 @@ fn run(cluster: &Cluster, command: &str) -> String {
 
 fn party(cluster: &Cluster, node: i64) -> Party {
     Party::Broker(cluster.broker_with_id(node))
-}
-
-/// A counter in a file of `/proc/PID/task/*`, summed over the threads whose names begin with `threads`.
-fn count(process: u32, threads: &str, (file, label): (&str, &str)) -> u64 {
-    let of_thread = |task: std::fs::DirEntry| {
-        let read = |name| std::fs::read_to_string(task.path().join(name)).ok();
-        read("comm").filter(|name| name.starts_with(threads))?;
-        read(file)?.lines().find_map(|line| line.strip_prefix(label)?.trim().parse::<u64>().ok())
-    };
-    std::fs::read_dir(format!("/proc/{process}/task"))
-        .expect("it runs")
-        .flatten()
-        .filter_map(of_thread)
-        .sum()
 }
 
 /// gRPC's threads would write at least four messages per batch on the leader, and one on each follower.
