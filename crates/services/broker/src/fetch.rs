@@ -6,7 +6,7 @@
 //! A leader may redirect the reader to a follower in the reader's rack (KIP-392). A follower serves only readers that allow it.
 //!
 //! A reader sees records up to the high watermark, or up to the last stable offset with `read_committed`. Batches still in memory are sent
-//! as they came in. Older ones are read from their segment, and their checksums are verified (D2). Small reads that are cached happen
+//! as they came in. Older ones are read from their segment, and their checksums are verified (D2). Reads that find their batches cached happen
 //! inline. Others run on blocking threads, several partitions at a time, so that a slow disk stalls no other request. The empty batches
 //! that compaction leaves are skipped. A `read_committed` reader also gets the aborted transactions of exactly the batches that it is sent.
 
@@ -149,6 +149,7 @@ async fn load_all(
     if let Some(memory) = memory {
         (scan, lease) = fit_into(memory, call, scan).await;
     }
+    prefetch_left_out(call, &scan);
     let mut on_disk = Vec::new();
     let load =
         |(at, found): (usize, Result<PartitionScan, FetchError>)| load(at, found?, &mut on_disk);
@@ -167,6 +168,28 @@ async fn load_all(
     }
     answer.rotate_right(call.first());
     answer
+}
+
+/// Has the disk begin with the partitions that found no room in a response from a backlog, as many as the next response can take.
+fn prefetch_left_out(call: &FetchCall, scan: &Scan) {
+    let is_on_disk = |found: &Result<PartitionScan, FetchError>| matches!(found, Ok(PartitionScan::Slice { slice, .. }) if matches!(slice.chunks[..], [Chunk::File(_)]));
+    if !scan.found.iter().any(is_on_disk) {
+        return;
+    }
+    let mut room = scan.bytes;
+    for (FetchPartition { target, wanted }, found) in call.in_order().zip(&scan.found) {
+        if let (Ok(partition), Ok(PartitionScan::Nothing { view })) = (target, found)
+            && room > 0
+            && let end = readable_end(view, call.bounds.isolation)
+            && let bytes_max = wanted.max_bytes.min(scan.bytes)
+            && let Ok(slice) = partition.log().read_records(wanted.offset, end, bytes_max, false)
+        {
+            room = room.saturating_sub(slice.bytes);
+            if let [Chunk::File(range)] = &slice.chunks[..] {
+                range.prefetch();
+            }
+        }
+    }
 }
 
 /// Shrinks the result to what the memory budget allows, and reserves that memory before anything is read.
