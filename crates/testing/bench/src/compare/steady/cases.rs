@@ -61,6 +61,7 @@ impl fmt::Display for Case {
 pub(super) fn all() -> Vec<Case> {
     let one = |title| Group { title, stage: Stage::OneNode };
     let (tail, backlog, batches) = (one("live readers"), one("backlog"), one("batches"));
+    let many = one("many partitions");
     let three = Group { title: "three nodes", stage: Stage::ThreeNodes };
     let slow = Group { title: "disk of 125 MB/s", stage: Stage::SlowDisk };
     let case = |group, name, run| Case { group, name, run };
@@ -82,8 +83,9 @@ pub(super) fn all() -> Vec<Case> {
             Ok(full_speed(turn, FEW_PARTITIONS, 600_000, Payload::Text, LARGE_BATCHES)?.1)
         }),
         case(one("protocols"), "gRPC", protocols),
-        // The last on its servers, because its topic stays.
-        case(one("many partitions"), "fetch from 1,000 partitions", many_partitions),
+        // The last on its servers, because their topic stays.
+        case(many, "1,000 partitions, 1 kcat", many_partitions_together),
+        case(many, "1,000 partitions, one at a time", many_partitions_in_turn),
         case(three, "10 MB/s, three replicas", |turn| live(turn, 1)),
         case(slow, "slow disk, defaults", |turn| slow_disk(turn, PARTITIONS, &[])),
         case(slow, "slow disk, large batches", |turn| {
@@ -263,22 +265,32 @@ fn beside<T>(
     })
 }
 
-/// All rounds read the same topic, because Kafka takes longer to make and delete it than any other case takes to run.
-fn many_partitions(turn: &mut Turn<'_>) -> Result<Readings, Error> {
+/// A topic of 1,000 partitions and its number of records; `None` in the warm-up, so that it burdens no earlier case. All rounds read the
+/// same one, because Kafka takes longer to make and delete it than any other case takes to run.
+fn many_partitions(turn: &mut Turn<'_>) -> Result<Option<(Place, u64)>, Error> {
     const MANY: i32 = 1000;
     const TOPIC: &str = "many";
-    if turn.round.is_none() {
-        // So that the topic burdens no earlier case.
-        return transfer(turn, Protocol::Kafka).map(|_| Vec::new());
-    }
     let place = turn.place(Protocol::Kafka, TOPIC, MANY);
-    if !turn.contender.has_many_partitions {
+    if turn.round.is_some() && turn.contender.many_partitions_records.is_none() {
         turn.contender.servers.make_topic(TOPIC, MANY)?;
-        turn.writing(|| {
-            produce::run(&Produce::at_full_speed(place.clone(), turn.scaled(512 << 20)))
-        })?;
-        turn.contender.has_many_partitions = true;
+        let producing = Produce::at_full_speed(place.clone(), turn.scaled(512 << 20));
+        let (produced, _) = turn.writing(|| produce::run(&producing))?;
+        turn.contender.many_partitions_records = Some(produced.tally.records);
     }
+    Ok(turn.contender.many_partitions_records.map(|records| (place, records)))
+}
+
+/// Each fetch names all partitions, as a consumer's does.
+fn many_partitions_together(turn: &mut Turn<'_>) -> Result<Readings, Error> {
+    let Some((place, records)) = many_partitions(turn)? else { return Ok(Vec::new()) };
+    read_with_kcats(turn, &place.topic, &[(None, records)])
+}
+
+/// Each fetch names one partition, so no server can know what comes next.
+fn many_partitions_in_turn(turn: &mut Turn<'_>) -> Result<Readings, Error> {
+    let Some((place, _)) = many_partitions(turn)? else {
+        return transfer(turn, Protocol::Kafka).map(|_| Vec::new());
+    };
     let (fetched, spent) = turn.reading(|| fetch::run(&fetching(place)))?;
     // Asking for the ends of so many partitions is not part of the rate.
     let seconds = fetched.elapsed.as_secs_f64();

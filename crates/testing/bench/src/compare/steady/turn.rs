@@ -27,8 +27,8 @@ pub(super) struct Contender {
     pub(super) is_ours: bool,
     pub(super) site: Site,
     pub(super) servers: Servers,
-    /// Whether the one topic that outlasts its turn is written.
-    pub(super) has_many_partitions: bool,
+    /// The records of the one topic that outlasts its turn, once it is written.
+    pub(super) many_partitions_records: Option<u64>,
     /// No name is used twice.
     topic_count: u32,
 }
@@ -71,7 +71,7 @@ impl Contender {
             is_ours,
             site: site.clone(),
             servers,
-            has_many_partitions: false,
+            many_partitions_records: None,
             topic_count: 0,
         })
     }
