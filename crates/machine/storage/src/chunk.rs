@@ -157,7 +157,7 @@ impl FileRange {
                 Lookup::Hit(slice) => return Ok(slice),
                 Lookup::Miss(claim) => claim,
             };
-            let start = self.segment.scan_start(self.from)?;
+            let start = self.start_position()?;
             let asked = self.bytes_max.saturating_add(WALK_BYTES + BLOCK_BYTES);
             let kept = self.positions(start, asked.max(RUN_BYTES));
             let has_room = self.cache.make_room(whole_blocks(&kept));
@@ -174,7 +174,7 @@ impl FileRange {
 
     /// Loads a run into the cache, if that has room. Its reader meets a failure again, and reports it.
     pub(crate) fn read_ahead(&self, claim: Claim<'_>) {
-        let start = self.position.or_else(|| self.segment.scan_start(self.from).ok());
+        let start = self.position.or_else(|| self.start_position().ok());
         let Some(start) = start.filter(|_| self.is_shareable()) else { return };
         let positions = self.positions(start, self.bytes_max.max(RUN_BYTES));
         if self.cache.make_room(whole_blocks(&positions))
@@ -182,6 +182,20 @@ impl FileRange {
         {
             claim.keep(&run);
         }
+    }
+
+    /// Where a batch at or shortly before the wanted one begins. The index usually names the one before. If that is so large that it would
+    /// take much of the read, headers are read to pass it.
+    fn start_position(&self) -> Result<u64, ReadError> {
+        let start = self.segment.scan_start(self.from)?;
+        let near = start + RUN_BYTES as u64 / 4;
+        let is_far =
+            near < self.written_bytes && self.segment.indexed_position_at_most(near) <= Some(start);
+        if !is_far || self.from == self.segment.base_offset {
+            return Ok(start);
+        }
+        let located = self.segment.locate(self.from, Patience::Wait).ok().flatten();
+        Ok(located.map_or(start, |it| it.position))
     }
 
     /// What to read from the batch at `start` on, into a buffer of at most `bytes`. It ends with a batch where the index knows of one,

@@ -181,6 +181,7 @@ fn prefetch_left_out(call: &FetchCall, scan: &Scan) {
         if let (Ok(partition), Ok(PartitionScan::Nothing { view })) = (target, found)
             && room > 0
             && let end = readable_end(view, call.bounds.isolation)
+            && wanted.offset < end
             && let bytes_max = wanted.max_bytes.min(scan.bytes)
             && let Ok(slice) = partition.log().read_records(wanted.offset, end, bytes_max, false)
         {

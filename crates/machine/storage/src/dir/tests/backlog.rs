@@ -117,6 +117,24 @@ fn the_disk_works_ahead_of_a_reader_and_for_one_that_is_announced() {
 }
 
 #[test]
+fn batches_of_half_a_run_are_cached_too() {
+    let (bench, dir, log) = backlog(|options| options.journal_bytes_max = 256 << 20);
+    for _ in 0..4 {
+        append(&log, batch(&[&vec![1; 524_000], &vec![2; 524_490]], 1, None)).unwrap();
+    }
+    dir.shutdown().unwrap();
+    drop((dir, log));
+    bench.fs.restart_after_kill();
+    let dir = bench.open();
+    let from = Offset(END.0 + 4);
+    let slice = dir.log(&id(0)).unwrap().read(from, Offset(END.0 + 8), FETCH_BYTES, true).unwrap();
+    let [Chunk::File(range)] = &slice.chunks[..] else { panic!("{slice:?}") };
+    let read = range.read().unwrap();
+    assert_eq!(read.next_offset, Offset(from.0 + 2));
+    assert_eq!(range.read_cached().unwrap().unwrap().bytes, read.bytes);
+}
+
+#[test]
 fn what_was_truncated_is_not_served_from_the_cache() {
     let (_bench, dir, log) = backlog(|options| options.journal_bytes_max = 256 << 20);
     let held = range(&log, 5);
