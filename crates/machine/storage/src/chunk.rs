@@ -220,7 +220,8 @@ impl FileRange {
         } else {
             blocks
         });
-        let read = self.segment.read_blocks(&mut buffer[..blocks], start)?;
+        let read_piece = |piece: &mut [u8], at| self.segment.read_blocks(piece, start + at);
+        let read = self.cache.turns.read(&mut buffer[..blocks], read_piece)?;
         let (memory_bytes, readable) = (buffer.len(), (positions.end - start) as usize);
         let bytes = self.cache.buffers.lend(buffer).slice(..read.min(readable));
         let Some((at, first)) = self.find_first(&bytes, skipped as usize) else { return Ok(None) };

@@ -8,7 +8,6 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use thalweg_env::Clock;
@@ -19,10 +18,12 @@ use crate::chunk::{FileRange, FileSlice};
 mod buffers;
 mod contents;
 mod run;
+mod turns;
 
 use buffers::ReadBuffers;
 use contents::Contents;
 pub(crate) use run::Run;
+use turns::DiskTurns;
 
 /// What one read takes from the disk if it is kept: a huge page, which costs the kernel half as much as small ones.
 pub(crate) const RUN_BYTES: usize = 2 << 20;
@@ -33,9 +34,6 @@ const AHEAD_BYTES_MAX: usize = 8 << 20;
 /// Reads ahead at a time. A disk is faster with several.
 pub(crate) const READ_THREADS: usize = 4;
 
-/// For this long after a flush, one read ahead runs at a time, because the next flush would wait behind all of them.
-const BUSY_NS: u64 = 100_000_000;
-
 /// Reads ahead that may wait. Beyond that the disk is the limit, and readers do their own.
 const QUEUED_MAX: usize = 256;
 
@@ -43,10 +41,10 @@ const QUEUED_MAX: usize = 256;
 #[derive(Debug)]
 pub(crate) struct ReadCache {
     pub(crate) buffers: Arc<ReadBuffers>,
+    pub(crate) turns: DiskTurns,
     /// Bounds the buffers in use, so a run counts until the last response with a part of it is sent.
     bytes_max: usize,
     clock: Arc<dyn Clock>,
-    busy_until_ns: AtomicU64,
     state: Mutex<State>,
     /// A [`Claim`] has ended.
     loaded: Condvar,
@@ -81,9 +79,9 @@ impl ReadCache {
     pub(crate) fn new(bytes_max: usize, clock: Arc<dyn Clock>, has_threads: bool) -> Self {
         Self {
             buffers: Arc::default(),
+            turns: DiskTurns::new(Arc::clone(&clock)),
             bytes_max,
             clock,
-            busy_until_ns: AtomicU64::new(0),
             state: Mutex::new(State { has_threads, ..State::default() }),
             loaded: Condvar::new(),
             queued: Condvar::new(),
@@ -207,14 +205,8 @@ impl Drop for Claim<'_> {
 // ---- Reading ahead ----
 
 impl ReadCache {
-    /// Producers are waiting for the disk.
-    pub(crate) fn note_flush(&self, now_ns: u64) {
-        self.busy_until_ns.store(now_ns + BUSY_NS, Ordering::Relaxed);
-    }
-
     fn running_ahead_max(&self) -> usize {
-        let is_busy = self.clock.monotonic_ns() < self.busy_until_ns.load(Ordering::Relaxed);
-        if is_busy { 1 } else { READ_THREADS }
+        if self.turns.is_busy() { 1 } else { READ_THREADS }
     }
 
     pub(crate) fn read_ahead_forever(&self) {

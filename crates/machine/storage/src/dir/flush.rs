@@ -47,6 +47,7 @@ impl Inner {
         let mut flushing = self.flushing.lock();
         shared.check_health()?;
         let (begun_ns, was_writing) = (shared.clock.monotonic_ns(), self.writing.is_locked());
+        let mut turn = shared.read_cache.turns.begin_flush();
         let deferring = self.take_deferring();
         let writes = self.begin_segment_flushes(&deferring)?;
         let is_journal_due =
@@ -61,9 +62,10 @@ impl Inner {
             let journaled = flushing.unreported.get(&id).copied();
             flushing.unreported.insert(id, write.sync(journaled)?);
         }
+        turn.bytes = bytes;
+        drop(turn);
         if let Some(bytes) = bytes {
             let now_ns = shared.clock.monotonic_ns();
-            shared.read_cache.note_flush(now_ns);
             shared.observer.flush_timed(TimedFlush {
                 took: Duration::from_nanos(now_ns.saturating_sub(begun_ns)),
                 bytes,
