@@ -130,6 +130,10 @@ impl Ticket {
         }
     }
 
+    pub(super) fn has_ended(&self) -> bool {
+        self.has_ended.load(Ordering::Acquire)
+    }
+
     pub(super) async fn ended(&self) {
         let mut waker = None;
         poll_fn(|cx| self.poll_end(cx, &mut waker)).await;
@@ -137,11 +141,11 @@ impl Ticket {
 
     #[inline]
     fn poll_end(&self, cx: &mut Context<'_>, place: &mut Option<u32>) -> Poll<()> {
-        if self.has_ended.load(Ordering::Acquire) {
+        if self.has_ended() {
             return Poll::Ready(());
         }
         let mut waiters = self.waiters.lock();
-        if self.has_ended.load(Ordering::Acquire) {
+        if self.has_ended() {
             return Poll::Ready(());
         }
         match *place {

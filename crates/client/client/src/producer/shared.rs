@@ -97,7 +97,9 @@ impl Shared {
         let tickets: Vec<_> = {
             let mut state = self.state.lock();
             state.accumulator.hurry();
-            state.ending.iter().chain(state.accumulator.tickets()).cloned().collect()
+            // One that has ended may be listed for a moment longer, and its failure may be reported already.
+            let ending = state.ending.iter().filter(|ticket| !ticket.has_ended());
+            ending.chain(state.accumulator.tickets()).cloned().collect()
         };
         self.work.notify_one();
         for ticket in &tickets {
