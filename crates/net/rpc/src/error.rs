@@ -133,6 +133,11 @@ impl Error {
         Some(Self::new(code, status.message()).not_applied())
     }
 
+    /// The code that generic clients see.
+    pub fn grpc_code(&self) -> Code {
+        self.status.unwrap_or_else(|| codes::grpc_code(self.code))
+    }
+
     /// As a detail inside an answer.
     pub fn to_detail(&self) -> proto::ErrorDetail {
         wire::to_detail(self)

@@ -37,7 +37,7 @@ pub mod slices;
 pub mod stack;
 
 pub use channel::{InvalidEndpoint, channel, channel_in_memory, channel_tls};
-pub use context::{CallContext, context_of};
+pub use context::{CLIENT_ID_HEADER, CallContext, ClientId, context_of};
 pub use deadline::{Deadline, deadline_of};
 pub use dialer::Dialer;
 pub use error::{Error, LeaderHint, RECORD_MESSAGES_MAX, RecordError};
@@ -46,7 +46,7 @@ pub use limits::{
     HEADER_LIST_BYTES_MAX, MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, STREAMS_PER_CONNECTION_MAX,
 };
 pub use memory::{MemoryConnector, MemoryIncoming, memory_listener};
-pub use routes::Routes;
+pub use routes::{GrpcService, Routes};
 pub use server::{Server, ServerHandle, ServerOptions};
 pub use stack::observe::{CallObserver, NoObserver};
 pub use thalweg_tls::{NodeIdentity, Role};

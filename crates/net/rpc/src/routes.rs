@@ -18,7 +18,8 @@ use crate::error::Error;
 use crate::frames;
 use crate::stack::CallService;
 
-type GrpcService = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
+/// Answers gRPC calls.
+pub type GrpcService = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 
 /// Services by their full names, such as `thalweg.producer.v1.Producer`. A call for any other name is refused as unimplemented.
 #[derive(Debug, Clone, Default)]

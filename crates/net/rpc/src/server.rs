@@ -23,7 +23,7 @@ use crate::limits::{
 use crate::memory::{MemoryConnector, memory_listener};
 use crate::nodes::NodeTls;
 use crate::proxied;
-use crate::routes::Routes;
+use crate::routes::{GrpcService, Routes};
 use crate::simulation::Io;
 use crate::stack::observe::{CallObserver, NoObserver};
 use crate::stack::{self, StackOptions};
@@ -63,6 +63,7 @@ pub struct Server {
 #[derive(Debug)]
 pub struct ServerHandle {
     local_addr: Option<SocketAddr>,
+    service: GrpcService,
     drain_time_max: Duration,
     close: watch::Sender<bool>,
     stop: watch::Sender<bool>,
@@ -167,6 +168,7 @@ impl Server {
         };
         let frames = routes.frames.take();
         let service = stack::around(routes, &stack_options, self.observer);
+        let kept = GrpcService::new(service.clone());
         let (stop, mut stopped) = watch::channel(false);
         let incoming = match frames {
             Some(frames) => frames.filter(admitted).boxed(),
@@ -182,7 +184,8 @@ impl Server {
                 tracing::error!(%error, "gRPC server failed");
             }
         });
-        ServerHandle { local_addr, drain_time_max: self.options.drain_time_max, close, stop, task }
+        let drain_time_max = self.options.drain_time_max;
+        ServerHandle { local_addr, service: kept, drain_time_max, close, stop, task }
     }
 }
 
@@ -204,6 +207,12 @@ impl ServerHandle {
     /// Where it listens; `None` for a server in memory.
     pub fn local_addr(&self) -> Option<SocketAddr> {
         self.local_addr
+    }
+
+    /// The stack and its routes, for calls that came through another listener. They share this server's limits and metrics. Each request
+    /// has its `Arc<Caller>` in an extension, and its `Arc<HttpSession>` if it logs in.
+    pub fn service(&self) -> GrpcService {
+        self.service.clone()
     }
 
     /// Stops accepting, lets calls finish for as long as the options allow, then breaks off what is left.

@@ -93,7 +93,7 @@ pub(crate) fn around(
     routes: Routes,
     options: &StackOptions,
     observer: Arc<dyn CallObserver>,
-) -> impl CallService {
+) -> impl CallService + Sync + use<> {
     // The HTTP library adds the date that the wall says unless there is one, and its length on the wire is not always the same.
     let is_simulated = simulation::dial().is_some();
     ServiceBuilder::new()

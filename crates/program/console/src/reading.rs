@@ -158,7 +158,7 @@ impl Reader<'_> {
     async fn fetch(self, offset: i64, max_bytes: u32) -> Result<proto::FetchedPartition, Problem> {
         let (topic, partition) = (self.topic.to_owned(), self.partition);
         let wanted =
-            proto::FetchPartition { topic, partition, offset, max_bytes, leader_epoch: None };
+            proto::FetchPartition { topic, partition, offset, max_bytes, ..Default::default() };
         let request = proto::FetchRequest { partitions: vec![wanted], ..Default::default() };
         let fetched = self.visit.gateway.consumer().fetch(request).await?.into_inner();
         let mut fetched = Problem::first(fetched.partitions)?;
@@ -207,6 +207,7 @@ pub(crate) async fn list_offsets(
                 partition,
                 spec: spec.into(),
                 timestamp_ms,
+                ..Default::default()
             })
         };
         let queries: Vec<_> = chunk.iter().zip(&is_led).filter_map(query).collect();

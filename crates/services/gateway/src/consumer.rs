@@ -1,12 +1,15 @@
 //! The Consumer service: reading by position or as a member of a group, and keeping how far groups have read.
 
 mod commit;
+mod credit;
 mod fetch;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
 mod in_hand;
 mod offsets;
 mod reading;
+mod sliced;
+mod starts;
 mod stream;
 mod subscribe;
 
@@ -20,6 +23,7 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::shared::Shared;
 
 pub(crate) use commit::check_commit;
+pub(crate) use sliced::Sliced;
 
 /// Implements `thalweg.consumer.v1.Consumer`.
 pub(crate) struct ConsumerService(pub(crate) Arc<Shared>);

@@ -166,13 +166,14 @@ fn take_batch(
         _ => Payloads::Copies(BytesMut::with_capacity(records.size_bytes())),
     };
     let timestamp_type = words::timestamp_type(records.header().attributes.timestamp_type());
+    let leader_epoch = records.header().leader_epoch.0;
     for record in &records {
         let record = record?;
         if record.offset < from {
             continue;
         }
         let next_offset = record.offset.checked_add(1);
-        let record = payloads.record(&record, timestamp_type.into());
+        let record = payloads.record(&record, timestamp_type.into(), leader_epoch);
         let bytes = charged_bytes(&record);
         if !decoded.records.is_empty() && decoded.bytes.saturating_add(bytes) > budget_bytes {
             decoded.is_cut = true;
@@ -201,11 +202,17 @@ enum Payloads<'a> {
 }
 
 impl Payloads<'_> {
-    fn record(&mut self, record: &Record<'_>, timestamp_type: i32) -> proto::Record {
+    fn record(
+        &mut self,
+        record: &Record<'_>,
+        timestamp_type: i32,
+        leader_epoch: i32,
+    ) -> proto::Record {
         proto::Record {
             offset: record.offset.0,
             timestamp_ms: record.timestamp.0,
             timestamp_type,
+            leader_epoch,
             key: record.key.map(|key| self.take(key)),
             value: record.value.map(|value| self.take(value)),
             headers: record

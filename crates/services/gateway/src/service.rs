@@ -14,7 +14,7 @@ use thalweg_proto::consumer::v1::consumer_server::ConsumerServer;
 use thalweg_proto::producer::v1::producer_server::ProducerServer;
 use thalweg_proto::security::v1::security_server::SecurityServer;
 use thalweg_rpc::{
-    MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, Routes, Server, ServerHandle, ServerOptions,
+    GrpcService, MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, Routes, Server, ServerHandle, ServerOptions,
 };
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -23,7 +23,7 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 use crate::admin::AdminService;
-use crate::consumer::ConsumerService;
+use crate::consumer::{ConsumerService, Sliced};
 use crate::groups::figures;
 use crate::producer::ProducerService;
 use crate::rights::guarded;
@@ -133,6 +133,11 @@ impl GatewayHandle {
         self.services.clone()
     }
 
+    /// The same behind the listener's limits, logins and metrics, for calls that clients make through another listener.
+    pub fn stack(&self) -> GrpcService {
+        self.server.service()
+    }
+
     /// Reports itself as not serving, ends its streams, stops accepting, lets calls finish for a while, then breaks off the rest.
     pub async fn shutdown(self) {
         self.health.set_service_status("", ServingStatus::NotServing).await;
@@ -160,6 +165,7 @@ fn services(shared: &Arc<Shared>, authenticator: Option<Authenticator>) -> Route
         .accept_compressed(Zstd)
         .send_compressed(Zstd)
         .send_compressed(Gzip);
+    let consumer = Sliced { generated: consumer, shared: Arc::clone(shared) };
     let security =
         SecurityServer::new(SecurityService { shared: Arc::clone(shared), authenticator })
             .accept_compressed(Gzip)

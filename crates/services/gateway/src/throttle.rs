@@ -1,4 +1,4 @@
-//! Holds gRPC clients to their quotas. They have the empty client id.
+//! Holds gRPC clients to their quotas. Their client id is in the metadata `thalweg-client-id`.
 //!
 //! A stream flows more slowly: its bytes are counted as they pass, and while the client owes time, HTTP/2's flow control holds the rest
 //! back. A single call waits before it begins, or is refused if that would take longer than [`PAUSE_MAX`].
@@ -16,7 +16,7 @@ use http_body::{Frame, SizeHint};
 use thalweg_access::{Account, Meters, Mutation, NamedTopic, PAUSE_MAX};
 use thalweg_metadata_core::access::QuotaKind;
 use thalweg_rpc::stack::CallService;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::{CallContext, ClientId, Error};
 use thalweg_types::{Caller, ErrorCode};
 use tokio::time::Sleep;
 use tonic::Status;
@@ -73,7 +73,8 @@ impl<S: CallService> Service<Request<Body>> for Throttled<S> {
         let Some(caller) = request.extensions().get::<Arc<Caller>>().filter(|_| is_metered) else {
             return Either::Left(self.inner.call(request));
         };
-        let account = Arc::new(self.meters.account(caller, ""));
+        let account =
+            Arc::new(self.meters.account(caller, ClientId::of(request.headers()).as_str()));
         let mut inner = self.inner.clone();
         Either::Right(Box::pin(async move {
             if let Err(refusal) = wait_for_turn(&account, flow).await {
@@ -117,7 +118,8 @@ impl Changing {
         context: &CallContext,
         topics: impl IntoIterator<Item = NamedTopic<'a>>,
     ) -> Result<Self, Error> {
-        let (account, kind) = (meters.account(&context.caller, ""), QuotaKind::ControllerMutations);
+        let account = meters.account(&context.caller, context.client_id.as_str());
+        let kind = QuotaKind::ControllerMutations;
         let mutation = account.begin(topics);
         match account.owed(kind) {
             Duration::ZERO => Ok(Self(account, mutation)),

@@ -29,7 +29,7 @@ const LEADER_PAUSE: std::time::Duration = std::time::Duration::from_millis(50);
 
 /// Sends batches down one `ProduceStream`.
 pub(crate) struct Producer {
-    runtime: Runtime,
+    pub(crate) runtime: Runtime,
     topic: String,
     requests: mpsc::UnboundedSender<producer::ProduceRequest>,
     answers: Streaming<producer::ProduceStreamResponse>,
@@ -51,6 +51,24 @@ impl Producer {
         })?;
         Ok(Self { runtime, topic: place.topic.clone(), requests, answers })
     }
+
+    pub(crate) fn send_request(&self, request: producer::ProduceRequest) -> Result<(), Error> {
+        self.requests.send(request).map_err(|_| Error::Malformed("the stream ended early"))
+    }
+
+    /// Fails if any of its records did.
+    pub(crate) fn take_response(&mut self) -> Result<producer::ProduceResponse, Error> {
+        use producer::produce_stream_response::Result as Outcome;
+        let answer = self.runtime.block_on(self.answers.message())?;
+        match answer.and_then(|answer| answer.result) {
+            Some(Outcome::Produced(produced)) => {
+                let error = produced.partitions.iter().find_map(|batch| batch.error.clone());
+                error.map_or(Ok(produced), |error| Err(error.into()))
+            }
+            Some(Outcome::Error(error)) => Err(error.into()),
+            None => Err(Error::Malformed("the stream ended early")),
+        }
+    }
 }
 
 impl produce::Sender for Producer {
@@ -62,20 +80,11 @@ impl produce::Sender for Producer {
             payload: Some(producer::produce_request::Payload::Batch(batch.clone())),
             ..Default::default()
         };
-        self.requests.send(request).map_err(|_| Error::Malformed("the stream ended early"))
+        self.send_request(request)
     }
 
     fn take_answer(&mut self) -> Result<(), Error> {
-        use producer::produce_stream_response::Result as Outcome;
-        let answer = self.runtime.block_on(self.answers.message())?;
-        match answer.and_then(|answer| answer.result) {
-            Some(Outcome::Produced(produced)) => {
-                let error = produced.partitions.into_iter().find_map(|partition| partition.error);
-                error.map_or(Ok(()), |error| Err(error.into()))
-            }
-            Some(Outcome::Error(error)) => Err(error.into()),
-            None => Err(Error::Malformed("the stream ended early")),
-        }
+        self.take_response().map(drop)
     }
 }
 
@@ -161,7 +170,7 @@ impl Open {
             partition: open.partition,
             offset: open.next,
             max_bytes: bytes_max,
-            leader_epoch: None,
+            ..Default::default()
         };
         consumer::FetchStreamStart {
             partitions: self.0.iter().map(partition).collect(),
@@ -210,6 +219,7 @@ async fn offsets(
         partition: *partition,
         spec: spec.into(),
         timestamp_ms: 0,
+        ..Default::default()
     };
     let queries: Vec<_> = partitions.iter().map(query).collect();
     if queries.is_empty() {
@@ -227,6 +237,6 @@ async fn offsets(
     Err(Error::NotLed(LEADER_TRIES_MAX))
 }
 
-fn runtime() -> Result<Runtime, Error> {
+pub(crate) fn runtime() -> Result<Runtime, Error> {
     Ok(Builder::new_current_thread().enable_all().build()?)
 }

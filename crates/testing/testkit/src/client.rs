@@ -206,6 +206,26 @@ pub fn browser(script: &str, test: &str) -> Option<Command> {
     Some(command)
 }
 
+/// A program of `docs/samples`, or a recorded skip of the test. `name` has hyphens in every language.
+pub fn sample_program(language: &str, name: &str, test: &str) -> Option<Command> {
+    let built = clients_directory().join("samples").join(language);
+    if language == "python" {
+        Client::find(Library::PythonGrpc, test)?;
+        let file = format!("docs/samples/python/{}.py", name.replace('-', "_"));
+        let mut command = Client::python();
+        command.arg(crate::documents::repository().join(file));
+        command.env("PYTHONPATH", clients_directory().join("python-grpc"));
+        return Some(command);
+    }
+    if !built.join(".built").exists() {
+        skip(test, &format!("no samples in {language}: run scripts/install-test-clients"));
+        return None;
+    }
+    let mut node = Command::new("node");
+    node.arg(built.join(format!("out/{name}.js")));
+    Some(if language == "go" { Command::new(built.join("bin").join(name)) } else { node })
+}
+
 /// Prometheus's `promtool`, or a recorded skip of the test.
 pub fn promtool(test: &str) -> Option<Command> {
     let program = clients_directory().join("promtool");

@@ -6,6 +6,7 @@ use thalweg_proto::common::v1 as proto;
 use thalweg_types::{
     ErrorCode, LeaderEpoch, NodeId, Outcome, PartitionIndex, TopicName, TopicPartition,
 };
+use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Status};
 
 use super::{Error, LeaderHint, MESSAGE_BYTES_MAX, RecordError, codes, cut};
@@ -37,7 +38,7 @@ struct AnyMessage {
 }
 
 pub(super) fn to_status(error: &Error) -> Status {
-    let code = error.status.unwrap_or_else(|| codes::grpc_code(error.code));
+    let code = error.grpc_code();
     let mut detail = to_detail(error);
     detail.record_errors.truncate(RECORDS_IN_STATUS_MAX);
     let rich = RichStatus {
@@ -48,7 +49,13 @@ pub(super) fn to_status(error: &Error) -> Status {
             value: detail.encode_to_vec().into(),
         }],
     };
-    Status::with_details(code, error.to_string(), rich.encode_to_vec().into())
+    // Most gRPC libraries need a further package to read the detail.
+    let mut metadata = MetadataMap::new();
+    metadata.insert("thalweg-error", MetadataValue::from_static(error.code.name()));
+    let retriable = if error.retriable { "true" } else { "false" };
+    metadata.insert("thalweg-retriable", MetadataValue::from_static(retriable));
+    let details = rich.encode_to_vec().into();
+    Status::with_details_and_metadata(code, error.to_string(), details, metadata)
 }
 
 pub(super) fn from_status(status: &Status) -> Error {

@@ -107,7 +107,8 @@ fn oversized(request: &Request<Body>) -> Option<Error> {
     Some(error.not_applied())
 }
 
-fn refused(failure: &Failure) -> Error {
+/// A failed login as the error of its call.
+pub fn refused(failure: &Failure) -> Error {
     let error = Error::new(ErrorCode::SaslAuthenticationFailed, failure.to_string()).not_applied();
     match failure {
         Failure::Unavailable(_) => {

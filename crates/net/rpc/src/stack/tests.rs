@@ -43,7 +43,11 @@ impl Producer for Probe {
     ) -> Result<tonic::Response<producer::ProduceResponse>, Status> {
         self.callers.lock().unwrap().push(context_of(&request).caller);
         let left = deadline_of(&request).remaining().as_millis().to_string();
-        Ok(tonic::Response::new(producer::ProduceResponse { topic: left, partitions: vec![] }))
+        Ok(tonic::Response::new(producer::ProduceResponse {
+            topic: left,
+            partitions: vec![],
+            ..Default::default()
+        }))
     }
 
     type ProduceStreamStream = ReceiverStream<Result<producer::ProduceStreamResponse, Status>>;

@@ -1,5 +1,6 @@
 //! Groups by the public protocol: checked, passed on, paged.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
@@ -12,7 +13,7 @@ use thalweg_types::access::Operation::{self, Delete, Describe, Read};
 use super::page::Page;
 use crate::coordinators::unreached;
 use crate::groups::{
-    describe as groups, diagnose as diagnosis, group_id, lag as lags, reset as resets,
+    describe as groups, diagnose as diagnosis, group_id, lag as lags, offsets, reset as resets,
 };
 use crate::shared::Shared;
 use crate::words;
@@ -105,7 +106,7 @@ async fn describe_one(
     Ok(description)
 }
 
-fn allowed_group<'a>(
+pub(super) fn allowed_group<'a>(
     shared: &Shared,
     context: &CallContext,
     operation: Operation,
@@ -198,4 +199,23 @@ pub(super) async fn delete(
         answers.push(proto::DeletedGroup { group_id: id, error });
     }
     Ok(proto::DeleteGroupsResponse { groups: answers })
+}
+
+pub(super) async fn delete_offsets(
+    shared: &Shared,
+    request: proto::DeleteGroupOffsetsRequest,
+    context: &CallContext,
+) -> Result<proto::DeleteGroupOffsetsResponse, Error> {
+    let group = allowed_group(shared, context, Delete, &request.group_id)?;
+    shared.require(context, Read.on_topic(&request.topic))?;
+    let topic = words::topic_name(&request.topic)?;
+    words::at_most("the number of partitions", request.partitions.len(), SCOPE_PARTITIONS_MAX)?;
+    let partitions: BTreeSet<i32> = match request.partitions.is_empty() {
+        true => (0..shared.partition_count(&topic)?.cast_signed()).collect(),
+        false => request.partitions.into_iter().collect(),
+    };
+    let deleted = offsets::delete(shared, group, &topic, partitions, context).await?;
+    let answer =
+        |(partition, result)| proto::DeletedOffset { partition, error: words::detail(result) };
+    Ok(proto::DeleteGroupOffsetsResponse { partitions: deleted.into_iter().map(answer).collect() })
 }

@@ -9,6 +9,7 @@ use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{LeaderEpoch, Offset};
 
 use super::reading::read;
+use super::starts::{self, Start};
 use crate::decode::{self, Form, Hidden};
 use crate::shared::Shared;
 use crate::words;
@@ -35,7 +36,15 @@ pub(super) async fn fetch(
     let max_bytes = bytes_or("max_bytes", request.max_bytes, ANSWER_BYTES_DEFAULT)?;
     let min_bytes = words::at_most("min_bytes", request.min_bytes, BYTES_MAX)?;
     let max_wait_ms = words::at_most("max_wait_ms", request.max_wait_ms, WAIT_MS_MAX)?;
-    let partitions = partitions(request.partitions)?;
+    let (rack, starts) = (words::rack(request.rack)?, partitions(request.partitions)?);
+    let starts = starts::resolve(shared, &context.caller, starts, isolation).await?;
+    let (mut partitions, mut failed) = (Vec::new(), Vec::new());
+    for (place, (partition, found)) in starts.into_iter().enumerate() {
+        match found {
+            Ok(()) => partitions.push(partition),
+            Err(error) => failed.push((place, partition, error)),
+        }
+    }
     let positions: Vec<Offset> =
         partitions.iter().map(|partition| partition.wanted.offset).collect();
     let limits: Vec<usize> =
@@ -43,7 +52,8 @@ pub(super) async fn fetch(
 
     let remaining = context.deadline.remaining();
     let margin = (remaining / 4).clamp(ANSWER_MARGIN_MIN, ANSWER_MARGIN_MAX);
-    let patience = remaining.saturating_sub(margin);
+    let patience =
+        if failed.is_empty() { remaining.saturating_sub(margin) } else { Duration::ZERO };
     let call = FetchCall {
         partitions,
         bounds: Bounds {
@@ -53,15 +63,22 @@ pub(super) async fn fetch(
             max_wait: Duration::from_millis(max_wait_ms.into()).min(patience),
             isolation,
         },
-        rack: words::rack(request.rack)?,
+        rack,
     };
-    let fetched = read(shared, &context.caller, call).await?;
+    let fetched = match call.partitions.is_empty() {
+        true => Vec::new(),
+        false => read(shared, &context.caller, call).await?,
+    };
 
     let mut budget = Budget { left_bytes: max_bytes as usize, is_used: false };
     let mut answers = Vec::with_capacity(fetched.len());
     for ((fetched, from), limit) in fetched.into_iter().zip(positions).zip(limits) {
         shared.metrics.fetched_bytes.inc_by(size_bytes(&fetched) as u64);
         answers.push(answer(form, fetched, from, limit, &mut budget).await);
+    }
+    for (place, FetchPartition { topic, partition, .. }, error) in failed {
+        let failure = FetchedPartition { topic, partition, result: Err(error) };
+        answers.insert(place, answer(form, failure, Offset::NONE, 0, &mut budget).await);
     }
     Ok(proto::FetchResponse { partitions: answers })
 }
@@ -154,17 +171,17 @@ pub(super) fn bytes_or(field: &str, given: u32, default: u32) -> Result<u32, Err
 }
 
 /// The positions to read from, checked: each partition once.
-pub(super) fn partitions(given: Vec<proto::FetchPartition>) -> Result<Vec<FetchPartition>, Error> {
+pub(super) fn partitions(given: Vec<proto::FetchPartition>) -> Result<Vec<Start>, Error> {
     words::some_but_at_most("partitions", given.len(), PARTITIONS_MAX)?;
     let mut seen = HashSet::with_capacity(given.len());
     let mut partitions = Vec::with_capacity(given.len());
     for given in given {
-        let partition = check(given)?;
+        let (query, partition) = (starts::query(&given)?, check(given)?);
         if !seen.insert((partition.topic.clone(), partition.partition)) {
             let message = format!("{}-{} is listed twice", partition.topic, partition.partition);
             return Err(Error::invalid_request(message));
         }
-        partitions.push(partition);
+        partitions.push(Start { partition, query });
     }
     Ok(partitions)
 }
@@ -173,7 +190,10 @@ fn check(given: proto::FetchPartition) -> Result<FetchPartition, Error> {
     if given.offset < 0 {
         return Err(Error::new(
             thalweg_types::ErrorCode::OffsetOutOfRange,
-            format!("offset must not be negative: {}", given.offset),
+            format!(
+                "offset must not be negative: {}; for the beginning or the end, set start",
+                given.offset
+            ),
         ));
     }
     if given.leader_epoch.is_some_and(|epoch| epoch < 0) {

@@ -13,6 +13,7 @@ use crate::decode::{self, Hidden};
 pub fn check_fetch(request: proto::FetchRequest) {
     let asked = request.partitions.len();
     let Ok(partitions) = fetch::partitions(request.partitions) else { return };
+    let partitions: Vec<_> = partitions.into_iter().map(|start| start.partition).collect();
     assert_eq!(partitions.len(), asked);
     let places: HashSet<_> =
         partitions.iter().map(|one| (one.topic.as_str(), one.partition)).collect();

@@ -6,14 +6,14 @@ use thalweg_proto::consumer::v1 as proto;
 use thalweg_routes::{ListedOffset, OffsetQuery};
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::access::Operation::Describe;
-use thalweg_types::{IsolationLevel, LeaderEpoch, PartitionIndex, Timestamp, TopicName};
+use thalweg_types::{IsolationLevel, LeaderEpoch, Timestamp, TopicPartition};
 
 use super::fetch::PARTITIONS_MAX;
 use crate::shared::Shared;
 use crate::words;
 
 /// Partitions asked for at the same time.
-const QUERIES_IN_FLIGHT_MAX: usize = 64;
+pub(super) const QUERIES_IN_FLIGHT_MAX: usize = 64;
 
 pub(super) async fn list(
     shared: &Shared,
@@ -36,10 +36,8 @@ async fn answer(
     isolation: IsolationLevel,
 ) -> proto::ListedOffset {
     let allowed = rights.check(Describe.on_topic(&query.topic)).map_err(Error::from);
-    let found = match allowed.and_then(|()| check(&query)) {
-        Ok((topic, partition, at)) => {
-            shared.broker.list_offset(topic, partition, at, isolation).await
-        }
+    let found = match allowed {
+        Ok(()) => find(shared, &query, isolation).await,
         Err(error) => Err(error),
     };
     let answer = proto::ListedOffset {
@@ -64,24 +62,40 @@ fn with_offset(answer: proto::ListedOffset, found: ListedOffset) -> proto::Liste
     }
 }
 
-fn check(query: &proto::OffsetQuery) -> Result<(TopicName, PartitionIndex, OffsetQuery), Error> {
-    let at = match proto::OffsetSpec::try_from(query.spec) {
-        Ok(proto::OffsetSpec::Earliest) => OffsetQuery::Earliest,
-        Ok(proto::OffsetSpec::Latest) => OffsetQuery::Latest,
-        Ok(proto::OffsetSpec::MaxTimestamp) => OffsetQuery::MaxTimestamp,
-        Ok(proto::OffsetSpec::Timestamp) if query.timestamp_ms >= 0 => {
-            OffsetQuery::Timestamp(Timestamp(query.timestamp_ms))
+async fn find(
+    shared: &Shared,
+    query: &proto::OffsetQuery,
+    isolation: IsolationLevel,
+) -> Result<Option<ListedOffset>, Error> {
+    let (topic, partition) = (words::topic_name(&query.topic)?, words::partition(query.partition)?);
+    if query.spec() != proto::OffsetSpec::EpochEnd {
+        let at = offset_query("spec", query.spec, query.timestamp_ms)?;
+        return shared.broker.list_offset(topic, partition, at, isolation).await;
+    }
+    if query.leader_epoch < 0 {
+        return Err(Error::invalid_request("leader_epoch must not be negative"));
+    }
+    let (at, epoch) = (TopicPartition { topic, partition }, LeaderEpoch(query.leader_epoch));
+    let end = shared.broker.routed().find_epoch_end(at, epoch, LeaderEpoch::NONE).await?;
+    Ok(end.map(|end| ListedOffset {
+        offset: end.end_offset,
+        timestamp: Timestamp::NONE,
+        leader_epoch: end.epoch,
+    }))
+}
+
+/// The spec in `field`, which must name a record or an end of the log.
+pub(super) fn offset_query(field: &str, spec: i32, time_ms: i64) -> Result<OffsetQuery, Error> {
+    let problem = match proto::OffsetSpec::try_from(spec) {
+        Ok(proto::OffsetSpec::Earliest) => return Ok(OffsetQuery::Earliest),
+        Ok(proto::OffsetSpec::Latest) => return Ok(OffsetQuery::Latest),
+        Ok(proto::OffsetSpec::MaxTimestamp) => return Ok(OffsetQuery::MaxTimestamp),
+        Ok(proto::OffsetSpec::Timestamp) if time_ms >= 0 => {
+            return Ok(OffsetQuery::Timestamp(Timestamp(time_ms)));
         }
-        Ok(proto::OffsetSpec::Timestamp) => {
-            let message = format!("timestamp_ms must not be negative: {}", query.timestamp_ms);
-            return Err(Error::invalid_request(message));
-        }
-        Ok(proto::OffsetSpec::Unspecified) => {
-            return Err(Error::invalid_request("spec is required"));
-        }
-        Err(_) => {
-            return Err(Error::invalid_request(format!("invalid value {} for spec", query.spec)));
-        }
+        Ok(proto::OffsetSpec::Timestamp) => format!("timestamp_ms must not be negative: {time_ms}"),
+        Ok(proto::OffsetSpec::Unspecified) => format!("{field} is required"),
+        Ok(proto::OffsetSpec::EpochEnd) | Err(_) => format!("invalid value {spec} for {field}"),
     };
-    Ok((words::topic_name(&query.topic)?, words::partition(query.partition)?, at))
+    Err(Error::invalid_request(problem))
 }

@@ -21,12 +21,13 @@ use thalweg_routes::{Bounds, FetchCall, FetchPartition, FetchedPartition};
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{Caller, ErrorCode, IsolationLevel, PartitionIndex, TopicName};
 use tokio::sync::mpsc;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
+use super::credit::Credit;
 use super::in_hand::{InHand, Piece};
-use super::{fetch, reading};
+use super::{fetch, reading, starts};
 use crate::decode::{Form, RECORD_OVERHEAD_BYTES};
 use crate::shared::{Shared, stopping_error};
 use crate::words;
@@ -34,7 +35,6 @@ use proto::fetch_stream_request::Message;
 
 const WAIT_MS_DEFAULT: u32 = 500;
 const MESSAGE_BYTES_DEFAULT: u32 = 1024 * 1024;
-const CREDIT_BYTES_MAX: u64 = 1 << 40;
 
 /// Messages made but not yet taken by the connection: one on its way, one ready.
 const MESSAGES_WAITING_MAX: usize = 2;
@@ -81,14 +81,15 @@ async fn follow(
     let Some(Message::Start(start)) = first.message else {
         return Err(Error::invalid_request("the first message must be start"));
     };
-    let mut credit = Credit { requests, bytes: 0, is_final: false };
-    let mut reader = Reader::start(start, &mut credit)?;
+    let mut grants = Grants { requests, credit: Credit::new(start.credit_bytes)?, is_final: false };
+    grants.credit.begin_waiting();
+    let mut reader = Reader::start(shared, caller, start).await?;
     loop {
-        if reader.is_done() || !credit.available().await? {
+        if reader.is_done() || !grants.available().await? {
             return Ok(());
         }
         if reader.in_hand.is_empty() {
-            let fetched = reader.ask(shared, caller, &mut credit).await?;
+            let fetched = reader.ask(shared, caller, &mut grants).await?;
             let Some(fetched) = fetched else { return Ok(()) };
             let bytes: usize = fetched.iter().map(fetch::size_bytes).sum();
             shared.metrics.fetched_bytes.inc_by(bytes as u64);
@@ -100,7 +101,7 @@ async fn follow(
         }
         reader.withhold_forbidden(shared.authorizer.admit(caller)?);
         if let Some(message) = reader.next_message().await {
-            credit.bytes -= i128::from(message.charged_bytes);
+            grants.credit.charge(message.charged_bytes);
             if messages.send(Ok(message)).await.is_err() {
                 return Ok(());
             }
@@ -108,32 +109,17 @@ async fn follow(
     }
 }
 
-// ------------------------------------------------------------------- Credit
+// ------------------------------------------------------------------- Grants
 
-/// What the client has granted, and the side of the stream it grants on.
-struct Credit {
+/// The client's side of the stream, and what it has granted there.
+struct Grants {
     requests: Streaming<proto::FetchStreamRequest>,
-    /// Below zero when a message took more than was left.
-    bytes: i128,
+    credit: Credit,
     /// The client has closed its side: there will be no more.
     is_final: bool,
 }
 
-/// Adds what a client has granted to what it has left.
-pub(super) fn add_credit(credit_bytes: &mut i128, granted_bytes: u64) -> Result<(), Error> {
-    *credit_bytes += i128::from(granted_bytes);
-    if *credit_bytes > i128::from(CREDIT_BYTES_MAX) {
-        let message = format!("outstanding credit must not exceed {CREDIT_BYTES_MAX} bytes");
-        return Err(Error::invalid_request(message));
-    }
-    Ok(())
-}
-
-impl Credit {
-    fn grant(&mut self, bytes: u64) -> Result<(), Error> {
-        add_credit(&mut self.bytes, bytes)
-    }
-
+impl Grants {
     /// Waits for the next grant. Pends for ever when there can be none.
     async fn granted(&mut self) -> Result<(), Error> {
         if self.is_final {
@@ -142,12 +128,13 @@ impl Credit {
         match self.requests.message().await.map_err(unreadable)? {
             None => {
                 self.is_final = true;
+                self.credit.stop_waiting();
                 Ok(())
             }
             Some(proto::FetchStreamRequest { message: Some(Message::CreditBytes(bytes)) })
                 if bytes > 0 =>
             {
-                self.grant(bytes)
+                self.credit.grant(bytes)
             }
             Some(_) => Err(Error::invalid_request(
                 "every message after the first must grant credit_bytes of more than 0",
@@ -157,10 +144,14 @@ impl Credit {
 
     /// Waits until something may be sent; false when that will never be.
     async fn available(&mut self) -> Result<bool, Error> {
-        while self.bytes <= 0 && !self.is_final {
-            self.granted().await?;
+        loop {
+            match (self.credit.waived_at(), self.credit.left_bytes()) {
+                (_, 1..) => return Ok(true),
+                _ if self.is_final => return Ok(false),
+                (Some(moment), _) => timeout_at(moment, self.granted()).await.unwrap_or(Ok(()))?,
+                (None, _) => self.granted().await?,
+            }
         }
-        Ok(self.bytes > 0)
     }
 }
 
@@ -182,8 +173,11 @@ struct Reader {
 }
 
 impl Reader {
-    fn start(start: proto::FetchStreamStart, credit: &mut Credit) -> Result<Self, Error> {
-        credit.grant(start.credit_bytes)?;
+    async fn start(
+        shared: &Shared,
+        caller: &Caller,
+        start: proto::FetchStreamStart,
+    ) -> Result<Self, Error> {
         let min_bytes = words::at_most("min_bytes", start.min_bytes, fetch::BYTES_MAX)?.max(1);
         let max_bytes = fetch::bytes_or("max_bytes", start.max_bytes, MESSAGE_BYTES_DEFAULT)?;
         let max_wait_ms =
@@ -191,17 +185,27 @@ impl Reader {
                 0 => WAIT_MS_DEFAULT,
                 ms => ms,
             };
-        Ok(Self {
+        let mut reader = Self {
             form: Form::from_wire(start.format)?,
             isolation: words::isolation_level(start.isolation_level)?,
             rack: words::rack(start.rack)?,
             min_bytes: min_bytes.min(max_bytes) as usize,
             max_bytes: max_bytes as usize,
             max_wait: Duration::from_millis(max_wait_ms.into()),
-            partitions: fetch::partitions(start.partitions)?,
+            partitions: Vec::new(),
             in_hand: VecDeque::new(),
             leaderless: HashMap::new(),
-        })
+        };
+        let starts = fetch::partitions(start.partitions)?;
+        for (partition, found) in starts::resolve(shared, caller, starts, reader.isolation).await? {
+            match found {
+                Ok(()) => reader.partitions.push(partition),
+                Err(error) => {
+                    reader.in_hand.push_back(InHand::new(partition, Err(error), reader.form));
+                }
+            }
+        }
+        Ok(reader)
     }
 
     /// Every partition has failed and been reported.
@@ -214,10 +218,9 @@ impl Reader {
         &mut self,
         shared: &Shared,
         caller: &Caller,
-        credit: &mut Credit,
+        grants: &mut Grants,
     ) -> Result<Option<Vec<FetchedPartition>>, Error> {
-        let credit_bytes = usize::try_from(credit.bytes).unwrap_or(0);
-        let max_bytes = self.max_bytes.min(credit_bytes.max(1));
+        let max_bytes = self.max_bytes.min(grants.credit.left_bytes().max(1));
         let call = FetchCall {
             partitions: self.partitions.clone(),
             bounds: Bounds {
@@ -232,8 +235,9 @@ impl Reader {
         loop {
             tokio::select! {
                 biased;
+                // First, or a stream that needs no credit and never waits for records would not hear of a grant.
+                granted = grants.granted() => granted?,
                 fetched = &mut asking => return fetched.map(Some),
-                granted = credit.granted() => granted?,
             }
         }
     }

@@ -34,6 +34,7 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
+use super::credit::Credit;
 use super::stream::unreadable;
 use crate::shared::{Shared, stopping_error};
 use holding::Holding;
@@ -79,17 +80,20 @@ async fn subscribe(
         first = requests.try_next() => first.map_err(unreadable)?,
     };
     let Some(first) = first else { return Ok(()) };
-    let Some(Message::Start(start)) = first.message else {
+    let Some(Message::Start(mut start)) = first.message else {
         return Err(Error::invalid_request("the first message must be start"));
     };
-    let credit_bytes = start.credit_bytes;
+    if start.client_id.is_empty() {
+        context.client_id.as_str().clone_into(&mut start.client_id);
+    }
+    let credit = Credit::new(start.credit_bytes)?;
     let options = Options::from_wire(start, Arc::clone(&context.caller))?;
     options.check_rights(shared.rights(&context)?)?;
     let holding = Holding::begin(shared.session.as_ref())?;
     let membership = Membership::start(Arc::clone(&shared), options.joining(&holding));
     let group = options.group.clone();
-    let mut session = Session::new(Arc::clone(&shared), options, membership, Arc::clone(&holding));
-    session.grant(credit_bytes)?;
+    let mut session =
+        Session::new(Arc::clone(&shared), options, membership, Arc::clone(&holding), credit);
     let result = tokio::select! {
         () = messages.closed() => Ok(()),
         () = shared.stopped() => Err(stopping_error()),

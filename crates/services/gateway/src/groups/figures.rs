@@ -100,7 +100,7 @@ pub(crate) async fn keep(shared: Arc<Shared>, interval: Duration) {
             () = sleep(interval) => {}
         }
         let deadline = Deadline::at(Instant::now() + LOOK_TIME_MAX);
-        let context = CallContext { caller: Arc::new(Caller::local()), deadline };
+        let context = CallContext::new(Arc::new(Caller::local()), deadline);
         match look(&shared, &context).await {
             Ok((found, left_out)) => shared.metrics.lag.show(found, left_out),
             Err(error) => tracing::debug!(%error, "failed to look up consumer group lag"),

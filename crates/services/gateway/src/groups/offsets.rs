@@ -1,23 +1,29 @@
-//! Committed offsets: kept, looked up.
+//! Committed offsets: kept, looked up, deleted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_kafka::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
+use thalweg_kafka::messages::offset_delete::{
+    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
 use thalweg_kafka::messages::offset_fetch::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
-use thalweg_kafka::messages::{OffsetCommitRequest, OffsetFetchRequest, Response};
+use thalweg_kafka::messages::{
+    OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, Response,
+};
 use thalweg_routes::ClientRef;
 use thalweg_rpc::{CallContext, Deadline, Error};
 use thalweg_types::access::Operation::Read;
-use thalweg_types::{CoordinatorKey, ErrorCode};
+use thalweg_types::{CoordinatorKey, ErrorCode, TopicName};
 
-use crate::coordinators::{ANSWER_WAIT_MAX, Call, ask, ask_as, error_of, unexpected};
+use crate::coordinators::{ANSWER_WAIT_MAX, Call, ask, ask_as, error_of, shown, unexpected};
 use crate::shared::Shared;
 
 /// The last version in which topics go by name, which is what callers know.
 const COMMIT_VERSION: i16 = 9;
 const FETCH_VERSION: i16 = 9;
+const DELETE_VERSION: i16 = 0;
 
 /// A partition, by the names callers use.
 pub(crate) type Name = (String, i32);
@@ -211,4 +217,35 @@ fn fetch_topics(names: Vec<Name>) -> Vec<OffsetFetchRequestTopics> {
             ..Default::default()
         })
         .collect()
+}
+
+/// What became of each partition's offset.
+pub(crate) async fn delete(
+    shared: &Shared,
+    group: &str,
+    topic: &TopicName,
+    partitions: BTreeSet<i32>,
+    context: &CallContext,
+) -> Result<BTreeMap<i32, Result<(), Error>>, Error> {
+    let named = |partition_index| OffsetDeleteRequestPartition { partition_index };
+    let (name, partitions) = (topic.as_str().into(), partitions.into_iter().map(named).collect());
+    let topics = vec![OffsetDeleteRequestTopic { name, partitions }];
+    let (key, request) =
+        (CoordinatorKey::Group(group), OffsetDeleteRequest { group_id: group.into(), topics });
+    let answer = ask(shared, key, request, DELETE_VERSION, context).await?;
+    let Response::OffsetDelete(response) = &answer.response else { return Err(unexpected()) };
+    let check = |code: i16| {
+        let why = match ErrorCode::from_code(code) {
+            Some(ErrorCode::GroupSubscribedToTopic) => "a member is subscribed to the topic",
+            Some(ErrorCode::NonEmptyGroup) => "it has members that are not consumers",
+            Some(ErrorCode::GroupIdNotFound) => "there is no such group",
+            Some(ErrorCode::UnknownTopicOrPartition) => "there is no such partition",
+            _ => "",
+        };
+        let what = format!("cannot delete the offsets of {topic} for {}", shown(key));
+        error_of(code, Some(why), &what).map_or(Ok(()), |error| Err(answer.with_outcome(error)))
+    };
+    check(response.error_code)?;
+    let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    Ok(partitions.map(|one| (one.partition_index, check(one.error_code))).collect())
 }

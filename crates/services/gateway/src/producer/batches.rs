@@ -1,18 +1,21 @@
-//! Records to batches: one for each partition they go to.
+//! Records to batches: one for each partition they go to, or several where one would be too large.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use thalweg_client_core::partitioner;
 use thalweg_proto::common::v1::Header;
 use thalweg_proto::producer::v1 as proto;
-use thalweg_record::{BatchBuilder, BatchError, BatchHeader, RecordHeader};
+use thalweg_record::{BatchBuilder, BatchError, BatchHeader, HEADER_BYTES, RecordHeader};
 use thalweg_rpc::Error;
 use thalweg_types::{
     CompressionType, ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,
 };
 
 use super::order::{Load, Order};
+use super::token::Turn;
+use super::topics;
 use crate::shared::Shared;
 
 const HEADERS_MAX: usize = 1_000;
@@ -22,7 +25,11 @@ const HEADER_KEY_BYTES_MAX: usize = 32 * 1024;
 /// calls of this one.
 const COMPRESS_INLINE_BYTES_MAX: usize = 64 * 1024;
 
-/// One partition's share of a request.
+/// The most that a record takes in a batch besides its key, value and headers, and the same for each header.
+const RECORD_OVERHEAD_BYTES_MAX: usize = 36;
+const HEADER_OVERHEAD_BYTES_MAX: usize = 10;
+
+/// One batch of a request.
 pub(super) struct Part {
     pub(super) partition: PartitionIndex,
     pub(super) batch: BytesMut,
@@ -40,7 +47,9 @@ struct Recipe {
     keyless: PartitionIndex,
     now: Timestamp,
     compression: CompressionType,
+    /// With the sequence of the partitions that `sequences` does not reach.
     producer: Option<(ProducerId, ProducerEpoch, Sequence)>,
+    sequences: Vec<Sequence>,
     is_transactional: bool,
 }
 
@@ -50,52 +59,60 @@ pub(super) async fn build(
     order: &Order,
     load: Load,
     partition_count: u32,
+    turn: Option<&Turn>,
 ) -> Result<Vec<Part>, Error> {
     let records = match load {
         Load::Batch { partition, batch } => return Ok(vec![ready_made(partition, batch)?]),
         Load::Records(records) => records,
     };
-    let keyless = records.iter().any(|record| record.key.is_none()) && order.partition.is_none();
-    let recipe = Recipe {
-        partition: order.partition,
-        partition_count,
-        // A turn is taken only when it is needed, or keyed requests would make it uneven.
-        keyless: if keyless { shared.rotation.next(partition_count) } else { PartitionIndex(0) },
-        now: shared.clock.now(),
-        compression: order.compression,
-        producer: order.producer,
-        is_transactional: order.transaction.is_some(),
+    let mut recipe = Recipe::new(order, partition_count, shared.clock.now());
+    if let Some(turn) = turn {
+        let (id, epoch) = turn.token().producer();
+        (recipe.producer, recipe.sequences) = (Some((id, epoch, Sequence::ZERO)), turn.sequences());
+        (recipe.partition_count, recipe.keyless) = (turn.partition_count(), turn.keyless());
+    } else if order.partition.is_none() && records.iter().any(|record| record.key.is_none()) {
+        // The rotation moves on only when it is needed, or keyed requests would make it uneven.
+        recipe.keyless = shared.rotation.next(partition_count);
+    }
+    let is_slow = recipe.compression != CompressionType::None
+        && records.iter().map(payload_bytes).sum::<usize>() > COMPRESS_INLINE_BYTES_MAX;
+    let work = Arc::new((recipe, records));
+    let packed = Arc::clone(&work);
+    let parts = run(is_slow, move || pack(&packed.0, &packed.1)).await?;
+    // A conditional append is all or nothing.
+    let divisible = parts.iter().filter(|part| part.record_count > 1);
+    let largest = divisible.map(|part| part.batch.len()).max();
+    let Some(largest) = largest.filter(|_| order.expected_offset.is_none()) else {
+        return Ok(parts);
     };
-    let bytes: usize = records.iter().map(payload_bytes).sum();
-    if recipe.compression == CompressionType::None || bytes <= COMPRESS_INLINE_BYTES_MAX {
-        return pack(&recipe, &records);
+    match topics::batch_limit_below(shared, &order.topic, largest).await {
+        None => Ok(parts),
+        Some(bytes_max) => run(is_slow, move || split(&work.0, &work.1, parts, bytes_max)).await,
     }
-    match tokio::task::spawn_blocking(move || pack(&recipe, &records)).await {
-        Ok(parts) => parts,
-        Err(_) => Err(Error::new(
-            ErrorCode::UnknownServerError,
-            "failed to build batches from the records",
-        )),
+}
+
+async fn run(
+    is_slow: bool,
+    work: impl FnOnce() -> Result<Vec<Part>, Error> + Send + 'static,
+) -> Result<Vec<Part>, Error> {
+    if !is_slow {
+        return work();
     }
+    tokio::task::spawn_blocking(work).await.unwrap_or_else(|_| {
+        Err(Error::new(ErrorCode::UnknownServerError, "failed to build batches from the records"))
+    })
 }
 
 /// The batches of a request that goes to a topic of `partition_count` partitions at the beginning of time.
 #[cfg(feature = "fuzzing")]
 pub(super) fn pack_at(order: &Order, load: Load, partition_count: u32) -> Result<Vec<Part>, Error> {
+    const BATCH_BYTES_MAX: usize = 500;
     let records = match load {
         Load::Batch { partition, batch } => return Ok(vec![ready_made(partition, batch)?]),
         Load::Records(records) => records,
     };
-    let recipe = Recipe {
-        partition: order.partition,
-        partition_count,
-        keyless: PartitionIndex(0),
-        now: Timestamp(0),
-        compression: order.compression,
-        producer: order.producer,
-        is_transactional: order.transaction.is_some(),
-    };
-    pack(&recipe, &records)
+    let recipe = Recipe::new(order, partition_count, Timestamp(0));
+    split(&recipe, &records, pack(&recipe, &records)?, BATCH_BYTES_MAX)
 }
 
 /// A batch the client made: it must be one whole batch; the rest of its checks are the log's.
@@ -120,7 +137,7 @@ fn pack(recipe: &Recipe, records: &[proto::Record]) -> Result<Vec<Part>, Error> 
     for (index, record) in (0u32..).zip(records) {
         let partition = recipe.partition_of(record);
         let (builder, indexes) =
-            builders.entry(partition).or_insert_with(|| (recipe.builder(), Vec::new()));
+            builders.entry(partition).or_insert_with(|| (recipe.builder(partition, 0), Vec::new()));
         push(builder, record, recipe.now).map_err(|error| Error {
             message: format!("record {index}: {}", error.message),
             ..error
@@ -141,7 +158,79 @@ fn pack(recipe: &Recipe, records: &[proto::Record]) -> Result<Vec<Part>, Error> 
         .collect()
 }
 
+/// Replaces the parts above `bytes_max` by smaller ones. If one of a partition's records is too large by itself, its part stays whole, so
+/// that the leader refuses all of it.
+fn split(
+    recipe: &Recipe,
+    records: &[proto::Record],
+    parts: Vec<Part>,
+    bytes_max: usize,
+) -> Result<Vec<Part>, Error> {
+    let mut all = Vec::new();
+    for part in parts {
+        if part.batch.len() > bytes_max {
+            let pieces = pieces_of(recipe, records, &part, bytes_max)?;
+            if pieces.iter().all(|piece| piece.batch.len() <= bytes_max) {
+                all.extend(pieces);
+                continue;
+            }
+        }
+        all.push(part);
+    }
+    Ok(all)
+}
+
+/// The cuts depend on neither the time nor the compression, so that every attempt at a request makes the same.
+fn pieces_of(
+    recipe: &Recipe,
+    records: &[proto::Record],
+    whole: &Part,
+    bytes_max: usize,
+) -> Result<Vec<Part>, Error> {
+    let partition = whole.partition;
+    let indexes = match whole.record_indexes.is_empty() {
+        true => (0..whole.record_count).collect(),
+        false => whole.record_indexes.clone(),
+    };
+    // A codec makes random bytes a little longer.
+    let room = (bytes_max - bytes_max / 64).saturating_sub(HEADER_BYTES);
+    let (mut pieces, mut rest, mut earlier) = (Vec::new(), &indexes[..], 0);
+    while !rest.is_empty() {
+        let mut bytes = 0;
+        let fitting = rest.iter().take_while(|index| {
+            bytes += bytes_in_batch_max(&records[**index as usize]);
+            bytes <= room
+        });
+        let (own, later) = rest.split_at(fitting.count().max(1));
+        let mut builder = recipe.builder(partition, earlier);
+        own.iter()
+            .try_for_each(|index| push(&mut builder, &records[*index as usize], recipe.now))?;
+        let record_count = builder.record_count();
+        pieces.push(Part {
+            partition,
+            batch: builder.finish().map_err(|error| refused(&error))?,
+            record_count: record_count.cast_unsigned(),
+            record_indexes: own.to_vec(),
+        });
+        (rest, earlier) = (later, earlier + record_count);
+    }
+    Ok(pieces)
+}
+
 impl Recipe {
+    fn new(order: &Order, partition_count: u32, now: Timestamp) -> Self {
+        Self {
+            partition: order.partition,
+            partition_count,
+            keyless: PartitionIndex(0),
+            now,
+            compression: order.compression,
+            producer: order.producer,
+            sequences: Vec::new(),
+            is_transactional: order.transaction.is_some(),
+        }
+    }
+
     fn partition_of(&self, record: &proto::Record) -> PartitionIndex {
         match (self.partition, &record.key) {
             (Some(partition), _) => partition,
@@ -150,13 +239,13 @@ impl Recipe {
         }
     }
 
-    fn builder(&self) -> BatchBuilder {
+    /// For the batch that follows `earlier` records of this request in the partition.
+    fn builder(&self, partition: PartitionIndex, earlier: i32) -> BatchBuilder {
         let builder = BatchBuilder::new(self.compression);
         let builder = if self.is_transactional { builder.transactional() } else { builder };
-        match self.producer {
-            Some((id, epoch, sequence)) => builder.producer(id, epoch, sequence),
-            None => builder,
-        }
+        let Some((id, epoch, otherwise)) = self.producer else { return builder };
+        let first = self.sequences.get(partition.0.unsigned_abs() as usize).unwrap_or(&otherwise);
+        builder.producer(id, epoch, first.advanced_by(earlier))
     }
 }
 
@@ -189,6 +278,12 @@ fn payload_bytes(record: &proto::Record) -> usize {
     let length = |field: &Option<Bytes>| field.as_ref().map_or(0, Bytes::len);
     let headers = record.headers.iter().map(|header| header.key.len() + length(&header.value));
     length(&record.key) + length(&record.value) + headers.sum::<usize>()
+}
+
+fn bytes_in_batch_max(record: &proto::Record) -> usize {
+    payload_bytes(record)
+        + RECORD_OVERHEAD_BYTES_MAX
+        + record.headers.len() * HEADER_OVERHEAD_BYTES_MAX
 }
 
 fn refused(error: &BatchError) -> Error {

@@ -11,13 +11,16 @@ use thalweg_rpc::{Deadline, Error, RECORD_MESSAGES_MAX};
 use thalweg_types::{Acks, ErrorCode, Offset, Outcome, PartitionIndex, TopicName};
 use tokio::time::Instant;
 
-use super::Plan;
 use super::batches::Part;
+use super::plan::Plan;
 use crate::shared::Shared;
 use crate::transactions::errors;
 
 /// Pause before a partition that is just being set up is tried again.
 const NEW_TOPIC_RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+/// Brokers read a timeout of 0 as their default.
+const TIMEOUT_MIN: Duration = Duration::from_millis(1);
 
 /// Where the batches of one plan go, all the same way.
 struct Delivery {
@@ -25,18 +28,23 @@ struct Delivery {
     topic: TopicName,
     acks: Acks,
     timeout: Duration,
+    /// Its batches have sequences.
+    is_idempotent: bool,
     topic_is_new: bool,
     expected_offset: Option<Offset>,
     transaction: Option<Transaction>,
 }
 
-/// Hands every batch over at the first poll; resolves when all have been answered.
+/// A batch, and what became of it.
+type Delivered = (Part, Result<Produced, Error>);
+
+/// Hands the first batch of every partition over at the first poll; resolves when all have been answered.
 pub(super) async fn deliver(
     shared: Arc<Shared>,
     plan: Plan,
     deadline: Deadline,
 ) -> Result<proto::ProduceResponse, Error> {
-    let Plan { order, parts, topic_is_new } = plan;
+    let Plan { order, mut parts, topic_is_new, turn, .. } = plan;
     let timeout = order.timeout.min(deadline.remaining());
     if timeout.is_zero() {
         return Err(Error::expired_before_start());
@@ -46,32 +54,82 @@ pub(super) async fn deliver(
         topic: order.topic,
         acks: order.acks,
         timeout,
+        is_idempotent: order.producer.is_some() || turn.is_some(),
         topic_is_new,
         expected_offset: order.expected_offset,
         transaction: order.transaction,
     };
-    let results = join_all(parts.into_iter().map(|part| delivery.deliver_part(part))).await;
-    if let Some(error) = common_failure(&results) {
+    let partitions = parts.chunk_by_mut(|one, next| one.partition == next.partition);
+    let partitions: Vec<_> = partitions.map(|parts| delivery.deliver_in_order(parts)).collect();
+    let results = join_all(partitions).await.into_iter().flatten();
+    let results: Vec<Delivered> = parts.into_iter().zip(results).collect();
+    let is_whole = results.iter().all(|(_, result)| result.is_ok());
+    // A client with a token must repeat the request or abort, so it must not overlook an error.
+    let can_start_over = |error: &Error| error.retriable || delivery.transaction.is_some();
+    let is_all_or_nothing = turn.is_some() && errors_of(&results).all(can_start_over);
+    if (is_all_or_nothing || results.iter().all(|(_, result)| result.is_err()))
+        && let Some(error) = common_failure(&results, is_all_or_nothing)
+    {
         return Err(error);
     }
-    let partitions = results.into_iter().map(|(part, result)| answered(part, result)).collect();
-    Ok(proto::ProduceResponse { topic: delivery.topic.to_string(), partitions })
+    Ok(proto::ProduceResponse {
+        topic: delivery.topic.to_string(),
+        partitions: results.into_iter().map(|(part, result)| answered(part, result)).collect(),
+        producer_token: turn
+            .filter(|_| is_whole)
+            .map(|it| it.token().to_bytes())
+            .unwrap_or_default(),
+    })
 }
 
 impl Delivery {
-    async fn deliver_part(&self, mut part: Part) -> (Part, Result<Produced, Error>) {
+    /// The batches of one partition. Each waits for the one before, so what is stored is always a beginning of them.
+    async fn deliver_in_order(&self, parts: &mut [Part]) -> Vec<Result<Produced, Error>> {
+        let (count, mut results) = (parts.len(), Vec::new());
+        let give_up_at = Instant::now() + self.timeout;
+        let mut timeout = self.timeout;
+        for (place, part) in parts.iter_mut().enumerate() {
+            match self.deliver_part(part, timeout).await {
+                // An earlier attempt may have stored more batches than the leader remembers. A later batch will tell.
+                Err(error) if self.is_out_of_order(&error) && place + 1 < count => {}
+                Ok(produced) => {
+                    // Sequences have no gaps (P2), so those that were passed over are stored too.
+                    results.resize(place, Ok(Produced { base_offset: Offset::NONE, ..produced }));
+                    results.push(Ok(produced));
+                }
+                Err(error) => {
+                    let other = Error { record_errors: Box::default(), ..error.clone() };
+                    let is_in_doubt = results.len() < place;
+                    results.resize(place, Err(other.clone().outcome_unknown()));
+                    results.push(Err(if is_in_doubt { error.outcome_unknown() } else { error }));
+                    // An earlier attempt may have come further.
+                    let later = if self.is_idempotent { other } else { other.not_applied() };
+                    results.resize(count, Err(later));
+                    break;
+                }
+            }
+            timeout = give_up_at.saturating_duration_since(Instant::now()).max(TIMEOUT_MIN);
+        }
+        results
+    }
+
+    fn is_out_of_order(&self, error: &Error) -> bool {
+        self.is_idempotent && error.code == ErrorCode::OutOfOrderSequenceNumber
+    }
+
+    async fn deliver_part(&self, part: &mut Part, timeout: Duration) -> Result<Produced, Error> {
         let batch = std::mem::take(&mut part.batch);
         self.shared.metrics.produced_records.inc_by(part.record_count.into());
         self.shared.metrics.produced_bytes.inc_by(batch.len() as u64);
         let result = if self.topic_is_new {
-            self.deliver_to_new_partition(part.partition, batch).await
+            self.deliver_to_new_partition(part.partition, batch, timeout).await
         } else {
-            self.shared.broker.produce(self.call(part.partition, batch)).await
+            self.shared.broker.produce(self.call(part.partition, batch, timeout)).await
         };
         let result = result.map_err(|error| with_request_indexes(error, &part.record_indexes));
         match self.transaction {
-            None => (part, result),
-            Some(_) => (part, result.map_err(errors::of_write)),
+            None => result,
+            Some(_) => result.map_err(errors::of_write),
         }
     }
 
@@ -80,10 +138,12 @@ impl Delivery {
         &self,
         partition: PartitionIndex,
         batch: BytesMut,
+        timeout: Duration,
     ) -> Result<Produced, Error> {
-        let give_up_at = Instant::now() + self.timeout;
+        let give_up_at = Instant::now() + timeout;
         loop {
-            let result = self.shared.broker.produce(self.call(partition, batch.clone())).await;
+            let result =
+                self.shared.broker.produce(self.call(partition, batch.clone(), timeout)).await;
             match result {
                 Err(error) if is_getting_ready(&error) && Instant::now() < give_up_at => {
                     tokio::time::sleep(NEW_TOPIC_RETRY_PAUSE).await;
@@ -93,13 +153,13 @@ impl Delivery {
         }
     }
 
-    fn call(&self, partition: PartitionIndex, batch: BytesMut) -> ProduceCall {
+    fn call(&self, partition: PartitionIndex, batch: BytesMut, timeout: Duration) -> ProduceCall {
         ProduceCall {
             topic: self.topic.clone(),
             partition,
             batch,
             acks: self.acks,
-            timeout: self.timeout,
+            timeout,
             expected_offset: self.expected_offset,
             transaction: self.transaction.clone(),
         }
@@ -125,15 +185,16 @@ fn with_request_indexes(mut error: Error, indexes: &[u32]) -> Error {
     error
 }
 
-/// The error of the whole request, if no part of it succeeded.
-fn common_failure(results: &[(Part, Result<Produced, Error>)]) -> Option<Error> {
-    let errors: Vec<&Error> =
-        results.iter().map_while(|(_, result)| result.as_ref().err()).collect();
-    if errors.len() < results.len() {
-        return None;
-    }
-    let first = Error::clone(errors.first()?);
-    let is_unknown = errors.iter().any(|error| error.outcome == Outcome::Unknown);
+fn errors_of(results: &[Delivered]) -> impl Iterator<Item = &Error> {
+    results.iter().filter_map(|(_, result)| result.as_ref().err())
+}
+
+/// One error for the whole request; `None` if no batch has failed. It is the first, or with `by_weight` the first that is final.
+fn common_failure(results: &[Delivered], by_weight: bool) -> Option<Error> {
+    let errors: Vec<&Error> = errors_of(results).collect();
+    let first = Error::clone(errors.iter().min_by_key(|error| by_weight && error.retriable)?);
+    let is_unknown = errors.len() < results.len()
+        || errors.iter().any(|error| error.outcome == Outcome::Unknown);
     let mut record_errors: Vec<_> =
         errors.iter().flat_map(|error| error.record_errors.iter().cloned()).collect();
     record_errors.sort_by_key(|record| record.index);

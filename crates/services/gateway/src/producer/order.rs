@@ -12,6 +12,7 @@ use thalweg_types::{
     TransactionProtocol,
 };
 
+use super::token::Token;
 use crate::transactions::transactional_id;
 use crate::words;
 use proto::produce_request::Payload;
@@ -32,6 +33,8 @@ pub(super) struct Order {
     pub(super) compression: CompressionType,
     pub(super) create_topic: bool,
     pub(super) producer: Option<(ProducerId, ProducerEpoch, Sequence)>,
+    /// The producer's token, and the number of this request.
+    pub(super) numbered: Option<(Token, u64)>,
     pub(super) transaction: Option<Transaction>,
     pub(super) expected_offset: Option<Offset>,
 }
@@ -45,7 +48,11 @@ pub(super) enum Load {
 pub(super) fn check(request: proto::ProduceRequest) -> Result<(Order, Load), Error> {
     let partition = request.partition.map(words::partition).transpose()?;
     words::at_most("timeout_ms", request.timeout_ms, TIMEOUT_MS_MAX)?;
-    let transactional_id = request.producer.as_ref().map(|given| given.transactional_id.as_str());
+    let numbered = check_numbered(&request)?;
+    let transactional_id = match &numbered {
+        Some((token, _)) => Some(token.transactional_id.as_str()),
+        None => request.producer.as_ref().map(|given| given.transactional_id.as_str()),
+    };
     let order = Order {
         topic: words::topic_name(&request.topic)?,
         partition,
@@ -62,15 +69,16 @@ pub(super) fn check(request: proto::ProduceRequest) -> Result<(Order, Load), Err
             .map(check_transaction)
             .transpose()?,
         expected_offset: request.expected_offset.map(check_offset).transpose()?,
+        numbered,
     };
     if order.expected_offset.is_some() && order.partition.is_none() {
         return Err(Error::invalid_request(
             "partition is required with expected_offset: offsets are per partition",
         ));
     }
-    if order.transaction.is_some() && order.acks != Acks::All {
-        // A commit could otherwise cover records that the next leader lacks (X8).
-        let message = "acks must be ACKS_ALL with transactional_id";
+    if (order.transaction.is_some() || order.numbered.is_some()) && order.acks != Acks::All {
+        // A commit or a token could otherwise cover records that the next leader lacks (X8).
+        let message = "acks must be ACKS_ALL with transactional_id or producer_token";
         return Err(Error::new(thalweg_types::ErrorCode::InvalidRequiredAcks, message));
     }
     if order.topic.is_internal() {
@@ -89,11 +97,31 @@ pub(super) fn internal_topic(topic: &TopicName) -> Error {
     Error::new(thalweg_types::ErrorCode::TopicAuthorizationFailed, message)
 }
 
+fn check_numbered(request: &proto::ProduceRequest) -> Result<Option<(Token, u64)>, Error> {
+    let problem = match (Token::parse(&request.producer_token)?, request.request_number) {
+        (None, 0) => return Ok(None),
+        (None, _) => "producer_token is required with request_number; InitProducer returns one",
+        (Some(_), 0) => {
+            "request_number is required with producer_token: count from 1, and send each request \
+             with the newest token"
+        }
+        (Some(_), _) if request.producer.is_some() || request.expected_offset.is_some() => {
+            "producer and expected_offset must not be set with producer_token"
+        }
+        (Some(_), _) if matches!(request.payload, Some(Payload::Batch(_))) => {
+            "producer_token must not be set with batch, which has its own sequence numbers"
+        }
+        (Some(token), number) => return Ok(Some((token, number))),
+    };
+    Err(Error::invalid_request(problem))
+}
+
 fn check_records(order: &Order, records: Vec<proto::Record>) -> Result<Load, Error> {
     words::some_but_at_most("records", records.len(), RECORDS_MAX)?;
     if order.producer.is_some() && order.partition.is_none() {
         return Err(Error::invalid_request(
-            "partition is required with producer: sequence numbers are per partition",
+            "partition is required with producer: sequence numbers are per partition; to write by \
+             key, name the topic in InitProducer and send its producer_token instead",
         ));
     }
     Ok(Load::Records(records))

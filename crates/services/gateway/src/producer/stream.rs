@@ -14,11 +14,14 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use prost::Message as _;
 use thalweg_proto::producer::v1 as proto;
 use thalweg_rpc::{CallContext, Error};
+use thalweg_types::ErrorCode;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::{delivery, plan};
+use super::delivery;
+use super::plan::plan;
+use super::token::{Ahead, Token};
 use crate::shared::{Shared, stopping_error};
 use proto::produce_stream_response::Result as Answer;
 
@@ -46,7 +49,9 @@ pub(super) fn answers(
         shared,
         context,
         delivering: FuturesOrdered::new(),
-        sizes: VecDeque::new(),
+        begun: VecDeque::new(),
+        ahead: None,
+        has_gap: false,
         bytes_in_flight: 0,
         answered_count: 0,
     };
@@ -70,10 +75,23 @@ struct Pipeline {
     context: CallContext,
     /// Unanswered requests, oldest first.
     delivering: FuturesOrdered<Delivering>,
-    /// Their sizes in bytes.
-    sizes: VecDeque<usize>,
+    begun: VecDeque<Begun>,
     bytes_in_flight: usize,
     answered_count: u64,
+    /// The token that the last numbered request will get if it succeeds. The next request builds on it.
+    ahead: Option<Token>,
+    /// The last numbered request that was answered got no token.
+    has_gap: bool,
+}
+
+/// An unanswered request.
+#[derive(Default)]
+struct Begun {
+    size_bytes: usize,
+    is_numbered: bool,
+    /// Its sequences assume that the numbered request before it succeeds.
+    builds_on_earlier: bool,
+    goes_alone: bool,
 }
 
 impl Pipeline {
@@ -100,7 +118,7 @@ impl Pipeline {
                 }
                 () = self.context.deadline.passed() => {
                     return Err(Error::new(
-                        thalweg_types::ErrorCode::RequestTimedOut,
+                        ErrorCode::RequestTimedOut,
                         "the stream's deadline has passed",
                     ));
                 }
@@ -116,17 +134,25 @@ impl Pipeline {
 
     fn has_room(&self) -> bool {
         self.delivering.len() < REQUESTS_IN_FLIGHT_MAX
+            && self.begun.back().is_none_or(|last| !last.goes_alone)
             && (self.bytes_in_flight < BYTES_IN_FLIGHT_MAX || self.delivering.is_empty())
     }
 
-    /// Takes up a request. When this returns, its batches are in the brokers' hands, before those of any later request.
+    /// Takes up a request. When this returns, its batches are in the brokers' hands before those of any later request, or it goes alone.
     async fn begin(&mut self, request: proto::ProduceRequest) {
-        let size_bytes = request.encoded_len();
-        let deadline = self.context.deadline;
-        let delivering: Delivering = match plan(&self.shared, request, &self.context).await {
+        let (size_bytes, is_numbered) = (request.encoded_len(), request.request_number > 0);
+        let mut begun = Begun { size_bytes, is_numbered, ..Begun::default() };
+        let ahead = self.ahead.take_if(|_| is_numbered);
+        let planned = plan(&self.shared, request, &self.context, Ahead::Stream(ahead.as_ref()));
+        let delivering: Delivering = match planned.await {
             Ok(plan) => {
+                if let Some(turn) = &plan.turn {
+                    self.ahead = Some(turn.token().clone());
+                    begun.builds_on_earlier = !turn.is_oldest;
+                }
+                begun.goes_alone = plan.goes_alone;
                 let shared = Arc::clone(&self.shared);
-                let mut delivering = delivery::deliver(shared, plan, deadline).boxed();
+                let mut delivering = delivery::deliver(shared, plan, self.context.deadline).boxed();
                 match poll_immediate(&mut delivering).await {
                     Some(result) => std::future::ready(result).boxed(),
                     None => delivering,
@@ -135,14 +161,29 @@ impl Pipeline {
             Err(error) => std::future::ready(Err(error)).boxed(),
         };
         self.delivering.push_back(delivering);
-        self.sizes.push_back(size_bytes);
+        self.begun.push_back(begun);
         self.bytes_in_flight += size_bytes;
     }
 
     /// Answers the oldest request.
-    async fn answer(&mut self, result: Result<proto::ProduceResponse, Error>, answers: &Answers) {
-        let size_bytes = self.sizes.pop_front().unwrap_or(0);
-        self.bytes_in_flight = self.bytes_in_flight.saturating_sub(size_bytes);
+    async fn answer(
+        &mut self,
+        mut result: Result<proto::ProduceResponse, Error>,
+        answers: &Answers,
+    ) {
+        let Some(begun) = self.begun.pop_front() else { return };
+        self.bytes_in_flight -= begun.size_bytes;
+        if begun.builds_on_earlier && self.has_gap {
+            // Its token would claim that the earlier one is stored.
+            let message = "an earlier request has failed; repeat the requests from there";
+            let error = Error::new(ErrorCode::OutOfOrderSequenceNumber, message).outcome_unknown();
+            result = Err(Error { retriable: true, ..error });
+        }
+        if begun.is_numbered {
+            self.has_gap = result.as_ref().map_or(true, |it| it.producer_token.is_empty());
+            // While others are unanswered, `ahead` may be of a client that has started over.
+            self.ahead.take_if(|_| self.has_gap && self.begun.is_empty());
+        }
         let answer = proto::ProduceStreamResponse {
             request_index: self.answered_count,
             result: Some(match result {

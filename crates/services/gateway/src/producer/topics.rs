@@ -1,8 +1,9 @@
-//! How many partitions the topic of a request has; creates it first if that was asked for.
+//! What a request must know of its topic: its partitions and its largest batch. Creates it first if that was asked for.
 
 use std::time::Duration;
 
 use thalweg_controller_client::NewTopic;
+use thalweg_metadata_core::{ConfigResource, ConfigTarget};
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{ErrorCode, TopicName};
 
@@ -11,6 +12,10 @@ use crate::shared::Shared;
 
 /// Longest time a creation on the way may take.
 const CREATE_TIME_MAX: Duration = Duration::from_secs(15);
+
+const BATCH_LIMIT: &str = "max.message.bytes";
+const BATCH_LIMIT_OF_BROKERS: &str = "message.max.bytes";
+const BATCH_LIMIT_DEFAULT: usize = 1_048_588;
 
 /// Partitions of the topic (at least 1), and whether it was created just now.
 pub(super) async fn partition_count(
@@ -40,6 +45,28 @@ pub(super) async fn partition_count(
         }
         _ => Ok((count, is_new)),
     }
+}
+
+/// The topic's limit on a batch, if it is below `bytes`.
+pub(super) async fn batch_limit_below(
+    shared: &Shared,
+    topic: &TopicName,
+    bytes: usize,
+) -> Option<usize> {
+    let configured = shared.feed.with_image(|image| {
+        let own =
+            image.config(&ConfigResource::Topic(image.topic(topic.as_str())?.id), BATCH_LIMIT);
+        own.or_else(|| image.config(&ConfigResource::Cluster, BATCH_LIMIT_OF_BROKERS))?.parse().ok()
+    });
+    let mut limit = configured.unwrap_or(BATCH_LIMIT_DEFAULT);
+    if bytes > limit && configured.is_none() {
+        // The brokers' settings files may allow more, and a batch that they take stays whole.
+        let target = ConfigTarget::Topic(topic.to_string());
+        let entries = shared.broker.describe_configs(target).await.unwrap_or_default();
+        let entry = entries.into_iter().find(|entry| entry.name == BATCH_LIMIT);
+        limit = entry.and_then(|entry| entry.value?.parse().ok()).unwrap_or(limit);
+    }
+    (bytes > limit).then_some(limit)
 }
 
 async fn create(shared: &Shared, topic: &TopicName, context: &CallContext) -> Result<(), Error> {

@@ -20,6 +20,7 @@ use crate::consumer::check_commit;
 use crate::coordinators::{ask, error_of, shown, unexpected};
 use crate::groups::group_id;
 use crate::groups::offsets::{Name, Position};
+use crate::producer::token::Token;
 use crate::shared::Shared;
 use crate::words;
 
@@ -74,6 +75,28 @@ pub(crate) async fn init(
     }
 }
 
+/// The transactional id and the producer, from a token or from the fields that name them.
+fn identity<'a>(
+    token: Option<&'a Token>,
+    named: (&'a str, i64, i32),
+) -> Result<(&'a str, Producer), Error> {
+    let problem = match (token, named) {
+        (None, (name, id, epoch)) => {
+            return Ok((transactional_id(name)?, words::producer(id, epoch)?));
+        }
+        (Some(token), _) if token.transactional_id.is_empty() => {
+            "producer_token is from an InitProducer without transactional_id"
+        }
+        (Some(token), ("", 0, 0)) => {
+            return Ok((transactional_id(&token.transactional_id)?, token.producer()));
+        }
+        (Some(_), _) => {
+            "transactional_id, producer_id and producer_epoch must not be set with producer_token"
+        }
+    };
+    Err(Error::invalid_request(problem))
+}
+
 // ------------------------------------------------------------------- Offsets
 
 pub(crate) async fn add_offsets(
@@ -81,9 +104,10 @@ pub(crate) async fn add_offsets(
     request: proto::AddOffsetsRequest,
     context: &CallContext,
 ) -> Result<(), Error> {
-    let (id, group) = (transactional_id(&request.transactional_id)?, group_id(&request.group_id)?);
-    let (producer_id, producer_epoch) =
-        words::producer(request.producer_id, request.producer_epoch)?;
+    let token = Token::parse(&request.producer_token)?;
+    let named = (&*request.transactional_id, request.producer_id, request.producer_epoch);
+    let (id, (producer_id, producer_epoch)) = identity(token.as_ref(), named)?;
+    let group = group_id(&request.group_id)?;
     let (member, positions) = check_commit(request.member, request.offsets)?;
     let rights = shared.rights(context)?;
     rights.check(Write.on_transactional_id(id))?;
@@ -167,15 +191,15 @@ fn why_refused(code: ErrorCode) -> Option<&'static str> {
 
 // ------------------------------------------------------------------- End
 
-/// Returns the producer of the next transaction.
 pub(crate) async fn end(
     shared: &Shared,
     request: proto::EndTransactionRequest,
     context: &CallContext,
-) -> Result<Producer, Error> {
-    let id = transactional_id(&request.transactional_id)?;
+) -> Result<proto::EndTransactionResponse, Error> {
+    let token = Token::parse(&request.producer_token)?;
+    let named = (&*request.transactional_id, request.producer_id, request.producer_epoch);
+    let (id, producer) = identity(token.as_ref(), named)?;
     shared.require(context, Write.on_transactional_id(id))?;
-    let producer = words::producer(request.producer_id, request.producer_epoch)?;
     let result = match proto::TransactionResult::try_from(request.result) {
         Ok(proto::TransactionResult::Commit) => TransactionResult::Commit,
         Ok(proto::TransactionResult::Abort) => TransactionResult::Abort,
@@ -188,7 +212,7 @@ pub(crate) async fn end(
         }
     };
     check_enabled(shared)?;
-    match end_as(shared, id, producer, result, context).await {
+    let next = match end_as(shared, id, producer, result, context).await {
         Err(error)
             if error.code == ErrorCode::ProducerFenced && result == TransactionResult::Commit =>
         {
@@ -200,7 +224,13 @@ pub(crate) async fn end(
             }
         }
         ended => ended.map_err(errors::of_identity),
-    }
+    }?;
+    let token = token.map(|token| token.renewed(next, &shared.feed.image()).to_bytes());
+    Ok(proto::EndTransactionResponse {
+        producer_id: next.0.0,
+        producer_epoch: next.1.0.into(),
+        producer_token: token,
+    })
 }
 
 async fn end_as(

@@ -25,6 +25,7 @@ from confluent_kafka.admin import (
     ScramMechanism,
     UserScramCredentialUpsertion,
 )
+
 from logins import logins
 from transactor import Transactor
 

@@ -4,11 +4,12 @@ import queue
 import sys
 
 import grpc
-from grpc_member import member
 from thalweg.admin.v1 import admin_pb2, admin_pb2_grpc
 from thalweg.common.v1 import common_pb2
 from thalweg.consumer.v1 import consumer_pb2, consumer_pb2_grpc
 from thalweg.producer.v1 import producer_pb2, producer_pb2_grpc
+
+from grpc_member import member
 
 # Seconds after which an answer that did not come is an error.
 PATIENCE = 60

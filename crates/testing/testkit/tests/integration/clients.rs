@@ -13,6 +13,7 @@ mod kcat;
 mod kill_loop;
 mod recompression;
 mod restart;
+mod samples;
 
 use thalweg_testkit::RecordLine;
 

@@ -65,6 +65,9 @@ pub(super) async fn run(server: &Server, arguments: &Consume, group: &str) -> Re
                 ask(&stream.requests, Asked::CreditBytes(records.charged_bytes.max(1))).await;
             }
             Some(Told::Committed(committed)) => tell_refusals(committed),
+            Some(Told::Missing(missing)) => {
+                eprintln!("thalweg: waiting for topic {}", missing.topics.join(", "));
+            }
             Some(Told::Revoking(_)) | None => {}
         }
     }

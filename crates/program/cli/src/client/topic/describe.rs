@@ -174,6 +174,7 @@ async fn offsets(
                 partition: one.partition,
                 spec: spec.into(),
                 timestamp_ms: 0,
+                ..Default::default()
             };
             by_leader.entry(one.leader).or_default().push(query);
         }

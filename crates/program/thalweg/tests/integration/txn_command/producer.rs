@@ -61,6 +61,7 @@ impl Producer {
             group_id: group.to_owned(),
             member: None,
             offsets: vec![OffsetToCommit { topic: "t".to_owned(), offset, ..Default::default() }],
+            ..Default::default()
         };
         self.runtime.block_on(self.client.add_offsets(request))?;
         Ok(())
@@ -72,6 +73,7 @@ impl Producer {
             producer_id: self.next.producer_id,
             producer_epoch: self.next.producer_epoch,
             result: result.into(),
+            ..Default::default()
         };
         let given = self.runtime.block_on(self.client.end_transaction(request))?.into_inner();
         (self.next.producer_id, self.next.producer_epoch) =

@@ -89,6 +89,7 @@ async fn copy(channel: Channel, group_id: &str, protocol: consumer::GroupProtoco
             group_id: group_id.to_owned(),
             member: member.clone(),
             offsets: vec![consumer::OffsetToCommit { topic, offset, ..Default::default() }],
+            ..Default::default()
         };
         client.add_offsets(offsets).await.expect("they are added");
         let (transactional_id, result) = (ID.to_owned(), result.into());
@@ -97,6 +98,7 @@ async fn copy(channel: Channel, group_id: &str, protocol: consumer::GroupProtoco
             producer_id,
             producer_epoch,
             result,
+            ..Default::default()
         };
         let next = client.end_transaction(end).await.expect("it ends").into_inner();
         (producer_id, producer_epoch) = (next.producer_id, next.producer_epoch);

@@ -60,7 +60,7 @@ pub(super) enum Reset {
 pub(super) struct Options {
     pub(super) group: String,
     pub(super) client: ClientRef,
-    topics: Vec<String>,
+    pub(super) topics: Vec<String>,
     regex: String,
     /// Only for the classic protocol.
     pattern: Option<Pattern>,
@@ -69,6 +69,7 @@ pub(super) struct Options {
     terms: Terms,
     pub(super) reset: Reset,
     pub(super) isolation: IsolationLevel,
+    pub(super) rack: String,
     pub(super) max_bytes: usize,
     pub(super) form: Form,
     /// The client commits its offsets itself, in transactions.
@@ -107,6 +108,7 @@ impl Options {
             terms,
             reset: reset(start.offset_reset)?,
             isolation: words::isolation_level(start.isolation_level)?,
+            rack: words::rack(start.rack)?,
             max_bytes: max_bytes as usize,
             form: Form::from_wire(start.format)?,
             transactional_commits: start.transactional_commits,

@@ -141,7 +141,7 @@ impl Search {
             let mut kept = BTreeMap::new();
             if !assigned.is_empty() {
                 let deadline = Deadline::at(Instant::now() + COMMITTED_WAIT_MAX);
-                let context = CallContext { caller: Arc::clone(&options.client.caller), deadline };
+                let context = CallContext::new(Arc::clone(&options.client.caller), deadline);
                 let wanted = Some(assigned);
                 // The previous owner's transaction may be about to commit a later offset: such a partition is looked for again.
                 kept = offsets::committed(&shared, &options.group, wanted, true, &context).await?;

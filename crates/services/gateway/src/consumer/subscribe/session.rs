@@ -21,8 +21,9 @@ use super::options::Options;
 use super::positions::{Found, Search};
 use super::slots::Slots;
 use super::{Messages, commits};
+use crate::consumer::credit::Credit;
 use crate::consumer::in_hand::{InHand, Piece};
-use crate::consumer::stream::{add_credit, is_about_leader, unreadable};
+use crate::consumer::stream::{is_about_leader, unreadable};
 use crate::consumer::{fetch, reading};
 use crate::groups::offsets::{self, Name};
 use crate::shared::Shared;
@@ -54,8 +55,9 @@ pub(super) struct Session {
     told_epoch: Option<i32>,
     search: Search,
     slots: Slots,
-    /// Below zero when a message took more than was left.
-    credit_bytes: i128,
+    credit: Credit,
+    /// The named topics that did not exist at the last look.
+    missing: Vec<String>,
     fetching: Option<Fetching>,
     /// No fetch before.
     fetch_at: Instant,
@@ -75,6 +77,7 @@ impl Session {
         options: Options,
         membership: Membership,
         holding: Arc<Holding>,
+        credit: Credit,
     ) -> Self {
         let now = Instant::now();
         let options = Arc::new(options);
@@ -87,7 +90,8 @@ impl Session {
             holding,
             told_epoch: None,
             slots: Slots::default(),
-            credit_bytes: 0,
+            credit,
+            missing: Vec::new(),
             fetching: None,
             fetch_at: now,
             turn: 0,
@@ -111,10 +115,11 @@ impl Session {
         loop {
             self.rights()?;
             self.keep_time().await?;
+            let waived_at = self.credit.waived_at();
             self.start_fetch();
-            let has_records = !self.in_hand.is_empty() && self.credit_bytes > 0;
+            let has_records = !self.in_hand.is_empty() && self.credit.left_bytes() > 0;
             let is_in_doubt = has_records && !self.holding.may_send();
-            let wake_at = self.wake_at(is_in_doubt);
+            let wake_at = self.wake_at(is_in_doubt, waived_at);
             let has_words = !self.notices.is_empty() || (has_records && !is_in_doubt);
             tokio::select! {
                 biased;
@@ -167,6 +172,7 @@ impl Session {
             self.give_up(number).await?;
         }
         if now >= self.commit_at {
+            self.tell_missing()?;
             self.commit(false).await?;
         }
         if self.slots.is_waiting() && now >= self.heard_at + self.options.idle_wait {
@@ -179,10 +185,11 @@ impl Session {
         Ok(())
     }
 
-    fn wake_at(&self, is_in_doubt: bool) -> Instant {
+    fn wake_at(&self, is_in_doubt: bool, waived_at: Option<Instant>) -> Instant {
         let idle_at = self.heard_at + self.options.idle_wait;
         let wakes = [
             Some(self.commit_at),
+            waived_at,
             is_in_doubt.then(|| Instant::now() + DOUBT_PAUSE),
             self.revocation.map(|(_, until)| until),
             self.slots.is_waiting().then_some(idle_at),
@@ -193,14 +200,10 @@ impl Session {
 
     // ------------------------------------------------------------------- Client
 
-    pub(super) fn grant(&mut self, bytes: u64) -> Result<(), Error> {
-        add_credit(&mut self.credit_bytes, bytes)
-    }
-
     async fn hear(&mut self, request: proto::SubscribeRequest) -> Result<(), Error> {
         self.heard_at = Instant::now();
         match request.message {
-            Some(Asked::CreditBytes(bytes)) if bytes > 0 => self.grant(bytes),
+            Some(Asked::CreditBytes(bytes)) if bytes > 0 => self.credit.grant(bytes),
             Some(Asked::Ack(positions)) => {
                 for (name, offset) in named_positions(positions)? {
                     self.slots.acknowledge(&name, offset)?;
@@ -259,9 +262,24 @@ impl Session {
         }))
     }
 
+    /// A misspelt topic would look like one without records.
+    fn tell_missing(&mut self) -> Result<(), Error> {
+        if self.told_epoch.is_none() {
+            return Ok(());
+        }
+        let image = self.shared.feed.image();
+        let missing = self.options.topics.iter().filter(|topic| image.topic(topic).is_none());
+        let topics: Vec<_> = missing.cloned().collect();
+        let known = std::mem::replace(&mut self.missing, topics.clone());
+        match topics.iter().all(|topic| known.contains(topic)) {
+            true => Ok(()),
+            false => self.tell(Told::Missing(proto::TopicsMissing { topics })),
+        }
+    }
+
     async fn change(&mut self, change: Change) -> Result<(), Error> {
         match change {
-            Change::Joined => self.tell_member(),
+            Change::Joined => self.tell_member().and_then(|()| self.tell_missing()),
             Change::Assigned(names) => {
                 let rights = self.rights()?;
                 names.iter().try_for_each(|(topic, _)| rights.check(Read.on_topic(topic)))?;
@@ -307,6 +325,7 @@ impl Session {
         if partitions.is_empty() {
             return Ok(());
         }
+        self.credit.begin_waiting();
         self.tell(Told::Assigned(proto::PartitionsAssigned { partitions }))
     }
 
@@ -364,13 +383,12 @@ impl Session {
     fn start_fetch(&mut self) {
         let is_wanted = self.fetching.is_none()
             && self.in_hand.is_empty()
-            && self.credit_bytes > 0
+            && self.credit.left_bytes() > 0
             && Instant::now() >= self.fetch_at;
         if !is_wanted {
             return;
         }
-        let credit_bytes = usize::try_from(self.credit_bytes).unwrap_or(usize::MAX);
-        let max_bytes = self.options.max_bytes.min(credit_bytes);
+        let max_bytes = self.options.max_bytes.min(self.credit.left_bytes());
         let readable = self.slots.readable().filter(|(name, _)| !self.search.is_replacing(name));
         let readable = readable.filter_map(|((topic, partition), offset)| {
             Some(FetchPartition {
@@ -394,7 +412,7 @@ impl Session {
                 max_wait: FETCH_WAIT,
                 isolation: self.options.isolation,
             },
-            rack: String::new(),
+            rack: self.options.rack.clone(),
         };
         let (shared, caller) = (Arc::clone(&self.shared), Arc::clone(&self.options.client.caller));
         let fetching = async move { (partitions, reading::read(&shared, &caller, call).await) };
@@ -481,7 +499,7 @@ impl Session {
             return Ok(None);
         }
         records.charged_bytes = used_bytes as u64;
-        self.credit_bytes -= i128::from(records.charged_bytes);
+        self.credit.charge(records.charged_bytes);
         Ok(Some(Told::Records(records)))
     }
 }

@@ -288,7 +288,7 @@ impl Client {
         let (told, messages) = mpsc::channel(MESSAGES_WAITING_MAX);
         let subscribed = tokio::spawn(async move {
             let deadline = Deadline::at(tokio::time::Instant::now() + 10 * PATIENCE);
-            let context = CallContext { caller: Arc::new(Caller::local()), deadline };
+            let context = CallContext::new(Arc::new(Caller::local()), deadline);
             subscribe(shared, ReceiverStream::new(asked), context, &told).await
         });
         let alive = (publisher, stop);

@@ -14,7 +14,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use crate::edge::rig::{
-    Rig, assert_refused, batch, batch_to, from, record, records_to, texts, values,
+    NOW_MS, Rig, assert_refused, batch, batch_to, from, record, records_to, texts, values,
 };
 use crate::nodes::PATIENCE;
 use proto::fetch_stream_request::Message;
@@ -178,6 +178,7 @@ async fn offsets_are_found_by_place_and_time() {
         partition: 0,
         spec: spec.into(),
         timestamp_ms,
+        ..Default::default()
     };
     use proto::OffsetSpec as Spec;
     let queries = vec![
@@ -287,14 +288,53 @@ async fn a_stream_stops_without_credit_and_goes_on_with_it() {
 }
 
 #[tokio::test]
-async fn without_credit_nothing_is_asked_of_the_brokers() {
+async fn a_stream_without_credit_flows_until_the_first_grant() {
     let rig = Rig::start(&[("orders", 1)]).await;
     rig.produce(values("orders", &["a"])).await;
+    let begun = Instant::now();
     let mut stream = follow(&rig, start_at(vec![from("orders", 0, 0)], 0)).await;
-    assert!(stream.is_silent().await);
-    assert_eq!(rig.broker.requests::<()>("Fetch").len(), 0);
-    stream.grant(100).await;
     assert_eq!(texts(&stream.next().await.partitions[0]), ["a"]);
+    assert!(begun.elapsed() >= Duration::from_millis(500), "it has waited for a grant");
+    stream.grant(1).await;
+    assert!(stream.is_silent().await);
+    rig.produce(values("orders", &["b"])).await;
+    assert_eq!(texts(&stream.next().await.partitions[0]), ["b"]);
+    rig.produce(values("orders", &["c"])).await;
+    assert!(stream.is_silent().await);
+}
+
+#[tokio::test]
+async fn reading_can_start_at_either_end_or_at_a_time() {
+    use proto::OffsetSpec::{Earliest, Latest, Timestamp};
+    let rig = Rig::start(&[("orders", 1)]).await;
+    let at = |timestamp_ms, value| thalweg_proto::producer::v1::Record {
+        timestamp_ms: Some(timestamp_ms),
+        ..record(None, value)
+    };
+    rig.produce(records_to("orders", vec![at(NOW_MS - 10, "a"), at(NOW_MS, "b")])).await;
+    for (spec, timestamp_ms, expected) in [
+        (Earliest, 0, &["a", "b"][..]),
+        (Latest, 0, &[]),
+        (Timestamp, NOW_MS - 5, &["b"]),
+        (Timestamp, NOW_MS + 5, &[]),
+    ] {
+        let partitions = ["absent", "orders"].map(|topic| proto::FetchPartition {
+            start: spec.into(),
+            timestamp_ms,
+            ..from(topic, 0, 0)
+        });
+        let request = proto::FetchRequest { partitions: partitions.to_vec(), ..Default::default() };
+        let fetched = rig.consumer().fetch(request).await.unwrap().into_inner().partitions;
+        assert_eq!(fetched[0].error.as_ref().unwrap().name, "UNKNOWN_TOPIC_OR_PARTITION");
+        assert_eq!(texts(&fetched[1]), expected);
+        assert_eq!(fetched[1].next_offset, 2);
+
+        let mut stream = follow(&rig, start_at(partitions.to_vec(), 1 << 20)).await;
+        assert!(stream.next().await.partitions[0].error.is_some());
+        if !expected.is_empty() {
+            assert_eq!(texts(&stream.next().await.partitions[0]), expected);
+        }
+    }
 }
 
 #[tokio::test]

@@ -128,7 +128,7 @@ impl Rig {
         self.nodes.served().await;
     }
 
-    async fn create_as(&self, topics: Vec<admin::NewTopic>) {
+    pub(crate) async fn create_as(&self, topics: Vec<admin::NewTopic>) {
         let request = admin::CreateTopicsRequest { topics, validate_only: false };
         let answer = self.admin().create_topics(request).await.unwrap().into_inner();
         assert!(answer.topics.iter().all(|topic| topic.error.is_none()), "{answer:?}");

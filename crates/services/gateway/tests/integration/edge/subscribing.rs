@@ -460,3 +460,16 @@ async fn a_gateway_that_stops_ends_its_members_and_they_leave() {
     assert_eq!(error.code, ErrorCode::BrokerNotAvailable);
     assert_eq!(rig.coordinator.member_count().await, 0);
 }
+
+#[tokio::test]
+async fn a_member_without_credit_gets_records_and_hears_of_a_misspelt_topic() {
+    let rig = rig(1).await;
+    rig.produce(records_to("orders", vec![record(None, "a")])).await;
+    let topics = vec!["orders".to_owned(), "ordrs".to_owned()];
+    let plain = proto::SubscribeStart { credit_bytes: 0, topics, ..start() };
+    let mut member = Member::enter(&rig, plain).await;
+    assert!(matches!(member.next().await, Ok(Told::Joined(_))));
+    let Ok(Told::Missing(missing)) = member.next().await else { panic!("nothing is missed") };
+    assert_eq!(missing.topics, ["ordrs"]);
+    assert_eq!(member.records(1).await, [(0, "a".to_owned())]);
+}

@@ -48,6 +48,7 @@ async fn end(rig: &Rig, of: producer::ProducerSequence, result: producer::Transa
         producer_id: of.producer_id,
         producer_epoch: of.producer_epoch,
         result: result.into(),
+        ..Default::default()
     };
     rig.producer().end_transaction(request).await.unwrap();
     rig.nodes.until_batches("orders", 0, before + 1).await;

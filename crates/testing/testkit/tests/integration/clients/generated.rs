@@ -4,7 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use thalweg_testkit::documents::{Shell, repository, script};
+use thalweg_testkit::documents::{Shell, blocks, read, repository, script};
+use thalweg_testkit::{Server, finish};
 
 const PAGE: &str = "docs/guides/grpc-clients.md";
 
@@ -51,10 +52,18 @@ fn every_file_names_its_folder_as_its_go_package() {
 #[ignore = "fetches five toolchains' packages; part of make soak"]
 fn five_languages_generate_from_the_files_as_they_are() {
     let proto = repository().join("proto").canonicalize().unwrap();
+    let Some(server) = Server::start("generated clients") else { return };
+    let run = |arguments| finish(&mut server.command(arguments), b"").expect_success();
+    run(&["topic", "create", "greetings"]);
+    let (page, grpc) = (blocks(&read(PAGE)), server.grpc().to_string());
     for (language, check) in LANGUAGES {
         let Some(shell) = Shell::open("generated clients") else { return };
-        let commands = [&script(PAGE, "files"), &script(PAGE, language), check].concat();
+        let sample = page.iter().find(|block| block.has(&format!("{language}-samples")));
+        let sample = sample.map(|block| block.text.replace("127.0.0.1:50051", "$GRPC"));
+        let generate = script(PAGE, "files") + &script(PAGE, language);
+        let commands = format!("{generate}({check})\n{}", sample.unwrap_or_default());
         let shell = shell.with_patience(Duration::from_secs(900));
-        shell.run(&commands, &[("PROTO", proto.as_os_str())]);
+        shell.run(&commands, &[("PROTO", proto.as_os_str()), ("GRPC", grpc.as_ref())]);
     }
+    assert_eq!(run(&["consume", "greetings"]), "hello\n".repeat(3));
 }

@@ -80,7 +80,7 @@ impl Bridge {
     pub(super) async fn init_producer(&self) -> Result<InitProducerIdResponse, Failure> {
         let mut client = ProducerClient::new(self.server.channel());
         let response = client.init_producer(proto::InitProducerRequest::default()).await;
-        let proto::InitProducerResponse { producer_id, producer_epoch } =
+        let proto::InitProducerResponse { producer_id, producer_epoch, .. } =
             response.map_err(|status| self.server.failed(status))?.into_inner();
         let producer_epoch = i16::try_from(producer_epoch).map_err(|_| {
             Failure::Protocol(format!("producer epoch {producer_epoch} is out of range"))

@@ -50,7 +50,13 @@ impl Bridge {
                 time => (proto::OffsetSpec::Timestamp, time),
             };
             let (topic, partition) = (self.topic.to_string(), wanted.partition_index);
-            proto::OffsetQuery { topic, partition, spec: spec.into(), timestamp_ms }
+            proto::OffsetQuery {
+                topic,
+                partition,
+                spec: spec.into(),
+                timestamp_ms,
+                ..Default::default()
+            }
         });
         let isolation_level = isolation_level(request.isolation_level);
         let request = proto::ListOffsetsRequest { queries: queries.collect(), isolation_level };
@@ -84,7 +90,7 @@ impl Bridge {
             partition: wanted.partition,
             offset: wanted.fetch_offset,
             max_bytes: size(wanted.partition_max_bytes),
-            leader_epoch: None,
+            ..Default::default()
         });
         let call = proto::FetchRequest {
             partitions: partitions.collect(),

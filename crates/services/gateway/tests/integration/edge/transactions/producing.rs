@@ -79,6 +79,7 @@ async fn requests_that_make_no_sense_reach_no_coordinator() {
         transaction_timeout_ms: 1_000,
         producer_id,
         producer_epoch,
+        ..Default::default()
     };
     let long = "x".repeat(1_025);
     for request in [
@@ -103,6 +104,7 @@ fn commit() -> proto::EndTransactionRequest {
         producer_id: 7,
         producer_epoch: 3,
         result: proto::TransactionResult::Commit.into(),
+        ..Default::default()
     }
 }
 

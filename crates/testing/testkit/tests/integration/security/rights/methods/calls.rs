@@ -116,6 +116,7 @@ fn producers() -> Vec<Call> {
     });
     let end =
         with!(producer::EndTransactionRequest { transactional_id: ID.into(), producer_id: 999 });
+    let with_topics = producer::InitProducerRequest { topics: vec![TOPIC.into()], ..init(ID) };
     vec![
         call("Produce", &[write], &two_records(TOPIC)),
         call("ProduceStream", &[write], &two_records(TOPIC)),
@@ -123,6 +124,7 @@ fn producers() -> Vec<Call> {
         call("Produce", &[Write.on_topic("auto"), Create.on_topic("auto")], &creating),
         call("InitProducer", &[IdempotentWrite.on_cluster()], &()),
         call("InitProducer", &[id], &init(ID)),
+        call("InitProducer", &[id, write], &with_topics),
         call("EndTransaction", &[id], &end),
         call("AddOffsets", &[id, Read.on_group(GROUP), Read.on_topic(TOPIC)], &add),
     ]
@@ -182,6 +184,7 @@ fn topics() -> Vec<Call> {
         admin("ScrubTopic", &alter, &maintain),
         admin("DropDamagedRecords", &delete, &maintain),
         admin("DeleteRecords", &delete, &maintain),
+        admin("DescribeProducers", &[Read.on_topic(TOPIC)], &maintain),
         admin("DeleteTopics", &[Delete.on_topic(SECRET)], &deleted),
     ]
 }
@@ -214,6 +217,10 @@ fn groups() -> Vec<Call> {
     let [read, describe, delete] = [Read, Describe, Delete].map(|it| [it.on_group(GROUP)]);
     let group_ids = || vec![GROUP.to_owned()];
     let scopes = vec![with!(admin::ResetScope { topic: TOPIC.into() })];
+    let removal =
+        with!(admin::RemoveGroupMembersRequest { group_id: GROUP.into(), member_ids: group_ids() });
+    let offsets =
+        with!(admin::DeleteGroupOffsetsRequest { group_id: GROUP.into(), topic: TOPIC.into() });
     vec![
         admin(
             "DescribeGroups",
@@ -223,6 +230,8 @@ fn groups() -> Vec<Call> {
         admin("GroupLag", &describe, &lag()),
         admin("DiagnoseGroup", &describe, &diagnose()),
         admin("ResetGroupOffsets", &[read[0], Read.on_topic(TOPIC)], &reset(scopes)),
+        admin("RemoveGroupMembers", &read, &removal),
+        admin("DeleteGroupOffsets", &[delete[0], Read.on_topic(TOPIC)], &offsets),
         admin("DeleteGroups", &delete, &admin::DeleteGroupsRequest { group_ids: group_ids() }),
     ]
 }

@@ -1,0 +1,31 @@
+//! DescribeProducers: what a partition's leader remembers of its producers.
+
+use thalweg_proto::admin::v1 as proto;
+use thalweg_routes::ProducerFilter;
+use thalweg_rpc::{CallContext, Error};
+use thalweg_types::TopicPartition;
+use thalweg_types::access::Operation::Read;
+
+use crate::coordinators::unexpected;
+use crate::shared::Shared;
+use crate::words;
+
+pub(super) async fn describe(
+    shared: &Shared,
+    request: proto::DescribeProducersRequest,
+    context: &CallContext,
+) -> Result<proto::DescribeProducersResponse, Error> {
+    shared.require(context, Read.on_topic(&request.topic))?;
+    let topic = words::topic_name(&request.topic)?;
+    let at = TopicPartition { topic, partition: words::partition(request.partition)? };
+    let mut answers = shared.broker.describe_producers(vec![at], ProducerFilter::All).await;
+    let found = answers.pop().ok_or_else(unexpected)??;
+    let producers = found.producers.into_iter().map(|producer| proto::ActiveProducer {
+        producer_id: producer.id.0,
+        producer_epoch: producer.epoch.0.into(),
+        last_sequence: producer.last_sequence.0,
+        last_timestamp_ms: producer.last_timestamp.0,
+        transaction_start_offset: producer.transaction_start.map(|offset| offset.0),
+    });
+    Ok(proto::DescribeProducersResponse { producers: producers.collect() })
+}

@@ -1,0 +1,72 @@
+//! Everything that comes before the first byte is handed to a broker. An error here means that nothing was applied.
+
+use thalweg_proto::producer::v1 as proto;
+use thalweg_rpc::{CallContext, Error};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::Operation::Write;
+
+use super::batches::{self, Part};
+use super::order::{self, Order};
+use super::token::{Ahead, Turn};
+use super::topics;
+use crate::shared::{Shared, unknown_topic};
+use crate::transactions::check_enabled;
+
+/// A request turned into batches.
+pub(super) struct Plan {
+    pub(super) order: Order,
+    /// By partition, and then in the order of their records.
+    pub(super) parts: Vec<Part>,
+    /// The topic was created for this request: its brokers may not know it yet.
+    pub(super) topic_is_new: bool,
+    pub(super) turn: Option<Turn>,
+    /// No later request of the stream may be handed over before this one is answered.
+    pub(super) goes_alone: bool,
+}
+
+pub(super) async fn plan(
+    shared: &Shared,
+    request: proto::ProduceRequest,
+    context: &CallContext,
+    ahead: Ahead<'_>,
+) -> Result<Plan, Error> {
+    let (mut order, load) = order::check(request).map_err(Error::not_applied)?;
+    let rights = shared.rights(context)?;
+    if let Some(transaction) = &order.transaction {
+        rights.check(Write.on_transactional_id(transaction.id.as_str()))?;
+        check_enabled(shared)?;
+    }
+    rights.check(Write.on_topic(order.topic.as_str()))?;
+    let (partition_count, topic_is_new) =
+        topics::partition_count(shared, &order, context).await.map_err(Error::not_applied)?;
+    let turn = order.numbered.take().map(|(token, number)| {
+        let image = shared.feed.image();
+        let topic = image.topic(order.topic.as_str()).ok_or_else(|| unknown_topic(&order.topic))?;
+        Turn::begin(token, number, ahead, topic)
+    });
+    let mut turn = turn.transpose()?;
+    let parts = batches::build(shared, &order, load, partition_count, turn.as_ref());
+    let parts = parts.await.map_err(Error::not_applied)?;
+    let is_split = parts.array_windows().any(|[one, next]| one.partition == next.partition);
+    let mut goes_alone = is_split;
+    if let Some(turn) = &mut turn {
+        if is_split && !turn.is_oldest {
+            return Err(split_too_early());
+        }
+        for part in &parts {
+            // A leader lets a producer that it does not know begin anywhere, so a later batch could take the place of a first one that
+            // failed. A transaction must begin at 0.
+            let is_first = turn.count(part.partition, part.record_count);
+            goes_alone |= is_first && order.transaction.is_none();
+        }
+    }
+    Ok(Plan { order, parts, topic_is_new, turn, goes_alone })
+}
+
+/// Its batches would push those of earlier requests out of the leader's memory, and their repetition would fail.
+fn split_too_early() -> Error {
+    let message = "this request must be split, so it can be sent only when all earlier ones are \
+                   answered; repeat it with the newest producer_token";
+    let error = Error::new(ErrorCode::OutOfOrderSequenceNumber, message).not_applied();
+    Error { retriable: true, ..error }
+}
