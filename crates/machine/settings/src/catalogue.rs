@@ -65,6 +65,8 @@ pub enum Kind {
     Location,
     /// IP addresses or networks, comma-separated; empty for none.
     Networks,
+    /// Web origins, `scheme://host:port`, comma-separated; empty for none.
+    Origins,
     /// Any one line.
     Text,
     /// How a listener's connections are secured.
@@ -98,6 +100,8 @@ pub enum Default {
     Processors,
     /// The host of the address under another key, or this machine's host name when that is every interface.
     HostOf(&'static str),
+    /// The value of an earlier key.
+    SameAs(&'static str),
 }
 
 impl Key {

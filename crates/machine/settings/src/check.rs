@@ -103,6 +103,9 @@ pub(crate) fn allowed(kind: Kind) -> String {
         Kind::Secret => "`file:PATH` or `env:NAME`, never the secret itself".to_owned(),
         Kind::Location => "a path, or an https address without a password".to_owned(),
         Kind::Networks => "IP addresses or networks, such as 10.0.0.7,172.18.0.0/16".to_owned(),
+        Kind::Origins => {
+            "origins without a path, such as https://shop.example,http://localhost:3000".to_owned()
+        }
         Kind::Text => "one line of text".to_owned(),
         Kind::Protocol => "PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL".to_owned(),
         Kind::Listeners => {
@@ -183,6 +186,7 @@ fn text_fits(kind: Kind, text: &str) -> bool {
         Kind::Secret => text.is_empty() || text.parse::<SecretSource>().is_ok(),
         Kind::Location => is_location(text),
         Kind::Networks => items(text).all(|item| network(item).is_some()),
+        Kind::Origins => items(text).all(is_origin),
         Kind::Text => !text.contains(char::is_control),
         Kind::Integer { .. }
         | Kind::Choices(_)
@@ -191,4 +195,12 @@ fn text_fits(kind: Kind, text: &str) -> bool {
         | Kind::Protocol
         | Kind::Listeners => false,
     }
+}
+
+/// As a browser sends it, or as its address bar shows it. A wildcard would let every site use its visitors' logins.
+fn is_origin(text: &str) -> bool {
+    let text = text.to_ascii_lowercase();
+    let host = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
+    let host = host.map(|host| host.strip_suffix('/').unwrap_or(host)).unwrap_or_default();
+    !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || ".-_:[]".contains(c))
 }

@@ -40,6 +40,7 @@ fn row(key: &Key) -> String {
             format!("`{bytes}`, or 1/{divisor} of the memory if that is less")
         }
         Default::Processors => "the number of processors".to_owned(),
+        Default::SameAs(other) => format!("the value of `{other}`"),
         Default::HostOf(listener) => {
             format!(
                 "the host of `{listener}`, or the machine's host name if it listens on all \

@@ -303,6 +303,11 @@ fn fill_defaults(
             Default::Boolean(yes) => Checked::Boolean(yes),
             Default::Text(text) => Checked::Text(text.to_owned()),
             Default::Processors => Checked::Integer(processors(key)),
+            Default::SameAs(other) => match values.get(other) {
+                Some((value, _)) => value.clone(),
+                // Only when that value is wrong, which is reported already.
+                None => continue,
+            },
             Default::HostOf(listener) => match listening_on(values, listener) {
                 Some(address) => Checked::Text(advertised::host(address, service)),
                 // Only when the address is wrong, which is reported already.

@@ -40,7 +40,7 @@ pub use sasl::{KeysLocation, Sasl, Tokens};
 pub use secret::{Secret, SecretError, SecretProblem, SecretSource};
 pub use sections::{
     AdvertisedInternal, AdvertisedKafka, Balance, Broker, Cleaner, Cluster, Controller,
-    Coordinator, Edge, EdgeListener, Gateway, GroupAssignor, GroupMigration, Groups, Grpc,
+    Coordinator, Edge, EdgeListener, Gateway, GroupAssignor, GroupMigration, Groups, Grpc, HttpApi,
     Internal, Journal, Kafka, Log, LogFormat, Operations, Scrub, Settings, Standalone,
     Transactions,
 };

@@ -228,6 +228,17 @@ pub struct Gateway {
     pub proxy_from: Vec<IpNet>,
     pub kafka: Kafka,
     pub grpc: Grpc,
+    pub http: HttpApi,
+}
+
+/// Records and gRPC calls on the operations listener.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct HttpApi {
+    pub enabled: bool,
+    #[serde(deserialize_with = "list")]
+    pub origins: Vec<String>,
+    pub requests_max: usize,
 }
 
 /// The public gRPC listener.

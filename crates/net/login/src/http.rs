@@ -41,6 +41,16 @@ impl HttpSession {
         }
     }
 
+    /// For requests that must log in although their listener does not ask for it.
+    pub fn with_login(authenticator: Authenticator) -> Self {
+        let (stranger, latest) = (Mutex::default(), Mutex::default());
+        Self { authenticator, is_login_required: true, stranger, latest }
+    }
+
+    pub fn is_login_required(&self) -> bool {
+        self.is_login_required
+    }
+
     pub fn authenticator(&self) -> &Authenticator {
         &self.authenticator
     }

@@ -5,7 +5,7 @@
 //! | `/metrics` | every figure, in the OpenMetrics text format, or in Prometheus's own if `Accept` prefers `text/plain` |
 //! | `/healthz` | 200 while the process runs at all |
 //! | `/readyz` | 200 when every condition of readiness holds, else 503; one line per condition with its reason |
-//! | any other | what [`OpsHandle::mount`] was given, or 404 |
+//! | any other | the routes that [`serve`] was given, then what [`OpsHandle::mount`] was given, or 404 |
 //!
 //! With [`Security`], the figures and the reasons are only for clients that it admits.
 
@@ -52,7 +52,7 @@ struct Shared {
     mounted: Arc<OnceLock<Router>>,
 }
 
-/// Listens on `address` (port 0: any free one).
+/// Listens on `address` (port 0: any free one). `routes` are served from the first request on, and must check their clients themselves.
 ///
 /// # Errors
 /// The address cannot be bound.
@@ -61,6 +61,7 @@ pub async fn serve(
     registry: Arc<Registry>,
     readiness: Readiness,
     security: Option<Security>,
+    routes: Router,
 ) -> io::Result<OpsHandle> {
     let listener = TcpListener::bind(address).await?;
     let local_address = listener.local_addr()?;
@@ -72,6 +73,7 @@ pub async fn serve(
         .route("/readyz", get(readyz))
         .fallback(other)
         .with_state(Shared { registry, readiness, security, mounted: Arc::clone(&mounted) })
+        .merge(routes)
         .into_make_service_with_connect_info::<Client>();
     let (stop, mut stopped) = watch::channel(false);
     let until_stopped = async move {

@@ -29,7 +29,7 @@ pub(super) fn start(
 }
 
 /// The console calls the gRPC services, so it must not be easier to reach than their own listener.
-fn options(settings: &Settings) -> Options {
+pub(super) fn options(settings: &Settings) -> Options {
     let (grpc, http) = (&settings.gateway.grpc, settings.operations.protocol);
     let needs_certificate =
         grpc.protocol == Protocol::Ssl && settings.tls.is_client_certificate_required;

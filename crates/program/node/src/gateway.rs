@@ -36,6 +36,7 @@ use super::audit;
 use super::broker::endpoints;
 use super::console;
 use super::error::StartError;
+use super::http_api;
 use super::kafka;
 use super::machine::Machine;
 use super::node::{Announce, Composition};
@@ -114,6 +115,7 @@ impl Composition for Gateway {
             session: Arc::clone(&session),
         };
         let gateway = serve(settings, grpc, cluster, &machine).await?;
+        http_api::open(&gateway, &feed, &machine, &operations);
         let console = console::start(settings, &gateway, &feed, &machine, &operations);
         Operations::started(&machine);
         Ok(Self { session, kafka, console, gateway, audit, operations })

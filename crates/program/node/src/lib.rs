@@ -19,6 +19,7 @@ mod data_dir;
 mod edge;
 mod error;
 mod gateway;
+mod http_api;
 mod kafka;
 mod kafka_metrics;
 mod log_dir;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use thalweg_http_api::HttpApi;
 use thalweg_settings::{Protocol, Service, Settings};
 use thalweg_telemetry::Readiness;
 use thalweg_telemetry::ops::{self, MayWatch, OpsHandle, Security};
@@ -15,6 +16,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::error::StartError;
+use super::http_api;
 use super::machine::Machine;
 use super::node::Announce;
 
@@ -33,6 +35,8 @@ const CONNECTIONS_EXPECTED_MAX: usize = 4096;
 /// The operations listener, first to come and last to go.
 pub(super) struct Operations {
     handle: OpsHandle,
+    /// Only in a process with a gateway.
+    pub(super) api: Option<HttpApi>,
     stopping: Arc<AtomicBool>,
     watch: JoinHandle<()>,
 }
@@ -49,11 +53,13 @@ impl Operations {
             false => Ok(()),
         });
         let (registry, readiness) = (Arc::clone(&machine.registry), machine.readiness.clone());
-        let served = ops::serve(address, registry, readiness, security(settings, machine));
+        let api = http_api::new(settings, machine.service);
+        let routes = api.as_ref().map(HttpApi::router).unwrap_or_default();
+        let served = ops::serve(address, registry, readiness, security(settings, machine), routes);
         let handle =
             served.await.map_err(|source| StartError::Listen { what: "HTTP", address, source })?;
         let watch = tokio::spawn(tell_of_trouble(machine.readiness.clone()));
-        Ok(Self { handle, stopping, watch })
+        Ok(Self { handle, api, stopping, watch })
     }
 
     pub(super) fn listener(&self) -> &OpsHandle {

@@ -38,7 +38,7 @@ use super::error::StartError;
 use super::machine::Machine;
 use super::node::{Announce, Composition};
 use super::operations::Operations;
-use super::{broker, console, controller, gateway, kafka, log_dir, nodes};
+use super::{broker, console, controller, gateway, http_api, kafka, log_dir, nodes};
 
 /// Everything that runs.
 pub(super) struct Standalone {
@@ -149,6 +149,7 @@ impl Composition for Standalone {
             session,
         };
         let gateway = gateway::serve(settings, addresses.grpc, cluster, &machine).await?;
+        http_api::open(&gateway, &feed, &machine, &operations);
         let console = console::start(settings, &gateway, &feed, &machine, &operations);
         Operations::started(&machine);
         let coordination = Coordination { coordinator, streams, between };

@@ -1,9 +1,12 @@
-//! Amounts, times, positions and states as people read and write them. The command line and the console share them.
+//! Amounts, times, positions, states and records as people read and write them. The command line, the console and the HTTP API share them.
 
 pub mod amounts;
 pub mod hidden;
+mod last;
 pub mod names;
 mod position;
+pub mod record_json;
 pub mod units;
 
+pub use last::start_of_last;
 pub use position::StartAt;

@@ -819,6 +819,26 @@ pub const KEYS: &[Key] = &[
         Default::Boolean(true),
         "Whether the web console is served at `operations.address`.",
     ),
+    Key::new(
+        "gateway.http.enabled",
+        Kind::Boolean,
+        Default::SameAs("gateway.console"),
+        "Whether records and gRPC calls are served as plain HTTP at `operations.address`.",
+    ),
+    Key::new(
+        "gateway.http.origins",
+        Kind::Origins,
+        Default::Text(""),
+        "Web sites whose pages may use the HTTP API (CORS), with all rights of their visitors.",
+    ),
+    Key::integer(
+        "gateway.http.requests_max",
+        1024,
+        1,
+        1_000_000,
+        "Maximum concurrent requests of the HTTP API, and as many event streams again. Further \
+         ones get status 429. Each also counts against `gateway.grpc.calls_max`.",
+    ),
     Key::integer(
         "gateway.group_lag_interval_ms",
         30 * SECOND_MS,

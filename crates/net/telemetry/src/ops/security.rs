@@ -140,10 +140,14 @@ impl Listener for Connections {
     async fn accept(&mut self) -> (Self::Io, Client) {
         loop {
             tokio::select! {
-                (socket, peer) = Listener::accept(&mut self.socket) => match self.security.clone() {
-                    Some(security) => drop(self.opening.spawn(security.open(socket, peer))),
-                    None => return (Box::new(socket), Client::plain(peer)),
-                },
+                (socket, peer) = Listener::accept(&mut self.socket) => {
+                    // An event must not wait for the acknowledgement of the one before. A socket that refuses is closed already.
+                    let _ = socket.set_nodelay(true);
+                    match self.security.clone() {
+                        Some(security) => drop(self.opening.spawn(security.open(socket, peer))),
+                        None => return (Box::new(socket), Client::plain(peer)),
+                    }
+                }
                 Some(opened) = self.opening.join_next() => {
                     if let Ok(Some(opened)) = opened {
                         return opened;

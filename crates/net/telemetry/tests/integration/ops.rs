@@ -32,7 +32,9 @@ async fn metrics_show_counters_with_our_prefix_and_the_process_with_the_common_o
         registry.register("broker_batches_in", "Batches", counter.clone());
         counter
     });
-    let ops = ops::serve(loopback(), registry, Readiness::new(), None).await.unwrap();
+    let ops = ops::serve(loopback(), registry, Readiness::new(), None, axum::Router::new())
+        .await
+        .unwrap();
     batches.inc_by(3);
 
     let (status, body) = get(ops.local_address(), "/metrics").await;
@@ -58,7 +60,10 @@ async fn readiness_names_each_condition_and_the_reason_it_does_not_hold() {
     readiness.check("logs", move || {
         if seen.load(Ordering::SeqCst) { Ok(()) } else { Err("3 of 9 open".to_owned()) }
     });
-    let ops = ops::serve(loopback(), Arc::new(Registry::new()), readiness, None).await.unwrap();
+    let ops =
+        ops::serve(loopback(), Arc::new(Registry::new()), readiness, None, axum::Router::new())
+            .await
+            .unwrap();
 
     let (status, body) = get(ops.local_address(), "/readyz").await;
     assert_eq!(status, "HTTP/1.1 503 Service Unavailable");
@@ -72,8 +77,15 @@ async fn readiness_names_each_condition_and_the_reason_it_does_not_hold() {
 
 #[tokio::test]
 async fn health_answers_until_shutdown_and_the_port_is_free_afterwards() {
-    let ops =
-        ops::serve(loopback(), Arc::new(Registry::new()), Readiness::new(), None).await.unwrap();
+    let ops = ops::serve(
+        loopback(),
+        Arc::new(Registry::new()),
+        Readiness::new(),
+        None,
+        axum::Router::new(),
+    )
+    .await
+    .unwrap();
     let address = ops.local_address();
     assert_eq!(get(address, "/healthz").await, ("HTTP/1.1 200 OK".to_owned(), "ok\n".to_owned()));
     assert_eq!(get(address, "/other").await.0, "HTTP/1.1 404 Not Found");
@@ -87,9 +99,22 @@ async fn health_answers_until_shutdown_and_the_port_is_free_afterwards() {
 
 #[tokio::test]
 async fn a_taken_port_is_an_error() {
-    let first =
-        ops::serve(loopback(), Arc::new(Registry::new()), Readiness::new(), None).await.unwrap();
-    let second =
-        ops::serve(first.local_address(), Arc::new(Registry::new()), Readiness::new(), None).await;
+    let first = ops::serve(
+        loopback(),
+        Arc::new(Registry::new()),
+        Readiness::new(),
+        None,
+        axum::Router::new(),
+    )
+    .await
+    .unwrap();
+    let second = ops::serve(
+        first.local_address(),
+        Arc::new(Registry::new()),
+        Readiness::new(),
+        None,
+        axum::Router::new(),
+    )
+    .await;
     assert!(second.is_err());
 }

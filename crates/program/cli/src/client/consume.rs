@@ -2,7 +2,6 @@
 //!
 //! The consumer fetches ahead within a fixed memory. A slow reader of the output therefore stops the fetching.
 
-mod last;
 mod member;
 mod plan;
 mod printer;

@@ -8,7 +8,6 @@
 //!
 //! Everything between the stages is bounded, so a slow server slows the reader down.
 
-mod json;
 mod lines;
 mod outlet;
 mod progress;

@@ -11,7 +11,7 @@ use thalweg_types::{Offset, TimestampType};
 
 use super::{Failure, Verdict, flush, output, target};
 use crate::arguments::{LogDump, OutputFormat};
-use crate::client::consume::render::{Facts, shortened, text, time};
+use crate::client::consume::render::{Shown, shortened, text, time};
 
 pub(super) fn run(arguments: &LogDump) -> Result<Verdict, Failure> {
     let path = &arguments.path;
@@ -170,7 +170,7 @@ impl<W: Write> Dump<W> {
             match self.format {
                 OutputFormat::Json => {
                     let (topic, partition) = (&*self.topic, self.partition);
-                    let facts = Facts { topic, partition, record: &(&record).into() };
+                    let facts = Shown::from(&record).as_json(topic, partition);
                     serde_json::to_writer(&mut self.out, &facts)?;
                     writeln!(self.out)?;
                 }

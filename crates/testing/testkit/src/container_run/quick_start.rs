@@ -47,12 +47,11 @@ pub fn quick_start(image: &str) {
     let directory = TempDir::new().expect("a temporary directory");
     fs::write(directory.path().join("compose.dev.yaml"), read("deploy/compose.dev.yaml"))
         .expect("it is writable");
-    let readme = blocks(&read("README.md")).into_iter().find(|block| block.has("compose"));
-    let printed = run(&readme.expect("the README starts a cluster"), image, &directory);
-    assert!(
-        printed.contains(r#""value": "aGVsbG8=""#),
-        "README.md: no record came back:\n{printed}"
-    );
+    let readme = blocks(&read("README.md")).into_iter().filter(|block| block.has("compose"));
+    let printed: String = readme.map(|block| run(&block, image, &directory)).collect();
+    for record in [r#""value":"hello""#, r#""value": "aGVsbG8=""#] {
+        assert!(printed.contains(record), "README.md: {record} did not come back:\n{printed}");
+    }
     let blocks = blocks(&read("docs/guides/quickstart.md"));
     for (words, _) in SHOWN {
         let is_run = |block: &Block| block.file.is_none() && block.text.contains(words);

@@ -18,6 +18,7 @@ mod console;
 mod cost;
 mod disks;
 mod hostile;
+mod http_api;
 mod installation;
 mod likeness;
 mod offsets_topic;

@@ -173,6 +173,7 @@ pub(super) const NEVER_REACHED: &[(&str, &[Never])] = &[
     ("notation", &[Any(Floor::Cores)]),
     ("doctor", &[Any(Floor::Cores), Crate("routes"), Crate("storage"), Crate("raft")]),
     ("console", &[Crate("raft"), Crate("storage"), Any(Floor::Services)]),
+    ("http-api", &[Crate("raft"), Crate("storage"), Any(Floor::Services)]),
     ("broker", &[Crate("raft")]),
     ("coordinator", &[Crate("raft")]),
     ("gateway", &[Crate("raft"), Crate("storage"), Crate("group-core"), Crate("txn-core")]),

@@ -1,13 +1,14 @@
 //! Which partitions are read, from where, and up to where.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use thalweg_client::admin::OffsetSpec;
+use thalweg_notation::start_of_last;
 use thalweg_types::{IsolationLevel, Offset};
 
-use super::last::start_of_last;
-use super::reading::{Ranges, Source};
+use super::reading::{Ranges, Reading, Source};
 use crate::arguments::Isolation;
 use crate::arguments::values::StartAt;
 use crate::client::Failure;
@@ -53,12 +54,28 @@ async fn starts(source: Source<'_>, partitions: &[i32]) -> Result<Offsets, Failu
             let starts = list_all(source, partitions, OffsetSpec::Earliest).await?;
             let ends = list_all(source, partitions, OffsetSpec::Latest).await?;
             let from = |((partition, start), end): ((i32, Offset), Offset)| async move {
-                Ok((partition, start_of_last(source, partition, start..end, count).await?))
+                let read = |window| record_offsets(source, partition, window);
+                Ok((partition, start_of_last(start..end, count, read).await?))
             };
             let searches = stream::iter(starts.into_iter().zip(ends.into_values())).map(from);
             searches.buffered(SEARCHES_IN_FLIGHT_MAX).try_collect().await
         }
     }
+}
+
+/// The offsets in `window` at which a reader gets a record.
+async fn record_offsets(
+    source: Source<'_>,
+    partition: i32,
+    window: Range<i64>,
+) -> Result<Vec<i64>, Failure> {
+    let range = Offset(window.start)..Offset(window.end);
+    let mut reading = Reading::open(source, Ranges::from([(partition, range)])).await?;
+    let mut offsets = Vec::new();
+    while let Some(records) = reading.next().await? {
+        offsets.extend(records.iter().map(|record| record.offset.0));
+    }
+    Ok(offsets)
 }
 
 /// For an offset that every partition has.

@@ -2,10 +2,9 @@
 
 use std::io::{self, Write};
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use jiff::Timestamp as Instant;
-use serde::ser::{Serialize, SerializeMap, Serializer};
 use thalweg_notation::hidden;
+use thalweg_notation::record_json::{Style, Written};
 use thalweg_record::{Record, RecordHeader};
 use thalweg_types::{Offset, Timestamp};
 
@@ -102,7 +101,7 @@ impl Renderer {
                 out.write_all(delimiter)
             }
             Self::Json { topic } => {
-                serde_json::to_writer(&mut *out, &Facts { topic, partition, record })?;
+                serde_json::to_writer(&mut *out, &record.as_json(topic, partition))?;
                 out.write_all(b"\n")
             }
             Self::Table => {
@@ -122,52 +121,18 @@ impl Renderer {
     }
 }
 
-/// A record as a JSON object, its members in the order a reader looks for them.
-pub(crate) struct Facts<'a> {
-    pub(crate) topic: &'a str,
-    pub(crate) partition: i32,
-    pub(crate) record: &'a Shown<'a>,
-}
-
-/// A header of a record as a JSON object.
-struct HeaderFacts<'a>(RecordHeader<'a>);
-
-impl Serialize for Facts<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut map = serializer.serialize_map(None)?;
-        map.serialize_entry("topic", self.topic)?;
-        map.serialize_entry("partition", &self.partition)?;
-        map.serialize_entry("offset", &self.record.offset.0)?;
-        map.serialize_entry("timestamp_ms", &self.record.timestamp.0)?;
-        bytes_entry(&mut map, ["key", "key_base64"], self.record.key)?;
-        bytes_entry(&mut map, ["value", "value_base64"], self.record.value)?;
-        let headers: Vec<_> = self.record.headers.iter().copied().map(HeaderFacts).collect();
-        map.serialize_entry("headers", &headers)?;
-        map.end()
-    }
-}
-
-impl Serialize for HeaderFacts<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut map = serializer.serialize_map(None)?;
-        bytes_entry(&mut map, ["key", "key_base64"], Some(self.0.key))?;
-        bytes_entry(&mut map, ["value", "value_base64"], self.0.value)?;
-        map.end()
-    }
-}
-
-/// Null, text, or base64 under the second name.
-fn bytes_entry<M: SerializeMap>(
-    map: &mut M,
-    [name, base64_name]: [&str; 2],
-    bytes: Option<&[u8]>,
-) -> Result<(), M::Error> {
-    match bytes {
-        None => map.serialize_entry(name, &()),
-        Some(bytes) => match str::from_utf8(bytes) {
-            Ok(text) => map.serialize_entry(name, text),
-            Err(_) => map.serialize_entry(base64_name, &BASE64_STANDARD.encode(bytes)),
-        },
+impl<'a> Shown<'a> {
+    pub(crate) fn as_json(&self, topic: &'a str, partition: i32) -> Written<'a> {
+        Written {
+            topic,
+            partition,
+            offset: self.offset.0,
+            timestamp_ms: self.timestamp.0,
+            key: self.key,
+            value: self.value,
+            headers: self.headers.iter().map(|header| (header.key, header.value)).collect(),
+            style: Style::Text,
+        }
     }
 }
 

@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use memchr::memmem;
 use thalweg_client::Header;
+use thalweg_notation::record_json::{self, Invalid, Parsed};
 
-use super::json;
 use super::outlet::{Line, Outlet, Stopped};
 use super::text::Text;
 use crate::arguments::{InputFormat, Produce, values};
@@ -56,8 +56,8 @@ impl Records {
         match self.format {
             InputFormat::Json if content.trim_ascii().is_empty() => {}
             InputFormat::Json => {
-                let json::Record { timestamp, key, value, headers } =
-                    json::parse(content).map_err(Stopped::BadLine)?;
+                let Parsed { timestamp, key, value, headers } =
+                    parse_json(content).map_err(Stopped::BadLine)?;
                 let is_seconds = timestamp.is_some_and(|time| LIKELY_SECONDS.contains(&time.0));
                 if is_seconds && !std::mem::replace(&mut self.has_warned_of_seconds, true) {
                     eprintln!(
@@ -106,4 +106,14 @@ impl Records {
         let (key, rest) = line.split_at(end);
         (Some(key), rest.get(separator.needle().len()..).unwrap_or_default())
     }
+}
+
+fn parse_json(line: &[u8]) -> Result<Parsed<'_>, String> {
+    let line = str::from_utf8(line).map_err(|_| "not UTF-8")?;
+    record_json::parse(line).map_err(|invalid| match invalid {
+        Invalid::UnknownField(_) => {
+            format!("{invalid}; to send each line as a value, leave out --input json")
+        }
+        Invalid::Other(reason) => reason,
+    })
 }

@@ -1,0 +1,116 @@
+//! Which requests the API answers at all: from where, under which host name, and on behalf of which site.
+
+pub(crate) mod cors;
+
+use std::net::IpAddr;
+
+use http::uri::Authority;
+use http::{HeaderMap, header};
+use thalweg_telemetry::ops::Client;
+
+use crate::Options;
+use crate::media::text;
+use crate::problem::Problem;
+
+/// No stranger can register a name with one of these endings, or one without a dot.
+const PRIVATE_ENDINGS: [&str; 4] = [".local", ".internal", ".svc", ".localhost"];
+
+/// Whether this connection may use the API, and if so whether it must prove who it is first.
+pub(crate) fn needs_identity(
+    options: &Options,
+    client: &Client,
+    headers: &HeaderMap,
+) -> Result<bool, Problem> {
+    let is_local = client.connected.peer.is_some_and(|peer| is_loopback(peer.ip()));
+    if !client.is_encrypted {
+        if options.has_tls {
+            return Err(Problem::forbidden("this address uses TLS; put https:// in front"));
+        }
+        if !is_local && !options.serves_network_in_cleartext {
+            return Err(Problem::forbidden(
+                "the HTTP API serves other machines only with TLS and users; set \
+                 operations.protocol to SASL_SSL",
+            ));
+        }
+    }
+    let is_near = (is_local || options.trusts_network) && is_near_host(options, headers);
+    match options.needs_identity || is_near || client.is_encrypted {
+        true => Ok(options.needs_identity || !is_near),
+        false => Err(Problem::forbidden(
+            "without users, the HTTP API does not answer under this host name; use localhost or \
+             the gateway's IP address, or add the origin to gateway.http.origins",
+        )),
+    }
+}
+
+/// Another site could point its own name at this address, and its pages would then count as our own. The name also tells a client that has
+/// come from elsewhere through a proxy on this machine.
+fn is_near_host(options: &Options, headers: &HeaderMap) -> bool {
+    let named = text(headers, header::HOST.as_str()).unwrap_or_default();
+    let Ok(authority) = named.parse::<Authority>() else { return false };
+    let host = authority.host().trim_matches(['[', ']']).to_ascii_lowercase();
+    let is_private = !host.contains('.') || PRIVATE_ENDINGS.iter().any(|end| host.ends_with(end));
+    match host.parse() {
+        Ok(address) => options.trusts_network || is_loopback(address),
+        Err(_) if host == "localhost" || (options.trusts_network && is_private) => true,
+        Err(_) => {
+            ["http", "https"].iter().any(|it| cors::is_named(options, &format!("{it}://{named}")))
+        }
+    }
+}
+
+fn is_loopback(address: IpAddr) -> bool {
+    address.to_canonical().is_loopback()
+}
+
+#[cfg(test)]
+mod tests {
+    use thalweg_types::Caller;
+
+    use super::*;
+
+    const HERE: &str = "127.0.0.1:1";
+    const THERE: &str = "192.0.2.1:1";
+
+    /// `None`: refused.
+    fn admit(options: &Options, peer: &str, host: &str) -> Option<bool> {
+        let connected = Caller::anonymous("http", Some(peer.parse().unwrap())).into();
+        let client = Client { connected, is_encrypted: options.has_tls, session: None };
+        let headers = HeaderMap::from_iter([(header::HOST, host.parse().unwrap())]);
+        needs_identity(options, &client, &headers).ok()
+    }
+
+    #[test]
+    fn another_machine_needs_tls_and_an_identity_unless_grpc_is_open_to_it() {
+        let plain = Options::default();
+        assert_eq!(admit(&plain, HERE, "localhost:8080"), Some(false));
+        assert_eq!(admit(&plain, "[::1]:1", "[::1]:8080"), Some(false));
+        assert_eq!(admit(&plain, THERE, "localhost:8080"), None);
+        let with_users = Options { needs_identity: true, ..Options::default() };
+        assert_eq!(admit(&with_users, HERE, "localhost"), Some(true));
+        assert_eq!(admit(&with_users, THERE, "192.0.2.2"), None);
+        let tls = Options { has_tls: true, ..Options::default() };
+        assert_eq!(admit(&tls, THERE, "log.example"), Some(true));
+        assert_eq!(admit(&tls, HERE, "localhost"), Some(false));
+        let beside_grpc_with_tls = Options { trusts_network: true, ..Options::default() };
+        assert_eq!(admit(&beside_grpc_with_tls, THERE, "192.0.2.2"), None);
+    }
+
+    #[test]
+    fn without_users_a_name_that_another_site_could_control_is_refused() {
+        let open = Options {
+            trusts_network: true,
+            serves_network_in_cleartext: true,
+            origins: vec!["http://log.example:8080/".to_owned()],
+            ..Options::default()
+        };
+        for host in ["192.0.2.2:8080", "edge:8080", "thalweg.default.svc", "LOG.example:8080"] {
+            assert_eq!(admit(&open, THERE, host), Some(false), "{host}");
+        }
+        for host in ["site.example:8080", "localhost.site.example", "127.0.0.1.site.example", ""] {
+            assert_eq!(admit(&open, THERE, host), None, "{host}");
+            assert_eq!(admit(&Options::default(), HERE, host), None, "{host}");
+        }
+        assert_eq!(admit(&Options::default(), HERE, "192.0.2.2"), None, "through a proxy");
+    }
+}

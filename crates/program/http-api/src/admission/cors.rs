@@ -1,0 +1,62 @@
+//! Requests that a browser makes for another site.
+//!
+//! A browser sends some of them without asking first, and adds a certificate or a password that it remembers. So a site that is not named is
+//! refused, and not merely kept from reading the response.
+
+use axum::response::{IntoResponse, Response};
+use http::request::Parts as Head;
+use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+
+use crate::Options;
+use crate::media::text;
+use crate::problem::Problem;
+
+pub(crate) fn check_site(options: &Options, head: &Head) -> Result<(), Problem> {
+    let of = |name| text(&head.headers, name);
+    let is_link = head.method == Method::GET && of("sec-fetch-mode") == Some("navigate");
+    let is_allowed = match (of("origin"), of("sec-fetch-site")) {
+        (Some(origin), _) if is_named(options, origin) => true,
+        (_, Some(site)) => matches!(site, "same-origin" | "none") || is_link,
+        (Some(origin), None) => origin.split_once("://").is_some_and(|it| Some(it.1) == of("host")),
+        (None, None) => true,
+    };
+    match is_allowed {
+        true => Ok(()),
+        false => Err(Problem::forbidden(
+            "a page of another site has sent this request; to allow that, add its origin to \
+             gateway.http.origins",
+        )),
+    }
+}
+
+pub(super) fn is_named(options: &Options, origin: &str) -> bool {
+    options.origins.iter().any(|named| {
+        let named = named.trim_end_matches('/').to_ascii_lowercase();
+        // A browser leaves the scheme's own port out.
+        let own_port = if named.starts_with("https:") { ":443" } else { ":80" };
+        named.strip_suffix(own_port).unwrap_or(&named).eq_ignore_ascii_case(origin)
+    })
+}
+
+/// For a site that [`check_site`] has let through.
+pub(crate) fn preflight(request: &HeaderMap) -> Response {
+    let fixed = [
+        (header::ACCESS_CONTROL_ALLOW_METHODS, "GET, POST"),
+        (header::ACCESS_CONTROL_MAX_AGE, "600"),
+    ];
+    let asked = request.get(header::ACCESS_CONTROL_REQUEST_HEADERS);
+    let allowed = asked.map(|names| [(header::ACCESS_CONTROL_ALLOW_HEADERS, names.clone())]);
+    (StatusCode::NO_CONTENT, fixed, allowed, ()).into_response()
+}
+
+/// Lets a named site read the response.
+pub(crate) fn allow(options: &Options, request: &HeaderMap, response: &mut HeaderMap) {
+    let is_allowed = |origin: &&HeaderValue| origin.to_str().is_ok_and(|it| is_named(options, it));
+    if let Some(origin) = request.get(header::ORIGIN).filter(is_allowed) {
+        response.extend([
+            (header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone()),
+            (header::ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true")),
+            (header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static("thalweg-next")),
+        ]);
+    }
+}

@@ -1,0 +1,97 @@
+//! Calls the gateway's gRPC services within the process, as the user of one request.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use http::header::AUTHORIZATION;
+use http::{HeaderMap, HeaderName, Request, Response};
+use thalweg_login::HttpSession;
+use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
+use thalweg_proto::producer::v1::producer_client::ProducerClient;
+use thalweg_rpc::stack::identify::refused;
+use thalweg_rpc::{CLIENT_ID_HEADER, Error, GrpcService, MESSAGE_BYTES_MAX};
+use thalweg_telemetry::ops::Client;
+use thalweg_types::access::Operation::Read;
+use thalweg_types::{Caller, ErrorCode};
+use tonic::body::Body;
+use tower::Service;
+
+use crate::Parts;
+
+#[derive(Clone)]
+pub(crate) struct Gateway {
+    parts: Arc<Parts>,
+    caller: Arc<Caller>,
+    /// The services get the connection and the login's header, so that they end a stream when its token does.
+    connected: Arc<Caller>,
+    session: Option<Arc<HttpSession>>,
+    passed_on: HeaderMap,
+}
+
+impl Gateway {
+    /// Comes before the body is read, so a stranger cannot make the process hold one.
+    pub(crate) async fn log_in(
+        parts: &Arc<Parts>,
+        client: &Client,
+        headers: &HeaderMap,
+        needs_identity: bool,
+    ) -> Result<Self, Error> {
+        let session = match client.session.clone() {
+            own if !needs_identity || own.as_ref().is_some_and(|it| it.is_login_required()) => own,
+            _ => Some(Arc::new(HttpSession::with_login(parts.authenticator.clone()))),
+        };
+        let login = headers.get(AUTHORIZATION).map(|value| value.as_bytes());
+        let caller = match &session {
+            Some(session) => session.caller(&client.connected, login).await,
+            None => Ok(Arc::clone(&client.connected)),
+        };
+        let names = [AUTHORIZATION, HeaderName::from_static(CLIENT_ID_HEADER)].into_iter();
+        Ok(Self {
+            parts: Arc::clone(parts),
+            caller: caller.map_err(|failure| refused(&failure))?,
+            connected: Arc::clone(&client.connected),
+            session,
+            passed_on: names
+                .filter_map(|name| Some((name.clone(), headers.get(name)?.clone())))
+                .collect(),
+        })
+    }
+
+    /// Of a topic that the user may read. Others do not learn whether it exists (S3).
+    pub(crate) fn partition_count(&self, topic: &str) -> Result<i32, Error> {
+        self.parts.authorizer.check(&self.caller, Read.on_topic(topic))?;
+        let count = self.parts.feed.with_image(|image| Some(image.topic(topic)?.partitions.len()));
+        count.and_then(|count| i32::try_from(count).ok()).ok_or_else(|| {
+            let message = format!("there is no topic {topic}");
+            Error::new(ErrorCode::UnknownTopicOrPartition, message).not_applied()
+        })
+    }
+
+    pub(crate) fn consumer(&self) -> ConsumerClient<Self> {
+        ConsumerClient::new(self.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    pub(crate) fn producer(&self) -> ProducerClient<Self> {
+        ProducerClient::new(self.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+}
+
+impl Service<Request<Body>> for Gateway {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = tower::util::Oneshot<GrpcService, Request<Body>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        request.headers_mut().extend(self.passed_on.clone());
+        request.extensions_mut().insert(Arc::clone(&self.connected));
+        if let Some(session) = &self.session {
+            request.extensions_mut().insert(Arc::clone(session));
+        }
+        tower::util::Oneshot::new(self.parts.services.clone(), request)
+    }
+}

@@ -1,0 +1,86 @@
+//! The HTTP API: records for curl and browsers, and every unary gRPC call as JSON.
+//!
+//! ```text
+//!  client ─► server ─► admission: which site, which user? ─► records: write, read, follow ─► the gateway's gRPC services,
+//!                                                            connect: any unary call       ─► as that user
+//! ```
+//!
+//! It has no rights and no state of its own. Rules, quotas, the audit log and the metrics are those of the gRPC call behind a request.
+//! It reads no cookie, so a login to the console gives another site nothing here.
+
+mod admission;
+mod connect;
+mod gateway;
+mod limits;
+mod media;
+mod openapi;
+mod problem;
+mod query;
+mod records;
+mod server;
+
+use std::sync::{Arc, OnceLock};
+
+use axum::Router;
+use axum::routing::any;
+use thalweg_access::Authorizer;
+use thalweg_login::Authenticator;
+use thalweg_metadata_feed::Feed;
+use thalweg_rpc::GrpcService;
+
+use limits::Limits;
+
+/// What the API needs from its process.
+pub struct Parts {
+    /// The gateway's public services, behind the limits of their listener.
+    pub services: GrpcService,
+    pub authenticator: Authenticator,
+    pub authorizer: Authorizer,
+    pub feed: Feed,
+}
+
+/// Who may use the API.
+#[derive(Debug, Clone, Default)]
+pub struct Options {
+    /// The HTTP listener uses TLS.
+    pub has_tls: bool,
+    /// Clients of this process must prove who they are.
+    pub needs_identity: bool,
+    /// The operator has accepted open listeners, so other machines count as this one.
+    pub trusts_network: bool,
+    /// Other machines may connect without TLS.
+    pub serves_network_in_cleartext: bool,
+    /// The web sites whose pages may call it.
+    pub origins: Vec<String>,
+    /// Requests at a time, and event streams at a time.
+    pub requests_max: usize,
+}
+
+/// It exists before its gateway does. A browser gives an event stream up for good if its reconnection is answered with 404.
+pub struct HttpApi(Arc<Shared>);
+
+struct Shared {
+    options: Options,
+    limits: Limits,
+    parts: OnceLock<Arc<Parts>>,
+}
+
+impl HttpApi {
+    pub fn new(options: Options) -> Self {
+        let limits = Limits::new(options.requests_max);
+        Self(Arc::new(Shared { options, limits, parts: OnceLock::new() }))
+    }
+
+    /// Until this is called, clients are told to try again. Only the first call has an effect.
+    pub fn open(&self, parts: Parts) {
+        self.0.parts.get_or_init(|| parts.into());
+    }
+
+    /// For the operations listener, which names each request's client.
+    pub fn router(&self) -> Router {
+        Router::new()
+            .route("/v1/{*path}", any(server::answer))
+            .route("/thalweg.{*call}", any(server::answer))
+            .with_state(Arc::clone(&self.0))
+    }
+}

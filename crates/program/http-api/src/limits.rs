@@ -1,0 +1,152 @@
+//! What bounds the memory of the API: places for requests and streams, a budget for bodies, and turns for large conversions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody as _};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use http::request::Parts as Head;
+use http::{StatusCode, header};
+use http_body_util::BodyExt as _;
+use thalweg_rpc::Error;
+use thalweg_types::ErrorCode;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+
+use crate::media::text;
+use crate::problem::Problem;
+
+/// Of all requests together. Each is in memory about four times on its way to the brokers.
+const BODY_BYTES_TOTAL: usize = 64 << 20;
+
+/// This much of a body is not counted, so that large ones cannot keep small ones out.
+const UNCOUNTED_BYTES: usize = 16 << 10;
+
+const BODY_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// Up to this size, converting takes less time than handing the work to another thread is worth.
+const INLINE_BYTES_MAX: usize = 256 << 10;
+
+/// Larger conversions at a time. Their parsed form can be many times their size.
+const CONVERSIONS_MAX: usize = 2;
+
+pub(crate) struct Limits {
+    requests: Arc<Semaphore>,
+    streams: Arc<Semaphore>,
+    places_max: usize,
+    body_bytes: Arc<Semaphore>,
+    conversions: Arc<Semaphore>,
+}
+
+/// Held until the response has left, so a client that stops reading keeps its place and cannot add to what it holds.
+pub(crate) struct Place {
+    _permit: OwnedSemaphorePermit,
+}
+
+/// Bytes that hold something until their last slice is dropped.
+struct Holding<T> {
+    bytes: Vec<u8>,
+    _held: T,
+}
+
+impl Limits {
+    pub(crate) fn new(places_max: usize) -> Self {
+        let semaphore = |count| Arc::new(Semaphore::new(count));
+        Self {
+            requests: semaphore(places_max),
+            streams: semaphore(places_max),
+            places_max,
+            body_bytes: semaphore(BODY_BYTES_TOTAL),
+            conversions: semaphore(CONVERSIONS_MAX),
+        }
+    }
+
+    pub(crate) fn admit(&self, is_stream: bool) -> Result<Place, Problem> {
+        let (places, what) = match is_stream {
+            true => (&self.streams, "event streams"),
+            false => (&self.requests, "requests"),
+        };
+        let permit = Arc::clone(places).try_acquire_owned().map_err(|_| {
+            busy(&format!("it has {} {what} (gateway.http.requests_max)", self.places_max))
+        })?;
+        Ok(Place { _permit: permit })
+    }
+
+    /// The whole body. It counts against the budget as long as any of it is kept.
+    pub(crate) async fn receive(
+        &self,
+        head: &Head,
+        body: Body,
+        bytes_max: usize,
+    ) -> Result<Bytes, Problem> {
+        let encoding = text(&head.headers, header::CONTENT_ENCODING.as_str());
+        if encoding.is_some_and(|encoding| !encoding.eq_ignore_ascii_case("identity")) {
+            return Err(Problem::media("the body must not be compressed (Content-Encoding)"));
+        }
+        timeout(BODY_TIME_MAX, self.collect(body, bytes_max)).await.unwrap_or_else(|_| {
+            let message = format!("the body took more than {} s", BODY_TIME_MAX.as_secs());
+            let error = Error::new(ErrorCode::RequestTimedOut, message).not_applied();
+            Err(Problem::from(error).with_status(StatusCode::REQUEST_TIMEOUT))
+        })
+    }
+
+    async fn collect(&self, mut body: Body, bytes_max: usize) -> Result<Bytes, Problem> {
+        let too_large = || Problem::too_large(format!("the body has more than {bytes_max} bytes"));
+        if body.size_hint().lower() > bytes_max as u64 {
+            return Err(too_large());
+        }
+        let (mut bytes, mut held) = (Vec::new(), None::<OwnedSemaphorePermit>);
+        while let Some(frame) = body.frame().await {
+            let frame = frame.map_err(|_| Problem::input("the body is incomplete"))?;
+            let Some(data) = frame.data_ref() else { continue };
+            let size = bytes.len() + data.len();
+            if size > bytes_max {
+                return Err(too_large());
+            }
+            let counted = held.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
+            let more = u32::try_from(size.saturating_sub(UNCOUNTED_BYTES + counted));
+            let more =
+                Arc::clone(&self.body_bytes).try_acquire_many_owned(more.unwrap_or(u32::MAX));
+            let more = more.map_err(|_| busy("its memory for request bodies is in use"))?;
+            match &mut held {
+                Some(held) => held.merge(more),
+                None => held = Some(more),
+            }
+            bytes.extend_from_slice(data);
+        }
+        Ok(Bytes::from_owner(Holding { bytes, _held: held }))
+    }
+
+    /// Runs `work` on so many bytes without holding up other requests.
+    pub(crate) async fn convert<T: Send + 'static>(
+        &self,
+        bytes: usize,
+        work: impl FnOnce() -> Result<T, Problem> + Send + 'static,
+    ) -> Result<T, Problem> {
+        if bytes <= INLINE_BYTES_MAX {
+            return work();
+        }
+        let turn = Arc::clone(&self.conversions).acquire_owned().await;
+        let done = tokio::task::spawn_blocking(move || (work(), turn).0).await;
+        done.unwrap_or_else(|_| Err(Error::from(ErrorCode::UnknownServerError).into()))
+    }
+}
+
+fn busy(cause: &str) -> Problem {
+    let message = format!("the gateway is busy: {cause}");
+    Error::new(ErrorCode::ThrottlingQuotaExceeded, message).not_applied().into()
+}
+
+impl Place {
+    pub(crate) fn respond(self, media_type: &'static str, bytes: Vec<u8>) -> Response {
+        let body = Bytes::from_owner(Holding { bytes, _held: self });
+        ([(header::CONTENT_TYPE, media_type)], body).into_response()
+    }
+}
+
+impl<T> AsRef<[u8]> for Holding<T> {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}

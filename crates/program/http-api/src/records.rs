@@ -1,0 +1,16 @@
+//! `/v1/topics/TOPIC/records`.
+//!
+//! | question | file |
+//! |---|---|
+//! | what does a POST do, and answer? | `write.rs` |
+//! | which records are in its body? | `input.rs` |
+//! | where does a GET begin, and what does it show? | `reading.rs`, `cursor.rs` |
+//! | a page of records | `read.rs` |
+//! | an event stream | `follow.rs` |
+
+mod cursor;
+pub(crate) mod follow;
+mod input;
+pub(crate) mod read;
+mod reading;
+pub(crate) mod write;

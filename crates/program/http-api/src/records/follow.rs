@@ -1,0 +1,163 @@
+//! GET as server-sent events: one for each record, with the cursor behind it as its id.
+//!
+//! The next records are asked for only when the connection has taken the last ones. So a reader that stops reading holds a few messages.
+
+use std::convert::Infallible;
+use std::io::Write as _;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
+use futures_util::{StreamExt as _, stream};
+use http::request::Parts as Head;
+use http::{HeaderName, StatusCode, header};
+use thalweg_proto::consumer::v1::fetch_stream_request::Message;
+use thalweg_proto::consumer::v1::{
+    FetchPartition, FetchStreamRequest, FetchStreamResponse, FetchStreamStart,
+};
+use thalweg_rpc::Error;
+use tokio::time::{Instant, timeout_at};
+use tonic::Streaming;
+
+use super::cursor::Cursor;
+use super::reading::{self, Reading, Start};
+use crate::limits::Place;
+use crate::media::{self, text};
+use crate::problem::{self, Problem};
+use crate::query::Query;
+use crate::server::Call;
+
+const LAST_ID_HEADER: &str = "last-event-id";
+
+/// The second asks a proxy to pass each event on at once.
+const HEADERS: [(HeaderName, &str); 2] = [
+    (header::CONTENT_TYPE, media::EVENT_STREAM),
+    (HeaderName::from_static("x-accel-buffering"), "no"),
+];
+
+/// A browser connects again after so many milliseconds.
+const RETRY: &str = "retry: 1000\n";
+
+/// How often a stream looks for new partitions, and sends a comment by which both ends notice a dead connection.
+const LOOK_PAUSE: Duration = Duration::from_secs(5);
+
+const MESSAGE_BYTES: u32 = 128 << 10;
+
+/// Only an idle stream waits so long, and it costs nothing meanwhile.
+const FETCH_WAIT_MS: u32 = 30_000;
+
+/// With more partitions the cursor would be longer than most records, so only the last event of each message has it.
+const PARTITIONS_IN_EVERY_ID_MAX: usize = 64;
+
+struct Follower {
+    reading: Reading,
+    messages: Streaming<FetchStreamResponse>,
+    look_at: Instant,
+    _place: Place,
+}
+
+pub(crate) async fn open(call: Call<'_>, topic: &str) -> Result<Response, Problem> {
+    let mut query = Query::of(&call.head.uri)?;
+    let mut from = Start::of(&mut query)?;
+    if let Some(id) = text(&call.head.headers, LAST_ID_HEADER).filter(|id| !id.is_empty()) {
+        let problem =
+            || Problem::input("Last-Event-ID is not an id of this stream, such as 0:17,1:5");
+        from = Start::Cursor(Cursor::parse(id).ok_or_else(problem)?);
+    }
+    let reading = Reading::begin(call.gateway, topic, from, query).await?;
+    // A position that is gone must fail with a status, or a browser would connect again for ever.
+    reading.fetch(positions(&reading, 1), 1, Duration::ZERO).await?;
+    // Without an id, a reader from `latest` that is cut off before its first record would resume at a later end.
+    let greeting = format!("{RETRY}id: {}\n\n", reading.cursor).into_bytes();
+    let (messages, look_at) = (subscribe(&reading).await?, Instant::now() + LOOK_PAUSE);
+    let follower = Follower { reading, messages, look_at, _place: call.place };
+    let events = stream::unfold(Some(Box::new(follower)), async |follower| {
+        let (mut follower, mut out) = (follower?, Vec::new());
+        match follower.next(&mut out).await {
+            Ok(true) => Some((out, Some(follower))),
+            Ok(false) => None,
+            Err(error) => Some(([out, failure(&error).into_bytes()].concat(), None)),
+        }
+    });
+    let events = stream::iter([greeting]).chain(events).map(Ok::<_, Infallible>);
+    Ok((HEADERS, Body::from_stream(events)).into_response())
+}
+
+/// A browser gives a stream up for good if the status is not 200. So a reconnection hears of an error that will pass in an event.
+pub(crate) fn refuse(head: &Head, problem: Problem) -> Response {
+    let will_pass = problem.error.retriable && problem.status != StatusCode::NOT_FOUND;
+    match will_pass && head.headers.contains_key(LAST_ID_HEADER) {
+        true => {
+            let events = format!("{RETRY}{}", failure(&problem.error));
+            (HEADERS, [(header::CONNECTION, "close")], events).into_response()
+        }
+        false => problem.into_response(),
+    }
+}
+
+/// The last event of a stream. The name `error` is the browser's own.
+fn failure(error: &Error) -> String {
+    format!("event: failure\ndata: {}\n\n", problem::summary(error))
+}
+
+fn positions(reading: &Reading, max_bytes: u32) -> Vec<FetchPartition> {
+    reading.cursor.0.iter().map(|(at, offset)| reading.position(*at, *offset, max_bytes)).collect()
+}
+
+async fn subscribe(reading: &Reading) -> Result<Streaming<FetchStreamResponse>, Error> {
+    let start = FetchStreamStart {
+        partitions: positions(reading, MESSAGE_BYTES),
+        max_wait_ms: FETCH_WAIT_MS,
+        max_bytes: MESSAGE_BYTES,
+        isolation_level: reading.isolation.into(),
+        ..FetchStreamStart::default()
+    };
+    let requests = stream::iter([FetchStreamRequest { message: Some(Message::Start(start)) }]);
+    Ok(reading.gateway.consumer().fetch_stream(requests).await?.into_inner())
+}
+
+impl Follower {
+    /// Waits for something to send. Returns false at the end of the stream.
+    async fn next(&mut self, out: &mut Vec<u8>) -> Result<bool, Error> {
+        if Instant::now() >= self.look_at {
+            self.look_at = Instant::now() + LOOK_PAUSE;
+            if self.reading.add_new_partitions().await? {
+                self.messages = subscribe(&self.reading).await?;
+            }
+        }
+        match timeout_at(self.look_at, self.messages.message()).await {
+            Err(_) => out.extend(b":\n\n"),
+            Ok(message) => match message? {
+                Some(message) => self.write(&message, out)?,
+                None => return Ok(false),
+            },
+        }
+        Ok(true)
+    }
+
+    fn write(&mut self, message: &FetchStreamResponse, out: &mut Vec<u8>) -> Result<(), Error> {
+        let reading = &mut self.reading;
+        let has_every_id = reading.cursor.0.len() <= PARTITIONS_IN_EVERY_ID_MAX;
+        // Memory takes every byte.
+        let write_id = |out: &mut Vec<u8>, cursor: &Cursor| drop(writeln!(out, "id: {cursor}"));
+        let mut is_id_owed = !has_every_id;
+        for fetched in message.partitions.iter().filter(|fetched| fetched.error.is_none()) {
+            for record in &fetched.records {
+                reading.cursor.0.insert(fetched.partition, record.offset.saturating_add(1));
+                if has_every_id {
+                    write_id(out, &reading.cursor);
+                }
+                out.extend(b"data: ");
+                reading.write(out, fetched.partition, record);
+                out.extend(b"\n\n");
+            }
+            let told = reading.cursor.0.insert(fetched.partition, fetched.next_offset);
+            is_id_owed |= told != Some(fetched.next_offset);
+        }
+        if is_id_owed {
+            write_id(out, &reading.cursor);
+            out.push(b'\n');
+        }
+        message.partitions.iter().try_for_each(reading::check)
+    }
+}

@@ -1,0 +1,233 @@
+//! What a page and an event stream have in common: the partitions, where they begin, and how their records are written.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use thalweg_notation::record_json::{Style, Written};
+use thalweg_notation::{StartAt, start_of_last};
+use thalweg_proto::common::v1::IsolationLevel;
+use thalweg_proto::consumer::v1::{
+    FetchPartition, FetchRequest, FetchedPartition, ListOffsetsRequest, OffsetQuery, OffsetSpec,
+    Record,
+};
+use thalweg_rpc::Error;
+use thalweg_types::{ErrorCode, Offset};
+use tokio::time::timeout;
+
+use super::cursor::Cursor;
+use crate::gateway::Gateway;
+use crate::problem::Problem;
+use crate::query::{self, Query};
+
+const ISOLATIONS: [(&str, IsolationLevel); 2] = [
+    ("read-uncommitted", IsolationLevel::ReadUncommitted),
+    ("read-committed", IsolationLevel::ReadCommitted),
+];
+const STYLES: [(&str, Style); 3] =
+    [("json", Style::Json), ("text", Style::Text), ("base64", Style::Base64)];
+
+/// The search for the last records may have to read far through aborted ones.
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(30);
+const SEARCHES_IN_FLIGHT_MAX: usize = 4;
+const SEARCH_BYTES: u32 = 256 << 10;
+
+pub(super) enum Start {
+    Everywhere(StartAt),
+    Cursor(Cursor),
+}
+
+pub(super) struct Reading {
+    pub(super) gateway: Gateway,
+    pub(super) topic: String,
+    pub(super) isolation: IsolationLevel,
+    style: Style,
+    /// Empty: all, also those that are added.
+    partitions: Vec<i32>,
+    pub(super) cursor: Cursor,
+}
+
+impl Start {
+    pub(super) fn of(query: &mut Query) -> Result<Self, Problem> {
+        let Some(text) = query.text("from")? else {
+            return Ok(Self::Everywhere(StartAt::Earliest));
+        };
+        if let Some(cursor) = Cursor::parse(&text) {
+            return Ok(Self::Cursor(cursor));
+        }
+        // In a query, the `+` of a time zone stands for a space.
+        let start = text.parse().or_else(|why| text.replace(' ', "+").parse().map_err(|_| why));
+        start.map(Self::Everywhere).map_err(|why: String| Problem::input(format!("from: {why}")))
+    }
+}
+
+impl Reading {
+    /// Takes the remaining parameters, and finds the first offsets.
+    pub(super) async fn begin(
+        gateway: Gateway,
+        topic: &str,
+        from: Start,
+        mut query: Query,
+    ) -> Result<Self, Problem> {
+        let lists = query.all("partition");
+        let partitions = lists.iter().flat_map(|list| list.split(','));
+        let mut reading = Self {
+            gateway,
+            topic: topic.to_owned(),
+            isolation: query.choice("isolation", ISOLATIONS)?,
+            style: query.choice("values", STYLES)?,
+            partitions: partitions
+                .map(|it| query::parse("partition", it))
+                .collect::<Result<_, _>>()?,
+            cursor: Cursor::default(),
+        };
+        query.finish()?;
+        match from {
+            Start::Cursor(mut cursor) => {
+                let named = &reading.partitions;
+                cursor.0.retain(|partition, _| named.is_empty() || named.contains(partition));
+                reading.cursor = cursor;
+                reading.add_new_partitions().await?;
+            }
+            Start::Everywhere(start) => {
+                let found = timeout(SEARCH_TIME_MAX, reading.find(&reading.wanted()?, start)).await;
+                reading.cursor.0 = found.map_err(|_| Error::timed_out(SEARCH_TIME_MAX))??;
+            }
+        }
+        Ok(reading)
+    }
+
+    /// A partition that the cursor lacks was added after it, so all its records are new. Returns whether there was one.
+    pub(super) async fn add_new_partitions(&mut self) -> Result<bool, Error> {
+        let mut new = self.wanted()?;
+        new.retain(|partition| !self.cursor.0.contains_key(partition));
+        if !new.is_empty() {
+            let starts = self.find(&new, StartAt::Earliest).await?;
+            self.cursor.0.extend(starts);
+        }
+        Ok(!new.is_empty())
+    }
+
+    fn wanted(&self) -> Result<Vec<i32>, Error> {
+        let (topic, count) = (&self.topic, self.gateway.partition_count(&self.topic)?);
+        match self.partitions.iter().find(|partition| !(0..count).contains(partition)) {
+            Some(absent) => {
+                let message = format!("topic {topic} has no partition {absent}: it has {count}");
+                Err(Error::new(ErrorCode::UnknownTopicOrPartition, message).not_applied())
+            }
+            None if self.partitions.is_empty() => Ok((0..count).collect()),
+            None => Ok(self.partitions.clone()),
+        }
+    }
+
+    async fn find(&self, partitions: &[i32], start: StartAt) -> Result<BTreeMap<i32, i64>, Error> {
+        let list = |spec, time_ms| self.list(partitions, spec, time_ms);
+        match start {
+            StartAt::Offset(offset) => Ok(partitions.iter().map(|it| (*it, offset.0)).collect()),
+            StartAt::Earliest => list(OffsetSpec::Earliest, 0).await,
+            StartAt::Latest => list(OffsetSpec::Latest, 0).await,
+            StartAt::Timestamp(time) => {
+                // Where no record is that young yet, whatever comes next is.
+                let mut starts = list(OffsetSpec::Latest, 0).await?;
+                starts.extend(list(OffsetSpec::Timestamp, time.0).await?);
+                Ok(starts)
+            }
+            StartAt::BeforeEnd(count) => {
+                let starts = list(OffsetSpec::Earliest, 0).await?;
+                let logs = starts.into_iter().zip(list(OffsetSpec::Latest, 0).await?.into_values());
+                let searches = logs.map(|((partition, start), end)| async move {
+                    let read = |window| self.record_offsets(partition, window);
+                    Ok((partition, start_of_last(Offset(start)..Offset(end), count, read).await?.0))
+                });
+                let searches: Vec<_> = searches.collect();
+                stream::iter(searches).buffered(SEARCHES_IN_FLIGHT_MAX).try_collect().await
+            }
+        }
+    }
+
+    /// Without the partitions in which no record matches.
+    async fn list(
+        &self,
+        partitions: &[i32],
+        spec: OffsetSpec,
+        timestamp_ms: i64,
+    ) -> Result<BTreeMap<i32, i64>, Error> {
+        let query = |&partition| OffsetQuery {
+            topic: self.topic.clone(),
+            partition,
+            spec: spec.into(),
+            timestamp_ms,
+            ..OffsetQuery::default()
+        };
+        let queries = partitions.iter().map(query).collect();
+        let request = ListOffsetsRequest { queries, isolation_level: self.isolation.into() };
+        let listed = self.gateway.consumer().list_offsets(request).await?.into_inner().offsets;
+        match listed.iter().find_map(|one| one.error.clone()) {
+            Some(error) => Err(Error::from_detail(error)),
+            None => {
+                Ok(listed.iter().filter_map(|one| Some((one.partition, one.offset?))).collect())
+            }
+        }
+    }
+
+    /// The offsets in `window` at which a reader gets a record.
+    async fn record_offsets(&self, partition: i32, window: Range<i64>) -> Result<Vec<i64>, Error> {
+        let (mut offsets, mut next) = (Vec::new(), window.start);
+        while next < window.end {
+            let asked = vec![self.position(partition, next, SEARCH_BYTES)];
+            let fetched = self.fetch(asked, SEARCH_BYTES, Duration::ZERO).await?.pop();
+            let Some(fetched) = fetched.filter(|it| it.next_offset > next) else { break };
+            offsets
+                .extend(fetched.records.iter().map(|it| it.offset).filter(|it| *it < window.end));
+            next = fetched.next_offset;
+        }
+        Ok(offsets)
+    }
+
+    pub(super) fn position(&self, partition: i32, offset: i64, max_bytes: u32) -> FetchPartition {
+        let topic = self.topic.clone();
+        FetchPartition { topic, partition, offset, max_bytes, ..FetchPartition::default() }
+    }
+
+    /// Fails if any partition does: a reader must not take a part of the topic for all of it.
+    pub(super) async fn fetch(
+        &self,
+        partitions: Vec<FetchPartition>,
+        max_bytes: u32,
+        wait: Duration,
+    ) -> Result<Vec<FetchedPartition>, Error> {
+        let request = FetchRequest {
+            partitions,
+            min_bytes: 1,
+            max_wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
+            max_bytes,
+            isolation_level: self.isolation.into(),
+            ..FetchRequest::default()
+        };
+        let fetched = self.gateway.consumer().fetch(request).await?.into_inner().partitions;
+        fetched.iter().try_for_each(check)?;
+        Ok(fetched)
+    }
+
+    /// Appends the record as one line of JSON, without the line's end.
+    pub(super) fn write(&self, out: &mut Vec<u8>, partition: i32, record: &Record) {
+        let headers = record.headers.iter().map(|it| (it.key.as_bytes(), it.value.as_deref()));
+        let written = Written {
+            topic: &self.topic,
+            partition,
+            offset: record.offset,
+            timestamp_ms: record.timestamp_ms,
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: headers.collect(),
+            style: self.style,
+        };
+        serde_json::to_writer(out, &written).expect("memory takes every byte");
+    }
+}
+
+pub(super) fn check(fetched: &FetchedPartition) -> Result<(), Error> {
+    let Some(error) = fetched.error.clone().map(Error::from_detail) else { return Ok(()) };
+    Err(Error { message: format!("partition {}: {}", fetched.partition, error.message), ..error })
+}

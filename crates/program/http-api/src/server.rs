@@ -1,0 +1,97 @@
+//! From a request to whoever answers it, and the headers that every response has.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{ConnectInfo, Request, State};
+use axum::response::{IntoResponse, Response};
+use http::request::Parts as Head;
+use http::{HeaderName, HeaderValue, Method, StatusCode, header};
+use thalweg_rpc::Error;
+use thalweg_telemetry::ops::Client;
+use thalweg_types::ErrorCode;
+
+use crate::admission::{self, cors};
+use crate::gateway::Gateway;
+use crate::limits::Place;
+use crate::problem::Problem;
+use crate::records::{follow, read, write};
+use crate::{Shared, connect, media, openapi};
+
+/// Whatever a record holds, a browser neither guesses that it is a page nor runs any of it.
+const HEADERS: [(HeaderName, &str); 3] = [
+    (header::CONTENT_SECURITY_POLICY, "default-src 'none'; frame-ancestors 'none'; sandbox"),
+    (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    (header::CACHE_CONTROL, "no-store"),
+];
+
+/// A request that was let in.
+pub(crate) struct Call<'a> {
+    pub(crate) shared: &'a Shared,
+    pub(crate) head: &'a Head,
+    pub(crate) gateway: Gateway,
+    pub(crate) place: Place,
+}
+
+pub(crate) async fn answer(
+    State(shared): State<Arc<Shared>>,
+    ConnectInfo(client): ConnectInfo<Client>,
+    request: Request,
+) -> Response {
+    let (head, body) = request.into_parts();
+    let mut response = match Box::pin(respond(&shared, &client, &head, body)).await {
+        Ok(response) => response,
+        Err(problem) if is_stream(&head) => follow::refuse(&head, problem),
+        Err(problem) => problem.into_response(),
+    };
+    let headers = response.headers_mut();
+    headers.extend(HEADERS.map(|(name, value)| (name, HeaderValue::from_static(value))));
+    cors::allow(&shared.options, &head.headers, headers);
+    response
+}
+
+async fn respond(
+    shared: &Shared,
+    client: &Client,
+    head: &Head,
+    body: Body,
+) -> Result<Response, Problem> {
+    cors::check_site(&shared.options, head)?;
+    if head.method == Method::OPTIONS {
+        return Ok(cors::preflight(&head.headers));
+    }
+    let needs_identity = admission::needs_identity(&shared.options, client, &head.headers)?;
+    let Some(parts) = shared.parts.get() else {
+        let error = Error::new(ErrorCode::BrokerNotAvailable, "this gateway is starting");
+        return Err(Error { retriable: true, ..error.not_applied() }.into());
+    };
+    let gateway = Gateway::log_in(parts, client, &head.headers, needs_identity).await?;
+    let call = Call { shared, head, gateway, place: shared.limits.admit(is_stream(head))? };
+    let segments: Vec<_> = head.uri.path().split('/').skip(1).collect();
+    match (&segments[..], &head.method) {
+        (["v1", "topics", topic, "records"], _) if is_stream(head) => {
+            follow::open(call, topic).await
+        }
+        (["v1", "topics", topic, "records"], &Method::GET | &Method::HEAD) => {
+            read::page(call, topic).await
+        }
+        (["v1", "topics", topic, "records"], &Method::POST) => write::post(call, topic, body).await,
+        (["v1", "topics", _, "records"], _) => Err(Problem::method("GET, POST")),
+        (["v1", "openapi.json"], &Method::GET | &Method::HEAD) => {
+            Ok(call.place.respond(media::JSON, openapi::document().to_string().into_bytes()))
+        }
+        (["v1", "openapi.json"], _) => Err(Problem::method("GET")),
+        (["v1", ..], _) => {
+            let message = "no such path; records are at /v1/topics/TOPIC/records, and \
+                           /v1/openapi.json describes the rest";
+            Err(Error::new(ErrorCode::ResourceNotFound, message).not_applied().into())
+        }
+        ([service, method], &Method::POST) => connect::post(call, service, method, body).await,
+        ([_, _], _) => Err(Problem::method("POST")),
+        _ => Err(Problem::input("expected /SERVICE/METHOD").with_status(StatusCode::NOT_FOUND)),
+    }
+}
+
+fn is_stream(head: &Head) -> bool {
+    head.method == Method::GET && media::is_accepted(&head.headers, media::EVENT_STREAM)
+}

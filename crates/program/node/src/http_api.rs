@@ -1,0 +1,41 @@
+//! The HTTP API of a process that has a gateway, and who may use it.
+
+use thalweg_gateway::GatewayHandle;
+use thalweg_http_api::{HttpApi, Options, Parts};
+use thalweg_metadata_feed::Feed;
+use thalweg_settings::{Service, Settings};
+
+use super::console;
+use super::machine::Machine;
+use super::operations::Operations;
+
+/// `None` if the process has no gateway, or if it is switched off. Like the console, it must not be easier to reach than gRPC.
+pub(super) fn new(settings: &Settings, service: Service) -> Option<HttpApi> {
+    let (gateway, like_console) = (&settings.gateway, console::options(settings));
+    let options = Options {
+        has_tls: like_console.has_tls,
+        needs_identity: like_console.needs_identity,
+        trusts_network: like_console.trusts_network,
+        serves_network_in_cleartext: !gateway.grpc.protocol.has_tls()
+            && (like_console.trusts_network || settings.operations.protocol.has_sasl()),
+        origins: gateway.http.origins.clone(),
+        requests_max: gateway.http.requests_max,
+    };
+    let has_gateway = matches!(service, Service::Gateway | Service::Standalone);
+    (has_gateway && gateway.http.enabled).then(|| HttpApi::new(options))
+}
+
+pub(super) fn open(
+    gateway: &GatewayHandle,
+    feed: &Feed,
+    machine: &Machine,
+    operations: &Operations,
+) {
+    let Some(api) = &operations.api else { return };
+    api.open(Parts {
+        services: gateway.stack(),
+        authenticator: machine.authenticator.clone(),
+        authorizer: machine.authorizer(feed),
+        feed: feed.clone(),
+    });
+}

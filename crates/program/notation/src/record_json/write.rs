@@ -1,0 +1,93 @@
+//! From a record to JSON.
+
+use std::borrow::Cow;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use serde::ser::{Serialize, SerializeMap, Serializer};
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+/// With fewer brackets, JSON cannot be nested too deeply for any reader.
+const BRACKETS_UNCHECKED_MAX: usize = 100;
+
+/// How keys and values are written. Bytes that are not UTF-8 are always in base64, under the name with `_base64`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Style {
+    /// Objects and lists stand as JSON, without their line breaks. Other text is a string.
+    Json,
+    /// All text is a string.
+    Text,
+    Base64,
+}
+
+/// A record, with its members in the order in which a reader looks for them.
+pub struct Written<'a> {
+    pub topic: &'a str,
+    pub partition: i32,
+    pub offset: i64,
+    pub timestamp_ms: i64,
+    pub key: Option<&'a [u8]>,
+    pub value: Option<&'a [u8]>,
+    pub headers: Vec<(&'a [u8], Option<&'a [u8]>)>,
+    pub style: Style,
+}
+
+struct Header<'a>(&'a [u8], Option<&'a [u8]>, Style);
+
+impl Serialize for Written<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(None)?;
+        map.serialize_entry("topic", self.topic)?;
+        map.serialize_entry("partition", &self.partition)?;
+        map.serialize_entry("offset", &self.offset)?;
+        map.serialize_entry("timestamp_ms", &self.timestamp_ms)?;
+        bytes_entry(&mut map, ["key", "key_base64"], self.key, self.style)?;
+        bytes_entry(&mut map, ["value", "value_base64"], self.value, self.style)?;
+        let headers = self.headers.iter().map(|(key, value)| Header(key, *value, self.style));
+        map.serialize_entry("headers", &headers.collect::<Vec<_>>())?;
+        map.end()
+    }
+}
+
+impl Serialize for Header<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(None)?;
+        bytes_entry(&mut map, ["key", "key_base64"], Some(self.0), Style::Text)?;
+        bytes_entry(&mut map, ["value", "value_base64"], self.1, self.2)?;
+        map.end()
+    }
+}
+
+fn bytes_entry<M: SerializeMap>(
+    map: &mut M,
+    [name, base64_name]: [&str; 2],
+    bytes: Option<&[u8]>,
+    style: Style,
+) -> Result<(), M::Error> {
+    let Some(bytes) = bytes else { return map.serialize_entry(name, &()) };
+    let Some(text) = str::from_utf8(bytes).ok().filter(|_| style != Style::Base64) else {
+        return map.serialize_entry(base64_name, &BASE64_STANDARD.encode(bytes));
+    };
+    match (style == Style::Json).then(|| embeddable(text)).flatten() {
+        Some(json) => map.serialize_entry(name, &json),
+        None => map.serialize_entry(name, text),
+    }
+}
+
+/// Only objects and lists, so that a topic of text does not give a number for the line `404`.
+fn embeddable(text: &str) -> Option<Cow<'_, RawValue>> {
+    if !text.trim_ascii_start().starts_with(['{', '[']) {
+        return None;
+    }
+    let json: &RawValue = serde_json::from_str(text).ok()?;
+    // Deep nesting or half of a surrogate pair would make many readers fail on the whole response.
+    let brackets = text.bytes().filter(|byte| matches!(byte, b'{' | b'[')).count();
+    if brackets > BRACKETS_UNCHECKED_MAX || text.contains("\\u") {
+        serde_json::from_str::<Value>(text).ok()?;
+    }
+    // In valid JSON, a line break can only stand between two tokens.
+    match json.get().contains(['\r', '\n']) {
+        true => RawValue::from_string(json.get().replace(['\r', '\n'], "")).ok().map(Cow::Owned),
+        false => Some(Cow::Borrowed(json)),
+    }
+}
