@@ -3,7 +3,7 @@
 export PATH := $(PATH):$(HOME)/.cargo/bin
 
 .DEFAULT_GOAL := help
-.PHONY: help build dist run test check audit fix fuzz bench doc soak image up down test-containers
+.PHONY: help build dist run test check lint audit fix fuzz bench doc soak image up down test-containers
 
 help: ## Show this list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' Makefile
@@ -26,6 +26,9 @@ check: ## Check formatting, layers, lints and docs.
 	cargo xtask layers
 	cargo xtask tidy
 	scripts/build-all
+
+lint: ## Check what is not Rust: protobuf files, scripts, samples.
+	scripts/lint
 
 audit: ## Check third-party crates for vulnerabilities and licences.
 	scripts/audit
