@@ -19,6 +19,7 @@ mod compact;
 mod compare;
 mod connections;
 mod console;
+mod doors;
 mod error;
 mod fetch;
 mod figures;

@@ -16,8 +16,9 @@ use super::turn::{Spent, Turn};
 use super::{Stage, turns};
 use crate::compare::table::mebibytes;
 use crate::compare::touch;
+use crate::doors::{self, Numbering, RECORDS_AT_ONCE};
 use crate::error::Error;
-use crate::system::Process;
+use crate::system::{Process, Servers};
 use crate::{Fetch, Place, Produce, Protocol, connections, fetch, kafka, produce};
 
 const PARTITIONS: i32 = 12;
@@ -83,6 +84,7 @@ pub(super) fn all() -> Vec<Case> {
             Ok(full_speed(turn, FEW_PARTITIONS, 600_000, Payload::Text, LARGE_BATCHES)?.1)
         }),
         case(one("protocols"), "gRPC", protocols),
+        case(one("protocols"), "small records by key", small_records),
         // The last on its servers, because their topic stays.
         case(many, "1,000 partitions, 1 kcat", many_partitions_together),
         case(many, "1,000 partitions, one at a time", many_partitions_in_turn),
@@ -340,6 +342,37 @@ fn protocols(turn: &mut Turn<'_>) -> Result<Readings, Error> {
     let pair =
         |at: usize| [(TRANSFER[at], grpc[at]), (Figure::new(RATIOS[at], 2), grpc[at] / kafka[at])];
     Ok((0..RATIOS.len()).flat_map(pair).collect())
+}
+
+fn small_records(turn: &mut Turn<'_>) -> Result<Readings, Error> {
+    let (Servers::One(server), true) = (&turn.contender.servers, turn.contender.is_ours) else {
+        return Ok(Vec::new());
+    };
+    let (http, rounds) = (server.http_address(), turn.scaled(1000) as usize);
+    let (count, mut rates) = (rounds * RECORDS_AT_ONCE, [0.0; 5]);
+    for way in turns(turn.round.unwrap_or(0), 3) {
+        let topic = turn.new_topic(PARTITIONS)?;
+        let place = turn.place(Protocol::Grpc, &topic, PARTITIONS);
+        let rate = |((), spent): ((), Spent)| count as f64 / 1e3 / spent.seconds;
+        rates[way] = rate(turn.writing(|| match way {
+            0 => doors::write_grpc(&place, Numbering::Sequences, rounds),
+            1 => doors::write_grpc(&place, Numbering::Token, rounds),
+            _ => doors::write_http(http, &topic, rounds),
+        })?);
+        match way {
+            0 => {}
+            1 => rates[3] = rate(turn.reading(|| doors::read_grpc(&place, count))?),
+            _ => rates[4] = rate(turn.reading(|| doors::read_http(http, &topic, count))?),
+        }
+    }
+    let [named, keyed, posted, fetched, paged] = rates;
+    Ok(vec![
+        (Figure::new("gRPC with a token, thousand/s", 0), keyed),
+        (Figure::new("that ÷ with named partitions", 2), keyed / named),
+        (Figure::new("POST of JSON lines ÷ gRPC with a token", 2), posted / keyed),
+        (Figure::new("gRPC Fetch, thousand/s", 0), fetched),
+        (Figure::new("GET of JSON lines ÷ gRPC Fetch", 2), paged / fetched),
+    ])
 }
 
 /// The rate that could go on for ever: its time includes what the disk still has to write when the producer ends.
