@@ -177,8 +177,10 @@ fn documents_name_only_commands_and_flags_that_exist() {
         if path.is_dir() {
             paths.extend(std::fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));
         }
-        // Folders and pictures have no text.
-        let text = std::fs::read_to_string(&path).unwrap_or_default();
+        if path.extension().is_none_or(|extension| extension != "md") {
+            continue;
+        }
+        let text = std::fs::read_to_string(&path).unwrap();
         let pieces = text
             .split(['\n', '`', '|', ';'])
             .map(|piece| piece.trim().trim_start_matches("scripts/"));

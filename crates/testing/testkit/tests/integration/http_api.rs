@@ -93,7 +93,8 @@ fn the_readme_and_the_guide_work_with_curl_alone() {
     assert!(run("README.md", "curl").contains(r#""value":"hello""#));
     let printed = run("docs/guides/http.md", "curl");
     assert!(!printed.contains("\"outcome\""), "{printed}");
-    assert_eq!(printed.matches(r#""value":"once""#).count(), 1, "{printed}");
+    assert_eq!(printed.matches(r#""offset":4}]"#).count(), 2, "{printed}");
+    assert!(printed.contains(r#""next":"0:5""#), "{printed}");
     assert!(printed.contains("\ndata: {") && printed.contains("\"partitionCount\":3"), "{printed}");
 }
 
