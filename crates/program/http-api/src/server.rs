@@ -10,10 +10,12 @@ use http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use thalweg_rpc::Error;
 use thalweg_telemetry::ops::Client;
 use thalweg_types::ErrorCode;
+use tonic::Status;
 
 use crate::admission::{self, cors};
 use crate::gateway::Gateway;
 use crate::limits::Place;
+use crate::media::ContentType;
 use crate::problem::Problem;
 use crate::records::{follow, read, write};
 use crate::{Shared, connect, media, openapi};
@@ -38,7 +40,16 @@ pub(crate) async fn answer(
     ConnectInfo(client): ConnectInfo<Client>,
     request: Request,
 ) -> Response {
-    let (head, body) = request.into_parts();
+    let (mut head, body) = request.into_parts();
+    if ContentType::of(&head.headers).media_type.starts_with("application/grpc") {
+        let message = "this is the HTTP port; gRPC has its own, 50051 by default";
+        let error = Error::new(ErrorCode::UnsupportedVersion, message).not_applied();
+        return Status::from(error).into_http();
+    }
+    // HTTP/2 has the host in the request's address.
+    if let Some(host) = head.uri.authority().and_then(|host| host.as_str().parse().ok()) {
+        head.headers.insert(header::HOST, host);
+    }
     let mut response = match Box::pin(respond(&shared, &client, &head, body)).await {
         Ok(response) => response,
         Err(problem) if is_stream(&head) => follow::refuse(&head, problem),

@@ -91,6 +91,9 @@ fn the_readme_and_the_guide_work_with_curl_alone() {
         shell.run(&commands, &[("HTTP", server.http().to_string().as_ref())])
     };
     assert!(run("README.md", "curl").contains(r#""value":"hello""#));
+    let over_http2 = "curl -sS --http2-prior-knowledge $HTTP/v1/topics/greetings/records";
+    let printed = shell.run(over_http2, &[("HTTP", server.http().to_string().as_ref())]);
+    assert!(printed.contains(r#""value":"hello""#), "{printed}");
     let printed = run("docs/guides/http.md", "curl");
     assert!(!printed.contains("\"outcome\""), "{printed}");
     assert_eq!(printed.matches(r#""offset":4}]"#).count(), 2, "{printed}");
