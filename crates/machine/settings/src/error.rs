@@ -26,10 +26,11 @@ pub enum Problem {
     BadValue { key: &'static str, value: String, origin: Source, allowed: String },
     /// A key without a default was not set.
     #[error(
-        "`{key}` is not set: set it with its flag, in the configuration file, or with the variable \
-         {variable}"
+        "`{key}` is not set: set it with {}, in the configuration file, or with the variable \
+         {variable}",
+        flag.unwrap_or("its flag")
     )]
-    Missing { key: &'static str, variable: String },
+    Missing { key: &'static str, variable: String, flag: Option<&'static str> },
     /// Another setting needs a key that is not set.
     #[error("`{key}` is not set, but {reason}")]
     Needed { key: &'static str, reason: String },

@@ -30,7 +30,8 @@ pub enum Source {
 pub struct Layers {
     file: Option<PathBuf>,
     variables: Vec<(OsString, OsString)>,
-    flags: Vec<(&'static str, &'static str, String)>,
+    /// Key, flag and value. Those that are not given are kept for the message about a missing key.
+    flags: Vec<(&'static str, &'static str, Option<String>)>,
     memory_bytes: Option<u64>,
 }
 
@@ -75,7 +76,7 @@ impl Layers {
         flag: &'static str,
         value: Option<impl ToString>,
     ) -> Self {
-        self.flags.extend(value.map(|value| (key, flag, value.to_string())));
+        self.flags.push((key, flag, value.map(|value| value.to_string())));
         self
     }
 
@@ -102,13 +103,14 @@ impl Layers {
     pub fn load(self, service: Service) -> Result<Loaded, SettingsError> {
         let mut problems = Vec::new();
         let memory_bytes = self.memory_bytes;
+        let flags = self.flags.iter().map(|(key, flag, _)| (*key, *flag)).collect();
         let raw = self.gather(&mut problems);
         let mut values = check_all(&raw, &mut problems);
         if problems.iter().any(|problem| matches!(problem, Problem::File { .. })) {
             // A key that seems to be missing may well be in that file.
             return Err(SettingsError { problems });
         }
-        fill_defaults(service, &mut values, &raw, &mut problems);
+        fill_defaults(service, &mut values, &raw, &flags, &mut problems);
         if let Some(memory_bytes) = memory_bytes {
             fit_defaults(&mut values, memory_bytes);
         }
@@ -145,7 +147,7 @@ impl Layers {
             Err(problem) => problems.push(problem),
         }
         for (key, flag, value) in self.flags {
-            raw.insert(key.to_owned(), (Value::from(value), Source::Flag(flag)));
+            raw.extend(value.map(|it| (key.to_owned(), (Value::from(it), Source::Flag(flag)))));
         }
         raw
     }
@@ -288,13 +290,15 @@ fn fill_defaults(
     service: Service,
     values: &mut BTreeMap<&'static str, (Checked, Source)>,
     raw: &Raw,
+    flags: &BTreeMap<&'static str, &'static str>,
     problems: &mut Vec<Problem>,
 ) {
     for key in KEYS.iter().filter(|key| !raw.contains_key(key.path)) {
         let checked = match key.default {
             Default::Required if !key.is_read_by(service) => nothing(key),
             Default::Required => {
-                problems.push(Problem::Missing { key: key.path, variable: key.variable() });
+                let (variable, flag) = (key.variable(), flags.get(key.path).copied());
+                problems.push(Problem::Missing { key: key.path, variable, flag });
                 continue;
             }
             Default::Integer(number) | Default::Memory { bytes: number, .. } => {

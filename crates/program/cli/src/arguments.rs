@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use clap::error::ContextKind;
 use clap::{
     ArgGroup, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum,
 };
@@ -14,6 +15,7 @@ pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod connection;
 pub(crate) mod doctor;
+pub(crate) mod format;
 pub(crate) mod group;
 pub(crate) mod maintenance;
 pub(crate) mod quota;
@@ -22,7 +24,8 @@ pub(crate) mod services;
 pub(crate) mod txn;
 pub(crate) mod values;
 
-use values::{Bootstrap, Config, Delimiter, Header, Span, StartAt};
+use format::Format;
+use values::{Bootstrap, Config, Delimiter, Header, Span, StartAt, TopicPattern};
 
 /// Thalweg: a durable commit log that speaks Kafka's protocol and gRPC.
 #[derive(Debug, Parser)]
@@ -37,9 +40,11 @@ pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
 
-    /// gRPC address that client commands connect to. Put https:// before it for TLS.
+    /// gRPC address that client commands connect to. Put https:// before it for TLS. Of several, with
+    /// commas, the first that accepts a connection is used.
     #[arg(
         long,
+        short = 'b',
         global = true,
         env = "THALWEG_BOOTSTRAP",
         value_name = "HOST:PORT",
@@ -149,13 +154,13 @@ pub(crate) enum Topic {
     Create {
         name: TopicName,
         /// Number of partitions [default: the cluster default].
-        #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
+        #[arg(long, short, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
         partitions: Option<u32>,
         /// Number of replicas per partition [default: the cluster default].
-        #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
+        #[arg(long, short, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
         replication_factor: Option<u32>,
         /// Topic config, named as in Kafka; may be repeated.
-        #[arg(long = "config", value_name = "NAME=VALUE")]
+        #[arg(long = "config", short, value_name = "NAME=VALUE")]
         configs: Vec<Config>,
         /// Succeed if the topic already exists, even with different settings.
         #[arg(long)]
@@ -248,6 +253,8 @@ pub(crate) enum OutputFormat {
 #[command(after_help = "Examples:
   thalweg produce orders --file orders.txt --compression lz4
   printf 'alice:12\\nbob:7\\n' | thalweg produce orders --key-separator :
+  thalweg produce photos --file cat.jpg --input whole --record-key cat
+  thalweg produce customers --record-key alice --tombstone
   thalweg consume orders --output json | thalweg produce copy --input json
 
 Each line is one record, without its line ending. Empty lines and a last line
@@ -266,10 +273,17 @@ pub(crate) struct Produce {
     #[arg(long = "header", short = 'H', value_name = "NAME=VALUE")]
     pub(crate) headers: Vec<Header>,
     /// Separator between key and value; a line without it has no key. Escapes: \t \n \r \0 \\ \xNN.
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long, short = 'K', value_name = "TEXT")]
     pub(crate) key_separator: Option<Delimiter>,
+    /// Key of every record.
+    #[arg(long, short = 'k', value_name = "TEXT", conflicts_with = "key_separator")]
+    pub(crate) record_key: Option<String>,
+    /// Write null values, which delete their keys from a compacted topic: one for --record-key,
+    /// without reading any input, or else one for each line, which is its key.
+    #[arg(long, conflicts_with = "key_separator")]
+    pub(crate) tombstone: bool,
     /// Partition for all records.
-    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(i32).range(0..))]
+    #[arg(long, short, value_name = "NUMBER", value_parser = clap::value_parser!(i32).range(0..))]
     pub(crate) partition: Option<i32>,
     /// Write only if the first record gets this offset. Later records must follow without a gap.
     #[arg(
@@ -284,7 +298,7 @@ pub(crate) struct Produce {
     #[arg(long, default_value = "all")]
     pub(crate) acks: Acks,
     /// none, gzip, snappy, lz4 or zstd.
-    #[arg(long, default_value = "none", value_name = "CODEC")]
+    #[arg(long, short = 'z', default_value = "none", value_name = "CODEC")]
     pub(crate) compression: CompressionType,
     /// Maximum batch size before compression. A larger record gets its own batch.
     #[arg(
@@ -317,6 +331,8 @@ pub(crate) enum InputFormat {
     Raw,
     /// Objects as `consume --output json` writes them. Key, value, headers and timestamp are kept; topic, partition and offset are ignored.
     Json,
+    /// All of the input is the value of one record, byte for byte.
+    Whole,
 }
 
 #[derive(Debug, Args)]
@@ -325,7 +341,9 @@ pub(crate) enum InputFormat {
   thalweg consume orders --partition 0 --from 1200 --count 5 --output table
   thalweg consume orders --from 2026-01-31T12:00:00Z --output json --follow
   thalweg consume orders --from -10
-  thalweg consume orders --from 1h
+  thalweg consume orders --from 2h --until 1h
+  thalweg consume orders returns --format '%t %k=%s\\n'
+  thalweg consume --pattern 'orders\\..*' --follow
   thalweg consume orders --group billing
   thalweg consume orders --isolation read-committed
 
@@ -334,15 +352,24 @@ it started. Records of one partition are in order; partitions are interleaved.
 
 With --group, it runs until --count is reached or it is interrupted, and
 commits the offsets of the records it has printed. --from then applies only to
-partitions without a committed offset.")]
+partitions without a committed offset.
+
+--format takes %t topic, %p partition, %o offset, %T timestamp in milliseconds,
+%k key, %s value, %K and %S their lengths (-1 for null), %h headers, and %%.")]
 pub(crate) struct Consume {
-    pub(crate) topic: TopicName,
+    #[arg(value_name = "TOPIC", required_unless_present = "pattern")]
+    pub(crate) topics: Vec<TopicName>,
+    /// Read the topics whose whole name matches this regular expression. Only a group takes up
+    /// those that are created later.
+    #[arg(long, value_name = "REGEX", conflicts_with = "topics")]
+    pub(crate) pattern: Option<TopicPattern>,
     /// Partition to read; may be repeated [default: all].
-    #[arg(long = "partition", value_name = "NUMBER", value_parser = clap::value_parser!(i32).range(0..))]
+    #[arg(long = "partition", short, value_name = "NUMBER", value_parser = clap::value_parser!(i32).range(0..))]
     pub(crate) partitions: Vec<i32>,
     /// Read as a member of this consumer group.
     #[arg(
         long,
+        short,
         value_name = "GROUP",
         value_parser = clap::builder::NonEmptyStringValueParser::new(),
         conflicts_with_all = ["partitions", "follow"]
@@ -359,14 +386,19 @@ pub(crate) struct Consume {
     /// Start position: earliest or beginning, latest or end, an offset, -10 for the last ten
     /// records of each partition, an age (1h), a date or time (UTC by default), or @ followed by
     /// milliseconds since 1970.
-    #[arg(long, default_value = "earliest", value_name = "POSITION", allow_hyphen_values = true)]
+    #[arg(long, short = 'o', default_value = "earliest", value_name = "POSITION")]
+    #[arg(allow_hyphen_values = true)]
     pub(crate) from: StartAt,
+    /// Stop before this position, which is written like --from, or else at the present end.
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
+    #[arg(conflicts_with_all = ["group", "follow"])]
+    pub(crate) until: Option<StartAt>,
     /// Isolation level. read-committed skips aborted records, and stops at the first open
     /// transaction.
     #[arg(long, value_enum, default_value_t = Isolation::ReadUncommitted, value_name = "LEVEL")]
     pub(crate) isolation: Isolation,
     /// Exit after this many records.
-    #[arg(long, value_name = "RECORDS")]
+    #[arg(long, short, visible_short_alias = 'n', value_name = "RECORDS")]
     pub(crate) count: Option<u64>,
     /// Keep waiting for new records.
     #[arg(long, short)]
@@ -378,15 +410,22 @@ pub(crate) struct Consume {
     /// Output format: raw (values only), json (one object per line) or table.
     #[arg(long, value_enum, default_value_t = RecordFormat::Raw, value_name = "FORMAT")]
     pub(crate) output: RecordFormat,
+    /// What to print for each record; see below. Escapes as for --delimiter.
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    #[arg(conflicts_with_all = ["output", "delimiter", "no_delimiter", "key_separator"])]
+    pub(crate) format: Option<Format>,
     /// Text to print after each value in raw output. Escapes: \t \n \r \0 \\ \xNN.
-    #[arg(long, value_name = "TEXT", default_value = "\\n")]
+    #[arg(long, short = 'D', value_name = "TEXT", default_value = "\\n")]
     pub(crate) delimiter: Delimiter,
     /// Print no delimiter between values in raw output.
     #[arg(long, conflicts_with = "delimiter")]
     pub(crate) no_delimiter: bool,
     /// Print the key and this separator before each value in raw output.
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long, short = 'K', value_name = "TEXT")]
     pub(crate) key_separator: Option<Delimiter>,
+    /// kcat's flag for stopping at the end, which is the default here.
+    #[arg(short = 'e', hide = true, conflicts_with_all = ["group", "follow"])]
+    _exit_at_end: bool,
     #[command(flatten)]
     pub(crate) kafka: Kafka,
 }
@@ -478,7 +517,10 @@ pub(crate) enum RecordFormat {
 impl Cli {
     /// Parses the process's arguments; exits on a usage error. For a command that connects, it completes `bootstrap`.
     pub(crate) fn read() -> Result<Self, String> {
-        let matches = Self::command().get_matches();
+        let matches = match Self::command().try_get_matches() {
+            Ok(matches) => matches,
+            Err(error) => return Err(misplaced_command(&error).unwrap_or_else(|| error.exit())),
+        };
         let mut cli = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         let to = match &cli.command {
             Command::Doctor(doctor) if !doctor.is_local() => doctor.to.as_ref(),
@@ -499,6 +541,12 @@ impl Cli {
         cli.bootstrap = cli.connection.resolve(&cli.bootstrap, to, &matches)?;
         Ok(cli)
     }
+}
+
+/// Other tools have these below `topic`.
+fn misplaced_command(error: &clap::Error) -> Option<String> {
+    let name = error.get(ContextKind::InvalidSubcommand)?.to_string();
+    ["produce", "consume"].contains(&name.as_str()).then(|| format!("use `thalweg {name} TOPIC`"))
 }
 
 /// Writes the completion script of `shell` to standard output.

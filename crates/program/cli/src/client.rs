@@ -56,6 +56,7 @@ pub(crate) fn run(command: impl Future<Output = Result<(), Failure>>) -> ExitCod
         Ok(()) => ExitCode::SUCCESS,
         // Whoever read our output has had enough (`| head`).
         Err(failure) if failure.is_closed_pipe() => ExitCode::SUCCESS,
+        Err(Failure::Told) => ExitCode::FAILURE,
         Err(failure) => {
             let failure = wrong_port::explain(failure);
             // A message may repeat what another client has called itself.

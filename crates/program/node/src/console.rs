@@ -25,6 +25,9 @@ pub(super) fn start(
     };
     let console = settings.gateway.console.then(|| Console::start(parts, options(settings)))?;
     operations.listener().mount(console.router());
+    let scheme = if settings.operations.protocol.has_tls() { "https" } else { "http" };
+    let url = format!("{scheme}://{}/", operations.listener().local_address());
+    tracing::info!(%url, "console is open");
     Some(console)
 }
 

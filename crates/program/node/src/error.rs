@@ -13,7 +13,7 @@ use super::data_dir::DataDirError;
 pub enum StartError {
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    #[error("cannot listen on {address} for {what}: {source}")]
+    #[error("cannot listen on {address} for {what}: {source}{}", remedy(what))]
     Listen { what: &'static str, address: SocketAddr, source: io::Error },
     #[error(transparent)]
     Kafka(#[from] listener::StartError),
@@ -41,4 +41,15 @@ pub enum StartError {
     Registration(thalweg_rpc::Error),
     #[error(transparent)]
     Io(#[from] io::Error),
+}
+
+fn remedy(listener: &str) -> String {
+    let flag = match listener {
+        "Kafka" => "--kafka-address",
+        "gRPC" => "--grpc-address",
+        "HTTP" => "--http-address",
+        "internal gRPC" => "--internal-address",
+        _ => return String::new(),
+    };
+    format!("; choose another address with {flag}")
 }

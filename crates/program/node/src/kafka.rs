@@ -54,7 +54,14 @@ impl Listeners {
         bind: fn(SocketAddr) -> Result<Bound, listener::StartError>,
     ) -> Result<Self, StartError> {
         let listeners = settings.kafka_listeners(service).into_iter();
-        let bound = listeners.map(|one| bind(one.address).map(|bound| (one, bound)));
+        let bound = listeners.enumerate().map(|(place, one)| match bind(one.address) {
+            Ok(bound) => Ok((one, bound)),
+            // Only the first has a flag.
+            Err(listener::StartError::Bind { address, source }) if place == 0 => {
+                Err(StartError::Listen { what: "Kafka", address, source })
+            }
+            Err(error) => Err(error.into()),
+        });
         Ok(Self(bound.collect::<Result<_, _>>()?))
     }
 

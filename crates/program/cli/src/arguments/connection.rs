@@ -7,8 +7,9 @@ mod profile;
 mod tests;
 
 use std::io::{self, IsTerminal as _};
-use std::net::IpAddr;
+use std::net::{IpAddr, TcpStream, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
@@ -17,6 +18,9 @@ use thalweg_tls::ClientFiles;
 
 use super::values::Bootstrap;
 use profile::Profile;
+
+/// How long one of several addresses may take to accept a connection.
+const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
 
 // Someone may give a secret in place of its path. Neither the help nor an error may then repeat it (S8).
 #[derive(Debug, Clone, Args)]
@@ -88,6 +92,7 @@ impl Connection {
         flags.bootstrap = to.map(|to| to.uri.clone()).or(flags.bootstrap);
         let variables = given.only(|id| !is_flag(id));
         let (mut bootstrap, source) = merge([flags, profile.unwrap_or_default(), variables])?;
+        bootstrap.choose_address();
         bootstrap.login = source.map(Source::read).transpose()?;
         Ok(bootstrap)
     }
@@ -102,7 +107,11 @@ fn merge(layers: [Profile; 3]) -> Result<(Bootstrap, Option<Source>), String> {
     let mut bootstrap: Bootstrap = uri.unwrap_or_default().parse()?;
     let certificate_and_key = match (first(|it| &it.cert), first(|it| &it.key)) {
         (None, None) => None,
-        (None, Some(_)) => return Err("--key needs --cert".to_owned()),
+        (None, Some(_)) => {
+            return Err(
+                "--key is a TLS key, and needs --cert; for a record's key, use -k".to_owned()
+            );
+        }
         (Some(cert), key) => Some((cert.clone(), key.unwrap_or(cert))),
     };
     bootstrap.files = ClientFiles { roots: first(|it| &it.ca), certificate_and_key };
@@ -125,15 +134,33 @@ fn merge(layers: [Profile; 3]) -> Result<(Bootstrap, Option<Source>), String> {
 impl Bootstrap {
     /// Fails if others on the network could read what is sent. Only an address counts as loopback: a name may resolve to anything.
     pub(crate) fn check_private(&self) -> Result<(), String> {
-        let Some(address) = self.uri.strip_prefix("http://") else { return Ok(()) };
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        match host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback()) {
-            true => Ok(()),
-            false => Err(format!(
+        let is_loopback = |address: &&str| {
+            let host = address.rsplit_once(':').map_or(*address, |(host, _)| host);
+            host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+        };
+        let mut plain = self.uri.split(',').filter_map(|uri| uri.strip_prefix("http://"));
+        match plain.find(|address| !is_loopback(address)) {
+            None => Ok(()),
+            Some(address) => Err(format!(
                 "a password or token is sent only over TLS or to loopback; use --bootstrap \
                  https://{address}"
             )),
         }
+    }
+
+    /// Keeps the first of several addresses that accepts a connection.
+    fn choose_address(&mut self) {
+        if !self.uri.contains(',') {
+            return;
+        }
+        let accepts = |uri: &&str| {
+            let address = uri.split_once("://").map_or(*uri, |(_, address)| address);
+            let mut resolved = address.to_socket_addrs().into_iter().flatten();
+            resolved.any(|address| TcpStream::connect_timeout(&address, CONNECT_TIME_MAX).is_ok())
+        };
+        // Without any, the command fails as it does with one address, and with the same exit code.
+        let chosen = self.uri.split(',').find(accepts).or_else(|| self.uri.split(',').next());
+        self.uri = chosen.unwrap_or_default().to_owned();
     }
 }
 

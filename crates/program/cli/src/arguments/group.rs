@@ -1,7 +1,9 @@
 //! `thalweg group`: what can be asked and changed of consumer groups.
 
+use std::path::PathBuf;
+
 use clap::builder::NonEmptyStringValueParser;
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 
 use super::Output;
 use super::cluster::Partition;
@@ -51,6 +53,13 @@ open transaction; a note on standard error names that transaction.")]
         #[command(flatten)]
         output: Output,
     },
+    /// Print a group's committed offsets, as a file for `reset --to-file`.
+    #[command(after_help = "Example:
+  thalweg group offsets billing > billing.csv")]
+    Offsets {
+        #[arg(value_name = "GROUP", value_parser = NonEmptyStringValueParser::new())]
+        group: String,
+    },
     /// Reset the committed offsets of a group that has no members.
     Reset(Reset),
     /// Delete groups that have no members, with their committed offsets.
@@ -93,24 +102,33 @@ pub(crate) struct Groups {
 }
 
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("target").required(true)))]
+#[command(override_usage = "thalweg group reset [OPTIONS] <--to...|--shift> <GROUP>")]
 #[command(after_help = "Examples:
   thalweg group reset billing --to earliest --dry-run
   thalweg group reset billing --to 2026-01-31T12:00:00Z --topic orders
   thalweg group reset billing --shift -100 --partition orders:0
+  thalweg group reset billing-v2 --to-group billing
 
-Without --topic or --partition, resets every partition for which the group has
-a committed offset. The group is created if it does not exist. Positions
-outside the log are clamped to its start or end.")]
+Without --topic or --partition, resets every partition for which the group, the
+other group or the file has an offset. The group is created if it does not
+exist. Positions outside the log are clamped to its start or end.")]
 pub(crate) struct Reset {
     #[arg(value_name = "GROUP", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) group: String,
     /// New position: earliest, latest, an offset, an age (1h), a date or time (UTC by default), or
     /// @ followed by milliseconds since 1970.
-    #[arg(long, value_name = "POSITION", required_unless_present = "shift")]
+    #[arg(long, value_name = "POSITION", group = "target")]
     pub(crate) to: Option<StartAt>,
     /// Move the offsets forward by this many records, or back if negative.
-    #[arg(long, value_name = "RECORDS", allow_hyphen_values = true, conflicts_with = "to")]
+    #[arg(long, value_name = "RECORDS", allow_hyphen_values = true, group = "target")]
     pub(crate) shift: Option<i64>,
+    /// Take the offsets from lines of TOPIC,PARTITION,OFFSET, as `group offsets` prints them.
+    #[arg(long, value_name = "FILE", group = "target")]
+    pub(crate) to_file: Option<PathBuf>,
+    /// Take the committed offsets of this other group.
+    #[arg(long, value_name = "GROUP", group = "target")]
+    pub(crate) to_group: Option<String>,
     /// Reset all partitions of this topic; may be repeated.
     #[arg(long = "topic", value_name = "TOPIC")]
     pub(crate) topics: Vec<thalweg_types::TopicName>,

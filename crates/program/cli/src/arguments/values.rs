@@ -3,6 +3,7 @@
 use std::str::FromStr;
 use std::time::Duration;
 
+use thalweg_client_core::Pattern;
 use thalweg_notation::units::{BYTES_UNITS, MS_UNITS, scaled, without_unit};
 use thalweg_tls::ClientFiles;
 use thalweg_types::Timestamp;
@@ -15,12 +16,19 @@ const SPAN_MS_MAX: u64 = 4 * 604_800_000;
 /// How a client command connects. Only the address is parsed; `connection.rs` adds the rest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Bootstrap {
-    /// `http://HOST:PORT` or `https://HOST:PORT`.
+    /// `http://HOST:PORT` or `https://HOST:PORT`. Several, with commas, until `connection.rs` has chosen one.
     pub(crate) uri: String,
     /// For an `https` URI.
     pub(crate) files: ClientFiles,
     /// Only with `https` or a loopback address.
     pub(crate) login: Option<super::connection::Login>,
+}
+
+/// A regular expression for whole topic names.
+#[derive(Debug, Clone)]
+pub(crate) struct TopicPattern {
+    pub(crate) text: String,
+    pub(crate) compiled: Pattern,
 }
 
 /// A moment in the past: an age, a date or a time.
@@ -56,28 +64,37 @@ pub(crate) struct Delimiter(pub(crate) Vec<u8>);
 impl FromStr for Bootstrap {
     type Err = String;
 
-    /// `localhost` becomes `127.0.0.1`, which is where a server listens by default; the name may resolve to `::1` first. With TLS it
-    /// stays, because the certificate must name the host.
+    /// If one address of a list has TLS, all have, so that no failure can lead to a connection without it.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let scheme = if text.starts_with("https://") { "https://" } else { "http://" };
-        let authority = text.strip_prefix(scheme).unwrap_or(text).trim_end_matches('/');
-        let (host, port) = authority
-            .rsplit_once(':')
-            .ok_or_else(|| format!("{text:?} is not HOST:PORT, such as localhost:50051"))?;
-        let valid_host = !host.is_empty()
-            && host.chars().all(|c| {
-                c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_' | ':' | '[' | ']')
-            });
-        let valid_port = port.parse::<u16>().is_ok_and(|port| port > 0);
-        if !valid_host || !valid_port {
-            return Err(format!("{text:?} is not HOST:PORT, such as localhost:50051"));
-        }
-        let host = if host == "localhost" && scheme == "http://" { "127.0.0.1" } else { host };
-        Ok(Self {
-            uri: format!("{scheme}{host}:{port}"),
-            files: ClientFiles::default(),
-            login: None,
-        })
+        let scheme = if text.contains("https://") { "https://" } else { "http://" };
+        let uris = text.split(',').map(|address| uri(scheme, address.trim()));
+        let uri = uris.collect::<Result<Vec<_>, _>>()?.join(",");
+        Ok(Self { uri, files: ClientFiles::default(), login: None })
+    }
+}
+
+/// `localhost` becomes `127.0.0.1`, which is where a server listens by default; the name may resolve to `::1` first. With TLS it
+/// stays, because the certificate must name the host.
+fn uri(scheme: &str, text: &str) -> Result<String, String> {
+    let authority = text.strip_prefix(scheme).unwrap_or(text).trim_end_matches('/');
+    let (host, port) = authority.rsplit_once(':').unwrap_or_default();
+    let valid_host = !host.is_empty()
+        && host
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_' | ':' | '[' | ']'));
+    if !valid_host || !port.parse::<u16>().is_ok_and(|port| port > 0) {
+        return Err(format!("{text:?} is not HOST:PORT, such as localhost:50051"));
+    }
+    let host = if host == "localhost" && scheme == "http://" { "127.0.0.1" } else { host };
+    Ok(format!("{scheme}{host}:{port}"))
+}
+
+impl FromStr for TopicPattern {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let compiled = Pattern::new(text).map_err(|invalid| invalid.to_string())?;
+        Ok(Self { text: text.to_owned(), compiled })
     }
 }
 

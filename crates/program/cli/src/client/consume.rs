@@ -39,7 +39,9 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Consume) -> Result<(),
     }
     let purpose = Purpose {
         client_id: CLIENT_ID,
-        topic: &arguments.topic,
+        topics: &arguments.topics,
+        // A group matches it by itself, again and again.
+        pattern: arguments.pattern.as_ref().filter(|_| arguments.group.is_none()),
         creates_topic: false,
         writing: None,
     };
@@ -52,7 +54,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Consume) -> Result<(),
 
 async fn read(link: &Link, arguments: &Consume) -> Result<(), Failure> {
     let source = Source { client: &link.client, arguments };
-    let plan = plan::make(source, link.partition_count).await?;
+    let plan = plan::make(source, &link.topics).await?;
     if plan.values().all(|range| range.is_empty()) || arguments.count == Some(0) {
         return Ok(());
     }

@@ -24,6 +24,9 @@ pub(crate) enum Failure {
     /// Some parts of a call were refused; they were told one by one already.
     #[error("{failed} of {asked} failed")]
     Partly { failed: usize, asked: usize },
+    /// The one thing that was asked for has failed, and standard error has the reason already.
+    #[error("")]
+    Told,
     /// Records were sent again and again and never acknowledged.
     #[error(
         "{records} records were not acknowledged within {} s, and some of them may be stored; the last error: {last}",

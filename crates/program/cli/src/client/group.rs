@@ -1,6 +1,7 @@
-//! `thalweg group`: list, describe, lag, reset, delete, diagnose.
+//! `thalweg group`: list, describe, lag, offsets, reset, delete, diagnose.
 
 mod lag;
+mod offsets;
 mod reset;
 mod words;
 
@@ -8,6 +9,7 @@ use serde_json::json;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::common::v1::ErrorDetail;
 use thalweg_rpc::Error;
+use thalweg_types::ErrorCode;
 
 use crate::arguments::OutputFormat;
 use crate::arguments::group::{Group, State, Type};
@@ -30,6 +32,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Group) -> Result<(), Fai
         Group::Lag { groups, members, output } => {
             lag::run(&server, groups, members, output.format).await
         }
+        Group::Offsets { group } => offsets::print(&server, &group).await,
         Group::Reset(arguments) => reset::run(&server, arguments).await,
         Group::Delete { groups, output } => delete(&server, groups.ids, output.format).await,
         Group::Diagnose { group, watch, output } => {
@@ -127,6 +130,7 @@ async fn describe(server: &Server, ids: Vec<String>, format: OutputFormat) -> Re
         output::write(format, &facts, &heading, rows)?;
     }
     all_answered(known.len(), count)
+        .map_err(|failure| if count == 1 { Failure::Told } else { failure })
 }
 
 fn description_facts(group: &proto::GroupDescription) -> serde_json::Value {
@@ -280,7 +284,14 @@ fn answered<T>(
     for mut answer in answers {
         match part(&mut answer) {
             (id, Some(error)) => {
-                eprintln!("thalweg: group {}: {}", words::shown(&id), Error::from_detail(error));
+                let error = Error::from_detail(error);
+                match error.code {
+                    // Its message only says the same again.
+                    ErrorCode::GroupIdNotFound => {
+                        eprintln!("thalweg: group {}: {}", words::shown(&id), error.code)
+                    }
+                    _ => eprintln!("thalweg: group {}: {error}", words::shown(&id)),
+                }
             }
             (_, None) => known.push(answer),
         }

@@ -8,6 +8,7 @@
 mod bridge;
 mod direct;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use thalweg_client::admin::NewTopic;
@@ -19,13 +20,16 @@ use thalweg_types::{ErrorCode, TopicName};
 
 pub(crate) use self::bridge::{Bridge, Writing};
 use crate::arguments::Kafka;
-use crate::arguments::values::Bootstrap;
+use crate::arguments::values::{Bootstrap, TopicPattern};
 use crate::client::{Failure, Server, topic};
 
-/// A client, and a topic that exists.
+/// How many partitions each topic has.
+pub(crate) type PartitionCounts = BTreeMap<TopicName, usize>;
+
+/// A client, and topics that exist.
 pub(crate) struct Link {
     pub(crate) client: Client,
-    pub(crate) partition_count: usize,
+    pub(crate) topics: PartitionCounts,
     /// `None` with `--kafka`.
     pub(crate) bridge: Option<Arc<Bridge>>,
 }
@@ -33,7 +37,9 @@ pub(crate) struct Link {
 /// What a command wants from its link.
 pub(crate) struct Purpose<'a> {
     pub(crate) client_id: &'a str,
-    pub(crate) topic: &'a TopicName,
+    pub(crate) topics: &'a [TopicName],
+    /// Stands for the topics that match it now, instead of `topics`.
+    pub(crate) pattern: Option<&'a TopicPattern>,
     pub(crate) creates_topic: bool,
     /// `None` for a command that only reads.
     pub(crate) writing: Option<Writing>,
@@ -59,43 +65,46 @@ impl Link {
     }
 
     async fn directly(client: Client, purpose: Purpose<'_>) -> Result<Self, Failure> {
-        let (admin, name) = (client.admin(), purpose.topic.as_str());
-        let described = match admin.describe_topics(&[name]).await.all() {
-            Err(error) if purpose.creates_topic && error.kind == ErrorKind::UnknownTopic => {
-                match admin.create_topics(&[NewTopic::new(name)]).await.all() {
-                    Err(error) if error.code != Some(ErrorCode::TopicAlreadyExists) => Err(error),
-                    _ => admin.describe_topics(&[name]).await.all(),
-                }
+        let names = match purpose.pattern {
+            Some(pattern) => {
+                let listed = client.admin().list_topics().await?.into_iter();
+                matching(
+                    pattern,
+                    listed.filter(|topic| !topic.is_internal).map(|topic| topic.name),
+                )?
             }
-            other => other,
+            None => purpose.topics.to_vec(),
         };
-        let described =
-            described.map_err(|error| Failure::of_client(format!("topic {name}"), error))?;
-        let partition_count = described.values().map(|topic| topic.partitions.len()).sum();
-        Ok(Self { client, partition_count, bridge: None })
+        let mut topics = PartitionCounts::new();
+        for name in names {
+            let counted = count_directly(&client, name.as_str(), purpose.creates_topic).await;
+            let count =
+                counted.map_err(|error| Failure::of_client(format!("topic {name}"), error))?;
+            topics.insert(name, count);
+        }
+        Ok(Self { client, topics, bridge: None })
     }
 
     async fn through_gateway(server: Server, purpose: Purpose<'_>) -> Result<Self, Failure> {
-        let name = purpose.topic.as_str();
-        let described = match server.describe_led_topic(name).await {
-            Err(failure)
-                if purpose.creates_topic && failure.is(ErrorCode::UnknownTopicOrPartition) =>
-            {
-                let new = topic::new_topic(purpose.topic, None, None, Vec::new());
-                topic::create_one(&server, new, true).await?;
-                server.describe_led_topic(name).await?
-            }
-            Err(failure) if failure.is(ErrorCode::TopicAuthorizationFailed) => {
-                return Err(missing_right(&server, &purpose).await.unwrap_or(failure));
-            }
-            other => other?,
+        let names = match purpose.pattern {
+            Some(pattern) => matching(
+                pattern,
+                topic::listed(&server, false).await?.into_iter().map(|it| it.name),
+            )?,
+            None => purpose.topics.to_vec(),
         };
-        let partition_count = described.partitions.len();
-        if partition_count == 0 {
-            return Err(Failure::Protocol(format!("topic {name} has no partitions")));
+        let mut topics = PartitionCounts::new();
+        for name in names {
+            let count = count_through_gateway(&server, &name, &purpose).await?;
+            topics.insert(name, count);
         }
-        let bridge = Bridge::new(server, purpose.topic.clone(), partition_count, purpose.writing);
-        Ok(Self { client: bridge.connect().await?, partition_count, bridge: Some(bridge) })
+        let bridge = Bridge::new(server, topics.clone(), purpose.writing);
+        Ok(Self { client: bridge.connect().await?, topics, bridge: Some(bridge) })
+    }
+
+    /// Of all its topics together.
+    pub(crate) fn partition_count(&self) -> usize {
+        self.topics.values().sum()
     }
 
     /// Runs `work` until it ends, or until the gateway fails a call for good. Work that can go on without waiting comes first, so that
@@ -113,16 +122,71 @@ impl Link {
     }
 }
 
+fn matching(
+    pattern: &TopicPattern,
+    names: impl Iterator<Item = String>,
+) -> Result<Vec<TopicName>, Failure> {
+    let names = names.filter_map(|name| TopicName::new(&name).ok());
+    let matching: Vec<_> = names.filter(|name| pattern.compiled.matches(name)).collect();
+    match matching.is_empty() {
+        true => Err(Failure::Incomplete(format!("no topic's whole name matches {}", pattern.text))),
+        false => Ok(matching),
+    }
+}
+
+async fn count_directly(
+    client: &Client,
+    name: &str,
+    creates_topic: bool,
+) -> Result<usize, thalweg_client::Error> {
+    let admin = client.admin();
+    let described = match admin.describe_topics(&[name]).await.all() {
+        Err(error) if creates_topic && error.kind == ErrorKind::UnknownTopic => {
+            match admin.create_topics(&[NewTopic::new(name)]).await.all() {
+                Err(error) if error.code != Some(ErrorCode::TopicAlreadyExists) => Err(error),
+                _ => admin.describe_topics(&[name]).await.all(),
+            }
+        }
+        other => other,
+    };
+    Ok(described?.values().map(|topic| topic.partitions.len()).sum())
+}
+
+async fn count_through_gateway(
+    server: &Server,
+    name: &TopicName,
+    purpose: &Purpose<'_>,
+) -> Result<usize, Failure> {
+    let described = match server.describe_led_topic(name.as_str()).await {
+        Err(failure) if purpose.creates_topic && failure.is(ErrorCode::UnknownTopicOrPartition) => {
+            topic::create_one(server, topic::new_topic(name, None, None, Vec::new()), true).await?;
+            server.describe_led_topic(name.as_str()).await?
+        }
+        Err(failure) if failure.is(ErrorCode::TopicAuthorizationFailed) => {
+            return Err(missing_right(server, name, purpose).await.unwrap_or(failure));
+        }
+        other => other?,
+    };
+    match described.partitions.len() {
+        0 => Err(Failure::Protocol(format!("topic {name} has no partitions"))),
+        count => Ok(count),
+    }
+}
+
 /// The refusal of the right that the command needs in the end. Looking the topic up needs only Describe, so that refusal advises too little.
-async fn missing_right(server: &Server, purpose: &Purpose<'_>) -> Option<Failure> {
+async fn missing_right(
+    server: &Server,
+    topic: &TopicName,
+    purpose: &Purpose<'_>,
+) -> Option<Failure> {
     let operation = if purpose.writing.is_some() { Operation::Write } else { Operation::Read };
     let request = ExplainRequest {
         operation: operation.code().into(),
         resource_type: ResourceType::Topic.code().into(),
-        name: purpose.topic.to_string(),
+        name: topic.to_string(),
         ..ExplainRequest::default()
     };
     let answer = server.security().explain(request).await.ok()?.into_inner();
     let error = Error::new(ErrorCode::TopicAuthorizationFailed, answer.reason).not_applied();
-    (!answer.allowed).then(|| Failure::Refused { what: format!("topic {}", purpose.topic), error })
+    (!answer.allowed).then(|| Failure::Refused { what: format!("topic {topic}"), error })
 }

@@ -40,14 +40,17 @@ const REQUEST_BYTES_MAX: usize = 2 * lines::LINE_BYTES_MAX;
 pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Produce) -> Result<(), Failure> {
     check(&arguments)?;
     // Before anything is made on the server: a file that cannot be read is a mistake of the caller.
-    let input = lines::Input::open(arguments.file.as_deref())?;
+    let input = match arguments.tombstone && arguments.record_key.is_some() {
+        true => lines::Input::none(),
+        false => lines::Input::open(arguments.file.as_deref())?,
+    };
     let link = link(bootstrap, &arguments).await?;
     let progress = Progress::new(&input);
     let started = Instant::now();
 
     let (topic, batches) = (Topic::from(arguments.topic.clone()), Batches::default());
     let producer = link.run(producer(&link, &arguments, &topic, batches.clone())).await?;
-    let turns = Turns::new(link.partition_count, arguments.batch_bytes as usize);
+    let turns = Turns::new(link.partition_count(), arguments.batch_bytes as usize);
     let (outlet, deliveries) = Outlet::new(producer, topic, arguments.partition, turns);
     let records = Records::new(&arguments, outlet);
     let reading = thread::Builder::new()
@@ -74,30 +77,39 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Produce) -> Result<(),
 }
 
 fn check(arguments: &Produce) -> Result<(), Failure> {
-    if arguments.expected_offset.is_some() && arguments.acks == Acks::None {
-        return Err(Failure::Usage(
-            "--expected-offset cannot be used with --acks 0: it needs acknowledgements".to_owned(),
-        ));
-    }
-    if arguments.key_separator.is_some() && arguments.input == InputFormat::Json {
-        return Err(Failure::Usage(
+    let Produce { key_separator, record_key, tombstone, file, .. } = arguments;
+    let problem = match arguments.input {
+        _ if arguments.expected_offset.is_some() && arguments.acks == Acks::None => {
+            "--expected-offset cannot be used with --acks 0: it needs acknowledgements"
+        }
+        InputFormat::Json if key_separator.is_some() => {
             "--key-separator cannot be used with --input json: keys come from the `key` field"
-                .to_owned(),
-        ));
-    }
-    Ok(())
+        }
+        InputFormat::Json if record_key.is_some() || *tombstone => {
+            "--record-key and --tombstone cannot be used with --input json: each line has its own"
+        }
+        InputFormat::Whole if key_separator.is_some() || *tombstone => {
+            "--input whole is one value; it takes --record-key, but no --key-separator or --tombstone"
+        }
+        _ if *tombstone && record_key.is_some() && file.is_some() => {
+            "--tombstone takes its key from --record-key or from --file, but not from both"
+        }
+        _ => return Ok(()),
+    };
+    Err(Failure::Usage(problem.to_owned()))
 }
 
 async fn link(bootstrap: &Bootstrap, arguments: &Produce) -> Result<Link, Failure> {
     let Produce { topic, acks, expected_offset, .. } = arguments;
     let purpose = Purpose {
         client_id: "thalweg-produce",
-        topic,
+        topics: std::slice::from_ref(topic),
+        pattern: None,
         creates_topic: arguments.create_topic,
         writing: Some(Writing { acks: *acks, expected_offset: *expected_offset }),
     };
     let link = Link::open(bootstrap, &arguments.kafka, purpose).await?;
-    let count = link.partition_count;
+    let count = link.partition_count();
     match arguments.partition {
         Some(partition) if !usize::try_from(partition).is_ok_and(|index| index < count) => {
             Err(Failure::Usage(format!(

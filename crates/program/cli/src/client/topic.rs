@@ -191,7 +191,11 @@ async fn add_partitions(
     write_answers(format, &answers)
 }
 
-async fn list(server: &Server, internal: bool, format: OutputFormat) -> Result<(), Failure> {
+/// All pages as one.
+pub(super) async fn listed(
+    server: &Server,
+    internal: bool,
+) -> Result<Vec<proto::TopicListing>, Failure> {
     let mut topics = Vec::new();
     let mut page_token = String::new();
     loop {
@@ -214,6 +218,11 @@ async fn list(server: &Server, internal: bool, format: OutputFormat) -> Result<(
         }
         page_token = page.next_page_token;
     }
+    Ok(topics)
+}
+
+async fn list(server: &Server, internal: bool, format: OutputFormat) -> Result<(), Failure> {
+    let topics = listed(server, internal).await?;
     let facts: Vec<_> = topics
         .iter()
         .map(|topic| {

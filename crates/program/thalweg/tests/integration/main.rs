@@ -4,6 +4,7 @@ mod client_commands;
 mod cluster_command;
 mod compact_command;
 mod config_command;
+mod daily_commands;
 mod delete_command;
 mod kafka_flag;
 mod log_commands;

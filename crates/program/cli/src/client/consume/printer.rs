@@ -31,9 +31,9 @@ impl Printer {
         self.left == Some(0)
     }
 
-    pub(super) fn print(&mut self, partition: i32, record: &Shown<'_>) -> io::Result<()> {
+    pub(super) fn print(&mut self, at: (&str, i32), record: &Shown<'_>) -> io::Result<()> {
         self.left = self.left.map(|left| left.saturating_sub(1));
-        self.renderer.record(&mut self.out, partition, record)
+        self.renderer.record(&mut self.out, at, record)
     }
 
     /// Prints and flushes. Returns the records that were beyond `--count`.
@@ -41,7 +41,8 @@ impl Printer {
         while !self.has_enough()
             && let Some(record) = records.split_off_first()
         {
-            self.print(record.partition.partition.0, &record.into())?;
+            let at = (record.partition.topic.as_str(), record.partition.partition.0);
+            self.print(at, &record.into())?;
         }
         self.flush().map(|()| records)
     }

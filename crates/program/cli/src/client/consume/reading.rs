@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use thalweg_client::{Client, Consumer, Position, Record};
-use thalweg_types::{Offset, PartitionIndex, TopicPartition};
+use thalweg_types::{Offset, TopicPartition};
 use tokio::time::timeout;
 
 use crate::arguments::Consume;
@@ -14,10 +14,10 @@ use crate::client::Failure;
 /// A range may end in markers or gaps, which no poll returns. After this long without records, the positions are checked.
 const QUIET: Duration = Duration::from_millis(20);
 
-/// By partition. A range that ends at [`Offset::MAX`] goes on for ever.
-pub(super) type Ranges = BTreeMap<i32, Range<Offset>>;
+/// A range that ends at [`Offset::MAX`] goes on for ever.
+pub(super) type Ranges = BTreeMap<TopicPartition, Range<Offset>>;
 
-/// A topic, as the command's arguments want it read.
+/// The cluster, as the command's arguments want it read.
 #[derive(Clone, Copy)]
 pub(super) struct Source<'a> {
     pub(super) client: &'a Client,
@@ -30,18 +30,11 @@ pub(super) struct Reading {
     ends: BTreeMap<TopicPartition, Offset>,
 }
 
-impl Source<'_> {
-    pub(super) fn partition(self, index: i32) -> TopicPartition {
-        TopicPartition { topic: self.arguments.topic.clone(), partition: PartitionIndex(index) }
-    }
-}
-
 impl Reading {
     /// At least one range must not be empty.
     pub(super) async fn open(source: Source<'_>, ranges: Ranges) -> Result<Self, Failure> {
         let open = ranges.into_iter().filter(|(_, range)| !range.is_empty());
         let (from, ends): (Vec<_>, BTreeMap<_, _>) = open
-            .map(|(index, range)| (source.partition(index), range))
             .map(|(at, range)| ((at.clone(), Position::Offset(range.start)), (at, range.end)))
             .unzip();
         let reader = super::configured(source.client.reader(), source.arguments)?;

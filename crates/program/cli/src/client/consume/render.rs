@@ -8,10 +8,12 @@ use thalweg_notation::record_json::{Style, Written};
 use thalweg_record::{Record, RecordHeader};
 use thalweg_types::{Offset, Timestamp};
 
+use crate::arguments::format::{Format, Piece};
 use crate::arguments::{Consume, RecordFormat};
 
 /// Characters of a key in the table; the value, which stands last, is never cut.
 const KEY_COLUMN: usize = 16;
+const TOPIC_COLUMN: usize = 20;
 
 /// Writes one record after another in the form asked for.
 #[derive(Debug)]
@@ -22,10 +24,11 @@ pub(super) enum Renderer {
         delimiter: Vec<u8>,
     },
     /// One object for each line. Bytes that are no UTF-8 stand in base64 under the name with `_base64`.
-    Json {
-        topic: String,
+    Json,
+    Table {
+        names_topics: bool,
     },
-    Table,
+    Format(Format),
 }
 
 /// What is shown of a record, from the client or straight from a batch.
@@ -60,6 +63,9 @@ impl<'a> From<&'a thalweg_client::Record> for Shown<'a> {
 
 impl Renderer {
     pub(super) fn new(arguments: &Consume) -> Self {
+        if let Some(format) = &arguments.format {
+            return Self::Format(format.clone());
+        }
         match arguments.output {
             RecordFormat::Raw => Self::Raw {
                 key_separator: arguments.key_separator.clone().map(|text| text.0),
@@ -68,27 +74,28 @@ impl Renderer {
                     false => arguments.delimiter.0.clone(),
                 },
             },
-            RecordFormat::Json => Self::Json { topic: arguments.topic.to_string() },
-            RecordFormat::Table => Self::Table,
+            RecordFormat::Json => Self::Json,
+            RecordFormat::Table => Self::Table { names_topics: arguments.topics.len() != 1 },
         }
     }
 
     /// What stands above the first record.
     pub(super) fn begin(&self, out: &mut impl Write) -> io::Result<()> {
-        match self {
-            Self::Table => writeln!(
-                out,
-                "{:<9}  {:>12}  {:<24}  {:<KEY_COLUMN$}  VALUE",
-                "PARTITION", "OFFSET", "TIMESTAMP", "KEY"
-            ),
-            Self::Raw { .. } | Self::Json { .. } => Ok(()),
+        let Self::Table { names_topics } = self else { return Ok(()) };
+        if *names_topics {
+            write!(out, "{:<TOPIC_COLUMN$}  ", "TOPIC")?;
         }
+        writeln!(
+            out,
+            "{:<9}  {:>12}  {:<24}  {:<KEY_COLUMN$}  VALUE",
+            "PARTITION", "OFFSET", "TIMESTAMP", "KEY"
+        )
     }
 
     pub(super) fn record(
         &self,
         out: &mut impl Write,
-        partition: i32,
+        (topic, partition): (&str, i32),
         record: &Shown<'_>,
     ) -> io::Result<()> {
         match self {
@@ -100,11 +107,17 @@ impl Renderer {
                 out.write_all(record.value.unwrap_or_default())?;
                 out.write_all(delimiter)
             }
-            Self::Json { topic } => {
+            Self::Format(Format(pieces)) => pieces
+                .iter()
+                .try_for_each(|piece| record.write_piece(out, (topic, partition), piece)),
+            Self::Json => {
                 serde_json::to_writer(&mut *out, &record.as_json(topic, partition))?;
                 out.write_all(b"\n")
             }
-            Self::Table => {
+            Self::Table { names_topics } => {
+                if *names_topics {
+                    write!(out, "{topic:<TOPIC_COLUMN$}  ")?;
+                }
                 writeln!(
                     out,
                     "{partition:<9}  {:>12}  {:<24}  {:<KEY_COLUMN$}  {}",
@@ -122,6 +135,31 @@ impl Renderer {
 }
 
 impl<'a> Shown<'a> {
+    fn write_piece(
+        &self,
+        out: &mut impl Write,
+        (topic, partition): (&str, i32),
+        piece: &Piece,
+    ) -> io::Result<()> {
+        let length = |bytes: Option<&[u8]>| bytes.map_or(-1, |bytes| bytes.len().cast_signed());
+        match piece {
+            Piece::Bytes(bytes) => out.write_all(bytes),
+            Piece::Topic => out.write_all(topic.as_bytes()),
+            Piece::Partition => write!(out, "{partition}"),
+            Piece::Offset => write!(out, "{}", self.offset.0),
+            Piece::Timestamp => write!(out, "{}", self.timestamp.0),
+            Piece::Key => out.write_all(self.key.unwrap_or_default()),
+            Piece::KeyLength => write!(out, "{}", length(self.key)),
+            Piece::Value => out.write_all(self.value.unwrap_or_default()),
+            Piece::ValueLength => write!(out, "{}", length(self.value)),
+            Piece::Headers => {
+                let pair =
+                    |it: &RecordHeader<'_>| [it.key, b"=", it.value.unwrap_or_default()].concat();
+                out.write_all(&self.headers.iter().map(pair).collect::<Vec<_>>().join(&b','))
+            }
+        }
+    }
+
     pub(crate) fn as_json(&self, topic: &'a str, partition: i32) -> Written<'a> {
         Written {
             topic,
@@ -136,10 +174,13 @@ impl<'a> Shown<'a> {
     }
 }
 
-/// Text that cannot upset a terminal: hidden characters and broken UTF-8 are shown, not sent.
+/// Text that cannot upset a terminal: hidden characters are shown as escapes, and bytes that are not UTF-8 in hexadecimal.
 pub(crate) fn text(bytes: Option<&[u8]>) -> String {
-    let Some(bytes) = bytes else { return "null".to_owned() };
-    hidden::escaped(&String::from_utf8_lossy(bytes), &[])
+    let Some(bytes) = bytes else { return "(null)".to_owned() };
+    match str::from_utf8(bytes) {
+        Ok(text) => hidden::escaped(text, &[]),
+        Err(_) => bytes.iter().fold("0x".to_owned(), |hex, byte| hex + &format!("{byte:02x}")),
+    }
 }
 
 pub(crate) fn shortened(text: &str) -> String {
@@ -173,7 +214,7 @@ mod tests {
         let record = decoded.iter().next().unwrap().unwrap();
         let mut out = Vec::new();
         renderer.begin(&mut out).unwrap();
-        renderer.record(&mut out, 2, &Shown::from(&record)).unwrap();
+        renderer.record(&mut out, ("t", 2), &Shown::from(&record)).unwrap();
         out
     }
 
@@ -188,7 +229,7 @@ mod tests {
 
     #[test]
     fn json_output_tells_null_from_empty_and_keeps_bytes_that_are_no_text() {
-        let line = rendered(&Renderer::Json { topic: "t".to_owned() }, None, Some(b"\xfe"));
+        let line = rendered(&Renderer::Json, None, Some(b"\xfe"));
         let facts: Value = serde_json::from_slice(&line).unwrap();
         assert_eq!(
             facts,
@@ -198,19 +239,23 @@ mod tests {
                 "headers": [{ "key": "h", "value_base64": "/wA=" }],
             })
         );
-        let line = rendered(&Renderer::Json { topic: "t".to_owned() }, Some(b""), Some(b"\"\n"));
+        let line = rendered(&Renderer::Json, Some(b""), Some(b"\"\n"));
         assert!(String::from_utf8(line).unwrap().contains(r#""key":"","value":"\"\n""#));
     }
 
     #[test]
     fn the_table_shows_control_characters_instead_of_sending_them() {
-        let text = rendered(&Renderer::Table, Some(&[b'k'; 40]), Some(b"a\x1b[2J\nb"));
+        let text = rendered(
+            &Renderer::Table { names_topics: false },
+            Some(&[b'k'; 40]),
+            Some(b"a\x1b[2J\nb"),
+        );
         let text = String::from_utf8(text).unwrap();
         let row = text.lines().nth(1).unwrap();
         assert_eq!(
             row,
             "2                     0  1970-01-01T00:00:01.500Z  kkkkkkkkkkkkk...  a\\u{1b}[2J\\nb"
         );
-        assert_eq!(text.lines().skip(2).collect::<Vec<_>>(), ["    header h: \u{fffd}\\u{0}"]);
+        assert_eq!(text.lines().skip(2).collect::<Vec<_>>(), ["    header h: 0xff00"]);
     }
 }

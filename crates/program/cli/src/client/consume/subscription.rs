@@ -122,7 +122,9 @@ fn start(arguments: &Consume, group: &str) -> proto::SubscribeStart {
     };
     proto::SubscribeStart {
         group_id: group.to_owned(),
-        topics: vec![arguments.topic.to_string()],
+        topics: arguments.topics.iter().map(ToString::to_string).collect(),
+        pattern: arguments.pattern.as_ref().map(|it| it.text.clone()).unwrap_or_default(),
+        rack: arguments.rack.clone().unwrap_or_default(),
         client_id: CLIENT_ID.to_owned(),
         offset_reset: offset_reset.into(),
         isolation_level: isolation_level.into(),
@@ -156,21 +158,21 @@ fn tell_refusals(committed: proto::SubscribeCommitted) {
 struct GroupWriter {
     printer: Printer,
     /// Where each partition goes on: batches may begin before.
-    next: BTreeMap<i32, Offset>,
+    next: BTreeMap<(String, i32), Offset>,
 }
 
 impl GroupWriter {
     /// A resumed stream begins at the committed offsets. Records that were written since are not written again.
     fn begin_at(&mut self, assigned: proto::PartitionsAssigned) {
         for one in assigned.partitions {
-            let next = self.next.entry(one.partition).or_insert(Offset::ZERO);
+            let next = self.next.entry((one.topic, one.partition)).or_insert(Offset::ZERO);
             *next = Offset(one.offset).max(*next);
         }
     }
 
     fn forget(&mut self, gone: proto::PartitionsGone) {
         for one in gone.partitions {
-            self.next.remove(&one.partition);
+            self.next.remove(&(one.topic, one.partition));
         }
     }
 
@@ -181,12 +183,13 @@ impl GroupWriter {
     ) -> Result<proto::PartitionPositions, Failure> {
         let mut written = Vec::with_capacity(message.partitions.len());
         for fetched in &message.partitions {
-            let mut next = self.next.get(&fetched.partition).copied().unwrap_or(Offset::ZERO);
+            let name = (fetched.topic.clone(), fetched.partition);
+            let mut next = self.next.get(&name).copied().unwrap_or(Offset::ZERO);
             let is_whole = self.write_partition(fetched, &mut next)?;
             if is_whole {
                 next = next.max(Offset(fetched.next_offset));
             }
-            self.next.insert(fetched.partition, next);
+            self.next.insert(name, next);
             written.push(proto::PartitionPosition {
                 topic: fetched.topic.clone(),
                 partition: fetched.partition,
@@ -220,7 +223,7 @@ impl GroupWriter {
                     if self.printer.has_enough() {
                         return Ok(false);
                     }
-                    self.printer.print(partition, &(&record).into())?;
+                    self.printer.print((&fetched.topic, partition), &(&record).into())?;
                     *next = record.offset.checked_add(1).unwrap_or(record.offset);
                 }
             }

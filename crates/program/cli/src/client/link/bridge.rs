@@ -1,4 +1,4 @@
-//! Shows a gateway's gRPC port to the client as a Kafka cluster of one node and one topic.
+//! Shows a gateway's gRPC port to the client as a Kafka cluster of one node and the command's topics.
 //!
 //! That port is often all that a user can reach. Its calls also explain their errors, and can make an append conditional. Batches pass
 //! unchanged, so batching, numbering, retrying and decoding are the client's work.
@@ -19,7 +19,6 @@ use thalweg_kafka::messages::metadata::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use thalweg_kafka::{ApiKey, ApiTable, Backend, Reply, Request, RequestContext, VersionRange};
-use thalweg_types::TopicName;
 use tokio::io::{BufReader, duplex};
 use tokio::sync::{Notify, mpsc};
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -27,6 +26,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use self::appends::Appends;
 pub(crate) use self::appends::Writing;
 use self::reads::Reads;
+use super::PartitionCounts;
 use crate::client::{Failure, Server};
 
 /// Only a label: nothing is bound, and nothing connects to it.
@@ -43,8 +43,7 @@ const REQUEST_TIMEOUT_MS: &str = "330000";
 
 pub(crate) struct Bridge {
     server: Server,
-    topic: TopicName,
-    partition_count: usize,
+    topics: PartitionCounts,
     apis: ApiTable,
     appends: Appends,
     reads: Reads,
@@ -56,8 +55,7 @@ pub(crate) struct Bridge {
 impl Bridge {
     pub(super) fn new(
         server: Server,
-        topic: TopicName,
-        partition_count: usize,
+        topics: PartitionCounts,
         writing: Option<Writing>,
     ) -> Arc<Self> {
         let by_name = |key: ApiKey| VersionRange { max: BY_NAME_MAX, ..key.versions() };
@@ -66,7 +64,7 @@ impl Bridge {
             .with(ApiKey::Fetch, by_name(ApiKey::Fetch));
         let (reads, failure, has_failed) = Default::default();
         let appends = Appends::new(writing);
-        Arc::new(Self { server, topic, partition_count, apis, appends, reads, failure, has_failed })
+        Arc::new(Self { server, topics, apis, appends, reads, failure, has_failed })
     }
 
     pub(super) async fn connect(self: &Arc<Self>) -> Result<Client, Failure> {
@@ -104,17 +102,20 @@ impl Bridge {
     }
 
     fn metadata(&self) -> MetadataResponse {
-        let partitions = (0..).take(self.partition_count).map(|partition_index| {
-            MetadataResponsePartition { partition_index, leader_id: NODE, ..Default::default() }
+        let partition = |partition_index| MetadataResponsePartition {
+            partition_index,
+            leader_id: NODE,
+            ..Default::default()
+        };
+        let topics = self.topics.iter().map(|(name, count)| MetadataResponseTopic {
+            name: Some(name.into()),
+            partitions: (0..).take(*count).map(partition).collect(),
+            ..Default::default()
         });
         let (host, port) = (ADDRESS.ip().to_string().into(), ADDRESS.port().into());
         MetadataResponse {
             brokers: vec![MetadataResponseBroker { node_id: NODE, host, port, rack: None }],
-            topics: vec![MetadataResponseTopic {
-                name: Some((&self.topic).into()),
-                partitions: partitions.collect(),
-                ..Default::default()
-            }],
+            topics: topics.collect(),
             ..Default::default()
         }
     }

@@ -39,6 +39,10 @@ pub(super) struct Input {
 type Chunk = io::Result<Vec<u8>>;
 
 impl Input {
+    pub(super) fn none() -> Self {
+        Self { reader: Box::new(io::empty()), size_bytes: Some(0), is_typed: false }
+    }
+
     pub(super) fn open(file: Option<&Path>) -> Result<Self, Failure> {
         let Some(path) = file else {
             return Ok(Self {
@@ -83,11 +87,17 @@ fn send_chunks(
     let mut splitter = Splitter::default();
     while let Some(chunk) = next_chunk(incoming, records)? {
         let chunk = chunk.map_err(|error| Stopped::Failed(error.into()))?;
-        splitter.split(&chunk, |line| records.push(line, true))?;
+        match records.is_one() {
+            true => splitter.gather(&chunk)?,
+            false => splitter.split(&chunk, |line| records.push(line, true))?,
+        }
         // No room means that enough spare buffers are around.
         let _ = used.try_send(chunk);
     }
-    splitter.finish(|line| records.push(line, false))
+    match records.is_one() {
+        true => records.push(&splitter.begun, false),
+        false => splitter.finish(|line| records.push(line, false)),
+    }
 }
 
 /// The next chunk; flushes when none comes for a while. `None` at the end of the input.

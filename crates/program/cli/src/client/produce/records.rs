@@ -16,6 +16,8 @@ const LIKELY_SECONDS: Range<i64> = 100_000_000..10_000_000_000;
 pub(super) struct Records {
     format: InputFormat,
     key_separator: Option<memmem::Finder<'static>>,
+    key: Option<String>,
+    is_tombstone: bool,
     /// Of every record, behind its own.
     headers: Vec<values::Header>,
     text: Text,
@@ -28,7 +30,12 @@ impl Records {
     pub(super) fn new(arguments: &Produce, outlet: Outlet) -> Self {
         let separator = arguments.key_separator.as_ref();
         Self {
-            format: arguments.input,
+            format: match arguments.tombstone && arguments.record_key.is_some() {
+                true => InputFormat::Whole,
+                false => arguments.input,
+            },
+            key: arguments.record_key.clone(),
+            is_tombstone: arguments.tombstone,
             key_separator: separator.map(|text| memmem::Finder::new(&text.0).into_owned()),
             headers: arguments.headers.clone(),
             text: Text::default(),
@@ -38,11 +45,16 @@ impl Records {
         }
     }
 
+    /// Whether all of the input makes one record, even if it is empty.
+    pub(super) fn is_one(&self) -> bool {
+        self.format == InputFormat::Whole
+    }
+
     /// Takes a line without its newline, which the last one may lack.
     pub(super) fn push(&mut self, bytes: &[u8], had_newline: bool) -> Result<(), Stopped> {
         let number = self.line_number;
         let content = match self.format {
-            InputFormat::Raw => bytes,
+            InputFormat::Raw | InputFormat::Whole => bytes,
             InputFormat::Text | InputFormat::Json => {
                 self.text.content(number, bytes).map_err(Stopped::BadLine)?
             }
@@ -78,13 +90,22 @@ impl Records {
             }
             // An empty file, saved with a byte-order mark.
             InputFormat::Text if content.is_empty() && !had_newline => {}
-            InputFormat::Text | InputFormat::Raw => {
+            // A blank line is no key.
+            InputFormat::Text if content.is_empty() && self.is_tombstone => {}
+            InputFormat::Text | InputFormat::Raw | InputFormat::Whole => {
                 if self.format == InputFormat::Text {
                     self.text.warn_if_odd(number, content);
                 }
-                let (key, value) = self.split_key(content);
+                let (key, value) = match (self.key.as_deref(), self.is_tombstone) {
+                    (Some(key), is_null) => (Some(key.as_bytes()), (!is_null).then_some(content)),
+                    (None, true) => (Some(content), None),
+                    (None, false) => {
+                        let (key, value) = self.split_key(content);
+                        (key, Some(value))
+                    }
+                };
                 let headers: Vec<_> = common.collect();
-                self.outlet.push(&Line { key, value: Some(value), headers: &headers, ..line })?;
+                self.outlet.push(&Line { key, value, headers: &headers, ..line })?;
             }
         }
         self.line_number += 1;

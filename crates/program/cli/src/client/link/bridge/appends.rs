@@ -62,6 +62,10 @@ impl Appends {
 }
 
 impl Bridge {
+    fn written_topic(&self) -> &thalweg_types::TopicName {
+        self.topics.keys().next().expect("a command that writes has one topic")
+    }
+
     /// Streams that broke and were followed by another.
     pub(crate) fn retries(&self) -> u64 {
         self.appends.state.lock().retries
@@ -114,7 +118,7 @@ impl Bridge {
             });
         }
         let topic = TopicProduceResponse {
-            name: (&self.topic).into(),
+            name: self.written_topic().into(),
             partition_responses,
             ..Default::default()
         };
@@ -144,7 +148,7 @@ impl Bridge {
             Acks::All => proto::Acks::All,
         };
         let request = proto::ProduceRequest {
-            topic: self.topic.to_string(),
+            topic: self.written_topic().to_string(),
             partition: Some(partition),
             acks: acks.into(),
             payload: Some(proto::produce_request::Payload::Batch(batch)),

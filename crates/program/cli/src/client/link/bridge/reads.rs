@@ -35,7 +35,7 @@ const FETCH_BYTES_MAX: u32 = 32 << 20;
 #[derive(Default)]
 pub(super) struct Reads {
     /// Since when each partition has had errors that may pass.
-    failing_since: Mutex<HashMap<i32, Instant>>,
+    failing_since: Mutex<HashMap<(String, i32), Instant>>,
 }
 
 impl Bridge {
@@ -43,13 +43,15 @@ impl Bridge {
         &self,
         request: ListOffsetsRequest,
     ) -> Result<ListOffsetsResponse, Failure> {
-        let queries = request.topics.iter().flat_map(|topic| &topic.partitions).map(|wanted| {
+        let topics = request.topics.iter();
+        let wanted = topics.flat_map(|topic| topic.partitions.iter().map(|it| (&topic.name, it)));
+        let queries = wanted.map(|(topic, wanted)| {
             let (spec, timestamp_ms) = match wanted.timestamp {
                 -1 => (proto::OffsetSpec::Latest, 0),
                 -2 => (proto::OffsetSpec::Earliest, 0),
                 time => (proto::OffsetSpec::Timestamp, time),
             };
-            let (topic, partition) = (self.topic.to_string(), wanted.partition_index);
+            let (topic, partition) = (topic.to_string(), wanted.partition_index);
             proto::OffsetQuery {
                 topic,
                 partition,
@@ -59,15 +61,15 @@ impl Bridge {
             }
         });
         let isolation_level = isolation_level(request.isolation_level);
-        let request = proto::ListOffsetsRequest { queries: queries.collect(), isolation_level };
+        let call = proto::ListOffsetsRequest { queries: queries.collect(), isolation_level };
         let mut client =
             ConsumerClient::new(self.server.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let response =
-            client.list_offsets(request).await.map_err(|status| self.server.failed(status))?;
-        let partitions =
+            client.list_offsets(call).await.map_err(|status| self.server.failed(status))?;
+        let mut partitions =
             response.into_inner().offsets.into_iter().map(|listed| match listed.error {
                 Some(error) => Err(Failure::refused(
-                    format!("partition {} of {}", listed.partition, self.topic),
+                    format!("partition {} of {}", listed.partition, listed.topic),
                     error,
                 )),
                 None => Ok(ListOffsetsPartitionResponse {
@@ -77,16 +79,23 @@ impl Bridge {
                     ..Default::default()
                 }),
             });
-        let partitions = partitions.collect::<Result<_, _>>()?;
-        let topic = ListOffsetsTopicResponse { name: (&self.topic).into(), partitions };
-        Ok(ListOffsetsResponse { topics: vec![topic], ..Default::default() })
+        let topics = request.topics.iter().map(|topic| {
+            let own = partitions.by_ref().take(topic.partitions.len());
+            let partitions = own.collect::<Result<_, _>>()?;
+            Ok(ListOffsetsTopicResponse { name: topic.name.clone(), partitions })
+        });
+        Ok(ListOffsetsResponse {
+            topics: topics.collect::<Result<_, Failure>>()?,
+            ..Default::default()
+        })
     }
 
     pub(super) async fn fetch(&self, request: FetchRequest) -> Result<FetchResponse, Failure> {
         let size = |wire: i32| u32::try_from(wire).unwrap_or(0).min(FETCH_BYTES_MAX);
-        let wanted = || request.topics.iter().flat_map(|topic| &topic.partitions);
-        let partitions = wanted().map(|wanted| proto::FetchPartition {
-            topic: self.topic.to_string(),
+        let topics = request.topics.iter();
+        let wanted = topics.flat_map(|topic| topic.partitions.iter().map(|it| (&topic.topic, it)));
+        let partitions = wanted.map(|(topic, wanted)| proto::FetchPartition {
+            topic: topic.to_string(),
             partition: wanted.partition,
             offset: wanted.fetch_offset,
             max_bytes: size(wanted.partition_max_bytes),
@@ -104,15 +113,18 @@ impl Bridge {
         let mut client =
             ConsumerClient::new(self.server.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let response = client.fetch(call).await.map_err(|status| self.server.failed(status))?;
-        let fetched = response.into_inner().partitions.into_iter().zip(wanted());
-        let partitions =
-            fetched.map(|(fetched, wanted)| self.partition(fetched, Offset(wanted.fetch_offset)));
-        let topic = FetchableTopicResponse {
-            topic: (&self.topic).into(),
-            partitions: partitions.collect::<Result<_, _>>()?,
+        let mut fetched = response.into_inner().partitions.into_iter();
+        let topics = request.topics.iter().map(|topic| {
+            let own = topic.partitions.iter().zip(fetched.by_ref());
+            let own =
+                own.map(|(wanted, fetched)| self.partition(fetched, Offset(wanted.fetch_offset)));
+            let (topic, partitions) = (topic.topic.clone(), own.collect::<Result<_, _>>()?);
+            Ok(FetchableTopicResponse { topic, partitions, ..Default::default() })
+        });
+        Ok(FetchResponse {
+            responses: topics.collect::<Result<_, Failure>>()?,
             ..Default::default()
-        };
-        Ok(FetchResponse { responses: vec![topic], ..Default::default() })
+        })
     }
 
     fn partition(
@@ -120,21 +132,21 @@ impl Bridge {
         fetched: proto::FetchedPartition,
         from: Offset,
     ) -> Result<PartitionData, Failure> {
-        let partition_index = fetched.partition;
+        let (partition_index, name) = (fetched.partition, (fetched.topic, fetched.partition));
         let mut failing_since = self.reads.failing_since.lock();
         if let Some(error) = fetched.error.map(Error::from_detail) {
-            let since = failing_since.entry(partition_index).or_insert_with(Instant::now);
+            let since = failing_since.entry(name.clone()).or_insert_with(Instant::now);
             let is_gone = error.code == ErrorCode::UnknownTopicOrPartition;
             if !error.retriable || is_gone || since.elapsed() > LEADER_WAIT_MAX {
                 return Err(Failure::Refused {
-                    what: format!("partition {partition_index}"),
+                    what: format!("partition {partition_index} of {}", name.0),
                     error,
                 });
             }
             let error_code = ErrorCode::NotLeaderOrFollower.code();
             return Ok(PartitionData { partition_index, error_code, ..Default::default() });
         }
-        failing_since.remove(&partition_index);
+        failing_since.remove(&name);
         let mut records = fetched.batches;
         let last = records.last().and_then(|bytes| Batches::new(bytes).flatten().last());
         if last.map_or(from, |(header, _)| header.next_offset()) < Offset(fetched.next_offset) {
