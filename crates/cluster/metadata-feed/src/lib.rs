@@ -13,6 +13,7 @@ pub mod codec;
 mod controllers;
 mod features;
 mod feed;
+pub mod rights;
 mod sender;
 
 pub use codec::{DecodeError, decode_record, encode_record};

@@ -59,6 +59,20 @@ pub fn group_config(name: &str) -> Option<&'static Definition> {
     find(catalogue::GROUP, name)
 }
 
+/// `value` as a topic stores it.
+pub fn topic_value(name: &str, value: &str) -> Result<String, InvalidConfig> {
+    topic_config(name).ok_or_else(|| InvalidConfig::unknown_of_topics(name))?.normalize(value)
+}
+
+/// `value` as it is stored for all brokers.
+pub fn cluster_value(name: &str, value: &str) -> Result<String, InvalidConfig> {
+    let definition = broker_config(name).ok_or_else(|| InvalidConfig::unknown_of_brokers(name))?;
+    match definition.scope {
+        Scope::ReadOnly => Err(InvalidConfig::ReadOnly { name: definition.name }),
+        Scope::Dynamic | Scope::AllBrokers => definition.normalize(value),
+    }
+}
+
 fn find(sorted: &'static [Definition], name: &str) -> Option<&'static Definition> {
     sorted.binary_search_by(|definition| definition.name.cmp(name)).ok().map(|at| &sorted[at])
 }

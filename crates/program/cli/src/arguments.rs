@@ -18,6 +18,7 @@ pub(crate) mod doctor;
 pub(crate) mod format;
 pub(crate) mod group;
 pub(crate) mod maintenance;
+pub(crate) mod manifest;
 pub(crate) mod quota;
 pub(crate) mod security;
 pub(crate) mod services;
@@ -102,6 +103,10 @@ pub(crate) enum Command {
     /// Limit how much users, clients and addresses may use.
     #[command(subcommand)]
     Quota(quota::Quota),
+    /// Write topics, configs, roles, rules and quotas as a file to keep in git.
+    Export(manifest::Export),
+    /// Make the cluster match a file as `export` writes it.
+    Apply(manifest::Apply),
     /// Show and verify the audit log.
     #[command(subcommand)]
     Audit(access::Audit),

@@ -21,6 +21,7 @@ pub(crate) mod config;
 pub(crate) mod consume;
 pub(crate) mod group;
 pub(crate) mod health;
+pub(crate) mod manifest;
 pub(crate) mod output;
 pub(crate) mod produce;
 pub(crate) mod quota;

@@ -12,6 +12,7 @@
 //! |---|---|
 //! | logins and profiles | `arguments::connection` |
 //! | `produce` and `consume` | `client::link`; over gRPC `client::link::bridge`; encodings `client::produce::text` |
+//! | `export` and `apply` | `client::manifest` |
 //! | decommissioning | `client::cluster::decommission` |
 //! | the checks of this machine | `doctor::local::rules` |
 
@@ -72,6 +73,12 @@ pub fn run() -> ExitCode {
         Command::Acl(command) => client::run(client::acl::run(&cli.bootstrap, command)),
         Command::Role(command) => client::run(client::role::run(&cli.bootstrap, command)),
         Command::Quota(command) => client::run(client::quota::run(&cli.bootstrap, command)),
+        Command::Export(arguments) => {
+            client::run(client::manifest::export(&cli.bootstrap, arguments))
+        }
+        Command::Apply(arguments) => {
+            client::run(client::manifest::apply(&cli.bootstrap, arguments))
+        }
         Command::Audit(command) => client::run(client::audit::run(&cli.bootstrap, command)),
         Command::Whoami(output) => client::run(client::user::whoami(&cli.bootstrap, output.format)),
         Command::Produce(arguments) => client::run(client::produce::run(&cli.bootstrap, arguments)),

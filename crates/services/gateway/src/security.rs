@@ -7,13 +7,13 @@ mod quotas;
 mod roles;
 mod rules;
 mod users;
-mod wire;
 
 use std::sync::Arc;
 
 use thalweg_login::Authenticator;
 use thalweg_metadata_core::access::{Altered, Rule, SecurityChange, SecurityFact};
 use thalweg_metadata_core::{Image, Record};
+use thalweg_metadata_feed::rights as wire;
 use thalweg_proto::security::v1 as proto;
 use thalweg_rpc::{CallContext, Error, context_of};
 use thalweg_types::ErrorCode;

@@ -243,7 +243,7 @@ pub(crate) struct Events {
 }
 
 /// A bare name is a user's. A misspelt type is refused, because its rules would match nobody.
-fn principal(text: &str) -> Result<String, String> {
+pub(crate) fn principal(text: &str) -> Result<String, String> {
     let (kind, name) = text.trim().split_once(':').unwrap_or_else(|| ("User", text.trim()));
     match ["User", "Group", "Role"].into_iter().find(|known| known.eq_ignore_ascii_case(kind)) {
         Some(kind) if !name.is_empty() => Ok(format!("{kind}:{name}")),
@@ -251,7 +251,7 @@ fn principal(text: &str) -> Result<String, String> {
     }
 }
 
-fn role_name(text: &str) -> Result<String, &'static str> {
+pub(crate) fn role_name(text: &str) -> Result<String, &'static str> {
     match text.strip_prefix("Role:").unwrap_or(text) {
         name if name.is_empty() || name.contains(':') => {
             Err("name the role first, then its members")

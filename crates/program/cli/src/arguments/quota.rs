@@ -75,7 +75,7 @@ fn address(text: &str) -> Result<String, String> {
     }
 }
 
-fn rate(text: &str) -> Result<(QuotaKind, f64), String> {
+pub(crate) fn rate(text: &str) -> Result<(QuotaKind, f64), String> {
     let (name, value) = text.split_once('=').ok_or("expected QUOTA=RATE")?;
     let kind = name.parse::<QuotaKind>().map_err(|refusal| refusal.to_string())?;
     match (value.parse(), kind) {

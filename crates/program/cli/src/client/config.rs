@@ -94,7 +94,7 @@ async fn brokers(server: &Server) -> Result<Vec<Resource>, Failure> {
 }
 
 /// The configs of each resource, or why they cannot be told.
-async fn described(
+pub(super) async fn described(
     server: &Server,
     resources: &[Resource],
 ) -> Result<Vec<Result<Vec<proto::DescribedConfig>, Error>>, Failure> {
@@ -237,7 +237,7 @@ fn describe_all(resource: &Resource) -> String {
     format!("thalweg config describe {whose} --all")
 }
 
-fn wire(resource: &Resource) -> proto::ConfigResource {
+pub(super) fn wire(resource: &Resource) -> proto::ConfigResource {
     use proto::config_resource::{AllBrokers, Resource as Wire};
     let resource = match resource {
         Resource::Topic(name) => Wire::Topic(name.to_string()),

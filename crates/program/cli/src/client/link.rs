@@ -6,7 +6,7 @@
 //! ```
 
 mod bridge;
-mod direct;
+pub(super) mod direct;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

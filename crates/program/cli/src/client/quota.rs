@@ -62,7 +62,7 @@ async fn delete(
     write(format, &[quota])
 }
 
-async fn all(server: &Server) -> Result<Vec<proto::Quota>, Failure> {
+pub(super) async fn all(server: &Server) -> Result<Vec<proto::Quota>, Failure> {
     let described = server.security().describe_quotas(proto::DescribeQuotasRequest {}).await;
     Ok(server.answer(described)?.quotas)
 }

@@ -8,6 +8,7 @@ mod daily_commands;
 mod delete_command;
 mod kafka_flag;
 mod log_commands;
+mod manifest;
 mod records_commands;
 mod scrub_command;
 mod shell;

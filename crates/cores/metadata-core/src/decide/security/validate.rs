@@ -22,6 +22,27 @@ impl FirstUser {
     }
 }
 
+impl Rule {
+    /// Refuses a rule that no cluster takes.
+    pub fn validate(&self) -> Result<(), SecurityRefusal> {
+        rule(self)
+    }
+}
+
+impl Membership {
+    /// Refuses a role or member that no cluster takes.
+    pub fn validate(&self) -> Result<(), SecurityRefusal> {
+        membership(self)
+    }
+}
+
+impl QuotaEntity {
+    /// Refuses a quota that no cluster takes.
+    pub fn validate(&self, kind: QuotaKind, rate: f64) -> Result<(), SecurityRefusal> {
+        quotas(self, &[(kind, Some(rate))]).map(drop)
+    }
+}
+
 pub(super) fn rule(rule: &Rule) -> Result<(), SecurityRefusal> {
     let check = || {
         resource(rule)?;

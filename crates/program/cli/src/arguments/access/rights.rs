@@ -43,7 +43,7 @@ pub(crate) struct Resources {
 
 /// An operation, or the operations of a kind of client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Verb {
+pub(crate) enum Verb {
     Produce,
     Consume,
     Plain(Operation),
@@ -115,7 +115,7 @@ impl Resources {
 }
 
 impl Verb {
-    fn on(self, resource: ResourceType) -> Option<Operation> {
+    pub(crate) fn on(self, resource: ResourceType) -> Option<Operation> {
         use ResourceType::{Group, Topic, TransactionalId};
         match (self, resource) {
             (Self::Produce, Topic | TransactionalId) => Some(Operation::Write),

@@ -18,7 +18,7 @@ const PASSWORD_MECHANISM: &str = "SCRAM-SHA-512";
 
 const NEEDS_TLS: &str = "a password or token is sent only over TLS or to loopback";
 
-pub(super) fn builder(
+pub(crate) fn builder(
     addresses: &str,
     mechanism: Option<&str>,
     Bootstrap { files, login, .. }: &Bootstrap,

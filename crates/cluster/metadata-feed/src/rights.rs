@@ -1,4 +1,4 @@
-//! Rules, rights and the mode, to and from protobuf. The controller checks the names in a rule.
+//! Rules, rights and the mode, to and from the public protobuf messages. The controller checks the names in a rule.
 
 use thalweg_metadata_core::Image;
 use thalweg_metadata_core::access::{Altered, Host, InvalidHost, Mode, Pattern, Permission, Rule};
@@ -7,7 +7,7 @@ use thalweg_proto::security::v1 as proto;
 use thalweg_rpc::Error;
 use thalweg_types::access::{CLUSTER_RESOURCE_NAME, Operation, ResourceType, Right};
 
-pub(super) fn rule(rule: proto::Rule) -> Result<Rule, Error> {
+pub fn rule(rule: proto::Rule) -> Result<Rule, Error> {
     let right = right(rule.operation, rule.resource_type, &rule.name)?;
     let invalid = |error: InvalidHost| Error::invalid_request(error.to_string());
     Ok(Rule {
@@ -22,7 +22,7 @@ pub(super) fn rule(rule: proto::Rule) -> Result<Rule, Error> {
     })
 }
 
-pub(super) fn from_rule(rule: &Rule) -> proto::Rule {
+pub fn from_rule(rule: &Rule) -> proto::Rule {
     proto::Rule {
         principal: rule.principal.clone(),
         operation: rule.operation.code().into(),
@@ -34,7 +34,7 @@ pub(super) fn from_rule(rule: &Rule) -> proto::Rule {
     }
 }
 
-pub(super) fn right(operation: i32, resource: i32, name: &str) -> Result<Right<'_>, Error> {
+pub fn right(operation: i32, resource: i32, name: &str) -> Result<Right<'_>, Error> {
     let known = i8::try_from(operation).ok().and_then(Operation::from_code);
     let operation = known.ok_or_else(|| invalid("operation", operation))?;
     let resource = resource_type(resource)?;
@@ -42,12 +42,12 @@ pub(super) fn right(operation: i32, resource: i32, name: &str) -> Result<Right<'
     Ok(Right { operation, resource, name: if is_cluster { CLUSTER_RESOURCE_NAME } else { name } })
 }
 
-pub(super) fn resource_type(code: i32) -> Result<ResourceType, Error> {
+pub fn resource_type(code: i32) -> Result<ResourceType, Error> {
     let known = i8::try_from(code).ok().and_then(ResourceType::from_code);
     known.ok_or_else(|| invalid("resource_type", code))
 }
 
-pub(super) fn mode(code: i32) -> Result<Mode, Error> {
+pub fn mode(code: i32) -> Result<Mode, Error> {
     match proto::Mode::try_from(code) {
         Ok(proto::Mode::Off) => Ok(Mode::Off),
         Ok(proto::Mode::Rehearse) => Ok(Mode::Rehearse),
@@ -56,7 +56,7 @@ pub(super) fn mode(code: i32) -> Result<Mode, Error> {
     }
 }
 
-pub(super) fn mode_of(image: &Image) -> i32 {
+pub fn mode_of(image: &Image) -> i32 {
     let mode = match image.access().mode() {
         Mode::Off => proto::Mode::Off,
         Mode::Rehearse => proto::Mode::Rehearse,
@@ -66,14 +66,14 @@ pub(super) fn mode_of(image: &Image) -> i32 {
 }
 
 /// The fields `changed` and `error` of a result.
-pub(super) fn outcome(result: Result<Altered, Error>) -> (bool, Option<ErrorDetail>) {
+pub fn outcome(result: Result<Altered, Error>) -> (bool, Option<ErrorDetail>) {
     match result {
         Ok(altered) => (altered.is_changed, None),
         Err(error) => (false, Some(error.to_detail())),
     }
 }
 
-pub(super) fn invalid(field: &str, code: i32) -> Error {
+pub fn invalid(field: &str, code: i32) -> Error {
     Error::invalid_request(match code {
         0 => format!("{field} is required"),
         _ => format!("invalid value {code} for {field}"),

@@ -1,0 +1,178 @@
+//! The steps that lead from one manifest to another.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+use std::fmt;
+
+use thalweg_metadata_core::access::{Membership, Permission, QuotaEntity, QuotaKind, Rule};
+use thalweg_types::TopicName;
+
+use super::{Configs, Manifest, Topic};
+use crate::arguments::manifest::Section;
+
+/// One call to the cluster.
+#[derive(Debug, PartialEq)]
+pub(super) enum Step {
+    CreateTopic(TopicName, Topic),
+    AddPartitions {
+        topic: TopicName,
+        from: u32,
+        to: u32,
+    },
+    /// Of a topic, or of all brokers. They change together, because some limit each other.
+    AlterConfigs(Option<TopicName>, Vec<Difference<String, String>>),
+    AlterQuota(Difference<(QuotaEntity, QuotaKind), f64>),
+    AddRule(Rule),
+    AddMember(Membership),
+    DeleteTopic(TopicName),
+    RemoveMember(Membership),
+    RemoveRule(Rule),
+}
+
+/// `None` is unset.
+#[derive(Debug, PartialEq)]
+pub(super) struct Difference<K, V> {
+    pub(super) key: K,
+    pub(super) from: Option<V>,
+    pub(super) to: Option<V>,
+}
+
+/// Removals come last, so a run that fails has taken nothing away early. Rules that deny are the first to come and the last to go.
+///
+/// # Errors
+/// The topic that no step can make as wanted, and why.
+pub(super) fn steps(
+    present: &Manifest,
+    wanted: &Manifest,
+    prune: bool,
+) -> Result<Vec<Step>, (TopicName, String)> {
+    let alter = |topic, from: &Configs, to: &Configs| {
+        let differences = differences(from, to, prune);
+        (!differences.is_empty()).then_some(Step::AlterConfigs(topic, differences))
+    };
+    let is_deny = |rule: &&Rule| rule.permission == Permission::Deny;
+    let (denying, allowing): (Vec<_>, Vec<_>) =
+        wanted.rules.difference(&present.rules).partition(is_deny);
+    let mut steps: Vec<_> =
+        denying.into_iter().chain(allowing).cloned().map(Step::AddRule).collect();
+    steps.extend(wanted.members.difference(&present.members).cloned().map(Step::AddMember));
+    steps.extend(alter(None, &present.configs, &wanted.configs));
+    // A topic of a section that was not read looks new, and its step is dropped with the section.
+    for (name, topic) in &wanted.topics {
+        let Some(existing) = present.topics.get(name) else {
+            steps.push(Step::CreateTopic(name.clone(), topic.clone()));
+            continue;
+        };
+        steps.extend(growth(name, existing, topic).map_err(|reason| (name.clone(), reason))?);
+        steps.extend(alter(Some(name.clone()), &existing.configs, &topic.configs));
+    }
+    steps.extend(
+        differences(&present.quotas, &wanted.quotas, prune).into_iter().map(Step::AlterQuota),
+    );
+    if prune {
+        let topics = present.topics.keys().filter(|name| !wanted.topics.contains_key(*name));
+        steps.extend(topics.cloned().map(Step::DeleteTopic));
+        let (denying, allowing): (Vec<_>, Vec<_>) =
+            present.rules.difference(&wanted.rules).partition(is_deny);
+        steps.extend(allowing.into_iter().chain(denying).cloned().map(Step::RemoveRule));
+        steps.extend(present.members.difference(&wanted.members).cloned().map(Step::RemoveMember));
+    }
+    Ok(steps)
+}
+
+fn growth(name: &TopicName, present: &Topic, wanted: &Topic) -> Result<Option<Step>, String> {
+    if let Some((from, to)) = present.replication_factor.zip(wanted.replication_factor)
+        && from != to
+    {
+        return Err(format!(
+            "its replication factor is {from}, not {to}; change that with thalweg cluster reassign"
+        ));
+    }
+    let Some((from, to)) = present.partitions.zip(wanted.partitions) else { return Ok(None) };
+    match to.cmp(&from) {
+        Ordering::Less => Err(format!("it has {from} partitions, and none can be removed")),
+        Ordering::Equal => Ok(None),
+        Ordering::Greater => Ok(Some(Step::AddPartitions { topic: name.clone(), from, to })),
+    }
+}
+
+fn differences<K: Ord + Clone, V: PartialEq + Clone>(
+    from: &BTreeMap<K, V>,
+    to: &BTreeMap<K, V>,
+    prune: bool,
+) -> Vec<Difference<K, V>> {
+    let gone = from.keys().filter(|key| prune && !to.contains_key(*key));
+    let changed = to.keys().chain(gone).filter(|key| from.get(*key) != to.get(*key));
+    let difference = |key: &K| Difference {
+        key: key.clone(),
+        from: from.get(key).cloned(),
+        to: to.get(key).cloned(),
+    };
+    changed.map(difference).collect()
+}
+
+impl Step {
+    pub(super) fn section(&self) -> Section {
+        match self {
+            Self::AlterConfigs(None, _) => Section::Configs,
+            Self::AlterQuota(_) => Section::Quotas,
+            Self::AddRule(_) | Self::RemoveRule(_) => Section::Rules,
+            Self::AddMember(_) | Self::RemoveMember(_) => Section::Roles,
+            Self::CreateTopic(..)
+            | Self::AddPartitions { .. }
+            | Self::AlterConfigs(Some(_), _)
+            | Self::DeleteTopic(_) => Section::Topics,
+        }
+    }
+
+    /// The topic of the file that asks for this step.
+    pub(super) fn topic(&self) -> Option<&TopicName> {
+        match self {
+            Self::CreateTopic(topic, _) | Self::AddPartitions { topic, .. } => Some(topic),
+            Self::AlterConfigs(topic, _) => topic.as_ref(),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::CreateTopic(name, topic) => {
+                write!(out, "create topic {name}")?;
+                topic
+                    .partitions
+                    .iter()
+                    .try_for_each(|count| write!(out, ", partitions {count}"))?;
+                topic
+                    .replication_factor
+                    .iter()
+                    .try_for_each(|count| write!(out, ", replicas {count}"))?;
+                topic.configs.iter().try_for_each(|(name, value)| write!(out, ", {name} {value}"))
+            }
+            Self::AddPartitions { topic, from, to } => {
+                write!(out, "change topic {topic}, partitions {from} -> {to}")
+            }
+            Self::AlterConfigs(topic, differences) => {
+                match topic {
+                    Some(topic) => write!(out, "change topic {topic}"),
+                    None => write!(out, "change all brokers"),
+                }?;
+                differences.iter().try_for_each(|it| write!(out, ", {} {}", it.key, it.arrow()))
+            }
+            Self::AlterQuota(it) => write!(out, "change {}, {} {}", it.key.0, it.key.1, it.arrow()),
+            Self::AddRule(rule) => write!(out, "add rule: {rule}"),
+            Self::RemoveRule(rule) => write!(out, "remove rule: {rule}"),
+            Self::AddMember(it) => write!(out, "add {} to role {}", it.member, it.role),
+            Self::RemoveMember(it) => write!(out, "remove {} from role {}", it.member, it.role),
+            Self::DeleteTopic(name) => write!(out, "delete topic {name} and its records"),
+        }
+    }
+}
+
+impl<K, V: ToString> Difference<K, V> {
+    fn arrow(&self) -> String {
+        let shown = |value: Option<&V>| value.map_or_else(|| "(unset)".to_owned(), V::to_string);
+        format!("{} -> {}", shown(self.from.as_ref()), shown(self.to.as_ref()))
+    }
+}

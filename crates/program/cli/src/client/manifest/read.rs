@@ -1,0 +1,168 @@
+//! A manifest from TOML. Whatever a cluster would refuse by itself is refused here, with its line.
+
+mod fields;
+
+use std::collections::BTreeMap;
+
+use thalweg_metadata_core::access::{Host, Membership, Pattern, Permission, QuotaKind, Rule};
+use thalweg_metadata_core::config::{InvalidConfig, cluster_value, topic_value};
+use thalweg_notation::units::without_unit;
+use thalweg_types::TopicName;
+use thalweg_types::access::{CLUSTER_RESOURCE_NAME, ResourceType};
+
+use self::fields::{Field, Fields, Mistake};
+use super::write::resource_key;
+use super::{Configs, Manifest, Topic, entity_of};
+use crate::arguments::access::rights::Verb;
+use crate::arguments::access::{principal, role_name};
+use crate::arguments::quota::{DEFAULT, rate};
+
+/// Where each topic begins, for what only the cluster can refuse.
+pub(super) type Lines = BTreeMap<TopicName, usize>;
+
+pub(super) fn manifest(text: &str) -> Result<(Manifest, Lines), String> {
+    let line_ends: Vec<_> = memchr::memchr_iter(b'\n', text.as_bytes()).collect();
+    let line = |at: usize| 1 + line_ends.partition_point(|end| *end < at);
+    let (manifest, mut starts) =
+        parse(text).map_err(|Mistake { at, reason }| format!("line {}: {reason}", line(at)))?;
+    starts.values_mut().for_each(|at| *at = line(*at));
+    Ok((manifest, starts))
+}
+
+fn parse(text: &str) -> Result<(Manifest, BTreeMap<TopicName, usize>), Mistake> {
+    let mut file = Fields::parse(text)?;
+    file.allow_only(&["configs", "topics", "roles", "rules", "quotas"])?;
+    let (mut manifest, mut starts) = (Manifest::default(), BTreeMap::new());
+    manifest.configs = configs(file.take("configs"), cluster_value)?;
+    for mut fields in file.blocks("topics")? {
+        fields.allow_only(&["name", "partitions", "replication_factor", "configs"])?;
+        let name = fields.require("name")?.read(|name| TopicName::new(name.trim()))?;
+        if starts.insert(name.clone(), fields.at).is_some() {
+            return Err(fields.mistake(format!("topic {name} is also listed further up")));
+        }
+        let topic = Topic {
+            partitions: fields.take("partitions").map(|it| it.read(count)).transpose()?,
+            replication_factor: fields
+                .take("replication_factor")
+                .map(|it| it.read(count))
+                .transpose()?,
+            configs: configs(fields.take("configs"), topic_value)?,
+        };
+        manifest.topics.insert(name, topic);
+    }
+    for mut fields in file.blocks("roles")? {
+        fields.allow_only(&["name", "members"])?;
+        let role = fields.require("name")?.read(|name| role_name(name.trim()))?;
+        for item in fields.require("members")?.items() {
+            let membership = Membership { member: item.read(principal)?, role: role.clone() };
+            membership.validate().map_err(|refusal| item.mistake(refusal))?;
+            manifest.members.insert(membership);
+        }
+    }
+    for fields in file.blocks("rules")? {
+        manifest.rules.extend(rules(fields)?);
+    }
+    for fields in file.blocks("quotas")? {
+        quotas(fields, &mut manifest)?;
+    }
+    Ok((manifest, starts))
+}
+
+fn configs(
+    table: Option<Field<'_>>,
+    stored: fn(&str, &str) -> Result<String, InvalidConfig>,
+) -> Result<Configs, Mistake> {
+    let mut configs = Configs::new();
+    for (name, field) in table.map(Field::leaves).transpose()?.unwrap_or_default() {
+        let items = field.clone().items().into_iter().map(|item| item.text());
+        let value = items.collect::<Result<Vec<_>, _>>()?.join(",");
+        let value = without_unit(&name, value.trim()).map_err(|reason| field.mistake(reason))?;
+        let value = stored(&name, &value).map_err(|reason| field.mistake(reason))?;
+        if configs.insert(name.clone(), value).is_some() {
+            return Err(field.mistake(format!("config {name} is given twice")));
+        }
+    }
+    Ok(configs)
+}
+
+fn rules(mut fields: Fields<'_>) -> Result<Vec<Rule>, Mistake> {
+    let resource_keys = ResourceType::ALL.map(resource_key);
+    let keys = ["principal", "allow", "deny", "prefix", "host"].into_iter();
+    fields.allow_only(&keys.chain(resource_keys.iter().map(String::as_str)).collect::<Vec<_>>())?;
+    let principal = fields.require("principal")?.read(principal)?;
+    let (permission, verbs) = match (fields.take("allow"), fields.take("deny")) {
+        (Some(verbs), None) => (Permission::Allow, verbs),
+        (None, Some(verbs)) => (Permission::Deny, verbs),
+        _ => return Err(fields.mistake("a rule needs either allow or deny")),
+    };
+    let mut named = Vec::new();
+    for (resource, key) in ResourceType::ALL.into_iter().zip(&resource_keys) {
+        for item in fields.take(key).map(Field::items).unwrap_or_default() {
+            match resource {
+                ResourceType::Cluster if !item.read(flag)? => {}
+                ResourceType::Cluster => {
+                    named.push((resource, CLUSTER_RESOURCE_NAME.to_owned(), item))
+                }
+                _ => named.push((resource, item.text()?.trim().to_owned(), item)),
+            }
+        }
+    }
+    let is_prefix = fields.take("prefix").map(|it| it.read(flag)).transpose()?.unwrap_or(false);
+    let pattern = if is_prefix { Pattern::Prefix } else { Pattern::Literal };
+    let host =
+        fields.take("host").map(|it| it.read(|host| host.trim().parse::<Host>())).transpose()?;
+    let host = host.unwrap_or_else(Host::any);
+    let mut rules = Vec::new();
+    for item in verbs.items() {
+        let (verb, before) = (item.read(str::parse::<Verb>)?, rules.len());
+        for (resource, name, place) in &named {
+            let Some(operation) = verb.on(*resource) else { continue };
+            let (name, principal, host) = (name.clone(), principal.clone(), host.clone());
+            let rule =
+                Rule { resource: *resource, pattern, name, principal, host, operation, permission };
+            rule.validate().map_err(|refusal| place.mistake(refusal))?;
+            rules.push(rule);
+        }
+        if rules.len() == before {
+            return Err(item.mistake(
+                "it applies to no topic, group, transactional_id or cluster of this rule",
+            ));
+        }
+    }
+    if rules.is_empty() { Err(fields.mistake("the rule has no operation")) } else { Ok(rules) }
+}
+
+fn quotas(mut fields: Fields<'_>, manifest: &mut Manifest) -> Result<(), Mistake> {
+    let parts = ["user", "client_id", "ip"];
+    fields.allow_only(&[&parts[..], &QuotaKind::ALL.map(QuotaKind::name)].concat())?;
+    let [user, client_id, ip] = parts.map(|part| fields.take(part).map(|it| it.text()).transpose());
+    let user = user?.map(|name| name.strip_prefix("User:").unwrap_or(&name).to_owned());
+    let names = [user, client_id?, ip?];
+    let names =
+        names.each_ref().map(|part| part.as_deref().map(|name| (name != DEFAULT).then_some(name)));
+    let entity = entity_of(names).map_err(|reason| fields.mistake(reason))?;
+    let before = manifest.quotas.len();
+    for kind in QuotaKind::ALL {
+        let Some(field) = fields.take(kind.name()) else { continue };
+        let (_, value) = field.read(|value| rate(&format!("{kind}={}", value.trim())))?;
+        entity.validate(kind, value).map_err(|refusal| field.mistake(refusal))?;
+        if manifest.quotas.insert((entity.clone(), kind), value).is_some() {
+            return Err(field.mistake(format!("{entity} has this quota further up")));
+        }
+    }
+    match manifest.quotas.len() == before {
+        true => Err(fields.mistake("the quota has no rate, such as producer_byte_rate")),
+        false => Ok(()),
+    }
+}
+
+fn count(text: &str) -> Result<u32, &'static str> {
+    text.trim().parse().ok().filter(|count| *count > 0).ok_or("expected a whole number above 0")
+}
+
+fn flag(text: &str) -> Result<bool, &'static str> {
+    text.trim().to_lowercase().parse().map_err(|_| "expected true or false")
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,88 @@
+//! A manifest as TOML. The same manifest always gives the same text, so that a diff shows only what has changed.
+
+use std::collections::BTreeMap;
+
+use thalweg_metadata_core::access::{Pattern, Rule};
+use thalweg_types::access::{Operation, ResourceType};
+use toml::Value;
+
+use super::{Configs, Manifest};
+use crate::arguments::quota::DEFAULT;
+
+pub(super) fn text(manifest: &Manifest) -> String {
+    let mut blocks = Vec::new();
+    if !manifest.configs.is_empty() {
+        blocks.push(format!("[configs]\n{}", configs("", &manifest.configs)));
+    }
+    for (name, topic) in &manifest.topics {
+        let counts =
+            [("partitions", topic.partitions), ("replication_factor", topic.replication_factor)];
+        let counts: String =
+            counts.into_iter().filter_map(|(key, count)| Some(line(key, count?))).collect();
+        let (name, configs) = (line("name", name.as_str()), configs("configs.", &topic.configs));
+        blocks.push(format!("[[topics]]\n{name}{counts}{configs}"));
+    }
+    let roles = manifest.members.iter().map(|it| (it.role.as_str(), it.member.as_str()));
+    for (role, members) in grouped(roles) {
+        blocks.push(format!("[[roles]]\n{}{}", line("name", role), line("members", members)));
+    }
+    // Rules that differ only in their operation share a block, and those of a principal stand together.
+    let rules = manifest.rules.iter().map(|rule| {
+        let shared = Rule { operation: Operation::All, ..rule.clone() };
+        ((&rule.principal, shared), rule.operation.to_string())
+    });
+    blocks.extend(
+        grouped(rules).into_iter().map(|((_, shared), operations)| rule(&shared, operations)),
+    );
+    let quotas = manifest.quotas.iter().map(|((entity, kind), rate)| (entity, (kind, *rate)));
+    for (entity, rates) in grouped(quotas) {
+        let mut block = "[[quotas]]\n".to_owned();
+        for (part, name) in entity.parts() {
+            block += &line(&part.replace('-', "_"), name.as_deref().unwrap_or(DEFAULT));
+        }
+        for (kind, rate) in rates {
+            // TOML's whole numbers end at 2^63, and Rust writes a larger one without an exponent.
+            let shown = if rate < 1e18 { rate.to_string() } else { format!("{rate:e}") };
+            block += &format!("{kind} = {shown}\n");
+        }
+        blocks.push(block);
+    }
+    blocks.join("\n")
+}
+
+/// The key that names a resource of this type in a rule.
+pub(super) fn resource_key(resource: ResourceType) -> String {
+    resource.to_string().replace(' ', "_")
+}
+
+fn rule(rule: &Rule, operations: Vec<String>) -> String {
+    let mut block = format!("[[rules]]\n{}", line("principal", rule.principal.as_str()));
+    block += &line(&rule.permission.to_string(), operations);
+    block += &match rule.resource {
+        ResourceType::Cluster => line("cluster", true),
+        other => line(&resource_key(other), rule.name.as_str()),
+    };
+    if rule.pattern == Pattern::Prefix {
+        block += &line("prefix", true);
+    }
+    if !rule.host.is_any() {
+        block += &line("host", rule.host.as_str());
+    }
+    block
+}
+
+fn configs(table: &str, configs: &Configs) -> String {
+    let lines =
+        configs.iter().map(|(name, value)| line(&format!("{table}\"{name}\""), value.as_str()));
+    lines.collect()
+}
+
+fn line(key: &str, value: impl Into<Value>) -> String {
+    format!("{key} = {}\n", value.into())
+}
+
+fn grouped<K: Ord, V>(pairs: impl Iterator<Item = (K, V)>) -> BTreeMap<K, Vec<V>> {
+    let mut groups = BTreeMap::<K, Vec<V>>::new();
+    pairs.for_each(|(key, value)| groups.entry(key).or_default().push(value));
+    groups
+}
