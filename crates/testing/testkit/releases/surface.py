@@ -37,10 +37,11 @@ def commands(program: str, path: tuple[str, ...] = ()) -> Iterator[str]:
             if found[1] != "help":
                 yield from commands(program, (*path, found[1]))
         elif section == "Arguments" and (found := re.match(r"  (\S+)", line)):
-            yield f"argument {name} {found[1]}"
-            if found[1].startswith("["):
-                # An optional argument also serves those who knew it as a required one.
-                yield f"argument {name} <{found[1][1:].replace(']', '>')}"
+            # An argument that may be repeated or left out also serves those who knew it as a single or a required one.
+            for form in dict.fromkeys([found[1], found[1].removesuffix("...")]):
+                yield f"argument {name} {form}"
+                if form.startswith("["):
+                    yield f"argument {name} <{form[1:].replace(']', '>')}"
         elif found := re.match(r"\s+(?:-\w, )?(--[a-z][a-z0-9-]*)", line):
             yield f"flag {name} {found[1]}"
 
