@@ -104,7 +104,10 @@ impl Reader {
 
     async fn rules(&mut self) -> Result<(), Failure> {
         let acls = match self.admin.describe_acls(&AclFilter::default()).await {
-            Err(error) if error.code == Some(ErrorCode::SecurityDisabled) => Vec::new(),
+            Err(error) if error.code == Some(ErrorCode::SecurityDisabled) => {
+                self.left_out.push("rules: the cluster enforces none, and lists none".to_owned());
+                Vec::new()
+            }
             listed => listed?,
         };
         for acl in acls {

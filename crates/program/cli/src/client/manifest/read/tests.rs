@@ -1,3 +1,5 @@
+//! Files as `export` writes them, as people write them, and as they mistype them.
+
 use super::super::write;
 use super::*;
 
