@@ -13,8 +13,8 @@ use thalweg_env::fs::BLOCK_BYTES;
 /// Producers count as at work for this long after a flush.
 const BUSY_NS: u64 = 100_000_000;
 
-/// About as much as a disk reads in the time of a small flush.
-const PIECE_BYTES_MIN: usize = 256 << 10;
+/// A flush waits for one such read at most. With 256 KiB, that doubled the latency of small batches.
+const PIECE_BYTES_MIN: usize = 64 << 10;
 
 /// A flush that hangs does not stop the readers too.
 const WAIT_MAX: Duration = Duration::from_millis(50);
@@ -135,7 +135,7 @@ mod tests {
         drop(turns.begin_flush());
         assert_eq!(pieces(&turns, 9 * MIB), [2 * MIB]);
         turns.begin_flush().bytes = Some(1000);
-        assert_eq!(pieces(&turns, 9 * MIB), [PIECE_BYTES_MIN; 8]);
+        assert_eq!(pieces(&turns, 9 * MIB), [PIECE_BYTES_MIN; 32]);
         assert_eq!(pieces(&turns, PIECE_BYTES_MIN + 1).len(), 2);
         turns.begin_flush().bytes = Some(MIB as u64 / 2);
         assert_eq!(pieces(&turns, 9 * MIB), [MIB; 2]);
