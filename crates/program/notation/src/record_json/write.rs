@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use memchr::{memchr, memchr2, memchr2_iter};
 use serde::ser::{Serialize, SerializeMap, Serializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -81,12 +82,12 @@ fn embeddable(text: &str) -> Option<Cow<'_, RawValue>> {
     }
     let json: &RawValue = serde_json::from_str(text).ok()?;
     // Deep nesting or half of a surrogate pair would make many readers fail on the whole response.
-    let brackets = text.bytes().filter(|byte| matches!(byte, b'{' | b'[')).count();
-    if brackets > BRACKETS_UNCHECKED_MAX || text.contains("\\u") {
+    let is_deep = memchr2_iter(b'{', b'[', text.as_bytes()).nth(BRACKETS_UNCHECKED_MAX).is_some();
+    if is_deep || memchr(b'\\', text.as_bytes()).is_some() && text.contains("\\u") {
         serde_json::from_str::<Value>(text).ok()?;
     }
     // In valid JSON, a line break can only stand between two tokens.
-    match json.get().contains(['\r', '\n']) {
+    match memchr2(b'\r', b'\n', json.get().as_bytes()).is_some() {
         true => RawValue::from_string(json.get().replace(['\r', '\n'], "")).ok().map(Cow::Owned),
         false => Some(Cow::Borrowed(json)),
     }
