@@ -16,6 +16,7 @@ mod command;
 mod cookies;
 mod gateway;
 mod html;
+mod listing;
 mod live;
 mod pages;
 mod problem;

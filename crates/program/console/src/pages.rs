@@ -1,5 +1,6 @@
 //! One module for each page. `show` reads, and `change` carries out a form.
 
+mod change;
 mod cluster;
 mod configs;
 mod diagnosis;
@@ -54,6 +55,7 @@ pub(crate) async fn show(visit: &Visit) -> Page {
         Route::Transactions => transactions::show(visit).await,
         Route::Security => security::show(visit).await,
         Route::Login | Route::Logout => Ok(login::form(visit, None)),
+        Route::Change(action) => Ok(Box::pin(change::show(visit, action)).await),
     };
     page.unwrap_or_else(|problem| Page::of_problem(&problem))
 }
@@ -63,6 +65,7 @@ pub(crate) async fn change(visit: &Visit) -> Changed {
         Route::Config => configs::change(visit).await,
         Route::Write => records::write::change(visit).await,
         Route::Reset => reset::change(visit).await,
+        Route::Change(action) => Box::pin(change::confirm(visit, action)).await,
         Route::Login => Ok(login::change(visit).await),
         Route::Logout => Ok(Changed::Session(String::new(), Route::Login.address())),
         _ => Err(Problem::not_found("this page has no form")),

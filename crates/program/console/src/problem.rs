@@ -49,6 +49,20 @@ impl Problem {
         error.map_or(Ok(()), |detail| Err(Self::of_change(Error::from_detail(detail))))
     }
 
+    /// For a change that each partition makes by itself.
+    pub(crate) fn check_partitions(
+        results: impl ExactSizeIterator<Item = (i32, Option<ErrorDetail>)>,
+    ) -> Result<(), Self> {
+        let count = results.len();
+        let mut failed =
+            results.filter_map(|(index, error)| Some((index, Self::check_change(error).err()?)));
+        let Some((index, first)) = failed.next() else { return Ok(()) };
+        let done = count - 1 - failed.count();
+        let what =
+            format!("done in {done} of {count} partitions; partition {index}: {}", first.what);
+        Err(Self { what, ..first })
+    }
+
     /// For a call that changes something: after some failures it may have been applied.
     pub(crate) fn of_change(error: impl Into<Error>) -> Self {
         let error = error.into();

@@ -25,9 +25,31 @@ pub(crate) enum Route {
     Security,
     Login,
     Logout,
+    Change(Action),
 }
 
-const PATHS: [(Route, &str); 18] = [
+/// A change with a preview and a confirmation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Action {
+    CreateTopic,
+    AddPartitions,
+    EmptyTopic,
+    DeleteTopic,
+    DeleteGroup,
+    DeleteOffsets,
+    AbortTransaction,
+    AddUser,
+    ChangePassword,
+    DeleteUser,
+    AddMember,
+    RemoveMember,
+    AddRule,
+    RemoveRule,
+    SetQuota,
+    DeleteQuota,
+}
+
+const PATHS: [(Route, &str); 34] = [
     (Route::Cluster, "/"),
     (Route::Topics, "/topics"),
     (Route::Topic, "/topic"),
@@ -46,6 +68,22 @@ const PATHS: [(Route, &str); 18] = [
     (Route::Security, "/security"),
     (Route::Login, "/login"),
     (Route::Logout, "/logout"),
+    (Route::Change(Action::CreateTopic), "/topic/create"),
+    (Route::Change(Action::AddPartitions), "/topic/add-partitions"),
+    (Route::Change(Action::EmptyTopic), "/topic/empty"),
+    (Route::Change(Action::DeleteTopic), "/topic/delete"),
+    (Route::Change(Action::DeleteGroup), "/group/delete"),
+    (Route::Change(Action::DeleteOffsets), "/group/delete-offsets"),
+    (Route::Change(Action::AbortTransaction), "/transactions/abort"),
+    (Route::Change(Action::AddUser), "/security/add-user"),
+    (Route::Change(Action::ChangePassword), "/security/change-password"),
+    (Route::Change(Action::DeleteUser), "/security/delete-user"),
+    (Route::Change(Action::AddMember), "/security/add-member"),
+    (Route::Change(Action::RemoveMember), "/security/remove-member"),
+    (Route::Change(Action::AddRule), "/security/add-rule"),
+    (Route::Change(Action::RemoveRule), "/security/remove-rule"),
+    (Route::Change(Action::SetQuota), "/security/set-quota"),
+    (Route::Change(Action::DeleteQuota), "/security/delete-quota"),
 ];
 
 /// A path of this console with its parameters.
@@ -81,8 +119,16 @@ impl Route {
         match self.path().split('/').nth(1) {
             Some("topic") => Self::Topics,
             Some("group") => Self::Groups,
+            Some("transactions") => Self::Transactions,
+            Some("security") => Self::Security,
             _ => self,
         }
+    }
+}
+
+impl Action {
+    pub(crate) fn address(self) -> Address {
+        Route::Change(self).address()
     }
 }
 

@@ -154,11 +154,15 @@ async fn take(
         topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.partition))
     });
     let at = Instant::now();
-    let ends = reading::list_offsets(gateway, partitions.collect(), OffsetSpec::Latest, 0).await;
+    let partitions: Vec<_> = partitions.collect();
+    let list = |spec| reading::list_offsets(gateway, partitions.clone(), spec, 0);
+    let (starts, ends) = tokio::join!(list(OffsetSpec::Earliest), list(OffsetSpec::Latest));
     // The findings matter most when a broker is silent, so they do not depend on the rates.
-    let ends = ends.unwrap_or_default().into_iter().map(|listed| listed.offset);
+    let [starts, ends] =
+        [starts, ends].map(|listed| listed.unwrap_or_default().into_iter().map(|it| it.offset));
     let previous = previous.map(|previous| &previous.traffic);
-    let traffic = Traffic::new(&topics, ends, &facts.storage, at, previous);
+    let mut traffic = Traffic::new(&topics, ends, &facts.storage, at, previous);
+    traffic.count_records(&topics, starts);
     for broker in &mut facts.storage.brokers {
         broker.replicas = Vec::new();
     }

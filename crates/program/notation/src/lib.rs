@@ -6,6 +6,7 @@ mod last;
 pub mod names;
 mod position;
 pub mod record_json;
+pub mod rights;
 pub mod units;
 
 pub use last::start_of_last;

@@ -39,6 +39,22 @@ pub fn without_unit(name: &str, value: &str) -> Result<String, String> {
     }
 }
 
+/// Bytes a second, at least 1.
+pub fn byte_rate(text: &str) -> Result<u64, String> {
+    let rate = scaled(text.strip_suffix("/s").unwrap_or(text), BYTES_UNITS);
+    // Kafka's configs are signed.
+    let rate = rate.filter(|rate| (1..=i64::MAX.unsigned_abs()).contains(rate));
+    rate.ok_or_else(|| "expected a positive number with a unit, such as 50MB or 20MiB".to_owned())
+}
+
+/// The rate of the quota with this name of Kafka's. Only bytes take a unit.
+pub fn quota_rate(quota: &str, text: &str) -> Result<f64, String> {
+    text.parse().or_else(|_| match quota.ends_with("_byte_rate") {
+        true => byte_rate(text).map(|bytes| bytes as f64),
+        false => Err("expected a number, such as 20 or 0.5".to_owned()),
+    })
+}
+
 /// `7d` for "7 days", `1GB` for "1 gb".
 fn respelled(text: &str, units: &[(&str, u64)]) -> Option<String> {
     let (number, word) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);

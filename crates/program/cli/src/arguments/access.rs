@@ -11,6 +11,7 @@ use super::Output;
 use super::connection::user_name;
 use super::values::Since;
 use rights::{Resources, Rights};
+use thalweg_notation::rights::principal;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum User {
@@ -243,14 +244,6 @@ pub(crate) struct Events {
 }
 
 /// A bare name is a user's. A misspelt type is refused, because its rules would match nobody.
-pub(crate) fn principal(text: &str) -> Result<String, String> {
-    let (kind, name) = text.trim().split_once(':').unwrap_or_else(|| ("User", text.trim()));
-    match ["User", "Group", "Role"].into_iter().find(|known| known.eq_ignore_ascii_case(kind)) {
-        Some(kind) if !name.is_empty() => Ok(format!("{kind}:{name}")),
-        _ => Err("expected a user's name, User:NAME, Group:NAME or Role:NAME".to_owned()),
-    }
-}
-
 pub(crate) fn role_name(text: &str) -> Result<String, &'static str> {
     match text.strip_prefix("Role:").unwrap_or(text) {
         name if name.is_empty() || name.contains(':') => {

@@ -71,6 +71,21 @@ open transaction; a note on standard error names that transaction.")]
         #[command(flatten)]
         output: Output,
     },
+    /// Delete a group's committed offsets in a topic that none of its members reads.
+    #[command(after_help = "Example:
+  thalweg group delete-offsets billing --topic orders")]
+    DeleteOffsets {
+        #[arg(value_name = "GROUP", value_parser = NonEmptyStringValueParser::new())]
+        group: String,
+        /// The topic.
+        #[arg(long, value_name = "TOPIC")]
+        topic: thalweg_types::TopicName,
+        /// Only this partition; may be repeated [default: all].
+        #[arg(long = "partition", value_name = "NUMBER", value_parser = clap::value_parser!(i32).range(0..))]
+        partitions: Vec<i32>,
+        #[command(flatten)]
+        output: Output,
+    },
     /// Watch a group, then explain why it lags and what to do.
     #[command(after_help = "Examples:
   thalweg group diagnose billing

@@ -4,9 +4,9 @@ use std::net::IpAddr;
 
 use clap::{Args, Subcommand};
 use thalweg_metadata_core::access::QuotaKind;
+use thalweg_notation::units::quota_rate;
 
 use super::Output;
-use super::values::Rate;
 
 /// In place of a name: every one that has no quota of its own.
 pub(crate) const DEFAULT: &str = "*";
@@ -75,14 +75,8 @@ fn address(text: &str) -> Result<String, String> {
     }
 }
 
-pub(crate) fn rate(text: &str) -> Result<(QuotaKind, f64), String> {
+fn rate(text: &str) -> Result<(QuotaKind, f64), String> {
     let (name, value) = text.split_once('=').ok_or("expected QUOTA=RATE")?;
     let kind = name.parse::<QuotaKind>().map_err(|refusal| refusal.to_string())?;
-    match (value.parse(), kind) {
-        (Ok(rate), _) => Ok((kind, rate)),
-        (Err(_), QuotaKind::ProducerBytes | QuotaKind::ConsumerBytes) => {
-            value.parse().map(|Rate(bytes)| (kind, bytes as f64))
-        }
-        (Err(_), _) => Err("expected a number, such as 20 or 0.5".to_owned()),
-    }
+    Ok((kind, quota_rate(name, value)?))
 }

@@ -4,7 +4,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use thalweg_client_core::Pattern;
-use thalweg_notation::units::{BYTES_UNITS, MS_UNITS, scaled, without_unit};
+use thalweg_notation::units::{MS_UNITS, byte_rate, scaled, without_unit};
 use thalweg_tls::ClientFiles;
 use thalweg_types::Timestamp;
 
@@ -132,12 +132,7 @@ impl FromStr for Rate {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let rate = scaled(text.strip_suffix("/s").unwrap_or(text), BYTES_UNITS);
-        // Kafka's configs are signed.
-        match rate.filter(|rate| (1..=i64::MAX.unsigned_abs()).contains(rate)) {
-            Some(rate) => Ok(Self(rate)),
-            None => Err("expected a positive number with a unit, such as 50MB or 20MiB".to_owned()),
-        }
+        byte_rate(text).map(Self)
     }
 }
 

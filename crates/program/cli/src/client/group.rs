@@ -1,5 +1,6 @@
-//! `thalweg group`: list, describe, lag, offsets, reset, delete, diagnose.
+//! `thalweg group`: list, describe, lag, offsets, reset, delete, delete-offsets, diagnose.
 
+mod delete;
 mod lag;
 mod offsets;
 mod reset;
@@ -34,7 +35,17 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Group) -> Result<(), Fai
         }
         Group::Offsets { group } => offsets::print(&server, &group).await,
         Group::Reset(arguments) => reset::run(&server, arguments).await,
-        Group::Delete { groups, output } => delete(&server, groups.ids, output.format).await,
+        Group::Delete { groups, output } => {
+            delete::groups(&server, groups.ids, output.format).await
+        }
+        Group::DeleteOffsets { group, topic, partitions, output } => {
+            let request = proto::DeleteGroupOffsetsRequest {
+                group_id: group,
+                topic: topic.to_string(),
+                partitions,
+            };
+            delete::offsets(&server, request, output.format).await
+        }
         Group::Diagnose { group, watch, output } => {
             let watch_ms = u32::try_from(watch.0.as_millis()).unwrap_or(u32::MAX);
             if watch_ms == 0 || watch_ms > WATCH_MS_MAX {
@@ -191,29 +202,6 @@ fn description_rows(group: &proto::GroupDescription) -> Vec<Vec<String>> {
         about_group().into_iter().chain(about_member).collect()
     };
     group.members.iter().map(row).collect()
-}
-
-// ------------------------------------------------------------------- Delete
-
-async fn delete(server: &Server, ids: Vec<String>, format: OutputFormat) -> Result<(), Failure> {
-    let request = proto::DeleteGroupsRequest { group_ids: ids };
-    let response =
-        server.admin().delete_groups(request).await.map_err(|status| server.failed(status))?;
-    let answers: Vec<(String, Option<String>)> = response
-        .into_inner()
-        .groups
-        .into_iter()
-        .map(|group| (group.group_id, group.error.map(|it| Error::from_detail(it).to_string())))
-        .collect();
-    let result = |error: &Option<String>| error.clone().unwrap_or_else(|| "deleted".to_owned());
-    let facts: Vec<_> = answers
-        .iter()
-        .map(|(id, error)| json!({ "group": id, "ok": error.is_none(), "result": result(error) }))
-        .collect();
-    let rows = answers.iter().map(|(id, error)| vec![words::shown(id), result(error)]).collect();
-    output::write(format, &facts, &["group", "result"], rows)?;
-    let failed = answers.iter().filter(|(_, error)| error.is_some()).count();
-    all_answered(answers.len() - failed, answers.len())
 }
 
 // ------------------------------------------------------------------- Diagnose

@@ -40,13 +40,23 @@ pub(crate) fn table<const N: usize>(
     columns: [Column; N],
     rows: impl IntoIterator<Item = [Markup; N]>,
 ) -> Markup {
+    table_with_headings(name, columns, rows, |heading, _| cell(heading))
+}
+
+/// `shown` gets each heading, and whether its column has numbers.
+pub(crate) fn table_with_headings<const N: usize>(
+    name: &str,
+    columns: [Column; N],
+    rows: impl IntoIterator<Item = [Markup; N]>,
+    shown: impl Fn(&str, bool) -> Markup,
+) -> Markup {
     let columns = columns.map(|column| match column {
         Column::Text(heading) => (heading, false),
         Column::Number(heading) => (heading, true),
     });
     html! {
         table aria-label=(name) {
-            thead { tr { @for (heading, is_number) in columns { th.number[is_number] scope="col" { (heading) } } } }
+            thead { tr { @for (heading, is_number) in columns { th.number[is_number] scope="col" { (shown(heading, is_number)) } } } }
             tbody {
                 @for row in rows {
                     tr {
@@ -129,6 +139,16 @@ pub(crate) fn field(visit: &Visit, name: &str, label: &str, example: &str) -> Ma
         label {
             (label)
             input name=(name) value=(visit.text(name)) placeholder=(example) autocomplete="off" spellcheck="false";
+        }
+    }
+}
+
+/// A choice that keeps what was sent.
+pub(crate) fn choice(visit: &Visit, name: &str, label: &str, values: &[&str]) -> Markup {
+    html! {
+        label {
+            (label)
+            select name=(name) aria-label=(label) { @for value in values { option selected[*value == visit.text(name)] { (value) } } }
         }
     }
 }

@@ -15,6 +15,9 @@ use crate::problem::Problem;
 use crate::route::Route;
 use crate::visit::Visit;
 
+/// How the documentation of such a config begins.
+const NO_EFFECT: &str = "No effect";
+
 pub(super) async fn list(visit: &Visit) -> Result<Page, Problem> {
     let topic = visit.required("topic")?;
     let mut configs = describe(visit, topic).await?;
@@ -31,8 +34,18 @@ pub(super) async fn list(visit: &Visit) -> Result<Page, Problem> {
         ]
     };
     let columns = [Text("Config"), Text("Value"), Text("Source"), Text("Default")];
-    let content =
-        html! { div.configs { (widgets::table("Configs", columns, configs.iter().map(row))) } };
+    let (idle, configs): (Vec<_>, Vec<_>) = configs
+        .iter()
+        .partition(|config| !is_own(config) && config.documentation.starts_with(NO_EFFECT));
+    let content = html! {
+        div.configs {
+            (widgets::table("Configs", columns, configs.into_iter().map(row)))
+            details {
+                summary { (idle.len()) " configs of Kafka's that have no effect here" }
+                (widgets::table("Without effect", columns, idle.into_iter().map(row)))
+            }
+        }
+    };
     Ok(topic::page(topic, Route::Configs, content))
 }
 

@@ -6,11 +6,12 @@ use maud::{Markup, html};
 use thalweg_notation::names;
 use thalweg_proto::admin::v1::{self as proto, GroupState};
 
+use super::change;
 use crate::html::widgets::Column::{Number, Text};
 use crate::html::widgets::{self, Tone, badge, cell};
 use crate::html::{Page, text};
 use crate::problem::Problem;
-use crate::route::Route;
+use crate::route::{Action, Route};
 use crate::visit::Visit;
 
 const TABS: [(Route, &str); 3] =
@@ -18,10 +19,7 @@ const TABS: [(Route, &str); 3] =
 
 pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let id = visit.required("group")?;
-    let request = proto::GroupLagRequest { group_ids: vec![id.to_owned()], records_only: false };
-    let mut lag =
-        Problem::first(visit.gateway.admin().group_lag(request).await?.into_inner().groups)?;
-    Problem::check(lag.error.take())?;
+    let mut lag = lag(visit, id).await?;
     lag.partitions.sort_by_key(|partition| Reverse(partition.lag_records));
     let figures = [
         ("State", state(lag.state())),
@@ -29,7 +27,9 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
         ("Lag", cell(text::counted(lag.lag_records, "record"))),
         ("Behind by", text::age(lag.lag_ms)),
     ];
+    let actions = [(Action::DeleteOffsets, "Delete offsets"), (Action::DeleteGroup, "Delete")];
     let content = html! {
+        p { @for (action, label) in actions { (change::link(&action.address().with("group", id), label)) } }
         div #group data-live {
             (widgets::figures(figures))
             section { h2 { "Members" } (members(visit, &lag.members)?) }
@@ -37,6 +37,14 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
         }
     };
     Ok(page(id, Route::Group, content).live())
+}
+
+pub(super) async fn lag(visit: &Visit, id: &str) -> Result<proto::GroupLag, Problem> {
+    let request = proto::GroupLagRequest { group_ids: vec![id.to_owned()], records_only: false };
+    let mut lag =
+        Problem::first(visit.gateway.admin().group_lag(request).await?.into_inner().groups)?;
+    Problem::check(lag.error.take())?;
+    Ok(lag)
 }
 
 /// One of a group's pages, under its heading and tabs.

@@ -9,38 +9,84 @@ use crate::command::Command;
 use crate::html::widgets::Column::{Number, Text};
 use crate::html::widgets::{self, PAGE_ROWS, cell};
 use crate::html::{Page, text};
+use crate::listing::Listing;
 use crate::problem::Problem;
 use crate::visit::Visit;
 
+/// The largest page of the server.
+const GROUPS_PER_CALL: u32 = 10_000;
+
+/// A filter or an order looks at no more groups than this.
+const GROUPS_MAX: usize = 100_000;
+
 pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
-    let request = proto::ListGroupsRequest {
-        page_size: PAGE_ROWS as u32,
-        page_token: visit.text("after").to_owned(),
-        ..Default::default()
+    let listing = Listing::of(visit);
+    let (listed, links) = if listing.is_plain() {
+        let listed = list(visit, PAGE_ROWS as u32, visit.text("after")).await?;
+        let links = widgets::continuation(visit, &listed.next_page_token);
+        (listed, links)
+    } else {
+        arranged(visit, &listing).await?
     };
-    let listed = visit.gateway.admin().list_groups(request).await?.into_inner();
-    let list = match listed.groups.is_empty() {
-        true => widgets::empty(
+    let list = match (listed.groups.is_empty(), listing.is_plain()) {
+        (true, true) => widgets::empty(
             "There is no group that you can see.",
             html! {
                 p { "Read a topic as a group, and it appears here:" }
                 (Command::new("consume").operand("orders").option("--group", "my-group"))
             },
         ),
-        false => table(visit, &listed.groups).await,
+        (true, false) => widgets::empty("No group has that in its name.", html! {}),
+        (false, _) => table(visit, &listing, &listed.groups).await,
     };
     let content = html! {
         h1 { "Groups" }
-        div #groups data-live {
-            (widgets::unreached(listed.unreached))
-            (list)
-            (widgets::continuation(visit, &listed.next_page_token))
-        }
+        (listing.form(""))
+        div #groups data-live { (widgets::unreached(listed.unreached)) (list) (links) }
     };
     Ok(Page::new("Groups", content).live())
 }
 
-async fn table(visit: &Visit, groups: &[proto::GroupListing]) -> Markup {
+async fn list(
+    visit: &Visit,
+    page_size: u32,
+    after: &str,
+) -> Result<proto::ListGroupsResponse, Problem> {
+    let request =
+        proto::ListGroupsRequest { page_size, page_token: after.to_owned(), ..Default::default() };
+    Ok(visit.gateway.admin().list_groups(request).await?.into_inner())
+}
+
+/// One page of the filtered and sorted groups, and the links to the others.
+async fn arranged(
+    visit: &Visit,
+    listing: &Listing<'_>,
+) -> Result<(proto::ListGroupsResponse, Markup), Problem> {
+    let mut listed = list(visit, GROUPS_PER_CALL, "").await?;
+    while !listed.next_page_token.is_empty() && listed.groups.len() < GROUPS_MAX {
+        let next = list(visit, GROUPS_PER_CALL, &listed.next_page_token).await?;
+        listed.groups.extend(next.groups);
+        listed.unreached.extend(next.unreached);
+        listed.next_page_token = next.next_page_token;
+    }
+    let report = visit.shared.survey.report(visit.now_ms()).await;
+    let lags = report.snapshot.as_deref().and_then(|snapshot| snapshot.readers.as_ref());
+    let figure = |group: &proto::GroupListing, column: &str| match column {
+        "State" => Some(group.state.into()),
+        "Lag" => lags?.by_group.get(&group.group_id).map(|lag| *lag as f64),
+        _ => None,
+    };
+    listing.arrange(&mut listed.groups, |group| &group.group_id, figure);
+    let slice = widgets::slice(visit, "skip", &listed.groups)?;
+    let links = html! {
+        (slice.links)
+        @if !listed.next_page_token.is_empty() { p.quiet { "This covers the first " (text::counted(GROUPS_MAX, "group")) "." } }
+    };
+    listed.groups = slice.items.to_vec();
+    Ok((listed, links))
+}
+
+async fn table(visit: &Visit, listing: &Listing<'_>, groups: &[proto::GroupListing]) -> Markup {
     let group_ids = groups.iter().map(|group| group.group_id.clone()).collect();
     let lags = visit
         .gateway
@@ -68,8 +114,12 @@ async fn table(visit: &Visit, groups: &[proto::GroupListing]) -> Markup {
         Number("Lag"),
         Number("Behind by"),
     ];
+    let heading = |column: &str, is_number| match column {
+        "Group" | "State" | "Lag" => listing.heading(column, is_number),
+        _ => cell(column),
+    };
     html! {
         @if let Err(problem) = &lags { (widgets::problem(problem)) }
-        (widgets::table("Groups", columns, groups.iter().enumerate().map(row)))
+        (widgets::table_with_headings("Groups", columns, groups.iter().enumerate().map(row), heading))
     }
 }

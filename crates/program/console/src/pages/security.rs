@@ -1,16 +1,20 @@
-//! Users, roles, rules and quotas. The page only reads them; the commands change them.
+//! Users, roles, rules and quotas, with links to change them.
 
 use maud::{Markup, html};
 use thalweg_proto::security::v1::{self as proto, Mode};
 use thalweg_types::access::{Operation, ResourceType};
 
+use super::change::link;
 use crate::command::Command;
 use crate::html::widgets::Column::Text;
 use crate::html::widgets::{self, PAGE_ROWS, Tone, badge, cell};
 use crate::html::{Page, text};
 use crate::problem::Problem;
-use crate::route::Route;
+use crate::route::{Action, Address, Route};
 use crate::visit::Visit;
+
+/// In place of a name: everybody who has no quota of their own.
+pub(super) const EACH: &str = "*";
 
 pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let me = visit.gateway.security().who_am_i(proto::WhoAmIRequest {}).await?.into_inner();
@@ -29,12 +33,17 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let content = html! {
         h1 { "Security" }
         (widgets::figures(figures))
-        section { h2 { "Users" } (widgets::or_problem(users)) }
-        section { h2 { "Roles" } (widgets::or_problem(roles)) }
-        section { h2 { "Rules" } (widgets::or_problem(rules)) }
-        section { h2 { "Quotas" } (widgets::or_problem(quotas)) }
+        (section("Users", users, Action::AddUser, "Add a user"))
+        (section("Roles", roles, Action::AddMember, "Add a member"))
+        (section("Rules", rules, Action::AddRule, "Add a rule"))
+        (section("Quotas", quotas, Action::SetQuota, "Set a quota"))
     };
     Ok(Page::new("Security", content))
+}
+
+fn section(heading: &str, list: Result<Markup, Problem>, add: Action, label: &str) -> Markup {
+    let content = list.map(|list| html! { (list) p { (link(&add.address(), label)) } });
+    html! { section { h2 { (heading) } (widgets::or_problem(content)) } }
 }
 
 async fn users(visit: &Visit) -> Result<Markup, Problem> {
@@ -50,9 +59,13 @@ async fn users(visit: &Visit) -> Result<Markup, Problem> {
             html! { a href=(rules) { (text::name(&user.name)) } },
             names(&user.roles),
             names(&user.mechanisms),
+            html! {
+                (link(&Action::ChangePassword.address().with("name", &user.name), "Password"))
+                (link(&Action::DeleteUser.address().with("name", &user.name), "Delete"))
+            },
         ]
     };
-    let columns = [Text("User"), Text("Roles"), Text("Mechanisms")];
+    let columns = [Text("User"), Text("Roles"), Text("Mechanisms"), Text("Change")];
     Ok(html! { (widgets::table("Users", columns, slice.items.iter().map(row))) (slice.links) })
 }
 
@@ -66,8 +79,12 @@ async fn roles(visit: &Visit) -> Result<Markup, Problem> {
         ));
     }
     let slice = widgets::slice(visit, "skip_roles", &roles)?;
-    let rows = slice.items.iter().map(|role| [text::name(&role.name), names(&role.members)]);
-    Ok(html! { (widgets::table("Roles", [Text("Role"), Text("Members")], rows)) (slice.links) })
+    let rows = slice.items.iter().map(|role| {
+        let remove = Action::RemoveMember.address().with("role", &role.name);
+        [text::name(&role.name), names(&role.members), link(&remove, "Remove a member")]
+    });
+    let columns = [Text("Role"), Text("Members"), Text("Change")];
+    Ok(html! { (widgets::table("Roles", columns, rows)) (slice.links) })
 }
 
 async fn rules(visit: &Visit) -> Result<Markup, Problem> {
@@ -76,27 +93,17 @@ async fn rules(visit: &Visit) -> Result<Markup, Problem> {
     let rules = visit.gateway.security().list_rules(request).await?.into_inner().rules;
     let slice = widgets::slice(visit, "skip_rules", &rules)?;
     let row = |rule: &proto::Rule| {
-        let code = |code: i32| i8::try_from(code).unwrap_or_default();
-        let resource = ResourceType::from_code(code(rule.resource_type));
-        [
-            text::name(&rule.principal),
-            if rule.deny { badge(Tone::Bad, "deny") } else { badge(Tone::Good, "allow") },
-            text::known(
-                Operation::from_code(code(rule.operation)).map(|operation| operation.to_string()),
-            ),
-            html! {
-                (text::known(resource.map(|resource| resource.to_string())))
-                @if resource != Some(ResourceType::Cluster) { @if rule.prefix { " beginning with" } " " code { (text::name(&rule.name)) } }
-            },
-            if matches!(rule.host.as_str(), "" | "*") {
-                cell("anywhere")
-            } else {
-                text::name(&rule.host)
-            },
-        ]
+        let [principal, effect, operation, resource, host] = rule_cells(rule);
+        [principal, effect, operation, resource, host, link(&removal(rule), "Remove")]
     };
-    let columns =
-        [Text("Principal"), Text("Effect"), Text("Operation"), Text("Resource"), Text("From")];
+    let columns = [
+        Text("Principal"),
+        Text("Effect"),
+        Text("Operation"),
+        Text("Resource"),
+        Text("From"),
+        Text("Change"),
+    ];
     let example =
         Command::new("acl allow").operand("User:alice").operand("Read").option("--topic", "orders");
     Ok(html! {
@@ -107,6 +114,51 @@ async fn rules(visit: &Visit) -> Result<Markup, Problem> {
             (widgets::table("Rules", columns, slice.items.iter().map(row))) (slice.links)
         }
     })
+}
+
+/// Principal, effect, operation, resource and host.
+pub(super) fn rule_cells(rule: &proto::Rule) -> [Markup; 5] {
+    let (operation, resource) = operation_and_resource(rule);
+    let is_cluster = resource == ResourceType::Cluster.to_string();
+    [
+        text::name(&rule.principal),
+        if rule.deny { badge(Tone::Bad, "deny") } else { badge(Tone::Good, "allow") },
+        cell(operation),
+        html! {
+            (resource)
+            @if !is_cluster { @if rule.prefix { " beginning with" } " " code { (text::name(&rule.name)) } }
+        },
+        if matches!(rule.host.as_str(), "" | "*") {
+            cell("anywhere")
+        } else {
+            text::name(&rule.host)
+        },
+    ]
+}
+
+fn removal(rule: &proto::Rule) -> Address {
+    let (operation, resource) = operation_and_resource(rule);
+    Action::RemoveRule
+        .address()
+        .with("principal", &rule.principal)
+        .with("effect", if rule.deny { "deny" } else { "allow" })
+        .with("operation", operation)
+        .with("resource", resource)
+        .with("match", if rule.prefix { "prefix" } else { "literal" })
+        .with("name", &rule.name)
+        .with("host", &rule.host)
+}
+
+/// A code that this build does not know is shown as it is.
+fn operation_and_resource(rule: &proto::Rule) -> (String, String) {
+    let (operation, resource) = (rule.operation, rule.resource_type);
+    let code = |code: i32| i8::try_from(code).unwrap_or_default();
+    (
+        Operation::from_code(code(operation))
+            .map_or_else(|| operation.to_string(), |it| it.to_string()),
+        ResourceType::from_code(code(resource))
+            .map_or_else(|| resource.to_string(), |it| it.to_string()),
+    )
 }
 
 async fn quotas(visit: &Visit) -> Result<Markup, Problem> {
@@ -122,25 +174,42 @@ async fn quotas(visit: &Visit) -> Result<Markup, Problem> {
     }
     let slice = widgets::slice(visit, "skip_quotas", &quotas)?;
     let row = |quota: &proto::Quota| {
-        let proto::QuotaEntity { user, client_id, ip } = quota.entity.clone().unwrap_or_default();
-        let parts = [("user", user), ("client id", client_id), ("address", ip)];
+        let whose = quota.entity.clone().unwrap_or_default();
+        let mut delete = Action::DeleteQuota.address();
+        for (field, _, name) in parts(&whose) {
+            delete = delete.with(field, name.unwrap_or(EACH));
+        }
         let mut limits: Vec<_> = quota.values.iter().collect();
         limits.sort_by_key(|(name, _)| *name);
-        [
-            html! {
-                @for (kind, name) in parts.into_iter().filter_map(|(kind, name)| Some((kind, name?.name))) {
-                    div { @match name { Some(name) => { (kind) " " (text::name(&name)) } None => { "each " (kind) } } }
-                }
-            },
-            html! { @for (name, value) in limits { div { (limit(name, *value)) } } },
-        ]
+        let limits = html! {
+            @for (name, value) in limits { div { (limit(name, *value)) " " (link(&delete.clone().with("quota", name), "Lift")) } }
+        };
+        [entity(&whose), limits]
     };
     Ok(
         html! { (widgets::table("Quotas", [Text("For"), Text("Limits on each node")], slice.items.iter().map(row))) (slice.links) },
     )
 }
 
-fn limit(name: &str, value: f64) -> String {
+pub(super) fn entity(entity: &proto::QuotaEntity) -> Markup {
+    html! {
+        @for (_, kind, name) in parts(entity) {
+            div { @match name { Some(name) => { (kind) " " (text::name(name)) } None => { "each " (kind) } } }
+        }
+    }
+}
+
+/// The field of a form, the word for it, and the name unless it is the default.
+fn parts(entity: &proto::QuotaEntity) -> impl Iterator<Item = (&str, &str, Option<&str>)> {
+    let proto::QuotaEntity { user, client_id, ip } = entity;
+    let parts =
+        [("user", "user", user), ("client_id", "client id", client_id), ("ip", "address", ip)];
+    parts
+        .into_iter()
+        .filter_map(|(field, kind, part)| Some((field, kind, part.as_ref()?.name.as_deref())))
+}
+
+pub(super) fn limit(name: &str, value: f64) -> String {
     match name {
         "producer_byte_rate" => format!("write {}", text::byte_rate(value)),
         "consumer_byte_rate" => format!("read {}", text::byte_rate(value)),

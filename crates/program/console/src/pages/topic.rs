@@ -8,13 +8,14 @@ use thalweg_notation::amounts;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_types::access::Operation;
 
+use super::change;
 use crate::command::Command;
 use crate::html::widgets::Column::{Number, Text};
 use crate::html::widgets::{self, PAGE_ROWS, Tone, badge, cell};
 use crate::html::{Page, text};
 use crate::problem::Problem;
 use crate::reading;
-use crate::route::Route;
+use crate::route::{Action, Route};
 use crate::survey::Snapshot;
 use crate::visit::Visit;
 
@@ -40,7 +41,15 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
         ("Bytes written", text::known(rates.map(|rates| text::byte_rate(rates.bytes)))),
     ];
     let partitions = partitions(visit, &topic, snapshot).await?;
+    let actions = [
+        (Action::AddPartitions, "Add partitions"),
+        (Action::EmptyTopic, "Empty"),
+        (Action::DeleteTopic, "Delete"),
+    ];
     let content = html! {
+        @if !topic.internal {
+            p { @for (action, label) in actions { (change::link(&action.address().with("topic", &topic.name), label)) } }
+        }
         div #topic data-live {
             (widgets::figures(figures))
             section { h2 { "Read by" } (reader_table(visit, snapshot, &topic.name)) }

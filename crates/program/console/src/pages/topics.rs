@@ -4,77 +4,119 @@ use maud::{Markup, html};
 use thalweg_notation::amounts;
 use thalweg_proto::admin::v1 as proto;
 
-use super::topic;
+use super::{change, topic};
 use crate::command::Command;
-use crate::html::widgets::Column::{Number, Text};
+use crate::html::widgets::Column::{self, Number, Text};
 use crate::html::widgets::{self, PAGE_ROWS, Tone, badge, cell};
 use crate::html::{Page, text};
+use crate::listing::Listing;
 use crate::problem::Problem;
-use crate::route::Route;
+use crate::route::{Action, Route};
 use crate::survey::Snapshot;
 use crate::visit::Visit;
 
 /// Groups named in a topic's row.
 const READERS_MAX: usize = 2;
 
+const COLUMNS: [Column; 8] = [
+    Text("Topic"),
+    Number("Partitions"),
+    Number("Replicas"),
+    Number("Records"),
+    Number("Size"),
+    Number("Record rate"),
+    Number("Byte rate"),
+    Text("Read by"),
+];
+
+/// The largest page of the server.
+const TOPICS_PER_CALL: u32 = 10_000;
+
 pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
-    let prefix = visit.text("prefix").trim();
-    let request = proto::ListTopicsRequest {
-        include_internal: prefix.starts_with('_'),
-        page_size: PAGE_ROWS as u32,
-        page_token: just_before(prefix).max(visit.text("after").to_owned()),
-    };
-    let mut listed = visit.gateway.admin().list_topics(request).await?.into_inner();
-    if listed.topics.iter().any(|topic| !topic.name.starts_with(prefix)) {
-        listed.topics.retain(|topic| topic.name.starts_with(prefix));
-        listed.next_page_token.clear();
-    }
+    // Links from release 0.2.0 filter by `prefix`.
+    let (listing, prefix) = (Listing::of(visit), visit.text("prefix").trim());
+    let is_plain = listing.is_plain() && prefix.is_empty();
     let report = visit.shared.survey.report(visit.now_ms()).await;
-    let rows = listed.topics.iter().map(|topic| row(visit, topic, report.snapshot.as_deref()));
-    let columns = [
-        Text("Topic"),
-        Number("Partitions"),
-        Number("Replicas"),
-        Number("Size"),
-        Number("Record rate"),
-        Number("Byte rate"),
-        Text("Read by"),
-    ];
+    let snapshot = report.snapshot.as_deref();
+    let (topics, links) = if is_plain {
+        let listed = list(visit, false, PAGE_ROWS as u32, visit.text("after")).await?;
+        (listed.topics, widgets::continuation(visit, &listed.next_page_token))
+    } else {
+        let mut topics =
+            all(visit, prefix.starts_with('_') || listing.filter().starts_with('_')).await?;
+        topics.retain(|topic| topic.name.starts_with(prefix));
+        listing.arrange(
+            &mut topics,
+            |topic| &topic.name,
+            |topic, column| figure(topic, column, snapshot),
+        );
+        let slice = widgets::slice(visit, "skip", &topics)?;
+        (slice.items.to_vec(), slice.links)
+    };
+    let rows = topics.iter().map(|topic| row(visit, topic, snapshot));
+    let heading = |column: &str, is_number| match column {
+        "Read by" => cell(column),
+        _ => listing.heading(column, is_number),
+    };
     let content = html! {
         h1 { "Topics" }
-        form.inline role="search" action=(Route::Topics.path()) {
-            (widgets::field(visit, "prefix", "Name begins with", "_ for internal topics"))
-            button { "Filter" }
-        }
+        p { (change::link(&Action::CreateTopic.address(), "Create a topic")) }
+        (listing.form("_ first, for internal topics"))
         div #topics data-live {
-            @if !listed.topics.is_empty() {
-                (widgets::table("Topics", columns, rows))
-                @if !report.snapshot.as_deref().is_some_and(Snapshot::has_all_groups) {
+            @if !topics.is_empty() {
+                (widgets::table_with_headings("Topics", COLUMNS, rows, heading))
+                @if !snapshot.is_some_and(Snapshot::has_all_groups) {
                     p.quiet { "Some groups may be missing here. " a href=(Route::Groups.path()) { "See all groups" } "." }
                 }
-            } @else if prefix.is_empty() {
+            } @else if is_plain {
                 (widgets::empty("There is no topic that you can see.", html! {
                     p { "Create one, and it appears here:" }
                     (Command::new("topic create").operand("orders").option("--partitions", 3))
                 }))
             } @else {
-                (widgets::empty("No topic begins with that.", html! { p { "Upper and lower case differ." } }))
+                (widgets::empty("No topic has that in its name.", html! {}))
             }
-            (widgets::continuation(visit, &listed.next_page_token))
+            (links)
         }
     };
     Ok(Page::new("Topics", content).live())
 }
 
-/// Sorts after every name below `prefix`, and before `prefix` itself. No topic name has a `~`.
-fn just_before(prefix: &str) -> String {
-    let mut characters = prefix.chars();
-    let previous =
-        characters.next_back().and_then(|last| char::from_u32(u32::from(last).checked_sub(1)?));
-    previous.map_or_else(String::new, |previous| format!("{}{previous}~", characters.as_str()))
+async fn list(
+    visit: &Visit,
+    include_internal: bool,
+    page_size: u32,
+    after: &str,
+) -> Result<proto::ListTopicsResponse, Problem> {
+    let request =
+        proto::ListTopicsRequest { include_internal, page_size, page_token: after.to_owned() };
+    Ok(visit.gateway.admin().list_topics(request).await?.into_inner())
 }
 
-fn row(visit: &Visit, topic: &proto::TopicListing, snapshot: Option<&Snapshot>) -> [Markup; 7] {
+async fn all(visit: &Visit, include_internal: bool) -> Result<Vec<proto::TopicListing>, Problem> {
+    let mut listed = list(visit, include_internal, TOPICS_PER_CALL, "").await?;
+    while !listed.next_page_token.is_empty() {
+        let next = list(visit, include_internal, TOPICS_PER_CALL, &listed.next_page_token).await?;
+        listed.topics.extend(next.topics);
+        listed.next_page_token = next.next_page_token;
+    }
+    Ok(listed.topics)
+}
+
+fn figure(topic: &proto::TopicListing, column: &str, snapshot: Option<&Snapshot>) -> Option<f64> {
+    let traffic = || snapshot?.traffic.topics.get(&topic.name);
+    Some(match column {
+        "Partitions" => topic.partition_count.into(),
+        "Replicas" => topic.replication_factor.into(),
+        "Records" => traffic()?.record_count? as f64,
+        "Size" => traffic()?.size_bytes? as f64,
+        "Record rate" => traffic()?.rates?.records,
+        "Byte rate" => traffic()?.rates?.bytes,
+        _ => return None,
+    })
+}
+
+fn row(visit: &Visit, topic: &proto::TopicListing, snapshot: Option<&Snapshot>) -> [Markup; 8] {
     let traffic = snapshot.and_then(|snapshot| snapshot.traffic.topics.get(&topic.name));
     let rates = traffic.and_then(|traffic| traffic.rates);
     let readers = topic::readers(visit, snapshot, &topic.name);
@@ -89,6 +131,7 @@ fn row(visit: &Visit, topic: &proto::TopicListing, snapshot: Option<&Snapshot>) 
         },
         cell(text::number(topic.partition_count.into())),
         cell(topic.replication_factor),
+        text::known(traffic.and_then(|traffic| traffic.record_count).map(text::number)),
         text::known(traffic.and_then(|traffic| traffic.size_bytes).map(amounts::bytes)),
         text::known(rates.map(|rates| text::record_rate(rates.records))),
         text::known(rates.map(|rates| text::byte_rate(rates.bytes))),
@@ -100,18 +143,4 @@ fn row(visit: &Visit, topic: &proto::TopicListing, snapshot: Option<&Snapshot>) 
             @if readers.is_empty() { (text::known(None::<String>)) }
         },
     ]
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    proptest! {
-        #[test]
-        fn a_filtered_list_begins_at_the_prefix(prefix in "[-.09_abz]{1,3}", name in "[-.09_abz]{1,5}") {
-            prop_assert_eq!(name > just_before(&prefix), name >= prefix);
-        }
-    }
 }

@@ -5,10 +5,12 @@ use thalweg_doctor::blocking;
 use thalweg_notation::names;
 use thalweg_proto::admin::v1::{self as proto, TransactionOwner, TransactionState};
 
+use super::change;
 use crate::html::widgets::Column::{Number, Text};
 use crate::html::widgets::{self, PAGE_ROWS, Tone, badge, cell};
 use crate::html::{Page, text};
 use crate::problem::Problem;
+use crate::route::Action;
 use crate::visit::Visit;
 
 pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
@@ -28,6 +30,14 @@ async fn open(visit: &Visit) -> Result<Markup, Problem> {
     let slice = widgets::slice(visit, "skip", &listed.transactions)?;
     let row = |open: &proto::BlockingTransaction| {
         let is_owned = blocking::is_owned(open);
+        let abort = Action::AbortTransaction.address();
+        let abort = match is_owned {
+            true => abort.with("id", &open.transactional_id),
+            false => abort
+                .with("topic", &open.topic)
+                .with("partition", open.partition)
+                .with("producer", open.producer_id),
+        };
         [
             if is_owned {
                 text::name(&open.transactional_id)
@@ -42,6 +52,7 @@ async fn open(visit: &Visit) -> Result<Markup, Problem> {
             cell(text::counted(open.held_records, "record")),
             text::age(open.open_ms),
             text::age(is_owned.then_some(open.timeout_ms)),
+            change::link(&abort, "Abort"),
         ]
     };
     let columns = [
@@ -51,6 +62,7 @@ async fn open(visit: &Visit) -> Result<Markup, Problem> {
         Number("Holds back"),
         Number("Open for"),
         Number("Timeout"),
+        Text("Change"),
     ];
     Ok(html! {
         @if let Some(gaps) = blocking::gaps(&listed) { p.problem { (text::sentence(&gaps)) } }
@@ -59,7 +71,7 @@ async fn open(visit: &Visit) -> Result<Markup, Problem> {
         } @else {
             (widgets::table("Open transactions, the oldest first", columns, slice.items.iter().map(row)))
             (slice.links)
-            p.quiet { "Consumers with read_committed wait behind these. " code { "thalweg txn abort" } " ends one early." }
+            p.quiet { "Consumers with read_committed wait behind these." }
         }
     })
 }

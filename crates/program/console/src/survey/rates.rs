@@ -35,6 +35,8 @@ pub(crate) struct TopicTraffic {
     /// Of the leaders' replicas.
     pub(crate) size_bytes: Option<u64>,
     pub(crate) rates: Option<Rates>,
+    /// Offsets between the logs' starts and ends, so also the markers of transactions and what compaction has removed.
+    pub(crate) record_count: Option<i64>,
     pub(crate) without_leader: usize,
     pub(crate) under_replicated: usize,
 }
@@ -91,6 +93,23 @@ impl Traffic {
         traffic
     }
 
+    /// `starts` has a start offset for each partition of `topics`, in their order.
+    pub(super) fn count_records(
+        &mut self,
+        topics: &[proto::TopicDescription],
+        mut starts: impl Iterator<Item = Option<i64>>,
+    ) {
+        for topic in topics {
+            let Some(traffic) = self.topics.get_mut(&topic.name) else { return };
+            let counts = traffic.partitions.iter().map(|partition| {
+                let start = starts.next()??;
+                Some((partition.end? - start).max(0))
+            });
+            // Every partition takes its start, also after one that is unknown.
+            traffic.record_count = counts.collect::<Vec<_>>().into_iter().sum();
+        }
+    }
+
     pub(crate) fn partition(&self, topic: &str, partition: i32) -> Option<&PartitionTraffic> {
         self.topics.get(topic)?.partitions.get(usize::try_from(partition).ok()?)
     }
@@ -115,6 +134,7 @@ impl Traffic {
                 .filter_map(|partition| partition.size_bytes)
                 .reduce(Add::add),
             rates,
+            record_count: None,
             partitions,
             without_leader: described().filter(|partition| partition.leader < 0).count(),
             under_replicated: described()

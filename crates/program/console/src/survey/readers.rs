@@ -15,6 +15,7 @@ const GROUPS_PER_CALL: usize = 100;
 pub(crate) struct Readers {
     /// The lag in records, by topic and group.
     pub(crate) by_topic: HashMap<String, BTreeMap<String, i64>>,
+    pub(crate) by_group: HashMap<String, i64>,
     pub(crate) lag_records: i64,
     /// Some groups are missing.
     pub(crate) is_incomplete: bool,
@@ -39,6 +40,7 @@ impl Readers {
     fn add(&mut self, group: proto::GroupLag) {
         self.is_incomplete |= group.error.is_some();
         self.lag_records += group.lag_records;
+        self.by_group.insert(group.group_id.clone(), group.lag_records);
         for partition in group.partitions {
             let of_topic = self.by_topic.entry(partition.topic).or_default();
             *of_topic.entry(group.group_id.clone()).or_default() +=

@@ -168,6 +168,16 @@ def watch_a_move(person: Visitor) -> None:
     person.run("thalweg cluster reassign --cancel archive:0; thalweg topic delete archive")
 
 
+def abort_a_transaction(person: Visitor) -> None:
+    person.follow("Transactions")
+    person.follow("Abort")
+    person.sees("checkout-1 has written to 1 partition")
+    assert person.command() == "thalweg txn abort checkout-1 --accept-data-loss"
+    person.submit("Confirm", {"To confirm": "checkout-1"})
+    person.sees("The change is in effect.")
+    assert "checkout-1" not in person.run("thalweg txn list --state ongoing")
+
+
 def lose_a_broker(person: Visitor) -> None:
     """While a broker is silent, pages load with what the others know, and say what is missing."""
     pid = int(person.arguments.broker_pid)
@@ -202,6 +212,7 @@ def main() -> None:
             explain_a_backlog(person)
             look_around(person)
         watch_a_move(person)
+        abort_a_transaction(person)
         lose_a_broker(person)
 
 

@@ -28,7 +28,7 @@ FAULTS = """() => {
     const box = element.getBoundingClientRect();
     if (box.right > innerWidth + 1 && !element.closest("thead")) faults.push(`too wide: ${element.outerHTML.slice(0, 120)}`);
   }
-  for (const field of all("input:not([type=hidden]), textarea")) {
+  for (const field of all("input:not([type=hidden]), select, textarea")) {
     if (!field.labels.length) faults.push(`no label: ${field.name}`);
   }
   for (const link of all("a")) {

@@ -78,15 +78,37 @@ fn a_page_acts_as_the_user_who_has_logged_in() {
     // Enough groups to need more than one cookie.
     let groups: Vec<_> = (0..200).map(|number| format!("department-{number:020}")).collect();
     let token = |issuer: Issuer| issuer.token("carol", &json!({ "groups": groups }));
-    let arguments = [
-        format!("--console=https://{}", secure.server.http()),
-        format!("--grpc=https://{}", secure.server.grpc()),
-        format!("--ca={}", secure.files.path("ca.pem")),
-        format!("--admin={ADMIN}"),
-        format!("--password-file={password}"),
+    let others = [
         format!("--token={}", token(Issuer(1))),
         format!("--foreign-token={}", token(Issuer(2))),
         format!("--certificate={}", secure.files.path("client-alice.pem")),
     ];
+    let arguments = [&admin_arguments(&secure, &password)[..], &others].concat();
     run(script, &secure.server.command(&[]), &arguments);
+}
+
+#[test]
+fn the_daily_changes_are_made_by_button_and_by_their_commands() {
+    let test = "console::changes";
+    let (Some(script), Some(files)) = (browser("changes.py", test), Files::new(test)) else {
+        return;
+    };
+    let password = files.write("admin.password", ADMIN_PASSWORD);
+    let settings = [
+        ("operations.protocol", "SASL_SSL"),
+        ("broker.offsets_topic_partitions", "1"),
+        ("broker.transactions_topic_partitions", "1"),
+    ];
+    let Some(secure) = SecureServer::start_with(test, files, &settings) else { return };
+    run(script, &secure.server.command(&[]), &admin_arguments(&secure, &password));
+}
+
+fn admin_arguments(secure: &SecureServer, password_file: &str) -> [String; 5] {
+    [
+        format!("--console=https://{}", secure.server.http()),
+        format!("--grpc=https://{}", secure.server.grpc()),
+        format!("--ca={}", secure.files.path("ca.pem")),
+        format!("--admin={ADMIN}"),
+        format!("--password-file={password_file}"),
+    ]
 }

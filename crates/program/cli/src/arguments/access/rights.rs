@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use clap::Args;
+use thalweg_notation::rights::is_used;
 use thalweg_types::TopicName;
 use thalweg_types::access::{CLUSTER_RESOURCE_NAME, Operation, ResourceType, Right};
 
@@ -146,24 +147,6 @@ impl FromStr for Verb {
             "expected produce, consume, read, write, create, delete, alter, describe, \
              describe-configs, alter-configs or all",
         )
-    }
-}
-
-/// Whether any call of Kafka's needs this operation on this kind of resource.
-fn is_used(operation: Operation, resource: ResourceType) -> bool {
-    use {Operation as O, ResourceType as R};
-    match operation {
-        O::All => true,
-        O::Describe => resource != R::User,
-        O::Read | O::Delete => matches!(resource, R::Topic | R::Group),
-        O::Write => matches!(resource, R::Topic | R::TransactionalId),
-        O::Create | O::Alter => matches!(resource, R::Topic | R::Cluster),
-        O::DescribeConfigs | O::AlterConfigs => {
-            matches!(resource, R::Topic | R::Group | R::Cluster)
-        }
-        O::ClusterAction | O::IdempotentWrite => resource == R::Cluster,
-        O::CreateTokens | O::DescribeTokens => resource == R::User,
-        O::TwoPhaseCommit => resource == R::TransactionalId,
     }
 }
 

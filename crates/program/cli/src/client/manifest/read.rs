@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 
 use thalweg_metadata_core::access::{Host, Membership, Pattern, Permission, QuotaKind, Rule};
 use thalweg_metadata_core::config::{InvalidConfig, cluster_value, topic_value};
-use thalweg_notation::units::without_unit;
+use thalweg_notation::rights::principal;
+use thalweg_notation::units::{quota_rate, without_unit};
 use thalweg_types::TopicName;
 use thalweg_types::access::{CLUSTER_RESOURCE_NAME, ResourceType};
 
@@ -14,8 +15,8 @@ use self::fields::{Field, Fields, Mistake};
 use super::write::resource_key;
 use super::{Configs, Manifest, Topic, entity_of};
 use crate::arguments::access::rights::Verb;
-use crate::arguments::access::{principal, role_name};
-use crate::arguments::quota::{DEFAULT, rate};
+use crate::arguments::access::role_name;
+use crate::arguments::quota::DEFAULT;
 
 /// Where each topic begins, for what only the cluster can refuse.
 pub(super) type Lines = BTreeMap<TopicName, usize>;
@@ -144,7 +145,7 @@ fn quotas(mut fields: Fields<'_>, manifest: &mut Manifest) -> Result<(), Mistake
     let before = manifest.quotas.len();
     for kind in QuotaKind::ALL {
         let Some(field) = fields.take(kind.name()) else { continue };
-        let (_, value) = field.read(|value| rate(&format!("{kind}={}", value.trim())))?;
+        let value = field.read(|value| quota_rate(kind.name(), value.trim()))?;
         entity.validate(kind, value).map_err(|refusal| field.mistake(refusal))?;
         if manifest.quotas.insert((entity.clone(), kind), value).is_some() {
             return Err(field.mistake(format!("{entity} has this quota further up")));

@@ -1,0 +1,71 @@
+//! The filter and the order of a long list, as its address gives them.
+
+use maud::{Markup, html};
+
+use crate::html::widgets;
+use crate::visit::Visit;
+
+pub(crate) struct Listing<'a> {
+    visit: &'a Visit,
+    /// In lower case.
+    filter: String,
+}
+
+impl<'a> Listing<'a> {
+    pub(crate) fn of(visit: &'a Visit) -> Self {
+        Self { visit, filter: visit.text("name").trim().to_lowercase() }
+    }
+
+    /// Then the server's own pages serve, and the page costs the same however long the list is.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.filter.is_empty() && self.visit.text("sort").is_empty()
+    }
+
+    pub(crate) fn filter(&self) -> &str {
+        &self.filter
+    }
+
+    /// Filters items that are sorted by name, and sorts them. `figure` is an item's number in a column; the largest comes first.
+    pub(crate) fn arrange<T>(
+        &self,
+        items: &mut Vec<T>,
+        name: fn(&T) -> &str,
+        figure: impl Fn(&T, &str) -> Option<f64>,
+    ) {
+        items.retain(|item| name(item).to_lowercase().contains(&self.filter));
+        let key = |item: &T| figure(item, self.visit.text("sort")).unwrap_or(-1.0);
+        items.sort_by(|one, other| key(other).total_cmp(&key(one)));
+        if self.is_reversed() {
+            items.reverse();
+        }
+    }
+
+    pub(crate) fn form(&self, example: &str) -> Markup {
+        html! {
+            form.inline role="search" action=(self.visit.address.route().path()) {
+                (widgets::hidden("sort", self.visit.text("sort"))) (widgets::hidden("reverse", self.visit.text("reverse")))
+                (widgets::field(self.visit, "name", "Name contains", example))
+                button { "Filter" }
+            }
+        }
+    }
+
+    /// A column's heading, as a link that sorts by it or turns its order round.
+    pub(crate) fn heading(&self, column: &str, is_number: bool) -> Markup {
+        let is_current = self.visit.text("sort") == column;
+        let reverse = if is_current && !self.is_reversed() { "yes" } else { "" };
+        let address = self.visit.address.clone().without("after").without("skip");
+        let (arrow, order) = match is_number == self.is_reversed() {
+            true => ("↑", "ascending"),
+            false => ("↓", "descending"),
+        };
+        html! {
+            a href=(address.with("sort", column).with("reverse", reverse)) { (column) }
+            @if is_current { " " span role="img" aria-label=(order) { (arrow) } }
+        }
+    }
+
+    fn is_reversed(&self) -> bool {
+        !self.visit.text("reverse").is_empty()
+    }
+}

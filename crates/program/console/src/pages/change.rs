@@ -1,0 +1,194 @@
+//! The changes that all go the same way: a form, a preview with the command, and a confirmation.
+//!
+//! Only the confirmation changes anything. It makes the plan again, so it trusts nothing that the preview has worked out.
+
+mod groups;
+mod rights;
+mod topics;
+mod transactions;
+
+use futures_util::future::BoxFuture;
+use maud::{Markup, html};
+
+use super::Changed;
+use crate::command::Command;
+use crate::html::{Page, text, widgets};
+use crate::problem::Problem;
+use crate::route::{Action, Address, Route};
+use crate::visit::Visit;
+
+#[derive(Clone, Copy)]
+enum Field {
+    /// Comes with the link that leads here.
+    Given(&'static str),
+    /// Name, label and example.
+    Typed(&'static str, &'static str, &'static str),
+    /// Name, label and values.
+    Chosen(&'static str, &'static str, &'static [&'static str]),
+}
+
+/// What a filled form would do.
+struct Plan<'a> {
+    effect: Markup,
+    confirmation: Confirmation,
+    command: Command,
+    /// Where its result can be seen.
+    next: Address,
+    /// Does nothing until it is awaited.
+    apply: BoxFuture<'a, Result<(), Problem>>,
+}
+
+enum Confirmation {
+    Button,
+    /// Data is lost, so this name must be typed.
+    Name(String),
+    /// It is asked for last, so that it never appears in an address.
+    Password,
+}
+
+pub(super) async fn show(visit: &Visit, action: Action) -> Page {
+    if has_form(action) && visit.text("preview").is_empty() {
+        return page(visit, action, html! {});
+    }
+    match plan(visit, action).await {
+        Ok(plan) => page(visit, action, preview(visit, action, &plan)),
+        Err(problem) => page(visit, action, widgets::problem(&problem)).failed(Some(&problem)),
+    }
+}
+
+pub(super) async fn confirm(visit: &Visit, action: Action) -> Result<Changed, Problem> {
+    let (plan, title) = (plan(visit, action).await?, title(action));
+    let again = preview(visit, action, &plan);
+    let applied = match &plan.confirmation {
+        Confirmation::Name(name) if !is_typed(name, visit.text("confirmation")) => {
+            Err(Problem::input("nothing was changed, because the name differs"))
+        }
+        _ => plan.apply.await,
+    };
+    Ok(Changed::Shown(match applied {
+        Ok(()) => Page::new(
+            title,
+            html! {
+                h1 { (title) }
+                p.done role="status" { "The change is in effect." }
+                p { a href=(plan.next) { "See the result" } }
+                (widgets::same_as(&plan.command))
+            },
+        ),
+        Err(problem) => page(visit, action, html! { (widgets::problem(&problem)) (again) })
+            .failed(Some(&problem)),
+    }))
+}
+
+/// A link to an action. `address` is the action's own, with what is given.
+pub(super) fn link(address: &Address, label: &str) -> Markup {
+    html! { a.action href=(address) { (label) } " " }
+}
+
+/// A name with hidden characters can only be typed as the page shows it.
+fn is_typed(name: &str, typed: &str) -> bool {
+    [name, &text::shortened(name)].iter().any(|it| it.trim() == typed.trim())
+}
+
+fn title(action: Action) -> &'static str {
+    form(action).0
+}
+
+fn has_form(action: Action) -> bool {
+    form(action).1.iter().any(|field| !matches!(field, Field::Given(_)))
+}
+
+fn form(action: Action) -> (&'static str, &'static [Field]) {
+    match action {
+        Action::CreateTopic => ("Create a topic", topics::CREATE),
+        Action::AddPartitions => ("Add partitions", topics::GROW),
+        Action::EmptyTopic => ("Empty a topic", topics::TOPIC),
+        Action::DeleteTopic => ("Delete a topic", topics::TOPIC),
+        Action::DeleteGroup => ("Delete a group", groups::GROUP),
+        Action::DeleteOffsets => ("Delete offsets", groups::OFFSETS),
+        Action::AbortTransaction => ("Abort a transaction", transactions::ABORT),
+        Action::AddUser => ("Add a user", rights::NEW_USER),
+        Action::ChangePassword => ("Change a password", rights::USER),
+        Action::DeleteUser => ("Delete a user", rights::USER),
+        Action::AddMember => ("Add a member to a role", rights::MEMBER),
+        Action::RemoveMember => ("Remove a member from a role", rights::MEMBER),
+        Action::AddRule => ("Add a rule", rights::NEW_RULE),
+        Action::RemoveRule => ("Remove a rule", rights::RULE),
+        Action::SetQuota => ("Set a quota", rights::NEW_QUOTA),
+        Action::DeleteQuota => ("Delete a quota", rights::QUOTA),
+    }
+}
+
+async fn plan(visit: &Visit, action: Action) -> Result<Plan<'_>, Problem> {
+    match action {
+        Action::CreateTopic => topics::create(visit).await,
+        Action::AddPartitions => topics::add_partitions(visit).await,
+        Action::EmptyTopic => topics::empty(visit).await,
+        Action::DeleteTopic => topics::delete(visit).await,
+        Action::DeleteGroup => groups::delete(visit).await,
+        Action::DeleteOffsets => groups::delete_offsets(visit).await,
+        Action::AbortTransaction => transactions::abort(visit).await,
+        Action::AddUser | Action::ChangePassword => {
+            rights::password(visit, action == Action::AddUser)
+        }
+        Action::DeleteUser => rights::delete_user(visit),
+        Action::AddMember | Action::RemoveMember => {
+            rights::member(visit, action == Action::AddMember)
+        }
+        Action::AddRule | Action::RemoveRule => rights::rule(visit, action == Action::AddRule),
+        Action::SetQuota | Action::DeleteQuota => {
+            rights::quota(visit, action == Action::SetQuota).await
+        }
+    }
+}
+
+fn page(visit: &Visit, action: Action, below: Markup) -> Page {
+    let (title, fields) = form(action);
+    let content = html! {
+        h1 { (title) }
+        @if has_form(action) {
+            form.inline action=(Route::Change(action).path()) {
+                @for field in fields {
+                    @match *field {
+                        Field::Given(name) => (widgets::hidden(name, visit.text(name))),
+                        Field::Typed(name, label, example) => (widgets::field(visit, name, label, example)),
+                        Field::Chosen(name, label, values) => (widgets::choice(visit, name, label, values)),
+                    }
+                }
+                button.plain name="preview" value="yes" { "Preview" }
+            }
+        }
+        (below)
+    };
+    Page::new(title, content)
+}
+
+fn preview(visit: &Visit, action: Action, plan: &Plan<'_>) -> Markup {
+    let loses_data = matches!(plan.confirmation, Confirmation::Name(_));
+    html! {
+        div.effect.bad[loses_data] { (plan.effect) }
+        form.inline method="post" action=(Route::Change(action).path()) {
+            (widgets::hidden("token", &visit.token))
+            @for field in form(action).1 {
+                @let (Field::Given(name) | Field::Typed(name, ..) | Field::Chosen(name, ..)) = *field;
+                (widgets::hidden(name, visit.text(name)))
+            }
+            @match &plan.confirmation {
+                Confirmation::Button => {}
+                Confirmation::Name(name) => label {
+                    span { "To confirm, type " code { (text::name(name)) } }
+                    input name="confirmation" autocomplete="off" spellcheck="false";
+                },
+                Confirmation::Password => label { "New password" input type="password" name="password" autocomplete="new-password"; },
+            }
+            button.danger[loses_data] { "Confirm" }
+        }
+        (widgets::same_as(&plan.command))
+    }
+}
+
+/// A field that the user must fill in, without blanks around it.
+fn filled<'a>(visit: &'a Visit, name: &str) -> Result<&'a str, Problem> {
+    let text = Some(visit.text(name).trim()).filter(|text| !text.is_empty());
+    text.ok_or_else(|| Problem::input(format!("the {name} is missing")))
+}

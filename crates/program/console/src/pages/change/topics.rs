@@ -1,0 +1,165 @@
+//! Creates, grows, empties and deletes a topic.
+
+use std::num::NonZeroU32;
+
+use maud::{Markup, html};
+use thalweg_notation::units;
+use thalweg_proto::admin::v1 as proto;
+use thalweg_proto::admin::v1::delete_records_request::Records;
+use thalweg_types::access::Operation;
+
+use super::{Confirmation, Field, Plan, filled};
+use crate::command::Command;
+use crate::html::text;
+use crate::pages::topic;
+use crate::problem::Problem;
+use crate::reading;
+use crate::route::Route;
+use crate::visit::Visit;
+
+pub(super) const TOPIC: &[Field] = &[Field::Given("topic")];
+pub(super) const GROW: &[Field] =
+    &[Field::Given("topic"), Field::Typed("partitions", "Partitions in all", "12")];
+pub(super) const CREATE: &[Field] = &[
+    Field::Typed("name", "Name", "orders"),
+    Field::Typed("partitions", "Partitions", "the default"),
+    Field::Typed("replicas", "Replicas", "the default"),
+    Field::Typed(
+        "configs",
+        "Configs, separated by spaces",
+        "retention.ms=7d cleanup.policy=compact",
+    ),
+];
+
+pub(super) async fn create(visit: &Visit) -> Result<Plan<'_>, Problem> {
+    let name = filled(visit, "name")?;
+    let (partitions, replicas) =
+        (visit.number::<NonZeroU32>("partitions")?, visit.number::<NonZeroU32>("replicas")?);
+    let configs = visit.text("configs").split_whitespace();
+    let topic = proto::NewTopic {
+        name: name.to_owned(),
+        partition_count: partitions.map_or(0, NonZeroU32::get),
+        replication_factor: replicas.map_or(0, NonZeroU32::get),
+        assignments: Vec::new(),
+        configs: configs.clone().map(config).collect::<Result<_, _>>()?,
+    };
+    let call = move |validate_only| {
+        let request = proto::CreateTopicsRequest { topics: vec![topic.clone()], validate_only };
+        async move { visit.gateway.admin().create_topics(request).await }
+    };
+    let valid = Problem::first(call(true).await?.into_inner().topics)?;
+    Problem::check(valid.error)?;
+    let (partition_count, replica_count) = (valid.partition_count, valid.replication_factor);
+    Ok(Plan {
+        effect: html! { p {
+            "The topic " strong { (text::name(name)) } " gets " (text::counted(partition_count, "partition"))
+            ", each with " (text::counted(replica_count, "replica")) "."
+        } },
+        confirmation: Confirmation::Button,
+        command: Command::new("topic create")
+            .operand(name)
+            .options("--partitions", partitions)
+            .options("--replication-factor", replicas)
+            .options("--config", configs),
+        next: Route::Topic.of_topic(name),
+        apply: Box::pin(async move {
+            let created = call(false).await.map_err(Problem::of_change)?;
+            Problem::check_change(Problem::first(created.into_inner().topics)?.error)
+        }),
+    })
+}
+
+pub(super) async fn add_partitions(visit: &Visit) -> Result<Plan<'_>, Problem> {
+    let (name, had) = (visit.required("topic")?, topic::describe(visit).await?.partitions.len());
+    filled(visit, "partitions")?;
+    let partition_count = visit.number("partitions")?.unwrap_or_default();
+    let call = move |validate_only| async move {
+        let (topic, assignments) = (name.to_owned(), Vec::new());
+        let topics = vec![proto::NewPartitions { topic, partition_count, assignments }];
+        let request = proto::CreatePartitionsRequest { topics, validate_only };
+        visit.gateway.admin().create_partitions(request).await
+    };
+    Problem::check(Problem::first(call(true).await?.into_inner().topics)?.error)?;
+    Ok(Plan {
+        effect: html! {
+            p { strong { (text::name(name)) } " grows from " (had) " to " (text::counted(partition_count, "partition")) ". They cannot be removed again." }
+            p { "Most keys then go to another partition, so a consumer may see a key's new records before its old ones." }
+        },
+        confirmation: Confirmation::Button,
+        command: Command::new("topic add-partitions")
+            .operand(name)
+            .option("--partitions", partition_count),
+        next: Route::Topic.of_topic(name),
+        apply: Box::pin(async move {
+            let grown = call(false).await.map_err(Problem::of_change)?;
+            Problem::check_change(Problem::first(grown.into_inner().topics)?.error)
+        }),
+    })
+}
+
+pub(super) async fn empty(visit: &Visit) -> Result<Plan<'_>, Problem> {
+    let name = visit.required("topic")?;
+    Ok(Plan {
+        effect: html! { (loss(visit).await?) p { "The topic keeps its configs, and its offsets count on." } },
+        confirmation: Confirmation::Name(name.to_owned()),
+        command: Command::new("topic delete-records").operand(name).flag("--all"),
+        next: Route::Topic.of_topic(name),
+        apply: Box::pin(async move {
+            let (topic, records) = (name.to_owned(), Some(Records::All(true)));
+            let request = proto::DeleteRecordsRequest { topic, partition: None, records };
+            let deleted = visit.gateway.admin().delete_records(request).await;
+            let partitions = deleted.map_err(Problem::of_change)?.into_inner().partitions;
+            Problem::check_partitions(partitions.into_iter().map(|it| (it.partition, it.error)))
+        }),
+    })
+}
+
+pub(super) async fn delete(visit: &Visit) -> Result<Plan<'_>, Problem> {
+    let name = visit.required("topic")?;
+    Ok(Plan {
+        effect: html! { (loss(visit).await?) p { "The topic's configs and the offsets of its groups go too." } },
+        confirmation: Confirmation::Name(name.to_owned()),
+        command: Command::new("topic delete").operand(name),
+        next: Route::Topics.address(),
+        apply: Box::pin(async move {
+            let (names, topic_ids) = (vec![name.to_owned()], Vec::new());
+            let request = proto::DeleteTopicsRequest { names, topic_ids };
+            let deleted = visit.gateway.admin().delete_topics(request).await;
+            let deleted = deleted.map_err(Problem::of_change)?.into_inner().topics;
+            Problem::check_change(Problem::first(deleted)?.error)
+        }),
+    })
+}
+
+/// A topic without leaders can still be deleted, so the count may be unknown.
+async fn loss(visit: &Visit) -> Result<Markup, Problem> {
+    let topic = topic::describe(visit).await?;
+    visit.check(Operation::Delete.on_topic(&topic.name))?;
+    if topic.internal {
+        return Err(Problem::input(
+            "the cluster keeps its own state in this topic, so the console leaves it alone",
+        ));
+    }
+    let indexes = topic.partitions.iter().map(|partition| partition.partition);
+    let bounds = reading::bounds(&visit.gateway, &topic.name, indexes).await;
+    let count: Result<i64, _> =
+        bounds.and_then(|all| all.into_iter().map(|it| it.map(|it| it.end - it.start)).sum());
+    let report = visit.shared.survey.report(visit.now_ms()).await;
+    let readers = topic::readers(visit, report.snapshot.as_deref(), &topic.name);
+    Ok(html! {
+        p {
+            "Every record of " strong { (text::name(&topic.name)) } " is lost for good"
+            @if let Ok(count) = count { ": up to " (text::counted(count, "record")) } "."
+        }
+        @if let Some((group, lag)) = readers.first().filter(|(_, lag)| *lag > 0) {
+            p { "The group " (text::name(group)) " has not read " (text::number(*lag)) " of them." }
+        }
+    })
+}
+
+fn config(text: &str) -> Result<(String, String), Problem> {
+    let invalid =
+        || Problem::input(format!("{text:.100?} is not NAME=VALUE, such as retention.ms=1d"));
+    let (name, value) = text.split_once('=').ok_or_else(invalid)?;
+    Ok((name.to_owned(), units::without_unit(name, value).map_err(Problem::input)?))
+}
