@@ -120,6 +120,9 @@ impl Nodes {
     }
 
     pub(crate) async fn until_batches(&self, topic: &str, partition: i32, count: usize) {
+        // The leader of a new topic may not have opened its replica yet.
+        let log = LeaderLog::new(self.direct.clone(), at(topic, partition));
+        until(async || log.read(Offset::ZERO, 1).await.is_ok()).await;
         until(async || self.batches(topic, partition).await.len() >= count).await;
     }
 }
