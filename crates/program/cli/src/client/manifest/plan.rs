@@ -37,7 +37,8 @@ pub(super) struct Difference<K, V> {
     pub(super) to: Option<V>,
 }
 
-/// Removals come last, so a run that fails has taken nothing away early. Rules that deny are the first to come and the last to go.
+/// Topics, rules and members are removed last, so a run that fails has not taken them away early. A config is unset in the same step as
+/// the other configs of its resource. Rules that deny are added before those that allow, and removed after them.
 ///
 /// # Errors
 /// The topic that no step can make as wanted, and why.
