@@ -36,7 +36,7 @@ pub(crate) struct Apply {
     /// Also remove the topics, configs, members, rules and quotas that the file lacks.
     #[arg(long)]
     pub(crate) prune: bool,
-    /// Let --prune delete topics, and permanently lose their records.
+    /// Let --prune delete topics, and unset retention and cleanup.policy. Records can be lost for good.
     #[arg(long, requires = "prune")]
     pub(crate) accept_data_loss: bool,
     #[command(flatten)]

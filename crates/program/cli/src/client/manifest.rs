@@ -105,16 +105,17 @@ pub(crate) async fn apply(bootstrap: &Bootstrap, arguments: Apply) -> Result<(),
             }
         }
     }
-    let deleted = steps.iter().filter(|step| matches!(step, Step::DeleteTopic(_))).count();
-    let is_held = deleted > 0 && !arguments.accept_data_loss && !arguments.dry_run;
-    run(&server, &steps, arguments.dry_run || is_held, arguments.output.format).await?;
-    match is_held {
-        true => Err(Failure::Incomplete(format!(
-            "nothing was changed: the plan deletes {} with all records; add --accept-data-loss",
-            output::counted(deleted, "topic")
-        ))),
-        false => Ok(()),
-    }
+    let losing = steps.iter().filter(|step| step.may_lose_records());
+    let mut held = losing.filter(|_| !arguments.accept_data_loss && !arguments.dry_run);
+    let first_held = held.next();
+    run(&server, &steps, arguments.dry_run || first_held.is_some(), arguments.output.format)
+        .await?;
+    first_held.map_or(Ok(()), |step| {
+        Err(Failure::Incomplete(format!(
+            "nothing was changed: {} can delete records, such as \"{step}\"; add --accept-data-loss",
+            output::counted(1 + held.count(), "step")
+        )))
+    })
 }
 
 /// Text names each step as it ends, so an interrupted run has told what it did.

@@ -69,6 +69,12 @@ fn only_prune_removes_and_a_refusal_changes_nothing() {
     assert_says(&shell.fails(&format!("{} --prune", apply("# nothing")), 2), "it is empty");
     let smaller = apply("[[topics]]\nname = 'orders'\npartitions = 7");
     assert_says(&shell.fails(&format!("{smaller} --prune"), 1), "add --accept-data-loss");
+    let forgetful = apply(&before.replace("configs.\"retention.ms\"", "# "));
+    assert_says(
+        &shell.fails(&format!("{forgetful} --prune"), 1),
+        "-> (unset)\"; add --accept-data-loss",
+    );
+    let smaller = apply("[[topics]]\nname = 'orders'\npartitions = 7");
     assert_eq!(shell.ok("export"), before);
 
     assert_eq!(shell.ok(&smaller), "done     change topic orders, partitions 6 -> 7\n");
@@ -94,6 +100,7 @@ fn a_step_that_fails_ends_the_run_and_every_step_is_told() {
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn what_is_set_up_in_apache_kafka_moves_in() {
     let test = "manifest::kafka";
     let settings = [

@@ -126,6 +126,20 @@ impl Step {
         }
     }
 
+    /// Whether it loses records because the file lacks something. When retention or the cleanup policy is unset, a default that keeps less
+    /// may apply at once.
+    pub(super) fn may_lose_records(&self) -> bool {
+        let keeps_records =
+            |name: &str| name.contains("retention.") || name.ends_with("cleanup.policy");
+        match self {
+            Self::DeleteTopic(_) => true,
+            Self::AlterConfigs(_, all) => {
+                all.iter().any(|it| it.to.is_none() && keeps_records(&it.key))
+            }
+            _ => false,
+        }
+    }
+
     /// The topic of the file that asks for this step.
     pub(super) fn topic(&self) -> Option<&TopicName> {
         match self {
