@@ -173,16 +173,20 @@ impl Account {
         }
     }
 
+    /// Records time for which the client occupied a thread.
+    pub fn charge_time(&self, time: Duration) {
+        self.charge_exactly(QuotaKind::RequestTime, 100.0 * time.as_secs_f64());
+    }
+
     /// Runs `work` and charges the time for which it occupies a thread, but not the time for which it waits.
     pub async fn timing<F: Future + Unpin>(&self, mut work: F) -> F::Output {
-        let kind = QuotaKind::RequestTime;
-        if self.rate(kind).is_none() {
+        if self.rate(QuotaKind::RequestTime).is_none() {
             return work.await;
         }
         std::future::poll_fn(|context| {
             let began = Instant::now();
             let polled = std::pin::Pin::new(&mut work).poll(context);
-            self.charge_exactly(kind, 100.0 * began.elapsed().as_secs_f64());
+            self.charge_time(began.elapsed());
             polled
         })
         .await

@@ -30,7 +30,9 @@ impl ControllerClient {
                 Ok(stream) => {
                     let (mut stream, since) = (stream.into_inner(), Instant::now());
                     held.send_replace(true);
-                    while let Ok(Some(_)) = stream.message().await {}
+                    while let Ok(Some(asked)) = stream.message().await {
+                        tokio::spawn(self.clone().answer_roll_call(node_id, asked.roll_call));
+                    }
                     held.send_replace(false);
                     if since.elapsed() >= HELD_TIME_MIN {
                         interval = OPEN_INTERVAL_FIRST;

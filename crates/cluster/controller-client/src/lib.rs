@@ -10,6 +10,7 @@ mod heartbeat_log;
 mod hold;
 mod observer;
 mod replicas;
+mod roll_call;
 mod security;
 mod session;
 
@@ -18,6 +19,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_login::Roster;
 use thalweg_metadata_core::{ConfigTarget, DiskPast, Endpoint, NodeRole, Seen};
 use thalweg_metadata_feed::codec;
 use thalweg_proto::common::v1::ErrorDetail;
@@ -43,6 +45,7 @@ pub struct ControllerClient {
     voters: watch::Sender<Vec<String>>,
     outlived: watch::Sender<Option<Error>>,
     observer: Option<Arc<dyn ChangeObserver>>,
+    roster: Option<Roster>,
     /// `None` leaves the time of a call to the channel.
     time_max: Option<Duration>,
 }
@@ -199,7 +202,16 @@ impl ControllerClient {
         // New topics are answered with all of their configs, and one call may make thousands.
         let client = client.max_decoding_message_size(MESSAGE_BYTES_MAX);
         let (voters, outlived) = Default::default();
-        Self { client, channel, dialer, voters, outlived, observer: None, time_max: None }
+        Self {
+            client,
+            channel,
+            dialer,
+            voters,
+            outlived,
+            observer: None,
+            roster: None,
+            time_max: None,
+        }
     }
 
     /// The addresses of the voters, as heartbeats tell them. Calls try them without being asked.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use thalweg_kafka::fetch::{Bounds, Wanted};
-use thalweg_proto::admin::v1::ReplicaStatus;
+use thalweg_proto::admin::v1::{ReplicaStatus, TopicTraffic};
 use thalweg_record::Batches;
 use thalweg_rpc::Error;
 use thalweg_types::{
@@ -96,6 +96,8 @@ pub struct BrokerStorage {
     pub usable_bytes: Option<u64>,
     /// Sizes in bytes, by topic and partition, damaged replicas included. Empty unless requested.
     pub replicas: Vec<(TopicPartition, u64)>,
+    /// Empty unless sizes are requested.
+    pub topics: Vec<TopicTraffic>,
     pub version: String,
     /// The broker's clock.
     pub now: Timestamp,

@@ -5,6 +5,7 @@
 //! | [`Authenticator`] | one for each process: its users, mechanisms and token keys; reports every [`Attempt`] |
 //! | [`Policy`] | one for each listener: whether clients must log in, and which proxies are believed |
 //! | [`Stranger`] | a connection that has not logged in yet, limited in number and time (S1) |
+//! | [`Roster`] | the open connections, with their names and rates |
 //! | [`Exchange`] | the steps of one SASL login |
 //! | [`HttpSession`] | the `authorization` headers of one gRPC or HTTP connection |
 //! | [`Ticket`] | proves a login again without the password, for the console |
@@ -19,6 +20,7 @@ mod http;
 mod log_limit;
 mod passwords;
 mod policy;
+mod roster;
 #[cfg(test)]
 mod tests;
 mod ticket;
@@ -30,6 +32,7 @@ pub use exchange::{Exchange, Login, MESSAGE_BYTES_MAX, Step};
 pub use http::HttpSession;
 pub use log_limit::LogLimit;
 pub use policy::{Policy, Stranger, TooManyStrangers};
+pub use roster::{Connected, Names, Roster, RosterEntry};
 pub use thalweg_auth::{Failure, Mechanism, Users};
 pub use ticket::Ticket;
 pub use tokens::Tokens;

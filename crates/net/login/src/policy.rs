@@ -12,18 +12,19 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
-use crate::Authenticator;
+use crate::{Authenticator, Roster};
 
 /// For the TLS handshake and the login together. A proxy has as long for its header.
 const STRANGER_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Clones share the limit on strangers.
+/// Clones share the roster, and the limit on strangers.
 #[derive(Debug, Clone)]
 pub struct Policy {
     authenticator: Authenticator,
     /// `None`: clients need not log in.
     strangers: Option<Handshakes>,
     proxies: Arc<[IpNet]>,
+    roster: Roster,
 }
 
 /// Counts a connection as not logged in for as long as it lives.
@@ -40,7 +41,7 @@ pub struct TooManyStrangers;
 impl Policy {
     /// Clients are anonymous, or named by their certificates.
     pub fn new(authenticator: Authenticator) -> Self {
-        Self { authenticator, strangers: None, proxies: Arc::default() }
+        Self { authenticator, strangers: None, proxies: Arc::default(), roster: Roster::default() }
     }
 
     /// Clients must log in. A quarter of `connections_max` may be strangers, and a quarter of those may come from one address.
@@ -57,6 +58,10 @@ impl Policy {
 
     pub fn authenticator(&self) -> &Authenticator {
         &self.authenticator
+    }
+
+    pub fn roster(&self) -> &Roster {
+        &self.roster
     }
 
     pub fn is_login_required(&self) -> bool {

@@ -14,8 +14,9 @@ use std::time::Duration;
 
 use futures_util::future::select;
 use futures_util::{Stream, StreamExt as _};
+use http::header::USER_AGENT;
 use parking_lot::Mutex;
-use thalweg_login::{HttpSession, Policy};
+use thalweg_login::{HttpSession, Policy, RosterEntry};
 use thalweg_tls::{Acceptor, NodeIdentity};
 use thalweg_types::{Caller, Proof};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
@@ -23,6 +24,7 @@ use tokio::sync::watch;
 use tokio::time::Sleep;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
+use crate::context::ClientId;
 use crate::nodes::NodeTls;
 use crate::simulation::Io;
 
@@ -59,6 +61,8 @@ struct Place {
     ip: Option<IpAddr>,
     /// Counts it among the strangers until it has logged in. `None` without a policy.
     session: Option<Arc<HttpSession>>,
+    /// `None` without a policy too.
+    listed: Option<Arc<RosterEntry>>,
 }
 
 impl Gate {
@@ -155,11 +159,12 @@ impl Gate {
                         let ip = peer.map(|peer| peer.ip().to_canonical());
                         // Dropped without a place, and so closed.
                         let Some(mut place) = gate.place(ip) else { continue };
+                        let caller = Caller::anonymous(&gate.listener, peer);
                         if let Some(policy) = &gate.policy {
                             let Ok(stranger) = policy.admit(peer) else { continue };
                             place.session = Some(Arc::new(HttpSession::new(policy, stranger)));
+                            place.listed = Some(Arc::new(policy.roster().enter("gRPC", &caller)));
                         }
-                        let caller = Caller::anonymous(&gate.listener, peer);
                         return Some(((io, caller, place), (gate, incoming)));
                     }
                     Err(error) => {
@@ -184,7 +189,7 @@ impl Gate {
             open.by_ip.insert(ip, of_ip + 1);
         }
         open.total += 1;
-        Some(Place { open: Arc::clone(&self.open), ip, session: None })
+        Some(Place { open: Arc::clone(&self.open), ip, session: None, listed: None })
     }
 }
 
@@ -249,6 +254,11 @@ impl<IO> Connection<IO> {
     pub(crate) fn node(&self) -> Option<NodeIdentity> {
         self.node
     }
+
+    fn count_out(&self, bytes: usize) -> usize {
+        self.place.listed.iter().for_each(|listed| listed.count_out(bytes));
+        bytes
+    }
 }
 
 impl<IO: AsyncRead + Unpin> Connection<IO> {
@@ -275,6 +285,7 @@ impl<IO: AsyncRead + Unpin> AsyncRead for Connection<IO> {
         }
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.io).poll_read(cx, buffer);
+        self.place.listed.iter().for_each(|listed| listed.count_in(buffer.filled().len() - before));
         if let Some(due) = &mut self.first_byte_due {
             if buffer.filled().len() > before {
                 self.first_byte_due = None;
@@ -292,7 +303,7 @@ impl<IO: AsyncWrite + Unpin> AsyncWrite for Connection<IO> {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write(cx, bytes)
+        Pin::new(&mut self.io).poll_write(cx, bytes).map_ok(|bytes| self.count_out(bytes))
     }
 
     fn poll_write_vectored(
@@ -300,7 +311,7 @@ impl<IO: AsyncWrite + Unpin> AsyncWrite for Connection<IO> {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write_vectored(cx, slices)
+        Pin::new(&mut self.io).poll_write_vectored(cx, slices).map_ok(|bytes| self.count_out(bytes))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -322,20 +333,31 @@ pub(crate) struct Arrival {
     caller: Arc<Caller>,
     node: Option<NodeIdentity>,
     session: Option<Arc<HttpSession>>,
+    listed: Option<Arc<RosterEntry>>,
 }
 
 impl Arrival {
     /// Makes each part an extension of its own, as layers and services read them.
     pub(crate) fn unpack<B>(mut request: http::Request<B>) -> http::Request<B> {
+        let Some(Self { caller, node, session, listed }) = request.extensions_mut().remove() else {
+            return request;
+        };
+        if let Some(listed) = listed {
+            let agent = request.headers().get(USER_AGENT).and_then(|agent| agent.to_str().ok());
+            listed.name_software(agent.unwrap_or_default());
+            match session {
+                // The login tells who it is.
+                Some(_) => drop(request.extensions_mut().insert(listed)),
+                None => listed.name(&caller, ClientId::of(request.headers()).as_str()),
+            }
+        }
         let extensions = request.extensions_mut();
-        if let Some(Self { caller, node, session }) = extensions.remove() {
-            extensions.insert(caller);
-            if let Some(node) = node {
-                extensions.insert(node);
-            }
-            if let Some(session) = session {
-                extensions.insert(session);
-            }
+        extensions.insert(caller);
+        if let Some(node) = node {
+            extensions.insert(node);
+        }
+        if let Some(session) = session {
+            extensions.insert(session);
         }
         request
     }
@@ -348,7 +370,8 @@ impl<IO> Connected for Connection<IO> {
         // Most connections have nothing to find out, and their calls need not pay for it.
         let has_certificate = self.caller.identity.proof == Proof::Certificate;
         let session = self.place.session.clone().filter(|it| has_certificate || it.is_stranger());
-        Arrival { caller: Arc::clone(&self.caller), node: self.node, session }
+        let listed = self.place.listed.clone();
+        Arrival { caller: Arc::clone(&self.caller), node: self.node, session, listed }
     }
 }
 

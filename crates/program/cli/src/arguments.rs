@@ -347,6 +347,7 @@ pub(crate) enum InputFormat {
   thalweg consume orders --from 2026-01-31T12:00:00Z --output json --follow
   thalweg consume orders --from -10
   thalweg consume orders --from 2h --until 1h
+  thalweg consume orders --where 'value.total > 100' --follow
   thalweg consume orders returns --format '%t %k=%s\\n'
   thalweg consume --pattern 'orders\\..*' --follow
   thalweg consume orders --group billing
@@ -358,6 +359,10 @@ it started. Records of one partition are in order; partitions are interleaved.
 With --group, it runs until --count is reached or it is interrupted, and
 commits the offsets of the records it has printed. --from then applies only to
 partitions without a committed offset.
+
+--where sees key, value, headers, partition, offset and timestamp_ms. Fields of
+JSON and MessagePack are written value.customer.name. A record that lacks a
+field does not match.
 
 --format takes %t topic, %p partition, %o offset, %T timestamp in milliseconds,
 %k key, %s value, %K and %S their lengths (-1 for null), %h headers, and %%.")]
@@ -398,6 +403,8 @@ pub(crate) struct Consume {
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
     #[arg(conflicts_with_all = ["group", "follow"])]
     pub(crate) until: Option<StartAt>,
+    #[command(flatten)]
+    pub(crate) filter: Filter,
     /// Isolation level. read-committed skips aborted records, and stops at the first open
     /// transaction.
     #[arg(long, value_enum, default_value_t = Isolation::ReadUncommitted, value_name = "LEVEL")]
@@ -433,6 +440,21 @@ pub(crate) struct Consume {
     _exit_at_end: bool,
     #[command(flatten)]
     pub(crate) kafka: Kafka,
+}
+
+/// Conditions that the gateway checks, so that only the matching records travel.
+#[derive(Debug, Args)]
+#[group(id = "filter", multiple = true, conflicts_with_all = ["group", "kafka"])]
+pub(crate) struct Filter {
+    /// Only records for which this CEL expression is true; see below.
+    #[arg(long = "where", value_name = "EXPRESSION", allow_hyphen_values = true)]
+    pub(crate) expression: Option<String>,
+    /// Only records with this text in their key, value or headers, in any letter case.
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    pub(crate) contains: Option<String>,
+    /// Only records with this key: text, or hex: and its bytes.
+    #[arg(long = "with-key", value_name = "KEY", allow_hyphen_values = true)]
+    pub(crate) with_key: Option<thalweg_notation::Key>,
 }
 
 /// Another way to the records than a gateway's gRPC port.

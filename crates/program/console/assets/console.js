@@ -1,5 +1,5 @@
 // @ts-check
-// Keeps live pages current, and continues searches. Every page is complete without it, except the tail.
+// Keeps live pages current, continues searches, and copies text. Every page is complete without it, except the tail.
 // The markup that it inserts comes from this console's own server, which has escaped all text.
 "use strict";
 
@@ -8,7 +8,7 @@ const TAIL_ITEMS_MAX = 200;
 const RETRY_MS = 10000;
 
 const notice = /** @type {HTMLElement} */ (document.getElementById("connection"));
-const tail = document.getElementById("tail");
+const tail = document.querySelector("#tail tbody");
 const pause = document.getElementById("pause");
 
 /** @type {EventSource | null} */
@@ -85,11 +85,51 @@ if (document.body.hasAttribute("data-stream")) {
   });
 }
 
-// A search that has found nothing yet goes on by itself. Leaving the page stops it.
-addEventListener("load", () => {
-  const next = document.querySelector("a[data-follow]");
-  if (next instanceof HTMLAnchorElement) setTimeout(() => location.replace(next.href));
-});
+/** Adds the rows of a search's next steps until the page is full, the search ends, or the user stops it. */
+async function goOnSearching() {
+  const stopping = new AbortController();
+  const stop = Object.assign(document.createElement("button"), { textContent: "Stop", className: "plain" });
+  stop.addEventListener("click", () => stopping.abort());
+  document.getElementById("progress")?.after(stop);
+  try {
+    let link;
+    while ((link = document.querySelector("a[data-follow]")) instanceof HTMLAnchorElement) {
+      link.hidden = true;
+      const response = await fetch(link.dataset.follow ?? "", { signal: stopping.signal });
+      const step = new DOMParser().parseFromString(await response.text(), "text/html");
+      const progress = step.getElementById("progress");
+      document.getElementById("progress")?.before(...step.querySelectorAll("main [role=alert]"));
+      if (!progress) break;
+      document.querySelector("#records tbody")?.append(...step.querySelectorAll("#records tbody tr"));
+      document.getElementById("progress")?.replaceWith(progress);
+    }
+  } catch {
+    if (!stopping.signal.aborted) tell("The search has stopped, because the server cannot be reached.");
+  }
+  stop.remove();
+  document.querySelector("a[data-follow]")?.removeAttribute("hidden");
+}
+
+if (document.querySelector("a[data-follow]")) void goOnSearching();
+
+/** @param {string} text The clipboard's own interface needs TLS or localhost; this way works everywhere. */
+function copy(text) {
+  /** @param {ClipboardEvent} event */
+  const fill = (event) => {
+    event.clipboardData?.setData("text/plain", text);
+    event.preventDefault();
+  };
+  document.addEventListener("copy", fill, { once: true });
+  return document.execCommand("copy");
+}
+
+for (const button of document.querySelectorAll("button")) {
+  if (button.dataset.copy === undefined) continue;
+  button.hidden = false;
+  button.addEventListener("click", () => {
+    button.textContent = copy(JSON.parse(button.dataset.copy ?? "")) ? "Copied" : "The browser refuses to copy";
+  });
+}
 
 document.addEventListener("submit", (event) => {
   const button = event.submitter;

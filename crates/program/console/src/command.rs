@@ -13,8 +13,14 @@ pub(crate) struct Command {
     name: &'static str,
     operands: Vec<String>,
     options: Vec<(&'static str, Option<String>)>,
-    /// One line for its standard input.
-    input: Option<String>,
+    input: Option<Input>,
+}
+
+/// Where its standard input comes from.
+#[derive(Debug, Clone)]
+enum Input {
+    Line(String),
+    Output(Box<Command>),
 }
 
 impl Command {
@@ -48,7 +54,12 @@ impl Command {
     }
 
     pub(crate) fn reading(self, line: String) -> Self {
-        Self { input: Some(line), ..self }
+        Self { input: Some(Input::Line(line)), ..self }
+    }
+
+    /// Behind another command in a pipe.
+    pub(crate) fn after(self, first: Self) -> Self {
+        Self { input: Some(Input::Output(Box::new(first))), ..self }
     }
 
     /// `None` if a word is too long, or cannot be an argument.
@@ -70,7 +81,8 @@ impl Command {
         let command =
             format!("thalweg {} {}", self.name, arguments.join(" ")).trim_end().to_owned();
         Some(match &self.input {
-            Some(line) => format!("printf '%s\\n' {} | {command}", quoted(line)?),
+            Some(Input::Output(first)) => format!("{} | {command}", first.line()?),
+            Some(Input::Line(line)) => format!("printf '%s\\n' {} | {command}", quoted(line)?),
             None => command,
         })
     }

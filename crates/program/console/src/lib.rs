@@ -45,8 +45,8 @@ const RENDERINGS_MAX: usize = 32;
 /// Diagnoses at a time. They mostly wait, for up to a minute, so they must not take the places of other pages.
 const DIAGNOSES_MAX: usize = 16;
 
-/// Reads of records at a time. Each can hold a batch of the largest size for a moment.
-const READS_MAX: usize = 4;
+/// Searches at a time. Each can hold a batch of the largest size for a moment.
+const READS_MAX: usize = 8;
 
 /// Open streams of events, one for each visible tab.
 const STREAMS_MAX: usize = 128;

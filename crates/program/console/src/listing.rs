@@ -33,6 +33,11 @@ impl<'a> Listing<'a> {
         figure: impl Fn(&T, &str) -> Option<f64>,
     ) {
         items.retain(|item| name(item).to_lowercase().contains(&self.filter));
+        self.sort(items, figure);
+    }
+
+    /// Items with the same figure keep their order.
+    pub(crate) fn sort<T>(&self, items: &mut [T], figure: impl Fn(&T, &str) -> Option<f64>) {
         let key = |item: &T| figure(item, self.visit.text("sort")).unwrap_or(-1.0);
         items.sort_by(|one, other| key(other).total_cmp(&key(one)));
         if self.is_reversed() {

@@ -3,7 +3,7 @@
 //! | event | data, as a JSON string |
 //! |---|---|
 //! | `page` | the page's content again; the script replaces the elements marked `data-live` |
-//! | `records` | new items for the tail, newest first |
+//! | `records` | new rows for the tail, newest first |
 //! | `problem` | why the tail has stopped |
 //!
 //! The next event is made only when the browser has taken the previous one, so a slow browser costs no memory. Each one is made with the
@@ -17,8 +17,10 @@ use axum::response::{IntoResponse, Response};
 use futures_util::{Stream, StreamExt as _, stream};
 use http::{StatusCode, header};
 use maud::Markup;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::sleep;
 
+use crate::Shared;
 use crate::html::widgets;
 use crate::pages::{self, Tail};
 use crate::problem::Problem;
@@ -32,10 +34,7 @@ const COMMENT: &str = ":\n\n";
 
 pub(crate) fn stream(visit: Visit) -> Result<Response, Problem> {
     let shared = Arc::clone(&visit.shared);
-    let permit = Arc::clone(&shared.streams).try_acquire_owned().map_err(|_| {
-        let advice = "Close some tabs of the console.";
-        Problem::new(StatusCode::SERVICE_UNAVAILABLE, "too many live pages are open", advice)
-    })?;
+    let permit = place(&shared)?;
     let events = match visit.address.route() {
         Route::Tail => tail(visit).boxed(),
         _ => page(visit).boxed(),
@@ -46,6 +45,15 @@ pub(crate) fn stream(visit: Visit) -> Result<Response, Problem> {
     });
     let body = Body::from_stream(events.map(Ok::<_, Infallible>));
     Ok(([(header::CONTENT_TYPE, MEDIA_TYPE)], body).into_response())
+}
+
+/// One of the places for responses that stay open.
+pub(crate) fn place(shared: &Shared) -> Result<OwnedSemaphorePermit, Problem> {
+    Arc::clone(&shared.streams).try_acquire_owned().map_err(|_| {
+        let (what, advice) =
+            ("too many live pages and downloads are open", "Close some tabs of the console.");
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, what, advice)
+    })
 }
 
 fn page(visit: Visit) -> impl Stream<Item = String> {

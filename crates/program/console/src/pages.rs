@@ -1,6 +1,7 @@
 //! One module for each page. `show` reads, and `change` carries out a form.
 
 mod change;
+mod clients;
 mod cluster;
 mod configs;
 mod diagnosis;
@@ -18,6 +19,7 @@ use crate::html::Page;
 use crate::problem::Problem;
 use crate::route::{Address, Route};
 use crate::visit::Visit;
+pub(crate) use records::download;
 pub(crate) use records::tail::Tail;
 
 /// What follows a form.
@@ -45,14 +47,15 @@ pub(crate) async fn show(visit: &Visit) -> Page {
         Route::Config => configs::form(visit, None).await,
         Route::Records => records::list::show(visit).await,
         Route::Record => records::single::show(visit).await,
-        Route::Search => records::search::show(visit).await,
+        Route::Download | Route::Bytes => Err(Problem::not_found("this is a file, and no page")),
         Route::Tail => records::tail::show(visit).await,
-        Route::Write => records::write::form(visit, None),
+        Route::Write => records::write::show(visit).await,
         Route::Groups => groups::show(visit).await,
         Route::Group => group::show(visit).await,
         Route::Diagnosis => diagnosis::show(visit).await,
         Route::Reset => reset::show(visit).await,
         Route::Transactions => transactions::show(visit).await,
+        Route::Clients => clients::show(visit).await,
         Route::Security => security::show(visit).await,
         Route::Login | Route::Logout => Ok(login::form(visit, None)),
         Route::Change(action) => Ok(Box::pin(change::show(visit, action)).await),

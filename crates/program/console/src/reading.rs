@@ -1,13 +1,11 @@
-//! Reads records for pages, within bounds of time and memory. Only the beginning of each record is kept.
+//! Reads offsets and records for pages, through the gateway's ListOffsets and Search. Only the beginning of each record is kept.
 
-use std::collections::VecDeque;
-use std::ops::{ControlFlow, Range};
+use std::ops::Range;
 use std::time::Duration;
 
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_rpc::Error;
 use thalweg_types::ErrorCode;
-use tokio::time::Instant;
 
 use crate::gateway::Gateway;
 use crate::html::payload::Payload;
@@ -17,18 +15,16 @@ use crate::visit::Visit;
 /// Few enough to be answered within the time of one call.
 const QUERIES_PER_CALL: usize = 1000;
 
-/// Bytes of one fetch: little for a few records, more for a search. A larger record comes whole.
-const LIST_FETCH_BYTES: u32 = 128 << 10;
-pub(crate) const SEARCH_FETCH_BYTES: u32 = 1 << 20;
+/// A search uses half of its deadline for reading, and may first have to wait for its quota.
+const SEARCH_WAIT: Duration = Duration::from_secs(7);
 
-/// After this time a list is shown with the records that it has.
-const LIST_TIME_MAX: Duration = Duration::from_secs(2);
+/// How much of a record is kept: bytes of its key and of its value, and headers.
+#[derive(Clone, Copy)]
+pub(crate) struct Detail(usize, usize);
 
-/// What is kept of a key or value, in a list and on a record's own page.
-pub(crate) const LISTED_BYTES_MAX: usize = 512;
-pub(crate) const SHOWN_BYTES_MAX: usize = 64 << 10;
+pub(crate) const LISTED: Detail = Detail(512, 3);
+pub(crate) const SHOWN: Detail = Detail(64 << 10, 100);
 
-const HEADERS_MAX: usize = 100;
 const HEADER_BYTES_MAX: usize = 512;
 
 /// A record, as much of it as a page shows.
@@ -43,132 +39,68 @@ pub(crate) struct Excerpt {
     pub(crate) header_count: usize,
 }
 
-/// Records of one partition.
-pub(crate) struct Listed {
-    pub(crate) records: VecDeque<Excerpt>,
-    /// False if the deadline ended the reading, so that records may be missing.
-    pub(crate) is_complete: bool,
-}
-
-/// One partition of a topic, read as the visitor.
-#[derive(Clone, Copy)]
-pub(crate) struct Reader<'a> {
-    pub(crate) visit: &'a Visit,
-    pub(crate) topic: &'a str,
-    pub(crate) partition: i32,
-}
-
 impl Excerpt {
-    pub(crate) fn of(partition: i32, record: &proto::Record, bytes_max: usize) -> Self {
-        let headers =
-            record.headers.iter().take(if bytes_max > LISTED_BYTES_MAX { HEADERS_MAX } else { 0 });
-        let headers = headers.map(|header| {
-            let cut = |bytes| Payload::cut(bytes, HEADER_BYTES_MAX);
-            (cut(&header.key.clone().into()), header.value.as_ref().map(cut))
+    pub(crate) fn of(found: proto::FoundRecord, Detail(bytes_max, headers_max): Detail) -> Self {
+        let record = found.record.unwrap_or_default();
+        let headers = record.headers.iter().take(headers_max).map(|header| {
+            let cut = |bytes: &[u8]| Payload::cut(bytes, HEADER_BYTES_MAX);
+            (cut(header.key.as_bytes()), header.value.as_deref().map(cut))
         });
+        let cut = |bytes: Option<&[u8]>, decoded| {
+            Some(Payload::cut(bytes?, bytes_max).with(decoded, bytes_max))
+        };
         Self {
-            partition,
+            partition: found.partition,
             offset: record.offset,
             timestamp_ms: record.timestamp_ms,
-            key: record.key.as_ref().map(|key| Payload::cut(key, bytes_max)),
-            value: record.value.as_ref().map(|value| Payload::cut(value, bytes_max)),
+            key: cut(record.key.as_deref(), found.decoded_key),
+            value: cut(record.value.as_deref(), found.decoded_value),
             headers: headers.collect(),
             header_count: record.headers.len(),
         }
     }
-
-    /// Orders records of different partitions.
-    pub(crate) fn place(&self) -> (i64, i64) {
-        (self.timestamp_ms, self.offset)
-    }
 }
 
-impl Reader<'_> {
-    /// The first `count` records in `offsets`, or those that could be read by `deadline`.
-    pub(crate) async fn list(
-        self,
-        offsets: Range<i64>,
-        count: usize,
-        bytes_max: usize,
-        deadline: Instant,
-    ) -> Result<Listed, Problem> {
-        let mut records = VecDeque::new();
-        let take = |record: &proto::Record| {
-            records.push_back(Excerpt::of(self.partition, record, bytes_max));
-            if records.len() < count { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        };
-        let is_complete = self.scan(offsets, LIST_FETCH_BYTES, deadline, take).await?;
-        Ok(Listed { records, is_complete })
-    }
-
-    /// The last `count` records in `offsets`, newest first, or those that could be read by `deadline`.
-    ///
-    /// Transaction markers and compaction leave offsets without a record, so it looks further and further back.
-    pub(crate) async fn list_last(
-        self,
-        offsets: Range<i64>,
-        count: usize,
-        deadline: Instant,
-    ) -> Result<Listed, Problem> {
-        let mut listed = Listed { records: VecDeque::new(), is_complete: true };
-        let (mut end, mut window) = (offsets.end, count as i64);
-        while listed.is_complete && end > offsets.start && listed.records.len() < count {
-            if end < offsets.end && Instant::now() >= deadline {
-                return Ok(Listed { is_complete: false, ..listed });
-            }
-            let start = (end - window).max(offsets.start);
-            let (mut newest, missing) = (VecDeque::new(), count - listed.records.len());
-            let take = |record: &proto::Record| {
-                newest.push_front(Excerpt::of(self.partition, record, LISTED_BYTES_MAX));
-                newest.truncate(missing);
-                ControlFlow::Continue(())
-            };
-            listed.is_complete = self.scan(start..end, LIST_FETCH_BYTES, deadline, take).await?;
-            listed.records.extend(newest);
-            (end, window) = (start, window.saturating_mul(4));
-        }
-        Ok(listed)
-    }
-
-    /// Shows the records in `offsets` to `look`. Fetches at least once. False if the deadline ended it.
-    pub(crate) async fn scan(
-        self,
-        offsets: Range<i64>,
-        fetch_bytes: u32,
-        deadline: Instant,
-        mut look: impl FnMut(&proto::Record) -> ControlFlow<()>,
-    ) -> Result<bool, Problem> {
-        let mut next = offsets.start;
-        while next < offsets.end {
-            if next > offsets.start && Instant::now() >= deadline {
-                return Ok(false);
-            }
-            let _permit = self.visit.shared.reads.acquire().await;
-            let fetched = self.fetch(next, fetch_bytes).await?;
-            let mut wanted =
-                fetched.records.iter().take_while(|record| record.offset < offsets.end);
-            if wanted.try_for_each(&mut look).is_break() || fetched.next_offset <= next {
-                break;
-            }
-            next = fetched.next_offset;
-        }
-        Ok(true)
-    }
-
-    async fn fetch(self, offset: i64, max_bytes: u32) -> Result<proto::FetchedPartition, Problem> {
-        let (topic, partition) = (self.topic.to_owned(), self.partition);
-        let wanted =
-            proto::FetchPartition { topic, partition, offset, max_bytes, ..Default::default() };
-        let request = proto::FetchRequest { partitions: vec![wanted], ..Default::default() };
-        let fetched = self.visit.gateway.consumer().fetch(request).await?.into_inner();
-        let mut fetched = Problem::first(fetched.partitions)?;
-        Problem::check(fetched.error.take())?;
-        Ok(fetched)
-    }
+pub(crate) fn range(topic: &str, partition: i32, offsets: Range<i64>) -> proto::SearchRange {
+    let (start_offset, end_offset) = (offsets.start, Some(offsets.end));
+    proto::SearchRange { topic: topic.to_owned(), partition, start_offset, end_offset, error: None }
 }
 
-pub(crate) fn list_deadline() -> Instant {
-    Instant::now() + LIST_TIME_MAX
+pub(crate) fn offset_count(ranges: &[proto::SearchRange]) -> i64 {
+    ranges.iter().map(|it| it.end_offset() - it.start_offset).fold(0, i64::saturating_add)
+}
+
+/// One call, as the visitor.
+pub(crate) async fn search(
+    visit: &Visit,
+    request: proto::SearchRequest,
+) -> Result<proto::SearchResponse, Problem> {
+    let _permit = visit.shared.reads.acquire().await;
+    Ok(visit.gateway.waiting(SEARCH_WAIT).consumer().search(request).await?.into_inner())
+}
+
+/// The whole record that the address names.
+pub(crate) async fn named_record(visit: &Visit) -> Result<proto::FoundRecord, Problem> {
+    let topic = visit.required("topic")?;
+    let (Some(partition), Some(offset)) =
+        (visit.number("partition")?, visit.number::<i64>("offset")?)
+    else {
+        return Err(Problem::not_found("the address names no partition and offset"));
+    };
+    let request = proto::SearchRequest {
+        ranges: vec![range(topic, partition, offset..offset.saturating_add(1))],
+        // Backwards, an offset beyond the log is no error.
+        order: proto::SearchOrder::NewestFirst.into(),
+        decode: true,
+        ..Default::default()
+    };
+    let mut found = search(visit, request).await?;
+    Problem::check(found.remaining.pop().and_then(|range| range.error))?;
+    found.records.pop().ok_or_else(|| {
+        Problem::not_found(format!(
+            "there is no record at offset {offset}: it is not written yet, was deleted or compacted away, or is a transaction marker"
+        ))
+    })
 }
 
 /// The readable offsets of each partition, in the same order.

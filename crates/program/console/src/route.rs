@@ -14,7 +14,8 @@ pub(crate) enum Route {
     Config,
     Records,
     Record,
-    Search,
+    Download,
+    Bytes,
     Tail,
     Write,
     Groups,
@@ -22,6 +23,7 @@ pub(crate) enum Route {
     Diagnosis,
     Reset,
     Transactions,
+    Clients,
     Security,
     Login,
     Logout,
@@ -35,6 +37,7 @@ pub(crate) enum Action {
     AddPartitions,
     EmptyTopic,
     DeleteTopic,
+    SendAgain,
     DeleteGroup,
     DeleteOffsets,
     AbortTransaction,
@@ -49,7 +52,7 @@ pub(crate) enum Action {
     DeleteQuota,
 }
 
-const PATHS: [(Route, &str); 34] = [
+const PATHS: [(Route, &str); 38] = [
     (Route::Cluster, "/"),
     (Route::Topics, "/topics"),
     (Route::Topic, "/topic"),
@@ -57,7 +60,10 @@ const PATHS: [(Route, &str); 34] = [
     (Route::Config, "/topic/config"),
     (Route::Records, "/topic/records"),
     (Route::Record, "/topic/record"),
-    (Route::Search, "/topic/search"),
+    // Links from release 0.2.0 find a key here.
+    (Route::Records, "/topic/search"),
+    (Route::Download, "/topic/download"),
+    (Route::Bytes, "/topic/record/bytes"),
     (Route::Tail, "/topic/tail"),
     (Route::Write, "/topic/write"),
     (Route::Groups, "/groups"),
@@ -65,6 +71,7 @@ const PATHS: [(Route, &str); 34] = [
     (Route::Diagnosis, "/group/diagnosis"),
     (Route::Reset, "/group/reset"),
     (Route::Transactions, "/transactions"),
+    (Route::Clients, "/clients"),
     (Route::Security, "/security"),
     (Route::Login, "/login"),
     (Route::Logout, "/logout"),
@@ -72,6 +79,7 @@ const PATHS: [(Route, &str); 34] = [
     (Route::Change(Action::AddPartitions), "/topic/add-partitions"),
     (Route::Change(Action::EmptyTopic), "/topic/empty"),
     (Route::Change(Action::DeleteTopic), "/topic/delete"),
+    (Route::Change(Action::SendAgain), "/topic/send-again"),
     (Route::Change(Action::DeleteGroup), "/group/delete"),
     (Route::Change(Action::DeleteOffsets), "/group/delete-offsets"),
     (Route::Change(Action::AbortTransaction), "/transactions/abort"),
@@ -155,6 +163,11 @@ impl Address {
     pub(crate) fn without(mut self, name: &str) -> Self {
         self.parameters.retain(|(known, _)| known != name);
         self
+    }
+
+    /// Another page with the same parameters.
+    pub(crate) fn at(self, route: Route) -> Self {
+        Self { route, ..self }
     }
 
     pub(crate) fn route(&self) -> Route {

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use crate::gateway::Gateway;
 use crate::html::{Page, layout};
-use crate::pages::{self, Changed};
+use crate::pages::{self, Changed, download};
 use crate::problem::Problem;
 use crate::route::{Address, Route};
 use crate::session::SessionKey;
@@ -109,6 +109,12 @@ async fn respond(
 async fn dispatch(head: &Parts, visit: Visit) -> Result<Response, Problem> {
     let page = match head.method {
         Method::GET if wants_events(&head.headers) => return live::stream(visit),
+        Method::GET if visit.address.route() == Route::Download => {
+            return download::records(visit).await;
+        }
+        Method::GET if visit.address.route() == Route::Bytes => {
+            return download::bytes(&visit).await;
+        }
         Method::GET | Method::HEAD => pages::show(&visit).await,
         Method::POST => match pages::change(&visit).await {
             Changed::Shown(page) => page,

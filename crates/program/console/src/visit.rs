@@ -12,6 +12,7 @@ use crate::gateway::Gateway;
 use crate::problem::Problem;
 use crate::route::Address;
 
+#[derive(Clone)]
 pub(crate) struct Visit {
     pub(crate) shared: Arc<Shared>,
     pub(crate) caller: Arc<Caller>,

@@ -10,9 +10,11 @@ use thalweg_rpc::LeaderChannel;
 
 use super::machine::Machine;
 
-/// A client of the controllers that reports its clients' changes.
+/// A client of the controllers that reports this node's clients and their changes.
 pub(super) fn controller(machine: &Machine, channel: impl Into<LeaderChannel>) -> ControllerClient {
-    ControllerClient::new(channel).observed_by(Arc::new(machine.audit.clone()))
+    ControllerClient::new(channel)
+        .reporting(machine.policy.roster().clone())
+        .observed_by(Arc::new(machine.audit.clone()))
 }
 
 /// Starts to write the machine's events under the name `node`.

@@ -22,6 +22,7 @@ use thalweg_controller::{Controller, ControllerOptions};
 use thalweg_coordinator::{Coordinator, KafkaBackend};
 use thalweg_gateway::GatewayHandle;
 use thalweg_kafka::listener::{Bound, ListenerHandle};
+use thalweg_login::Roster;
 use thalweg_metadata_core::{Endpoint, StaticConfigs};
 use thalweg_metadata_feed::{Feed, FeedOptions};
 use thalweg_routes::{RoutedBrokers, RoutedOptions, RoutedVerifier};
@@ -122,7 +123,8 @@ impl Composition for Standalone {
             settings,
             &machine,
             &feed,
-            &client,
+            // The broker reports the clients of the listeners that they share.
+            &client.clone().reporting(Roster::default()),
             routed(),
             Node { configs, identity, endpoints: addresses.kafka.endpoints() },
         );

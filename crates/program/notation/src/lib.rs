@@ -2,6 +2,7 @@
 
 pub mod amounts;
 pub mod hidden;
+mod key;
 mod last;
 pub mod names;
 mod position;
@@ -9,5 +10,6 @@ pub mod record_json;
 pub mod rights;
 pub mod units;
 
+pub use key::Key;
 pub use last::start_of_last;
 pub use position::StartAt;

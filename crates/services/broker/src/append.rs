@@ -78,9 +78,11 @@ impl Broker {
             Box::pin(self.submit_transactional(partition, batch, acks, condition, transaction))
                 .await;
         match &submitted {
-            Ok(Submitted::Appended(pending)) => self.metrics.count_append(Ok(pending), bytes),
+            Ok(Submitted::Appended(pending)) => {
+                self.metrics.count_append(partition, Ok(pending), bytes)
+            }
             Ok(Submitted::Waiting(_)) => {}
-            Err(error) => self.metrics.count_append(Err(error), bytes),
+            Err(error) => self.metrics.count_append(partition, Err(error), bytes),
         }
         submitted
     }
@@ -138,7 +140,7 @@ impl Broker {
             Ok(checked) => append(&self.admission, partition, checked, acks, condition).await,
             Err(error) => Err(error),
         };
-        self.metrics.count_append(appended.as_ref(), bytes);
+        self.metrics.count_append(partition, appended.as_ref(), bytes);
         appended
     }
 

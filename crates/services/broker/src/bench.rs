@@ -137,7 +137,14 @@ fn hub(clock: Arc<dyn Clock>) -> Arc<PartitionHub> {
 fn hub_with(lease: Lease, clock: Arc<dyn Clock>) -> Arc<PartitionHub> {
     let dir_id = DirId(Uuid::from_bytes([1; 16]));
     let me = Identity { node: NodeId(1), broker_epoch: BrokerEpoch(0), dir_id };
-    Arc::new(PartitionHub::new(me, Timing::DEFAULT, lease, clock, Arc::default()))
+    Arc::new(PartitionHub::new(
+        me,
+        Timing::DEFAULT,
+        lease,
+        clock,
+        Arc::default(),
+        Default::default(),
+    ))
 }
 
 /// The registration under which node `leader` leads alone.

@@ -1,6 +1,7 @@
 //! The broker's metrics. Every handle is resolved once, here, so the hot path only adds to atomics.
 
 mod maintenance;
+mod topics;
 mod transactions;
 
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
@@ -13,8 +14,9 @@ use thalweg_storage::DiskSpace;
 use thalweg_types::ErrorCode;
 
 use crate::error::AppendError;
-use crate::partition::Pending;
+use crate::partition::{Partition, Pending};
 use maintenance::MaintenanceMetrics;
+pub(crate) use topics::{TopicCounters, TopicMetrics};
 use transactions::TransactionMetrics;
 
 /// Cheap to clone: all clones count into the same cells.
@@ -37,6 +39,7 @@ pub struct Metrics {
     pub(crate) disk_available_bytes: Gauge,
     pub(crate) disk_reserve_bytes: Gauge,
     pub(crate) maintenance: MaintenanceMetrics,
+    pub(crate) topics: TopicMetrics,
     pub(crate) transactions: TransactionMetrics,
     refused: Family<CodeLabel, Counter>,
     unacknowledged: Counter,
@@ -74,6 +77,7 @@ impl Metrics {
             disk_available_bytes: Gauge::default(),
             disk_reserve_bytes: Gauge::default(),
             maintenance: MaintenanceMetrics::default(),
+            topics: TopicMetrics::default(),
             transactions: TransactionMetrics::new(),
             refused: Family::default(),
             unacknowledged: Counter::default(),
@@ -169,19 +173,27 @@ impl Metrics {
             metrics.recompressed_bytes.clone(),
         );
         registry.register_collector(Box::new(metrics.maintenance.clone()));
+        registry.register_collector(Box::new(metrics.topics.clone()));
         metrics.transactions.register(registry);
         metrics
     }
 
     /// Counts a batch of `bytes`, as its producer sent it, that was appended or refused.
-    pub(crate) fn count_append(&self, result: Result<&Pending, &AppendError>, bytes: usize) {
+    pub(crate) fn count_append(
+        &self,
+        partition: &Partition,
+        result: Result<&Pending, &AppendError>,
+        bytes: usize,
+    ) {
         match result.map(|pending| &pending.appended) {
             Ok(appended) if appended.duplicate => {}
             Ok(appended) => {
                 self.batches_in.inc();
                 self.bytes_in.inc_by(bytes as u64);
                 let records = appended.last_offset.records_since(appended.base_offset) + 1;
-                self.records_in.inc_by(u64::try_from(records).unwrap_or(0));
+                let records = u64::try_from(records).unwrap_or(0);
+                self.records_in.inc_by(records);
+                partition.traffic.count_in(bytes as u64, records);
             }
             Err(error) => self.refused(error.code()),
         }

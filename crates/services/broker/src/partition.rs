@@ -40,6 +40,7 @@ use thalweg_types::{
 use tokio::sync::{Notify, oneshot};
 
 use crate::error::{AckError, AppendError, NotLeading};
+use crate::metrics::TopicCounters;
 use crate::trace::{Stage, Timeline};
 pub(crate) use condition::LogStanding;
 pub use condition::{Condition, CoordinatorCondition};
@@ -64,6 +65,7 @@ pub struct Partition {
     log: Arc<Log>,
     rules: ArcSwap<AppendRules>,
     hub: Arc<PartitionHub>,
+    pub(crate) traffic: Arc<TopicCounters>,
     this: Weak<Self>,
     /// Held while a follower's log is truncated and while metadata is applied, so that the role cannot change during a truncation. Taken
     /// before `inner`.
@@ -155,6 +157,7 @@ impl Partition {
         let (rules, inner) = (ArcSwap::from_pointee(rules), Mutex::new(inner));
         let cutting = Mutex::default();
         Arc::new_cyclic(|this| Self {
+            traffic: hub.topics.of(&name.topic),
             name,
             id,
             log,

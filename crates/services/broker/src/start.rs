@@ -114,7 +114,7 @@ impl Broker {
         let configs = std::mem::take(&mut options.static_configs);
         options.static_configs = own_configs(configs, log_dir.path());
 
-        let hub = Arc::new(hub(registered, &meta, &options, clock.clone(), &events));
+        let hub = Arc::new(hub(registered, &meta, &options, clock.clone(), &events, &metrics));
         let session = ControllerSession {
             node_id: registered.node_id,
             broker_epoch: registered.broker_epoch,
@@ -176,6 +176,7 @@ fn hub(
     options: &BrokerOptions,
     clock: Arc<dyn Clock>,
     events: &LogEvents,
+    metrics: &Metrics,
 ) -> PartitionHub {
     let Registered { node_id: node, broker_epoch, .. } = registered;
     let lag_ms = options.replica_lag_time_max.as_millis();
@@ -183,7 +184,7 @@ fn hub(
         Timing { lag_ms_max: u64::try_from(lag_ms).unwrap_or(u64::MAX), ..Timing::DEFAULT };
     let me = Identity { node, broker_epoch, dir_id: meta.dir_id };
     let lease = Lease::new(options.session_timeout, options.return_timeout);
-    PartitionHub::new(me, timing, lease, clock, Arc::clone(&events.trace))
+    PartitionHub::new(me, timing, lease, clock, Arc::clone(&events.trace), metrics.topics.clone())
 }
 
 /// Writes the identity to an empty disk, and compares it on any other.

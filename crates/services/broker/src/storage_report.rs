@@ -13,10 +13,11 @@ use crate::kafka::log_dirs;
 const PROBLEMS_MAX: usize = 20;
 
 impl Broker {
-    /// Reports on the log directory; with `sizes`, also on the size of each replica.
+    /// Reports on the log directory; with `sizes`, also on the size of each replica and the traffic of each topic.
     pub async fn storage_report(&self, sizes: bool) -> BrokerStorage {
         let (log_dir, hosted) = (Arc::clone(&self.log_dir), Arc::clone(&self.hosted));
         let (now, maintained) = (self.clock.now(), self.replicas());
+        let topics = if sizes { self.metrics.topics.traffic() } else { Vec::new() };
         // Asking the file system may block.
         let look = move || {
             let failed = log_dir.failure().is_some();
@@ -53,6 +54,7 @@ impl Broker {
                 total_bytes,
                 usable_bytes,
                 replicas,
+                topics,
                 version: env!("CARGO_PKG_VERSION").to_owned(),
                 now,
                 open_files_max: getrlimit(Resource::Nofile).current,

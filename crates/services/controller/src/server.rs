@@ -9,6 +9,7 @@ mod quorum;
 mod recovery;
 mod refused_topics;
 mod replicas;
+mod roll_call;
 mod security;
 mod translate;
 mod unclean;
@@ -68,6 +69,7 @@ pub struct Server {
     stop_requests: Arc<Mutex<BTreeMap<NodeId, BrokerEpoch>>>,
     stocks: recovery::Stocks,
     refused_topics: RefusedTopics,
+    roll_calls: roll_call::RollCalls,
     /// Held while a voter is added or a feature level changes, because each checks the other.
     compatibility: Arc<tokio::sync::Mutex<()>>,
     /// The id of the next session stream.
@@ -110,6 +112,7 @@ impl Server {
             stop_requests: Arc::default(),
             stocks: recovery::Stocks::default(),
             refused_topics: RefusedTopics::default(),
+            roll_calls: roll_call::RollCalls::default(),
             compatibility: Arc::default(),
             holds: Arc::default(),
             in_touch,
@@ -271,6 +274,21 @@ impl Controller for Server {
         request: Request<proto::HoldSessionRequest>,
     ) -> Result<Response<hold::SessionStream>, Status> {
         hold::start(self, sender_of(&request), request.get_ref()).await.map(Response::new)
+    }
+
+    async fn list_clients(
+        &self,
+        request: Request<admin::ListClientsRequest>,
+    ) -> Result<Response<admin::ListClientsResponse>, Status> {
+        roll_call::list(self, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn report_clients(
+        &self,
+        request: Request<proto::ReportClientsRequest>,
+    ) -> Result<Response<proto::ReportClientsResponse>, Status> {
+        roll_call::report(self, sender_of(&request), request.into_inner())?;
+        Ok(Response::new(proto::ReportClientsResponse {}))
     }
 
     async fn request_shutdown(

@@ -1,6 +1,7 @@
 //! The Admin service: changes go to the controller, questions are answered from the image.
 
 mod changes;
+mod clients;
 mod cluster;
 mod configs;
 mod describe;
@@ -63,6 +64,7 @@ methods! {
     alter_configs(AlterConfigsRequest) -> AlterConfigsResponse = configs::alter;
     describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse = describe::describe_cluster;
     describe_storage(DescribeStorageRequest) -> DescribeStorageResponse = storage::describe;
+    list_clients(ListClientsRequest) -> ListClientsResponse = clients::list;
     describe_quorum(DescribeQuorumRequest) -> DescribeQuorumResponse = cluster::describe_quorum;
     add_voter(AddVoterRequest) -> AddVoterResponse = cluster::add_voter;
     remove_voter(RemoveVoterRequest) -> RemoveVoterResponse = cluster::remove_voter;

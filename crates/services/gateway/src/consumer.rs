@@ -8,6 +8,7 @@ pub(crate) mod fuzzing;
 mod in_hand;
 mod offsets;
 mod reading;
+mod search;
 mod sliced;
 mod starts;
 mod stream;
@@ -47,6 +48,14 @@ impl proto::consumer_server::Consumer for ConsumerService {
         let context = context_of(&request);
         let records = stream::records(Arc::clone(&self.0), request.into_inner(), context);
         Ok(Response::new(records))
+    }
+
+    async fn search(
+        &self,
+        request: Request<proto::SearchRequest>,
+    ) -> Result<Response<proto::SearchResponse>, Status> {
+        let context = context_of(&request);
+        Ok(Response::new(search::search(&self.0, request.into_inner(), &context).await?))
     }
 
     async fn list_offsets(

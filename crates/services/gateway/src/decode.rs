@@ -186,7 +186,16 @@ fn take_batch(
     Ok(())
 }
 
-/// The size of a record without its key, value and headers: tags, lengths and numbers, rounded up.
+/// A record that shares no memory with its batch.
+pub(crate) fn copied(header: &BatchHeader, record: &Record<'_>) -> proto::Record {
+    let header_values = record.headers.clone().map(|header| header.value);
+    let fields = [record.key, record.value].into_iter().chain(header_values).flatten();
+    let mut payloads = Payloads::Copies(BytesMut::with_capacity(fields.map(<[u8]>::len).sum()));
+    let timestamp_type = words::timestamp_type(header.attributes.timestamp_type());
+    payloads.record(record, timestamp_type.into(), header.leader_epoch.0)
+}
+
+/// The size of a record as budgets and credit count it.
 pub(crate) fn charged_bytes(record: &proto::Record) -> usize {
     let length = |field: &Option<Bytes>| field.as_ref().map_or(0, Bytes::len);
     let headers = record.headers.iter().map(|header| header.key.len() + length(&header.value));

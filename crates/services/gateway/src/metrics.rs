@@ -34,6 +34,7 @@ pub struct Metrics {
     pub(crate) produced_records: Counter,
     pub(crate) produced_bytes: Counter,
     pub(crate) fetched_bytes: Counter,
+    pub(crate) searched_bytes: Counter,
     pub(crate) lag: Figures,
 }
 
@@ -76,6 +77,12 @@ impl Metrics {
                 Unit::Bytes,
                 metrics.fetched_bytes.clone(),
             );
+            registry.register_with_unit(
+                "searched",
+                "Batches received from brokers for searches",
+                Unit::Bytes,
+                metrics.searched_bytes.clone(),
+            );
             metrics.lag.register(registry);
         });
         metrics
@@ -95,6 +102,7 @@ impl Default for Metrics {
             produced_records: Counter::default(),
             produced_bytes: Counter::default(),
             fetched_bytes: Counter::default(),
+            searched_bytes: Counter::default(),
             lag: Figures::default(),
         }
     }

@@ -8,12 +8,13 @@ use thalweg_audit::Recorder;
 use thalweg_client_core::partitioner::Rotation;
 use thalweg_controller_client::{ControllerClient, NodeSession};
 use thalweg_env::Clock;
+use thalweg_filter::Decoders;
 use thalweg_metadata_feed::Feed;
 use thalweg_routes::{BrokerPort, CoordinatorPort};
 use thalweg_rpc::{CallContext, Deadline, Error, LeaderChannel};
 use thalweg_types::access::Right;
 use thalweg_types::{ErrorCode, LogIndex, TopicName};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 use crate::metrics::Metrics;
 
@@ -52,6 +53,10 @@ pub(crate) struct Shared {
     pub(crate) leader_wait_max: Duration,
     /// Partitions for records without a key.
     pub(crate) rotation: Rotation,
+    /// For binary keys and values, in filters and for display.
+    pub(crate) decoders: Decoders,
+    /// Filters run on at most half of the processors, so that producers keep the others.
+    pub(crate) search_threads: Arc<Semaphore>,
     /// True once streams shall come to an end.
     pub(crate) stopping: watch::Receiver<bool>,
 }
@@ -62,6 +67,7 @@ impl Shared {
         leader_wait_max: Duration,
         stopping: watch::Receiver<bool>,
     ) -> Self {
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             broker: parts.broker,
             coordinators: parts.coordinators,
@@ -73,6 +79,8 @@ impl Shared {
             metrics: parts.metrics,
             leader_wait_max,
             rotation: Rotation::default(),
+            decoders: Decoders::default(),
+            search_threads: Arc::new(Semaphore::new((processors / 2).max(1))),
             stopping,
         }
     }

@@ -24,6 +24,9 @@ use tonic::body::Body;
 use tonic::server::NamedService;
 use tower::Service;
 
+/// A search charges the bytes that it reads, and so its response is not charged again.
+const SEARCH_PATH: &str = "/thalweg.consumer.v1.Consumer/Search";
+
 /// A service whose calls are metered.
 #[derive(Clone)]
 pub(crate) struct Throttled<S> {
@@ -80,6 +83,7 @@ impl<S: CallService> Service<Request<Body>> for Throttled<S> {
             if let Err(refusal) = wait_for_turn(&account, flow).await {
                 return Ok(Status::from(refusal).into_http());
             }
+            let flow = flow.filter(|_| request.uri().path() != SEARCH_PATH);
             let charged = |kind, inner| match flow.filter(|flow| flow.kind == kind) {
                 Some(flow) => {
                     Body::new(Charged { inner, account: Arc::clone(&account), flow, pause: None })
@@ -138,7 +142,9 @@ impl Flow {
         let (kind, is_stream) = match path {
             "/thalweg.producer.v1.Producer/Produce" => (QuotaKind::ProducerBytes, false),
             "/thalweg.producer.v1.Producer/ProduceStream" => (QuotaKind::ProducerBytes, true),
-            "/thalweg.consumer.v1.Consumer/Fetch" => (QuotaKind::ConsumerBytes, false),
+            "/thalweg.consumer.v1.Consumer/Fetch" | SEARCH_PATH => {
+                (QuotaKind::ConsumerBytes, false)
+            }
             "/thalweg.consumer.v1.Consumer/FetchStream"
             | "/thalweg.consumer.v1.Consumer/Subscribe" => (QuotaKind::ConsumerBytes, true),
             _ => return None,

@@ -38,7 +38,7 @@ const PAGE_TIMES: &[Figure<[f64; 3]>] = &[
     Figure { name: "one topic, ms", of: |ms| Some(ms[2]), decimals: 2 },
 ];
 
-const LATENCY: &[Figure<Figures>] = &[
+pub(crate) const LATENCY: &[Figure<Figures>] = &[
     Figure { name: "median ms", of: |f| f.answered_ms(0.5), decimals: 2 },
     Figure { name: "p99 ms", of: |f| f.answered_ms(0.99), decimals: 2 },
     Figure { name: "CPU s/GB", of: Figures::cpu_seconds_per_gigabyte, decimals: 2 },
@@ -119,15 +119,17 @@ fn produce_beside(server: &Running, open_pages: usize, seconds: u64) -> Result<F
         for mut stream in &streams {
             scope.spawn(move || io::copy(&mut stream, &mut io::sink()));
         }
-        let produced = produce::run(&Produce {
-            batch_bytes: 16 << 10,
-            rate: Some(RATE),
-            ..Produce::at_full_speed(server.place(LOADED), RATE * seconds)
-        });
+        let produced = produce_steadily(server, seconds);
         // That ends the threads. A stream that has ended already needs nothing.
         streams.iter().for_each(|stream| drop(stream.shutdown(Shutdown::Both)));
         produced
     })
+}
+
+/// To the topic `load`.
+pub(crate) fn produce_steadily(server: &Running, seconds: u64) -> Result<Figures, Error> {
+    let at_full_speed = Produce::at_full_speed(server.place(LOADED), RATE * seconds);
+    produce::run(&Produce { batch_bytes: 16 << 10, rate: Some(RATE), ..at_full_speed })
 }
 
 /// The median for each page, in milliseconds.

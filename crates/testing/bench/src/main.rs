@@ -30,6 +30,7 @@ mod kafka;
 mod pace;
 mod produce;
 mod recover;
+mod search;
 mod security;
 mod system;
 mod transact;
@@ -75,6 +76,8 @@ enum Command {
     ClientRun(client::Run),
     /// Time the console's pages with few and many topics, and a producer beside open pages.
     Console(console::Console),
+    /// Time searches beside a plain fetch, and a producer beside a search.
+    Search(search::Search),
     /// Kill a server under load and print how long it takes to acknowledge again.
     Recover(recover::Recover),
     /// Measure failover and many partitions on a cluster of the program that THALWEG_BIN names.
@@ -224,6 +227,7 @@ fn main() -> ExitCode {
         Command::Client(arguments) => ("client", client::run(&arguments)),
         Command::ClientRun(arguments) => ("client-run", client::run_ours(&arguments)),
         Command::Console(arguments) => ("console", console::run(&arguments)),
+        Command::Search(arguments) => ("search", search::run(&arguments)),
         Command::Recover(arguments) => ("recover", recover::run(&arguments)),
         Command::Cluster(measure) => ("cluster", cluster::run(&measure)),
         Command::Groups(measure) => ("groups", groups::run(&measure)),

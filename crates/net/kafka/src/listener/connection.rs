@@ -24,6 +24,7 @@ use std::task::{Context, Poll, ready};
 use bytes::BytesMut;
 use futures_util::future::BoxFuture;
 use thalweg_inline::{Task, Wakers};
+use thalweg_login::RosterEntry;
 use tokio::sync::watch;
 use tokio::time::{Instant, Sleep};
 
@@ -56,6 +57,8 @@ struct Connection {
     shared: Arc<Shared>,
     wire: Wire,
     client: Client,
+    /// `None` on a listener without a policy.
+    listed: Option<RosterEntry>,
     /// `None` on a listener without SASL.
     session: Option<Box<Session>>,
     /// `None` while the cluster has no quota.
@@ -167,6 +170,7 @@ pub(super) async fn serve(
         principal = &*caller.identity.principal,
     );
     let mut connection = Connection {
+        listed: entrance.policy.as_ref().map(|policy| policy.roster().enter("Kafka", &caller)),
         client: Client {
             caller,
             peer,
@@ -446,10 +450,18 @@ impl Connection {
         received_at: Instant,
     ) -> (Question, Answer) {
         let Parsed { question, client_id, request } = parsed;
+        if let Some(listed) = &self.listed {
+            listed.name(&self.client.caller, client_id.as_deref().unwrap_or_default());
+        }
         if let Request::ApiVersions(request) = &request {
             let backend = Arc::clone(&self.shared.backend);
             self.client.software =
                 requests::client_software(request).or_else(|| self.client.software.take());
+            if let Some((listed, software)) =
+                self.listed.as_ref().zip(self.client.software.as_ref())
+            {
+                listed.name_software(&format!("{} {}", software.name, software.version));
+            }
             let answered = requests::in_known_version(question, backend.apis());
             let answer = async move {
                 Reply::Response(requests::api_versions(
@@ -562,6 +574,7 @@ impl Connection {
 
     fn count_read(&mut self, bytes: usize) {
         self.shared.counters.bytes_in.fetch_add(bytes as u64, Ordering::Relaxed);
+        self.listed.iter().for_each(|listed| listed.count_in(bytes));
         self.unfinished_bytes += bytes;
         if self.unfinished_bytes >= PROGRESS_BYTES {
             self.unfinished_bytes = 0;
@@ -572,6 +585,7 @@ impl Connection {
     fn count_written(&mut self, bytes: usize) -> usize {
         if bytes > 0 {
             self.shared.counters.bytes_out.fetch_add(bytes as u64, Ordering::Relaxed);
+            self.listed.iter().for_each(|listed| listed.count_out(bytes));
             self.last_progress = Instant::now();
         }
         bytes

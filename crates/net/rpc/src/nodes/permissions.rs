@@ -29,6 +29,7 @@ const ROWS: &[(&str, &[Role])] = &[
     ("controller.v1.Controller/RegisterNode", SERVING),
     ("controller.v1.Controller/Heartbeat", SERVING),
     ("controller.v1.Controller/HoldSession", SERVING),
+    ("controller.v1.Controller/ReportClients", SERVING),
     ("controller.v1.Controller/AlterPartitions", &[Broker]),
     ("controller.v1.Controller/ReportUnfitReplicas", &[Broker]),
     ("controller.v1.Controller/AllocateProducerIds", &[Broker, Coordinator]),
@@ -45,6 +46,7 @@ const ROWS: &[(&str, &[Role])] = &[
     // Kafka clients have no request for these.
     ("controller.v1.Controller/RequestShutdown", &[Gateway]),
     ("controller.v1.Controller/PlanMoves", &[Gateway]),
+    ("controller.v1.Controller/ListClients", &[Gateway]),
     ("controller.v1.Controller/Recover", &[Gateway]),
     ("controller.v1.Controller/AddVoter", &[Gateway]),
     ("controller.v1.Controller/RemoveVoter", &[Gateway]),

@@ -12,7 +12,7 @@ use futures_util::future::Either;
 use http::header::AUTHORIZATION;
 use http::{Request, Response};
 use http_body::{Frame, SizeHint};
-use thalweg_login::{Authenticator, Failure, HttpSession};
+use thalweg_login::{Authenticator, Failure, HttpSession, RosterEntry};
 use thalweg_types::{Caller, ErrorCode, Proof};
 use tokio::time::Sleep;
 use tonic::body::Body;
@@ -20,6 +20,7 @@ use tonic::{Code, Status};
 use tower::{Layer, Service, ServiceExt as _};
 
 use super::{Answer, CallService, HEALTH_PATH, refusal};
+use crate::context::ClientId;
 use crate::error::Error;
 use crate::limits::HEADER_LIST_BYTES_MAX;
 
@@ -79,6 +80,9 @@ impl<S: CallService> Service<Request<Body>> for Identified<S> {
                 Err(failure) => return Ok(refusal(refused(&failure))),
             };
             tracing::Span::current().record("principal", &*caller.identity.principal);
+            if let Some(listed) = request.extensions_mut().remove::<Arc<RosterEntry>>() {
+                listed.name(&caller, ClientId::of(request.headers()).as_str());
+            }
             request.extensions_mut().insert(Arc::clone(&caller));
             Ok(expiring(inner.oneshot(request).await?, &caller, session.authenticator()))
         }))

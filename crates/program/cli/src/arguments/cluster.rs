@@ -26,6 +26,22 @@ pub(crate) enum Cluster {
         #[command(flatten)]
         output: Output,
     },
+    /// List the open Kafka and gRPC connections of all nodes, the busiest first.
+    #[command(after_help = "Examples:
+  thalweg cluster clients
+  thalweg cluster clients --contains alice --output json
+
+SENDS and RECEIVES are the client's bytes during the last seconds.")]
+    Clients {
+        /// Only those with this text in their user, client id, software or address.
+        #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
+        contains: String,
+        /// List at most so many.
+        #[arg(long, value_name = "COUNT", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+        limit: u32,
+        #[command(flatten)]
+        output: Output,
+    },
     /// List each live broker's log directory with its used and free space.
     #[command(after_help = "Example:
   thalweg cluster log-dirs")]

@@ -1,5 +1,6 @@
 //! `thalweg cluster`: nodes, quorum, and where replicas are.
 
+mod clients;
 mod decommission;
 mod features;
 mod log_dirs;
@@ -25,6 +26,9 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Cluster) -> Result<(), F
     match command {
         Cluster::Status { output } => nodes::status(&server, output.format).await,
         Cluster::Nodes { output } => nodes::list(&server, output.format).await,
+        Cluster::Clients { contains, limit, output } => {
+            clients::run(&server, contains, limit, output.format).await
+        }
         Cluster::LogDirs { output } => log_dirs::run(&server, output.format).await,
         Cluster::Quorum { output } => nodes::quorum(&server, output.format).await,
         Cluster::AddVoter { controller_id, address, output } => {

@@ -7,6 +7,7 @@ mod plan;
 mod printer;
 mod reading;
 pub(crate) mod render;
+mod search;
 mod subscription;
 
 use thalweg_client::ConsumerBuilder;
@@ -48,13 +49,16 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Consume) -> Result<(),
     let link = Link::open(bootstrap, &arguments.kafka, purpose).await?;
     match &arguments.group {
         Some(group) => member::run(&link.client, &arguments, group).await,
-        None => link.run(Box::pin(read(&link, &arguments))).await,
+        None => link.run(Box::pin(read(&link, bootstrap, &arguments))).await,
     }
 }
 
-async fn read(link: &Link, arguments: &Consume) -> Result<(), Failure> {
+async fn read(link: &Link, bootstrap: &Bootstrap, arguments: &Consume) -> Result<(), Failure> {
     let source = Source { client: &link.client, arguments };
     let plan = plan::make(source, &link.topics).await?;
+    if let Some(filter) = search::filter(&arguments.filter) {
+        return search::run(&Server::at(bootstrap)?, arguments, filter, plan).await;
+    }
     if plan.values().all(|range| range.is_empty()) || arguments.count == Some(0) {
         return Ok(());
     }

@@ -1,9 +1,9 @@
-//! The bytes of a key, value or header: as folded JSON, as text, or else as hex.
+//! The bytes of a key, value or header: as folded JSON, as text, as what the gateway has decoded, or else as hex.
 
-use bytes::Bytes;
 use maud::{Markup, html};
 use serde::de::IgnoredAny;
 use thalweg_notation::amounts;
+use thalweg_proto::consumer::v1::Decoded;
 
 use super::text;
 
@@ -15,18 +15,34 @@ const HEX_LINE_BYTES: usize = 8;
 /// Hex takes much room, so less of it is shown.
 const HEX_BYTES_MAX: usize = 2048;
 
-const LINE_CHARACTERS_MAX: usize = 120;
+const LINE_CHARACTERS_MAX: usize = 160;
 
 /// The beginning of some bytes. It does not keep the rest in memory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Payload {
     start: Vec<u8>,
     length: usize,
+    /// The name of its binary format, and its content as JSON.
+    decoded: Option<Box<(String, Payload)>>,
 }
 
 impl Payload {
-    pub(crate) fn cut(bytes: &Bytes, bytes_max: usize) -> Self {
-        Self { start: bytes[..bytes.len().min(bytes_max)].to_vec(), length: bytes.len() }
+    pub(crate) fn cut(bytes: &[u8], bytes_max: usize) -> Self {
+        Self {
+            start: bytes[..bytes.len().min(bytes_max)].to_vec(),
+            length: bytes.len(),
+            decoded: None,
+        }
+    }
+
+    pub(crate) fn with(self, decoded: Option<Decoded>, bytes_max: usize) -> Self {
+        let cut = |it: Decoded| Box::new((it.format, Self::cut(it.json.as_bytes(), bytes_max)));
+        Self { decoded: decoded.map(cut), ..self }
+    }
+
+    /// What it says, if that is not its bytes themselves.
+    fn readable(&self) -> (Option<&str>, &Self) {
+        self.decoded.as_deref().map_or((None, self), |(format, json)| (Some(format), json))
     }
 
     pub(crate) fn length(&self) -> usize {
@@ -64,34 +80,51 @@ pub(crate) fn line(payload: Option<&Payload>) -> Markup {
     let Some(payload) = payload.filter(|payload| payload.length > 0) else {
         return nothing(payload);
     };
-    let (kind, all) = match payload.text() {
-        Some(text) => ("", text.to_owned()),
-        None => ("hex ", hex(&payload.start[..payload.start.len().min(LINE_CHARACTERS_MAX)])),
+    let (format, readable) = payload.readable();
+    let (kind, all) = match readable.text() {
+        Some(text) => (format, text.to_owned()),
+        None => (Some("hex"), hex(&payload.start[..payload.start.len().min(LINE_CHARACTERS_MAX)])),
     };
     let shown: String = all.chars().take(LINE_CHARACTERS_MAX).collect();
-    html! { span.quiet { (kind) } code { (text::name(&shown)) @if shown.len() < all.len() { "…" } } }
+    html! {
+        code { (text::in_order(&text::shortened(&shown))) @if shown.len() < all.len() { "…" } }
+        @if let Some(kind) = kind { " " span.quiet { (kind) } }
+    }
 }
 
-/// As much as was kept of it.
-pub(crate) fn block(payload: Option<&Payload>) -> Markup {
+/// As much as was kept of it. With `is_raw`, nothing is folded or decoded.
+pub(crate) fn block(payload: Option<&Payload>, is_raw: bool) -> Markup {
     let Some(payload) = payload.filter(|payload| payload.length > 0) else {
         return nothing(payload);
     };
-    let (kind, shown_bytes, content) = match (payload.json(), payload.text()) {
-        (Some(json), _) => ("JSON", payload.length, html! { div.json { (folded("", json, 0)) } }),
-        (None, Some(text)) => ("Text", text.len(), html! { pre { (text::visible(text)) } }),
-        (None, None) => {
-            let bytes = &payload.start[..payload.start.len().min(HEX_BYTES_MAX)];
+    let (format, shown) = if is_raw { (None, payload) } else { payload.readable() };
+    let (kind, shown_bytes, content) = match (shown.json(), shown.text()) {
+        (Some(json), _) if !is_raw => {
+            ("JSON", shown.length, html! { div.json { (folded("", json, 0)) } })
+        }
+        (_, Some(text)) => ("Text", text.len(), html! { pre { (visible(text)) } }),
+        (_, None) => {
+            let bytes = &shown.start[..shown.start.len().min(HEX_BYTES_MAX)];
             ("Binary", bytes.len(), html! { pre { (dump(bytes)) } })
         }
     };
     html! {
         (content)
         p.quiet {
-            (kind) ", " (amounts::bytes(payload.length as u64))
-            @if shown_bytes < payload.length { "; the first " (amounts::bytes(shown_bytes as u64)) " are shown" }
+            (format.unwrap_or(kind)) ", " (amounts::bytes(payload.length as u64))
+            @if shown_bytes < shown.length { "; the first " (amounts::bytes(shown_bytes as u64)) " are shown" }
         }
     }
+}
+
+/// A button for the script, unless the text was cut. As JSON, the text keeps its line ends inside the attribute.
+pub(crate) fn copy_button(payload: &Payload, label: &str) -> Markup {
+    let json = payload.readable().1.whole_text().map(serde_json::Value::from);
+    html! { @if let Some(json) = json { button.plain type="button" data-copy=(json) hidden { (label) } " " } }
+}
+
+fn visible(text: &str) -> Markup {
+    text::in_order(&text::visible(text))
 }
 
 fn nothing(payload: Option<&Payload>) -> Markup {
@@ -102,9 +135,9 @@ fn nothing(payload: Option<&Payload>) -> Markup {
 fn folded(label: &str, json: &str, depth: usize) -> Markup {
     let is_object = json.starts_with('{');
     let inner = json.get(1..json.len() - 1).unwrap_or_default().trim();
-    let label = html! { @if !label.is_empty() { span.member { (text::visible(label)) ": " } } };
+    let label = html! { @if !label.is_empty() { span.member { (visible(label)) ": " } } };
     if !json.starts_with(['{', '[']) || inner.is_empty() || depth == DEPTH_MAX {
-        return html! { div { (label) (text::visible(json)) } };
+        return html! { div { (label) (visible(json)) } };
     }
     let items = split(inner, b',');
     let (brackets, noun) = if is_object { ("{…}", "field") } else { ("[…]", "item") };
@@ -166,7 +199,7 @@ mod tests {
     use super::*;
 
     fn shown(bytes: &[u8], bytes_max: usize) -> String {
-        block(Some(&Payload::cut(&Bytes::copy_from_slice(bytes), bytes_max))).0
+        block(Some(&Payload::cut(bytes, bytes_max)), false).0
     }
 
     #[test]
@@ -205,8 +238,9 @@ mod tests {
         #[test]
         fn no_bytes_become_markup(text in r#"[\[\]{}":,\\<>x1 ä\n]{0,12}"#, cut in 1_usize..40) {
             for bytes in [format!("{text}<x>"), format!("[{text}]"), format!("{{\"<x>\":[{text}]}}")] {
-                let payload = Payload::cut(&bytes.into(), cut);
-                prop_assert!(!(block(Some(&payload)).0 + &line(Some(&payload)).0).contains("<x"));
+                let payload = Payload::cut(bytes.as_bytes(), cut);
+                let all = [block(Some(&payload), false), block(Some(&payload), true), line(Some(&payload))];
+                prop_assert!(all.iter().all(|markup| !markup.0.contains("<x")));
             }
         }
     }

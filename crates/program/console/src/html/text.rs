@@ -24,6 +24,29 @@ pub(crate) fn name(text: &str) -> Markup {
     html! { bdi { (shortened(text)) } }
 }
 
+/// Text that may be JSON, whole or cut. Each of its strings has a direction of its own, so right-to-left words cannot move the names,
+/// numbers and brackets around them. Other text takes its direction from its first letter.
+pub(crate) fn in_order(text: &str) -> Markup {
+    if text.is_ascii() {
+        return html! { (text) };
+    }
+    if !text.trim_start().starts_with(['{', '[', '"']) {
+        return html! { bdi { (text) } };
+    }
+    let mut is_escaped = false;
+    let is_quote = move |character| {
+        let was_escaped = std::mem::replace(&mut is_escaped, false);
+        is_escaped = character == '\\' && !was_escaped;
+        character == '"' && !was_escaped
+    };
+    html! {
+        @for (index, part) in text.split(is_quote).enumerate() {
+            @if index > 0 { "\"" }
+            @if part.is_ascii() { (part) } @else { bdi { (part) } }
+        }
+    }
+}
+
 /// A message of the server as a sentence. Its backticks stay text, because a name inside it may have some too.
 pub(crate) fn sentence(message: &str) -> Markup {
     let mut text = visible(message);
@@ -88,6 +111,12 @@ mod tests {
     fn a_name_is_text_on_one_line_of_bounded_length() {
         assert_eq!(name("<b>\"x\"\n\u{202e}").0, "<bdi>&lt;b&gt;&quot;x&quot;\\n\\u{202e}</bdi>");
         assert_eq!(shortened(&"ä".repeat(30_000)), "ä".repeat(249) + "…");
+    }
+
+    #[test]
+    fn each_string_of_json_keeps_its_direction_to_itself() {
+        let shown = in_order(r#"{"שם":"a\"ב\\","n":1,"ע"#).0.replace("&quot;", "'");
+        assert_eq!(shown, r"{'<bdi>שם</bdi>':'<bdi>a\'ב\\</bdi>','n':1,'<bdi>ע</bdi>");
     }
 
     #[test]

@@ -34,6 +34,16 @@ pub(crate) struct Slice<'a, T> {
     pub(crate) links: Markup,
 }
 
+impl Column {
+    /// The heading, and whether the column has numbers.
+    fn parts(self) -> (&'static str, bool) {
+        match self {
+            Self::Text(heading) => (heading, false),
+            Self::Number(heading) => (heading, true),
+        }
+    }
+}
+
 /// The first cell names its row. On a narrow screen each row becomes a card, whose cells repeat the headings.
 pub(crate) fn table<const N: usize>(
     name: &str,
@@ -50,24 +60,22 @@ pub(crate) fn table_with_headings<const N: usize>(
     rows: impl IntoIterator<Item = [Markup; N]>,
     shown: impl Fn(&str, bool) -> Markup,
 ) -> Markup {
-    let columns = columns.map(|column| match column {
-        Column::Text(heading) => (heading, false),
-        Column::Number(heading) => (heading, true),
-    });
     html! {
         table aria-label=(name) {
-            thead { tr { @for (heading, is_number) in columns { th.number[is_number] scope="col" { (shown(heading, is_number)) } } } }
-            tbody {
-                @for row in rows {
-                    tr {
-                        @for (index, (cell, (heading, is_number))) in row.iter().zip(columns).enumerate() {
-                            @if index == 0 {
-                                th.number[is_number] scope="row" data-heading=(heading) { (cell) }
-                            } @else {
-                                td.number[is_number] data-heading=(heading) { (cell) }
-                            }
-                        }
-                    }
+            thead { tr { @for (heading, is_number) in columns.map(Column::parts) { th.number[is_number] scope="col" { (shown(heading, is_number)) } } } }
+            tbody { @for cells in rows { (row(columns, cells)) } }
+        }
+    }
+}
+
+pub(crate) fn row<const N: usize>(columns: [Column; N], cells: [Markup; N]) -> Markup {
+    html! {
+        tr {
+            @for (index, (cell, (heading, is_number))) in cells.iter().zip(columns.map(Column::parts)).enumerate() {
+                @if index == 0 {
+                    th.number[is_number] scope="row" data-heading=(heading) { (cell) }
+                } @else {
+                    td.number[is_number] data-heading=(heading) { (cell) }
                 }
             }
         }

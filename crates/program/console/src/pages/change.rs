@@ -3,6 +3,7 @@
 //! Only the confirmation changes anything. It makes the plan again, so it trusts nothing that the preview has worked out.
 
 mod groups;
+mod records;
 mod rights;
 mod topics;
 mod transactions;
@@ -104,6 +105,7 @@ fn form(action: Action) -> (&'static str, &'static [Field]) {
         Action::AddPartitions => ("Add partitions", topics::GROW),
         Action::EmptyTopic => ("Empty a topic", topics::TOPIC),
         Action::DeleteTopic => ("Delete a topic", topics::TOPIC),
+        Action::SendAgain => ("Send a record again", records::AGAIN),
         Action::DeleteGroup => ("Delete a group", groups::GROUP),
         Action::DeleteOffsets => ("Delete offsets", groups::OFFSETS),
         Action::AbortTransaction => ("Abort a transaction", transactions::ABORT),
@@ -125,6 +127,7 @@ async fn plan(visit: &Visit, action: Action) -> Result<Plan<'_>, Problem> {
         Action::AddPartitions => topics::add_partitions(visit).await,
         Action::EmptyTopic => topics::empty(visit).await,
         Action::DeleteTopic => topics::delete(visit).await,
+        Action::SendAgain => records::send_again(visit).await,
         Action::DeleteGroup => groups::delete(visit).await,
         Action::DeleteOffsets => groups::delete_offsets(visit).await,
         Action::AbortTransaction => transactions::abort(visit).await,

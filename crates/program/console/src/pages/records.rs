@@ -1,7 +1,8 @@
 //! The pages about a topic's records, and what they share.
 
+pub(crate) mod download;
 pub(super) mod list;
-pub(super) mod search;
+mod query;
 pub(super) mod single;
 pub(super) mod tail;
 pub(super) mod write;
@@ -13,11 +14,21 @@ use thalweg_notation::amounts;
 use thalweg_proto::admin::v1::TopicDescription;
 
 use crate::html::payload::{self, Payload};
-use crate::html::text;
+use crate::html::widgets::Column::{self, Number, Text};
+use crate::html::{text, widgets};
 use crate::problem::Problem;
 use crate::reading::Excerpt;
 use crate::route::{Address, Route};
 use crate::visit::Visit;
+
+const COLUMNS: [Column; 6] = [
+    Text("Partition / offset"),
+    Text("Time"),
+    Text("Key"),
+    Text("Value"),
+    Text("Headers"),
+    Number("Size"),
+];
 
 /// The partition that the address names, if it names one.
 fn chosen_partition(visit: &Visit, topic: &TopicDescription) -> Result<Option<i32>, Problem> {
@@ -45,26 +56,37 @@ fn address_of(topic: &str, partition: i32, offset: i64) -> Address {
     Route::Record.of_topic(topic).with("partition", partition).with("offset", offset)
 }
 
-/// A record as an item of a list.
-fn item(topic: &str, record: &Excerpt) -> Markup {
-    html! {
-        li {
-            div.meta {
-                a href=(address_of(topic, record.partition, record.offset)) {
-                    "Partition " (record.partition) ", offset " (record.offset)
-                }
-                (text::time(record.timestamp_ms))
-                span { (amounts::bytes(record.value.as_ref().map_or(0, Payload::length) as u64)) }
-                @if record.header_count > 0 { span { (text::counted(record.header_count, "header")) } }
-            }
-            dl {
-                dt { "Key" } dd { (payload::line(record.key.as_ref())) }
-                dt { "Value" } dd { (payload::line(record.value.as_ref())) }
-            }
-        }
-    }
+/// The script finds it by its id.
+fn table(id: &str, name: &str, topic: &str, records: &[Excerpt]) -> Markup {
+    let rows = records.iter().map(|record| cells(topic, record));
+    html! { div.records id=(id) { (widgets::table(name, COLUMNS, rows)) } }
 }
 
-fn items(topic: &str, records: &[Excerpt]) -> Markup {
-    html! { ol.records aria-label="Records" { @for record in records { (item(topic, record)) } } }
+fn row(topic: &str, record: &Excerpt) -> Markup {
+    widgets::row(COLUMNS, cells(topic, record))
+}
+
+/// A row that is not a record.
+fn note(content: Markup) -> Markup {
+    html! { tr { td.quiet colspan=(COLUMNS.len()) { (content) } } }
+}
+
+fn cells(topic: &str, record: &Excerpt) -> [Markup; 6] {
+    let Excerpt { partition, offset, .. } = *record;
+    let line = |content| html! { div.line { (content) } };
+    [
+        html! {
+            a href=(address_of(topic, partition, offset)) aria-label={ "Partition " (partition) ", offset " (offset) } {
+                (partition) " / " (offset)
+            }
+        },
+        text::time(record.timestamp_ms),
+        line(payload::line(record.key.as_ref())),
+        line(payload::line(record.value.as_ref())),
+        line(html! {
+            @for (name, value) in &record.headers { (payload::line(Some(name))) "=" (payload::line(value.as_ref())) " " }
+            @if record.header_count > record.headers.len() { "…" }
+        }),
+        html! { (amounts::bytes(record.value.as_ref().map_or(0, Payload::length) as u64)) },
+    ]
 }

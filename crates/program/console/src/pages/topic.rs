@@ -19,10 +19,9 @@ use crate::route::{Action, Route};
 use crate::survey::Snapshot;
 use crate::visit::Visit;
 
-const TABS: [(Route, &str); 6] = [
-    (Route::Topic, "Partitions"),
+const TABS: [(Route, &str); 5] = [
     (Route::Records, "Records"),
-    (Route::Search, "Find a key"),
+    (Route::Topic, "Partitions"),
     (Route::Tail, "Tail"),
     (Route::Write, "Write"),
     (Route::Configs, "Configs"),
@@ -34,11 +33,14 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let snapshot = report.snapshot.as_deref();
     let traffic = snapshot.and_then(|snapshot| snapshot.traffic.topics.get(&topic.name));
     let rates = traffic.and_then(|traffic| traffic.rates);
+    let reads = traffic.and_then(|traffic| traffic.read_rates);
     let figures = [
         ("Partitions", cell(text::number(topic.partitions.len() as i64))),
         ("Size", text::known(traffic.and_then(|traffic| traffic.size_bytes).map(amounts::bytes))),
         ("Records written", text::known(rates.map(|rates| text::record_rate(rates.records)))),
         ("Bytes written", text::known(rates.map(|rates| text::byte_rate(rates.bytes)))),
+        ("Records read", text::known(reads.map(|rates| text::record_rate(rates.records)))),
+        ("Bytes read", text::known(reads.map(|rates| text::byte_rate(rates.bytes)))),
     ];
     let partitions = partitions(visit, &topic, snapshot).await?;
     let actions = [

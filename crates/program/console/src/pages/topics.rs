@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use thalweg_notation::amounts;
 use thalweg_proto::admin::v1 as proto;
+use thalweg_types::access::Operation;
 
 use super::{change, topic};
 use crate::command::Command;
@@ -18,7 +19,7 @@ use crate::visit::Visit;
 /// Groups named in a topic's row.
 const READERS_MAX: usize = 2;
 
-const COLUMNS: [Column; 8] = [
+const COLUMNS: [Column; 9] = [
     Text("Topic"),
     Number("Partitions"),
     Number("Replicas"),
@@ -26,6 +27,7 @@ const COLUMNS: [Column; 8] = [
     Number("Size"),
     Number("Record rate"),
     Number("Byte rate"),
+    Number("Read rate"),
     Text("Read by"),
 ];
 
@@ -112,17 +114,20 @@ fn figure(topic: &proto::TopicListing, column: &str, snapshot: Option<&Snapshot>
         "Size" => traffic()?.size_bytes? as f64,
         "Record rate" => traffic()?.rates?.records,
         "Byte rate" => traffic()?.rates?.bytes,
+        "Read rate" => traffic()?.read_rates?.bytes,
         _ => return None,
     })
 }
 
-fn row(visit: &Visit, topic: &proto::TopicListing, snapshot: Option<&Snapshot>) -> [Markup; 8] {
+fn row(visit: &Visit, topic: &proto::TopicListing, snapshot: Option<&Snapshot>) -> [Markup; 9] {
     let traffic = snapshot.and_then(|snapshot| snapshot.traffic.topics.get(&topic.name));
     let rates = traffic.and_then(|traffic| traffic.rates);
     let readers = topic::readers(visit, snapshot, &topic.name);
+    let may_read = visit.may(Operation::Read.on_topic(&topic.name));
+    let first_tab = if may_read { Route::Records } else { Route::Topic };
     [
         html! {
-            (widgets::topic_link(&topic.name))
+            a href=(first_tab.of_topic(&topic.name)) { (text::name(&topic.name)) }
             @match traffic {
                 Some(traffic) if traffic.without_leader > 0 => { " " (badge(Tone::Bad, "no leader")) }
                 Some(traffic) if traffic.under_replicated > 0 => { " " (badge(Tone::Warning, "out of sync")) }
@@ -135,6 +140,7 @@ fn row(visit: &Visit, topic: &proto::TopicListing, snapshot: Option<&Snapshot>) 
         text::known(traffic.and_then(|traffic| traffic.size_bytes).map(amounts::bytes)),
         text::known(rates.map(|rates| text::record_rate(rates.records))),
         text::known(rates.map(|rates| text::byte_rate(rates.bytes))),
+        text::known(traffic.and_then(|it| it.read_rates).map(|rates| text::byte_rate(rates.bytes))),
         html! {
             @for (group, lag) in readers.iter().take(READERS_MAX) {
                 div { (widgets::group_link(group)) span.quiet { ", " (text::counted(*lag, "record")) " behind" } }

@@ -1,4 +1,4 @@
-//! Sizes and rates of partitions, topics and brokers, from two looks at end offsets and replica sizes.
+//! Sizes and rates of partitions, topics and brokers, from two looks at end offsets, replica sizes and the brokers' counters.
 
 use std::collections::HashMap;
 use std::ops::Add;
@@ -25,6 +25,8 @@ pub(crate) struct Traffic {
     pub(crate) total: Option<Rates>,
     /// Of all replicas. Unknown if a broker does not respond.
     pub(crate) stored_bytes: Option<u64>,
+    /// What each broker that responded has counted.
+    counters: HashMap<i32, Vec<proto::TopicTraffic>>,
 }
 
 #[derive(Debug)]
@@ -35,6 +37,8 @@ pub(crate) struct TopicTraffic {
     /// Of the leaders' replicas.
     pub(crate) size_bytes: Option<u64>,
     pub(crate) rates: Option<Rates>,
+    /// What all consumers together fetch.
+    pub(crate) read_rates: Option<Rates>,
     /// Offsets between the logs' starts and ends, so also the markers of transactions and what compaction has removed.
     pub(crate) record_count: Option<i64>,
     pub(crate) without_leader: usize,
@@ -62,12 +66,14 @@ impl Traffic {
         let is_complete = storage.brokers.iter().all(|broker| broker.error.is_none());
         let stored_bytes = is_complete.then(|| sizes.values().sum());
         let seconds = previous.map_or(0.0, |previous| (at - previous.at).as_secs_f64());
+        let responding = storage.brokers.iter().filter(|broker| broker.error.is_none());
         let mut traffic = Self {
             at,
             topics: HashMap::new(),
             brokers: HashMap::new(),
             total: previous.map(|_| Rates::default()),
             stored_bytes,
+            counters: responding.map(|broker| (broker.node_id, broker.topics.clone())).collect(),
         };
         for topic in topics {
             let before = previous.and_then(|previous| previous.topics.get(&topic.name));
@@ -90,7 +96,34 @@ impl Traffic {
             });
             traffic.add(topic, partitions.collect());
         }
+        if let Some(previous) = previous {
+            traffic.add_reads(previous, seconds);
+        }
         traffic
+    }
+
+    fn add_reads(&mut self, previous: &Self, seconds: f64) {
+        self.topics.values_mut().for_each(|topic| topic.read_rates = Some(Rates::default()));
+        for (broker, topics) in &self.counters {
+            let Some(earlier) = previous.counters.get(broker) else { continue };
+            for now in topics {
+                let before = earlier
+                    .binary_search_by(|it| it.topic.cmp(&now.topic))
+                    .ok()
+                    .map(|at| &earlier[at]);
+                // Counters begin again with their broker.
+                let since = |count: fn(&proto::TopicTraffic) -> u64| {
+                    count(now).saturating_sub(before.map_or(0, count)) as f64 / seconds
+                };
+                let rates =
+                    Rates { records: since(|it| it.records_out), bytes: since(|it| it.bytes_out) };
+                if let Some(sum) =
+                    self.topics.get_mut(&now.topic).and_then(|it| it.read_rates.as_mut())
+                {
+                    *sum = *sum + rates;
+                }
+            }
+        }
     }
 
     /// `starts` has a start offset for each partition of `topics`, in their order.
@@ -135,6 +168,7 @@ impl Traffic {
                 .reduce(Add::add),
             rates,
             record_count: None,
+            read_rates: None,
             partitions,
             without_leader: described().filter(|partition| partition.leader < 0).count(),
             under_replicated: described()
@@ -194,7 +228,13 @@ mod tests {
         };
         let partition = Some(proto::TopicPartition { topic: "t".into(), partition: 0 });
         let replicas = vec![proto::ReplicaSize { partition, size_bytes }];
-        let brokers = vec![proto::BrokerStorage { node_id: 1, replicas, ..Default::default() }];
+        let topics = vec![proto::TopicTraffic {
+            topic: "t".into(),
+            bytes_out: 3 * size_bytes,
+            ..Default::default()
+        }];
+        let brokers =
+            vec![proto::BrokerStorage { node_id: 1, replicas, topics, ..Default::default() }];
         let storage = proto::DescribeStorageResponse { brokers, ..Default::default() };
         let at =
             previous.map_or_else(Instant::now, |previous| previous.at + Duration::from_secs(2));
@@ -211,6 +251,7 @@ mod tests {
         let second = look("a", Some(30), 5000, Some(&first));
         let rates = Rates { records: 10.0, bytes: 2000.0 };
         assert_eq!((second.total, second.brokers[&1]), (Some(rates), rates));
+        assert_eq!(second.topics["t"].read_rates, Some(Rates { records: 0.0, bytes: 6000.0 }));
         assert_eq!(look("recreated", Some(90), 9000, Some(&second)).topics["t"].rates, None);
         assert_eq!(look("a", None, 9000, Some(&second)).topics["t"].rates, None);
     }

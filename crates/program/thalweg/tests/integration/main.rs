@@ -11,6 +11,7 @@ mod log_commands;
 mod manifest;
 mod records_commands;
 mod scrub_command;
+mod search;
 mod shell;
 mod standalone;
 mod txn_command;

@@ -20,6 +20,7 @@ use thalweg_replication_core::{Fitness, Identity, Proposal, Replica, Timing};
 use thalweg_types::{Moment, NodeId, TopicIdPartition};
 
 use super::Partition;
+use crate::metrics::TopicMetrics;
 use crate::trace::SlowTrace;
 use deadlines::Deadlines;
 pub(crate) use lease::Lease;
@@ -50,6 +51,7 @@ pub(crate) struct PartitionHub {
     /// Followers whose log start offset has moved.
     pub(crate) log_starts: Mailbox<Arc<Partition>>,
     pub(crate) upstreams: Upstreams,
+    pub(crate) topics: TopicMetrics,
 }
 
 /// The configs that replication uses.
@@ -67,6 +69,7 @@ impl PartitionHub {
         lease: Lease,
         clock: Arc<dyn Clock>,
         trace: Arc<SlowTrace>,
+        topics: TopicMetrics,
     ) -> Self {
         Self {
             me,
@@ -82,6 +85,7 @@ impl PartitionHub {
             cuts: Mailbox::default(),
             log_starts: Mailbox::default(),
             upstreams: Upstreams::default(),
+            topics,
         }
     }
 

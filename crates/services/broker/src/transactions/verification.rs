@@ -104,7 +104,11 @@ impl LineTask {
                 LineStep::Left(results) => {
                     has_moved = true;
                     for (ticket, result) in results {
-                        self.metrics.count_append(result.as_ref(), ticket.batch_bytes());
+                        self.metrics.count_append(
+                            &partition,
+                            result.as_ref(),
+                            ticket.batch_bytes(),
+                        );
                         ticket.answer(result);
                     }
                 }
@@ -118,8 +122,9 @@ impl LineTask {
 
     /// Refuses every waiting batch of the question's transaction, so that none goes before the first (KAFKA-14920).
     fn refuse(&self, question: &VerificationRequest, error: &TransactionError) -> Option<()> {
-        for ticket in self.partition.upgrade()?.take_batches_of(question) {
-            self.metrics.count_append(Err(&error.clone().into()), ticket.batch_bytes());
+        let partition = self.partition.upgrade()?;
+        for ticket in partition.take_batches_of(question) {
+            self.metrics.count_append(&partition, Err(&error.clone().into()), ticket.batch_bytes());
             ticket.answer(Err(AppendError::from(error.clone())));
         }
         Some(())

@@ -20,7 +20,7 @@ use crate::task::DecisionQueue;
 
 type Message = Result<proto::HoldSessionResponse, Status>;
 
-/// The response stream. It carries no messages: tonic drops it when the call or its connection ends, and that is the signal.
+/// The response stream. It carries only roll calls. tonic drops it when the call or its connection ends, and that is the signal.
 pub struct SessionStream(mpsc::Receiver<Message>);
 
 impl Stream for SessionStream {
@@ -58,11 +58,21 @@ pub(super) async fn start(
     begun.await.map_err(|error| server.status(error))?;
     let (sender, receiver) = mpsc::channel(1);
     let (calls, stop) = (server.calls.clone(), server.stop.clone());
+    let mut roll_calls = server.roll_calls.called.subscribe();
     tokio::spawn(async move {
+        let pass_on = async {
+            while roll_calls.changed().await.is_ok() {
+                let roll_call = *roll_calls.borrow_and_update();
+                // A node that has not taken the previous one counts as silent.
+                let _ = sender.try_send(Ok(proto::HoldSessionResponse { roll_call }));
+            }
+        };
         tokio::select! {
-            () = sender.closed() => let_go(&calls, held).await,
+            biased;
             () = ended => {}
             () = stopped(stop) => {}
+            () = sender.closed() => let_go(&calls, held).await,
+            () = pass_on => {}
         }
     });
     Ok(SessionStream(receiver))

@@ -83,6 +83,7 @@ fn described(
         failed: storage.failed,
         problems: storage.problems,
         halted: storage.halted,
+        topics: storage.topics,
         troubled_replicas: storage.troubled_replicas,
         troubled_replicas_left_out: storage.troubled_replicas_left_out,
         total_bytes: storage.total_bytes,

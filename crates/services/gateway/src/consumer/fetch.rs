@@ -17,7 +17,7 @@ use crate::words;
 pub(super) const PARTITIONS_MAX: usize = 10_000;
 pub(super) const PARTITION_BYTES_DEFAULT: u32 = 1024 * 1024;
 /// Stays below the 4 MiB that most gRPC clients accept unless told otherwise.
-const ANSWER_BYTES_DEFAULT: u32 = 3 * 1024 * 1024;
+pub(super) const ANSWER_BYTES_DEFAULT: u32 = 3 * 1024 * 1024;
 pub(super) const BYTES_MAX: u32 = 32 * 1024 * 1024;
 pub(super) const WAIT_MS_MAX: u32 = 60_000;
 

@@ -131,6 +131,7 @@ mod tests {
             partition: PartitionIndex(index),
         };
         BrokerStorage {
+            topics: Vec::new(),
             log_dir: "/data/logs".to_owned(),
             failed: false,
             problems: Vec::new(),

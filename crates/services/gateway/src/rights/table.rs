@@ -39,6 +39,7 @@ const PRODUCER: &[(&str, Row)] = &[
 const CONSUMER: &[(&str, Row)] = &[
     ("Fetch", Named),
     ("FetchStream", Named),
+    ("Search", Named),
     ("ListOffsets", Named),
     ("Commit", Named),
     ("CommittedOffsets", Named),
@@ -74,6 +75,7 @@ const ADMIN: &[(&str, Row)] = &[
     ("DescribeCluster", Known),
     ("DescribeFeatures", Known),
     ("DescribeStorage", DESCRIBE_CLUSTER),
+    ("ListClients", DESCRIBE_CLUSTER),
     ("DescribeQuorum", DESCRIBE_CLUSTER),
     ("ListReassignments", DESCRIBE_CLUSTER),
     ("PlanReassignment", DESCRIBE_CLUSTER),

@@ -4,11 +4,12 @@ import json
 import re
 import shlex
 import time
+from base64 import b64encode
 from urllib.parse import quote
 
 from playwright.sync_api import expect
 
-from visitor import NARROW, Visitor, visit
+from visitor import NARROW, WIDE, Visitor, visit
 
 NAMES = [
     "<img src=x onerror=alert(1)>",
@@ -51,6 +52,9 @@ def names_stay_text(person: Visitor) -> None:
         assert person.page.locator("main :is(img, script)").count() == 0
     person.open("/group?group=watched")
     expect(person.row("Members", NAMES[0])).to_be_visible()
+    person.follow("Clients")
+    expect(person.row("Clients", NAMES[0]).first).to_be_visible()
+    person.check()
     assert person.open(f"/topic?topic={quote(NAMES[1])}") in (400, 404)
 
 
@@ -58,7 +62,7 @@ def records_stay_bounded(person: Visitor) -> None:
     person.run("thalweg topic create odd --partitions 1 --config max.message.bytes=32MiB")
     person.run("thalweg produce odd --input raw", b"caf\xc3\x28\xff\n" + b"x" * (30 << 20) + b"\n" + b"[" * 30_000 + b"]" * 30_000 + b"\n")
     person.open("/topic/records?topic=odd")
-    person.sees("hex 63 61 66 c3 28 ff", "31.46 MB")
+    person.sees("63 61 66 c3 28 ff hex", "31.46 MB")
     stays_small(person)
     for offset, text in enumerate(["0000  63 61 66 c3 28 ff", "the first 65.54 kB are shown", "JSON, 60.00 kB"]):
         person.open(f"/topic/record?topic=odd&partition=0&offset={offset}")
@@ -68,19 +72,69 @@ def records_stay_bounded(person: Visitor) -> None:
         assert person.open(f"/topic/record?topic=odd&{rest}") == status, rest
 
 
+def a_record_is_read_copied_and_sent_again(person: Visitor) -> None:
+    person.run("thalweg topic create kinds --partitions 1; thalweg topic create kinds.copy --partitions 1")
+    packed, hebrew = b"\x82\xa2id\x07\xa4name\xa3Ada", '{"שם": "עדה", "גיל": 36, "cell": "a,=SUM(1)"}'
+    records = [((42).to_bytes(8, "big"), packed), (b"=rtl", hebrew.encode()), (b"lines", b"one\r\ntwo")]
+    lines = [json.dumps({"key_base64": b64encode(key).decode(), "value_base64": b64encode(value).decode()}) for key, value in records]
+    person.run("thalweg produce kinds --input json", "\n".join(lines).encode())
+    person.open("/topic/records?topic=kinds&where=key==42 %26%26 value.name=='Ada'")
+    assert (person.listed("Key"), person.listed()) == (["42 64-bit integer"], ['{"id":7,"name":"Ada"} MessagePack'])
+    person.follow("Partition 0, offset 0")
+    person.sees('"name": "Ada"', "MessagePack, 14 B")
+    assert person.download("Download the value") == packed
+    person.follow("Raw")
+    person.sees("0000  82 a2 69 64")
+    person.follow("Send again")
+    person.submit("Preview", {"To the topic": "kinds.copy"})
+    person.run(person.command())
+    person.submit("Confirm", {})
+    person.follow("See the result")
+    assert person.listed() == ['{"id":7,"name":"Ada"} MessagePack'] * 2 and person.listed("Key") == ["42 64-bit integer"] * 2
+
+    person.resize(WIDE)
+    person.open("/topic/records?topic=kinds")
+    places = [word.bounding_box() for word in person.row("Records", "=rtl").locator("bdi").all()]
+    assert len(places) == 3 and places == sorted(places, key=lambda box: box["x"] if box else 0), "the members keep their order"
+    saved = person.download("Download as JSON lines")
+    assert not re.search(rb'[,;"]=', saved)
+    person.run("thalweg topic create kinds.saved --partitions 1; thalweg produce kinds.saved --input json", saved)
+    assert len({person.run(f"thalweg consume {topic} --format '%T%k%s' | cksum") for topic in ("kinds", "kinds.saved")}) == 1
+    person.resize(NARROW)
+    person.follow("Partition 0, offset 1")
+    person.page.get_by_role("button", name="Copy the value").press("Enter")
+    person.sees("Copied")
+    person.follow("Edit and send")
+    expect(person.page.locator("[name=key]")).to_have_value("=rtl")
+    person.page.locator("[name=value]").press("Control+End")
+    person.page.keyboard.press("Control+V")
+    expect(person.page.locator("[name=value]")).to_have_value(hebrew * 2)
+    assert person.open("/topic/write?topic=kinds&partition=0&offset=2") == 400, "the form would change its line ends"
+
+
 def a_long_search_goes_on_by_itself(person: Visitor) -> None:
     person.run("thalweg topic create long --partitions 1")
     person.run("thalweg produce long --key-separator =", b"needle=found\n" + b"hay=\n" * 30_000)
     person.open("/topic/search?topic=long&key=needle")
     person.sees("Searched 30,001 of 30,001 offsets", "found")
-    person.submit("Find", {"Key": "hay"})
-    person.follow("Search older records →")
-    expect(person.page.get_by_role("listitem").first).to_contain_text("offset 29975")
+    person.submit("Show", {"Key": "hay"})
+    assert len(person.listed()) == 50
+    person.follow("Older →")
+    assert person.listed("Partition / offset")[0] == "0 / 29950"
 
-
-def shown(person: Visitor) -> list[str]:
-    """The values of the listed records."""
-    return person.page.get_by_role("list", name="Records").locator("dd:last-child").all_inner_texts()
+    # Each of these takes all the time that a record may.
+    person.run("thalweg topic create slow --partitions 1")
+    person.run("thalweg produce slow", b"[2]\n" + (json.dumps([1] * 300).encode() + b"\n") * 160 + b"[3]\n")
+    endless = "/topic/records?topic=slow&where=value.all(a, value.all(b, value.all(c, value.all(d, a == d))))"
+    person.open(endless)
+    person.page.get_by_role("button", name="Stop").press("Enter")
+    expect(person.page.get_by_role("link", name="Go on searching")).to_be_visible()
+    person.open(endless)
+    assert person.listed() == ["[3]", "[2]"]
+    person.sees("Searched 162 of 162 offsets", "no result for 160 records")
+    for rest in ("0.0", "0.-1.5", "x", "0.7fffffffffffffff.5"):
+        assert person.open(f"/topic/records?topic=slow&rest={rest}") == 400, rest
+    person.open("/topic/records?topic=long")
 
 
 def write_spread(person: Visitor, topic: str, partition_count: int, count: int) -> list[str]:
@@ -97,35 +151,33 @@ def write_spread(person: Visitor, topic: str, partition_count: int, count: int) 
     return [f"v{n}" for n in range(count)]
 
 
-def a_list_is_complete_or_says_what_it_leaves_out(person: Visitor) -> None:
-    values = write_spread(person, "spread", 40, 400)
-    newest = values[::-1]
-    for start, expected, note in [
-        ("-2", newest[:80], None),
-        ("-3", newest[:100], "Earlier records are not shown. They continue in partition 0, 1, 2"),
-        ("", newest[:25], "Earlier records are not shown."),
-        ("9", values[360:385], "Later records are not shown. They continue in partition 25, 26"),
-    ]:
-        # A busy server may run out of time, and then says so.
-        for _ in range(10):
-            person.open(f"/topic/records?topic=spread&from={start}")
-            if "may be missing" not in person.page.get_by_role("main").inner_text():
-                break
-        assert shown(person) == expected, (start, shown(person))
-        if note:
-            person.sees(note)
-        else:
-            expect(person.page.get_by_role("main")).not_to_contain_text(re.compile("not shown|may be missing"))
+def all_pages(person: Visitor) -> list[str]:
+    values = person.listed()
+    while links := person.page.get_by_role("link", name=re.compile("^(Older|Newer) →")).all_inner_texts():
         stays_small(person)
-    person.follow("25")
-    assert shown(person) == ["v385"]
+        person.follow(links[0])
+        values += person.listed()
+    return values
+
+
+def pages_cover_all_partitions(person: Visitor) -> None:
+    values = write_spread(person, "spread", 40, 200)
+    for query, expected in [("", values[::-1]), ("from=-2", values[:-81:-1]), ("from=1&until=3", values[40:120])]:
+        # A busy server runs out of time, and then keeps the order only within each partition.
+        for _ in range(5):
+            person.open(f"/topic/records?topic=spread&{query}")
+            found = all_pages(person)
+            assert sorted(found) == sorted(expected), query
+            if found == expected:
+                break
+        assert found == expected, query
 
     # Each record is followed by the marker of its transaction.
     person.run("thalweg topic create marked --partitions 1")
     for value in ("a", "b", "c"):
         person.run(f"kcat -b {person.arguments.kafka} -P -t marked -X transactional.id=marker", value.encode())
     person.open("/topic/records?topic=marked&from=-3")
-    assert shown(person) == ["c", "b", "a"]
+    assert person.listed() == ["c", "b", "a"]
 
 
 def a_search_finds_what_any_partitioner_wrote(person: Visitor) -> None:
@@ -136,17 +188,9 @@ def a_search_finds_what_any_partitioner_wrote(person: Visitor) -> None:
     assert len(used) == 2, "the two hash this key differently"
     person.run(f"thalweg produce mixed --key-separator = --partition {max(set(range(6)) - used)}", b"c6=chosen\n")
     person.open("/topic/search?topic=mixed&key=c6")
-    found = []
-    # A busy server takes more pages for the same records.
-    while True:
-        expect(person.page.locator("main:has(progress):not(:has(a[data-follow]))")).to_be_visible()
-        found += shown(person)
-        links = person.page.get_by_role("link", name=re.compile("^Search ")).all_inner_texts()
-        if not links:
-            break
-        person.sees("Not searched yet")
-        person.follow(links[0])
-    assert found == ["java"] + ["librdkafka"] * 30 + ["chosen"], found
+    assert person.listed() == ["librdkafka"] * 30 + ["java"]
+    person.follow("Search all partitions")
+    assert sorted(person.listed()) == ["chosen", "java"] + ["librdkafka"] * 30
 
 
 def the_tail_forgets(person: Visitor) -> None:
@@ -155,10 +199,10 @@ def the_tail_forgets(person: Visitor) -> None:
     person.run("thalweg produce long", b"flood\n" * 5000)
     person.sees("records not shown.")
     # What a day would bring.
-    person.page.evaluate("document.getElementById('tail').append(...Array.from({length: 1000}, () => document.createElement('li')))")
+    person.page.evaluate("document.querySelector('#tail tbody').append(...Array.from({length: 999}, () => document.createElement('tr')))")
     person.run("thalweg produce long", b"one more\n")
     person.sees("one more")
-    expect(person.page.get_by_role("listitem")).to_have_count(200)
+    expect(person.page.locator("#tail tbody tr")).to_have_count(200)
 
 
 def long_lists_come_in_pages(person: Visitor) -> None:
@@ -167,6 +211,7 @@ def long_lists_come_in_pages(person: Visitor) -> None:
     person.open("/topics?prefix=w")
     stays_small(person)
     person.follow(name)
+    person.follow("Partitions")
     person.follow("Next →")
     person.sees(f"51 to 100 of {count:,}")
     stays_small(person)
@@ -201,7 +246,8 @@ def main() -> None:
         records_stay_bounded(person)
         a_long_search_goes_on_by_itself(person)
         the_tail_forgets(person)
-        a_list_is_complete_or_says_what_it_leaves_out(person)
+        a_record_is_read_copied_and_sent_again(person)
+        pages_cover_all_partitions(person)
         a_search_finds_what_any_partitioner_wrote(person)
         long_lists_come_in_pages(person)
         other_sites_get_nothing(person)

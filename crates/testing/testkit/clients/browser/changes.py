@@ -62,11 +62,14 @@ def a_topic_lives_and_dies(person: Visitor) -> None:
     assert person.run("thalweg consume orders | wc -l") == "1200\n"
     commands.append(confirm(person, " orders "))
     assert person.run("thalweg consume orders") == ""
+    person.run("thalweg group reset readers --topic orders --to latest")
     person.follow("Delete")
     deleting = confirm(person, "orders")
     person.sees("There is no topic")
     person.run("\n".join(commands))
     assert person.run("thalweg export --only topics") == exported
+    assert person.run("thalweg group offsets readers || true") == "", "the offsets go with their topic"
+    person.run("thalweg group delete readers || true")
     person.run(deleting)
 
 

@@ -27,12 +27,12 @@ def prepare(person: Visitor) -> None:
 def a_stranger_logs_in_and_arrives(person: Visitor) -> None:
     person.open("/topic/records?topic=orders")
     expect(person.page.get_by_role("heading", level=1)).to_have_text("Log in")
-    person.check("login")
+    person.check()
     assert person.page.request.get(person.page.url, headers={"Accept": "text/event-stream"}).status == 403
     person.submit("Log in", {"User": "alice", "Password": "a guess"})
     expect(person.page.get_by_role("alert")).to_contain_text("password")
     person.submit("Log in", {"Password": PASSWORD})
-    person.sees("Partition 0, offset 0", "first")
+    person.sees("0 / 0", "first")
     for cookie in person.page.context.cookies():
         assert cookie["httpOnly"] and cookie["secure"] and cookie["sameSite"] == "Lax", cookie
 
@@ -43,6 +43,16 @@ def the_rules_decide(person: Visitor) -> None:
     assert not any(hidden in person.page.content() for hidden in ("salaries", "payroll"))
     for path in ("/", "/topic?topic=salaries", "/topic?topic=missing", "/topic/tail?topic=salaries", "/group?group=payroll"):
         assert person.open(path) == 403, path
+    person.run("thalweg topic create notes; echo private | thalweg produce notes; thalweg acl allow alice describe --topic notes")
+    for page in ("records", "download", "record", "record/bytes", "write", "send-again"):
+        assert person.open(f"/topic/{page}?topic=notes&partition=0&offset=0&to=orders&preview=yes") == 403, page
+    assert person.open("/clients") == 403
+    person.open("/topic/records?topic=orders&contains=FIRST")
+    assert b'"first"' in person.download("Download as JSON lines")
+    person.follow("Partition 0, offset 0")
+    person.follow("Send again")
+    person.submit("Confirm", {})
+    person.sees("lacks Write")
     person.open("/topic/write?topic=orders")
     person.submit("Write the record", {"Value": "by alice"})
     person.sees("thalweg acl allow User:alice Write --topic orders")
@@ -66,6 +76,9 @@ def an_administrator_sees_all(person: Visitor) -> None:
     person.open("/login?next=//example.com/")
     person.submit("Log in", {"User": person.arguments.admin, "Password": Path(person.arguments.password_file).read_text()})
     person.sees("Brokers")
+    person.start("thalweg", "consume", "orders", "--follow", "--contains", "x")
+    person.follow("Clients")
+    expect(person.row("Clients", "thalweg-consume").first).to_contain_text(person.arguments.admin)
     person.follow("Security")
     expect(person.row("Rules", "salaries")).to_contain_text("deny")
     expect(person.row("Quotas", "alice")).to_contain_text("write 10.00 MB/s")

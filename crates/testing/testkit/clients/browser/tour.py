@@ -51,10 +51,20 @@ def first_minute(person: Visitor) -> None:
 def find_records(person: Visitor) -> None:
     person.follow("Topics")
     person.follow("orders")
-    person.follow("Find a key")
-    person.submit("Find", {"Key": "order-17"})
-    expect(person.page.get_by_role("list", name="Records").get_by_role("listitem")).to_have_count(1)
+    times = person.listed("Time")
+    assert len(times) == 50 and times == sorted(times, reverse=True)
+    person.submit("Show", {"Where": "value.order % 100 == 17 && headers.source == 'shop'"})
+    assert sorted(person.listed("Key")) == ["order-117", "order-17", "order-217"]
     person.check("search")
+    assert person.run(person.command()).count("Zürich") == 3
+    saved = person.download("Download as JSON lines").splitlines()
+    assert sorted(json.loads(line)["key"] for line in saved) == ["order-117", "order-17", "order-217"]
+    person.submit("Show", {"Where": "value.ordr == 17"})
+    person.sees("No such key: ordr")
+    person.submit("Show", {"Where": "order = 17"})
+    expect(person.page.get_by_role("alert")).to_contain_text("not valid CEL at column 7")
+    person.submit("Show", {"Where": "", "Contains": "ZÜRICH", "Key": "order-17"})
+    assert person.listed("Key") == ["order-17"]
     person.page.get_by_role("link", name=re.compile("^Partition [0-9]")).press("Enter")
     person.sees('"city": "Zürich"', "4 fields", "source", "shop")
     person.check("record")
@@ -62,30 +72,34 @@ def find_records(person: Visitor) -> None:
 
     person.follow("Records")
     person.submit("Show", {"Partition": "0", "From": "30"})
-    expect(person.page.get_by_role("listitem").first).to_contain_text("Partition 0, offset 30")
-    person.follow("Later →")
-    expect(person.page.get_by_role("listitem").first).to_contain_text("Partition 0, offset 55")
+    assert person.listed("Partition / offset")[0] == "0 / 30"
+    person.follow("Newer →")
+    assert person.listed("Partition / offset")[0] == "0 / 80"
     person.submit("Show", {"Partition": "", "From": "1h"})
-    expect(person.page.get_by_role("listitem")).to_have_count(25)
-    expect(person.page.get_by_role("listitem").first).to_contain_text("offset 0")
-    person.check("records")
+    assert person.listed("Partition / offset")[0].endswith(" / 0")
+    person.check()
     person.submit("Show", {"From": "yesterday"})
     person.sees('"yesterday" is not a position')
 
 
 def write_and_watch(person: Visitor, width: int) -> None:
     person.follow("Write")
-    person.check("write")
+    person.check()
     person.submit("Write the record", {"Key": f"note-{width}", "Value": "it's two\nlines", "Headers": "by=hand"})
     person.sees("The record is written.", "it's two")
     again = person.command()
     person.follow("Tail")
     person.sees("Waiting for records")
     person.run(again)
-    person.sees(f"note-{width}", "it's two\\nlines", "1 header")
+    person.sees(f"note-{width}", "it's two\\nlines", "by=hand")
     person.run("thalweg produce orders --key-separator =", orders(range(ORDERS, ORDERS + 2)))
     person.sees(f"order-{ORDERS}", f"order-{ORDERS + 1}")
-    person.check("tail")
+    person.check()
+    person.submit("Follow", {"Where": "value.order % 100 == 50"})
+    person.sees("Waiting for records")
+    person.run("thalweg produce orders --key-separator =", orders(range(400, 600)))
+    person.sees("order-450", "order-550")
+    assert len(person.listed()) == 2
 
 
 def change_a_config(person: Visitor) -> None:
@@ -95,20 +109,20 @@ def change_a_config(person: Visitor) -> None:
     expect(person.page.get_by_role("alert")).to_contain_text("retention.ms")
     person.submit("Set", {"New value": "3d"})
     person.sees("The change is in effect.", "259200000")
-    person.check("config")
+    person.check()
     setting = person.command()
     person.submit("Use the default", {})
     person.sees("thalweg config unset topic orders retention.ms")
     person.run(setting)
     person.follow("Configs")
     expect(person.row("Configs", "this topic")).to_contain_text(re.compile("retention.ms.*259200000.*604800000"))
-    person.check("configs")
+    person.check()
 
 
 def explain_a_backlog(person: Visitor) -> None:
     person.follow("Groups")
     expect(person.row("Groups", "shipping")).to_contain_text("stable")
-    person.check("groups")
+    person.check()
     person.follow("shipping")
     expect(person.row("Members", "127.0.0.1")).to_be_visible()
     person.check("group")
@@ -144,13 +158,22 @@ def committed(person: Visitor) -> list[int]:
 def look_around(person: Visitor) -> None:
     person.follow("Transactions")
     expect(person.row("Open transactions", "checkout-1")).to_contain_text("payments / 0")
-    person.check("transactions")
+    person.check()
     person.follow("Security")
     person.sees("off: all is allowed", "There are no users.")
     person.check()
     person.follow("Topics")
+    reader = person.start("bash", "-c", "while thalweg consume orders; do sleep 1; done")
+    expect(person.row("Topics", "orders").locator("[data-heading='Read rate']")).to_contain_text("kB/s")
+    reader.kill()
     expect(person.row("Topics", "orders")).to_contain_text(re.compile(r"kB.*records/s.*billing, \d+ records behind"))
     person.check("topics")
+    person.follow("Clients")
+    expect(person.row("Clients", "librdkafka").first).to_contain_text(re.compile(r"ANONYMOUS.*rdkafka.*127\.0\.0\.1:.*Kafka"))
+    person.follow("Connected")
+    person.check("clients")
+    person.submit("Filter", {"Name": "nobody"})
+    person.sees("No such client")
     person.follow("Cluster")
     expect(person.row("Brokers", "records/s")).to_have_count(3)
     person.check("cluster")

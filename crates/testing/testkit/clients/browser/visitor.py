@@ -15,7 +15,7 @@ WIDE, NARROW = 2000, 400
 # The content is centred, so a picture of the wide page leaves out its margins.
 PICTURE_WIDTH = 1400
 PICTURE_HEIGHT_MAX = 1300
-NARROW_PICTURES = ("cluster", "topic")
+NARROW_PICTURES = ("cluster",)
 PATIENCE_MS = 60_000
 
 # Returns a line for each thing that is wrong with the page.
@@ -101,7 +101,7 @@ class Visitor:
     def submit(self, button: str, fields: dict[str, str]) -> None:
         """Fills in the fields whose labels begin like the keys, and presses the button by keyboard."""
         for label, text in fields.items():
-            self.page.get_by_role("main").get_by_label(re.compile(rf"^{label}\b")).fill(text)
+            self.page.locator("main form").get_by_label(re.compile(rf"^{label}\b")).fill(text)
         with self.page.expect_navigation():
             self.page.get_by_role("button", name=button).press("Enter")
 
@@ -111,6 +111,16 @@ class Visitor:
 
     def row(self, table: str, text: str) -> Locator:
         return self.page.get_by_role("table", name=table).get_by_role("row").filter(has_text=text)
+
+    def listed(self, column: str = "Value") -> list[str]:
+        """A column of the records, once the search has filled its page."""
+        expect(self.page.locator("a[data-follow]")).to_have_count(0)
+        return self.page.locator(f".records [data-heading='{column}']").all_inner_texts()
+
+    def download(self, link: str) -> bytes:
+        with self.page.expect_download() as download:
+            self.page.get_by_role("link", name=link).press("Enter")
+        return Path(download.value.path()).read_bytes()
 
     def command(self) -> str:
         """The first command that the page shows."""

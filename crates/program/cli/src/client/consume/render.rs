@@ -31,7 +31,7 @@ pub(super) enum Renderer {
     Format(Format),
 }
 
-/// What is shown of a record, from the client or straight from a batch.
+/// What is shown of a record, from the client, from a search or straight from a batch.
 pub(crate) struct Shown<'a> {
     offset: Offset,
     timestamp: Timestamp,
@@ -54,6 +54,21 @@ impl<'a> From<&'a thalweg_client::Record> for Shown<'a> {
         Self {
             offset: record.offset,
             timestamp: record.timestamp,
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: headers.collect(),
+        }
+    }
+}
+
+impl<'a> From<&'a thalweg_proto::consumer::v1::Record> for Shown<'a> {
+    fn from(record: &'a thalweg_proto::consumer::v1::Record) -> Self {
+        let headers = record.headers.iter();
+        let headers =
+            headers.map(|it| RecordHeader { key: it.key.as_bytes(), value: it.value.as_deref() });
+        Self {
+            offset: Offset(record.offset),
+            timestamp: Timestamp(record.timestamp_ms),
             key: record.key.as_deref(),
             value: record.value.as_deref(),
             headers: headers.collect(),

@@ -1,32 +1,39 @@
 //! One record: key, value and headers.
 
-use maud::html;
+use maud::{Markup, html};
 
 use super::write::Draft;
 use crate::command::Command;
+use crate::html::payload::{self, Payload};
 use crate::html::widgets::Column::Text;
-use crate::html::{Page, payload, text, widgets};
-use crate::pages::topic;
+use crate::html::{Page, text, widgets};
+use crate::pages::{change, topic};
 use crate::problem::Problem;
-use crate::reading::{self, Reader, SHOWN_BYTES_MAX};
-use crate::route::Route;
+use crate::reading::{self, Excerpt, SHOWN};
+use crate::route::{Action, Route};
 use crate::visit::Visit;
 
 pub(in crate::pages) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let topic = visit.required("topic")?;
-    let (Some(partition), Some(offset)) =
-        (visit.number("partition")?, visit.number::<i64>("offset")?)
-    else {
-        return Err(Problem::not_found("the address names no partition and offset"));
+    let record = Excerpt::of(reading::named_record(visit).await?, SHOWN);
+    let Excerpt { partition, offset, .. } = record;
+    let (own, is_raw) =
+        (super::address_of(topic, partition, offset), !visit.text("raw").is_empty());
+    let part = |name: &str, payload: Option<&Payload>| -> Markup {
+        let part = name.to_lowercase();
+        html! {
+            section {
+                h3 { (name) }
+                (payload::block(payload, is_raw))
+                @if let Some(payload) = payload {
+                    p {
+                        (payload::copy_button(payload, &format!("Copy the {part}")))
+                        (change::link(&own.clone().at(Route::Bytes).with("part", &part), &format!("Download the {part}")))
+                    }
+                }
+            }
+        }
     };
-    let reader = Reader { visit, topic, partition };
-    let read =
-        reader.list(offset..offset.saturating_add(1), 1, SHOWN_BYTES_MAX, reading::list_deadline());
-    let record = read.await?.records.pop_front().ok_or_else(|| {
-        Problem::not_found(format!(
-            "there is no record at offset {offset}: it is not written yet, was compacted away, or is a transaction marker"
-        ))
-    })?;
     let is_written = !visit.text("written").is_empty();
     let headers = record
         .headers
@@ -48,8 +55,13 @@ pub(in crate::pages) async fn show(visit: &Visit) -> Result<Page, Problem> {
             (text::time(record.timestamp_ms)) " · "
             a href=(Route::Records.of_topic(topic).with("partition", partition).with("from", offset)) { "Records from here on" }
         }
-        section { h3 { "Key" } (payload::block(record.key.as_ref())) }
-        section { h3 { "Value" } (payload::block(record.value.as_ref())) }
+        p {
+            @if is_raw { (change::link(&own, "Formatted")) } @else { (change::link(&own.clone().with("raw", "yes"), "Raw")) }
+            (change::link(&own.clone().at(Route::Change(Action::SendAgain)).with("to", topic).with("preview", "yes"), "Send again"))
+            @if Draft::of(&record).is_some_and(|draft| draft.fits_the_form()) { (change::link(&own.clone().at(Route::Write), "Edit and send")) }
+        }
+        (part("Key", record.key.as_ref()))
+        (part("Value", record.value.as_ref()))
         @if record.header_count > 0 {
             section {
                 h3 { "Headers" }
@@ -59,8 +71,7 @@ pub(in crate::pages) async fn show(visit: &Visit) -> Result<Page, Problem> {
                 }
             }
         }
-        p.quiet { "To get all of its bytes:" }
-        (reading)
+        (widgets::same_as(&reading))
     };
     Ok(topic::page(topic, Route::Records, content))
 }

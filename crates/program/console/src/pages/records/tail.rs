@@ -1,16 +1,19 @@
-//! New records as they arrive. A busy topic is sampled: each look shows the newest few, and counts the others.
+//! New records as they arrive. A busy topic is sampled: each look shows the newest few that match, and counts what it did not reach.
 
 use std::ops::Range;
 use std::time::Duration;
 
 use maud::{Markup, html};
-use thalweg_proto::consumer::v1::OffsetSpec;
+use thalweg_proto::consumer::v1::{
+    OffsetSpec, SearchOrder, SearchRange, SearchRequest, SearchResponse,
+};
 use thalweg_types::access::Operation;
 
+use super::query;
 use crate::html::{Page, text, widgets};
 use crate::pages::topic;
 use crate::problem::Problem;
-use crate::reading::{self, Excerpt, LISTED_BYTES_MAX, Reader};
+use crate::reading::{self, Excerpt, LISTED};
 use crate::route::Route;
 use crate::visit::Visit;
 
@@ -18,9 +21,9 @@ use crate::visit::Visit;
 const PAUSE: Duration = Duration::from_millis(500);
 const PAUSE_PER_PARTITION: Duration = Duration::from_millis(1);
 
-/// What one look reads at most.
-const RECORDS_MAX: i64 = 20;
-const PARTITIONS_MAX: usize = 8;
+/// What one look shows at most, and how long it searches.
+const RECORDS_MAX: u32 = 20;
+const SEARCH_MS_MAX: u32 = 400;
 
 /// Where one open page stands.
 #[derive(Default)]
@@ -28,84 +31,91 @@ pub(crate) struct Tail {
     partitions: Range<i32>,
     /// For each partition. `None` until its leader has answered.
     ends: Vec<Option<i64>>,
-    /// Rotates the partitions, so that each of many busy ones is shown at times.
-    looks: usize,
+    has_begun: bool,
 }
 
 pub(in crate::pages) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let topic = topic::describe(visit).await?;
     super::partitions(visit, &topic)?;
     visit.check(Operation::Read.on_topic(&topic.name))?;
+    // An empty range, so that a mistake in the filter shows before any record arrives.
+    let problem = search(visit, vec![reading::range(&topic.name, 0, 0..0)]).await.err();
     let content = html! {
-        form.inline action=(Route::Tail.path()) {
+        form.inline.filter action=(Route::Tail.path()) {
             (widgets::hidden("topic", &topic.name))
-            (widgets::field(visit, "partition", "Partition", "all"))
+            (query::filter_fields(visit))
             button { "Follow" }
             button #pause .plain type="button" aria-pressed="false" { "Pause" }
         }
         noscript { p.problem { "The tail needs JavaScript. The tab Records works without it." } }
-        ol #tail .records aria-label="New records, newest first" {}
+        @match &problem {
+            Some(problem) => (widgets::problem(problem)),
+            None => {
+                (super::table("tail", "New records, newest first", &topic.name, &[]))
+                (widgets::same_as(&query::command(visit).option("--from", "latest").flag("--follow")))
+            }
+        }
     };
-    Ok(topic::page(&topic.name, Route::Tail, content).live())
+    let page = topic::page(&topic.name, Route::Tail, content).failed(problem.as_ref());
+    Ok(if problem.is_none() { page.live() } else { page })
+}
+
+async fn search(visit: &Visit, ranges: Vec<SearchRange>) -> Result<SearchResponse, Problem> {
+    let request = SearchRequest {
+        ranges,
+        filter: query::filter(visit)?,
+        order: SearchOrder::NewestFirst.into(),
+        max_records: RECORDS_MAX,
+        max_time_ms: SEARCH_MS_MAX,
+        decode: true,
+        ..Default::default()
+    };
+    reading::search(visit, request).await
 }
 
 impl Tail {
     /// Before the next look.
     pub(crate) fn pause(&self) -> Duration {
-        match self.looks {
-            0 => Duration::ZERO,
-            _ => PAUSE.max(PAUSE_PER_PARTITION * self.ends.len() as u32),
+        match self.has_begun {
+            false => Duration::ZERO,
+            true => PAUSE.max(PAUSE_PER_PARTITION * self.ends.len() as u32),
         }
     }
 
-    /// The items for what has arrived since the last look, newest first.
+    /// The rows for what has arrived since the last look, newest first.
     pub(crate) async fn next(&mut self, visit: &Visit) -> Result<Markup, Problem> {
         let topic = visit.required("topic")?;
-        if self.looks == 0 {
+        if !std::mem::replace(&mut self.has_begun, true) {
             self.partitions = super::partitions(visit, &topic::describe(visit).await?)?;
             self.ends = vec![None; self.partitions.len()];
+            self.arrived(visit, topic).await?;
+            return Ok(super::note(
+                html! { "Waiting for records written after " (text::time(visit.now_ms())) "." },
+            ));
         }
-        self.looks += 1;
-        let mut arrived = self.arrived(visit, topic).await?;
-        if self.looks == 1 {
-            return Ok(
-                html! { li.quiet { "Waiting for records written after " (text::time(visit.now_ms())) "." } },
-            );
+        let arrived = self.arrived(visit, topic).await?;
+        if arrived.is_empty() {
+            return Ok(html! {});
         }
-        let mut skipped: i64 = arrived.iter().map(|(_, offsets)| offsets.end - offsets.start).sum();
-        let turn = self.looks * PARTITIONS_MAX % arrived.len().max(1);
-        arrived.rotate_left(turn);
-        arrived.truncate(PARTITIONS_MAX);
-        let share =
-            if skipped <= RECORDS_MAX { RECORDS_MAX } else { RECORDS_MAX / arrived.len() as i64 };
-        let (mut records, deadline) = (Vec::new(), reading::list_deadline());
-        for (partition, offsets) in arrived {
-            let newest = offsets.start.max(offsets.end - share)..offsets.end;
-            let count = newest.end - newest.start;
-            match (Reader { visit, topic, partition })
-                .list(newest, count as usize, LISTED_BYTES_MAX, deadline)
-                .await
-            {
-                Ok(read) => {
-                    skipped -= if read.is_complete { count } else { read.records.len() as i64 };
-                    records.extend(read.records);
-                }
-                Err(problem) => problem.pass_if_transient()?,
-            }
+        let found = match search(visit, arrived.clone()).await {
+            Ok(found) => found,
+            Err(problem) => problem
+                .pass_if_transient()
+                .map(|()| SearchResponse { remaining: arrived, ..Default::default() })?,
+        };
+        for range in &found.remaining {
+            Problem::check(range.error.clone()).or_else(Problem::pass_if_transient)?;
         }
-        records.sort_by_key(Excerpt::place);
+        let skipped = reading::offset_count(&found.remaining);
+        let fate = if query::filter(visit)?.is_some() { " not searched." } else { " not shown." };
         Ok(html! {
-            @for record in records.iter().rev() { (super::item(topic, record)) }
-            @if skipped > 0 { li.quiet { (text::counted(skipped, "record")) " not shown." } }
+            @for record in found.records { (super::row(topic, &Excerpt::of(record, LISTED))) }
+            @if skipped > 0 { (super::note(html! { (text::counted(skipped, "record")) (fate) })) }
         })
     }
 
     /// The new offsets of each partition that has any.
-    async fn arrived(
-        &mut self,
-        visit: &Visit,
-        topic: &str,
-    ) -> Result<Vec<(i32, Range<i64>)>, Problem> {
+    async fn arrived(&mut self, visit: &Visit, topic: &str) -> Result<Vec<SearchRange>, Problem> {
         let all = self.partitions.clone().map(|partition| (topic, partition)).collect();
         let listed = match reading::list_offsets(&visit.gateway, all, OffsetSpec::Latest, 0).await {
             Ok(listed) => listed,
@@ -116,7 +126,7 @@ impl Tail {
             Problem::check(listed.error).or_else(Problem::pass_if_transient)?;
             let Some(end) = listed.offset else { continue };
             if let Some(start) = known.replace(end).filter(|start| *start < end) {
-                arrived.push((listed.partition, start..end));
+                arrived.push(reading::range(topic, listed.partition, start..end));
             }
         }
         Ok(arrived)

@@ -11,7 +11,7 @@ use crate::html::payload::Payload;
 use crate::html::{Page, widgets};
 use crate::pages::{Changed, topic};
 use crate::problem::Problem;
-use crate::reading::Excerpt;
+use crate::reading::{self, Excerpt, SHOWN};
 use crate::route::Route;
 use crate::visit::Visit;
 
@@ -27,7 +27,28 @@ pub(super) struct Draft {
     headers: Vec<(String, String)>,
 }
 
-pub(in crate::pages) fn form(visit: &Visit, problem: Option<&Problem>) -> Result<Page, Problem> {
+/// If the address names a record, the form begins as a copy of it.
+pub(in crate::pages) async fn show(visit: &Visit) -> Result<Page, Problem> {
+    if visit.text("offset").is_empty() {
+        return form(visit, None);
+    }
+    let draft = Draft::of(&Excerpt::of(reading::named_record(visit).await?, SHOWN));
+    let Some(Draft { key, value, headers, .. }) = draft.filter(Draft::fits_the_form) else {
+        return Err(Problem::input(
+            "the form cannot hold this record exactly; send it again unchanged",
+        ));
+    };
+    let headers: Vec<_> = headers.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    let filled = Route::Write
+        .of_topic(visit.text("topic"))
+        .with("key", key.unwrap_or_default())
+        .with("null", if value.is_none() { "yes" } else { "" })
+        .with("value", value.unwrap_or_default())
+        .with("headers", headers.join("\n"));
+    form(&Visit { address: filled, ..visit.clone() }, None)
+}
+
+fn form(visit: &Visit, problem: Option<&Problem>) -> Result<Page, Problem> {
     let topic = visit.required("topic")?;
     let example =
         || Draft { key: Some("KEY".into()), value: Some("VALUE".into()), ..Draft::default() };
@@ -74,6 +95,15 @@ async fn write(visit: &Visit, topic: &str) -> Result<proto::ProducedPartition, P
         headers: headers.collect(),
         timestamp_ms: None,
     };
+    produce(visit, topic, partition, record).await
+}
+
+pub(in crate::pages) async fn produce(
+    visit: &Visit,
+    topic: &str,
+    partition: Option<i32>,
+    record: proto::Record,
+) -> Result<proto::ProducedPartition, Problem> {
     let payload =
         Some(proto::produce_request::Payload::Records(proto::Records { records: vec![record] }));
     let request =
@@ -100,6 +130,17 @@ impl Draft {
             headers: headers.collect::<Option<_>>()?,
         };
         (draft.headers.len() == record.header_count).then_some(draft)
+    }
+
+    /// Whether sending the form unchanged would write the same key, value and headers.
+    pub(super) fn fits_the_form(&self) -> bool {
+        let is_line = |text: &str| !text.contains(['\r', '\n']);
+        let fits = |(name, value): &(String, String)| {
+            is_line(name) && is_line(value) && !name.contains('=') && name.trim() == name
+        };
+        self.key.as_deref().is_none_or(|key| !key.is_empty() && is_line(key))
+            && self.value.as_deref().is_none_or(|value| !value.contains('\r'))
+            && self.headers.iter().all(fits)
     }
 
     fn of_form(visit: &Visit) -> Result<Self, Problem> {

@@ -139,6 +139,7 @@ fn consumers() -> Vec<Call> {
         with!(consumer::FetchStreamStart { partitions: partitions.clone(), credit_bytes: 1 });
     let message = Some(consumer::fetch_stream_request::Message::Start(start));
     let stream = consumer::FetchStreamRequest { message };
+    let ranges = vec![with!(consumer::SearchRange { topic: TOPIC.into(), end_offset: Some(1) })];
     let spec = consumer::OffsetSpec::Latest.into();
     let queries = vec![with!(consumer::OffsetQuery { topic: TOPIC.into(), spec })];
     let start =
@@ -150,6 +151,7 @@ fn consumers() -> Vec<Call> {
     vec![
         call("Fetch", &[read], &with!(consumer::FetchRequest { partitions })),
         call("FetchStream", &[read], &stream),
+        call("Search", &[read], &with!(consumer::SearchRequest { ranges })),
         call("ListOffsets", &[describe], &with!(consumer::ListOffsetsRequest { queries })),
         call("CommittedOffsets", &[Describe.on_group(GROUP), describe], &committed),
         call("Commit", &[Read.on_group(GROUP), read], &commit(GROUP, TOPIC)),
@@ -253,6 +255,7 @@ fn cluster() -> Vec<Call> {
     let (describe, alter) = (Describe.on_cluster(), Alter.on_cluster());
     let rows = [
         ("Admin", describe, "DescribeStorage DescribeQuorum ListReassignments PlanReassignment"),
+        ("Admin", describe, "ListClients"),
         ("Security", describe, "ListUsers ListRules ListRoles DescribeAuthorization"),
         ("Admin", alter, "AddVoter RemoveVoter Reassign ElectPreferredLeaders UpdateFeatures"),
         ("Admin", alter, "ElectUncleanLeaders Recover AbortHangingTransaction"),

@@ -1,0 +1,44 @@
+//! Finds text in a record, in any letter case and in linear time.
+
+use regex::bytes::{Regex, RegexBuilder};
+use thalweg_record::Record;
+
+use crate::Invalid;
+
+const TEXT_BYTES_MAX: usize = 256;
+
+/// Of a compiled pattern. The time for each byte of a record grows with it.
+const PATTERN_BYTES_MAX: usize = 128 << 10;
+
+pub(crate) struct Text(Regex);
+
+impl Text {
+    pub(crate) fn new(text: &str) -> Result<Self, Invalid> {
+        Invalid::check_length("text", text, TEXT_BYTES_MAX)?;
+        // The program has no Unicode tables for patterns, so other letters than ASCII's are spelled out.
+        let any_case = |letter: char| match letter.is_ascii() {
+            true => regex::escape(&letter.to_string()),
+            false => format!("(?:{letter}|{}|{})", letter.to_lowercase(), letter.to_uppercase()),
+        };
+        pattern(&format!("(?i){}", text.chars().map(any_case).collect::<String>())).map(Self)
+    }
+
+    pub(crate) fn is_in(&self, record: &Record<'_>) -> bool {
+        let headers = record.headers.clone().flat_map(|header| [Some(header.key), header.value]);
+        [record.key, record.value]
+            .into_iter()
+            .chain(headers)
+            .flatten()
+            .any(|it| self.0.is_match(it))
+    }
+}
+
+/// Classes such as `\w`, and `(?i)`, cover ASCII only.
+pub(crate) fn pattern(text: &str) -> Result<Regex, Invalid> {
+    RegexBuilder::new(text).unicode(false).size_limit(PATTERN_BYTES_MAX).build().map_err(|error| {
+        // The lines before the last one repeat the pattern.
+        let told = error.to_string();
+        let reason = told.lines().last().unwrap_or_default().trim_start_matches("error: ");
+        Invalid::Pattern { pattern: text.to_owned(), reason: reason.to_owned() }
+    })
+}

@@ -1,0 +1,127 @@
+//! Reading with a filter: the gateway searches, and sends only what matches.
+
+use std::time::Duration;
+
+use thalweg_proto::common::v1::IsolationLevel;
+use thalweg_proto::consumer::v1 as proto;
+use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
+use thalweg_rpc::{CLIENT_ID_HEADER, MESSAGE_BYTES_MAX};
+use thalweg_types::ErrorCode;
+use tokio::time::{Instant, sleep};
+use tonic::metadata::MetadataValue;
+
+use super::printer::Printer;
+use super::reading::Ranges;
+use crate::arguments::{Consume, Filter, Isolation};
+use crate::client::{Failure, Server, output};
+
+const RECORDS_PER_CALL: u64 = 100_000;
+const BYTES_PER_CALL: u32 = 16 << 20;
+const WAIT_MS: u32 = 5000;
+
+/// How long a search goes on without progress while leaders or gateways change.
+const RETRY_TIME_MAX: Duration = Duration::from_secs(60);
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+pub(super) fn filter(filter: &Filter) -> Option<proto::RecordFilter> {
+    let Filter { expression, contains, with_key } = filter;
+    (expression.is_some() || contains.is_some() || with_key.is_some()).then(|| {
+        proto::RecordFilter {
+            expression: expression.clone().unwrap_or_default(),
+            contains: contains.clone().unwrap_or_default(),
+            key: with_key.clone().map(|key| key.0.into()),
+        }
+    })
+}
+
+pub(super) async fn run(
+    server: &Server,
+    arguments: &Consume,
+    filter: proto::RecordFilter,
+    plan: Ranges,
+) -> Result<(), Failure> {
+    let ranges = plan.into_iter().map(|(at, offsets)| proto::SearchRange {
+        topic: at.topic.to_string(),
+        partition: at.partition.0,
+        start_offset: offsets.start.0,
+        end_offset: Some(offsets.end.0),
+        error: None,
+    });
+    let isolation = match arguments.isolation {
+        Isolation::ReadUncommitted => IsolationLevel::ReadUncommitted,
+        Isolation::ReadCommitted => IsolationLevel::ReadCommitted,
+    };
+    let mut request = proto::SearchRequest {
+        ranges: ranges.collect(),
+        filter: Some(filter),
+        max_records: arguments.count.unwrap_or(u64::MAX).clamp(1, RECORDS_PER_CALL) as u32,
+        max_bytes: BYTES_PER_CALL,
+        max_wait_ms: WAIT_MS,
+        isolation_level: isolation.into(),
+        rack: arguments.rack.clone().unwrap_or_default(),
+        ..Default::default()
+    };
+    let (mut printer, mut undecided) = (Printer::begin(arguments)?, 0);
+    while !request.ranges.is_empty() && !printer.has_enough() {
+        let page = next_page(server, &request).await?;
+        for found in &page.records {
+            if let Some(record) = found.record.as_ref().filter(|_| !printer.has_enough()) {
+                printer.print((&found.topic, found.partition), &record.into())?;
+            }
+        }
+        printer.flush()?;
+        if undecided == 0 && page.undecided_records > 0 {
+            let reason = thalweg_notation::hidden::escaped(&page.undecided_reason, &[]);
+            eprintln!(
+                "thalweg: a record does not match, because the expression has no result: {reason}"
+            );
+        }
+        undecided += page.undecided_records;
+        request.ranges = page.remaining;
+    }
+    if undecided > 1 {
+        eprintln!(
+            "thalweg: the expression had no result for {}",
+            output::counted(undecided, "record")
+        );
+    }
+    Ok(())
+}
+
+/// A partition that fails stays among the remaining ranges, so it is tried again with the next page.
+async fn next_page(
+    server: &Server,
+    request: &proto::SearchRequest,
+) -> Result<proto::SearchResponse, Failure> {
+    let mut client =
+        ConsumerClient::new(server.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX);
+    let until = Instant::now() + RETRY_TIME_MAX;
+    loop {
+        let mut call = tonic::Request::new(request.clone());
+        call.metadata_mut().insert(CLIENT_ID_HEADER, MetadataValue::from_static(super::CLIENT_ID));
+        let failure = match client.search(call).await.map(tonic::Response::into_inner) {
+            Ok(page) if page.searched_offsets > 0 => return Ok(page),
+            Ok(page) => match page.remaining.iter().find_map(|it| Some((it, it.error.clone()?))) {
+                Some((range, error)) => {
+                    Failure::refused(format!("{}-{}", range.topic, range.partition), error)
+                }
+                None => return Ok(page),
+            },
+            Err(status) => server.failed(status),
+        };
+        match &failure {
+            Failure::Refused { error, .. } if error.code == ErrorCode::InvalidRequest => {
+                return Err(Failure::Usage(error.message.clone()));
+            }
+            // However low the quota is, it ends.
+            _ if failure.is(ErrorCode::ThrottlingQuotaExceeded) => {}
+            _ if Instant::now() >= until || failure.is(ErrorCode::UnknownTopicOrPartition) => {
+                return Err(failure);
+            }
+            Failure::Refused { error, .. } if error.retriable => {}
+            Failure::Unreachable { .. } => {}
+            _ => return Err(failure),
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+}

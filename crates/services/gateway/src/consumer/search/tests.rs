@@ -1,0 +1,184 @@
+//! Pages over logs in memory, with any batches, gaps, limits and interruptions.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use proptest::prelude::*;
+use thalweg_filter::{Decoders, Filter};
+use thalweg_proto::consumer::v1 as proto;
+use thalweg_record::{BatchBuilder, BatchHeader};
+use thalweg_routes::{FetchPartition, Fetched};
+use thalweg_types::{
+    CompressionType, ErrorCode, IsolationLevel, Offset, PartitionIndex, Timestamp, TopicName,
+    TopicPartition,
+};
+
+use super::lane::Lane;
+use super::page::{Order, Page, Terms};
+
+/// Partition, offset and timestamp.
+type Place = (i32, i64, i64);
+
+/// For each batch the gap before it, and for each record whether it matches and how much later it is than the one before.
+type Shape = Vec<(i64, Vec<(bool, i64)>)>;
+
+#[derive(Default)]
+struct Log {
+    batches: Vec<Bytes>,
+    start: i64,
+    end: i64,
+    matches: Vec<Place>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Limits {
+    order: Order,
+    records_max: usize,
+    bytes_max: usize,
+    /// Batches of one fetch.
+    batches_max: usize,
+    /// Whether a call ends as soon as it has made progress.
+    is_hurried: bool,
+}
+
+impl Log {
+    fn of(partition: i32, shape: &Shape) -> Self {
+        let (mut log, mut time_ms) = (Self { start: 3, end: 3, ..Self::default() }, 1000);
+        for (gap, records) in shape {
+            let mut builder = BatchBuilder::new(CompressionType::None);
+            log.end += gap;
+            let base = log.end;
+            for (matches, later_ms) in records {
+                time_ms += later_ms;
+                let value: &[u8] = if *matches { b"wanted" } else { b"other" };
+                builder.push(Timestamp(time_ms), None, Some(value), &[]).expect("small");
+                log.matches.extend(matches.then_some((partition, log.end, time_ms)));
+                log.end += 1;
+            }
+            let mut batch = builder.finish().expect("it has records");
+            batch[..8].copy_from_slice(&base.to_be_bytes());
+            log.batches.push(batch.freeze());
+        }
+        log
+    }
+
+    fn fetch(&self, asked: &FetchPartition, count: usize) -> Result<Fetched, thalweg_rpc::Error> {
+        let from = asked.wanted.offset;
+        if !(self.start..=self.end).contains(&from.0) {
+            return Err(ErrorCode::OffsetOutOfRange.into());
+        }
+        let is_behind = |it: &&Bytes| BatchHeader::parse(it).expect("valid").next_offset() <= from;
+        Ok(Fetched {
+            high_watermark: Offset(self.end),
+            last_stable_offset: Offset(self.end),
+            log_start_offset: Offset(self.start),
+            batches: self.batches.iter().skip_while(is_behind).take(count).cloned().collect(),
+            aborted: Vec::new(),
+            read_at: None,
+        })
+    }
+}
+
+fn call(logs: &[Log], ranges: &[proto::SearchRange], limits: Limits) -> proto::SearchResponse {
+    let Limits { order, records_max, bytes_max, batches_max, is_hurried } = limits;
+    let (filter, decoders) = (Filter::new(None, "wanted", "").expect("valid"), Decoders::default());
+    let terms = Terms { filter, decoders, decodes: false, order, records_max, bytes_max };
+    let lane = |range: &proto::SearchRange| {
+        let topic = TopicName::new("t").expect("valid");
+        let name = TopicPartition { topic, partition: PartitionIndex(range.partition) };
+        Lane::new(name, range.start_offset, range.end_offset, &terms)
+    };
+    let lanes = ranges.iter().map(lane).collect();
+    let mut page = Page::new(terms, lanes);
+    while !(is_hurried && page.searched_offsets() > 0) {
+        for lane in page.lanes.iter_mut().filter(|lane| lane.needs_bounds()) {
+            let log = &logs[lane.name.partition.0 as usize];
+            lane.take_bounds(Ok([log.start, log.end]));
+        }
+        let due = page.due(40_000);
+        if page.has_ready() {
+            page.scan(Instant::now() + Duration::from_secs(if is_hurried { 0 } else { 60 }));
+            continue;
+        } else if due.is_empty() {
+            break;
+        }
+        for index in due {
+            let asked = page.lanes[index].next_fetch();
+            let fetched = logs[asked.partition.0 as usize].fetch(&asked, batches_max);
+            page.take(index, fetched, IsolationLevel::ReadUncommitted);
+        }
+    }
+    page.into_response()
+}
+
+/// All pages of a search of `offsets` in every log.
+fn pages(
+    logs: &[Log],
+    (start_offset, end_offset): (i64, Option<i64>),
+    limits: Limits,
+) -> Vec<Place> {
+    let range = |(partition, log): (i32, &Log)| {
+        // Forwards, a range beyond the log would remain for ever.
+        let limit = if limits.order == Order::NewestFirst { i64::MAX } else { log.end };
+        let end_offset = end_offset.map(|end| end.min(limit));
+        proto::SearchRange { partition, start_offset, end_offset, ..Default::default() }
+    };
+    let (mut ranges, mut found): (Vec<_>, _) = ((0..).zip(logs).map(range).collect(), Vec::new());
+    while !ranges.is_empty() {
+        let page = call(logs, &ranges, limits);
+        assert!(page.records.len() <= limits.records_max);
+        assert!(page.remaining.is_empty() || page.searched_offsets > 0, "{page:?}");
+        assert!(page.remaining.iter().all(|range| range.error.is_none()), "{page:?}");
+        found.extend(page.records.into_iter().map(|found| {
+            let record = found.record.expect("it has one");
+            (found.partition, record.offset, record.timestamp_ms)
+        }));
+        ranges = page.remaining;
+    }
+    found
+}
+
+fn shapes(later_ms: std::ops::Range<i64>) -> impl Strategy<Value = Vec<Shape>> {
+    let records = prop::collection::vec((any::<bool>(), later_ms), 1..30);
+    let gap = prop_oneof![4 => Just(0), 1 => 0..100_i64];
+    prop::collection::vec(prop::collection::vec((gap, records), 0..8), 1..5)
+}
+
+fn limits() -> impl Strategy<Value = Limits> {
+    let order = prop::sample::select(&[Order::AsRead, Order::OldestFirst, Order::NewestFirst][..]);
+    (order, 1..40_usize, 1..2000_usize, 1..4_usize, any::<bool>()).prop_map(
+        |(order, records_max, bytes_max, batches_max, is_hurried)| Limits {
+            order,
+            records_max,
+            bytes_max,
+            batches_max,
+            is_hurried,
+        },
+    )
+}
+
+proptest! {
+    #[test]
+    fn every_match_comes_once_and_in_its_partitions_order(
+        shapes in shapes(-4..5), limits in limits(), start in 0..60_i64, end in prop::option::of(0..300_i64),
+    ) {
+        let logs: Vec<_> = (0..).zip(&shapes).map(|(index, shape)| Log::of(index, shape)).collect();
+        let found = pages(&logs, (start, end), limits);
+        for (partition, log) in (0..).zip(&logs) {
+            let mut wanted = log.matches.clone();
+            wanted.retain(|place| (start..end.unwrap_or(i64::MAX)).contains(&place.1));
+            if limits.order == Order::NewestFirst {
+                wanted.reverse();
+            }
+            let own: Vec<_> = found.iter().copied().filter(|place| place.0 == partition).collect();
+            prop_assert_eq!(own, wanted);
+        }
+    }
+
+    #[test]
+    fn with_time_enough_all_pages_are_in_the_order_of_their_timestamps(shapes in shapes(0..5), limits in limits()) {
+        let logs: Vec<_> = (0..).zip(&shapes).map(|(index, shape)| Log::of(index, shape)).collect();
+        let found = pages(&logs, (0, None), Limits { is_hurried: false, ..limits });
+        prop_assert!(found.is_sorted_by_key(|place| limits.order.rank(place.2)), "{found:?}");
+    }
+}
