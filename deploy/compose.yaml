@@ -64,7 +64,11 @@ services:
   broker:
     <<: *service
     command: [broker]
-    environment: *controllers
+    environment:
+      <<: *controllers
+      THALWEG__BROKER__TURN_WAIT_MS: "300000"
+    # After SIGTERM a broker waits for its turn, as scripts/rolling-restart wants. When all of them stop, none would get one.
+    stop_signal: SIGINT
     scale: 3
     volumes: [brokers:/var/lib/thalweg]
     depends_on: &quorum

@@ -64,14 +64,6 @@ thalweg() {
     fi
 }
 
-# Whether no replica of any partition is behind.
-is_in_sync() {
-    local nodes
-    nodes="$(thalweg cluster nodes)" || return 1
-    # Column 7 counts replicas that are out of sync.
-    awk 'NR > 1 && $2 == "broker" && (($3 != "live" && $3 != "cordoned") || $7 != 0) { behind = 1 } END { exit behind }' <<<"$nodes"
-}
-
 # wait_until WHAT COMMAND...
 wait_until() {
     local what="$1" end=$((SECONDS + wait_seconds_max))

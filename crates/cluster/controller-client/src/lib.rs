@@ -305,6 +305,17 @@ impl ControllerClient {
         })
     }
 
+    /// What a broker that wants to stop must still wait for. `None`: it is its turn.
+    pub async fn ask_turn(
+        &self,
+        node_id: NodeId,
+        broker_epoch: BrokerEpoch,
+    ) -> Result<Option<String>, Error> {
+        let request = proto::AskTurnRequest { node_id: node_id.0, broker_epoch: broker_epoch.0 };
+        let answer = self.client.clone().ask_turn(self.timed(request)).await?.into_inner();
+        Ok(Some(answer.waits_for).filter(|reason| !reason.is_empty()))
+    }
+
     pub async fn create_topics(
         &self,
         topics: Vec<NewTopic>,

@@ -9,6 +9,7 @@ const REPEATABLE: &[&str] = &[
     "RegisterNode",
     "Heartbeat",
     "HoldSession",
+    "AskTurn",
     "WatchMetadata",
     "AllocateProducerIds",
     "DescribeQuorum",

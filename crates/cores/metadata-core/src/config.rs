@@ -32,6 +32,9 @@ pub(crate) use lags::check_compaction_lags;
 pub use topic::TopicConfig;
 pub use unknown::Hint;
 
+/// Set on a broker whose disk is lost for good: one empty disk may join at its address (R13.1).
+pub const DISK_LOST_CONFIG: &str = "thalweg.log.dir.lost";
+
 /// Every topic config, in order of name.
 pub fn topic_configs() -> &'static [Definition] {
     catalogue::TOPIC

@@ -47,9 +47,10 @@ pub enum Error {
     #[error(
         "the log directory is new, but node {} was registered at the same address ({}) with \
          replicas of {} partitions: its disk is not mounted or is lost. Mount the disk. If it is \
-         permanently lost, start once with --accept-empty-dir to join as a new node, then run \
-         `thalweg cluster decommission {}` to reassign the old node's replicas",
-        .0.node_id, .0.address, .0.replicas, .0.node_id
+         permanently lost, run `thalweg cluster replace-broker {}`. Or start once with \
+         --accept-empty-dir to join as a new node, then run `thalweg cluster decommission {}` to \
+         reassign the old node's replicas",
+        .0.node_id, .0.address, .0.replicas, .0.node_id, .0.node_id
     )]
     DiskMissing(LostDisk),
     #[error(

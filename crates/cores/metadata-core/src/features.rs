@@ -44,7 +44,7 @@ const SECURITY_LEVEL: RequiredLevel = RequiredLevel {
 /// |---|---|
 /// | 0 | everything that release 0.1.0 understands |
 /// | 1 | an empty cleanup policy, which 0.1.0 reads as `delete`; see also [`COMPACTION_LEVEL`] |
-/// | 2 | a `max.message.bytes` above the fixed limit; see also [`LINEAGE_LEVEL`] and [`STAND_IN_LEVEL`] |
+/// | 2 | a `max.message.bytes` above the fixed limit, and `thalweg.log.dir.lost`; see also [`LINEAGE_LEVEL`] and [`STAND_IN_LEVEL`] |
 pub const THALWEG_VERSION: &str = "thalweg.version";
 
 /// The level of [`THALWEG_VERSION`] for holes in users' topics and for erasing tombstones. Release 0.1.0 would serve the holes to consumers,
@@ -171,6 +171,14 @@ impl Record {
                     feature: THALWEG_VERSION,
                     level: 2,
                     subject: "a batch limit above 32 MiB",
+                })
+            }
+            // A controller of release 0.2.0 would go on refusing the disk.
+            Self::ConfigSet { name, .. } if name == crate::config::DISK_LOST_CONFIG => {
+                Some(RequiredLevel {
+                    feature: THALWEG_VERSION,
+                    level: 2,
+                    subject: "replacing a broker",
                 })
             }
             Self::ConfigSet { name, value, .. } => {

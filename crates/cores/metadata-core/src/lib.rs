@@ -27,6 +27,7 @@
 //! | | features: what the whole cluster can do | `features.rs`, `decide/features.rs` |
 //! | R15 | reassignment; plans for brokers that come or go | `decide/reassignment.rs`, `placement/moves.rs`, `placement/balance.rs` |
 //! | S5 | who may do what | `access.rs`, `decide/security.rs` |
+//! | | whose turn it is to restart | `rolling.rs` |
 //! | | balancing by itself | `decide/balancing.rs` |
 //! | | topic creation | `decide/topics.rs` |
 //! | S6 | a node speaks only for its own id | `sender.rs` |
@@ -43,6 +44,7 @@ mod key;
 mod lineage;
 mod placement;
 mod record;
+mod rolling;
 mod sender;
 mod sessions;
 mod shared_map;
@@ -67,5 +69,6 @@ pub use key::Key;
 pub use lineage::{Descent, Lineage, Seen, TENURES_MAX, Tenure};
 pub use placement::{StayReason, Staying};
 pub use record::{ConfigResource, Endpoint, LeaderRecovery, NodeRole, Record, Registration};
+pub use rolling::{CatchingUp, NotYet, Turns};
 pub use sender::{Fingerprint, Sender};
 pub use sessions::{HoldId, SessionTiming, Sessions};

@@ -108,6 +108,7 @@ pub struct AdvertisedInternal {
 pub struct Broker {
     pub data_dir: PathBuf,
     pub accept_empty_dir: bool,
+    pub turn_wait_ms: u64,
     /// Empty = none.
     pub rack: String,
     pub heartbeat_interval_ms: u64,
@@ -224,6 +225,7 @@ pub struct Gateway {
     /// 0 = never.
     pub group_lag_interval_ms: u64,
     pub console: bool,
+    pub stop_delay_ms: u64,
     #[serde(deserialize_with = "networks")]
     pub proxy_from: Vec<IpNet>,
     pub kafka: Kafka,

@@ -196,7 +196,7 @@ impl Several {
         let end = Instant::now() + patience.unwrap_or(self.options.call_time_max);
         let repeatable = (self.options.repeatable)(parts.uri.path());
         let mut wait = self.options.wait_first;
-        let mut tries = 0;
+        let (mut tries, mut earlier) = (0, None::<String>);
         loop {
             let target = self.known.lock().current.clone();
             let until = match repeatable {
@@ -208,12 +208,20 @@ impl Several {
             let tried = self.try_at(&target, &parts, &body, until).await;
             given_up.since = None;
             drop(given_up);
-            let (hint, error) = match tried {
+            let (hint, mut error) = match tried {
                 Tried::Answered(response) => return response,
                 Tried::Elsewhere { hint, error } => (hint, error),
                 Tried::Unknown(error) if repeatable => (None, error),
                 Tried::Unknown(error) => return Status::from(error).into_http(),
             };
+            // The last try may have had only a moment, and its timeout would hide why the others failed.
+            match (error.code, &earlier) {
+                (ErrorCode::RequestTimedOut, Some(earlier)) => {
+                    error.message += &format!("; before that: {earlier}")
+                }
+                (ErrorCode::RequestTimedOut, None) => {}
+                _ => earlier = Some(error.message.clone()),
+            }
             tries += 1;
             let was_told = self.turn(&target, hint);
             // A round of tries that led nowhere, or a hint that may be going in circles.

@@ -5,6 +5,7 @@
 //! | `/metrics` | every figure, in the OpenMetrics text format, or in Prometheus's own if `Accept` prefers `text/plain` |
 //! | `/healthz` | 200 while the process runs at all |
 //! | `/readyz` | 200 when every condition of readiness holds, else 503; one line per condition with its reason |
+//! | `/readyz?local` | the same without the conditions on other nodes, once the process has been ready |
 //! | any other | the routes that [`serve`] was given, then what [`OpsHandle::mount`] was given, or 404 |
 //!
 //! With [`Security`], the figures and the reasons are only for clients that it admits.
@@ -18,7 +19,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{ConnectInfo, Request, State};
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use tokio::net::TcpListener;
@@ -138,13 +139,17 @@ async fn metrics(
 async fn readyz(
     State(shared): State<Shared>,
     ConnectInfo(client): ConnectInfo<Client>,
+    uri: Uri,
     headers: HeaderMap,
 ) -> Response {
     let tells_reasons = match &shared.security {
         Some(security) => security.tells_reasons(&client, &headers).await,
         None => true,
     };
-    let report = shared.readiness.report();
+    let report = match uri.query() {
+        Some("local") => shared.readiness.report_local(),
+        _ => shared.readiness.report(),
+    };
     let ready = report.iter().all(|(_, outcome)| outcome.is_ok());
     let status = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let mut body = String::from(if ready { "ready\n" } else { "not ready\n" });

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
@@ -9,12 +10,22 @@ use parking_lot::Mutex;
 /// not block.
 pub type Check = dyn Fn() -> Result<(), String> + Send + Sync;
 
-type Named = (&'static str, Arc<Check>);
+#[derive(Clone)]
+struct Condition {
+    name: &'static str,
+    /// Other nodes can make it fail.
+    is_about_cluster: bool,
+    check: Arc<Check>,
+}
+
+/// Each condition with its present outcome, in the order they were added.
+type Report = Vec<(&'static str, Result<(), String>)>;
 
 /// The conditions of readiness. All clones share one list. Without any condition the process is ready.
 #[derive(Clone, Default)]
 pub struct Readiness {
-    checks: Arc<Mutex<Vec<Named>>>,
+    conditions: Arc<Mutex<Vec<Condition>>>,
+    was_ready: Arc<AtomicBool>,
 }
 
 impl Readiness {
@@ -28,23 +39,50 @@ impl Readiness {
         name: &'static str,
         check: impl Fn() -> Result<(), String> + Send + Sync + 'static,
     ) {
-        let check: Arc<Check> = Arc::new(check);
-        let mut checks = self.checks.lock();
-        match checks.iter_mut().find(|(known, _)| *known == name) {
-            Some((_, old)) => *old = check,
-            None => checks.push((name, check)),
+        self.add(Condition { name, is_about_cluster: false, check: Arc::new(check) });
+    }
+
+    /// The same for a condition that depends on other nodes.
+    pub fn check_cluster(
+        &self,
+        name: &'static str,
+        check: impl Fn() -> Result<(), String> + Send + Sync + 'static,
+    ) {
+        self.add(Condition { name, is_about_cluster: true, check: Arc::new(check) });
+    }
+
+    pub fn report(&self) -> Report {
+        self.report_of(|_| true)
+    }
+
+    /// Once the process has been ready, this leaves out the conditions on the cluster. When the quorum is lost they fail everywhere at once,
+    /// and a load balancer would drop every node.
+    pub fn report_local(&self) -> Report {
+        let was_ready = self.was_ready.load(Ordering::Relaxed);
+        self.report_of(|condition| !(was_ready && condition.is_about_cluster))
+    }
+
+    fn add(&self, condition: Condition) {
+        let mut conditions = self.conditions.lock();
+        match conditions.iter_mut().find(|known| known.name == condition.name) {
+            Some(old) => *old = condition,
+            None => conditions.push(condition),
         }
     }
 
-    /// Every condition with its present outcome, in the order they were added.
-    pub fn report(&self) -> Vec<(&'static str, Result<(), String>)> {
-        let checks = self.checks.lock().clone();
-        checks.into_iter().map(|(name, check)| (name, check())).collect()
+    fn report_of(&self, is_wanted: impl Fn(&Condition) -> bool) -> Report {
+        let conditions = self.conditions.lock().clone();
+        let report: Report =
+            conditions.into_iter().filter(is_wanted).map(|it| (it.name, (it.check)())).collect();
+        if !report.is_empty() && report.iter().all(|(_, outcome)| outcome.is_ok()) {
+            self.was_ready.store(true, Ordering::Relaxed);
+        }
+        report
     }
 }
 
 impl fmt::Debug for Readiness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.checks.lock().iter().map(|(name, _)| name)).finish()
+        f.debug_list().entries(self.conditions.lock().iter().map(|it| it.name)).finish()
     }
 }

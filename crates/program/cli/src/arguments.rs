@@ -146,6 +146,9 @@ pub(crate) struct Health {
     /// Check liveness instead of readiness.
     #[arg(long)]
     pub(crate) live: bool,
+    /// Once the process has been ready, ignore what other nodes can cause, such as a lost quorum.
+    #[arg(long, conflicts_with = "live")]
+    pub(crate) local: bool,
     /// Seconds to wait for the response.
     #[arg(long, value_name = "SECONDS", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=60))]
     pub(crate) timeout: u32,

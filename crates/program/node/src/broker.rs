@@ -44,6 +44,7 @@ pub(super) struct Broker {
     controller: ControllerClient,
     audit: Writer,
     operations: Operations,
+    turn_wait: Duration,
     /// Where its data directory is one of several: held until the broker is closed.
     slot: Slot,
 }
@@ -93,6 +94,7 @@ impl Composition for Broker {
         })
         .await?;
         machine.check_broker(&broker);
+        machine.check_replicas(&broker);
         let (gateways, streams) = InternalService::new(Arc::clone(&broker));
         let routes = broker.replication_service().add_to(Routes::new().with(gateways));
         let internal = Server::new(ServerOptions { nodes, ..ServerOptions::default() })
@@ -111,6 +113,7 @@ impl Composition for Broker {
             controller,
             audit,
             operations,
+            turn_wait: Duration::from_millis(settings.broker.turn_wait_ms),
             slot: logs.slot,
         })
     }
@@ -122,6 +125,12 @@ impl Composition for Broker {
 
     async fn failed(&self) -> String {
         self.controller.outlived().await.message
+    }
+
+    async fn wait_for_turn(&self) {
+        if !self.turn_wait.is_zero() {
+            self.broker.wait_for_turn(self.turn_wait).await;
+        }
     }
 
     async fn shutdown(self: Box<Self>) {

@@ -56,6 +56,7 @@ pub(super) struct Gateway {
     gateway: GatewayHandle,
     audit: Writer,
     operations: Operations,
+    stop_delay: Duration,
 }
 
 const SERVICE: Service = Service::Gateway;
@@ -118,11 +119,17 @@ impl Composition for Gateway {
         http_api::open(&gateway, &feed, &machine, &operations);
         let console = console::start(settings, &gateway, &feed, &machine, &operations);
         Operations::started(&machine);
-        Ok(Self { session, kafka, console, gateway, audit, operations })
+        let stop_delay = Duration::from_millis(settings.gateway.stop_delay_ms);
+        Ok(Self { session, kafka, console, gateway, audit, operations, stop_delay })
     }
 
     async fn failed(&self) -> String {
         self.session.lost().await.message
+    }
+
+    async fn wait_for_turn(&self) {
+        self.operations.stopping();
+        tokio::time::sleep(self.stop_delay).await;
     }
 
     async fn shutdown(self: Box<Self>) {

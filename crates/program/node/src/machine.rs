@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use thalweg_access::{Authorizer, ClusterUsers};
 use thalweg_audit::Recorder;
@@ -11,6 +12,7 @@ use thalweg_controller_client::{NodeSession, Standing as NodeStanding};
 use thalweg_env::fs::{Fs, RealFs};
 use thalweg_env::{Clock, OsRandom, Random, SystemClock};
 use thalweg_login::{Authenticator, Policy};
+use thalweg_metadata_core::CatchingUp;
 use thalweg_metadata_feed::Feed;
 use thalweg_settings::{Service, Settings};
 use thalweg_telemetry::{Readiness, Registry};
@@ -118,18 +120,22 @@ impl Machine {
     pub(super) fn check_metadata(&self, feed: &Feed) {
         // Not the feed itself, which ends with its last owner.
         let (applied, trouble) = (feed.changed(), feed.trouble());
-        self.readiness.check("metadata", move || match (&*trouble.borrow(), *applied.borrow()) {
-            (Some(trouble), LogIndex::ZERO) => Err(format!(
-                "no controller responds: {trouble}; check that the controllers in \
+        self.readiness.check_cluster("metadata", move || {
+            match (&*trouble.borrow(), *applied.borrow()) {
+                (Some(trouble), LogIndex::ZERO) => Err(format!(
+                    "no controller responds: {trouble}; check that the controllers in \
                  cluster.controllers are running and reachable"
-            )),
-            (Some(trouble), index) => Err(format!("updates stopped at index {index}: {trouble}")),
-            (None, LogIndex::ZERO) => {
-                Err("nothing received from a controller yet; check that the controllers in \
+                )),
+                (Some(trouble), index) => {
+                    Err(format!("updates stopped at index {index}: {trouble}"))
+                }
+                (None, LogIndex::ZERO) => {
+                    Err("nothing received from a controller yet; check that the controllers in \
                      cluster.controllers are running and reachable"
-                    .to_owned())
+                        .to_owned())
+                }
+                (None, _) => Ok(()),
             }
-            (None, _) => Ok(()),
         });
     }
 
@@ -145,7 +151,7 @@ impl Machine {
             )]
         });
         let needed = "a majority of controller.voters must be up and reach each other";
-        self.readiness.check("quorum", move || match standing.now() {
+        self.readiness.check_cluster("quorum", move || match standing.now() {
             Standing::Active | Standing::Following(_) => Ok(()),
             Standing::Undecided => Err(format!("no active controller is known: {needed}")),
             Standing::Unconfirmed => Err(format!(
@@ -176,7 +182,7 @@ impl Machine {
     /// Whether the controllers take this node for alive.
     pub(super) fn check_session(&self, session: &NodeSession) {
         let standing = session.standing();
-        self.readiness.check("session", move || match &*standing.borrow() {
+        self.readiness.check_cluster("session", move || match &*standing.borrow() {
             NodeStanding::Held(_) => Ok(()),
             NodeStanding::Registering => Err("registering with the controllers".to_owned()),
             NodeStanding::Refused(error) => Err(format!("registration rejected: {error}")),
@@ -192,6 +198,19 @@ impl Machine {
         sender
     }
 
+    /// Whether the broker has caught up since its start, so that the next one may be restarted.
+    pub(super) fn check_replicas(&self, broker: &Arc<Broker>) {
+        let catching_up = Mutex::new(CatchingUp::new(&broker.image(), broker.node_id()));
+        let weak = Arc::downgrade(broker);
+        self.readiness.check("replicas", move || {
+            let Some(broker) = weak.upgrade() else { return Err("closed".to_owned()) };
+            match catching_up.lock().behind(&broker.image()) {
+                0 => Ok(()),
+                count => Err(format!("{count} have not caught up since the start")),
+            }
+        });
+    }
+
     pub(super) fn check_broker(&self, broker: &Arc<Broker>) {
         // Weak, so that an answer under way does not keep the log directory open.
         let weak = Arc::downgrade(broker);
@@ -202,7 +221,7 @@ impl Machine {
             None => Err("closed".to_owned()),
         });
         let weak = Arc::downgrade(broker);
-        self.readiness.check("session", move || {
+        self.readiness.check_cluster("session", move || {
             let Some(broker) = weak.upgrade() else { return Err("closed".to_owned()) };
             match broker.image().is_live(broker.node_id()) {
                 true => Ok(()),

@@ -28,6 +28,8 @@ pub(super) trait Composition {
         std::future::pending().await
     }
 
+    async fn wait_for_turn(&self) {}
+
     async fn shutdown(self: Box<Self>);
 }
 
@@ -75,6 +77,11 @@ impl Node {
     /// Resolves when the node cannot go on, with the reason. It must then be shut down.
     pub async fn failed(&self) -> String {
         self.services.failed().await
+    }
+
+    /// Resolves when the node can stop without disturbing clients. It serves meanwhile.
+    pub async fn wait_for_turn(&self) {
+        self.services.wait_for_turn().await;
     }
 
     /// Stops accepting requests, finishes those it has accepted, then closes its files. Health and metrics are served to the end.

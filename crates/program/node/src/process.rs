@@ -71,18 +71,17 @@ async fn serve(service: Service, loaded: &Loaded) -> Result<(), Error> {
     // Before anything else, so that a signal during a long start is not lost.
     let (mut terminate, mut interrupt) =
         (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
-    let stop = async {
+    let mut stop = async || {
         tokio::select! {
             _ = terminate.recv() => "SIGTERM",
             _ = interrupt.recv() => "SIGINT",
         }
     };
-    tokio::pin!(stop);
 
     let announce = |name: &str, address| say(&format!("{name} listening on {address}"));
     let node = tokio::select! {
         node = Node::start(service, loaded, &announce) => node?,
-        name = &mut stop => {
+        name = stop() => {
             tracing::info!(signal = name, "process stopped before startup finished");
             return Ok(());
         }
@@ -91,10 +90,17 @@ async fn serve(service: Service, loaded: &Loaded) -> Result<(), Error> {
     tracing::info!("process started and is ready");
 
     let why = tokio::select! {
-        name = &mut stop => Ok(name),
+        name = stop() => Ok(name),
         who = node.stop_requested() => Ok(who),
         failure = node.failed() => Err(Error::Failed(failure)),
     };
+    if matches!(why, Ok("SIGTERM")) {
+        tokio::select! {
+            () = node.wait_for_turn() => {}
+            _ = stop() => {}
+            _ = node.failed() => {}
+        }
+    }
     match &why {
         Ok(why) => tracing::info!(why, "process is shutting down"),
         Err(error) => tracing::error!(%error, "process cannot go on and is shutting down"),

@@ -30,6 +30,10 @@ const ASK_INTERVAL_MAX: Duration = Duration::from_millis(100);
 /// If no controller responds for this long, the broker shuts down without confirmation. Longer than an election of controllers takes.
 const SILENCE_TIME_MAX: Duration = Duration::from_secs(6);
 
+/// Between two questions for the turn to stop, and the time for one. That covers the restart of a controller and an election.
+const TURN_INTERVAL: Duration = Duration::from_millis(250);
+const TURN_SILENCE_TIME_MAX: Duration = Duration::from_secs(15);
+
 impl Broker {
     /// Resolves when an operator has asked, through the controller, for this broker to stop.
     pub async fn shutdown_requested(&self) {
@@ -37,6 +41,27 @@ impl Broker {
         if requested.wait_for(|requested| *requested).await.is_err() {
             std::future::pending().await
         }
+    }
+
+    /// Goes on serving until the controller says that this broker can be spared, for at most `patience`.
+    pub async fn wait_for_turn(&self, patience: Duration) {
+        let controller = self.controller.within(TURN_SILENCE_TIME_MAX);
+        let (until, mut told) = (Instant::now() + patience, String::new());
+        let reason = loop {
+            match timeout_at(until, controller.ask_turn(self.node_id, self.broker_epoch)).await {
+                Ok(Ok(None)) => return,
+                Ok(Ok(Some(reason))) if reason == told => {}
+                Ok(Ok(Some(reason))) => {
+                    tracing::info!(%reason, "broker waits for its turn to stop");
+                    told = reason;
+                }
+                // The controllers are gone too, or are of a release without turns.
+                Ok(Err(error)) => break error.to_string(),
+                Err(_elapsed) => break told,
+            }
+            sleep(TURN_INTERVAL).await;
+        };
+        tracing::warn!(%reason, "broker stops without its turn");
     }
 
     /// Moves this broker's leaderships to other brokers. In a cluster, call it before closing the listeners. Returns whether the controller

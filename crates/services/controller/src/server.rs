@@ -22,7 +22,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use thalweg_env::{Clock, Random};
 use thalweg_metadata_core::{
-    Decision, Error as Refusal, Heartbeat, Image, LostDisk, Policy, RegisterNode, Sender,
+    Decision, Error as Refusal, Heartbeat, Image, LostDisk, Policy, RegisterNode, Sender, Turns,
 };
 use thalweg_metadata_feed::Feed;
 use thalweg_metadata_feed::codec::stock_from_proto;
@@ -67,6 +67,8 @@ pub struct Server {
     failed: Arc<Mutex<BTreeSet<NodeId>>>,
     /// Sessions whose nodes were asked to stop. Kept only in memory, because the caller repeats the request until the node is gone.
     stop_requests: Arc<Mutex<BTreeMap<NodeId, BrokerEpoch>>>,
+    /// Kept only in memory too: a turn lasts for seconds.
+    turns: Arc<Mutex<Turns>>,
     stocks: recovery::Stocks,
     refused_topics: RefusedTopics,
     roll_calls: roll_call::RollCalls,
@@ -110,6 +112,7 @@ impl Server {
             full: Arc::default(),
             failed: Arc::default(),
             stop_requests: Arc::default(),
+            turns: Arc::default(),
             stocks: recovery::Stocks::default(),
             refused_topics: RefusedTopics::default(),
             roll_calls: roll_call::RollCalls::default(),
@@ -289,6 +292,24 @@ impl Controller for Server {
     ) -> Result<Response<proto::ReportClientsResponse>, Status> {
         roll_call::report(self, sender_of(&request), request.into_inner())?;
         Ok(Response::new(proto::ReportClientsResponse {}))
+    }
+
+    async fn ask_turn(
+        &self,
+        request: Request<proto::AskTurnRequest>,
+    ) -> Result<Response<proto::AskTurnResponse>, Status> {
+        let (sender, request) = (sender_of(&request), request.into_inner());
+        let (node_id, broker_epoch) = (NodeId(request.node_id), BrokerEpoch(request.broker_epoch));
+        let turns = Arc::clone(&self.turns);
+        let decided = self.calls.decide_in_session(move |image, _, now| {
+            image.check_certificate(node_id, sender)?;
+            image.check_session(node_id, broker_epoch)?;
+            let response = turns.lock().ask(image, node_id, broker_epoch, now);
+            Ok(Decision { records: Vec::new(), response })
+        });
+        let (_, turn) = decided.await.map_err(|error| self.status(error))?;
+        let waits_for = turn.err().map(|not_yet| not_yet.to_string()).unwrap_or_default();
+        Ok(Response::new(proto::AskTurnResponse { waits_for }))
     }
 
     async fn request_shutdown(

@@ -228,9 +228,18 @@ pub fn sample_program(language: &str, name: &str, test: &str) -> Option<Command>
 
 /// Prometheus's `promtool`, or a recorded skip of the test.
 pub fn promtool(test: &str) -> Option<Command> {
-    let program = clients_directory().join("promtool");
+    tool("promtool", test)
+}
+
+/// Helm, or a recorded skip of the test.
+pub fn helm(test: &str) -> Option<Command> {
+    tool("helm", test)
+}
+
+fn tool(name: &str, test: &str) -> Option<Command> {
+    let program = clients_directory().join(name);
     if !program.exists() {
-        skip(test, "no promtool: run scripts/install-test-clients");
+        skip(test, &format!("no {name}: run scripts/install-test-clients"));
         return None;
     }
     Some(Command::new(program))

@@ -4,6 +4,7 @@
 mod clients;
 mod failover;
 mod figures;
+mod kubernetes;
 mod misfortunes;
 mod quick_start;
 mod secure;
@@ -25,6 +26,7 @@ use crate::process::finish;
 pub use clients::clients;
 pub use failover::failover;
 pub use figures::{Figures, figures};
+pub use kubernetes::{kubernetes, kubernetes_figures};
 pub use misfortunes::misfortunes;
 pub use quick_start::quick_start;
 pub use secure::secure;
@@ -89,13 +91,17 @@ pub struct Report {
 /// A step that was done.
 #[derive(Debug)]
 pub struct Taken {
-    pub step: Step,
+    pub step: String,
     /// Until every producer had been acknowledged again.
     pub time: Duration,
     /// The longest time for which a producer was not acknowledged meanwhile.
     pub pause: Duration,
     /// Records of which idempotent producers were not told whether they are there.
     pub unknown: usize,
+    /// Records of any producer that were not acknowledged.
+    pub unacknowledged: usize,
+    /// From sending a record to its acknowledgement.
+    pub p99: Duration,
 }
 
 /// Brings the project up, does all `steps` under load, reads everything.
@@ -109,32 +115,49 @@ pub fn container_run(containers: &Containers, client: Client, steps: &[Step]) ->
         .expect_success();
     let kafka = containers.kafka().to_string();
     let target = Target { client, kafka, grpc: containers.grpc() };
+    let steps = steps.iter().map(|step| (format!("{step:?}"), || take(containers, *step)));
+    under_load(&target, up, steps)
+}
+
+/// Takes the named steps while a crowd of clients works on [`TOPIC`].
+fn under_load(
+    target: &Target,
+    up: Duration,
+    steps: impl Iterator<Item = (String, impl FnOnce())>,
+) -> Report {
     let mut times = Vec::new();
-    let (history, complaints) = Crowd::new(TOPIC).under(&target, |crowd| {
+    let (history, complaints) = Crowd::new(TOPIC).under(target, |crowd| {
         crowd.wait_for_all();
-        for step in steps {
+        for (step, take) in steps {
             let begun = crowd.now();
-            take(containers, *step);
+            take();
             crowd.wait_for_all();
             let ended = crowd.now();
-            eprintln!("{step:?}: {:.1} s", (ended - begun).as_secs_f64());
-            times.push((*step, begun..ended));
+            eprintln!("{step}: {:.1} s", (ended - begun).as_secs_f64());
+            times.push((step, begun..ended));
         }
     });
-    let taken = |(step, times): (Step, Range<Duration>)| Taken {
-        step,
-        time: times.end - times.start,
-        unknown: unknown(&history, &times),
-        pause: longest_pause(&history, times),
-    };
-    let steps = times.into_iter().map(taken).collect();
+    let steps = times.into_iter().map(|(step, times)| Taken::of(step, &history, times)).collect();
     Report { up, steps, verdict: check(&history), complaints }
 }
 
-fn unknown(history: &History, times: &Range<Duration>) -> usize {
-    let idempotent = history.sends.iter().filter(|send| send.value.producer != NOT_IDEMPOTENT);
-    let unknown = idempotent.filter(|send| send.outcome == Outcome::Unknown);
-    unknown.filter(|send| times.contains(&send.ended)).count()
+impl Taken {
+    fn of(step: String, history: &History, times: Range<Duration>) -> Self {
+        let sends = history.sends.iter().filter(|send| times.contains(&send.ended));
+        let (acknowledged, others): (Vec<_>, Vec<_>) =
+            sends.partition(|send| matches!(send.outcome, Outcome::Acknowledged(_)));
+        let mut waits: Vec<_> = acknowledged.iter().map(|send| send.ended - send.begun).collect();
+        waits.sort_unstable();
+        let idempotent = others.iter().filter(|send| send.value.producer != NOT_IDEMPOTENT);
+        Self {
+            step,
+            time: times.end - times.start,
+            unknown: idempotent.filter(|send| send.outcome == Outcome::Unknown).count(),
+            unacknowledged: others.len(),
+            p99: waits.get(waits.len() * 99 / 100).copied().unwrap_or_default(),
+            pause: longest_pause(history, times),
+        }
+    }
 }
 
 /// Of any one producer, from one acknowledgement to the next.
@@ -215,11 +238,11 @@ fn last(containers: &Containers, service: &str) -> String {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "up            {:.1} s", self.up.as_secs_f64())?;
-        for Taken { step, time, pause, unknown } in &self.steps {
+        for Taken { step, time, pause, unknown, unacknowledged, p99 } in &self.steps {
             let (time, pause) = (time.as_secs_f64(), pause.as_secs_f64());
             writeln!(
                 f,
-                "step          {step:?}: {time:.1} s, a producer waited for {pause:.2} s at most, {unknown} outcomes unknown to idempotent ones"
+                "step          {step}: {time:.1} s, p99 {p99:.0?}, a producer waited for {pause:.2} s at most, {unacknowledged} records not acknowledged, {unknown} outcomes unknown to idempotent ones"
             )?;
         }
         for complaint in &self.complaints {

@@ -39,7 +39,7 @@ mod wait;
 pub mod wire;
 
 pub use apache_kafka::ApacheKafka;
-pub use client::{Client, Library, browser, kcat, promtool, sample_program};
+pub use client::{Client, Library, browser, helm, kcat, promtool, sample_program};
 pub use cluster::{Cluster, Shape};
 pub use cluster_loop::{Plan, cluster_loop, under_load};
 pub use container_run::Step;

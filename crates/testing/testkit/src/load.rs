@@ -7,10 +7,12 @@
 //! | [`unary`] | gRPC Produce, unique values | never sends anything twice: the answer, or its absence, stands |
 //! | [`tail`] | reads over gRPC what the others write | goes on where it was |
 
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use thalweg_tls::{Application, ClientFiles, Connector};
 
 use crate::history::{Clock, End, History, Outcome, Place, Reading, Send, Value};
 
@@ -20,6 +22,21 @@ pub(crate) mod kafka;
 pub(crate) mod stream;
 pub(crate) mod tail;
 pub(crate) mod unary;
+
+/// To a gateway. Like the Kafka clients, it uses TLS if `CLIENT_CA` and `CLIENT_CERTIFICATE` name files.
+fn channel(grpc: SocketAddr) -> tonic::transport::Channel {
+    let files = std::env::var_os("CLIENT_CA").zip(std::env::var_os("CLIENT_CERTIFICATE"));
+    let channel = match files {
+        None => thalweg_rpc::channel(&grpc.to_string()),
+        Some((roots, own)) => {
+            let certificate_and_key = Some((own.clone().into(), own.into()));
+            let files = ClientFiles { roots: Some(roots.into()), certificate_and_key };
+            let tls = Connector::load(&files, Application::Grpc).expect("the files are valid");
+            thalweg_rpc::channel_tls(&grpc.to_string(), tls)
+        }
+    };
+    channel.expect("an address of a listener")
+}
 
 /// How often a producer sends, so that a run of minutes stays readable in the end.
 pub(crate) const PACE: Duration = Duration::from_millis(15);

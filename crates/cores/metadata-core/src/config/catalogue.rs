@@ -336,6 +336,8 @@ pub(super) const BROKER: &[Definition] = configs! {
         "Maximum size of a request, in bytes.";
     "thalweg.durability" String Some("fsync"), Allowed::OneOf(DURABILITIES), [], AllBrokers,
         "Default of the topic config of the same name.";
+    "thalweg.log.dir.lost" Boolean Some("false"), Allowed::Any, [], Dynamic,
+        "Set on one broker by thalweg cluster replace-broker: an empty log directory may join at its address, once.";
     "thalweg.scrub.bytes.per.second" Long Some("8388608"), Allowed::Range(0, LONG_MAX), [], Dynamic,
         "Rate at which the scrubber reads all segments, in bytes per second; 0 switches that off.";
     "thalweg.scrub.interval.ms" Long Some("604800000"), Allowed::Range(1, LONG_MAX), [], Dynamic,

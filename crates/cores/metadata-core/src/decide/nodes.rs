@@ -9,11 +9,12 @@ use thalweg_types::{
 };
 
 use super::{Decision, Policy};
+use crate::config::DISK_LOST_CONFIG;
 use crate::error::Error;
 use crate::features::{LINEAGE_LEVEL, SupportedFeatures, THALWEG_VERSION};
 use crate::image::{Image, Node};
 use crate::lineage::{Descent, Seen};
-use crate::record::{Endpoint, NodeRole, Record, Registration};
+use crate::record::{ConfigResource, Endpoint, NodeRole, Record, Registration};
 use crate::sender::Sender;
 
 /// Longest host name or rack that is accepted, in bytes.
@@ -145,7 +146,10 @@ impl Image {
             return None;
         }
         self.nodes().filter(|node| node.role == NodeRole::Broker).find_map(|node| {
-            let is_there = |endpoint: &&Endpoint| request.endpoints.contains(endpoint);
+            // The address for other nodes may be one that is handed out again, as a pod's is.
+            let is_there = |endpoint: &&Endpoint| {
+                endpoint.listener != Endpoint::INTERNAL && request.endpoints.contains(endpoint)
+            };
             let endpoint = node.endpoints.iter().find(is_there)?;
             let replicas = self.topics().flat_map(|topic| topic.partitions.values());
             let replicas = replicas.filter(|state| state.replicas.contains(&node.id)).count();
@@ -188,6 +192,12 @@ impl Image {
                 node_id
             }
         };
+        // The operator's word holds for one disk, and ends too if the old one comes back.
+        let vouched = self.predecessor(request).map_or(node_id, |lost| lost.node_id);
+        if self.is_disk_lost(vouched) {
+            let (resource, name) = (ConfigResource::Broker(vouched), DISK_LOST_CONFIG.to_owned());
+            records.push(Record::ConfigRemoved { resource, name });
+        }
         records.push(Record::NodeRegistered(request.as_node(node_id)));
         let records = self.with_coordinators(records);
         let has_gone_back = self.has_gone_back(request, node_id);
@@ -376,9 +386,15 @@ impl Image {
         match self.predecessor(request) {
             // The process that is gone has not been missed yet.
             Some(lost) if self.is_live(lost.node_id) => Err(Error::SessionHeld(lost.node_id)),
-            Some(lost) if !request.accept_empty_dir => Err(Error::DiskMissing(lost)),
+            Some(lost) if !request.accept_empty_dir && !self.is_disk_lost(lost.node_id) => {
+                Err(Error::DiskMissing(lost))
+            }
             _ => Ok(()),
         }
+    }
+
+    fn is_disk_lost(&self, id: NodeId) -> bool {
+        self.config(&ConfigResource::Broker(id), DISK_LOST_CONFIG) == Some("true")
     }
 
     fn new_node_id(&self, request: &RegisterNode) -> Result<NodeId, Error> {

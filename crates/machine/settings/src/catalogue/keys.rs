@@ -301,6 +301,15 @@ pub const KEYS: &[Key] = &[
          not in use by another process.",
     )
     .in_cluster_only(),
+    Key::integer(
+        "broker.turn_wait_ms",
+        0,
+        0,
+        HOUR_MS,
+        "After SIGTERM, how long the broker goes on serving while another broker stops or replicas \
+         of its partitions are out of sync. SIGINT or a second signal ends the wait.",
+    )
+    .in_cluster_only(),
     Key::new(
         "broker.accept_empty_dir",
         Kind::Boolean,
@@ -811,6 +820,15 @@ pub const KEYS: &[Key] = &[
         0,
         100_000,
         "Maximum number of incremental fetch sessions that the gateway caches.",
+    )
+    .in_cluster_only(),
+    Key::integer(
+        "gateway.stop_delay_ms",
+        0,
+        0,
+        HOUR_MS,
+        "After SIGTERM, how long the gateway goes on serving while it reports that it is not ready, \
+         so that a load balancer can drop it first. SIGINT or a second signal ends the wait.",
     )
     .in_cluster_only(),
     Key::new(

@@ -30,6 +30,7 @@ const ROWS: &[(&str, &[Role])] = &[
     ("controller.v1.Controller/Heartbeat", SERVING),
     ("controller.v1.Controller/HoldSession", SERVING),
     ("controller.v1.Controller/ReportClients", SERVING),
+    ("controller.v1.Controller/AskTurn", &[Broker]),
     ("controller.v1.Controller/AlterPartitions", &[Broker]),
     ("controller.v1.Controller/ReportUnfitReplicas", &[Broker]),
     ("controller.v1.Controller/AllocateProducerIds", &[Broker, Coordinator]),

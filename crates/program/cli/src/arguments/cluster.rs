@@ -100,6 +100,24 @@ The id can never be used again.")]
     Elect(Elect),
     /// Remove brokers permanently: move their replicas, then stop and unregister them.
     Decommission(Decommission),
+    /// Empty the brokers that are not named, before a supervisor removes them.
+    Fit(Fit),
+    /// Let an empty disk take the place of a broker's lost one, and rebuild its replicas.
+    #[command(after_help = "Example:
+  thalweg cluster replace-broker 2
+
+Use it only if the disk is lost for good. The command admits one empty data
+directory at the Kafka address of that broker, and waits until a broker starts
+there. That one gets a new id. Then the old id is decommissioned.")]
+    ReplaceBroker {
+        #[arg(value_name = "ID", value_parser = clap::value_parser!(i32).range(1..))]
+        node_id: i32,
+        /// How long to wait. Units: ms, s, m, h, d.
+        #[arg(long, value_name = "TIME", default_value = "6h")]
+        timeout: Span,
+        #[command(flatten)]
+        output: Output,
+    },
     /// Show or set cluster-wide feature levels.
     #[command(after_help = "Examples:
   thalweg cluster features
@@ -324,6 +342,31 @@ pub(crate) struct Decommission {
     pub(crate) keep_running: bool,
     /// How long to wait. Units: ms, s, m, h, d.
     #[arg(long, value_name = "TIME", default_value = "6h", requires = "wait")]
+    pub(crate) timeout: Span,
+    #[command(flatten)]
+    pub(crate) output: Output,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  thalweg cluster fit --keep broker-0 broker-1 broker-2
+  thalweg cluster fit --keep broker-0 broker-1 broker-2 --finish
+
+Run the first before the other brokers are removed. It changes nothing unless
+those that stay can take every replica, and leaves the emptied ones running.
+
+Run the second afterwards. It waits until the named brokers run and the others
+have stopped. It then unregisters the others and uncordons the named ones. If
+one of those is empty, it rebalances.")]
+pub(crate) struct Fit {
+    /// The hosts that the remaining brokers advertise to Kafka clients, or HOST:PORT.
+    #[arg(long, value_name = "HOST", required = true, num_args = 1.., value_delimiter = ',')]
+    pub(crate) keep: Vec<String>,
+    /// The brokers have been removed or added.
+    #[arg(long)]
+    pub(crate) finish: bool,
+    /// How long to wait. Units: ms, s, m, h, d.
+    #[arg(long, value_name = "TIME", default_value = "6h")]
     pub(crate) timeout: Span,
     #[command(flatten)]
     pub(crate) output: Output,

@@ -3,23 +3,31 @@
 mod clients;
 mod decommission;
 mod features;
+mod fit;
 mod log_dirs;
 mod nodes;
 mod reassign;
 mod rebalance;
 mod recover;
+mod replace;
 mod stop;
 mod unclean;
 mod voters;
 
+use std::time::Duration;
+
 use serde::Serialize;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::Error;
+use tokio::time::{Instant, sleep};
 
 use crate::arguments::OutputFormat;
 use crate::arguments::cluster::{Cluster, Partition};
 use crate::arguments::values::Bootstrap;
 use crate::client::{Failure, Server, output};
+
+/// Between two looks at what others do.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(crate) async fn run(bootstrap: &Bootstrap, command: Cluster) -> Result<(), Failure> {
     let server = Server::at(bootstrap)?;
@@ -46,6 +54,10 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Cluster) -> Result<(), F
             elect(&server, &arguments.partitions, arguments.output.format).await
         }
         Cluster::Decommission(arguments) => decommission::run(&server, arguments).await,
+        Cluster::Fit(arguments) => fit::run(&server, arguments).await,
+        Cluster::ReplaceBroker { node_id, timeout, output } => {
+            replace::run(&server, node_id, timeout, output).await
+        }
         Cluster::Features { levels, latest, downgrade, dry_run, output } => {
             let levels = if latest { features::latest(&server).await? } else { levels };
             features::run(&server, levels, downgrade, dry_run, output.format).await
@@ -83,6 +95,68 @@ async fn describe(server: &Server) -> Result<proto::DescribeClusterResponse, Fai
     let response =
         server.admin().describe_cluster(request).await.map_err(|status| server.failed(status))?;
     Ok(response.into_inner())
+}
+
+async fn brokers(server: &Server) -> Result<Vec<proto::Node>, Failure> {
+    let nodes = describe(server).await?.nodes.into_iter();
+    Ok(nodes.filter(|node| node.role == "broker").collect())
+}
+
+/// Looks at the brokers until `missing` names nothing any more, and tells what it is waiting for. A gateway that restarts is waited for too.
+async fn wait_for_brokers(
+    server: &Server,
+    time_max: Duration,
+    missing: impl Fn(&[proto::Node]) -> Option<String>,
+) -> Result<Vec<proto::Node>, Failure> {
+    let (began, mut told) = (Instant::now(), String::new());
+    loop {
+        let what = match brokers(server).await {
+            Ok(brokers) => match missing(&brokers) {
+                Some(what) => what,
+                None => return Ok(brokers),
+            },
+            Err(failure @ Failure::Unreachable { .. }) => format!("a gateway: {failure}"),
+            Err(failure) => return Err(failure),
+        };
+        if began.elapsed() > time_max {
+            return Err(Failure::TimedOut(format!("timed out waiting for {what}")));
+        }
+        if what != told {
+            eprintln!("thalweg: waiting for {what}");
+            told = what;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Sets a config of one broker, or unsets it.
+async fn configure(
+    server: &Server,
+    node_id: i32,
+    name: &str,
+    value: Option<&str>,
+) -> Result<(), Failure> {
+    use proto::config_change::Change;
+    let kind = proto::config_resource::Resource::Broker(node_id);
+    let change = value
+        .map_or_else(|| Change::Unset(Default::default()), |value| Change::Set(value.to_owned()));
+    let alteration = proto::ConfigAlteration {
+        resource: Some(proto::ConfigResource { resource: Some(kind) }),
+        changes: vec![proto::ConfigChange { name: name.to_owned(), change: Some(change) }],
+    };
+    let request =
+        proto::AlterConfigsRequest { alterations: vec![alteration], validate_only: false };
+    let response =
+        server.admin().alter_configs(request).await.map_err(|status| server.failed(status))?;
+    match response.into_inner().resources.into_iter().find_map(|resource| resource.error) {
+        Some(error) => Err(Failure::refused(format!("broker {node_id}"), error)),
+        None => Ok(()),
+    }
+}
+
+/// Where Kafka clients are told that a broker is.
+fn kafka_endpoint(broker: &proto::Node) -> Option<&proto::Endpoint> {
+    broker.endpoints.iter().find(|endpoint| endpoint.listener == "kafka")
 }
 
 /// The partitions that have no leader, each with its replicas.

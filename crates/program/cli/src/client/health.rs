@@ -15,7 +15,11 @@ const ANSWER_BYTES_MAX: u64 = 64 * 1024;
 
 /// Prints what the process says of itself. 0: it is well.
 pub(crate) fn run(arguments: &Health) -> ExitCode {
-    let path = if arguments.live { "/healthz" } else { "/readyz" };
+    let path = match (arguments.live, arguments.local) {
+        (true, _) => "/healthz",
+        (false, true) => "/readyz?local",
+        (false, false) => "/readyz",
+    };
     let patience = Duration::from_secs(u64::from(arguments.timeout));
     match ask(reachable(arguments.http_address), path, patience) {
         Ok(answer) => {

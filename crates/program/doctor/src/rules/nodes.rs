@@ -67,8 +67,9 @@ fn presence(facts: &Facts, findings: &mut Vec<Finding>) {
         findings.push(Finding::error(
             "brokers",
             format!("offline brokers with replicas: {}", named(&missed)),
-            "restart them; if a disk is lost, start its broker once with --accept-empty-dir, then \
-             run `thalweg cluster decommission ID --wait`",
+            "restart them, or scale back up if they were removed too early; if a disk is lost, run \
+             `thalweg cluster replace-broker ID`; to do without one, run `thalweg cluster \
+             decommission ID --wait`",
         ));
     }
     let empty = brokers(&|node| node.fenced && node.replica_count == 0);

@@ -53,7 +53,7 @@ def find_records(person: Visitor) -> None:
     person.follow("orders")
     times = person.listed("Time")
     assert len(times) == 50 and times == sorted(times, reverse=True)
-    person.submit("Show", {"Where": "value.order % 100 == 17 && headers.source == 'shop'"})
+    person.submit("Show", {"Where": 'value.order % 100 == 17 && headers.source == "shop"'})
     assert sorted(person.listed("Key")) == ["order-117", "order-17", "order-217"]
     person.check("search")
     assert person.run(person.command()).count("Zürich") == 3

@@ -230,7 +230,7 @@ def transact(bootstrap, name, topic):
 
 
 def offsets(bootstrap, topic, partition, timestamp):
-    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "unused"})
+    consumer = Consumer({**TLS, "bootstrap.servers": bootstrap, "group.id": "unused"})
     earliest, latest = consumer.get_watermark_offsets(TopicPartition(topic, int(partition)), timeout=PATIENCE)
     print("earliest", earliest)
     print("latest", latest)

@@ -10,6 +10,8 @@
 //!   secure        `make up SECURE=1`: users get in, strangers do not, and the scripts still work
 //!   load          under load, containers are killed, paused, disconnected, scaled, restarted and made anew
 //!   figures       how long it takes; not among those that are run without a word
+//!   roll          the same load during `scripts/rolling-restart` alone; not among them either
+//!   kubernetes, kubernetes-figures      the chart; only within `scripts/test-kubernetes`
 //! ```
 //!
 //! Without a word the parts run in two lanes at once, each with a cluster of its own: they mostly wait. Then `failover` runs alone, because
@@ -21,6 +23,7 @@ use std::process::{Command, ExitCode};
 use std::thread;
 use std::time::Instant;
 
+use thalweg_testkit::container_run::{Report, Taken};
 use thalweg_testkit::containers::Containers;
 use thalweg_testkit::{Client, Library, Step, container_run};
 
@@ -86,14 +89,25 @@ fn run(part: &str, image: &str) -> bool {
             container_run::secure(&containers());
             true
         }
-        "load" => load(&containers()),
+        "load" => {
+            load(|client| container_run::container_run(&containers(), client, &Step::ALL), |_| true)
+        }
+        "roll" => load(
+            |client| container_run::container_run(&containers(), client, &[Step::RollingRestart]),
+            |_| true,
+        ),
+        "kubernetes" => load(container_run::kubernetes, |taken| taken.unacknowledged == 0),
+        "kubernetes-figures" => {
+            container_run::kubernetes_figures();
+            true
+        }
         "figures" => {
             println!("{}", container_run::figures(&containers()));
             true
         }
         _ => {
             println!(
-                "no part of this name; there are: {}, failover, figures",
+                "no part of this name; there are: {}, failover, figures, roll",
                 LANES.concat().join(", ")
             );
             false
@@ -104,10 +118,11 @@ fn run(part: &str, image: &str) -> bool {
     is_well
 }
 
-fn load(containers: &Containers) -> bool {
+fn load(run: impl FnOnce(Client) -> Report, is_fine: fn(&Taken) -> bool) -> bool {
     let Some(client) = Client::find(Library::Librdkafka, "container run") else { return false };
-    let report = container_run::container_run(containers, client, &Step::ALL);
+    let report = run(client);
     print!("{report}");
     report.verdict.expect_sound();
-    report.complaints.is_empty() && report.steps.iter().all(|taken| taken.unknown == 0)
+    report.complaints.is_empty()
+        && report.steps.iter().all(|taken| taken.unknown == 0 && is_fine(taken))
 }

@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
-use thalweg_rpc::channel;
 use tokio::time::{Duration, Instant, sleep};
 
 use super::{Run, tail};
@@ -44,7 +43,7 @@ pub(crate) fn drain(run: &Run, place: &Place, client: Client, kafka: &str, grpc:
 
 /// From the beginning to where the partition ends now.
 async fn read_grpc(place: &Place, grpc: SocketAddr) -> Contents {
-    let channel = channel(&grpc.to_string()).expect("an address of a listener");
+    let channel = super::channel(grpc);
     let mut client = ConsumerClient::new(channel);
     let mut contents = Contents::new();
     let (mut next, mut end, mut moved) = (0, None, Instant::now());

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use thalweg_proto::producer::v1 as proto;
-use thalweg_rpc::{Error, channel};
+use thalweg_rpc::Error;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -44,7 +44,7 @@ enum Broken {
 
 /// Sends until the run is stopped and everything is answered.
 pub(crate) async fn produce(run: &Run, producer: &Producer, grpc: SocketAddr) {
-    let channel = channel(&grpc.to_string()).expect("an address of a listener");
+    let channel = super::channel(grpc);
     let mut client = ProducerClient::new(channel);
     let Some(identity) = identity(run, &mut client).await else { return };
     let mut work = Work { run, producer, identity, next: 0, unanswered: VecDeque::new() };

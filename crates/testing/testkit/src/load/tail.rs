@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
-use thalweg_rpc::channel;
 use tokio::time::sleep;
 use tonic::transport::Channel;
 
@@ -19,7 +18,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 
 /// Reads until the run is stopped.
 pub(crate) async fn consume(run: &Run, place: &Place, grpc: SocketAddr) {
-    let channel = channel(&grpc.to_string()).expect("an address of a listener");
+    let channel = super::channel(grpc);
     let mut client = ConsumerClient::new(channel);
     let mut reading = Reading { consumer: format!("tail of {place}"), seen: Vec::new() };
     let mut next = 0;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use thalweg_proto::producer::v1::produce_request::Payload;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
-use thalweg_rpc::{Error, channel};
+use thalweg_rpc::Error;
 use thalweg_types::Outcome as Applied;
 use tokio::time::{sleep, timeout};
 
@@ -27,7 +27,7 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// Calls until the run is stopped.
 pub(crate) async fn produce(run: &Run, producer: &Producer, grpc: SocketAddr) {
-    let channel = channel(&grpc.to_string()).expect("an address of a listener");
+    let channel = super::channel(grpc);
     let mut client = ProducerClient::new(channel);
     let mut next = 0;
     while !run.is_stopped() {

@@ -11,6 +11,7 @@ mod logs;
 mod nearest;
 mod quorum;
 mod start;
+mod supervised;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -10,6 +10,7 @@ macro_rules! with {
 }
 
 mod alerts;
+mod chart;
 mod clients;
 mod cluster;
 mod coming_from_kafka;

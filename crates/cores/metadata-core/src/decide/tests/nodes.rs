@@ -63,6 +63,74 @@ fn a_new_disk_where_one_with_replicas_was_is_refused_unless_somebody_says_that_i
     assert!(cluster.register(&broker(1)).is_ok(), "the old disk may come back all the same");
 }
 
+/// R13.1.
+#[test]
+fn an_operators_word_admits_one_new_disk_and_only_the_clients_address_counts() {
+    let mut cluster = Cluster::of_brokers(2);
+    cluster.create_on("t", &[1, 2], &[]);
+    let wiped = |number| RegisterNode { endpoints: broker(1).endpoints, ..broker(number) };
+    let vouch = |cluster: &mut Cluster| {
+        let (resource, name) =
+            (ConfigResource::Broker(NodeId(1)), crate::config::DISK_LOST_CONFIG.into());
+        cluster.commit(&[Record::ConfigSet { resource, name, value: "true".into() }]);
+    };
+    vouch(&mut cluster);
+    cluster.register(&broker(1)).unwrap();
+    cluster.fence(NodeId(1));
+    assert!(
+        matches!(cluster.register(&wiped(3)), Err(Error::DiskMissing(_))),
+        "it came back since"
+    );
+    vouch(&mut cluster);
+    assert_eq!(cluster.register(&wiped(3)).unwrap().node_id, NodeId(3));
+    assert!(matches!(cluster.register(&wiped(4)), Err(Error::DiskMissing(_))));
+
+    let internal =
+        Endpoint { listener: Endpoint::INTERNAL.into(), host: "10.0.0.7".into(), port: 9190 };
+    let at_that_address = |number| {
+        let mut request = broker(number);
+        request.endpoints.push(internal.clone());
+        request
+    };
+    cluster.register(&at_that_address(2)).unwrap();
+    assert!(cluster.register(&at_that_address(5)).is_ok());
+}
+
+#[test]
+fn brokers_stop_in_turn_and_are_ready_when_they_have_caught_up() {
+    let mut cluster = Cluster::of_brokers(4);
+    cluster.create_on("t", &[1, 2, 3], &[]);
+    let mut turns = crate::Turns::default();
+    let mut ask = |cluster: &Cluster, id, ms| {
+        let epoch = cluster.image.node(NodeId(id)).unwrap().broker_epoch;
+        turns
+            .ask(&cluster.image, NodeId(id), epoch, thalweg_types::Moment(ms))
+            .map_err(|it| it.to_string())
+    };
+    assert_eq!(
+        [ask(&cluster, 1, 0), ask(&cluster, 4, 0), ask(&cluster, 1, 0)],
+        [Ok(()), Ok(()), Ok(())]
+    );
+    assert_eq!(ask(&cluster, 2, 0).unwrap_err(), "broker 1 is stopping");
+    assert_eq!(ask(&cluster, 3, 60_000), Ok(()), "broker 1 has hung");
+
+    let in_sync = cluster.image.clone();
+    cluster.fence(NodeId(3));
+    assert_eq!(ask(&cluster, 2, 60_000).unwrap_err(), "broker 3 is not in sync on t-0");
+    assert_eq!(ask(&cluster, 3, 60_000), Ok(()), "nothing counts on it");
+    let mut catching_up = crate::CatchingUp::new(&cluster.image, NodeId(3));
+    let behind = [&cluster.image, &in_sync, &cluster.image].map(|image| catching_up.behind(image));
+    assert_eq!(behind, [1, 0, 0]);
+
+    cluster.fence(NodeId(2));
+    cluster.fence(NodeId(1));
+    assert_eq!(
+        crate::CatchingUp::new(&cluster.image, NodeId(3)).behind(&cluster.image),
+        0,
+        "no leader"
+    );
+}
+
 #[test]
 fn a_disk_of_another_cluster_or_with_an_id_that_is_not_its_own_is_refused() {
     let mut cluster = Cluster::of_brokers(2);

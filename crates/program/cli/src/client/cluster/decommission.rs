@@ -13,15 +13,12 @@ use serde_json::json;
 use thalweg_proto::admin::v1 as proto;
 use tokio::time::{Instant, sleep};
 
-use super::{describe, leaderless, reassign, stop};
+use super::{POLL_INTERVAL, configure, describe, leaderless, reassign, stop};
 use crate::arguments::cluster::Decommission;
 use crate::client::{Failure, Server, output};
 
 /// Config that keeps new replicas off a broker (KIP-1066).
-const CORDON_CONFIG: &str = "cordoned.log.dirs";
-
-/// Between two looks at moves that somebody else has begun.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+pub(super) const CORDON_CONFIG: &str = "cordoned.log.dirs";
 
 /// Between two looks for moves that have nothing to copy from. An election takes less, so two looks in a row tell a loss from a restart.
 const STUCK_INTERVAL: Duration = Duration::from_secs(3);
@@ -33,8 +30,9 @@ pub(super) async fn run(server: &Server, arguments: Decommission) -> Result<(), 
     let leaving: BTreeSet<i32> = arguments.node_ids.iter().copied().collect();
     let began = Instant::now();
     check(server, &leaving).await?;
+    check_room(server, &leaving).await?;
     for node_id in &leaving {
-        cordon(server, *node_id).await?;
+        configure(server, *node_id, CORDON_CONFIG, Some("*")).await?;
     }
     if !arguments.wait {
         let moves = plan(server, &leaving).await?;
@@ -144,21 +142,32 @@ async fn check(server: &Server, leaving: &BTreeSet<i32>) -> Result<(), Failure> 
     }
 }
 
-async fn cordon(server: &Server, node_id: i32) -> Result<(), Failure> {
-    let kind = proto::config_resource::Resource::Broker(node_id);
-    let change = proto::config_change::Change::Set("*".to_owned());
-    let alteration = proto::ConfigAlteration {
-        resource: Some(proto::ConfigResource { resource: Some(kind) }),
-        changes: vec![proto::ConfigChange { name: CORDON_CONFIG.to_owned(), change: Some(change) }],
+/// The brokers that get the replicas have room for them. One that does not tell its free space is given the benefit of the doubt.
+async fn check_room(server: &Server, leaving: &BTreeSet<i32>) -> Result<(), Failure> {
+    let (moves, sizes) = (plan(server, leaving).await?, server.partition_sizes().await?);
+    let name = |partition: &Option<proto::TopicPartition>| {
+        let partition = partition.clone().unwrap_or_default();
+        (partition.topic, partition.partition)
     };
-    let request =
-        proto::AlterConfigsRequest { alterations: vec![alteration], validate_only: false };
-    let response =
-        server.admin().alter_configs(request).await.map_err(|status| server.failed(status))?;
-    match response.into_inner().resources.into_iter().find_map(|resource| resource.error) {
-        Some(error) => Err(Failure::refused(format!("broker {node_id}"), error)),
-        None => Ok(()),
+    for broker in server.storage().await? {
+        let held: BTreeSet<_> = broker.replicas.iter().map(|it| name(&it.partition)).collect();
+        let arriving = moves.iter().filter(|it| it.replicas.contains(&broker.node_id));
+        let arriving = arriving.map(|it| name(&it.partition)).filter(|it| !held.contains(it));
+        let needed: u64 = arriving.filter_map(|it| sizes.get(&it)).sum();
+        // By default, a broker's reserve is at most this.
+        let reserve = broker.total_bytes.unwrap_or(0) / 20;
+        let free = broker.usable_bytes.map(|usable| usable.saturating_sub(reserve));
+        if let Some(free) = free.filter(|free| *free < needed) {
+            return Err(Failure::Usage(format!(
+                "broker {} would get {}, but has only {} to spare: add disk space or brokers first; \
+                 nothing was changed",
+                broker.node_id,
+                output::bytes(needed),
+                output::bytes(free)
+            )));
+        }
     }
+    Ok(())
 }
 
 async fn plan(

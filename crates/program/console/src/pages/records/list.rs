@@ -44,7 +44,7 @@ pub(in crate::pages) async fn show(visit: &Visit) -> Result<Page, Problem> {
         form.inline.filter role="search" action=(Route::Records.path()) {
             (widgets::hidden("topic", &topic.name))
             (query::filter_fields(visit))
-            (widgets::field(visit, "from", "From", "120, -10, 15m, a date"))
+            (widgets::field(visit, "from", "From", "120, -10 or 15m"))
             (widgets::field(visit, "until", "Until", "now"))
             button { "Show" }
         }

@@ -35,7 +35,7 @@ pub(super) struct Ranges {
 pub(super) fn filter_fields(visit: &Visit) -> Markup {
     html! {
         (widgets::field(visit, "contains", "Contains", "text in key, value or header"))
-        (widgets::field(visit, "where", "Where (CEL)", "value.total > 100 && headers.source == 'web'"))
+        (widgets::field(visit, "where", "Where (CEL)", r#"value.total > 100 && key != "test""#))
         (widgets::field(visit, "key", "Key", "text, or hex:00ff"))
         (widgets::field(visit, "partition", "Partition", "all"))
     }

@@ -1,0 +1,104 @@
+//! Restarting one broker after the other: when a broker may stop, and when it has caught up after its start.
+//!
+//! Neither is needed for safety. They keep partitions writable under a supervisor that knows only signals and readiness.
+
+use thalweg_types::{BrokerEpoch, Moment, NodeId, TopicIdPartition};
+
+use crate::image::{Image, Partition};
+
+/// A broker with the turn has long begun its hand-over by then, unless it has hung.
+const TURN_MS_MAX: u64 = 60_000;
+
+/// Which broker may stop now. Kept by the active controller only.
+#[derive(Debug, Default)]
+pub struct Turns(Option<(NodeId, BrokerEpoch, Moment)>);
+
+/// Why a broker should not stop yet.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum NotYet {
+    #[error("broker {0} is stopping")]
+    Stopping(NodeId),
+    #[error("broker {broker} is not in sync on {partition}")]
+    Behind { broker: NodeId, partition: String },
+}
+
+/// The replicas of a broker that have not been in sync since its start.
+#[derive(Debug)]
+pub struct CatchingUp {
+    broker: NodeId,
+    awaited: Vec<TopicIdPartition>,
+}
+
+impl Turns {
+    /// A broker may go when no other is going, and every partition that counts on it has all its replicas in sync.
+    pub fn ask(
+        &mut self,
+        image: &Image,
+        broker: NodeId,
+        epoch: BrokerEpoch,
+        now: Moment,
+    ) -> Result<(), NotYet> {
+        let mut is_counted_on = false;
+        for topic in image.topics() {
+            for (index, partition) in
+                topic.partitions.iter().filter(|(_, it)| it.isr.contains(&broker))
+            {
+                is_counted_on = true;
+                if let Some(other) = missing_replica(partition) {
+                    return Err(NotYet::Behind {
+                        broker: other,
+                        partition: format!("{}-{index}", topic.name),
+                    });
+                }
+            }
+        }
+        let is_going = |(other, epoch, since): &(NodeId, BrokerEpoch, Moment)| {
+            let node =
+                image.node(*other).filter(|node| node.broker_epoch == *epoch && !node.fenced);
+            *other != broker && node.is_some() && now.ms_since(*since) < TURN_MS_MAX
+        };
+        match self.0.filter(is_going) {
+            _ if !is_counted_on => {}
+            Some((other, ..)) => return Err(NotYet::Stopping(other)),
+            None => self.0 = Some((broker, epoch, now)),
+        }
+        Ok(())
+    }
+}
+
+/// Replicas that a reassignment adds are not missed, and those that are in sync already make up for others.
+fn missing_replica(partition: &Partition) -> Option<NodeId> {
+    let Partition { replicas, adding, isr, .. } = partition;
+    let missing = replicas.iter().find(|id| !isr.contains(id) && !adding.contains(id));
+    missing.copied().filter(|_| isr.len() + adding.len() < replicas.len())
+}
+
+impl CatchingUp {
+    pub fn new(image: &Image, broker: NodeId) -> Self {
+        let own = image.topics().flat_map(|topic| {
+            let own = topic.partitions.iter().filter(|(_, it)| it.replicas.contains(&broker));
+            own.map(|(index, _)| TopicIdPartition { topic_id: topic.id, partition: *index })
+        });
+        Self { broker, awaited: own.collect() }
+    }
+
+    /// How many are still behind a leader. Once that is none, it stays so: what happens later is not about this start.
+    pub fn behind(&mut self, image: &Image) -> usize {
+        let (broker, mut count) = (self.broker, 0);
+        self.awaited.retain(|id| {
+            let partition =
+                image.topic_by_id(id.topic_id).and_then(|it| it.partitions.get(&id.partition));
+            let Some(Partition { replicas, adding, isr, leader, .. }) = partition else {
+                return false;
+            };
+            let is_out =
+                replicas.contains(&broker) && !adding.contains(&broker) && !isr.contains(&broker);
+            count += usize::from(is_out && leader.is_some());
+            is_out
+        });
+        if count == 0 {
+            self.awaited = Vec::new();
+        }
+        count
+    }
+}

@@ -1,0 +1,159 @@
+//! The Helm chart as it renders. `scripts/test-kubernetes` runs it.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+use serde_json::Value;
+use thalweg_testkit::documents::{read, repository};
+use thalweg_testkit::{Finished, Server, finish, helm, promtool};
+
+const CHART: &str = "deploy/helm/thalweg";
+
+const EVERYTHING: &str = "
+security: { secret: keys, user: ops, passwordSecret: logins }
+tls: { secret: from-cert-manager }
+broker: { count: 1, racks: [east, north, west] }
+antiAffinity: required
+external: { type: LoadBalancer, host: kafka.example.com }
+monitoring: { serviceMonitor: true, prometheusRule: true, loginSecret: scraper }
+settings: { broker.tail_bytes_max: 300000000, broker.auto_create_topics: false, operations.log_filter: '$(POD_IP)' }
+";
+
+fn run(arguments: &str, values: &str) -> Option<Finished> {
+    let mut helm = helm("chart")?;
+    helm.args(arguments.split(' ')).args([CHART, "--values", "-"]).current_dir(repository());
+    Some(finish(&mut helm, values.as_bytes()))
+}
+
+fn render(template: &str, values: &str) -> Option<String> {
+    Some(
+        run(&format!("template --show-only templates/{template}.yaml t"), values)?.expect_success(),
+    )
+}
+
+/// The settings in a rendered pod, as its process gets them.
+fn variables(rendered: &str) -> Vec<(String, String)> {
+    let lines: Vec<_> = rendered.lines().map(str::trim).collect();
+    let variable = |pair: &[&str]| {
+        let name = pair[0].strip_prefix("- name: ").filter(|name| name.starts_with("THALWEG__"))?;
+        let value: String = serde_json::from_str(pair[1].strip_prefix("value: ")?).ok()?;
+        let expanded = [("$(POD_IP)", "10.0.0.9"), ("$(POD_NAME)", "pod"), ("$(POD_INDEX)", "1")];
+        Some((
+            name.to_owned(),
+            expanded.iter().fold(value, |value, (from, to)| value.replace(from, to)),
+        ))
+    };
+    lines.windows(2).filter_map(variable).collect()
+}
+
+#[test]
+fn it_passes_the_linter_and_renders_the_same_every_time() {
+    for values in ["security: { open: accept }", EVERYTHING] {
+        let Some(linted) = run("lint --strict", values) else { return };
+        linted.expect_success();
+        let [first, second] = [(); 2].map(|()| run("template t", values).unwrap().expect_success());
+        assert_eq!(first, second);
+        assert_eq!(
+            first.matches("automountServiceAccountToken: false").count(),
+            first.matches("  containers:").count()
+        );
+    }
+    let brokers = render("brokers", EVERYTHING).unwrap();
+    for expected in [
+        "value: \"300000000\"",
+        "value: \"$$(POD_IP)\"",
+        "zone\":\"north\"",
+        "key: tls.key, path: server.key",
+    ] {
+        assert!(brokers.contains(expected), "no {expected} in {brokers}");
+    }
+    assert!(
+        !["controller.pem", "gateway.pem", "first-user", "password"]
+            .iter()
+            .any(|it| brokers.contains(it))
+    );
+    let fit = render("fit", EVERYTHING).unwrap();
+    assert!(
+        fit.contains("t-broker-west-0.t-broker.default.svc.cluster.local")
+            && fit.contains("key: ops.password")
+    );
+}
+
+#[test]
+fn the_program_takes_the_settings_of_every_role() {
+    let Some(server) = Server::prepare("chart", &[]) else { return };
+    let values =
+        "{ security: { open: accept }, external: { type: NodePort, host: kafka.example.com } }";
+    let Some(deployments) = render("deployments", values) else { return };
+    let (coordinator, gateway) = deployments.split_once("name: t-gateway").unwrap();
+    let (controller, broker) =
+        (render("controllers", values).unwrap(), render("brokers", values).unwrap());
+    for (role, rendered, expected) in [
+        ("controller", &*controller, "3@t-voter-3.default.svc.cluster.local:9190"),
+        ("broker", &broker, "pod.t-broker.default.svc.cluster.local"),
+        ("coordinator", coordinator, "10.0.0.9"),
+        ("gateway", gateway, "@kafka.example.com:9092"),
+    ] {
+        let mut program = Command::new(server.program());
+        let printed = finish(program.args([role, "--print-config"]).envs(variables(rendered)), b"");
+        assert_eq!(printed.stderr, "", "{role}");
+        assert!(printed.expect_success().contains(expected), "{role}");
+    }
+}
+
+#[test]
+fn values_that_are_misspelt_or_impossible_are_refused() {
+    let Some(unsecured) = run("template t", "{}") else { return };
+    assert!(unsecured.expect_failure().contains("security.open=accept"));
+    for (values, told) in [
+        ("brokers: { count: 5 }", "brokers"),
+        ("broker: { storage: { size: 50GB } }", "size"),
+        ("broker: { resources: { limits: { memmory: 1Gi } } }", "memmory"),
+        ("broker: { racks: [a, a] }", "racks"),
+        ("controller: { count: 4 }", "count"),
+        ("gateway: { count: 0 }", "count"),
+        ("settings: { broker.auto_create_topic: false }", "broker.auto_create_topic"),
+        ("broker: { count: 2 }", "replicationFactor is 3, but there would be only 2 brokers"),
+        ("external: { type: NodePort }", "needs external.host"),
+        ("monitoring: { serviceMonitor: true }", "needs monitoring.loginSecret"),
+    ] {
+        let said = run("template t", &format!("security: {{ secret: keys }}\n{values}"))
+            .unwrap()
+            .expect_failure();
+        assert!(said.contains(told), "{values}: {said}");
+    }
+}
+
+#[test]
+fn the_schema_knows_every_setting() {
+    let schema: Value =
+        serde_json::from_str(&read(&format!("{CHART}/values.schema.json"))).unwrap();
+    let known = schema["definitions"]["setting"]["enum"].as_array().unwrap();
+    let known: BTreeSet<_> = known.iter().filter_map(Value::as_str).collect();
+    // Its tables are made from the catalogue.
+    let reference = read("docs/reference/configuration.md");
+    let names =
+        reference.lines().filter_map(|line| Some(line.strip_prefix("| `")?.split_once("` |")?.0));
+    let is_setting = |name: &&str| {
+        name.contains('.') && name.chars().all(|it| it.is_ascii_lowercase() || "._".contains(it))
+    };
+    let described: BTreeSet<_> = names.filter(is_setting).collect();
+    assert_eq!(known.symmetric_difference(&described).collect::<Vec<_>>(), [&""; 0]);
+}
+
+#[test]
+fn the_rules_are_the_alerts_narrowed_to_one_cluster() {
+    let (Some(rendered), Some(mut promtool)) =
+        (render("monitoring", EVERYTHING), promtool("chart"))
+    else {
+        return;
+    };
+    let rules =
+        rendered.split_once("kind: PrometheusRule").unwrap().1.split_once("\nspec:\n").unwrap().1;
+    let count = read("deploy/observability/alerts.yaml").matches("- alert: ").count();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, rules).unwrap();
+    let checked = finish(promtool.args(["check", "rules"]).arg(file.path()), b"").expect_success();
+    assert!(checked.contains(&format!("{count} rules found")), "{checked}");
+    assert!(rules.contains("up{thalweg_cluster=\"default/t\"} == 0"), "{rules}");
+}

@@ -1,0 +1,207 @@
+# Alert rules. docs/reference/metrics.md explains each alert and its fix.
+# Each alert has cases in crates/testing/testkit/tests/integration/alerts.
+
+groups:
+  - name: thalweg
+    rules:
+      - alert: ThalwegPartitionsWithoutLeader
+        expr: max(thalweg_cluster_partitions_without_leader) > 0
+        for: 30s
+        labels: { severity: critical }
+        annotations: { summary: "{{ $value }} partitions have no leader" }
+
+      - alert: ThalwegPartitionsBelowMinimum
+        expr: max(thalweg_cluster_partitions_below_minimum) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations: { summary: "{{ $value }} partitions are below min.insync.replicas and reject acks=all" }
+
+      - alert: ThalwegPartitionsUnderReplicated
+        expr: max(thalweg_cluster_partitions_under_replicated) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $value }} partitions are under-replicated" }
+
+      - alert: ThalwegReplicasLinger
+        expr: thalweg_broker_lingering_replicas > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $value }} replicas of partitions led by {{ $labels.instance }} stay out of sync" }
+
+      # A standalone server has no quorum to report on. It is the only process with the metrics of both a broker and a gateway.
+      - alert: ThalwegNoActiveController
+        expr: >-
+          sum(thalweg_controller_active) != 1
+          or absent(thalweg_controller_active or (thalweg_broker_partitions and thalweg_cluster_partitions))
+        for: 30s
+        labels: { severity: critical }
+        annotations: { summary: "no controller is active, or more than one is" }
+
+      - alert: ThalwegInstanceDown
+        expr: up == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.job }} {{ $labels.instance }} is down" }
+
+      # A stopped container leaves DNS, so ThalwegInstanceDown does not fire for it. The 0.9 quantile ignores the
+      # short overlap of an old container and its replacement.
+      - alert: ThalwegInstancesMissing
+        expr: >-
+          quantile_over_time(0.9, sum by (job) (up)[1h:1m])
+          > (sum by (job) (up) or 0 * count by (job) (last_over_time(up[1h])))
+        for: 1m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.job }} is missing instances: the count in the last hour was {{ printf \"%.0f\" $value }}" }
+
+      - alert: ThalwegNotReady
+        expr: thalweg_ready == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.job }} {{ $labels.instance }} is not ready; see its /readyz" }
+
+      - alert: ThalwegNodesFenced
+        expr: max(thalweg_cluster_nodes_fenced) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $value }} registered nodes are fenced" }
+
+      - alert: ThalwegLogDirFailed
+        expr: thalweg_broker_log_dir_failed > 0
+        labels: { severity: critical }
+        annotations: { summary: "broker {{ $labels.instance }} has a failed log directory" }
+
+      - alert: ThalwegDiskFull
+        expr: thalweg_broker_disk_full > 0
+        labels: { severity: critical }
+        annotations: { summary: "broker {{ $labels.instance }} rejects records: its disk is full" }
+
+      - alert: ThalwegDiskFillsUp
+        expr: >-
+          predict_linear(thalweg_broker_disk_available_bytes[1h], 6 * 3600) < thalweg_broker_disk_reserve_bytes
+          and thalweg_broker_disk_full == 0
+        for: 15m
+        labels: { severity: warning }
+        annotations: { summary: "broker {{ $labels.instance }} will run out of disk space within six hours" }
+
+      - alert: ThalwegDamagedPlaces
+        expr: thalweg_broker_damaged_places > 0
+        labels: { severity: critical }
+        annotations: { summary: "broker {{ $labels.instance }} found corrupt data on its disk" }
+
+      # A repair can end between two scrapes, so ThalwegDamagedPlaces may never fire for it.
+      - alert: ThalwegDamageRepaired
+        expr: increase(thalweg_broker_repaired_ranges_total[1h]) > 0
+        labels: { severity: warning }
+        annotations: { summary: "broker {{ $labels.instance }} repaired corrupt data; check its disk" }
+
+      # Before the first pass, the time counts from the start of the process.
+      - alert: ThalwegScrubOverdue
+        expr: >-
+          time() - (thalweg_broker_scrub_completed_timestamp_seconds > 0 or process_start_time_seconds) > 30 * 86400
+          and thalweg_broker_partitions > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations: { summary: "broker {{ $labels.instance }} has not completed a scrub for {{ $value | humanizeDuration }}" }
+
+      # A replica leaves these states during each retry.
+      - alert: ThalwegCompactionFails
+        expr: max_over_time(thalweg_broker_compaction_partitions{state=~"damaged|disk_full|failed"}[10m]) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations: { summary: "broker {{ $labels.instance }} cannot compact {{ $value }} replicas: {{ $labels.state }}" }
+
+      - alert: ThalwegCompactionOff
+        expr: thalweg_broker_compaction_partitions{state=~"disabled|needs_feature_level"} > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations: { summary: "broker {{ $labels.instance }} does not compact {{ $value }} replicas: {{ $labels.state }}" }
+
+      # Neither age nor dirty ratio is enough: an idle topic keeps old dirty records in its active segment.
+      - alert: ThalwegCompactionBehind
+        expr: >-
+          thalweg_broker_compaction_oldest_dirty_seconds > 3600
+          and ignoring (state) thalweg_broker_compaction_state{state=~"queued|running|uncommitted"}
+        for: 1h
+        labels: { severity: warning }
+        annotations: { summary: "compaction of {{ $labels.topic }}-{{ $labels.partition }} on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind" }
+
+      - alert: ThalwegProduceSlow
+        expr: histogram_quantile(0.99, sum by (instance, le) (rate(thalweg_broker_produce_seconds_bucket[5m]))) > 1
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "broker {{ $labels.instance }} has a p99 produce latency of {{ $value }} s" }
+
+      - alert: ThalwegBatchesUnacknowledged
+        expr: rate(thalweg_broker_unacknowledged_batches_total[5m]) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations: { summary: "broker {{ $labels.instance }} does not acknowledge batches in time" }
+
+      - alert: ThalwegConnectionsRefused
+        expr: rate(thalweg_kafka_connections_refused_total[5m]) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.job }} {{ $labels.instance }} has reached its Kafka connection limit" }
+
+      - alert: ThalwegCoordinatorLoadsFail
+        expr: rate(thalweg_coordinator_loads_failed_total[5m]) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "coordinator {{ $labels.instance }} cannot load groups" }
+
+      - alert: ThalwegGroupBehind
+        expr: max by (group, topic) (thalweg_gateway_group_lag_seconds) > 300
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "group {{ $labels.group }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}" }
+
+      - alert: ThalwegTransactionBlocksReaders
+        expr: thalweg_broker_oldest_open_transaction_seconds > 300
+        for: 1m
+        labels: { severity: warning }
+        annotations: { summary: "a transaction on broker {{ $labels.instance }} has been open for {{ $value | humanizeDuration }}" }
+
+      - alert: ThalwegTransactionalIdsEvicted
+        expr: increase(thalweg_coordinator_transactional_ids_evicted_total[1h]) > 0
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.job }} {{ $labels.instance }} removed idle transactional ids to make room for new ones" }
+
+      # Other programs export these two metrics too, and only Thalweg's processes export thalweg_ready.
+      - alert: ThalwegOpenFilesNearLimit
+        expr: process_open_fds > 0.8 * process_max_fds and thalweg_ready
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.job }} {{ $labels.instance }} has {{ $value }} files open" }
+
+      - alert: ThalwegCertificateExpires
+        expr: thalweg_tls_certificate_expiry_time_seconds - time() < 30 * 86400
+        labels: { severity: warning }
+        annotations: { summary: "the certificate that {{ $labels.job }} {{ $labels.instance }} shows to clients expires in {{ $value | humanizeDuration }}" }
+
+      - alert: ThalwegNodeCertificateExpires
+        expr: thalweg_node_certificate_expiry_time_seconds - time() < 30 * 86400
+        labels: { severity: warning }
+        annotations: { summary: "the certificate of {{ $labels.job }} {{ $labels.instance }} among the nodes expires in {{ $value | humanizeDuration }}" }
+
+      - alert: ThalwegCertificateReloadFails
+        expr: thalweg_tls_reload_failing == 1 or thalweg_node_reload_failing == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.job }} {{ $labels.instance }} cannot use its certificate files" }
+
+      - alert: ThalwegListenerOpen
+        expr: thalweg_open_listeners > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.job }} {{ $labels.instance }} has a listener that strangers can use" }
+
+      - alert: ThalwegAuditEventsLost
+        expr: increase(thalweg_audit_events_lost_total[1h]) > 0
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.job }} {{ $labels.instance }} dropped audit events" }
+
+      - alert: ThalwegTokenKeysFail
+        expr: thalweg_login_token_keys_failing == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.job }} {{ $labels.instance }} cannot read the keys that sign tokens" }

@@ -1,0 +1,37 @@
+{{/* Names, labels and addresses. A template with a role takes (list $ ROLE), and perhaps more after that. */}}
+
+{{- define "thalweg.domain" -}}
+{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{- define "thalweg.selector" -}}
+{{- $ := first . -}}
+app.kubernetes.io/name: thalweg
+app.kubernetes.io/instance: {{ $.Release.Name | quote }}
+app.kubernetes.io/component: {{ index . 1 }}
+{{- end }}
+
+{{- define "thalweg.labels" -}}
+{{ include "thalweg.selector" . }}
+app.kubernetes.io/managed-by: {{ (first .).Release.Service }}
+app.kubernetes.io/version: {{ (first .).Chart.AppVersion | quote }}
+{{- end }}
+
+{{- define "thalweg.image" -}}
+image: {{ printf "%s:%s" .Values.image.repository (default .Chart.AppVersion .Values.image.tag) | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+{{- end }}
+
+{{/* The StatefulSet of a rack's brokers: (list $ RACK). Without racks, the rack is empty. */}}
+{{- define "thalweg.brokerSet" -}}
+{{ (first .).Release.Name }}-broker{{ with last . }}-{{ . }}{{ end }}
+{{- end }}
+
+{{/* What each broker advertises to clients, as a YAML list. */}}
+{{- define "thalweg.brokerHosts" -}}
+{{- range $rack := default (list "") .Values.broker.racks }}
+{{- range until (int $.Values.broker.count) }}
+- {{ include "thalweg.brokerSet" (list $ $rack) }}-{{ . }}.{{ $.Release.Name }}-broker.{{ include "thalweg.domain" $ }}
+{{- end }}
+{{- end }}
+{{- end }}

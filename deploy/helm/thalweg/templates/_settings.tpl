@@ -1,0 +1,89 @@
+{{/* The environment of a role's container: (list $ ROLE RACK). A changed setting changes it, and so rolls the pods. */}}
+{{- define "thalweg.environment" -}}
+{{- $ := first . -}}
+{{- $role := index . 1 -}}
+{{- $values := $.Values -}}
+{{- $name := $.Release.Name -}}
+{{- $domain := include "thalweg.domain" $ -}}
+
+{{- $controllers := list -}}
+{{- $voters := list -}}
+{{- range untilStep 1 (int (add1 $values.controller.count)) 1 -}}
+  {{- $address := printf "%s-voter-%d.%s:9190" $name . $domain -}}
+  {{- $controllers = append $controllers $address -}}
+  {{- $voters = append $voters (printf "%d@%s" . $address) -}}
+{{- end -}}
+
+{{- $all := dict
+  "operations.address" "0.0.0.0:8080"
+  "security.open" $values.security.open
+  "broker.default_replication_factor" $values.replicationFactor
+  "broker.offsets_topic_replication_factor" $values.replicationFactor
+  "broker.transactions_topic_replication_factor" $values.replicationFactor
+-}}
+{{- $own := dict
+  "controller" (dict
+    "controller.node_id" "$(POD_INDEX)"
+    "controller.voters" (join "," $voters)
+    "controller.internal.address" "0.0.0.0:9190"
+    "controller.data_dir" "/var/lib/thalweg/controller"
+    "controller.balance.leaders" true)
+  "broker" (dict
+    "broker.data_dir" "/var/lib/thalweg/broker"
+    "broker.rack" (index . 2)
+    "broker.turn_wait_ms" 300000
+    "broker.internal.address" "0.0.0.0:9190"
+    "broker.internal.advertised_host" "$(POD_IP)"
+    "broker.kafka.advertised_host" (printf "$(POD_NAME).%s-broker.%s" $name $domain))
+  "coordinator" (dict
+    "coordinator.internal.address" "0.0.0.0:9190"
+    "coordinator.internal.advertised_host" "$(POD_IP)"
+    "coordinator.kafka.advertised_host" "$(POD_IP)")
+  "gateway" (dict
+    "gateway.stop_delay_ms" 5000
+    "gateway.grpc.address" "0.0.0.0:50051"
+    "gateway.kafka.advertised_host" (printf "%s.%s" $name $domain))
+-}}
+{{- $settings := merge $all (get $own $role) -}}
+{{- $kafkaProtocol := printf "%s.kafka.protocol" $role -}}
+{{- if ne $role "controller" -}}
+  {{- $_ := set $settings "cluster.controllers" (join "," $controllers) -}}
+  {{- $_ = set $settings (printf "%s.kafka.address" $role) "0.0.0.0:9092" -}}
+{{- end -}}
+
+{{- if $values.security.secret -}}
+  {{- $_ := set $settings "security.internal" "require" -}}
+  {{- $_ = set $settings "security.nodes_file" "/run/thalweg/nodes.pem" -}}
+  {{- if eq $role "controller" -}}
+    {{- $_ = set $settings "security.first_user" "file:/run/thalweg/first-user" -}}
+  {{- else -}}
+    {{- $_ = set $settings "tls.certificate_file" "/run/thalweg/server.pem" -}}
+    {{- $_ = set $settings "tls.key_file" "/run/thalweg/server.key" -}}
+    {{- $_ = set $settings $kafkaProtocol "SASL_SSL" -}}
+  {{- end -}}
+  {{- if eq $role "gateway" -}}
+    {{- $_ = set $settings "gateway.grpc.protocol" "SASL_SSL" -}}
+    {{- $_ = set $settings "operations.protocol" "SASL_SSL" -}}
+  {{- end -}}
+{{- end -}}
+
+{{- range $key, $value := $values.settings -}}
+  {{- /* Kubernetes would expand $(NAME) in the user's text. */ -}}
+  {{- $_ := set $settings $key (ternary (toString $value | replace "$" "$$") $value (kindIs "string" $value)) -}}
+{{- end -}}
+
+{{- if and (eq $role "gateway") $values.external.type -}}
+  {{- $protocol := default "PLAINTEXT" (get $settings $kafkaProtocol) -}}
+  {{- $outside := printf "outside=%s://0.0.0.0:9094@%s:%d" $protocol $values.external.host (int $values.external.ports.kafka) -}}
+  {{- $_ := set $settings "gateway.kafka.listeners" (list $outside (get $settings "gateway.kafka.listeners") | compact | join ",") -}}
+{{- end -}}
+
+- { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+- { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
+- { name: POD_INDEX, valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } } }
+{{- range $key, $value := $settings }}
+{{- /* Numbers from a values file arrive as floats, which would be printed as 3e+08. */}}
+- name: THALWEG__{{ $key | replace "." "__" | upper }}
+  value: {{ ternary (int64 $value) $value (kindIs "float64" $value) | quote }}
+{{- end }}
+{{- end }}

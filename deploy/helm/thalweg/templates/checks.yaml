@@ -1,0 +1,26 @@
+{{- /* What values.schema.json cannot say, because it concerns several values. */ -}}
+{{- $values := .Values -}}
+{{- $brokers := include "thalweg.brokerHosts" . | fromYamlArray | len -}}
+{{- if gt (int $values.replicationFactor) $brokers -}}
+  {{- fail (printf "replicationFactor is %d, but there would be only %d brokers" (int $values.replicationFactor) $brokers) -}}
+{{- end -}}
+{{- if and (not $values.security.secret) (ne $values.security.open "accept") -}}
+  {{- fail "set security.secret to a Secret with the files of `thalweg security init` (scripts/helm-install does both), or accept a cluster without TLS and logins with security.open=accept" -}}
+{{- end -}}
+{{- if and $values.tls.secret (not $values.security.secret) -}}
+  {{- fail "tls.secret needs security.secret, which has the nodes' keys and the first user" -}}
+{{- end -}}
+{{- if and $values.external.type (not $values.external.host) -}}
+  {{- fail "external.type needs external.host: Kafka clients are told to connect there" -}}
+{{- end -}}
+{{- if and $values.monitoring.serviceMonitor $values.security.secret (not $values.monitoring.loginSecret) -}}
+  {{- fail "monitoring.serviceMonitor needs monitoring.loginSecret: secured gateways show their metrics only after a login" -}}
+{{- end -}}
+{{- /* Kubernetes adds 11 characters to a StatefulSet's name for a label of at most 63. */ -}}
+{{- $sets := list (printf "%s-controller" .Release.Name) -}}
+{{- range $values.broker.racks }}{{ $sets = append $sets (include "thalweg.brokerSet" (list $ .)) }}{{ end -}}
+{{- range $sets -}}
+  {{- if or (gt (len .) 52) (not (regexMatch "^[a-z][-a-z0-9]*$" .)) -}}
+    {{- fail (printf "%s cannot name a StatefulSet: give the release a shorter name, of letters, digits and dashes" .) -}}
+  {{- end -}}
+{{- end -}}

@@ -1,0 +1,24 @@
+{{- /* Before a change, the brokers that it removes are emptied. After it they are unregistered, and new ones get their share. */ -}}
+{{- $keep := concat (list "cluster" "fit" "--keep") (include "thalweg.brokerHosts" . | fromYamlArray) -}}
+{{- range $when, $arguments := dict "pre" $keep "post" (append $keep "--finish") }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $.Release.Name }}-{{ $when }}-fit
+  labels: {{- include "thalweg.labels" (list $ "fit") | nindent 4 }}
+  annotations:
+    helm.sh/hook: {{ $when }}-upgrade,{{ $when }}-rollback
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-output-log-policy: hook-failed
+spec:
+  # Every step can be repeated, and a gateway may restart under it. Exit code 2 is a refusal.
+  backoffLimit: 4
+  podFailurePolicy:
+    rules:
+      - { action: FailJob, onExitCodes: { operator: In, values: [2] } }
+  template:
+    metadata:
+      labels: {{- include "thalweg.labels" (list $ "fit") | nindent 8 }}
+    spec: {{- include "thalweg.commands" (list $ (list "fit" $arguments)) | nindent 6 }}
+{{- end }}

@@ -1,0 +1,86 @@
+# docs/guides/kubernetes.md explains these values and how to size them.
+
+image:
+  # `make image` builds it. Push it to a registry that your nodes can pull from.
+  repository: thalweg
+  # Empty: the chart's version.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+security:
+  # A Secret with the files of `thalweg security init`. `scripts/helm-install` makes it.
+  secret: ""
+  # `accept` installs without a Secret: no TLS, no logins, and every pod of the network can do anything.
+  open: refuse
+  # The user of the upgrade's Jobs and of `helm test`. Its password is the key USER.password of `passwordSecret`, or else of `secret`.
+  user: admin
+  passwordSecret: ""
+
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt, such as cert-manager's. Clients are then shown that certificate.
+  secret: ""
+
+# Of new topics, and of the internal ones.
+replicationFactor: 3
+
+# Any setting of docs/reference/configuration.md, for all pods. For example: { broker.auto_create_topics: false }
+settings: {}
+
+clusterDomain: cluster.local
+
+controller:
+  # It cannot change after the installation.
+  count: 3
+  storage: { size: 2Gi, className: "" }
+  resources: { requests: { cpu: 100m, memory: 256Mi }, limits: { memory: 512Mi } }
+  nodeSelector: {}
+  tolerations: []
+  annotations: {}
+
+broker:
+  # For each rack, if there are racks.
+  count: 3
+  # Zones. Each gets brokers of its own, and a partition's replicas are spread over them.
+  racks: []
+  storage: { size: 50Gi, className: "" }
+  resources: { requests: { cpu: 500m, memory: 2Gi }, limits: { memory: 2Gi } }
+  nodeSelector: {}
+  tolerations: []
+  annotations: {}
+
+coordinator:
+  count: 2
+  resources: { requests: { cpu: 100m, memory: 256Mi }, limits: { memory: 512Mi } }
+  nodeSelector: {}
+  tolerations: []
+  annotations: {}
+
+gateway:
+  count: 2
+  resources: { requests: { cpu: 250m, memory: 512Mi }, limits: { memory: 1Gi } }
+  nodeSelector: {}
+  tolerations: []
+  annotations: {}
+
+# `required` never puts two pods of one role on one node.
+antiAffinity: preferred
+
+# One address before the gateways, for clients outside Kubernetes.
+external:
+  # LoadBalancer or NodePort. Empty: none.
+  type: ""
+  # What those clients connect to. The certificate must name it.
+  host: ""
+  # With NodePort, each must lie in the cluster's range of node ports.
+  ports: { kafka: 9092, grpc: 50051, http: 8080 }
+  annotations: {}
+
+# For the Prometheus Operator.
+monitoring:
+  serviceMonitor: false
+  prometheusRule: false
+  # By which your Prometheus selects them.
+  labels: {}
+  # A Secret with `username` and `password` of a user who may describe the cluster. Secured gateways show their metrics to nobody else.
+  loginSecret: ""
