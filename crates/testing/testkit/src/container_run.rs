@@ -21,6 +21,7 @@ use crate::client::Client;
 use crate::containers::{Containers, docker};
 use crate::history::{History, Outcome};
 use crate::load::crowd::{Crowd, NOT_IDEMPOTENT, Target};
+use crate::load::unary::is_oversize;
 use crate::process::finish;
 
 pub use clients::clients;
@@ -98,7 +99,7 @@ pub struct Taken {
     pub pause: Duration,
     /// Records of which idempotent producers were not told whether they are there.
     pub unknown: usize,
-    /// Records of any producer that were not acknowledged.
+    /// Records of any producer that were not acknowledged, besides those that are too large on purpose.
     pub unacknowledged: usize,
     /// From sending a record to its acknowledgement.
     pub p99: Duration,
@@ -153,7 +154,12 @@ impl Taken {
             step,
             time: times.end - times.start,
             unknown: idempotent.filter(|send| send.outcome == Outcome::Unknown).count(),
-            unacknowledged: others.len(),
+            unacknowledged: others
+                .iter()
+                .filter(|send| {
+                    send.value.producer != NOT_IDEMPOTENT || !is_oversize(send.value.number)
+                })
+                .count(),
             p99: waits.get(waits.len() * 99 / 100).copied().unwrap_or_default(),
             pause: longest_pause(history, times),
         }

@@ -33,7 +33,7 @@ pub(crate) async fn produce(run: &Run, producer: &Producer, grpc: SocketAddr) {
     while !run.is_stopped() {
         let begun = run.clock.now();
         let mut request = stream::request(producer, next, COUNT);
-        if next / COUNT % REFUSED_EVERY == REFUSED_EVERY - 1
+        if is_oversize(next)
             && let Some(Payload::Records(records)) = &mut request.payload
         {
             records.records[0].key = Some(vec![0; KEY_BYTES].into());
@@ -57,6 +57,11 @@ pub(crate) async fn produce(run: &Run, producer: &Producer, grpc: SocketAddr) {
             _ => sleep(PAUSE).await,
         }
     }
+}
+
+/// Whether the record with this number is in a call that is meant to be refused.
+pub(crate) fn is_oversize(number: u64) -> bool {
+    number / COUNT % REFUSED_EVERY == REFUSED_EVERY - 1
 }
 
 fn outcome_of(error: &Error) -> Outcome {
