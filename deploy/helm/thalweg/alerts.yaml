@@ -155,6 +155,17 @@ groups:
         labels: { severity: warning }
         annotations: { summary: "group {{ $labels.group }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}" }
 
+      - alert: ThalwegQueueRecordsDeleted
+        expr: increase(thalweg_share_deleted_records_total[1h]) > 0
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.job }} {{ $labels.instance }} deleted records that a share group had not finished" }
+
+      - alert: ThalwegDeadLettersStuck
+        expr: thalweg_share_stuck_windows > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.job }} {{ $labels.instance }} cannot write dead letters" }
+
       - alert: ThalwegTransactionBlocksReaders
         expr: thalweg_broker_oldest_open_transaction_seconds > 300
         for: 1m

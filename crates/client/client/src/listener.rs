@@ -110,9 +110,10 @@ impl Client {
         ListenerBuilder { topic: topic.clone(), options }
     }
 
-    /// Begins a listener in a share group (KIP-932), where the brokers hand out single records in no order.
+    /// Begins a listener in a share group (KIP-932), where the brokers hand out single records to any member.
     ///
-    /// It needs a cluster that serves share groups, such as Apache Kafka 4.4. Thalweg does not.
+    /// Records have no order, unless the group has Thalweg's config `thalweg.share.order=key`. Their locks are renewed until their work ends,
+    /// if the cluster can (KIP-1222).
     pub fn queue<K, V>(&self, group: &str, topic: &Topic<K, V>) -> ListenerBuilder<K, V> {
         let mut builder = self.listener(group, topic).workers(1, Order::Any).retry(Retry::server());
         builder.options.is_queue = true;
@@ -367,7 +368,10 @@ impl Options {
                 self.is_queue && has_topics,
                 "a queue has no retry topics; retry in place or on the server",
             ),
-            (self.is_queue && self.order != Order::Any, "a queue has no order; use Order::Any"),
+            (
+                self.is_queue && self.order != Order::Any,
+                "a queue has no order of its own; use Order::Any, and the group config thalweg.share.order=key",
+            ),
             (self.is_queue && !matches!(form, Form::Each), "a queue works with each only"),
             (
                 self.is_queue && self.ack.is_some(),

@@ -7,7 +7,7 @@ use thalweg_client::{Client, ClientBuilder};
 use thalweg_group_core::request::{FetchOffsets, TopicPartitions, TopicRef};
 use thalweg_group_core::{Request, Response};
 use thalweg_log_core::LogConfig;
-use thalweg_record::{BatchBuilder, ProduceLimits, check_produced};
+use thalweg_record::BatchBuilder;
 use thalweg_types::{CompressionType, IsolationLevel, MemberEpoch, NodeId, Offset, PartitionIndex};
 use tokio::task::JoinHandle;
 
@@ -38,6 +38,7 @@ impl TestBroker {
     }
 
     /// Starts a cluster that offers each of these calls only up to the given version, as an older Kafka does.
+    /// A call that has no such version is not offered.
     pub async fn start_with_versions(options: Options, versions_max: &[(Call, i16)]) -> Self {
         assert!(options.nodes > 0, "a cluster needs at least one node, not {}", options.nodes);
         let shared = Shared::new(options, versions_max.to_vec());
@@ -87,6 +88,14 @@ impl TestBroker {
         }
     }
 
+    /// Sets a config of a share group, such as `share.auto.offset.reset`, `thalweg.share.order` or `errors.deadletterqueue.topic.name`.
+    ///
+    /// Nothing is checked, so a lock may be shorter than a cluster allows. An unknown name has no effect. A dead-letter topic must exist.
+    pub fn set_group_config(&self, group: &str, name: &str, value: &str) {
+        let mut state = self.shared.state();
+        state.group_configs.entry(group.into()).or_default().insert(name.into(), value.into());
+    }
+
     /// Appends one record without a client, and returns its offset.
     #[track_caller]
     pub fn append(
@@ -101,9 +110,7 @@ impl TestBroker {
             let mut builder = BatchBuilder::new(CompressionType::None);
             let batch = builder.push(now, key, value, &[]).and_then(|()| builder.finish());
             let batch = batch.expect("the record fits into a batch");
-            let produced = check_produced(&batch, &ProduceLimits { batch_bytes_max: usize::MAX });
-            let produced = produced.expect("the batch was built here");
-            match log(state, topic, partition).append(&batch, &produced, None, now) {
+            match log(state, topic, partition).append_own(&batch, now) {
                 Ok(appended) => appended.base_offset,
                 Err(error) => panic!("cannot append to {topic}-{partition}: {error}"),
             }
@@ -218,6 +225,9 @@ fn log<'a>(state: &'a mut State, topic: &str, partition: i32) -> &'a mut Log {
 impl Drop for TestBroker {
     fn drop(&mut self) {
         self.timer.abort();
+        // The tasks of share groups end when their node leads nothing.
+        self.shared
+            .change(|state| state.nodes.values_mut().for_each(|node| node.is_stopped = true));
     }
 }
 

@@ -10,9 +10,12 @@ mod topics;
 
 use std::cmp::Ordering;
 
+use thalweg_kafka::fetch::FetchMemory;
+use thalweg_kafka::messages::{ShareAcknowledgeResponse, ShareFetchResponse};
 use thalweg_kafka::{Reply, Request, RequestContext};
 use thalweg_types::{ErrorCode, LeaderEpoch};
 
+pub(crate) use self::coordination::Coordinator;
 use crate::node::Node;
 use crate::state::{Log, State, TopicKey};
 
@@ -31,6 +34,25 @@ impl Asked<'_> {
         match request {
             Request::Produce(request) => shared.change(|state| self.produce(state, request)),
             Request::Fetch(request) => self.fetch(&request).await.into(),
+            Request::ShareFetch(request) => match self.refusal {
+                Some(code) => {
+                    ShareFetchResponse { error_code: code.code(), ..Default::default() }.into()
+                }
+                None => {
+                    // No budget, because the batches are in memory anyway.
+                    let memory = FetchMemory::new(usize::MAX);
+                    Box::pin(self.node.sessions.fetch(self.context, request, &memory)).await.into()
+                }
+            },
+            Request::ShareAcknowledge(request) => match self.refusal {
+                Some(code) => {
+                    ShareAcknowledgeResponse { error_code: code.code(), ..Default::default() }
+                        .into()
+                }
+                None => {
+                    Box::pin(self.node.sessions.acknowledge(self.context, request)).await.into()
+                }
+            },
             Request::ListOffsets(request) => self.list_offsets(&mut shared.state(), request).into(),
             Request::OffsetForLeaderEpoch(request) => {
                 self.epoch_ends(&mut shared.state(), request).into()

@@ -34,6 +34,8 @@ calls! {
     ConsumerGroupHeartbeat, ConsumerGroupDescribe, DescribeGroups, ListGroups, DeleteGroups,
     InitProducerId, AddPartitionsToTxn, AddOffsetsToTxn, TxnOffsetCommit, EndTxn,
     DescribeTransactions, ListTransactions, DescribeConfigs,
+    ShareGroupHeartbeat, ShareGroupDescribe, ShareFetch, ShareAcknowledge,
+    DescribeShareGroupOffsets, AlterShareGroupOffsets, DeleteShareGroupOffsets,
 }
 
 /// What goes wrong with a call. A client cannot tell a fault from its twin that applies the call first.
@@ -44,7 +46,7 @@ pub enum Fault {
     Silent,
     /// The call is applied, and never answered.
     SilentAfterApplying,
-    /// The call is not applied. Each of its partitions, topics or groups gets this code.
+    /// The call is not applied. Each of its partitions, topics or groups gets this code; ShareFetch and ShareAcknowledge get it as a whole.
     Error(ErrorCode),
     /// The call is applied, and answered with this code.
     ErrorAfterApplying(ErrorCode),

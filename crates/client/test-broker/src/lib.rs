@@ -4,7 +4,7 @@
 //!   client ── pipe or socket ──► node 1..n: Thalweg's Kafka listener ─► faults ─► one state: logs, groups, transactions
 //! ```
 //!
-//! Thalweg's own cores decide about sequences, groups and transactions. Nothing is replicated: a record is committed when it is appended.
+//! Thalweg's own cores decide about sequences, groups, queues and transactions. Nothing is replicated: a record is committed when it is appended.
 //! A pipe needs no socket and every timer is tokio's, so a test with `start_paused = true` passes through timeouts at once.
 //!
 //! There is no retention, compaction, TLS, SASL or fetch session.
@@ -17,6 +17,7 @@ mod faults;
 mod network;
 mod node;
 mod options;
+mod share;
 mod shared;
 mod state;
 

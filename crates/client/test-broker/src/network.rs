@@ -15,6 +15,7 @@ use tokio::task::JoinSet;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 
 use crate::node::Node;
+use crate::share;
 use crate::shared::Shared;
 
 /// Like a socket's buffer.
@@ -53,9 +54,11 @@ pub(crate) fn pipe_host(node: NodeId) -> String {
 impl Network {
     pub(crate) fn start(shared: &Arc<Shared>) -> Arc<Self> {
         let nodes = shared.state().running_nodes();
-        let places = nodes.into_iter().flat_map(|id| [(id, Way::Pipe), (id, Way::Socket)]);
-        let entrances = places
-            .map(|(id, way)| ((id, way), Entrance::open(Node::new(Arc::clone(shared), id, way))));
+        let entrances = nodes.into_iter().flat_map(|id| {
+            let sessions = share::sessions(shared, id);
+            let node = |way| Node::new(Arc::clone(shared), id, way, sessions.clone());
+            [Way::Pipe, Way::Socket].map(|way| ((id, way), Entrance::open(node(way))))
+        });
         let entrances = entrances.collect();
         Arc::new(Self { shared: Arc::clone(shared), entrances, acceptors: Mutex::default() })
     }

@@ -15,7 +15,7 @@ pub struct Options {
     pub has_consumer_protocol: bool,
     /// The level of the feature `transaction.version`. With 2, the default, producers use the protocol of KIP-890.
     pub transaction_version: i16,
-    /// How often members of the consumer protocol send heartbeats. The default is 100 ms, which keeps rebalances short on a real clock.
+    /// How often members of the consumer protocol and of share groups send heartbeats. The default is 100 ms, which keeps rebalances short on a real clock.
     pub heartbeat_interval: Duration,
 }
 

@@ -10,11 +10,12 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use thalweg_txn_core::{TransactionConfig, Transactions};
-use thalweg_types::{CoordinatorEpoch, NodeId, ProducerId};
+use thalweg_types::{CoordinatorEpoch, GroupId, NodeId, ProducerId};
 use tokio::time::Instant;
 
 use self::clock::Clock;
 use self::groups::HostedGroups;
+pub(crate) use self::groups::own_client;
 pub use self::log::StoredRecord;
 pub(crate) use self::log::{Appended, Log};
 pub(crate) use self::topics::{Topic, TopicKey, Topics};
@@ -29,6 +30,8 @@ pub(crate) struct State {
     /// Of all groups and transactions.
     pub(crate) coordinator: NodeId,
     pub(crate) topics: Topics,
+    /// By group and name.
+    pub(crate) group_configs: BTreeMap<GroupId, BTreeMap<String, String>>,
     groups: HostedGroups,
     transactions: Transactions,
     /// The source of tokens, topic ids and member ids. Runs are repeatable, because nothing is random.
@@ -50,6 +53,7 @@ impl State {
             nodes: (1..=options.nodes).map(|id| (NodeId(id), NodeState::default())).collect(),
             coordinator: NodeId(1),
             topics: Topics::default(),
+            group_configs: BTreeMap::new(),
             groups: HostedGroups::new(options),
             transactions: Transactions::new(TransactionConfig::default(), CoordinatorEpoch(0)),
             last_number: 0,

@@ -52,6 +52,11 @@ pub struct Rights<'a> {
 }
 
 impl Authorizer {
+    /// The metadata that it goes by.
+    pub fn feed(&self) -> &Feed {
+        &self.0.feed
+    }
+
     pub fn new(feed: Feed, clock: Arc<dyn Clock>) -> Self {
         let report = Report::new(Arc::clone(&clock));
         let meters = Meters::new(feed.clone(), Arc::clone(&clock));

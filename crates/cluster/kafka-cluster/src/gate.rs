@@ -14,6 +14,7 @@ mod groups;
 mod partitions;
 mod permit;
 mod response;
+mod share_groups;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -28,6 +29,10 @@ use thalweg_types::{Caller, ErrorCode};
 
 use check::{Check, Ruling};
 pub use response::HIDDEN_TOPICS;
+
+/// The message for every call of share groups while their feature is off.
+pub const SHARE_GROUPS_OFF: &str = "share groups are off in this cluster (share.version=0): \
+     once every node is upgraded, run `thalweg cluster features --latest`";
 
 /// A backend behind the rules. Brokers, coordinators and gateways all have one.
 pub struct Gate<B> {
@@ -56,6 +61,14 @@ impl<B: Backend> Gate<B> {
         let ruling = match context.api_key {
             ApiKey::AlterUserScramCredentials if !(self.accepts_secrets)(&context.caller) => {
                 Err(in_the_clear())
+            }
+            _ if request.is_of_share_groups()
+                && !self.authorizer.feed().image().has_share_groups() =>
+            {
+                Err(Refusal {
+                    code: ErrorCode::UnsupportedVersion,
+                    message: SHARE_GROUPS_OFF.to_owned(),
+                })
             }
             _ if rights.mode() == Mode::Off => return Ruling::Pass,
             _ => table::rule(check, request),

@@ -56,7 +56,7 @@ use thalweg_types::{ErrorCode, LogIndex, NodeId, ProducerId};
 
 pub use broker_configs::entries_told;
 pub use features::features;
-pub use gate::{Gate, HIDDEN_TOPICS};
+pub use gate::{Gate, HIDDEN_TOPICS, SHARE_GROUPS_OFF};
 pub use security::Resource;
 pub use throttle::KafkaQuotas;
 pub use transactions::{TRANSACTIONS_OFF, TRANSACTIONS_OFF_CODE};
@@ -200,7 +200,7 @@ async fn dispatch(member: &dyn Member, context: &RequestContext, request: Reques
             refused::refuse(&request, ErrorCode::NotCoordinator, version)
         }
         served_by!(Leader) => refused::refuse(&request, ErrorCode::NotLeaderOrFollower, version),
-        served_by!(Listener) | served_by!(Nobody) => Reply::Close,
+        served_by!(Listener) | served_by!(WindowStore) => Reply::Close,
     }
 }
 

@@ -6,7 +6,7 @@
 //! | quota | while the debt lasts |
 //! |---|---|
 //! | produced bytes | Produce requests stay unread. Their responses name the whole debt, or the next requests would time out. |
-//! | fetched bytes | Fetches get no records. |
+//! | fetched bytes | Fetches get no records. The acknowledgements of a ShareFetch still apply. |
 //! | mutations | Requests are refused, in the versions that know the error. |
 
 mod mutations;
@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use thalweg_access::{Account, Meters, PAUSE_MAX};
-use thalweg_kafka::messages::{FetchRequest, FetchResponse};
+use thalweg_kafka::messages::{FetchRequest, FetchResponse, ShareFetchRequest};
 use thalweg_kafka::throttle::{Answering, Handle, Quotas, Throttle};
 use thalweg_kafka::{ApiKey, Reply, Request, RequestContext, Response};
 use thalweg_metadata_core::access::QuotaKind::{
@@ -72,6 +72,7 @@ impl Throttle for Metered {
                     (reply, Duration::ZERO)
                 }
                 Request::Fetch(request) => self.fetch(context, request, handle).await,
+                Request::ShareFetch(request) => self.share_fetch(context, request, handle).await,
                 request => self.change(context, request, handle).await,
             };
             let pause = owed.max(self.account.owed(RequestTime)).min(PAUSE_MAX);
@@ -118,6 +119,29 @@ impl Metered {
         let mut reply = self.account.timing(handle(context, Request::Fetch(request))).await;
         if let Reply::Response(Response::Fetch(response)) = &mut reply {
             self.account.charge(ConsumerBytes, record_bytes(response, is_withheld));
+        }
+        (reply, self.account.owed(ConsumerBytes))
+    }
+
+    /// Records cannot be taken out of this response, because they are delivered once they are in it. So none are granted.
+    async fn share_fetch(
+        &self,
+        context: RequestContext,
+        mut request: ShareFetchRequest,
+        handle: Handle,
+    ) -> (Reply, Duration) {
+        if !self.account.owed(ConsumerBytes).is_zero() {
+            request.max_records = 0;
+        } else if let Some(rate) = self.account.rate(ConsumerBytes) {
+            request.max_bytes = request.max_bytes.min((rate as i32).max(1));
+        }
+        let reply = self.account.timing(handle(context, Request::ShareFetch(request))).await;
+        if let Reply::Response(Response::ShareFetch(response)) = &reply {
+            let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+            self.account.charge(
+                ConsumerBytes,
+                partitions.flat_map(|it| &it.records).map(|chunk| chunk.len()).sum(),
+            );
         }
         (reply, self.account.owed(ConsumerBytes))
     }

@@ -113,7 +113,7 @@ impl<C: Cores> To<'_, C> {
         DeleteGroupsResponse { results, ..Default::default() }
     }
 
-    fn operations(self, is_asked: bool, error: ErrorCode) -> i32 {
+    pub(crate) fn operations(self, is_asked: bool, error: ErrorCode) -> i32 {
         self.cores.group_operations(is_asked && error == ErrorCode::None)
     }
 }
@@ -168,12 +168,12 @@ fn assignment(topics: Vec<DescribedPartitions>) -> consumer::Assignment {
     consumer::Assignment { topic_partitions: topics.collect() }
 }
 
-fn groups(names: &[KafkaString]) -> Vec<GroupId> {
+pub(crate) fn groups(names: &[KafkaString]) -> Vec<GroupId> {
     names.iter().map(|name| GroupId::from(text(name))).collect()
 }
 
 /// What is about several groups, in the order in which they were asked for.
-fn in_order<T>(
+pub(crate) fn in_order<T>(
     asked: &[KafkaString],
     answers: impl Iterator<Item = T>,
     name: impl Fn(&T) -> &KafkaString,

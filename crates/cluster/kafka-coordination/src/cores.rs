@@ -1,6 +1,7 @@
 //! What the translation needs from the node that hosts the cores.
 
 use thalweg_group_core as groups;
+use thalweg_group_core::TopicFacts;
 use thalweg_group_core::request::ListGroups;
 use thalweg_group_core::response::ListedGroups;
 use thalweg_txn_core as transactions;
@@ -8,7 +9,8 @@ use thalweg_txn_core::request::List;
 use thalweg_txn_core::response::{Described, Listed};
 use thalweg_txn_core::{Producer, Refusal};
 use thalweg_types::{
-    ErrorCode, GroupId, TopicId, TopicName, TopicPartition, TransactionProtocol, TransactionalId,
+    ErrorCode, GroupId, Offset, TopicId, TopicName, TopicPartition, TransactionProtocol,
+    TransactionalId,
 };
 
 /// The cores of groups and transactions, as one client reaches them. A call that no core can take gets a refusal as its response.
@@ -33,7 +35,14 @@ pub trait Cores: Sync {
     /// The field `authorized_operations` of a described group.
     fn group_operations(&self, is_asked: bool) -> i32;
 
-    fn topic_id(&self, name: &str) -> Option<TopicId>;
+    fn topic(&self, name: &str) -> Option<TopicFacts>;
+
+    fn topic_id(&self, name: &str) -> Option<TopicId> {
+        self.topic(name).map(|topic| topic.id)
+    }
+
+    /// The high watermark of a partition, if its leader tells it soon.
+    fn log_end(&self, at: TopicPartition) -> impl Future<Output = Option<Offset>> + Send;
 
     /// Whether only nodes write the topic. A cluster may reserve more names than Kafka does.
     fn is_internal_topic(&self, name: &TopicName) -> bool {

@@ -9,8 +9,10 @@ mod dialect;
 mod members;
 mod offsets;
 mod pending_offsets;
+mod share_groups;
 mod transaction_reports;
 mod transactions;
+mod windows;
 
 use std::sync::Arc;
 
@@ -39,7 +41,19 @@ pub async fn answer_group_call(
         Request::DescribeGroups(request) => to.describe(request).await.into(),
         Request::ConsumerGroupDescribe(request) => to.describe_consumer(request).await.into(),
         Request::DeleteGroups(request) => to.delete(request).await.into(),
-        served_by!(not GroupCoordinator) => return None,
+        Request::ShareGroupHeartbeat(request) => to.share_heartbeat(request).await.into(),
+        Request::ShareGroupDescribe(request) => to.describe_share(request).await.into(),
+        Request::DescribeShareGroupOffsets(request) => {
+            to.describe_share_offsets(request).await.into()
+        }
+        Request::AlterShareGroupOffsets(request) => to.alter_share_offsets(request).await.into(),
+        Request::DeleteShareGroupOffsets(request) => to.delete_share_offsets(request).await.into(),
+        Request::LoadWindow(request) => to.load_window(request).await.into(),
+        Request::StoreWindows(request) => to.store_windows(request).await.into(),
+        served_by!(Listener)
+        | served_by!(AnyNode)
+        | served_by!(Leader)
+        | served_by!(TransactionCoordinator) => return None,
     })
 }
 

@@ -19,6 +19,7 @@ mod markers;
 mod nodes;
 mod producers;
 mod reads;
+mod share;
 
 use std::sync::Arc;
 use std::time::Duration;

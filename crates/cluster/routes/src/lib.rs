@@ -15,6 +15,7 @@
 //! |---|---|
 //! | appends, and their order through retries | `brokers::appends::lanes` |
 //! | fetches | `brokers::reads` |
+//! | records of share groups | `brokers::share` |
 //! | verifying transactional batches | `verification` |
 //! | Kafka calls meant for coordinators | `relay` |
 

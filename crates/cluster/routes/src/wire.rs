@@ -7,6 +7,7 @@ pub mod fetch;
 pub mod maintenance;
 pub mod multiplexed;
 pub mod offsets;
+pub mod share;
 pub mod transactions;
 
 use thalweg_metadata_feed::codec::uuid_from_proto;

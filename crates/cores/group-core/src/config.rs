@@ -47,7 +47,7 @@ pub struct GroupConfig {
     /// The interval between checks for expired offsets (`offsets.retention.check.interval.ms`).
     pub offsets_check_interval_ms: u64,
 
-    /// The heartbeat interval and session timeout of the consumer protocol (`group.consumer.*`).
+    /// The heartbeat interval and session timeout of the consumer protocol (`group.consumer.*`), and of share groups without their own.
     pub consumer_heartbeat_interval_ms: u64,
     pub consumer_session_timeout_ms: u64,
     /// Members of one group of the consumer protocol (`group.consumer.max.size`).

@@ -22,7 +22,6 @@ mod heartbeat;
 mod member;
 mod offsets;
 mod reconcile;
-mod refusal;
 mod removal;
 mod request;
 mod sizes;

@@ -31,7 +31,7 @@ use table::GroupTable;
 pub struct Groups {
     config: Arc<GroupConfig>,
     pub(crate) groups: GroupTable,
-    offsets: Offsets,
+    pub(crate) offsets: Offsets,
     alarms: Alarms,
     /// Requests that are not answered yet, each with its group.
     waiting: BTreeMap<Token, GroupId>,
@@ -87,6 +87,7 @@ impl Groups {
                     self.groups.remove(&id);
                 }
             }
+            Record::Share(id, record) => self.replay_share(id, record),
             record => self.replay_consumer(&record),
         }
     }
@@ -210,6 +211,12 @@ impl Groups {
             Request::ConsumerHeartbeat(heartbeat) => Response::ConsumerHeartbeat(
                 self.consumer_heartbeat(&heartbeat, &client, fresh, step),
             ),
+            Request::ShareDescribe(groups) => {
+                Response::ShareDescribe(self.share_describe(&groups, step))
+            }
+            Request::Share(id, request) => {
+                Response::Share(self.share_call(&id, request, &client, fresh, step))
+            }
             Request::ConsumerDescribe(groups) => {
                 Response::ConsumerDescribe(self.consumer_describe(&groups, step))
             }

@@ -7,6 +7,7 @@
 //!   Groups ─── handle*: decides and applies              replay: applies
 //!     ├─ classic    groups whose clients compute the assignment (JoinGroup, SyncGroup, ...)
 //!     ├─ consumer   groups that get their assignment in heartbeat answers (KIP-848)
+//!     ├─ share      groups whose members share every partition, and their stored windows (KIP-932)
 //!     └─ offsets    what groups have committed, and what transactions are about to commit
 //!                   │
 //!                   ▼
@@ -28,6 +29,7 @@
 //! | what happens to offsets in a transaction? | `offsets/transactions.rs`, `offsets/pending.rs` |
 //! | when does an offset expire? | `offsets/expiry.rs` |
 //! | how does the consumer protocol assign partitions? | `consumer.rs` has the map of the rules |
+//! | what is stored of a share group, and who may change it? | `share.rs`, `share/windows.rs` |
 //! | what happens to the members of a gateway that is gone? | `groups/orphans.rs` |
 //! | how does a request reach its group, and what if there is none? | `groups/calls.rs` |
 //! | what is refused for its size? | `config.rs` |
@@ -41,8 +43,10 @@ mod consumer;
 mod groups;
 mod offsets;
 pub mod record;
+mod refusal;
 pub mod request;
 pub mod response;
+pub mod share;
 mod step;
 #[cfg(test)]
 mod testing;
@@ -52,6 +56,7 @@ pub use config::{GroupConfig, ID_BYTES_MAX, Migration};
 pub use groups::{Counts, Groups};
 pub use offsets::Guard;
 pub use record::Record;
+pub use refusal::Refusal;
 pub use request::{Client, GroupCall, Request};
 pub use response::Response;
 pub use thalweg_client_core::assignor::Assignor;

@@ -14,18 +14,23 @@
 //!    6     group                        0                0         0          epoch of the target assignment
 //!    7     group, member                0                0         0          a member's target
 //!    8     group, member                0                0         0          a member's current assignment and state
+//!    10    group, member                0                0         0          a member of a share group
+//!    11    group                        0                0         0          a share group: its epoch
 //!    16    group, regular expression    0                0         0          the topics that it matched
 //!    29793 producer                     0                0         0          ours: who sends its markers (`record/transaction.rs`)
 //!    29808 producer, group, topic, ...  0                0         0          ours: an offset of a transaction that has not ended
+//!    30562 group, partition, index      0                0         0          ours: a block of a window (`record/share.rs`)
+//!    30568 group, partition             0                0         0          ours: the head of a window
 //! ```
 //!
-//! Other kinds belong to share groups, streams groups or later versions, and are skipped. Unknown tagged fields are skipped too. Unknown
+//! Other kinds are skipped: the assignments of Kafka's share groups, streams groups, and later versions. Unknown tagged fields are skipped too. Unknown
 //! value versions are refused, because their meaning is unknown.
 
 mod classic;
 mod consumer;
 mod key;
 mod offset;
+mod share;
 #[cfg(test)]
 mod tests;
 mod transaction;
@@ -44,6 +49,7 @@ pub use consumer::{
 };
 pub use key::{MemberKey, OffsetKey, RegularExpressionKey};
 pub use offset::CommittedOffset;
+pub use share::{Head, ShareMember, ShareRecord};
 pub use thalweg_client_core::codec::DecodeError;
 pub use transaction::{MarkerAuthor, PendingKey, PendingOffset};
 
@@ -67,6 +73,7 @@ pub enum Record {
     RegularExpression(RegularExpressionKey, Option<RegularExpression>),
     PendingOffset(PendingKey, Option<PendingOffset>),
     MarkerAuthor(ProducerId, Option<MarkerAuthor>),
+    Share(GroupId, ShareRecord),
 }
 
 impl Record {
@@ -77,7 +84,8 @@ impl Record {
             Self::Group(group, _)
             | Self::ConsumerGroup(group, _)
             | Self::ConsumerTopics(group, _)
-            | Self::TargetEpoch(group, _) => group,
+            | Self::TargetEpoch(group, _)
+            | Self::Share(group, _) => group,
             Self::ConsumerMember(key, _)
             | Self::Target(key, _)
             | Self::CurrentAssignment(key, _) => &key.group,
@@ -129,6 +137,7 @@ pub fn encode(record: &Record) -> (Bytes, Option<Bytes>) {
         Record::PendingOffset(key, value) => {
             (key.encode(), value.as_ref().map(PendingOffset::encode))
         }
+        Record::Share(group, record) => record.encode(group),
         Record::MarkerAuthor(producer_id, value) => {
             (MarkerAuthor::key(*producer_id), value.as_ref().map(MarkerAuthor::encode))
         }
@@ -176,6 +185,9 @@ pub fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Record>, Deco
             PendingKey::decode(&mut reader)?,
             read(value, PendingOffset::decode)?,
         ),
+        Kind::ShareMember | Kind::ShareGroup | Kind::WindowBlock | Kind::WindowHead => {
+            Record::Share(reader.id()?, ShareRecord::decode(kind, &mut reader, value)?)
+        }
         Kind::MarkerAuthor => {
             Record::MarkerAuthor(ProducerId(reader.i64()?), read(value, MarkerAuthor::decode)?)
         }

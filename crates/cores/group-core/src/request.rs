@@ -13,6 +13,7 @@ use thalweg_types::{
 
 use crate::Token;
 use crate::offsets::Guard;
+use crate::share;
 
 /// One call of a client.
 #[derive(Debug, Clone, PartialEq)]
@@ -65,6 +66,9 @@ pub enum Request {
     DeleteGroups(Vec<GroupId>),
     ConsumerHeartbeat(ConsumerHeartbeat),
     ConsumerDescribe(Vec<GroupId>),
+    ShareDescribe(Vec<GroupId>),
+    /// Any other call about one share group.
+    Share(GroupId, share::Request),
 }
 
 /// JoinGroup.
@@ -256,10 +260,12 @@ impl Request {
             Self::FetchOffsets(fetch) => Some(&fetch.group),
             Self::DeleteOffsets(delete) => Some(&delete.group),
             Self::ConsumerHeartbeat(heartbeat) => Some(&heartbeat.group),
+            Self::Share(group, _) => Some(group),
             Self::WriteMarker(_)
             | Self::ListGroups(_)
             | Self::DescribeGroups(_)
             | Self::DeleteGroups(_)
+            | Self::ShareDescribe(_)
             | Self::ConsumerDescribe(_) => None,
         }
     }

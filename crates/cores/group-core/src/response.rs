@@ -9,8 +9,10 @@ use thalweg_types::{
     MemberEpoch, MemberId, Offset, PartitionIndex, TopicId, TopicName,
 };
 
+use crate::Refusal;
 use crate::offsets::Guard;
 use crate::request::{CommitOffsets, Request, TopicCommits, TopicRef};
+use crate::share;
 
 /// The answer to the [`Request`] of the same name.
 #[derive(Debug, Clone, PartialEq)]
@@ -31,6 +33,9 @@ pub enum Response {
     DeleteGroups(Vec<(GroupId, ErrorCode)>),
     ConsumerHeartbeat(ConsumerHeartbeatAnswer),
     ConsumerDescribe(Vec<DescribedConsumerGroup>),
+    /// In the shape of the consumer protocol, whose fields include all that is needed.
+    ShareDescribe(Vec<DescribedConsumerGroup>),
+    Share(Result<share::Response, Refusal>),
 }
 
 /// JoinGroup. With an error, the rest is empty but for the member id.
@@ -142,7 +147,7 @@ pub struct ListedGroup {
     pub group: GroupId,
     pub protocol_type: Arc<str>,
     pub state: &'static str,
-    /// `classic` or `consumer`, as DescribeGroups and ListGroups spell it.
+    /// `classic`, `consumer` or `share`, as DescribeGroups and ListGroups spell it.
     pub group_type: &'static str,
 }
 
@@ -248,6 +253,10 @@ impl Response {
             Request::ConsumerHeartbeat(_) => {
                 Self::ConsumerHeartbeat(ConsumerHeartbeatAnswer::refused(error, None))
             }
+            Request::Share(..) => Self::Share(Err(Refusal::new(error, ""))),
+            Request::ShareDescribe(groups) => Self::ShareDescribe(
+                groups.iter().map(|group| DescribedConsumerGroup::refused(group, error)).collect(),
+            ),
             Request::ConsumerDescribe(groups) => Self::ConsumerDescribe(
                 groups.iter().map(|group| DescribedConsumerGroup::refused(group, error)).collect(),
             ),

@@ -17,13 +17,18 @@ pub trait Topics {
     fn own_times(&self, _group: &GroupId) -> OwnTimes {
         OwnTimes::default()
     }
+    /// The same for a share group.
+    fn share_times(&self, _group: &GroupId) -> OwnTimes {
+        OwnTimes::default()
+    }
+
     /// Whether this registration has ended. One that is not known yet has not.
     fn has_ended(&self, _holder: Holder) -> bool {
         false
     }
 }
 
-/// One consumer-protocol group's own settings. Unset values come from [`GroupConfig`](crate::GroupConfig).
+/// One group's own settings. Unset values come from [`GroupConfig`](crate::GroupConfig).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct OwnTimes {
     pub heartbeat_interval_ms: Option<u64>,

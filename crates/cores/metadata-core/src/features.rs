@@ -38,6 +38,11 @@ const SECURITY_LEVEL: RequiredLevel = RequiredLevel {
     subject: "changing users, rules, roles or quotas",
 };
 
+/// Share groups (KIP-932). A coordinator of release 0.2.0 would skip their records, so there is no way back.
+///
+/// Level 2 allows dead letters (KIP-1191).
+pub const SHARE_VERSION: &str = "share.version";
+
 /// Facts and messages between nodes that belong to no other feature.
 ///
 /// | level | allows |
@@ -78,6 +83,13 @@ pub const FEATURES: &[Feature] = &[
     },
     Feature {
         name: SECURITY_VERSION,
+        level_min: 0,
+        level_max: 2,
+        level_default: 2,
+        is_reversible: false,
+    },
+    Feature {
+        name: SHARE_VERSION,
         level_min: 0,
         level_max: 2,
         level_default: 2,
@@ -171,6 +183,13 @@ impl Record {
                     feature: THALWEG_VERSION,
                     level: 2,
                     subject: "a batch limit above 32 MiB",
+                })
+            }
+            Self::ConfigSet { name, .. } if name == "errors.deadletterqueue.topic.name" => {
+                Some(RequiredLevel {
+                    feature: SHARE_VERSION,
+                    level: 2,
+                    subject: "a dead-letter topic",
                 })
             }
             // A controller of release 0.2.0 would go on refusing the disk.

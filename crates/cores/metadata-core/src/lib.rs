@@ -62,7 +62,8 @@ pub use decide::{
 pub use error::{Error, FeatureRefusal, Holdout};
 pub use features::{
     COMPACTION_LEVEL, FEATURES, Feature, GROUP_VERSION, LINEAGE_LEVEL, RequiredLevel,
-    SECURITY_VERSION, STAND_IN_LEVEL, SupportedFeatures, THALWEG_VERSION, TRANSACTION_VERSION,
+    SECURITY_VERSION, SHARE_VERSION, STAND_IN_LEVEL, SupportedFeatures, THALWEG_VERSION,
+    TRANSACTION_VERSION,
 };
 pub use image::{Coordinator, Image, Node, Partition, Position, Topic};
 pub use key::Key;

@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use futures_util::future::{join_all, maybe_done};
 use thalweg_types::Caller;
+use tokio::sync::watch;
 
 use crate::api::ApiTable;
 use crate::codec::KafkaString;
@@ -36,8 +37,24 @@ pub struct RequestContext {
     pub received_at: Instant,
     /// Ends the wait of a fetch.
     pub hurry: Hurry,
+    /// Set only for a ShareFetch.
+    pub closing: Closing,
     /// A listener permits everything; a backend may narrow it for another backend that it calls.
     pub permit: Permit,
+}
+
+/// Tells a backend that keeps something for a connection when that has closed. The default never does.
+#[derive(Debug, Clone, Default)]
+pub struct Closing(pub(crate) Option<watch::Receiver<()>>);
+
+impl Closing {
+    pub async fn closed(self) {
+        match self.0 {
+            // Nothing is ever sent, so this ends when the connection drops its side.
+            Some(mut connection) => drop(connection.changed().await),
+            None => std::future::pending().await,
+        }
+    }
 }
 
 /// Name and version of a client library, as it gives them itself.

@@ -18,7 +18,9 @@ mod permit;
 pub mod throttle;
 
 pub use api::{ApiRange, ApiTable, VersionRange};
-pub use backend::{Backend, ClientSoftware, Features, Reply, RequestContext, all_begun_at_once};
+pub use backend::{
+    Backend, ClientSoftware, Closing, Features, Reply, RequestContext, all_begun_at_once,
+};
 pub use codec::{DecodeError, EncodeError, KafkaString, Reader, Segments, Writer};
 pub use messages::{ApiKey, Message, Request, Response, ServedBy};
 pub use permit::{Permit, TopicRights};

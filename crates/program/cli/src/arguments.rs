@@ -14,6 +14,7 @@ pub(crate) mod access;
 pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod connection;
+pub(crate) mod dlq;
 pub(crate) mod doctor;
 pub(crate) mod format;
 pub(crate) mod group;
@@ -78,10 +79,13 @@ pub(crate) enum Command {
     /// Write records to a topic, one for each line of standard input or a file.
     Produce(Produce),
     /// Read records from a topic.
-    Consume(Consume),
+    Consume(Box<Consume>),
     /// Inspect and delete consumer groups, and reset their offsets.
     #[command(subcommand)]
     Group(group::Group),
+    /// List the dead letters of a queue, send them back, or discard them.
+    #[command(subcommand)]
+    Dlq(dlq::Dlq),
     /// Inspect and abort transactions.
     #[command(subcommand)]
     Txn(txn::Txn),
@@ -354,6 +358,7 @@ pub(crate) enum InputFormat {
   thalweg consume orders returns --format '%t %k=%s\\n'
   thalweg consume --pattern 'orders\\..*' --follow
   thalweg consume orders --group billing
+  thalweg consume jobs --queue workers
   thalweg consume orders --isolation read-committed
 
 Without --follow, the command stops at the end offsets that the topic had when
@@ -388,6 +393,12 @@ pub(crate) struct Consume {
         conflicts_with_all = ["partitions", "follow"]
     )]
     pub(crate) group: Option<String>,
+    /// Work as a member of this share group, and accept each record once it is printed. The
+    /// group's configs say where it begins and what it may see.
+    #[arg(long, value_name = "GROUP", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(conflicts_with_all = ["group", "pattern", "partitions", "from", "until", "filter"])]
+    #[arg(conflicts_with_all = ["follow", "isolation", "rack", "kafka", "_exit_at_end"])]
+    pub(crate) queue: Option<String>,
     /// Group protocol. Partitions are assigned by the coordinator (consumer) or by one of the
     /// members (classic) [default: consumer, or with --kafka the one that the cluster has].
     #[arg(long, value_enum, requires = "group")]

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::admin::v1::admin_client::AdminClient;
+use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_proto::security::v1::security_client::SecurityClient;
 use thalweg_rpc::MESSAGE_BYTES_MAX;
 use thalweg_tls::{Application, ClientFiles, Connector};
@@ -19,6 +20,7 @@ pub(crate) mod audit;
 pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod consume;
+pub(crate) mod dlq;
 pub(crate) mod group;
 pub(crate) mod health;
 pub(crate) mod manifest;
@@ -129,6 +131,10 @@ impl Server {
 
     pub(crate) fn admin(&self) -> AdminClient<Channel> {
         AdminClient::new(self.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    pub(crate) fn consumer(&self) -> ConsumerClient<Channel> {
+        ConsumerClient::new(self.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     pub(crate) fn security(&self) -> SecurityClient<Channel> {

@@ -67,6 +67,7 @@ pub fn run() -> ExitCode {
         Command::Topic(command) => client::run(client::topic::run(&cli.bootstrap, command)),
         Command::Cluster(command) => client::run(client::cluster::run(&cli.bootstrap, command)),
         Command::Group(command) => client::run(client::group::run(&cli.bootstrap, command)),
+        Command::Dlq(command) => client::run(client::dlq::run(&cli.bootstrap, command)),
         Command::Txn(command) => client::run(client::txn::run(&cli.bootstrap, command)),
         Command::Config(command) => client::run(client::config::run(&cli.bootstrap, command)),
         Command::User(command) => client::run(client::user::run(&cli.bootstrap, command)),
@@ -82,6 +83,8 @@ pub fn run() -> ExitCode {
         Command::Audit(command) => client::run(client::audit::run(&cli.bootstrap, command)),
         Command::Whoami(output) => client::run(client::user::whoami(&cli.bootstrap, output.format)),
         Command::Produce(arguments) => client::run(client::produce::run(&cli.bootstrap, arguments)),
-        Command::Consume(arguments) => client::run(client::consume::run(&cli.bootstrap, arguments)),
+        Command::Consume(arguments) => {
+            client::run(client::consume::run(&cli.bootstrap, *arguments))
+        }
     }
 }

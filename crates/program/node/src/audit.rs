@@ -31,13 +31,8 @@ pub(super) fn start(
     Writer::start(machine.audit.clone(), parts)
 }
 
-/// Like [`start`], for a node that has no routes to the brokers to share.
-pub(super) fn start_routed(
-    machine: &Machine,
-    node: String,
-    feed: &Feed,
-    controller: &ControllerClient,
-) -> Writer {
+/// For a node that has no other routes to the brokers to share.
+pub(super) fn routed_brokers(feed: &Feed, controller: &ControllerClient) -> Arc<dyn BrokerPort> {
     let options = RoutedOptions { dialer: controller.dialer().clone(), ..RoutedOptions::default() };
-    start(machine, node, feed, controller, Arc::new(RoutedBrokers::new(feed.clone(), options)))
+    Arc::new(RoutedBrokers::new(feed.clone(), options))
 }

@@ -93,6 +93,8 @@ impl Composition for Broker {
             clock: Arc::clone(&machine.clock),
         })
         .await?;
+        let brokers = audit::routed_brokers(&feed, &controller);
+        broker.connect(Arc::clone(&coordinators) as _, Arc::clone(&brokers));
         machine.check_broker(&broker);
         machine.check_replicas(&broker);
         let (gateways, streams) = InternalService::new(Arc::clone(&broker));
@@ -103,7 +105,7 @@ impl Composition for Broker {
         let kafka =
             kafka.serve(kafka::options(&settings.broker.kafka), backend, &feed, &machine)?;
         let node = format!("broker-{}", broker.node_id());
-        let audit = audit::start_routed(&machine, node, &feed, &controller);
+        let audit = audit::start(&machine, node, &feed, &controller, brokers);
         Operations::started(&machine);
         Ok(Self {
             kafka,

@@ -90,7 +90,13 @@ impl Composition for Coordinator {
         let registered = session.registered().await.map_err(StartError::Registration)?;
         machine.check_session(&session);
         let node = format!("coordinator-{}", registered.node_id);
-        let audit = audit::start_routed(&machine, node, &feed, &controller);
+        let audit = audit::start(
+            &machine,
+            node,
+            &feed,
+            &controller,
+            audit::routed_brokers(&feed, &controller),
+        );
         Operations::started(&machine);
         Ok(Self { kafka, internal, coordinator, session, audit, operations })
     }

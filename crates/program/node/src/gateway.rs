@@ -105,6 +105,7 @@ impl Composition for Gateway {
         };
         let configs = StaticConfigs::new(loaded.broker_configs())?;
         let backend = KafkaBackend::new(parts, kafka_options(settings, configs));
+        kafka::count_share_sessions(&machine, backend.share_session_count());
         let kafka =
             kafka.serve(kafka::options(&settings.gateway.kafka), backend, &feed, &machine)?;
         let grpc = listen(settings, grpc)?;

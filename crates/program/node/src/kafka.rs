@@ -29,7 +29,18 @@ pub(super) fn backend(
     coordinators: Arc<dyn CoordinatorPort>,
     machine: &Machine,
 ) -> KafkaBackend {
-    KafkaBackend::new(Arc::clone(broker), coordinators, Arc::clone(&machine.random))
+    let backend = KafkaBackend::new(Arc::clone(broker), coordinators, Arc::clone(&machine.random));
+    count_share_sessions(machine, backend.share_session_count());
+    backend
+}
+
+pub(super) fn count_share_sessions(
+    machine: &Machine,
+    count: impl Fn() -> usize + Send + Sync + 'static,
+) {
+    machine.registry.register_asked(move || {
+        [("share_sessions", "Share sessions of Kafka clients", count() as i64)]
+    });
 }
 
 /// The limits that all listeners of a broker or gateway share.

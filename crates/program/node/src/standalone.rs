@@ -129,6 +129,7 @@ impl Composition for Standalone {
             Node { configs, identity, endpoints: addresses.kafka.endpoints() },
         );
         coordinators.connect(&coordinator);
+        broker.connect(Arc::clone(&coordinators) as _, Arc::new(routed()));
         session.registered().await.map_err(StartError::Registration)?;
         let backend = BothBackends::new(
             kafka::backend(&broker, Arc::clone(&coordinators) as _, &machine),

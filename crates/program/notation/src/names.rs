@@ -20,6 +20,7 @@ pub fn group_type(r#type: proto::GroupType) -> &'static str {
         proto::GroupType::Unspecified => "unknown",
         proto::GroupType::Classic => "classic",
         proto::GroupType::Consumer => "consumer",
+        proto::GroupType::Share => "share",
     }
 }
 

@@ -8,7 +8,7 @@
 //! ```
 
 use std::cmp::Ordering;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use thalweg_env::Clock;
@@ -17,6 +17,7 @@ use thalweg_metadata_core::access::AUDIT_TOPIC;
 use thalweg_metadata_feed::Feed;
 use thalweg_routes::{Fetched, Verifier};
 use thalweg_rpc::Error;
+use thalweg_share::Windows;
 use thalweg_storage::{DirFailed, LogDir};
 use thalweg_types::{
     Acks, BrokerEpoch, CoordinatorEpoch, ErrorCode, LogIndex, NodeId, PartitionIndex, ProducerId,
@@ -32,6 +33,7 @@ use crate::options::BrokerOptions;
 use crate::partition::{Condition, CoordinatorCondition, LineBudget, Partition, Pending};
 use crate::producer_ids::ProducerIds;
 use crate::replication::ReplicationService;
+use crate::share::Peers;
 use crate::tasks::{ControllerSession, Tasks};
 use thalweg_controller_client::ControllerClient;
 
@@ -54,6 +56,8 @@ pub struct Broker {
     pub(crate) log_dir: Arc<LogDir>,
     pub(crate) tasks: Tasks,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) windows: Windows,
+    pub(crate) peers: OnceLock<Peers>,
 }
 
 /// A topic as a request names it.

@@ -125,6 +125,21 @@ pub async fn list_offset(
     }))
 }
 
+/// Returns when the readable end is beyond `end`, or this broker no longer leads.
+pub(crate) async fn await_records(
+    partition: Arc<Partition>,
+    end: Offset,
+    isolation: IsolationLevel,
+) {
+    let wanted = Wanted { offset: end, max_bytes: 0, reader_epoch: LeaderEpoch::NONE };
+    let partitions = [FetchPartition { target: Ok(Arc::clone(&partition)), wanted }];
+    let registration = ReaderRegistration::new(&partitions);
+    while partition.view(LeaderEpoch::NONE).is_ok_and(|view| readable_end(&view, isolation) <= end)
+    {
+        registration.reader.notified().await;
+    }
+}
+
 /// Retries once if compaction overtook the read, because its aborted transactions are then unknown. That is not the reader's error.
 async fn answer(
     call: &FetchCall,
@@ -380,7 +395,7 @@ async fn add_aborted(call: &FetchCall, answer: &mut [Result<Fetched, FetchError>
     }
 }
 
-fn readable_end(view: &View, isolation: IsolationLevel) -> Offset {
+pub(crate) fn readable_end(view: &View, isolation: IsolationLevel) -> Offset {
     match isolation {
         IsolationLevel::ReadUncommitted => view.offsets.high_watermark(),
         IsolationLevel::ReadCommitted => view.offsets.last_stable(),

@@ -14,6 +14,7 @@ mod replicas;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
@@ -24,6 +25,7 @@ use thalweg_proto::internal::broker::v1::broker_server::BrokerServer;
 use thalweg_routes::wire;
 use thalweg_rpc::nodes::role_of;
 use thalweg_rpc::{MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, slices};
+use thalweg_share::Leaders as _;
 use thalweg_types::LogIndex;
 use tokio::sync::watch;
 use tonic::body::Body;
@@ -235,6 +237,50 @@ impl proto::broker_server::Broker for InternalCalls {
         let call = wire::maintenance::decode_request(request.into_inner())?;
         let replicas = self.broker.maintain_replicas(call).await;
         Ok(Response::new(proto::MaintainReplicasResponse { replicas }))
+    }
+
+    async fn share(
+        &self,
+        request: Request<proto::ShareRequest>,
+    ) -> Result<Response<proto::ShareResponse>, Status> {
+        let call = wire::share::decode_call(request.into_inner())?;
+        Ok(Response::new(wire::share::encode_answer(self.broker.windows.share(call).await)))
+    }
+
+    async fn await_share(
+        &self,
+        request: Request<proto::AwaitShareRequest>,
+    ) -> Result<Response<proto::AwaitShareResponse>, Status> {
+        let proto::AwaitShareRequest { group, partitions, max_wait_ms } = request.into_inner();
+        let partitions = partitions
+            .into_iter()
+            .map(|at| wire::share::decode_partition(Some(at)))
+            .collect::<Result<Vec<_>, _>>()?;
+        let (group, mut closing) = (group.as_str().into(), self.closing.clone());
+        tokio::select! {
+            () = self.broker.windows.await_share(&group, &partitions, Duration::from_millis(max_wait_ms.into())) => {}
+            _ = closing.wait_for(|is_closing| *is_closing) => {}
+        }
+        Ok(Response::new(proto::AwaitShareResponse {}))
+    }
+
+    async fn describe_windows(
+        &self,
+        request: Request<proto::DescribeWindowsRequest>,
+    ) -> Result<Response<proto::DescribeWindowsResponse>, Status> {
+        let proto::DescribeWindowsRequest { group, partitions } = request.into_inner();
+        let (group, mut windows) = (group.as_str().into(), Vec::new());
+        for at in partitions {
+            let described = self
+                .broker
+                .windows
+                .describe(&group, wire::share::decode_partition(Some(at.clone()))?);
+            windows.extend(described.map(|it| proto::DescribedWindow {
+                at: Some(at),
+                window: Some(wire::share::encode_window(it)),
+            }));
+        }
+        Ok(Response::new(proto::DescribeWindowsResponse { windows }))
     }
 
     async fn await_metadata(

@@ -30,6 +30,7 @@ pub struct KafkaBackend {
     broker: Arc<Broker>,
     apis: ApiTable,
     readers: Readers,
+    share_sessions: thalweg_share::Sessions,
     relay: Relay,
 }
 
@@ -51,7 +52,18 @@ impl KafkaBackend {
             sessions: fetch::new_sessions(options.fetch_sessions_max, random),
             memory: FetchMemory::new(options.fetch_memory_bytes_max),
         };
-        Self { broker, apis: ApiTable::of(ApiKey::ALL), readers, relay: Relay::new(coordinators) }
+        let share_sessions = thalweg_share::Sessions::new(Arc::new(broker.windows.clone()));
+        Self {
+            broker,
+            apis: ApiTable::of(ApiKey::ALL),
+            readers,
+            share_sessions,
+            relay: Relay::new(coordinators),
+        }
+    }
+
+    pub fn share_session_count(&self) -> impl Fn() -> usize + Send + Sync + use<> {
+        self.share_sessions.counter()
     }
 }
 
@@ -74,6 +86,15 @@ impl Backend for KafkaBackend {
             Request::Produce(request) => produce::produce(broker, context, request).await,
             Request::Fetch(request) => {
                 fetch::fetch(broker, &self.readers, context, request).await.into()
+            }
+            // Boxed, so that the future of every other request stays small.
+            Request::ShareFetch(request) => {
+                Box::pin(self.share_sessions.fetch(context, request, &self.readers.memory))
+                    .await
+                    .into()
+            }
+            Request::ShareAcknowledge(request) => {
+                Box::pin(self.share_sessions.acknowledge(context, request)).await.into()
             }
             Request::ListOffsets(request) => {
                 list_offsets::list_offsets(broker, context, request).await.into()

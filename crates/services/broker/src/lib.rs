@@ -9,6 +9,7 @@
 //! | `partition` | the critical section: append, positions, waiters |
 //! | `transactions` | verifying transactional batches, writing markers, describing producers |
 //! | [`fetch`] | long poll and offset look-up |
+//! | `share` | what the windows of share groups need from a leader |
 //! | `deletion` | deleting records on every replica |
 //! | `maintenance` | operators' requests to compact and scrub |
 //! | `trace` | the stages of slow acknowledgements |
@@ -60,6 +61,7 @@ mod producer_ids;
 mod record_errors;
 mod refusal;
 mod replication;
+mod share;
 mod shutdown;
 mod start;
 mod storage_report;

@@ -1,6 +1,7 @@
 //! The broker's metrics. Every handle is resolved once, here, so the hot path only adds to atomics.
 
 mod maintenance;
+mod share;
 mod topics;
 mod transactions;
 
@@ -16,6 +17,7 @@ use thalweg_types::ErrorCode;
 use crate::error::AppendError;
 use crate::partition::{Partition, Pending};
 use maintenance::MaintenanceMetrics;
+use share::ShareMetrics;
 pub(crate) use topics::{TopicCounters, TopicMetrics};
 use transactions::TransactionMetrics;
 
@@ -39,6 +41,7 @@ pub struct Metrics {
     pub(crate) disk_available_bytes: Gauge,
     pub(crate) disk_reserve_bytes: Gauge,
     pub(crate) maintenance: MaintenanceMetrics,
+    pub(crate) share: ShareMetrics,
     pub(crate) topics: TopicMetrics,
     pub(crate) transactions: TransactionMetrics,
     refused: Family<CodeLabel, Counter>,
@@ -77,6 +80,7 @@ impl Metrics {
             disk_available_bytes: Gauge::default(),
             disk_reserve_bytes: Gauge::default(),
             maintenance: MaintenanceMetrics::default(),
+            share: ShareMetrics::default(),
             topics: TopicMetrics::default(),
             transactions: TransactionMetrics::new(),
             refused: Family::default(),
@@ -84,6 +88,9 @@ impl Metrics {
             recompressed_batches: Counter::default(),
             recompressed_bytes: Counter::default(),
         };
+        registry
+            .sub_registry_with_prefix("share")
+            .register_collector(Box::new(metrics.share.clone()));
         let registry = registry.sub_registry_with_prefix("broker");
         registry.register("batches_in", "Record batches appended", metrics.batches_in.clone());
         registry.register("records_in", "Records appended", metrics.records_in.clone());

@@ -9,7 +9,7 @@
 
 mod registration;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -19,6 +19,7 @@ use thalweg_metadata_feed::Feed;
 use thalweg_replication_core::{Identity, Timing};
 use thalweg_routes::Verifier;
 use thalweg_rpc::Error;
+use thalweg_share::Windows;
 use thalweg_storage::{LogDir, StorageError, StorageMeta};
 use thalweg_types::{BrokerEpoch, ClusterId, LogIndex, NodeId};
 
@@ -33,6 +34,7 @@ use crate::options::BrokerOptions;
 use crate::partition::{Lease, LineBudget, PartitionHub};
 use crate::producer_ids::ProducerIds;
 use crate::replication::ReplicationService;
+use crate::share::BrokerHost;
 use crate::tasks::{ControllerSession, Tasks};
 use thalweg_controller_client::{ControllerClient, Registered};
 
@@ -149,7 +151,13 @@ impl Broker {
         tasks.wait_reconciled(registered_at).await.ok_or(StartError::FeedEnded)?;
         unfence(&session, &tasks).await?;
 
-        Ok(Arc::new(Self {
+        let broker = Arc::new_cyclic(|broker| Self {
+            windows: Windows::new(BrokerHost {
+                broker: broker.clone(),
+                feed: feed.clone(),
+                clock: Arc::clone(&clock),
+            }),
+            peers: OnceLock::new(),
             node_id: registered.node_id,
             broker_epoch: registered.broker_epoch,
             hosted: Arc::clone(&events.hosted),
@@ -166,7 +174,9 @@ impl Broker {
             tasks,
             session,
             clock,
-        }))
+        });
+        broker.metrics.share.observe(&broker);
+        Ok(broker)
     }
 }
 

@@ -12,15 +12,14 @@ use thalweg_coordinator_runtime::Lease;
 use thalweg_env::{Clock, Random};
 use thalweg_group_core::request::ListGroups;
 use thalweg_group_core::response::ListedGroups;
-use thalweg_group_core::{GroupConfig, Request, Response};
+use thalweg_group_core::{GroupConfig, Request, Response, share};
 use thalweg_metadata_core::StaticConfigs;
 use thalweg_metadata_feed::Feed;
 use thalweg_routes::{ClientRef, RoutedBrokers, RoutedCoordinators, RoutedVerifier};
 use thalweg_rpc::Error;
 use thalweg_txn_core::TransactionConfig;
 use thalweg_types::{
-    CoordinatorKey, ErrorCode, GroupId, Moment, NodeId, OFFSETS_TOPIC, TopicId, TopicPartition,
-    Uuid,
+    CoordinatorKey, ErrorCode, GroupId, Moment, NodeId, OFFSETS_TOPIC, TopicPartition, Uuid,
 };
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -301,14 +300,11 @@ impl Coordinator {
         Some(TopicPartition { topic, partition: self.groups.partition_of(group)? })
     }
 
-    pub(crate) fn topic_id(&self, name: &str) -> Option<TopicId> {
-        self.feed.image().topic(name).map(|topic| topic.id)
-    }
-
     fn ask(&self, client: &ClientRef, request: Request) -> Ask {
         // Every random number is a system call; a member that has an id needs none.
         let may_need_id = match &request {
-            Request::Join(_) => true,
+            Request::Join(_)
+            | Request::Share(_, share::Request::Load(..) | share::Request::AlterOffsets(_)) => true,
             Request::ConsumerHeartbeat(heartbeat) => heartbeat.member.is_empty(),
             _ => false,
         };
@@ -328,7 +324,8 @@ fn is_first_call(request: &Request) -> bool {
     match request {
         Request::Join(_) | Request::FetchOffsets(_) | Request::CommitInTransaction(_) => true,
         Request::ConsumerHeartbeat(heartbeat) => heartbeat.member_epoch.0 == 0,
-        Request::DeleteOffsets(_) => true,
+        Request::Share(_, share::Request::Heartbeat(heartbeat)) => heartbeat.member_epoch.0 == 0,
+        Request::DeleteOffsets(_) | Request::Share(..) => true,
         _ => false,
     }
 }

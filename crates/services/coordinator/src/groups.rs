@@ -8,7 +8,7 @@ use thalweg_coordinator_runtime::{
     Core, CorruptRecord, Effects, NoOrders, Now, Token, decode_record, encode_records,
 };
 use thalweg_group_core as core;
-use thalweg_group_core::{Client, GroupCall, Groups, OwnTimes, TopicFacts, Topics};
+use thalweg_group_core::{Client, GroupCall, Groups, OwnTimes, TopicFacts, Topics, share};
 use thalweg_metadata_core::access::Mode;
 use thalweg_metadata_core::config::GroupConfig;
 use thalweg_metadata_core::{Image, Record as Fact};
@@ -28,7 +28,7 @@ pub(crate) struct GroupTenant {
 #[derive(Debug)]
 pub(crate) struct Ask {
     pub(crate) client: ClientRef,
-    /// Randomness for the id of a member that may come without one.
+    /// Randomness for the id of a window, or of a member that may come without one.
     pub(crate) fresh: Uuid,
     pub(crate) request: core::Request,
 }
@@ -188,6 +188,7 @@ impl Core for Hosted {
             | core::Request::ConsumerHeartbeat(_)
             | core::Request::ListGroups(_) => false,
             core::Request::CommitInTransaction(commit) => commit.guard.is_some(),
+            core::Request::Share(_, request) => !matches!(request, share::Request::Heartbeat(_)),
             core::Request::Leave(_)
             | core::Request::WriteMarker(_)
             | core::Request::CommitOffsets(_)
@@ -195,6 +196,7 @@ impl Core for Hosted {
             | core::Request::DeleteOffsets(_)
             | core::Request::DescribeGroups(_)
             | core::Request::DeleteGroups(_)
+            | core::Request::ShareDescribe(_)
             | core::Request::ConsumerDescribe(_) => true,
         }
     }
@@ -260,6 +262,12 @@ impl Topics for ImageTopics<'_> {
     fn own_times(&self, group: &GroupId) -> OwnTimes {
         let GroupConfig { heartbeat_interval_ms, session_timeout_ms } =
             GroupConfig::of(&self.image, group);
+        OwnTimes { heartbeat_interval_ms, session_timeout_ms }
+    }
+
+    fn share_times(&self, group: &GroupId) -> OwnTimes {
+        let GroupConfig { heartbeat_interval_ms, session_timeout_ms } =
+            GroupConfig::of_share_group(&self.image, group);
         OwnTimes { heartbeat_interval_ms, session_timeout_ms }
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{self, TryReadyChunksError};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
-use thalweg_kafka::{ApiKey, Reader, Request as KafkaRequest, Writer};
+use thalweg_kafka::{ApiKey, Reader, Request as KafkaRequest, ServedBy, Writer};
 use thalweg_proto::internal::broker::v1::MarkerWrite;
 use thalweg_proto::internal::coordinator::v1 as proto;
 use thalweg_proto::internal::coordinator::v1::coordinator_server::CoordinatorServer;
@@ -91,7 +91,9 @@ impl InternalService {
         let client = wire::client::decode(&call)?;
         let proto::CallRequest { api_key, api_version, body, .. } = call;
         let (version, request) = decode(api_key, api_version, body)?;
-        if request.api_key() != ApiKey::AddPartitionsToTxn {
+        if request.served_by() == ServedBy::WindowStore {
+            permissions::require(role, &[Role::Broker], "load or store a share group's window")?;
+        } else if request.api_key() != ApiKey::AddPartitionsToTxn {
             permissions::require(
                 role,
                 &[Role::Broker, Role::Gateway],

@@ -98,7 +98,10 @@ pub(crate) fn refusal_of(request: &group_core::Request, why: Unserved) -> ErrorC
         // Nobody is missed before the partition is loaded.
         Asked::Heartbeat(_) if is_loading => ErrorCode::None,
         // A read stores nothing, wherever it was interrupted.
-        Asked::FetchOffsets(_) | Asked::DescribeGroups(_) | Asked::ConsumerDescribe(_)
+        Asked::FetchOffsets(_)
+        | Asked::DescribeGroups(_)
+        | Asked::ConsumerDescribe(_)
+        | Asked::ShareDescribe(_)
             if is_loading =>
         {
             ErrorCode::CoordinatorLoadInProgress

@@ -25,6 +25,8 @@ use crate::shared::Shared;
 
 pub(crate) use commit::check_commit;
 pub(crate) use sliced::Sliced;
+pub(crate) use stream::unreadable;
+pub(crate) use subscribe::too_late;
 
 /// Implements `thalweg.consumer.v1.Consumer`.
 pub(crate) struct ConsumerService(pub(crate) Arc<Shared>);

@@ -113,6 +113,8 @@ fn changes_something(request: &Request) -> bool {
         request,
         Request::OffsetFetch(_)
             | Request::ConsumerGroupDescribe(_)
+            | Request::ShareGroupDescribe(_)
+            | Request::DescribeShareGroupOffsets(_)
             | Request::DescribeGroups(_)
             | Request::DescribeTransactions(_)
     )
@@ -157,6 +159,15 @@ fn routing_refusal(response: &Response) -> Option<ErrorCode> {
             response.results.first().map_or(0, |result| result.error_code)
         }
         Response::OffsetDelete(response) => response.error_code,
+        Response::ShareGroupHeartbeat(response) => response.error_code,
+        Response::ShareGroupDescribe(response) => {
+            response.groups.first().map_or(0, |group| group.error_code)
+        }
+        Response::DescribeShareGroupOffsets(response) => {
+            response.groups.first().map_or(0, |group| group.error_code)
+        }
+        Response::AlterShareGroupOffsets(response) => response.error_code,
+        Response::DeleteShareGroupOffsets(response) => response.error_code,
         Response::InitProducerId(response) => response.error_code,
         Response::EndTxn(response) => response.error_code,
         Response::TxnOffsetCommit(response) => response

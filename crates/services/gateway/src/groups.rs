@@ -6,6 +6,7 @@ pub(crate) mod figures;
 pub(crate) mod lag;
 pub(crate) mod offsets;
 pub(crate) mod reset;
+pub(crate) mod share;
 
 use std::collections::BTreeMap;
 

@@ -9,7 +9,7 @@
 //!
 //! Batches pass as they are, in both directions. Changes of leader are hidden as long as the outcome is known; when it is not, the client is
 //! told what a Kafka broker would tell it, and does what it does with Kafka. Nothing a client sends is bound to this gateway: another
-//! one goes on where this one ended, but for fetch sessions, which clients begin anew.
+//! one goes on where this one ended, but for fetch and share sessions, which clients begin anew.
 
 mod fetch;
 mod log_dirs;
@@ -80,6 +80,7 @@ pub struct KafkaBackend {
     apis: ApiTable,
     sessions: Sessions<fetch::Reading>,
     memory: FetchMemory,
+    share_sessions: thalweg_share::Sessions,
     relay: Relay,
     /// The number it had last: it is the same gateway to its clients while it registers anew.
     last_node_id: AtomicI32,
@@ -93,7 +94,12 @@ impl KafkaBackend {
         let apis = ApiTable::of(ApiKey::ALL);
         let last_node_id = AtomicI32::new(NodeId::NONE.0);
         let relay = Relay::new(Arc::clone(&parts.coordinators));
-        Self { parts, options, apis, sessions, memory, relay, last_node_id }
+        let share_sessions = thalweg_share::Sessions::new(Arc::clone(&parts.brokers) as _);
+        Self { parts, options, apis, sessions, memory, share_sessions, relay, last_node_id }
+    }
+
+    pub fn share_session_count(&self) -> impl Fn() -> usize + Send + Sync + use<> {
+        self.share_sessions.counter()
     }
 
     fn node_id(&self) -> NodeId {
@@ -127,6 +133,13 @@ impl Backend for KafkaBackend {
         match request {
             Request::Produce(request) => produce::produce(self, &context, request).await,
             Request::Fetch(request) => fetch::fetch(self, &context, request).await.into(),
+            // Boxed, so that the future of every other request stays small.
+            Request::ShareFetch(request) => {
+                Box::pin(self.share_sessions.fetch(&context, request, &self.memory)).await.into()
+            }
+            Request::ShareAcknowledge(request) => {
+                Box::pin(self.share_sessions.acknowledge(&context, request)).await.into()
+            }
             Request::ListOffsets(request) => {
                 offsets::list_offsets(self, &context, request).await.into()
             }

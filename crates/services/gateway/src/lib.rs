@@ -7,6 +7,7 @@
 //! ```text
 //!  clients ─► rpc's stack ─► Producer ─► batches, by key ──────► BrokerPort::produce
 //!                            Consumer ─► records or batches ◄─── BrokerPort::fetch
+//!                            Queue ────► grants, settlements ◄── the leaders' windows
 //!                            Admin ────► controller (changes), image (questions)
 //!                            Security ─► controller (changes), image and audit log (questions)
 //!                            groups, transactions ─► CoordinatorPort::call
@@ -35,6 +36,7 @@ mod kafka;
 mod metrics;
 mod peek;
 mod producer;
+mod queue;
 mod rights;
 mod security;
 mod service;

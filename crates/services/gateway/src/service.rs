@@ -12,6 +12,7 @@ use thalweg_metadata_core::Endpoint;
 use thalweg_proto::admin::v1::admin_server::AdminServer;
 use thalweg_proto::consumer::v1::consumer_server::ConsumerServer;
 use thalweg_proto::producer::v1::producer_server::ProducerServer;
+use thalweg_proto::queue::v1::queue_server::QueueServer;
 use thalweg_proto::security::v1::security_server::SecurityServer;
 use thalweg_rpc::{
     GrpcService, MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, Routes, Server, ServerHandle, ServerOptions,
@@ -26,6 +27,7 @@ use crate::admin::AdminService;
 use crate::consumer::{ConsumerService, Sliced};
 use crate::groups::figures;
 use crate::producer::ProducerService;
+use crate::queue::QueueService;
 use crate::rights::guarded;
 use crate::security::SecurityService;
 use crate::shared::{Parts, Shared};
@@ -166,6 +168,11 @@ fn services(shared: &Arc<Shared>, authenticator: Option<Authenticator>) -> Route
         .send_compressed(Zstd)
         .send_compressed(Gzip);
     let consumer = Sliced { generated: consumer, shared: Arc::clone(shared) };
+    let queue = QueueServer::new(QueueService(Arc::clone(shared)))
+        .accept_compressed(Gzip)
+        .accept_compressed(Zstd)
+        .send_compressed(Zstd)
+        .send_compressed(Gzip);
     let security =
         SecurityServer::new(SecurityService { shared: Arc::clone(shared), authenticator })
             .accept_compressed(Gzip)
@@ -182,6 +189,7 @@ fn services(shared: &Arc<Shared>, authenticator: Option<Authenticator>) -> Route
     Routes::new()
         .with(guarded(throttled(producer, meters), &shared.authorizer))
         .with(guarded(throttled(consumer, meters), &shared.authorizer))
+        .with(guarded(throttled(queue, meters), &shared.authorizer))
         .with(guarded(throttled(admin, meters), &shared.authorizer))
         .with(guarded(security, &shared.authorizer))
 }

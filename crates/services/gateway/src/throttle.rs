@@ -142,11 +142,12 @@ impl Flow {
         let (kind, is_stream) = match path {
             "/thalweg.producer.v1.Producer/Produce" => (QuotaKind::ProducerBytes, false),
             "/thalweg.producer.v1.Producer/ProduceStream" => (QuotaKind::ProducerBytes, true),
-            "/thalweg.consumer.v1.Consumer/Fetch" | SEARCH_PATH => {
-                (QuotaKind::ConsumerBytes, false)
-            }
+            "/thalweg.consumer.v1.Consumer/Fetch"
+            | "/thalweg.queue.v1.Queue/Take"
+            | SEARCH_PATH => (QuotaKind::ConsumerBytes, false),
             "/thalweg.consumer.v1.Consumer/FetchStream"
-            | "/thalweg.consumer.v1.Consumer/Subscribe" => (QuotaKind::ConsumerBytes, true),
+            | "/thalweg.consumer.v1.Consumer/Subscribe"
+            | "/thalweg.queue.v1.Queue/Receive" => (QuotaKind::ConsumerBytes, true),
             _ => return None,
         };
         Some(Self { kind, is_stream })

@@ -65,6 +65,19 @@ impl Client {
         self.library
     }
 
+    /// Runs a class or a source file with Kafka's Java client.
+    pub fn java(main: impl AsRef<std::ffi::OsStr>) -> Command {
+        let (directory, mut command) = (clients_directory(), Command::new("java"));
+        // The cheapest start: these processes live a second.
+        command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m"]);
+        // Without a word from Java when it is missing or of another version.
+        let classes = directory.join("java/client.jsa");
+        command.arg(format!("-XX:SharedArchiveFile={}", classes.display()));
+        command.args(["-Xshare:auto", "-Xlog:disable", "-cp"]);
+        command.arg(format!("{0}/java/client.jar:{0}/java/lib/*", directory.display())).arg(main);
+        command
+    }
+
     /// The Python that has the client libraries.
     pub fn python() -> Command {
         Command::new(clients_directory().join("python/bin/python"))
@@ -80,18 +93,7 @@ impl Client {
                 command.arg(sources.join("python/client.py"));
                 command
             }
-            Library::Java => {
-                let mut command = Command::new("java");
-                // The cheapest start: these processes live a second.
-                command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m"]);
-                // Without a word from Java when it is missing or of another version.
-                let classes = directory.join("java/client.jsa");
-                command.arg(format!("-XX:SharedArchiveFile={}", classes.display()));
-                command.args(["-Xshare:auto", "-Xlog:disable", "-cp"]);
-                command.arg(format!("{0}/java/client.jar:{0}/java/lib/*", directory.display()));
-                command.arg("Client");
-                command
-            }
+            Library::Java => Self::java("Client"),
             Library::FranzGo => Command::new(directory.join("go-client")),
             Library::PythonGrpc => {
                 let mut command = Self::python();

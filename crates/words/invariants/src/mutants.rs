@@ -30,6 +30,11 @@ macro_rules! catalogue {
                 matches!(self, Self::M14 | Self::M15 | Self::M21 | Self::M27)
             }
 
+            /// Whether it is a bug of share groups, which have a simulation of their own.
+            pub fn is_of_queues(self) -> bool {
+                (Self::M50..=Self::M69).contains(&self)
+            }
+
             /// Whether it is a bug of the log dir, which only simulations with real log dirs find.
             pub fn is_of_storage(self) -> bool {
                 matches!(self, Self::M36 | Self::M44)
@@ -97,6 +102,26 @@ catalogue! {
     M47 "A disk that has missed a session of its broker stays eligible.",
     M48 "Controllers that went back in time admit a node that has seen later metadata.",
     M49 "A recovery goes on with the leader epochs of the restored controllers.",
+    M50 "An acknowledgement is answered before its commit.",
+    M51 "A store with another window id is accepted.",
+    M52 "A load accepts an older leader epoch.",
+    M53 "A late store overwrites a newer one.",
+    M54 "The head of a window is written before its blocks.",
+    M55 "The first position of a window is not stored.",
+    M56 "A window does not notice a reset.",
+    M57 "The end of an old lock frees a new delivery.",
+    M58 "A former holder's acknowledgement counts.",
+    M59 "The end of a session is not counted as a delivery.",
+    M60 "A delayed record lets its key go on.",
+    M61 "An ordered grant leaves before its commit.",
+    M62 "A new leader frees stored holds at once.",
+    M63 "A renewal in an ordered group is not stored.",
+    M64 "A broken connection frees ordered holds.",
+    M65 "A load forgets due times.",
+    M66 "A record finishes before its letter is committed.",
+    M67 "A new leader does not resume dying records.",
+    M68 "An aborted record is granted under read_committed.",
+    M69 "The frontier stays beyond a truncated log.",
 }
 
 /// Whether the given bug is planted on this thread: a rule's condition, or'ed or and'ed with its absence. Constant `false` in the

@@ -111,12 +111,9 @@ fn api_key(out: &mut String, calls: &[&Call]) {
     }
     line!(out, "}}");
     line!(out, "\nimpl ApiKey {{");
-    line!(
-        out,
-        "    /// Every call that the servers answer, by number. The calls of share groups are not among them."
-    );
+    line!(out, "    /// Every call that clients may make, by number.");
     line!(out, "    pub const ALL: &[Self] = &[");
-    for call in calls.iter().filter(|call| call.served_by != "Nobody") {
+    for call in calls.iter().filter(|call| call.served_by != "WindowStore") {
         line!(out, "        Self::{},", call.name);
     }
     line!(out, "    ];");

@@ -15,10 +15,13 @@ pub(crate) fn samples(calls: &[Call]) -> String {
             }
         }
     }
-    line!(out, "\n/// Runs `$check!(message, oracle module)` over every message.");
+    line!(
+        out,
+        "\n/// Runs `$check!(message, oracle module)` over every message that Kafka has too."
+    );
     line!(out, "macro_rules! every_message {{");
     line!(out, "    ($check:ident) => {{");
-    for call in calls {
+    for call in calls.iter().filter(|call| call.served_by != "WindowStore") {
         for message in &call.messages {
             line!(out, "        $check!({});", message.structs[0].name);
         }

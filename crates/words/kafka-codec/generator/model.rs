@@ -2,7 +2,7 @@
 
 /// The variants of `ServedBy`.
 pub(crate) const SERVERS: [&str; 6] =
-    ["Listener", "AnyNode", "Leader", "GroupCoordinator", "TransactionCoordinator", "Nobody"];
+    ["Listener", "AnyNode", "Leader", "GroupCoordinator", "TransactionCoordinator", "WindowStore"];
 
 /// Versions `from..=to`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

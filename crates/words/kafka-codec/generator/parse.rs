@@ -27,7 +27,7 @@ pub(crate) fn parse(text: &str) -> Result<Call, ParseError> {
     let mut parser = Parser { lines: lines(text), next: 0, structs: Vec::new() };
     let first = parser.take()?;
     let (key, name, served_by) = match first.words.as_slice() {
-        ["headers"] => (None, "Header".to_owned(), "Nobody"),
+        ["headers"] => (None, "Header".to_owned(), "Listener"),
         ["api", key, name, "served_by", server] if SERVERS.contains(server) => {
             let key =
                 key.parse().map_err(|_| format!("{}: {key:?} is no api key", first.number))?;

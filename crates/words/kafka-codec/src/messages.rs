@@ -34,17 +34,22 @@ pub enum ServedBy {
     GroupCoordinator,
     /// TxnOffsetCommit counts here because it needs transactions, although it goes to the coordinator of its group.
     TransactionCoordinator,
-    /// Only the client makes the call, to other clusters.
-    Nobody,
+    /// The coordinator of a share group, for a broker.
+    WindowStore,
 }
 
 impl ServedBy {
     pub fn is_coordinator(self) -> bool {
-        matches!(self, Self::GroupCoordinator | Self::TransactionCoordinator)
+        matches!(self, Self::GroupCoordinator | Self::TransactionCoordinator | Self::WindowStore)
     }
 }
 
 impl Request {
+    /// Whether the call needs `share.version`.
+    pub fn is_of_share_groups(&self) -> bool {
+        matches!(self.api_key() as i16, 76..=79 | 90..=92)
+    }
+
     /// As [`ApiKey::served_by`], except that any node gives an id to a producer that is only idempotent.
     pub fn served_by(&self) -> ServedBy {
         match self {

@@ -20,6 +20,7 @@ mod modes;
 mod name;
 mod offset;
 mod producer;
+mod share_start;
 mod time;
 mod topic;
 mod transaction;
@@ -39,6 +40,7 @@ pub use id::{ClusterId, DirId, IncarnationId, NodeId};
 pub use modes::{Acks, CompressionType, Durability, IsolationLevel, TimestampType, UnknownMode};
 pub use offset::{LogIndex, Offset};
 pub use producer::{ProducerEpoch, ProducerId, Sequence};
+pub use share_start::ShareStart;
 pub use time::{Moment, Timestamp};
 pub use topic::{
     BATCH_BYTES_MAX, InvalidTopicName, PartitionIndex, TOPIC_NAME_BYTES_MAX, TopicId,

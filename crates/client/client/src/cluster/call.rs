@@ -64,6 +64,7 @@ calls! {
     AlterConfigsRequest => AlterConfigsResponse, Admin, throttle_time_ms;
     AlterPartitionReassignmentsRequest => AlterPartitionReassignmentsResponse, Admin, throttle_time_ms;
     AlterReplicaLogDirsRequest => AlterReplicaLogDirsResponse, Admin, throttle_time_ms;
+    AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse, Admin, throttle_time_ms;
     AlterUserScramCredentialsRequest => AlterUserScramCredentialsResponse, Admin, throttle_time_ms;
     ConsumerGroupDescribeRequest => ConsumerGroupDescribeResponse, Admin, throttle_time_ms;
     CreateAclsRequest => CreateAclsResponse, Admin, throttle_time_ms;
@@ -72,6 +73,7 @@ calls! {
     DeleteAclsRequest => DeleteAclsResponse, Admin, throttle_time_ms;
     DeleteGroupsRequest => DeleteGroupsResponse, Admin, throttle_time_ms;
     DeleteRecordsRequest => DeleteRecordsResponse, Admin, throttle_time_ms;
+    DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse, Admin, throttle_time_ms;
     DeleteTopicsRequest => DeleteTopicsResponse, Admin, throttle_time_ms;
     DescribeAclsRequest => DescribeAclsResponse, Admin, throttle_time_ms;
     DescribeClientQuotasRequest => DescribeClientQuotasResponse, Admin, throttle_time_ms;
@@ -81,6 +83,7 @@ calls! {
     DescribeLogDirsRequest => DescribeLogDirsResponse, Admin, throttle_time_ms;
     DescribeProducersRequest => DescribeProducersResponse, Admin, throttle_time_ms;
     DescribeQuorumRequest => DescribeQuorumResponse, Admin;
+    DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse, Admin, throttle_time_ms;
     DescribeTopicPartitionsRequest => DescribeTopicPartitionsResponse, Admin, throttle_time_ms;
     DescribeTransactionsRequest => DescribeTransactionsResponse, Admin, throttle_time_ms;
     DescribeUserScramCredentialsRequest => DescribeUserScramCredentialsResponse, Admin, throttle_time_ms;
@@ -91,6 +94,7 @@ calls! {
     ListPartitionReassignmentsRequest => ListPartitionReassignmentsResponse, Admin, throttle_time_ms;
     ListTransactionsRequest => ListTransactionsResponse, Admin, throttle_time_ms;
     OffsetDeleteRequest => OffsetDeleteResponse, Admin, throttle_time_ms;
+    ShareGroupDescribeRequest => ShareGroupDescribeResponse, Admin, throttle_time_ms;
     UnregisterBrokerRequest => UnregisterBrokerResponse, Admin, throttle_time_ms;
     UpdateFeaturesRequest => UpdateFeaturesResponse, Admin, throttle_time_ms;
 }

@@ -36,6 +36,8 @@ struct Member {
     id: MemberId,
     workers: Semaphore,
     assigned: watch::Sender<Vec<Share>>,
+    /// By partition and offset. They are not a session's, because a lock can outlast its connection and its leader.
+    holds: watch::Sender<BTreeMap<Share, BTreeMap<i64, session::Hold>>>,
 }
 
 type Share = (TopicId, i32);
@@ -65,6 +67,7 @@ pub(super) async fn run(
         id: new_member_id(),
         workers,
         assigned: watch::Sender::default(),
+        holds: watch::Sender::default(),
     });
     let coordinator = Coordinator::new(&member.cluster, &member.plan.group);
     let beating = async {
@@ -104,6 +107,8 @@ async fn serve(member: &Arc<Member>) {
         }
     }
     sessions.join_all().await;
+    let cancelled = member.working() as u64;
+    member.plan.board.count(|figures| figures.cancelled += cancelled);
 }
 
 impl Member {
@@ -160,18 +165,30 @@ impl Member {
     }
 
     fn by_leader(&self, shares: &[Share]) -> BTreeMap<NodeId, Vec<Share>> {
-        let metadata = self.cluster.metadata();
-        let id = metadata.topic(self.topic.as_str()).map(|topic| topic.id);
         let mut by_leader = BTreeMap::<NodeId, Vec<Share>>::new();
         for share in shares {
-            match metadata.partition(&self.partition(share.1)).and_then(|known| known.leader) {
-                Some(leader) if id == Some(share.0) => {
-                    by_leader.entry(leader).or_default().push(*share)
-                }
-                _ => self.cluster.refresh_soon(),
+            match self.leader(*share) {
+                Some(leader) => by_leader.entry(leader).or_default().push(*share),
+                None => self.cluster.refresh_soon(),
             }
         }
         by_leader
+    }
+
+    fn leader(&self, (id, index): Share) -> Option<NodeId> {
+        let metadata = self.cluster.metadata();
+        metadata.topic(self.topic.as_str()).filter(|topic| topic.id == id)?;
+        metadata.partition(&self.partition(index))?.leader
+    }
+
+    /// How many records have work that runs or waits.
+    fn working(&self) -> usize {
+        self.holds
+            .borrow()
+            .values()
+            .flat_map(BTreeMap::values)
+            .filter(|hold| hold.is_working())
+            .count()
     }
 
     fn partition(&self, index: i32) -> TopicPartition {

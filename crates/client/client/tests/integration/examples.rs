@@ -1,7 +1,7 @@
 //! The examples, run against the test broker over sockets.
 
 use thalweg_client::Offset;
-use thalweg_test_broker::TestBroker;
+use thalweg_test_broker::{Call, TestBroker};
 
 #[expect(dead_code, reason = "the test calls `run` instead of `main`")]
 #[path = "../../examples/consume.rs"]
@@ -12,6 +12,9 @@ mod key_order;
 #[expect(dead_code, reason = "the test calls `run` instead of `main`")]
 #[path = "../../examples/produce.rs"]
 mod produce;
+#[expect(dead_code, reason = "the test calls `run` instead of `main`")]
+#[path = "../../examples/queue_worker.rs"]
+mod queue_worker;
 #[expect(dead_code, reason = "the test calls `run` instead of `main`")]
 #[path = "../../examples/sqlite.rs"]
 mod sqlite;
@@ -52,6 +55,19 @@ async fn worker_gives_up_one_of_three_mails() {
     worker::run(&broker.address()).await.unwrap();
     assert_eq!(broker.committed("mailer", "mails", 0), Some(Offset(3)));
     assert_eq!(broker.records("mails.dead")[0].value, Some("nobody".into()));
+}
+
+#[tokio::test]
+async fn queue_worker_finishes_its_jobs() {
+    let broker = TestBroker::start().await;
+    broker.create_topic("jobs", 1);
+    broker.set_group_config("resizers", "share.auto.offset.reset", "earliest");
+    for job in ["a.png", "b.png"] {
+        broker.append("jobs", 0, None, Some(job.as_bytes()));
+    }
+    let acknowledged =
+        crate::consumer::until("work has ended", || broker.calls(Call::ShareAcknowledge) > 0);
+    assert_eq!(queue_worker::run(&broker.address(), acknowledged).await.unwrap(), 2);
 }
 
 #[tokio::test]

@@ -13,7 +13,7 @@ use thalweg_client::codec::Utf8;
 use thalweg_client::{
     Ack, ErrorCode, ErrorKind, ListenerBuilder, Offset, Order, Record, Retry, Topic, WorkError,
 };
-use thalweg_test_broker::{Call, Fault, TestBroker};
+use thalweg_test_broker::{Call, Fault, Options, TestBroker};
 use tokio::time::{Instant, sleep};
 
 use crate::consumer::{MINUTE, SECOND, broker_with, partition, until};
@@ -349,7 +349,8 @@ async fn a_revoked_partition_is_committed_after_its_work_has_ended() {
 
 #[tokio::test(start_paused = true)]
 async fn contradicting_choices_are_refused() {
-    let broker = broker_with(1, 0).await;
+    let without_share_groups = [(Call::ShareGroupHeartbeat, 0)];
+    let broker = TestBroker::start_with_versions(Options::default(), &without_share_groups).await;
     let client = broker.client().await;
     let (listener, queue) =
         (|| client.listener("g", &texts("t")), || client.queue("g", &texts("t")));

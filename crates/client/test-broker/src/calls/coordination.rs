@@ -3,7 +3,7 @@
 use thalweg_group_core as groups;
 use thalweg_group_core::request::ListGroups;
 use thalweg_group_core::response::ListedGroups;
-use thalweg_group_core::{Client, Token, Topics as _};
+use thalweg_group_core::{Client, Token, TopicFacts, Topics as _};
 use thalweg_kafka::messages::InitProducerIdResponse;
 use thalweg_kafka::{Request, Response, served_by};
 use thalweg_kafka_coordination::{Cores, answer_group_call, answer_transaction_call};
@@ -12,15 +12,24 @@ use thalweg_txn_core::request::List;
 use thalweg_txn_core::response::{Described, Listed};
 use thalweg_txn_core::{Producer, Refusal};
 use thalweg_types::{
-    ErrorCode, GroupId, OFFSETS_TOPIC, PartitionIndex, TopicId, TopicName, TopicPartition,
-    TransactionProtocol, TransactionalId,
+    ErrorCode, GroupId, IsolationLevel, OFFSETS_TOPIC, Offset, PartitionIndex, TopicName,
+    TopicPartition, TransactionProtocol, TransactionalId,
 };
 
 use super::Asked;
 use crate::shared::Shared;
+use crate::state::TopicKey;
 
 /// `authorized_operations` when a cluster does not report them.
 const OPERATIONS_OMITTED: i32 = i32::MIN;
+
+/// The coordinator, as one caller sees it.
+pub(crate) struct Coordinator<'a> {
+    pub(crate) shared: &'a Shared,
+    pub(crate) client: Client,
+    /// A fault, or that the caller is at the wrong node.
+    pub(crate) admission: Result<(), ErrorCode>,
+}
 
 /// Tells the core when the connection of a waiting member has closed.
 struct Waiting<'a>(&'a Shared, Token);
@@ -28,12 +37,17 @@ struct Waiting<'a>(&'a Shared, Token);
 impl Asked<'_> {
     pub(super) async fn coordinate(self, request: Request) -> Option<Response> {
         let version = self.context.api_version;
+        let id = self.context.client_id.clone().unwrap_or_default().into();
+        let client =
+            Client { id, host: format!("/{}", self.context.peer.ip()).into(), claim: None };
+        let cores =
+            Coordinator { shared: &self.node.shared, client, admission: self.coordinating() };
         match request {
             Request::InitProducerId(request) if request.transactional_id.is_none() => {
                 Some(self.init_idempotent_producer().into())
             }
-            served_by!(GroupCoordinator) => answer_group_call(&self, version, request).await,
-            request => answer_transaction_call(&self, version, request).await,
+            served_by!(GroupCoordinator) => answer_group_call(&cores, version, request).await,
+            request => answer_transaction_call(&cores, version, request).await,
         }
     }
 
@@ -54,15 +68,12 @@ impl Asked<'_> {
     }
 }
 
-impl Cores for Asked<'_> {
+impl Cores for Coordinator<'_> {
     async fn ask_group(&self, _: &str, request: groups::Request) -> groups::Response {
-        if let Err(code) = self.coordinating() {
+        if let Err(code) = self.admission {
             return groups::Response::refused(&request, code);
         }
-        let id = self.context.client_id.clone().unwrap_or_default().into();
-        let client =
-            Client { id, host: format!("/{}", self.context.peer.ip()).into(), claim: None };
-        let shared = &self.node.shared;
+        let (shared, client) = (self.shared, self.client.clone());
         let (token, answer) = shared.change(|state| state.ask_groups(client, request));
         let _waiting = Waiting(shared, token);
         answer.await.expect("a call is answered unless its caller has gone")
@@ -90,8 +101,14 @@ impl Cores for Asked<'_> {
         OPERATIONS_OMITTED
     }
 
-    fn topic_id(&self, name: &str) -> Option<TopicId> {
-        self.node.shared.state().topics.topic(name).map(|topic| topic.id)
+    fn topic(&self, name: &str) -> Option<TopicFacts> {
+        self.shared.state().topics.topic(name)
+    }
+
+    async fn log_end(&self, at: TopicPartition) -> Option<Offset> {
+        let mut state = self.shared.state();
+        let log = state.topics.log(TopicKey::Name(at.topic.as_str()), at.partition.0).ok()?;
+        Some(log.end(IsolationLevel::ReadUncommitted))
     }
 
     async fn make_offsets_topic(&self) -> i32 {
@@ -106,8 +123,8 @@ impl Cores for Asked<'_> {
     }
 
     async fn ask_transaction(&self, request: transactions::Request) -> transactions::Response {
-        match self.coordinating() {
-            Ok(()) => self.node.shared.change(|state| state.ask_transactions(request)),
+        match self.admission {
+            Ok(()) => self.shared.change(|state| state.ask_transactions(request)),
             Err(code) => transactions::Response::refused(&request, code),
         }
     }
@@ -119,7 +136,7 @@ impl Cores for Asked<'_> {
         at: TopicPartition,
         protocol: TransactionProtocol,
     ) -> Result<(), ErrorCode> {
-        self.node.shared.change(|state| state.verify(id, producer, at, protocol))
+        self.shared.change(|state| state.verify(id, producer, at, protocol))
     }
 
     async fn describe_transactions(

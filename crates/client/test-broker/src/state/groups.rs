@@ -42,6 +42,11 @@ impl HostedGroups {
     }
 }
 
+/// The caller of the broker's own calls.
+pub(crate) fn own_client() -> Client {
+    Client { id: "test-broker".into(), host: "/127.0.0.1".into(), claim: None }
+}
+
 impl State {
     /// Only JoinGroup and SyncGroup may be answered later.
     pub(crate) fn ask_groups(
@@ -62,8 +67,10 @@ impl State {
 
     /// For the broker's own calls, which never wait.
     pub(crate) fn ask_groups_now(&mut self, request: Request) -> Response {
-        let client = Client { id: "test-broker".into(), host: "/127.0.0.1".into(), claim: None };
-        self.ask_groups(client, request).1.try_recv().expect("only members wait for an answer")
+        self.ask_groups(own_client(), request)
+            .1
+            .try_recv()
+            .expect("only members wait for an answer")
     }
 
     pub(crate) fn cancel_group_call(&mut self, token: Token) {
@@ -90,7 +97,7 @@ impl State {
         self.groups.answer(effects);
     }
 
-    fn group_now(&self) -> Now {
+    pub(crate) fn group_now(&self) -> Now {
         Now { moment: self.clock.moment(), wall: self.clock.wall() }
     }
 }

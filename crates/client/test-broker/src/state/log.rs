@@ -3,8 +3,8 @@
 use bytes::{Bytes, BytesMut};
 use thalweg_log_core::{AppendDecision, AppendError, LogConfig, Origin, PartitionLog};
 use thalweg_record::{
-    BatchHeader, ControlRecord, DecompressLimits, Produced, Record, control_batch, records, stamp,
-    stamp_create_time, stamp_log_append_time,
+    BatchHeader, ControlRecord, DecompressLimits, ProduceLimits, Produced, Record, check_produced,
+    control_batch, records, stamp, stamp_create_time, stamp_log_append_time,
 };
 use thalweg_types::{
     AbortedRange, ErrorCode, IsolationLevel, LeaderEpoch, Marker, NodeId, Offset, Timestamp,
@@ -84,6 +84,16 @@ impl Log {
         let mut batch = BytesMut::from(batch);
         stamp_create_time(&mut batch, max_timestamp);
         Ok(self.apply(decision, batch, now))
+    }
+
+    /// For a batch that was built in this process, without a producer.
+    pub(crate) fn append_own(
+        &mut self,
+        batch: &[u8],
+        now: Timestamp,
+    ) -> Result<Appended, AppendError> {
+        let produced = check_produced(batch, &ProduceLimits { batch_bytes_max: usize::MAX });
+        self.append(batch, &produced.expect("the batch was built here"), None, now)
     }
 
     pub(super) fn write_marker(

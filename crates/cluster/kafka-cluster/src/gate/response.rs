@@ -11,6 +11,8 @@ use thalweg_types::access::Operation::{self, Describe, DescribeConfigs, Read};
 use thalweg_types::access::Right;
 use thalweg_types::{ErrorCode, TopicId};
 
+use super::share_groups;
+
 const TOPIC_REFUSED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
 
 /// The field of authorized operations, if the client has not asked for them.
@@ -51,6 +53,14 @@ pub(super) fn review(rights: Rights<'_>, version: i16, response: &mut Response) 
         }
         Response::ConsumerGroupDescribe(response) => {
             response.groups.iter_mut().for_each(|group| review_consumer_group(rights, group));
+        }
+        Response::ShareGroupDescribe(response) => {
+            response.groups.iter_mut().for_each(|group| share_groups::review_group(rights, group))
+        }
+        Response::DescribeShareGroupOffsets(response) => {
+            for group in &mut response.groups {
+                group.topics.retain(|topic| rights.allows(Describe.on_topic(&topic.topic_name)));
+            }
         }
         Response::ListGroups(response) if !rights.allows(Describe.on_cluster()) => {
             response.groups.retain(|group| rights.allows(Describe.on_group(&group.group_id)));
@@ -130,7 +140,7 @@ fn review_consumer_group(rights: Rights<'_>, group: &mut DescribedGroup) {
 }
 
 /// Leaves the bits of the operations that the client may perform on the resource of `on` (KIP-430).
-fn narrow(rights: Rights<'_>, on: Right<'_>, operations: &mut i32) {
+pub(super) fn narrow(rights: Rights<'_>, on: Right<'_>, operations: &mut i32) {
     if *operations == NOT_ASKED {
         return;
     }
@@ -156,6 +166,9 @@ pub(super) fn with_refused(reply: Reply, refused: Response) -> Reply {
     let Reply::Response(mut response) = reply else { return Reply::Close };
     match (&mut response, refused) {
         (Response::OffsetFetch(all), Response::OffsetFetch(part)) => add_offsets(all, part),
+        (Response::DescribeShareGroupOffsets(all), Response::DescribeShareGroupOffsets(part)) => {
+            share_groups::add_offsets(all, part)
+        }
         (Response::OffsetDelete(all), _) if all.error_code != 0 => {}
         (all, part) => {
             if !all.append_refused(part) {

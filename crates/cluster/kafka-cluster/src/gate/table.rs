@@ -1,6 +1,7 @@
 //! The rights that each call needs (S2). `docs/guides/rights.md` has the same table for users.
 
 use thalweg_access::Refusal;
+use thalweg_kafka::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
 use thalweg_kafka::{Request, served_by};
 use thalweg_types::access::Operation::{
     Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, TwoPhaseCommit, Write,
@@ -8,7 +9,7 @@ use thalweg_types::access::Operation::{
 use thalweg_types::access::Right;
 
 use super::check::{Check, Ruling};
-use super::{admin, groups, partitions};
+use super::{admin, groups, partitions, share_groups};
 
 /// An error refuses the whole request.
 pub(super) fn rule(check: &Check<'_>, request: &mut Request) -> Result<Ruling, Refusal> {
@@ -48,6 +49,31 @@ pub(super) fn rule(check: &Check<'_>, request: &mut Request) -> Result<Ruling, R
         Request::DescribeGroups(request) => groups::describe(check, request),
         Request::ConsumerGroupDescribe(request) => groups::describe_consumer(check, request),
         Request::DeleteGroups(request) => groups::delete(check, request),
+
+        // ---- Share groups ----
+        Request::ShareGroupHeartbeat(request) => {
+            need(Read.on_group(&request.group_id))?;
+            let mut topics = request.subscribed_topic_names.iter().flatten();
+            topics.try_for_each(|topic| need(Describe.on_topic(topic)))?;
+            Ruling::Pass
+        }
+        Request::ShareFetch(ShareFetchRequest { group_id, .. })
+        | Request::ShareAcknowledge(ShareAcknowledgeRequest { group_id, .. }) => {
+            need(Read.on_group(group_id.as_deref().unwrap_or_default()))?;
+            Ruling::PassWithPermit
+        }
+        Request::ShareGroupDescribe(request) => share_groups::describe(check, request),
+        Request::DescribeShareGroupOffsets(request) => {
+            share_groups::describe_offsets(check, request)
+        }
+        Request::AlterShareGroupOffsets(request) => {
+            need(Read.on_group(&request.group_id))?;
+            share_groups::alter_offsets(check, request)
+        }
+        Request::DeleteShareGroupOffsets(request) => {
+            need(Delete.on_group(&request.group_id))?;
+            share_groups::delete_offsets(check, request)
+        }
 
         // ---- Transactions ----
         Request::InitProducerId(request) => match &request.transactional_id {
@@ -113,6 +139,6 @@ pub(super) fn rule(check: &Check<'_>, request: &mut Request) -> Result<Ruling, R
         | Request::SaslHandshake(_)
         | Request::SaslAuthenticate(_) => Ruling::Pass,
 
-        served_by!(Nobody) => Ruling::NoRow,
+        served_by!(WindowStore) => Ruling::NoRow,
     })
 }

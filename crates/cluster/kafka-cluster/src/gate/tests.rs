@@ -10,8 +10,8 @@ use thalweg_env::SimClock;
 use thalweg_kafka::messages::fetch::{FetchableTopicResponse, PartitionData};
 use thalweg_kafka::messages::produce::{PartitionProduceData, TopicProduceData};
 use thalweg_kafka::messages::{
-    AlterUserScramCredentialsRequest, FetchRequest, FetchResponse, MetadataRequest, ProduceRequest,
-    ShareFetchRequest, alter_user_scram_credentials,
+    AlterUserScramCredentialsRequest, FetchRequest, FetchResponse, LoadWindowRequest,
+    MetadataRequest, ProduceRequest, alter_user_scram_credentials,
 };
 use thalweg_kafka::{Reader, Response, Writer};
 use thalweg_kafka_codec::fuzzing::{SampleMessage, samples};
@@ -97,6 +97,7 @@ impl Rig {
             connection: 1,
             received_at: Instant::now(),
             hurry: Default::default(),
+            closing: Default::default(),
             permit: Default::default(),
         };
         self.gate.handle(context, request).now_or_never().expect("answered in the first poll")
@@ -156,7 +157,7 @@ fn every_served_call_has_a_row_and_its_refusal_can_be_sent() {
 #[test]
 fn a_call_without_a_row_reaches_no_backend() {
     let rig = Rig::new(Mode::On);
-    assert!(matches!(rig.send(1, ShareFetchRequest::default()), Reply::Close));
+    assert!(matches!(rig.send(0, LoadWindowRequest::default()), Reply::Close));
     assert!(rig.seen().is_empty());
 }
 

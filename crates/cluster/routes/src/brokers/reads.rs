@@ -175,7 +175,7 @@ impl Reads {
     }
 
     /// Resolves when `node` is no longer the leader.
-    async fn moved(&self, at: &TopicPartition, node: NodeId) {
+    pub(super) async fn moved(&self, at: &TopicPartition, node: NodeId) {
         let mut changed = self.feed.changed();
         let has_moved = |_: &LogIndex| leader(&self.feed.image(), at).ok() != Some(node);
         if changed.wait_for(has_moved).await.is_err() {

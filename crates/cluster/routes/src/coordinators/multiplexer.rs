@@ -23,7 +23,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use crate::wire::multiplexed::{CALL_BYTES_MAX, CALLS_MAX, CALLS_PER_FRAME_MAX};
 
 /// These have small answers, and the coordinator bounds their wait. That matters because they cannot be withdrawn.
-const APIS: [ApiKey; 7] = [
+const APIS: [ApiKey; 8] = [
     ApiKey::OffsetCommit,
     ApiKey::Heartbeat,
     ApiKey::ConsumerGroupHeartbeat,
@@ -31,6 +31,7 @@ const APIS: [ApiKey; 7] = [
     ApiKey::AddOffsetsToTxn,
     ApiKey::TxnOffsetCommit,
     ApiKey::EndTxn,
+    ApiKey::StoreWindows,
 ];
 
 /// After a connection was declined or has ended.

@@ -51,6 +51,17 @@ fn has_code(response: &Response, code: ErrorCode) -> bool {
         Response::DeleteGroups(answer) => {
             answer.results.iter().any(|group| group.error_code == code)
         }
+        Response::ShareGroupHeartbeat(answer) => answer.error_code == code,
+        Response::ShareGroupDescribe(answer) => {
+            answer.groups.iter().any(|group| group.error_code == code)
+        }
+        Response::DescribeShareGroupOffsets(answer) => {
+            answer.groups.iter().any(|group| group.error_code == code)
+        }
+        Response::AlterShareGroupOffsets(answer) => answer.error_code == code,
+        Response::DeleteShareGroupOffsets(answer) => answer.error_code == code,
+        Response::LoadWindow(answer) => answer.error_code == code,
+        Response::StoreWindows(answer) => answer.error_code == code,
         Response::InitProducerId(answer) => answer.error_code == code,
         Response::AddOffsetsToTxn(answer) => answer.error_code == code,
         Response::AddPartitionsToTxn(answer) => {

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use thalweg_kafka::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DeleteGroupsRequest,
-    DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse, ListGroupsResponse,
-    OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse,
+    DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse,
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, ListGroupsResponse,
+    OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse, ShareGroupDescribeRequest,
+    ShareGroupDescribeResponse,
 };
 use thalweg_kafka::{Reply, Request, Response, served_by};
 use thalweg_kafka_cluster::View;
@@ -31,6 +33,15 @@ pub(super) async fn answer(forwarder: &Forwarder<'_>, connection: u64, request: 
             return forwarder.describe_consumer(request).await.into();
         }
         Request::DeleteGroups(request) => return forwarder.delete(request).await.into(),
+        Request::ShareGroupDescribe(request) => {
+            return forwarder.describe_share(request).await.into();
+        }
+        Request::DescribeShareGroupOffsets(request) => {
+            return forwarder.describe_share_offsets(request).await.into();
+        }
+        Request::ShareGroupHeartbeat(ref heartbeat) => heartbeat.group_id.clone(),
+        Request::AlterShareGroupOffsets(ref alter) => alter.group_id.clone(),
+        Request::DeleteShareGroupOffsets(ref delete) => delete.group_id.clone(),
         Request::JoinGroup(ref join) => join.group_id.clone(),
         Request::SyncGroup(ref sync) => sync.group_id.clone(),
         Request::Heartbeat(ref heartbeat) => heartbeat.group_id.clone(),
@@ -105,6 +116,43 @@ impl Forwarder<'_> {
             }
         });
         ConsumerGroupDescribeResponse { groups: groups.await, ..Default::default() }
+    }
+
+    async fn describe_share(
+        &self,
+        request: ShareGroupDescribeRequest,
+    ) -> ShareGroupDescribeResponse {
+        let include_authorized_operations = request.include_authorized_operations;
+        let groups = each(each_once(request.group_ids), |name| {
+            let one = ShareGroupDescribeRequest {
+                group_ids: vec![name.clone()],
+                include_authorized_operations,
+            };
+            async move {
+                match self.ask(&name, one.into()).await {
+                    Reply::Response(Response::ShareGroupDescribe(answer)) => answer.groups,
+                    _ => Vec::new(),
+                }
+            }
+        });
+        ShareGroupDescribeResponse { groups: groups.await, ..Default::default() }
+    }
+
+    async fn describe_share_offsets(
+        &self,
+        request: DescribeShareGroupOffsetsRequest,
+    ) -> DescribeShareGroupOffsetsResponse {
+        let groups = each(request.groups, |group| async move {
+            let name = group.group_id.clone();
+            match self
+                .ask(&name, DescribeShareGroupOffsetsRequest { groups: vec![group] }.into())
+                .await
+            {
+                Reply::Response(Response::DescribeShareGroupOffsets(answer)) => answer.groups,
+                _ => Vec::new(),
+            }
+        });
+        DescribeShareGroupOffsetsResponse { groups: groups.await, ..Default::default() }
     }
 
     async fn delete(&self, request: DeleteGroupsRequest) -> DeleteGroupsResponse {

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use thalweg_types::{ErrorCode, GroupId, Uuid};
 
 use super::group::Group;
-use super::refusal::Refusal;
 use super::request::check_request;
+use crate::Refusal;
 use crate::groups::{AnyGroup, Groups};
 use crate::record::Record;
 use crate::request::{Client, ConsumerHeartbeat};
@@ -56,7 +56,9 @@ impl Groups {
                 self.groups.insert(request.group.clone(), AnyGroup::Consumer(group));
                 Ok(answer)
             }
-            Some(AnyGroup::Classic(_)) | None => Err(not_found(&request.group)),
+            Some(AnyGroup::Classic(_) | AnyGroup::Share(_)) | None => {
+                Err(not_found(&request.group))
+            }
         }
     }
 
@@ -72,7 +74,7 @@ impl Groups {
         }
         let describe = |id: &GroupId| match self.groups.get(id) {
             Some(AnyGroup::Consumer(group)) => group.describe(step.config, step.topics),
-            Some(AnyGroup::Classic(_)) | None => {
+            Some(AnyGroup::Classic(_) | AnyGroup::Share(_)) | None => {
                 let Refusal { error, message } = not_found(id);
                 let error_message = Some(message);
                 DescribedConsumerGroup {
@@ -98,6 +100,7 @@ impl Groups {
             Record::Offset(..)
             | Record::Group(..)
             | Record::PendingOffset(..)
+            | Record::Share(..)
             | Record::MarkerAuthor(..) => return,
         };
         if let Some(AnyGroup::Consumer(group)) = self.groups.get_mut(id) {

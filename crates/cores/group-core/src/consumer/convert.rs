@@ -17,7 +17,7 @@ use super::classic_members::{by_id, by_name};
 use super::group::Group;
 use super::member::Member;
 use super::reconcile::{Current, MemberState};
-use super::refusal::Refusal;
+use crate::Refusal;
 use crate::classic::{self, Migrant};
 use crate::config::GroupConfig;
 use crate::groups::{AnyGroup, Groups};

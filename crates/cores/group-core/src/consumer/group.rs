@@ -98,6 +98,7 @@ impl Group {
             | Record::Offset(..)
             | Record::Group(..)
             | Record::PendingOffset(..)
+            | Record::Share(..)
             | Record::MarkerAuthor(..) => {}
             Record::ConsumerGroup(_, Some(value)) => {
                 (self.epoch, self.metadata_hash) = (value.epoch, value.metadata_hash);

@@ -10,7 +10,7 @@ use thalweg_types::{ErrorCode, MemberEpoch, MemberId, Moment};
 use super::group::Group;
 use super::member::{AWAY, Member};
 use super::reconcile::{Current, MemberState};
-use super::refusal::Refusal;
+use crate::Refusal;
 use crate::request::ConsumerHeartbeat;
 use crate::response::ConsumerHeartbeatAnswer;
 use crate::step::Step;

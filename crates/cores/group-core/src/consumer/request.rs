@@ -4,7 +4,7 @@ use thalweg_client_core::assignor::Assignor;
 use thalweg_types::{ErrorCode, InstanceId};
 
 use super::member::{AWAY, LEAVING};
-use super::refusal::Refusal;
+use crate::Refusal;
 use crate::config::ID_BYTES_MAX;
 use crate::request::ConsumerHeartbeat;
 

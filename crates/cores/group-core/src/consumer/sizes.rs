@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use thalweg_client_core::{PartitionSet, Pattern};
 use thalweg_types::{ErrorCode, TopicName};
 
-use super::refusal::Refusal;
+use crate::Refusal;
 use crate::record::MemberMetadata;
 use crate::topics::Topics;
 

@@ -1,4 +1,4 @@
-//! A group of either protocol, and the operations common to both.
+//! A group of any type, and the operations common to all.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::record::Record;
 use crate::request::{CommitOffsets, FetchOffsets};
 use crate::response::ListedGroup;
 use crate::step::Step;
-use crate::{classic, consumer};
+use crate::{classic, consumer, share};
 
 /// The group type and protocol type that ListGroups shows for consumer-protocol groups.
 const CONSUMER_GROUP_TYPE: &str = "consumer";
@@ -20,6 +20,7 @@ const CONSUMER_GROUP_TYPE: &str = "consumer";
 pub(crate) enum AnyGroup {
     Classic(classic::Group),
     Consumer(consumer::Group),
+    Share(share::Group),
 }
 
 impl AnyGroup {
@@ -27,6 +28,7 @@ impl AnyGroup {
         match self {
             Self::Classic(group) => group.start(step),
             Self::Consumer(group) => group.start(step),
+            Self::Share(group) => group.start(step),
         }
     }
 
@@ -34,6 +36,7 @@ impl AnyGroup {
         match self {
             Self::Classic(group) => group.handle_deadline(step),
             Self::Consumer(group) => group.handle_deadline(step),
+            Self::Share(group) => group.handle_deadline(step),
         }
     }
 
@@ -41,13 +44,14 @@ impl AnyGroup {
         match self {
             Self::Classic(group) => group.next_deadline(),
             Self::Consumer(group) => group.next_deadline(),
+            Self::Share(group) => group.next_deadline(),
         }
     }
 
     /// Clients of the classic protocol see the metadata themselves.
     pub(super) fn metadata_changed(&mut self) {
         match self {
-            Self::Classic(_) => {}
+            Self::Classic(_) | Self::Share(_) => {}
             Self::Consumer(group) => group.metadata_changed(),
         }
     }
@@ -56,7 +60,7 @@ impl AnyGroup {
     pub(super) fn cancel(&mut self, token: Token) {
         match self {
             Self::Classic(group) => group.cancel(token),
-            Self::Consumer(_) => {}
+            Self::Consumer(_) | Self::Share(_) => {}
         }
     }
 
@@ -64,15 +68,16 @@ impl AnyGroup {
     pub(super) fn is_forgettable(&self) -> bool {
         match self {
             Self::Classic(group) => group.is_forgettable(),
-            Self::Consumer(_) => false,
+            Self::Consumer(_) | Self::Share(_) => false,
         }
     }
 
-    /// Whether the group has neither members nor pending member ids.
+    /// Whether the group has neither members nor pending member ids. A share group is in use until it is deleted.
     pub(super) fn is_unused(&self) -> bool {
         match self {
             Self::Classic(group) => group.is_unused(),
             Self::Consumer(group) => group.is_empty(),
+            Self::Share(_) => false,
         }
     }
 
@@ -80,6 +85,7 @@ impl AnyGroup {
         match self {
             Self::Classic(group) => group.member_count(),
             Self::Consumer(group) => group.member_count(),
+            Self::Share(group) => group.member_count(),
         }
     }
 
@@ -89,6 +95,8 @@ impl AnyGroup {
         match self {
             Self::Classic(group) => group.member_ids().for_each(visit),
             Self::Consumer(group) => group.member_ids().for_each(visit),
+            // Nobody waits for the partitions of such a member.
+            Self::Share(_) => {}
         }
     }
 
@@ -96,6 +104,7 @@ impl AnyGroup {
         match self {
             Self::Classic(group) => group.has_dynamic_member(id),
             Self::Consumer(group) => group.has_dynamic_member(id),
+            Self::Share(_) => false,
         }
     }
 
@@ -104,6 +113,7 @@ impl AnyGroup {
         match self {
             Self::Classic(group) => group.is_collecting_joins(),
             Self::Consumer(group) => group.idle_members().any(|id| !is_orphan(id)),
+            Self::Share(_) => false,
         }
     }
 
@@ -111,6 +121,7 @@ impl AnyGroup {
         match self {
             Self::Classic(group) => group.remove_members(ids, step),
             Self::Consumer(group) => group.remove_members(ids, step),
+            Self::Share(_) => {}
         }
     }
 
@@ -124,13 +135,14 @@ impl AnyGroup {
         match self {
             Self::Classic(group) => group.check_commit(step, commit),
             Self::Consumer(group) => group.check_commit(commit),
+            Self::Share(_) => Err(ErrorCode::GroupIdNotFound),
         }
     }
 
     /// A fetch from a classic group names no epoch, so any caller may read.
     pub(super) fn check_fetch(&self, fetch: &FetchOffsets) -> Result<(), ErrorCode> {
         match self {
-            Self::Classic(_) => Ok(()),
+            Self::Classic(_) | Self::Share(_) => Ok(()),
             Self::Consumer(group) => group.check_fetch(fetch),
         }
     }
@@ -140,6 +152,7 @@ impl AnyGroup {
             Self::Classic(group) => group.check_offset_delete(),
             // The caller checks each topic, and refuses subscribed ones.
             Self::Consumer(_) => Ok(()),
+            Self::Share(_) => Err(ErrorCode::GroupIdNotFound),
         }
     }
 
@@ -147,6 +160,7 @@ impl AnyGroup {
         match self {
             Self::Classic(group) => group.is_subscribed(topic),
             Self::Consumer(group) => group.is_subscribed_to(topic),
+            Self::Share(_) => false,
         }
     }
 
@@ -154,6 +168,7 @@ impl AnyGroup {
         match self {
             Self::Classic(group) => group.expiry(),
             Self::Consumer(group) => group.expiry(),
+            Self::Share(_) => Expiry::SinceCommit,
         }
     }
 
@@ -162,6 +177,7 @@ impl AnyGroup {
     pub(super) fn list(&self, id: &GroupId) -> ListedGroup {
         match self {
             Self::Classic(group) => group.list(),
+            Self::Share(group) => group.list(),
             Self::Consumer(group) => ListedGroup {
                 group: id.clone(),
                 protocol_type: Arc::from(CONSUMER_GROUP_TYPE),
@@ -176,7 +192,8 @@ impl AnyGroup {
         match self {
             Self::Classic(group) => group.delete(),
             Self::Consumer(group) if group.is_empty() => Ok(()),
-            Self::Consumer(_) => Err(ErrorCode::NonEmptyGroup),
+            Self::Share(group) if group.member_count() == 0 => Ok(()),
+            Self::Consumer(_) | Self::Share(_) => Err(ErrorCode::NonEmptyGroup),
         }
     }
 
@@ -186,6 +203,7 @@ impl AnyGroup {
             Self::Classic(group) if group.is_stored() => vec![Record::Group(id.clone(), None)],
             Self::Classic(_) => Vec::new(),
             Self::Consumer(group) => group.tombstones(),
+            Self::Share(group) => group.tombstones(),
         }
     }
 }

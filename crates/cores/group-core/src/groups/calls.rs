@@ -42,6 +42,7 @@ impl Groups {
         let new = || AnyGroup::Classic(classic::Group::new(id.clone(), step.now.wall));
         match self.groups.get_or_insert_with(&id, new) {
             AnyGroup::Classic(group) => group.join(step, joining),
+            AnyGroup::Share(_) => step.answer(token, refused(ErrorCode::InconsistentGroupProtocol)),
             AnyGroup::Consumer(group) => {
                 let classic::Joining { client, fresh, join, .. } = &joining;
                 let was_classic = group.speaks_classic();
@@ -62,7 +63,7 @@ impl Groups {
                 let synced = group.sync_classic(&sync, step);
                 step.answer(token, Response::Sync(synced));
             }
-            None => {
+            Some(AnyGroup::Share(_)) | None => {
                 let refused = Synced::refused(ErrorCode::UnknownMemberId);
                 step.answer(token, Response::Sync(refused));
             }
@@ -73,7 +74,7 @@ impl Groups {
         match self.groups.get_mut(&heartbeat.group) {
             Some(AnyGroup::Classic(group)) => group.heartbeat(step, heartbeat),
             Some(AnyGroup::Consumer(group)) => group.heartbeat_classic(heartbeat, step),
-            None => ErrorCode::UnknownMemberId,
+            Some(AnyGroup::Share(_)) | None => ErrorCode::UnknownMemberId,
         }
     }
 
@@ -88,7 +89,7 @@ impl Groups {
                 self.downgrade_if_classic(&leave.group, step);
                 left
             }
-            None => {
+            Some(AnyGroup::Share(_)) | None => {
                 let unknown = leave.members.iter().map(|leaving| LeftMember {
                     member: leaving.member.clone(),
                     instance: leaving.instance.clone(),
@@ -163,6 +164,9 @@ impl Groups {
         step: &Step<'_>,
         commit: &CommitOffsets,
     ) -> Result<(), ErrorCode> {
+        if let Some(AnyGroup::Share(_)) = self.groups.get(&commit.group) {
+            return Err(ErrorCode::GroupIdNotFound);
+        }
         // Older producers name no member. They rely on one transactional id per input partition.
         if commit.generation_or_epoch < 0 && commit.member.is_empty() && commit.instance.is_none() {
             return Ok(());
@@ -171,7 +175,7 @@ impl Groups {
             Some(AnyGroup::Classic(group)) => group.check_transactional_commit(commit),
             Some(AnyGroup::Consumer(group)) => group.check_transactional_commit(commit),
             None if commit.generation_or_epoch < 0 => Ok(()),
-            None => Err(ErrorCode::IllegalGeneration),
+            Some(AnyGroup::Share(_)) | None => Err(ErrorCode::IllegalGeneration),
         };
         match checked {
             Err(ErrorCode::StaleMemberEpoch) if self.is_harmless_late_commit(step, commit) => {
@@ -260,7 +264,7 @@ impl Groups {
                 state: SIMPLE_GROUP_STATE,
                 ..DescribedGroup::refused(id, ErrorCode::None)
             },
-            Some(AnyGroup::Consumer(_)) => DescribedGroup {
+            Some(AnyGroup::Consumer(_) | AnyGroup::Share(_)) => DescribedGroup {
                 error_message: Some(format!("Group {id} is not a classic group.")),
                 ..DescribedGroup::refused(id, ErrorCode::GroupIdNotFound)
             },

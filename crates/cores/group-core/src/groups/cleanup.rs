@@ -74,6 +74,9 @@ impl Groups {
         id: &GroupId,
         expired_max: usize,
     ) -> (usize, usize) {
+        if let Some(AnyGroup::Share(group)) = self.groups.get_mut(id) {
+            return (0, group.purge_windows(step));
+        }
         let group = self.groups.get(id);
         let expiry = group.map_or(Expiry::SinceCommit, AnyGroup::expiry);
         let is_subscribed =

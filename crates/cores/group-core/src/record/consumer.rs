@@ -319,7 +319,7 @@ impl RegularExpression {
     }
 }
 
-fn begin(reader: &mut Reader, kind: Kind, version: i16) -> Result<(), DecodeError> {
+pub(super) fn begin(reader: &mut Reader, kind: Kind, version: i16) -> Result<(), DecodeError> {
     if version != VERSION {
         return Err(kind.unsupported(version));
     }

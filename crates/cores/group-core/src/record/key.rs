@@ -22,9 +22,13 @@ pub(super) enum Kind {
     TargetEpoch = 6,
     Target = 7,
     CurrentAssignment = 8,
+    ShareMember = 10,
+    ShareGroup = 11,
     RegularExpression = 16,
     MarkerAuthor = i16::from_be_bytes(*b"ta"),
     PendingOffset = i16::from_be_bytes(*b"tp"),
+    WindowBlock = i16::from_be_bytes(*b"wb"),
+    WindowHead = i16::from_be_bytes(*b"wh"),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,7 +38,7 @@ pub struct OffsetKey {
     pub partition: PartitionIndex,
 }
 
-/// A member of a group of the consumer protocol.
+/// A member of a share group, or of a group of the consumer protocol.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MemberKey {
     pub group: GroupId,
@@ -49,7 +53,7 @@ pub struct RegularExpressionKey {
 }
 
 impl Kind {
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 16] = [
         Self::LegacyOffset,
         Self::Offset,
         Self::Group,
@@ -62,6 +66,10 @@ impl Kind {
         Self::RegularExpression,
         Self::MarkerAuthor,
         Self::PendingOffset,
+        Self::ShareMember,
+        Self::ShareGroup,
+        Self::WindowBlock,
+        Self::WindowHead,
     ];
 
     pub(super) fn from_code(code: i16) -> Option<Self> {

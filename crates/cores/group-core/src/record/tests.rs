@@ -227,7 +227,14 @@ fn groups_of_other_versions_are_read_with_what_they_have() {
 #[test]
 fn kinds_of_others_are_skipped_and_versions_of_the_future_are_not() {
     let (key, value) = golden("share-group");
-    assert_eq!(decode(&key, value.as_ref()), Ok(None));
+    let share =
+        Record::Share("group".into(), ShareRecord::Group(Some(thalweg_types::GroupEpoch(1))));
+    assert_eq!(
+        (decode(&key, value.as_ref()), encode(&share)),
+        (Ok(Some(share)), (key, value.clone()))
+    );
+    let target_of_share_group = Bytes::from_static(b"\0\x0c\0\x05group");
+    assert_eq!(decode(&target_of_share_group, value.as_ref()), Ok(None));
     let (key, _) = golden("group-v3");
     let future = Bytes::from_static(&[0, 5, 0]);
     assert_eq!(

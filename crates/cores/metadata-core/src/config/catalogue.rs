@@ -2,7 +2,9 @@
 //!
 //! The tables are in order of name: look-up is by binary search.
 
-use super::definition::{Allowed, Definition, Kind, Scope, Synonym};
+use thalweg_types::{ShareStart, TopicName};
+
+use super::definition::{Allowed, Definition, Kind, Scope, Synonym, list};
 use super::unknown::NO_TIERS;
 
 const MINUTE_MS: i64 = 60_000;
@@ -17,6 +19,22 @@ const POLICIES: &[&str] = &["compact", "delete"];
 const SELECTORS: &[&str] = &[super::broker::LEADER_ONLY, super::broker::RACK_AWARE];
 const TIMESTAMP_TYPES: &[&str] = &["CreateTime", "LogAppendTime"];
 const DURABILITIES: &[&str] = &["fsync", "replicated"];
+
+const SHARE_STARTS: Allowed = Allowed::Such(
+    |text| ShareStart::parse(text).is_some(),
+    "earliest, latest, or by_duration: and a duration such as PT1H",
+);
+const DEAD_LETTER_TOPICS: Allowed = Allowed::Such(
+    |name| name.is_empty() || name.starts_with("dlq.") && TopicName::new(name).is_ok(),
+    "empty, or a topic's name that begins with \"dlq.\"",
+);
+const BACKOFFS: Allowed = Allowed::Such(
+    |waits| {
+        list(waits).count() <= 25
+            && list(waits).all(|ms| ms.parse().is_ok_and(|ms| (0..=24 * HOUR_MS).contains(&ms)))
+    },
+    "a list of up to 25 whole numbers from 0 to 86400000",
+);
 
 // Why a config takes one value only.
 const ALWAYS_VERIFIED: &str =
@@ -67,7 +85,7 @@ pub(super) const TOPIC: &[Definition] = configs! {
     "delete.retention.ms" Long Some("86400000"), Allowed::Range(0, LONG_MAX), ["log.cleaner.delete.retention.ms"], Dynamic,
         "How long a compacted topic keeps tombstones, in milliseconds.";
     "errors.deadletterqueue.group.enable" Boolean Some("false"), Allowed::Any, [], Dynamic,
-        "No effect: share groups are not supported.";
+        "Whether share groups may write their dead letters to this topic.";
     "file.delete.delay.ms" Long Some("60000"), Allowed::Range(0, LONG_MAX), ["log.segment.delete.delay.ms"], Dynamic, DELETED_AT_ONCE;
     "flush.messages" Long Some(LONG_MAX_TEXT), Allowed::Range(1, LONG_MAX), ["log.flush.interval.messages"], Dynamic, FLUSHED_BY_DURABILITY;
     "flush.ms" Long Some(LONG_MAX_TEXT), Allowed::Range(0, LONG_MAX), ["log.flush.interval.ms", "log.flush.scheduler.interval.ms"], Dynamic, FLUSHED_BY_DURABILITY;
@@ -132,6 +150,34 @@ pub(super) const GROUP: &[Definition] = configs! {
     "consumer.session.timeout.ms" Int None, Allowed::Range(1, INT_MAX), ["group.consumer.session.timeout.ms"], Dynamic,
         "Time without a heartbeat after which a member that uses the consumer protocol is removed \
          from the group, in milliseconds.";
+    "errors.deadletterqueue.copy.record.enable" Boolean Some("false"), Allowed::Any, [], Dynamic,
+        "Whether a share group's dead letter carries the record's key, value and headers.";
+    "errors.deadletterqueue.topic.name" String Some(""), DEAD_LETTER_TOPICS, [], Dynamic,
+        "The topic for the records that a share group gives up; empty drops them.";
+    "share.assignment.interval.ms" Int Some("0"), Allowed::Range(0, INT_MAX), [], Dynamic, ASSIGNED_AT_ONCE;
+    "share.assignor.offload.enable" Boolean Some("false"), Allowed::Any, [], Dynamic, ASSIGNED_AT_ONCE;
+    "share.auto.offset.reset" String Some("latest"), SHARE_STARTS, [], Dynamic,
+        "Where a share group begins in a partition that it has not read yet.";
+    "share.delivery.count.limit" Int Some("5"), Allowed::Range(2, 25), [], Dynamic,
+        "Deliveries after which a share group gives a record up.";
+    "share.heartbeat.interval.ms" Int Some("5000"), Allowed::Range(500, HOUR_MS), [], Dynamic,
+        "Heartbeat interval of a share group's members, in milliseconds.";
+    "share.isolation.level" String Some("read_uncommitted"), Allowed::OneOf(&["read_uncommitted", "read_committed"]), [], Dynamic,
+        "Whether a share group also gets the records of open and aborted transactions.";
+    "share.partition.max.record.locks" Int Some("2000"), Allowed::Range(100, 10_000), [], Dynamic,
+        "Most records of one partition that a share group's workers hold, or that wait for their dead letter.";
+    "share.record.lock.duration.ms" Int Some("30000"), Allowed::Range(1_000, HOUR_MS), [], Dynamic,
+        "How long a worker of a share group holds a record, in milliseconds.";
+    "share.renew.acknowledge.enable" Boolean Some("true"), Allowed::Any, [], Dynamic,
+        "Whether a worker of a share group may renew its locks.";
+    "share.session.timeout.ms" Int Some("45000"), Allowed::Range(1_000, HOUR_MS), [], Dynamic,
+        "Time without a heartbeat after which a member is removed from a share group, in milliseconds.";
+    "thalweg.share.order" String Some("none"), Allowed::OneOf(&["none", "key"]), [], Dynamic,
+        "With key, a share group gets a record only when all earlier ones with its key are finished.";
+    "thalweg.share.retry.backoff.ms" List Some(""), BACKOFFS, [], Dynamic,
+        "The waits before a share group's second and later deliveries of a record, in milliseconds; the last one repeats.";
+    "thalweg.share.schedule" Boolean Some("false"), Allowed::Any, [], Dynamic,
+        "Whether a share group gets a record only at the time in its header thalweg.deliver.at.";
 };
 
 pub(super) const BROKER: &[Definition] = configs! {

@@ -67,6 +67,8 @@ pub enum Allowed {
     Only(&'static str, &'static str),
     /// Any number of these; for [`Kind::List`].
     Among(&'static [&'static str]),
+    /// What the function admits, and that in words. A list keeps its repetitions.
+    Such(fn(&str) -> bool, &'static str),
 }
 
 /// The value or name cannot be accepted.
@@ -132,6 +134,9 @@ impl Definition {
                 let number = text.parse().ok().filter(|number| self.allowed.admits_double(*number));
                 number.map(|number| format!("{number:?}").to_uppercase())
             }
+            Kind::List if matches!(self.allowed, Allowed::Such(..)) => {
+                Some(list(text).collect::<Vec<_>>().join(","))
+            }
             Kind::List => self.allowed.admits_list(text).then(|| list_with(text, "")),
         };
         normal.filter(|normal| self.allowed.admits_text(normal)).ok_or_else(|| self.refusal(value))
@@ -148,7 +153,9 @@ impl Definition {
             value: value.chars().take(SHOWN_CHARS_MAX).collect(),
             allowed: match self.allowed {
                 Allowed::Any => format!("it must be {}", self.kind),
-                Allowed::OneOf(_) | Allowed::Only(..) => format!("it must be {}", self.allowed),
+                Allowed::OneOf(_) | Allowed::Only(..) | Allowed::Such(..) => {
+                    format!("it must be {}", self.allowed)
+                }
                 _ => format!("it must be {} {}", self.kind, self.allowed),
             },
         }
@@ -175,6 +182,7 @@ impl Allowed {
         match self {
             Self::OneOf(choices) => choices.contains(&value),
             Self::Only(only, _) => value == *only,
+            Self::Such(admits, _) => admits(value),
             _ => true,
         }
     }
@@ -224,6 +232,7 @@ impl fmt::Display for Allowed {
             Self::RangeOr(min, max, other) => write!(f, "from {min} to {max}, or {other}"),
             Self::OneOf(choices) => write!(f, "one of {}", choices.join(", ")),
             Self::Only(only, reason) => write!(f, "{only}, because {reason}"),
+            Self::Such(_, words) => f.write_str(words),
             Self::Among(choices) => write!(f, "with items from: {}", choices.join(", ")),
         }
     }

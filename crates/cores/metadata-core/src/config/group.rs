@@ -1,6 +1,6 @@
-//! Configs of single groups of the consumer protocol (KIP-848), as Kafka tells them.
+//! Configs of single groups, as Kafka tells them. Those of share groups have fixed defaults and bounds.
 //!
-//! What is not set for a group is the coordinators' setting. That, and the bounds of what may be set, are broker configs which only change
+//! What is not set for a group of the consumer protocol (KIP-848) is the coordinators' setting. That, and the bounds of what may be set, are broker configs which only change
 //! at a start:
 //!
 //! ```text
@@ -14,7 +14,9 @@ use thalweg_types::GroupId;
 
 use super::definition::InvalidConfig;
 use super::describe::Resolver;
-use super::{Entry, Source, SourcedValue, StaticConfigs, broker_config, group_configs};
+use super::{
+    Entry, Source, SourcedValue, StaticConfigs, broker_config, group_config, group_configs,
+};
 use crate::image::Image;
 use crate::record::ConfigResource;
 
@@ -31,6 +33,9 @@ const SESSION: Bounded = Bounded {
     min: "group.consumer.min.session.timeout.ms",
     max: "group.consumer.max.session.timeout.ms",
 };
+
+const SHARE_HEARTBEAT: &str = "share.heartbeat.interval.ms";
+const SHARE_SESSION: &str = "share.session.timeout.ms";
 
 /// What is set for one group; the coordinator's own settings hold for the rest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -50,6 +55,18 @@ struct Bounded {
 }
 
 impl GroupConfig {
+    /// The same two of a share group, with their defaults.
+    pub fn of_share_group(image: &Image, group: &GroupId) -> Self {
+        let resource = ConfigResource::Group(group.clone());
+        let number = |name| {
+            image.config(&resource, name).or_else(|| group_config(name)?.default)?.parse().ok()
+        };
+        Self {
+            heartbeat_interval_ms: number(SHARE_HEARTBEAT),
+            session_timeout_ms: number(SHARE_SESSION),
+        }
+    }
+
     pub fn of(image: &Image, group: &GroupId) -> Self {
         let resource = ConfigResource::Group(group.clone());
         let number = |config: &Bounded| image.config(&resource, config.name)?.trim().parse().ok();
@@ -69,6 +86,12 @@ pub fn describe_group(image: &Image, group: &GroupId, settings: &StaticConfigs) 
         }
         let of_brokers = definition.synonyms.iter().filter_map(|of| broker_config(of.name));
         synonyms.extend(of_brokers.flat_map(|of| resolver.chain(of)));
+        let default = |value: &str| SourcedValue {
+            name: definition.name,
+            value: Some(value.to_owned()),
+            source: Source::Default,
+        };
+        synonyms.extend(definition.default.map(default));
         Entry {
             name: definition.name,
             source: synonyms.first().map_or(Source::Default, |first| first.source),
@@ -104,14 +127,22 @@ pub(crate) fn check_group(
     }
     let heartbeat = set.heartbeat_interval_ms.or_else(|| limit(HEARTBEAT.default));
     let session = set.session_timeout_ms.or_else(|| limit(SESSION.default));
+    check_times((SESSION.name, session), (HEARTBEAT.name, heartbeat))?;
+    let share = GroupConfig::of_share_group(image, group);
+    check_times(
+        (SHARE_SESSION, share.session_timeout_ms),
+        (SHARE_HEARTBEAT, share.heartbeat_interval_ms),
+    )
+}
+
+fn check_times(
+    session: (&'static str, Option<u64>),
+    heartbeat: (&'static str, Option<u64>),
+) -> Result<(), InvalidConfig> {
     match (session, heartbeat) {
-        (Some(value), Some(limit)) if value <= limit => Err(InvalidConfig::Related {
-            name: SESSION.name,
-            value,
-            must: "more than",
-            other: HEARTBEAT.name,
-            limit,
-        }),
+        ((name, Some(value)), (other, Some(limit))) if value <= limit => {
+            Err(InvalidConfig::Related { name, value, must: "more than", other, limit })
+        }
         _ => Ok(()),
     }
 }

@@ -278,7 +278,7 @@ fn a_group_has_what_is_set_for_it_or_what_the_settings_say() {
         let told = |entry: Entry| (entry.value.unwrap(), entry.source, entry.synonyms.len());
         entries
             .into_iter()
-            .filter(|entry| !entry.name.contains("assign"))
+            .filter(|entry| entry.name.starts_with("consumer.") && !entry.name.contains("assign"))
             .map(told)
             .collect::<Vec<_>>()
     };

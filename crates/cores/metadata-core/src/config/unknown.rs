@@ -44,7 +44,12 @@ const UNSUPPORTED: &[(&[&str], &str)] = &[
         &["add.partitions.to.txn."],
         "a request waits at the coordinator until the previous transaction has ended",
     ),
-    (&["share.", "group.share.", "errors.deadletterqueue."], "Thalweg has no share groups"),
+    (&["group.share."], "set it on each share group, without the prefix \"group.\""),
+    (&["share.coordinator."], "share groups keep their progress in __consumer_offsets"),
+    (
+        &["errors.deadletterqueue.auto.", "errors.deadletterqueue.topic.name.prefix"],
+        "dead-letter topics are created by hand, and their names begin with \"dlq.\"",
+    ),
     (&["streams.", "group.streams."], "Thalweg has no streams groups"),
     (&["metric.reporters", "config.providers"], "Java plugins cannot be loaded"),
     (

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use super::Image;
 use crate::error::Error;
-use crate::features::{STAND_IN_LEVEL, SupportedFeatures, THALWEG_VERSION, TRANSACTION_VERSION};
+use crate::features::{
+    SHARE_VERSION, STAND_IN_LEVEL, SupportedFeatures, THALWEG_VERSION, TRANSACTION_VERSION,
+};
 use crate::record::Record;
 
 impl Image {
@@ -16,6 +18,10 @@ impl Image {
     /// Whether anything transactional may be stored.
     pub fn has_transactions(&self) -> bool {
         self.feature_level(TRANSACTION_VERSION) > 0
+    }
+
+    pub fn has_share_groups(&self) -> bool {
+        self.feature_level(SHARE_VERSION) > 0
     }
 
     /// Whether the cluster has [`STAND_IN_LEVEL`].

@@ -178,6 +178,7 @@ pub(super) async fn serve(
             connection: number,
             software: None,
             hurry: Hurry::default(),
+            open: watch::Sender::new(()),
         },
         frames: Frames::new(shared.options.frame_bytes_max),
         slots: VecDeque::new(),
@@ -332,6 +333,7 @@ impl Connection {
                     self.is_reading = false;
                     let now = Instant::now();
                     self.client_ended = Some(now);
+                    self.client.hurry.set_share(true);
                     self.idle.as_mut().reset(now + self.shared.options.drain_timeout);
                     return Ok(false);
                 }
@@ -440,6 +442,9 @@ impl Connection {
             let is_held_up = |slot: &Slot| slot.question.key == key && slot.is_deferred();
             self.client.hurry.set(self.slots.iter().any(is_held_up));
         }
+        self.client.hurry.set_share(
+            self.slots.back().is_some_and(Slot::is_deferred) || self.client_ended.is_some(),
+        );
     }
 
     /// The question as it will be answered, and the work of answering, which has not begun.

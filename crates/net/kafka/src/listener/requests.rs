@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use thalweg_types::{Caller, ErrorCode};
 
 use crate::api::ApiTable;
-use crate::backend::{ClientSoftware, Features, RequestContext};
+use crate::backend::{ClientSoftware, Closing, Features, RequestContext};
 use crate::codec::{DecodeError, EncodeError, KafkaString, Reader, Segments, Writer};
 use crate::fetch::Hurry;
 use crate::messages::api_versions::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
@@ -61,6 +61,8 @@ pub(super) struct Client {
     pub(super) caller: Arc<Caller>,
     pub(super) software: Option<ClientSoftware>,
     pub(super) hurry: Hurry,
+    /// Dropped with the connection.
+    pub(super) open: tokio::sync::watch::Sender<()>,
 }
 
 impl Client {
@@ -82,6 +84,7 @@ impl Client {
             connection: self.connection,
             received_at,
             hurry: self.hurry.clone(),
+            closing: Closing((question.key == ApiKey::ShareFetch).then(|| self.open.subscribe())),
             permit: Permit::default(),
         }
     }

@@ -54,7 +54,7 @@ const ROWS: &[(&str, &[Role])] = &[
     ("controller.v1.Controller/TransferLeadership", &[Gateway]),
     ("replication.v1.Replication/Replicate", &[Broker]),
     ("replication.v1.Replication/ReadReplica", &[Broker]),
-    // Brokers append their audit events.
+    // Brokers append their audit events and dead letters.
     ("broker.v1.Broker/Append", SERVING),
     ("broker.v1.Broker/Fetch", &[Coordinator, Gateway]),
     // A gateway sends an operator's abort.
@@ -63,7 +63,10 @@ const ROWS: &[(&str, &[Role])] = &[
     ("broker.v1.Broker/InitProducer", &[Coordinator, Gateway]),
     ("broker.v1.Broker/DescribeLog", &[Coordinator]),
     ("broker.v1.Broker/DescribeProducers", &[Gateway]),
-    ("broker.v1.Broker/FindOffset", &[Gateway]),
+    ("broker.v1.Broker/FindOffset", &[Coordinator, Gateway]),
+    ("broker.v1.Broker/Share", &[Gateway]),
+    ("broker.v1.Broker/AwaitShare", &[Gateway]),
+    ("broker.v1.Broker/DescribeWindows", &[Gateway]),
     ("broker.v1.Broker/FindEpochEnds", &[Gateway]),
     ("broker.v1.Broker/DeleteRecords", &[Gateway]),
     ("broker.v1.Broker/DescribeStorage", &[Gateway]),

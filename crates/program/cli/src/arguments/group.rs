@@ -42,7 +42,10 @@ pub(crate) enum Group {
 
 BEHIND is the age of the first unread record. A dash means that the value is
 unknown or that no offset was committed. LAG leaves out the records behind an
-open transaction; a note on standard error names that transaction.")]
+open transaction; a note on standard error names that transaction.
+For a share group, COMMITTED is the oldest unfinished record and LAG counts the
+unfinished ones. Of these, HELD are with workers, DELAYED wait for their time,
+BLOCKED for their key, and DYING for their dead letter.")]
     Lag {
         /// Groups to show [default: all].
         #[arg(value_name = "GROUP", value_parser = NonEmptyStringValueParser::new())]
@@ -172,4 +175,5 @@ pub(crate) enum State {
 pub(crate) enum Type {
     Classic,
     Consumer,
+    Share,
 }

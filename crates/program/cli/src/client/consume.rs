@@ -5,9 +5,10 @@
 mod member;
 mod plan;
 mod printer;
+mod queue;
 mod reading;
 pub(crate) mod render;
-mod search;
+pub(crate) mod search;
 mod subscription;
 
 use thalweg_client::ConsumerBuilder;
@@ -32,6 +33,9 @@ const PARTITION_BYTES: u32 = 4 * 1024 * 1024;
 const POLL_RECORDS: &str = "10000";
 
 pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Consume) -> Result<(), Failure> {
+    if let Some(group) = &arguments.queue {
+        return queue::run(&Server::at(bootstrap)?, &arguments, group).await;
+    }
     if let Some(group) = &arguments.group {
         check_group_start(arguments.from)?;
         if arguments.kafka.addresses.is_none() {

@@ -6,6 +6,8 @@ mod offsets;
 mod reset;
 mod words;
 
+use std::collections::BTreeSet;
+
 use serde_json::json;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::common::v1::ErrorDetail;
@@ -92,6 +94,43 @@ async fn listed(
         request.page_token = page.next_page_token;
     }
     Ok(proto::ListGroupsResponse { groups, unreached, next_page_token: String::new() })
+}
+
+/// The groups of these types that have a position or a member in one of the topics.
+pub(super) async fn reading(
+    server: &Server,
+    types: &[Type],
+    topics: &BTreeSet<String>,
+) -> Result<Vec<String>, Failure> {
+    let ids: Vec<_> =
+        listed(server, &[], types).await?.groups.into_iter().map(|group| group.group_id).collect();
+    let lags = lag::of(server, &ids, true).await?.into_iter();
+    Ok(lags
+        .filter(|lag| lag.partitions.iter().any(|row| topics.contains(&row.topic)))
+        .map(|lag| lag.group_id)
+        .collect())
+}
+
+/// The share groups that hand out the topic's records in order by key.
+pub(super) async fn ordered_queues(server: &Server, topic: String) -> Result<Vec<String>, Failure> {
+    let mut ordered = Vec::new();
+    for group in reading(server, &[Type::Share], &[topic].into()).await? {
+        let resource = proto::ConfigResource {
+            resource: Some(proto::config_resource::Resource::Group(group.clone())),
+        };
+        let described = server
+            .admin()
+            .describe_configs(proto::DescribeConfigsRequest { resources: vec![resource] })
+            .await;
+        let mut configs =
+            server.answer(described)?.resources.into_iter().flat_map(|resource| resource.configs);
+        ordered.extend(
+            configs
+                .any(|it| it.name == "thalweg.share.order" && it.value() == "key")
+                .then(|| words::shown(&group)),
+        );
+    }
+    Ok(ordered)
 }
 
 async fn list(

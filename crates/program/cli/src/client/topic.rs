@@ -188,7 +188,16 @@ async fn add_partitions(
         .into_iter()
         .map(|topic| Answer::new(topic.topic, &result, topic.error))
         .collect();
-    write_answers(format, &answers)
+    write_answers(format, &answers)?;
+    // The partitions are there, also if the caller may not look at groups.
+    for group in super::group::ordered_queues(server, name.to_string()).await.unwrap_or_default() {
+        eprintln!(
+            "warning: share group {group} keeps order by key within each partition, and keys move now. \
+             A key's new records can overtake its unfinished ones. With share.auto.offset.reset=latest, \
+             the group skips what the new partitions get before a worker asks for them."
+        );
+    }
+    Ok(())
 }
 
 /// All pages as one.

@@ -32,6 +32,9 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
         p { @for (action, label) in actions { (change::link(&action.address().with("group", id), label)) } }
         div #group data-live {
             (widgets::figures(figures))
+            @if !lag.dead_letter_topic.is_empty() {
+                p { "Records that the group gives up go to " a href=(Route::Records.of_topic(&lag.dead_letter_topic)) { "its dead letters" } "." }
+            }
             section { h2 { "Members" } (members(visit, &lag.members)?) }
             section { h2 { "Partitions" } (partitions(visit, &lag)?) }
         }
@@ -102,6 +105,7 @@ fn partitions(visit: &Visit, lag: &proto::GroupLag) -> Result<Markup, Problem> {
             html! { p { "Partitions appear when a member gets them or commits an offset." } };
         return Ok(widgets::empty("The group has no partitions.", advice));
     }
+    let is_queue = lag.r#type() == proto::GroupType::Share;
     let slice = widgets::slice(visit, "skip", &lag.partitions)?;
     let failure =
         slice.items.iter().find_map(|partition| Problem::check(partition.error.clone()).err());
@@ -110,7 +114,8 @@ fn partitions(visit: &Visit, lag: &proto::GroupLag) -> Result<Markup, Problem> {
             Route::Records.of_topic(&partition.topic).with("partition", partition.partition);
         [
             html! { (widgets::topic_link(&partition.topic)) " / " (partition.partition) },
-            html! { @if partition.member_id.is_empty() { span.quiet { "unassigned" } } @else { (text::name(&partition.member_id)) } },
+            html! { @if is_queue { (window(partition.queue.as_ref())) }
+            @else if partition.member_id.is_empty() { span.quiet { "unassigned" } } @else { (text::name(&partition.member_id)) } },
             html! {
                 @match partition.committed_offset {
                     Some(offset) => a href=(records.with("from", offset)) { (offset) },
@@ -129,8 +134,8 @@ fn partitions(visit: &Visit, lag: &proto::GroupLag) -> Result<Markup, Problem> {
     };
     let columns = [
         Text("Partition"),
-        Text("Member"),
-        Number("Committed offset"),
+        Text(if is_queue { "Unfinished records" } else { "Member" }),
+        Number(if is_queue { "Oldest unfinished" } else { "Committed offset" }),
         Number("End offset"),
         Number("Lag"),
         Number("Behind by"),
@@ -140,4 +145,19 @@ fn partitions(visit: &Visit, lag: &proto::GroupLag) -> Result<Markup, Problem> {
         (widgets::table("Partitions, the furthest behind first", columns, slice.items.iter().map(row)))
         (slice.links)
     })
+}
+
+/// What a share group's unfinished records wait for.
+fn window(window: Option<&proto::QueueWindow>) -> Markup {
+    let Some(window) = window else { return html! { span.quiet { "no worker" } } };
+    let waiting = [
+        (window.delayed_records, "delayed"),
+        (window.blocked_records, "behind their key"),
+        (window.dying_records, "dying"),
+    ];
+    html! {
+        (text::number(window.held_records)) " held"
+        @for (count, state) in waiting { @if count > 0 { ", " (text::number(count)) " " (state) } }
+        @if window.is_full { " " (badge(Tone::Warning, "Full")) }
+    }
 }

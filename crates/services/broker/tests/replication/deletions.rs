@@ -28,6 +28,7 @@ async fn delete(rig: &Rig, number: usize, to: i64, wait: Duration) -> Result<i64
     let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
     let context = RequestContext {
         hurry: Default::default(),
+        closing: Default::default(),
         permit: Default::default(),
         api_key: ApiKey::DeleteRecords,
         api_version: 2,

@@ -1,21 +1,28 @@
 //! The coordinator's cores, as the translation of Kafka's calls reaches them.
 
+use std::time::Duration;
+
 use thalweg_group_core as groups;
+use thalweg_group_core::TopicFacts;
 use thalweg_group_core::request::ListGroups;
 use thalweg_group_core::response::ListedGroups;
 use thalweg_kafka_cluster::Resource;
 use thalweg_kafka_coordination::Cores;
-use thalweg_routes::ClientRef;
+use thalweg_routes::{ClientRef, OffsetQuery};
 use thalweg_txn_core as transactions;
 use thalweg_txn_core::request::List;
 use thalweg_txn_core::response::{Described, Listed};
 use thalweg_txn_core::{Producer, Refusal};
 use thalweg_types::{
-    ErrorCode, GroupId, OFFSETS_TOPIC, TopicId, TopicName, TopicPartition, TransactionProtocol,
-    TransactionalId,
+    ErrorCode, GroupId, IsolationLevel, LeaderEpoch, OFFSETS_TOPIC, Offset, TopicName,
+    TopicPartition, TransactionProtocol, TransactionalId,
 };
+use tokio::time::timeout;
 
 use crate::coordinator::Coordinator;
+
+/// A partition without a leader must not hold up the lag of the others.
+const LOG_END_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// A coordinator, and the client that calls it.
 pub(super) struct Called<'a> {
@@ -48,8 +55,21 @@ impl Cores for Called<'_> {
         Resource::Group.authorized_operations(is_asked)
     }
 
-    fn topic_id(&self, name: &str) -> Option<TopicId> {
-        self.coordinator.topic_id(name)
+    fn topic(&self, name: &str) -> Option<TopicFacts> {
+        let image = self.coordinator.feed.image();
+        image
+            .topic(name)
+            .map(|topic| TopicFacts { id: topic.id, partitions: topic.partition_count() })
+    }
+
+    async fn log_end(&self, at: TopicPartition) -> Option<Offset> {
+        let found = self.coordinator.brokers.find_offset(
+            at,
+            OffsetQuery::Latest,
+            IsolationLevel::ReadUncommitted,
+            LeaderEpoch::NONE,
+        );
+        timeout(LOG_END_WAIT_MAX, found).await.ok()?.ok()?.map(|found| found.offset)
     }
 
     fn is_internal_topic(&self, name: &TopicName) -> bool {

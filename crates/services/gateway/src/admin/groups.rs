@@ -14,6 +14,7 @@ use super::page::Page;
 use crate::coordinators::unreached;
 use crate::groups::{
     describe as groups, diagnose as diagnosis, group_id, lag as lags, offsets, reset as resets,
+    share,
 };
 use crate::shared::Shared;
 use crate::words;
@@ -96,7 +97,7 @@ async fn describe_one(
     let description = groups::describe(shared, group, context).await?;
     let rights = shared.rights(context)?;
     // As in Kafka, the assignments of a classic group are not protected: they are the members' own bytes.
-    let is_hidden = description.r#type() == proto::GroupType::Consumer
+    let is_hidden = description.r#type() != proto::GroupType::Classic
         && (description.members.iter())
             .flat_map(|member| member.assignment.iter().chain(&member.target_assignment))
             .any(|assigned| rights.check(Describe.on_topic(&assigned.topic)).is_err());
@@ -214,7 +215,12 @@ pub(super) async fn delete_offsets(
         true => (0..shared.partition_count(&topic)?.cast_signed()).collect(),
         false => request.partitions.into_iter().collect(),
     };
-    let deleted = offsets::delete(shared, group, &topic, partitions, context).await?;
+    let deleted = match groups::describe(shared, group, context).await.map(|it| it.r#type()) {
+        Ok(proto::GroupType::Share) => {
+            share::delete_offsets(shared, group, &topic, partitions, context).await?
+        }
+        _ => offsets::delete(shared, group, &topic, partitions, context).await?,
+    };
     let answer =
         |(partition, result)| proto::DeletedOffset { partition, error: words::detail(result) };
     Ok(proto::DeleteGroupOffsetsResponse { partitions: deleted.into_iter().map(answer).collect() })

@@ -322,7 +322,7 @@ pub(super) fn is_about_leader(error: &Error) -> bool {
     )
 }
 
-pub(super) fn unreadable(status: Status) -> Error {
+pub(crate) fn unreadable(status: Status) -> Error {
     Error::refused_by_library(&status).unwrap_or_else(|| Error::from(status)).not_applied()
 }
 

@@ -111,6 +111,6 @@ async fn subscribe(
     result
 }
 
-fn too_late() -> Error {
+pub(crate) fn too_late() -> Error {
     Error::new(ErrorCode::RequestTimedOut, "the stream's deadline has passed").not_applied()
 }

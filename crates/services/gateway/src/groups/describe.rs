@@ -1,4 +1,4 @@
-//! Groups as their coordinators know them, of both types in one shape.
+//! Groups as their coordinators know them, of all types in one shape.
 
 use thalweg_kafka::consumer_protocol::{PROTOCOL_TYPE, Subscription, decode_assignment};
 use thalweg_kafka::messages::consumer_group_describe as consumer;
@@ -81,6 +81,13 @@ pub(crate) async fn describe(
     let found = answer.groups.pop().ok_or_else(unexpected)?;
     match error_of(found.error_code, found.error_message.as_deref(), &what(group)) {
         None => Ok(classic_group(found)),
+        Some(error)
+            if error.code == ErrorCode::GroupIdNotFound
+                && shared.feed.image().has_share_groups() =>
+        {
+            let described = super::share::describe(shared, group, context).await;
+            described.map_err(|later| if later.code == error.code { error } else { later })
+        }
         Some(error) => Err(error),
     }
 }
@@ -104,7 +111,7 @@ pub(crate) async fn delete(
     }
 }
 
-fn what(group: &str) -> String {
+pub(super) fn what(group: &str) -> String {
     format!("group {:?}", crate::words::shown(group))
 }
 
@@ -198,7 +205,7 @@ fn classic_member(
 // ------------------------------------------------------------------- Words
 
 /// Kafka spells states as its classes are called.
-fn state(name: &str) -> proto::GroupState {
+pub(super) fn state(name: &str) -> proto::GroupState {
     match name {
         "Empty" => proto::GroupState::Empty,
         "PreparingRebalance" => proto::GroupState::PreparingRebalance,
@@ -215,6 +222,7 @@ fn group_type(name: &str) -> proto::GroupType {
     match name.to_ascii_lowercase().as_str() {
         "classic" => proto::GroupType::Classic,
         "consumer" => proto::GroupType::Consumer,
+        "share" => proto::GroupType::Share,
         _ => proto::GroupType::Unspecified,
     }
 }

@@ -21,7 +21,7 @@ use thalweg_types::access::Operation::Describe;
 use thalweg_types::{ErrorCode, IsolationLevel, Offset, PartitionIndex, TopicName};
 
 use super::offsets::{Kept, Name};
-use super::{describe, offsets};
+use super::{describe, offsets, share};
 use crate::peek;
 use crate::shared::Shared;
 use crate::transactions::blocking;
@@ -84,14 +84,29 @@ pub(crate) async fn lag(
     context: &CallContext,
 ) -> Result<proto::GroupLag, Error> {
     let description = describe::describe(shared, group, context).await?;
-    let committed = offsets::committed(shared, group, None, false, context).await?;
-    let readers = readers(&description);
+    let queue =
+        (description.r#type() == proto::GroupType::Share).then(|| share::config(shared, group));
+    let mut readers = readers(&description);
+    let share::Progress { starts: committed, unfinished } = match queue {
+        Some(_) => {
+            // All members read all partitions.
+            readers.values_mut().for_each(String::clear);
+            share::progress(shared, group, context).await?
+        }
+        None => share::Progress {
+            starts: offsets::committed(shared, group, None, false, context).await?,
+            ..Default::default()
+        },
+    };
     let mut rows = rows(committed, &readers);
     rows.retain(|(topic, _), _| counts(topic));
     let near = |(name, row): (&Name, &proto::PartitionLag)| {
         (name.clone(), row.committed_offset.unwrap_or(0))
     };
-    let ends = ends(shared, rows.iter().map(near).collect()).await;
+    let mut ends = ends(shared, rows.iter().map(near).collect()).await;
+    if queue.as_ref().is_some_and(|config| config.isolation == IsolationLevel::ReadUncommitted) {
+        ends.values_mut().flatten().for_each(|ends| ends.stable = ends.end);
+    }
     for (name, row) in &mut rows {
         if let Some(ends) = ends.get(name) {
             with_ends(row, ends);
@@ -100,7 +115,15 @@ pub(crate) async fn lag(
     if with_time {
         add_times(shared, &mut rows, &ends).await;
     }
-    Ok(summed_up(description, rows.into_values().collect()))
+    if queue.is_some() {
+        share::add_windows(shared, group, &unfinished, &mut rows).await;
+    }
+    let dead_letter_topic =
+        queue.and_then(|config| Some(config.dead_letters?.topic.to_string())).unwrap_or_default();
+    Ok(proto::GroupLag {
+        dead_letter_topic,
+        ..summed_up(description, rows.into_values().collect())
+    })
 }
 
 /// Who reads what.
@@ -277,14 +300,17 @@ fn summed_up(
     description: proto::GroupDescription,
     partitions: Vec<proto::PartitionLag>,
 ) -> proto::GroupLag {
+    let is_shared = description.r#type() == proto::GroupType::Share;
     let members = description.members.iter().map(|member| {
         let mine = || partitions.iter().filter(|row| row.member_id == member.member_id);
+        let assigned = || member.assignment.iter().map(|list| list.partitions.len()).sum();
         proto::MemberLag {
             member_id: member.member_id.clone(),
             instance_id: member.instance_id.clone(),
             client_id: member.client_id.clone(),
             client_host: member.client_host.clone(),
-            partition_count: u32::try_from(mine().count()).unwrap_or(u32::MAX),
+            partition_count: u32::try_from(if is_shared { assigned() } else { mine().count() })
+                .unwrap_or(u32::MAX),
             lag_records: mine().filter_map(|row| row.lag_records).sum(),
             lag_ms: mine().filter_map(|row| row.lag_ms).max(),
         }
@@ -293,6 +319,8 @@ fn summed_up(
         group_id: description.group_id.clone(),
         error: None,
         state: description.state,
+        r#type: description.r#type,
+        dead_letter_topic: String::new(),
         members: members.collect(),
         lag_records: partitions.iter().filter_map(|row| row.lag_records).sum(),
         lag_ms: partitions.iter().filter_map(|row| row.lag_ms).max(),

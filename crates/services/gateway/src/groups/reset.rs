@@ -12,9 +12,9 @@ use thalweg_rpc::{CallContext, Error};
 use thalweg_types::access::Operation::{Describe, Read};
 use thalweg_types::{ErrorCode, IsolationLevel, Offset, Timestamp};
 
-use super::describe;
 use super::lag::{Ends, ends};
 use super::offsets::{self, Member, Name, Position};
+use super::{describe, share};
 use crate::coordinators::{non_member, unexpected};
 use crate::shared::{Shared, unknown_topic};
 use crate::words;
@@ -38,8 +38,11 @@ pub(crate) async fn reset(
 ) -> Result<Vec<Row>, Error> {
     let rights = shared.rights(context)?;
     scopes.iter().try_for_each(|scope| rights.check(Read.on_topic(&scope.topic)))?;
-    check_empty(shared, group, context).await?;
-    let mut committed = offsets::committed(shared, group, None, false, context).await?;
+    let is_share_group = check_empty(shared, group, context).await? == proto::GroupType::Share;
+    let mut committed = match is_share_group {
+        true => share::progress(shared, group, context).await?.starts,
+        false => offsets::committed(shared, group, None, false, context).await?,
+    };
     committed.retain(|(topic, _), _| rights.allows(Describe.on_topic(topic)));
     let names = if scopes.is_empty() {
         committed.keys().cloned().collect()
@@ -66,18 +69,24 @@ pub(crate) async fn reset(
         })
         .collect();
     let rows = stream::iter(rows).buffered(LOOKUPS_IN_FLIGHT_MAX).collect::<Vec<Row>>().await;
-    if dry_run { Ok(rows) } else { commit(shared, group, rows, context).await }
+    if dry_run { Ok(rows) } else { commit(shared, (group, is_share_group), rows, context).await }
 }
 
-/// A group that is not there has no members either: its offsets are set for readers to come.
-async fn check_empty(shared: &Shared, group: &str, context: &CallContext) -> Result<(), Error> {
-    let members = match describe::describe(shared, group, context).await {
-        Ok(description) => description.members,
-        Err(error) if error.code == ErrorCode::GroupIdNotFound => return Ok(()),
+/// A group that is not there has no members either: its offsets are set for readers to come. Returns its type.
+async fn check_empty(
+    shared: &Shared,
+    group: &str,
+    context: &CallContext,
+) -> Result<proto::GroupType, Error> {
+    let (group_type, members) = match describe::describe(shared, group, context).await {
+        Ok(description) => (description.r#type(), description.members),
+        Err(error) if error.code == ErrorCode::GroupIdNotFound => {
+            return Ok(proto::GroupType::Unspecified);
+        }
         Err(error) => return Err(error),
     };
     if members.is_empty() {
-        return Ok(());
+        return Ok(group_type);
     }
     let named = members
         .iter()
@@ -162,7 +171,7 @@ fn row((topic, partition): Name, previous: Option<i64>, target: Result<i64, Erro
 
 async fn commit(
     shared: &Shared,
-    group: &str,
+    (group, is_share_group): (&str, bool),
     mut rows: Vec<Row>,
     context: &CallContext,
 ) -> Result<Vec<Row>, Error> {
@@ -175,16 +184,20 @@ async fn commit(
         if positions.is_empty() {
             continue;
         }
-        let nobody_of_it = Member::default();
-        let results = offsets::commit(
-            shared,
-            group,
-            non_member(context),
-            nobody_of_it,
-            positions,
-            context.deadline,
-        )
-        .await?;
+        let results = match is_share_group {
+            true => share::reset(shared, group, positions, context).await?,
+            false => {
+                offsets::commit(
+                    shared,
+                    group,
+                    non_member(context),
+                    Member::default(),
+                    positions,
+                    context.deadline,
+                )
+                .await?
+            }
+        };
         for row in chunk {
             let name = (row.topic.clone(), row.partition);
             if let Some(Err(error)) = results.get(&name) {

@@ -22,6 +22,7 @@ const READ_AUDIT: Row = Needs(Operation::Read.on_topic(AUDIT_TOPIC));
 const SERVICES: &[(&str, &[(&str, Row)])] = &[
     ("thalweg.producer.v1.Producer", PRODUCER),
     ("thalweg.consumer.v1.Consumer", CONSUMER),
+    ("thalweg.queue.v1.Queue", QUEUE),
     ("thalweg.admin.v1.Admin", ADMIN),
     ("thalweg.security.v1.Security", SECURITY),
     ("grpc.reflection.v1.ServerReflection", REFLECTION),
@@ -45,6 +46,8 @@ const CONSUMER: &[(&str, Row)] = &[
     ("CommittedOffsets", Named),
     ("Subscribe", Named),
 ];
+
+const QUEUE: &[(&str, Row)] = &[("Take", Named), ("Settle", Named), ("Receive", Named)];
 
 const ADMIN: &[(&str, Row)] = &[
     ("CreateTopics", Named),

@@ -7,6 +7,7 @@ mod cases;
 mod ceilings;
 mod clients;
 mod disk;
+mod queues;
 mod table;
 mod turn;
 

@@ -42,6 +42,7 @@ pub(crate) struct Replicas {
 /// The owner of a config.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Resource<'a> {
+    Group(&'a str),
     Topic(&'a str),
     Cluster,
 }
@@ -122,6 +123,7 @@ pub(crate) fn set_config(
     let (resource_type, owner) = match resource {
         Resource::Topic(topic) => (2, topic),
         Resource::Cluster => (4, ""),
+        Resource::Group(group) => (32, group),
     };
     let configs =
         vec![AlterableConfig { name: name.into(), config_operation: 0, value: Some(value.into()) }];

@@ -75,7 +75,9 @@ impl Node<'_> {
             text.push_str(
                 "offsets.topic.replication.factor=1\n\
                  transaction.state.log.replication.factor=1\n\
-                 transaction.state.log.min.isr=1\n",
+                 transaction.state.log.min.isr=1\n\
+                 share.coordinator.state.topic.replication.factor=1\n\
+                 share.coordinator.state.topic.min.isr=1\n",
             );
         }
         text

@@ -2,8 +2,9 @@
 //!
 //! `apache-kafka.txt` is that talk with the version that `scripts/install-kafka` fetches. To record it again, start a fresh broker with
 //! `node.id=1`, `offsets.topic.num.partitions=1`, `group.initial.rebalance.delay.ms=0`,
-//! `transaction.state.log.replication.factor=1`, `transaction.state.log.min.isr=1`, `group.consumer.assignment.interval.ms=0` and
-//! `group.consumer.assignor.offload.enable=false`, and run `LIKENESS_KAFKA=HOST:PORT scripts/test thalweg-testkit -- likeness`.
+//! `transaction.state.log.replication.factor=1`, `transaction.state.log.min.isr=1`, `group.consumer.assignment.interval.ms=0`,
+//! `group.consumer.assignor.offload.enable=false`, the same two for `group.share`, `share.coordinator.state.topic.replication.factor=1`
+//! and `share.coordinator.state.topic.min.isr=1`, and run `LIKENESS_KAFKA=HOST:PORT scripts/test thalweg-testkit -- likeness`.
 //! `ours.txt` has the lines that differ on purpose, and why.
 
 mod administration;
@@ -13,6 +14,7 @@ mod configs;
 mod consumer;
 mod offsets;
 mod rights;
+mod share;
 mod talk;
 mod transactions;
 
@@ -101,6 +103,7 @@ async fn whole_talk(address: String) -> String {
     configs::talk(&mut talk).await;
     cluster::talk(&mut talk).await;
     transactions::talk(&mut talk).await;
+    share::talk(&mut talk).await;
     talk.into_text()
 }
 

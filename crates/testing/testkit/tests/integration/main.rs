@@ -23,6 +23,7 @@ mod http_api;
 mod installation;
 mod likeness;
 mod offsets_topic;
+mod queues;
 mod recovery;
 mod releases;
 mod security;

@@ -145,11 +145,9 @@ pub(super) const NEVER_REACHED: &[(&str, &[Never])] = &[
         &[AnyCoreBut("metadata-core"), Crate("storage"), Crate("raft"), External(&["openraft"])],
     ),
     ("kafka-coordination", &[Crate("proto"), Crate("env"), External(&["tokio"])]),
-    (
-        "routes",
-        &[AnyCoreBut("metadata-core"), Crate("storage"), Crate("raft"), External(&["openraft"])],
-    ),
-    ("audit", &[AnyCoreBut("metadata-core"), Crate("storage"), Crate("raft")]),
+    ("share", &[Crate("proto"), Crate("group-core"), Crate("metadata-core"), Crate("storage")]),
+    ("routes", &[Crate("group-core"), Crate("txn-core"), Crate("storage"), Crate("raft")]),
+    ("audit", &[Crate("group-core"), Crate("txn-core"), Crate("storage"), Crate("raft")]),
     ("rpc", &[Any(Floor::Cores), Crate("storage"), Crate("raft"), External(&["openraft"])]),
     (
         "client",

@@ -23,6 +23,8 @@ pub enum DecodeError {
     TrailingBytes(usize),
     #[error("unknown version {version} of record type {kind}")]
     UnsupportedVersion { kind: i16, version: i16 },
+    #[error("{0}")]
+    Invalid(&'static str),
     #[error(transparent)]
     TopicName(InvalidTopicName),
 }

@@ -49,6 +49,11 @@ fn is_too_new(parent: &str, field: &str) -> bool {
         ("ApiVersionsRequest", "node_id"),
         ("DeleteGroupsResponse", "error_message"),
         ("DescribeLogDirsResponse", "is_cordoned"),
+        ("DescribeShareGroupOffsetsResponse", "lag"),
+        ("ShareAcknowledgeRequest", "is_renew_ack"),
+        ("ShareAcknowledgeResponse", "acquisition_lock_timeout_ms"),
+        ("ShareFetchRequest", "is_renew_ack"),
+        ("ShareFetchRequest", "share_acquire_mode"),
     ];
     new.iter().any(|(message, name)| parent.starts_with(message) && field == *name)
 }

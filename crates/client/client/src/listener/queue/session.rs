@@ -1,6 +1,7 @@
-//! A share session with one node: it acquires records when the workers run short, and acknowledges each as its work ends.
+//! A share session with one node: it acquires records when the workers run short, renews their locks, and acknowledges each as its work ends.
 //!
-//! If the session breaks, the node releases what it held. Those records are delivered again, so their acknowledgements are dropped.
+//! It speaks for the member's records in all partitions that its node leads, wherever they were acquired. With order by key, their locks
+//! outlast a session and a leader. Otherwise they are delivered again, and their acknowledgements may be refused.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,10 +15,10 @@ use thalweg_kafka_codec::messages::share_fetch::{
     FetchPartition, FetchTopic, ForgottenTopic, PartitionData,
 };
 use thalweg_kafka_codec::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
-use thalweg_types::{NodeId, TopicId};
+use thalweg_types::{ErrorCode, NodeId, Timestamp, TopicId};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::timeout_at;
+use tokio::time::{Instant, sleep_until};
 
 use super::{Member, Share, acquired};
 use crate::cluster::{Connection, wire_millis};
@@ -33,12 +34,38 @@ const GAP: i8 = 0;
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
+const RENEW: i8 = 4;
 
 /// The longest wait of a fetch while work runs, because acknowledgements queue behind it.
 const BUSY_WAIT_MAX: Duration = Duration::from_millis(50);
 
-/// Records asked for, per worker. Their locks run while they wait.
+/// Records asked for, per worker. No other member gets them while they wait.
 const RECORDS_PER_WORKER: usize = 4;
+
+/// A lock is renewed so often within its time, which leaves room for a slow answer or a new leader.
+const RENEWALS_PER_LOCK: u32 = 3;
+
+/// Until a node has named the group's. It is the shortest that Kafka allows by default.
+const LOCK_ASSUMED: Duration = Duration::from_secs(15);
+
+/// First version of ShareAcknowledge with renewals (KIP-1222).
+const RENEWALS_SINCE: i16 = 2;
+
+/// The acquire mode in which `max_records` is strict (KIP-1206), so that one member does not take all of a large batch. Version 1 has none.
+const RECORD_LIMIT: i8 = 1;
+
+/// A record or a gap, from when it is acquired until its acknowledgement is answered.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Hold {
+    last_offset: i64,
+    /// What to tell the leader: [`RENEW`] until the work ends.
+    kind: i8,
+    /// Tells the record from another at the same offset, after an unclean election.
+    timestamp: Timestamp,
+}
+
+/// With its partition and first offset.
+type Held = (Share, i64, Hold);
 
 struct Session {
     member: Arc<Member>,
@@ -46,9 +73,10 @@ struct Session {
     /// With the epoch of the next request.
     open: Option<(Connection, i32)>,
     known: Vec<Share>,
-    work: JoinSet<(Share, i64, i8)>,
-    /// By partition and first offset: the last offset and the type.
-    acknowledgements: BTreeMap<(Share, i64), (i64, i8)>,
+    work: JoinSet<()>,
+    lock: Duration,
+    /// No lock has begun earlier.
+    renewed_at: Instant,
 }
 
 pub(super) async fn run(
@@ -56,66 +84,114 @@ pub(super) async fn run(
     node: NodeId,
     mut wanted: watch::Receiver<Vec<Share>>,
 ) {
-    let (mut orders, mut backoff) =
-        (member.plan.board.orders.subscribe(), member.cluster.backoff());
+    let (mut orders, mut holds) = (member.plan.board.orders.subscribe(), member.holds.subscribe());
+    let mut backoff = member.cluster.backoff();
+    // Between two tries of an acknowledgement, so that one partition cannot hold up the others.
+    let mut must_fetch = false;
     let mut session = Session {
-        member,
+        member: Arc::clone(&member),
         node,
         open: None,
         known: Vec::new(),
         work: JoinSet::new(),
-        acknowledgements: BTreeMap::new(),
+        lock: LOCK_ASSUMED,
+        renewed_at: Instant::now(),
     };
-    let stop_by = loop {
-        while let Some(ended) = session.work.try_join_next() {
-            session.note(ended.ok());
-        }
+    loop {
+        while session.work.try_join_next().is_some() {}
+        holds.mark_unchanged();
         let (current, shares) =
             (orders.borrow_and_update().clone(), wanted.borrow_and_update().clone());
-        if let Some(stop_by) = current.stop_by {
-            break stop_by;
+        let now = Instant::now();
+        if current.stop_by.is_some_and(|by| by <= now || member.working() == 0) {
+            break;
         }
-        let result = if !session.acknowledgements.is_empty() {
-            session.acknowledge(false).await
-        } else if !current.is_paused
+        let mut due = session.held();
+        let working = due.iter().filter(|(.., hold)| hold.is_working()).count();
+        if working == 0 {
+            session.renewed_at = now;
+        }
+        let renew_at = session.renewal_time().filter(|_| working > 0);
+        let renews = renew_at.is_some_and(|at| at <= now);
+        let must_open = session.open.is_none() && !due.is_empty();
+        due.retain(|(.., hold)| renews || !hold.is_working());
+        let has_room = !current.is_paused
+            && current.stop_by.is_none()
             && !shares.is_empty()
-            && session.work.len() < session.member.plan.workers
-        {
-            Box::pin(session.fetch(shares)).await
+            && working < member.plan.workers;
+        let fetches_first = std::mem::take(&mut must_fetch) && has_room;
+        let result = if must_open {
+            Box::pin(session.fetch(shares, None)).await
+        } else if !due.is_empty() && !fetches_first {
+            let result = Box::pin(session.settle(&due)).await;
+            must_fetch = result.as_ref().is_err_and(is_passing);
+            if renews && !must_fetch {
+                session.renewed_at = now;
+            }
+            result
+        } else if has_room {
+            let wait = if working == 0 { Duration::MAX } else { BUSY_WAIT_MAX };
+            Box::pin(session.fetch(shares, Some(wait))).await
         } else {
+            let alarm = renew_at.into_iter().chain(current.stop_by).min();
             tokio::select! {
-                Some(ended) = session.work.join_next() => session.note(ended.ok()),
+                _ = holds.changed() => {}
                 _ = orders.changed() => {}
                 Ok(()) = wanted.changed() => {}
+                () = sleep_until(alarm.unwrap_or(now)), if alarm.is_some() => {}
             }
             continue;
         };
         match result {
             Ok(()) => backoff.reset(),
             Err(error) => {
-                session.member.cluster.refresh_soon();
-                session.member.plan.board.judge(error);
-                backoff.wait().await;
+                // A lock that is gone says nothing about the node, and other records should not wait for it.
+                let pauses = error.code != Some(ErrorCode::InvalidRecordState);
+                member.plan.board.judge(error);
+                if pauses {
+                    member.cluster.refresh_soon();
+                    backoff.wait().await;
+                }
             }
         }
-    };
-    while let Ok(Some(ended)) = timeout_at(stop_by, session.work.join_next()).await {
-        session.note(ended.ok());
     }
-    session.member.plan.board.count(|figures| figures.cancelled += session.work.len() as u64);
     session.work.abort_all();
-    if let Err(error) = session.acknowledge(true).await {
-        session.member.plan.board.fail(error);
+    if let Err(error) = Box::pin(session.close()).await {
+        member.plan.board.fail(error);
+    }
+}
+
+impl Hold {
+    pub(super) fn is_working(self) -> bool {
+        self.kind == RENEW
     }
 }
 
 impl Session {
-    fn note(&mut self, ended: Option<(Share, i64, i8)>) {
-        self.acknowledgements
-            .extend(ended.map(|(share, offset, kind)| ((share, offset), (offset, kind))));
+    /// In the order of partitions and offsets.
+    fn held(&self) -> Vec<Held> {
+        let holds = self.member.holds.borrow();
+        let led = holds.iter().filter(|(share, holds)| {
+            !holds.is_empty() && self.member.leader(**share) == Some(self.node)
+        });
+        led.flat_map(|(share, holds)| holds.iter().map(|(first, hold)| (*share, *first, *hold)))
+            .collect()
     }
 
-    async fn fetch(&mut self, shares: Vec<Share>) -> Result<(), Error> {
+    /// `None` unless the node takes renewals.
+    fn renewal_time(&self) -> Option<Instant> {
+        let version = self.open.as_ref()?.0.version::<ShareAcknowledgeRequest>().ok()?;
+        (version >= RENEWALS_SINCE).then(|| self.renewed_at + self.lock / RENEWALS_PER_LOCK)
+    }
+
+    fn note_lock(&mut self, lock_ms: i32) {
+        if let Ok(ms @ 1..) = u64::try_from(lock_ms) {
+            self.lock = Duration::from_millis(ms);
+        }
+    }
+
+    /// Without a wait it asks for no records, and only opens the session.
+    async fn fetch(&mut self, shares: Vec<Share>, wait_max: Option<Duration>) -> Result<(), Error> {
         let (connection, epoch) = match self.open.take() {
             Some(open) => open,
             None => (self.member.cluster.dedicated(self.node).await?, OPENS),
@@ -126,14 +202,12 @@ impl Session {
         };
         let forgotten =
             known.into_iter().filter(|share| epoch != OPENS && !self.known.contains(share));
-        let wait = plan.settings.fetch_wait_max.min(if self.work.is_empty() {
-            Duration::MAX
-        } else {
-            BUSY_WAIT_MAX
-        });
-        let records_max =
-            clamped(plan.settings.poll_records_max.min(RECORDS_PER_WORKER * plan.workers));
+        let wait = plan.settings.fetch_wait_max.min(wait_max.unwrap_or_default());
+        let records_max = plan.settings.poll_records_max.min(RECORDS_PER_WORKER * plan.workers);
+        let records_max = wait_max.map_or(0, |_| clamped(records_max));
         let request = ShareFetchRequest {
+            is_renew_ack: false,
+            share_acquire_mode: RECORD_LIMIT,
             group_id: Some(plan.group.shared().into()),
             member_id: Some(self.member.id.shared().into()),
             share_session_epoch: epoch,
@@ -155,6 +229,7 @@ impl Session {
             connection.call_at(connection.version::<ShareFetchRequest>()?, request, wait).await?;
         Error::check(Operation::Fetch, response.error_code, response.error_message.as_deref())?;
         self.open = Some((connection, epoch.checked_add(1).unwrap_or(1)));
+        self.note_lock(response.acquisition_lock_timeout_ms);
         let mut result = Ok(());
         for topic in &response.responses {
             for fetched in &topic.partitions {
@@ -170,43 +245,123 @@ impl Session {
         Error::check(Operation::Fetch, fetched.error_code, fetched.error_message.as_deref())
             .map_err(|error| error.at(partition.clone()))?;
         // The locks of unreadable records run out, and the broker hands them out again.
-        let records = acquired::records(&partition, fetched).map_err(|error| {
+        let mut records = acquired::records(&partition, fetched).map_err(|error| {
             Error::new(Operation::Fetch, ErrorKind::Protocol, "cannot read a batch")
                 .caused_by(error)
                 .at(partition)
         })?;
-        for (first, last) in
-            acquired::gaps(&fetched.acquired_records, records.iter().map(|record| record.offset.0))
-        {
-            self.acknowledgements.insert((share, first), (last, GAP));
+        let gaps =
+            acquired::gaps(&fetched.acquired_records, records.iter().map(|record| record.offset.0));
+        if gaps.is_empty() && records.is_empty() {
+            return Ok(());
         }
+        self.member.holds.send_modify(|holds| {
+            let holds = holds.entry(share).or_default();
+            for (first, last_offset) in gaps {
+                holds.insert(first, Hold { last_offset, kind: GAP, timestamp: Timestamp::NONE });
+            }
+            // If a record comes back while it is still here, the work that it has settles the new delivery.
+            records.retain(|record| {
+                let (offset, timestamp) = (record.offset.0, record.timestamp);
+                let is_here = holds
+                    .get(&offset)
+                    .is_some_and(|hold| hold.timestamp == timestamp && hold.kind != RELEASE);
+                if !is_here {
+                    holds.insert(offset, Hold { last_offset: offset, kind: RENEW, timestamp });
+                }
+                !is_here
+            });
+        });
         for record in records {
             let member = Arc::clone(&self.member);
-            self.work.spawn(async move { (share, record.offset.0, work(&member, record).await) });
+            self.work.spawn(async move {
+                let (offset, timestamp) = (record.offset.0, record.timestamp);
+                let kind = work(&member, record).await;
+                member.holds.send_modify(|holds| {
+                    let hold = holds.entry(share).or_default().get_mut(&offset);
+                    if let Some(hold) = hold.filter(|hold| hold.timestamp == timestamp) {
+                        hold.kind = kind;
+                    }
+                });
+            });
         }
         Ok(())
     }
 
-    async fn acknowledge(&mut self, closes: bool) -> Result<(), Error> {
-        let batches = std::mem::take(&mut self.acknowledgements).into_iter().map(
-            |((share, first_offset), (last_offset, kind))| {
-                (
-                    share,
-                    AcknowledgementBatch {
-                        first_offset,
-                        last_offset,
-                        acknowledge_types: vec![kind],
-                    },
-                )
-            },
-        );
+    /// Acknowledges and renews. What may succeed later stays held, and such an error is returned before any other.
+    async fn settle(&mut self, due: &[Held]) -> Result<(), Error> {
+        let (mut requests, mut failure) = (vec![due], None::<Error>);
+        while let Some(sent) = requests.pop() {
+            let mut refused = self.acknowledge(sent, false).await?;
+            for part in sent.chunk_by(|one, next| one.0 == next.0) {
+                let error = refused.remove(&part[0].0);
+                // A leader applies all of a partition or nothing, so one lost lock would cost the others theirs.
+                if part.len() > 1
+                    && error
+                        .as_ref()
+                        .is_some_and(|it| it.code == Some(ErrorCode::InvalidRecordState))
+                {
+                    requests.extend(part.chunks(1));
+                    continue;
+                }
+                if !error.as_ref().is_some_and(is_passing) {
+                    self.forget(part);
+                }
+                failure = failure.into_iter().chain(error).max_by_key(is_passing);
+            }
+        }
+        failure.map_or(Ok(()), Err)
+    }
+
+    fn forget(&self, answered: &[Held]) {
+        self.member.holds.send_modify(|holds| {
+            for (share, first, hold) in answered {
+                let holds = holds.entry(*share).or_default();
+                if !hold.is_working() && holds.get(first) == Some(hold) {
+                    holds.remove(first);
+                }
+            }
+        });
+    }
+
+    /// Acknowledges the work that has ended. The node releases all other records.
+    async fn close(&mut self) -> Result<(), Error> {
+        let mut ended = self.held();
+        ended.retain(|(.., hold)| !hold.is_working());
+        let mut result = Ok(());
+        if !ended.is_empty() {
+            if self.open.is_none() {
+                self.fetch(self.known.clone(), None).await?;
+            }
+            result = self.settle(&ended).await;
+        }
+        // If this fails, the session ends with its connection.
+        let _ = self.acknowledge(&[], true).await;
+        result
+    }
+
+    /// One request. Returns the partitions that were refused.
+    async fn acknowledge(
+        &mut self,
+        due: &[Held],
+        closes: bool,
+    ) -> Result<BTreeMap<Share, Error>, Error> {
+        let batches = due.iter().map(|&(share, first_offset, Hold { last_offset, kind, .. })| {
+            (
+                share,
+                AcknowledgementBatch { first_offset, last_offset, acknowledge_types: vec![kind] },
+            )
+        });
         let partitions = by_topic(batches).into_iter().map(
             |((id, partition_index), acknowledgement_batches)| {
                 (id, AcknowledgePartition { partition_index, acknowledgement_batches })
             },
         );
-        let Some((connection, epoch)) = self.open.take() else { return Ok(()) };
+        let Some((connection, epoch)) = self.open.take() else {
+            return Err(Error::refused(Operation::Commit, ErrorCode::ShareSessionNotFound));
+        };
         let request = ShareAcknowledgeRequest {
+            is_renew_ack: due.iter().any(|(.., hold)| hold.is_working()),
             group_id: Some(self.member.plan.group.shared().into()),
             member_id: Some(self.member.id.shared().into()),
             share_session_epoch: if closes { CLOSES } else { epoch },
@@ -218,11 +373,25 @@ impl Session {
         let response = connection.call(request).await?;
         Error::check(Operation::Commit, response.error_code, response.error_message.as_deref())?;
         self.open = Some((connection, epoch.checked_add(1).unwrap_or(1)));
-        response.responses.iter().flat_map(|topic| &topic.partitions).try_for_each(|one| {
-            Error::check(Operation::Commit, one.error_code, one.error_message.as_deref())
-                .map_err(|error| error.at(self.member.partition(one.partition_index)))
-        })
+        self.note_lock(response.acquisition_lock_timeout_ms);
+        let mut refused = BTreeMap::new();
+        for topic in &response.responses {
+            for one in &topic.partitions {
+                if let Err(error) =
+                    Error::check(Operation::Commit, one.error_code, one.error_message.as_deref())
+                {
+                    let error = error.at(self.member.partition(one.partition_index));
+                    refused.insert((TopicId(topic.topic_id), one.partition_index), error);
+                }
+            }
+        }
+        Ok(refused)
     }
+}
+
+/// Whether an acknowledgement is worth sending again. Kafka calls a partition unknown when it has dropped the group's locks there.
+fn is_passing(error: &Error) -> bool {
+    error.retriable && error.kind != ErrorKind::UnknownTopic
 }
 
 /// Works on one record, and returns its type of acknowledgement.

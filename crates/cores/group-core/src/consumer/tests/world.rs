@@ -238,7 +238,7 @@ impl World {
     pub(super) fn group(&self) -> Option<&Group> {
         match self.groups.groups.get(&GroupId::from("g"))? {
             AnyGroup::Consumer(group) => Some(group),
-            AnyGroup::Classic(_) => None,
+            AnyGroup::Classic(_) | AnyGroup::Share(_) => None,
         }
     }
 

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::{
-    FeatureRefusal, FeatureUpdate, GROUP_VERSION, Holdout, SECURITY_VERSION, THALWEG_VERSION,
-    TRANSACTION_VERSION,
+    FeatureRefusal, FeatureUpdate, GROUP_VERSION, Holdout, SECURITY_VERSION, SHARE_VERSION,
+    THALWEG_VERSION, TRANSACTION_VERSION,
 };
 
 fn to(name: &str, level: i16, may_lower: bool) -> FeatureUpdate {
@@ -27,7 +27,9 @@ impl Cluster {
     fn upgraded() -> Self {
         let mut cluster = Self::of_brokers(1);
         let off = |name: &str| Record::FeatureSet { name: name.to_owned(), level: 0 };
-        cluster.commit(&[SECURITY_VERSION, THALWEG_VERSION, TRANSACTION_VERSION].map(off));
+        cluster.commit(
+            &[SECURITY_VERSION, SHARE_VERSION, THALWEG_VERSION, TRANSACTION_VERSION].map(off),
+        );
         cluster
     }
 

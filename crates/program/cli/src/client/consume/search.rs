@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use thalweg_proto::common::v1::IsolationLevel;
 use thalweg_proto::consumer::v1 as proto;
-use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
-use thalweg_rpc::{CLIENT_ID_HEADER, MESSAGE_BYTES_MAX};
+use thalweg_rpc::CLIENT_ID_HEADER;
 use thalweg_types::ErrorCode;
 use tokio::time::{Instant, sleep};
 use tonic::metadata::MetadataValue;
@@ -89,12 +88,11 @@ pub(super) async fn run(
 }
 
 /// A partition that fails stays among the remaining ranges, so it is tried again with the next page.
-async fn next_page(
+pub(crate) async fn next_page(
     server: &Server,
     request: &proto::SearchRequest,
 ) -> Result<proto::SearchResponse, Failure> {
-    let mut client =
-        ConsumerClient::new(server.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX);
+    let mut client = server.consumer();
     let until = Instant::now() + RETRY_TIME_MAX;
     loop {
         let mut call = tonic::Request::new(request.clone());

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use thalweg_proto::common::v1::IsolationLevel;
 use thalweg_proto::consumer::v1 as proto;
-use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_record::{BatchError, Batches, DecompressLimits, records, verify_crc};
 use thalweg_types::{ErrorCode, Offset};
 use tokio::sync::mpsc;
@@ -25,8 +24,8 @@ use proto::subscribe_response::Message as Told;
 const REQUESTS_AHEAD_MAX: usize = 16;
 
 /// How long a member whose stream broke tries to resume, and its pause between two attempts.
-const RESUME_WAIT_MAX: Duration = Duration::from_secs(30);
-const RESUME_PAUSE: Duration = Duration::from_millis(100);
+pub(super) const RESUME_WAIT_MAX: Duration = Duration::from_secs(30);
+pub(super) const RESUME_PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) async fn run(server: &Server, arguments: &Consume, group: &str) -> Result<(), Failure> {
     let mut start = start(arguments, group);
@@ -87,8 +86,7 @@ struct Stream {
 impl Stream {
     async fn open(server: &Server, start: proto::SubscribeStart) -> Result<Self, Status> {
         let (requests, sent) = mpsc::channel(REQUESTS_AHEAD_MAX);
-        let mut client = ConsumerClient::new(server.channel())
-            .max_decoding_message_size(thalweg_rpc::MESSAGE_BYTES_MAX);
+        let mut client = server.consumer();
         ask(&requests, Asked::Start(start)).await;
         let messages = client.subscribe(ReceiverStream::new(sent)).await?.into_inner();
         Ok(Self { requests, messages })
@@ -106,7 +104,7 @@ impl Stream {
 }
 
 /// Whether the gateway or the connection to it is gone.
-fn is_broken(status: &Status) -> bool {
+pub(super) fn is_broken(status: &Status) -> bool {
     let code = thalweg_rpc::Error::from(status.clone()).code;
     matches!(code, ErrorCode::NetworkException | ErrorCode::BrokerNotAvailable)
 }

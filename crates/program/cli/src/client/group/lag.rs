@@ -29,19 +29,26 @@ pub(super) async fn run(
     all_coordinators_listed("groups", &listed.unreached)
 }
 
+pub(super) async fn of(
+    server: &Server,
+    ids: &[String],
+    records_only: bool,
+) -> Result<Vec<proto::GroupLag>, Failure> {
+    let mut lags = Vec::new();
+    for some in ids.chunks(GROUPS_PER_CALL) {
+        let request = proto::GroupLagRequest { group_ids: some.to_vec(), records_only };
+        lags.extend(server.answer(server.admin().group_lag(request).await)?.groups);
+    }
+    Ok(lags)
+}
+
 async fn show(
     server: &Server,
     ids: Vec<String>,
     by_member: bool,
     format: OutputFormat,
 ) -> Result<(), Failure> {
-    let mut asked = Vec::new();
-    for some in ids.chunks(GROUPS_PER_CALL) {
-        let request = proto::GroupLagRequest { group_ids: some.to_vec(), records_only: false };
-        let response =
-            server.admin().group_lag(request).await.map_err(|status| server.failed(status))?;
-        asked.extend(response.into_inner().groups);
-    }
+    let asked = of(server, &ids, false).await?;
     let count = asked.len();
     let known = super::answered(asked, |group| (group.group_id.clone(), group.error.take()));
     let facts: Vec<_> = known.iter().map(facts).collect();
@@ -49,6 +56,23 @@ async fn show(
         true => (
             &["group", "member", "client", "host", "partitions", "lag", "behind"],
             known.iter().flat_map(member_rows).collect(),
+        ),
+        false if known.iter().any(|group| group.r#type() == proto::GroupType::Share) => (
+            &[
+                "group",
+                "topic",
+                "partition",
+                "committed",
+                "end",
+                "lag",
+                "behind",
+                "member",
+                "held",
+                "delayed",
+                "blocked",
+                "dying",
+            ],
+            known.iter().flat_map(queue_rows).collect(),
         ),
         false => (
             &["group", "topic", "partition", "committed", "end", "lag", "behind", "member"],
@@ -93,7 +117,7 @@ pub(super) fn facts(lag: &proto::GroupLag) -> serde_json::Value {
         .partitions
         .iter()
         .map(|row| {
-            json!({
+            let mut facts = json!({
                 "topic": row.topic,
                 "partition": row.partition,
                 "committed_offset": row.committed_offset,
@@ -105,7 +129,17 @@ pub(super) fn facts(lag: &proto::GroupLag) -> serde_json::Value {
                 "held_by": row.held_by.as_ref().map(blocking::facts),
                 "member": words::absent_if_empty(&row.member_id),
                 "error": row.error.clone().map(|error| Error::from_detail(error).to_string()),
-            })
+            });
+            if let Some(window) = &row.queue {
+                facts["queue"] = json!({
+                    "held_records": window.held_records,
+                    "delayed_records": window.delayed_records,
+                    "blocked_records": window.blocked_records,
+                    "dying_records": window.dying_records,
+                    "is_full": window.is_full,
+                });
+            }
+            facts
         })
         .collect();
     let members: Vec<_> = lag
@@ -147,6 +181,18 @@ fn partition_rows(lag: &proto::GroupLag) -> Vec<Vec<String>> {
         ]
     };
     lag.partitions.iter().map(row).collect()
+}
+
+fn queue_rows(lag: &proto::GroupLag) -> Vec<Vec<String>> {
+    let mut rows = partition_rows(lag);
+    for (row, partition) in rows.iter_mut().zip(&lag.partitions) {
+        let counts = partition
+            .queue
+            .as_ref()
+            .map(|it| [it.held_records, it.delayed_records, it.blocked_records, it.dying_records]);
+        row.extend(counts.map_or([None; 4], |counts| counts.map(Some)).map(words::number));
+    }
+    rows
 }
 
 fn member_rows(lag: &proto::GroupLag) -> Vec<Vec<String>> {

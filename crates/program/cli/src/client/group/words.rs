@@ -23,6 +23,7 @@ pub(super) fn type_of(r#type: Type) -> proto::GroupType {
     match r#type {
         Type::Classic => proto::GroupType::Classic,
         Type::Consumer => proto::GroupType::Consumer,
+        Type::Share => proto::GroupType::Share,
     }
 }
 
@@ -42,6 +43,10 @@ pub(super) fn diagnosis(kind: proto::DiagnosisKind) -> &'static str {
         Kind::UnreadPartition => "unread-partition",
         Kind::WatchLonger => "watch-longer",
         Kind::OpenTransaction => "open-transaction",
+        Kind::ExpiringLocks => "expiring-locks",
+        Kind::BlockedKey => "blocked-key",
+        Kind::FullWindow => "full-window",
+        Kind::StuckDeadLetters => "stuck-dead-letters",
     }
 }
 

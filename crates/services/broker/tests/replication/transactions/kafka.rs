@@ -21,6 +21,7 @@ async fn ask(cluster: &Cluster, version: i16, request: impl Into<Request>) -> Re
     let request = request.into();
     let context = RequestContext {
         hurry: Default::default(),
+        closing: Default::default(),
         permit: Default::default(),
         api_key: request.api_key(),
         api_version: version,

@@ -12,6 +12,7 @@
 //! | watch longer | the same, but the group has just shared out its partitions, or nobody had the time to commit |
 //! | idle member | has no partition |
 
+mod queues;
 mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,6 +41,9 @@ const FRESH_MIN: Duration = Duration::from_secs(1);
 
 pub(super) fn judge(watched: &Watched) -> Vec<proto::Diagnosis> {
     let last = &watched.last;
+    if last.r#type() == proto::GroupType::Share {
+        return queues::judge(watched);
+    }
     if last.members.is_empty() {
         return vec![nobody(last)];
     }

@@ -89,6 +89,7 @@ pub(crate) async fn ask_as(
     let request = request.into();
     let context = RequestContext {
         hurry: Default::default(),
+        closing: Default::default(),
         permit: Default::default(),
         api_key: request.api_key(),
         api_version: version,

@@ -13,7 +13,7 @@ use super::clients::{Payload, RECORD_BYTES, Sending, Sent};
 use super::disk::{self, SLOW_BYTES_PER_SECOND, Traffic};
 use super::table::{Figure, Readings};
 use super::turn::{Spent, Turn};
-use super::{Stage, turns};
+use super::{Stage, queues, turns};
 use crate::compare::table::mebibytes;
 use crate::compare::touch;
 use crate::doors::{self, Numbering, RECORDS_AT_ONCE};
@@ -85,10 +85,18 @@ pub(super) fn all() -> Vec<Case> {
         }),
         case(one("protocols"), "gRPC", protocols),
         case(one("protocols"), "small records by key", small_records),
+        case(one("queues"), "queue, 1 partition, 1 worker", |turn| queues::work_off(turn, 1, 1)),
+        case(one("queues"), "queue, 16 partitions, 8 workers", queues::with_and_without_order),
+        case(one("queues"), "queue, 64 partitions, 32 workers", |turn| {
+            queues::work_off(turn, 64, 32)
+        }),
         // The last on its servers, because their topic stays.
         case(many, "1,000 partitions, 1 kcat", many_partitions_together),
         case(many, "1,000 partitions, one at a time", many_partitions_in_turn),
         case(three, "10 MB/s, three replicas", |turn| live(turn, 1)),
+        case(three, "queue, three replicas, 16 partitions, 8 workers", |turn| {
+            queues::work_off(turn, 16, 8)
+        }),
         case(slow, "slow disk, defaults", |turn| slow_disk(turn, PARTITIONS, &[])),
         case(slow, "slow disk, large batches", |turn| {
             slow_disk(turn, FEW_PARTITIONS, LARGE_BATCHES)
@@ -254,7 +262,7 @@ fn cold_reader(turn: &mut Turn<'_>) -> Result<Readings, Error> {
 }
 
 /// Runs `background` on a thread of its own, and tells it when `work` is over.
-fn beside<T>(
+pub(super) fn beside<T>(
     background: impl FnOnce(&AtomicBool) -> Result<(), Error> + Send,
     work: impl FnOnce() -> Result<T, Error>,
 ) -> Result<T, Error> {

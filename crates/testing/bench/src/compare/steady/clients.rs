@@ -30,6 +30,8 @@ pub(super) enum Payload {
     Random,
     /// Prepared lines like JSON events. They compress, and cost the producer nothing.
     Text,
+    /// The same, with 10,000 keys in turn.
+    KeyedText,
 }
 
 /// A run of `ProducerPerformance`.
@@ -69,8 +71,13 @@ impl Clients {
         command.args(["--throughput", &load.rate.map_or(-1, u64::cast_signed).to_string()]);
         match load.payload {
             Payload::Random => command.args(["--record-size", &RECORD_BYTES.to_string()]),
-            Payload::Text => command.arg("--payload-file").arg(self.site.new_file(TEXT_FILE)?),
+            Payload::Text | Payload::KeyedText => {
+                command.arg("--payload-file").arg(self.site.new_file(TEXT_FILE)?)
+            }
         };
+        if matches!(load.payload, Payload::KeyedText) {
+            command.args(["--key-distribution", "range", "--record-key-range", "10000"]);
+        }
         if !load.settings.is_empty() {
             command.arg("--command-property").args(load.settings);
         }
@@ -87,6 +94,20 @@ impl Clients {
         let mut command = self.tool(&[], "ConsumerPerformance", address, topic, records)?;
         command.args(["--group", topic]);
         self.run(command, "consumer.log", |output| parse_fetch_seconds(output, records))
+    }
+
+    /// Runs `ShareConsumerPerformance`, with a consumer in each thread.
+    pub(super) fn work_off(
+        &self,
+        address: SocketAddr,
+        (group, topic): (&str, &str),
+        records: u64,
+        threads: u32,
+    ) -> Result<(), Error> {
+        let mut command = self.tool(&[], "ShareConsumerPerformance", address, topic, records)?;
+        command.args(["--group", group, "--threads", &threads.to_string(), "--timeout", "60000"]);
+        self.run(command, "share-consumer.log", |output| parse_fetch_seconds(output, records))
+            .map(drop)
     }
 
     /// Reads this many records from the beginning of one partition, or of all. `number` names its log.

@@ -360,6 +360,27 @@ tests:
             exp_annotations: { summary: "a transaction on broker b1 has been open for 10m 0s" }
       - { alertname: ThalwegTransactionBlocksReaders, eval_time: 6m, exp_alerts: [] }
 
+  - name: retention passes a queue, and dead letters cannot be written
+    interval: 1m
+    input_series:
+      - { series: 'thalweg_share_deleted_records_total{job="broker",instance="b1"}', values: '0+0x2 9+0x70' }
+      - { series: 'thalweg_share_stuck_windows{job="broker",instance="b1"}', values: '0+0x2 1+0x6 0+0x1' }
+    alert_rule_test:
+      - { alertname: ThalwegQueueRecordsDeleted, eval_time: 2m, exp_alerts: [] }
+      - alertname: ThalwegQueueRecordsDeleted
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: broker, instance: b1 }
+            exp_annotations: { summary: "broker b1 deleted records that a share group had not finished" }
+      - { alertname: ThalwegQueueRecordsDeleted, eval_time: 65m, exp_alerts: [] }
+      - { alertname: ThalwegDeadLettersStuck, eval_time: 7m, exp_alerts: [] }
+      - alertname: ThalwegDeadLettersStuck
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: broker, instance: b1 }
+            exp_annotations: { summary: "broker b1 cannot write dead letters" }
+      - { alertname: ThalwegDeadLettersStuck, eval_time: 10m, exp_alerts: [] }
+
   - name: a transactional id is evicted once
     interval: 1m
     input_series:

@@ -3,28 +3,18 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::Write as _;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
 use thalweg_testkit::documents::read;
 use thalweg_testkit::network::Party;
-use thalweg_testkit::{Cluster, Shape, finish, sample_program, wait_until};
+use thalweg_testkit::{Cluster, Running, Shape, finish, sample_program, wait_until};
 
 const LANGUAGES: [&str; 3] = ["python", "go", "typescript"];
 
 /// What a sample's producer sends in one request.
 const LINES_AT_ONCE: usize = 100;
-
-/// Is killed when dropped.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 /// One language's three programs: the producer writes `source`, the worker prints it, and the copier writes `sink`.
 struct Chain {
@@ -52,9 +42,9 @@ impl Chain {
         let mut work = program("worker", &[&format!("{language}-workers"), &source])?;
         let mut copy = program("exactly-once", &[language, &source, &sink])?;
         Some(Self {
-            producer: spawn(program("produce", &[&source])?.stdin(Stdio::piped())),
-            copier: spawn(&mut copy),
-            _worker: spawn(work.stdout(printed.reopen().expect("it is there"))),
+            producer: Running::start(program("produce", &[&source])?.stdin(Stdio::piped())),
+            copier: Running::start(&mut copy),
+            _worker: Running::start(work.stdout(printed.reopen().expect("it is there"))),
             source,
             sink,
             copy,
@@ -65,13 +55,9 @@ impl Chain {
     /// As a supervisor would.
     fn keep_copier_running(&mut self) {
         if self.copier.0.try_wait().expect("a child").is_some() {
-            self.copier = spawn(&mut self.copy);
+            self.copier = Running::start(&mut self.copy);
         }
     }
-}
-
-fn spawn(command: &mut Command) -> Running {
-    Running(command.spawn().expect("the sample starts"))
 }
 
 fn run(cluster: &Cluster, arguments: &[&str]) -> String {

@@ -32,7 +32,14 @@ impl Call {
 }
 
 pub(super) fn all(topic_id: Uuid) -> Vec<Call> {
-    let parts = [records(topic_id), topics(topic_id), offsets(topic_id), groups(), transactions()];
+    let parts = [
+        records(topic_id),
+        topics(topic_id),
+        offsets(topic_id),
+        groups(),
+        share_groups(topic_id),
+        transactions(),
+    ];
     let topics = vec![delete_topics::DeleteTopicState { name: None, topic_id }];
     let end = with!(DeleteTopicsRequest { topics, timeout_ms: 30_000 });
     let end = vec![call(&[Delete.on_topic(TOPIC)], 6, end).named(BY_ID)];
@@ -222,6 +229,53 @@ fn groups() -> Vec<Call> {
         call(&read, 2, with!(LeaveGroupRequest { group_id: id() })),
         call(&[read[0], Describe.on_topic(TOPIC)], 1, heartbeat),
         call(&delete, 2, DeleteGroupsRequest { groups_names: vec![id()] }),
+    ]
+}
+
+fn share_groups(topic_id: Uuid) -> Vec<Call> {
+    let id = || KafkaString::from("queue");
+    let [read, describe, delete] = [Read, Describe, Delete].map(|it| it.on_group("queue"));
+    let (reads, describes) = (Read.on_topic(TOPIC), Describe.on_topic(TOPIC));
+    let heartbeat = with!(ShareGroupHeartbeatRequest {
+        group_id: id(),
+        member_id: "nobody".into(),
+        member_epoch: 5,
+        subscribed_topic_names: Some(vec![name()])
+    });
+    let topics = Some(vec![describe_share_group_offsets::AskedTopic {
+        topic_name: name(),
+        partitions: vec![0],
+    }]);
+    let groups = vec![describe_share_group_offsets::AskedGroup { group_id: id(), topics }];
+    let altered = vec![alter_share_group_offsets::AskedTopic {
+        topic_name: name(),
+        partitions: vec![Default::default()],
+    }];
+    let deleted = vec![delete_share_group_offsets::AskedTopic { topic_name: name() }];
+    let topics = vec![share_fetch::FetchTopic { topic_id, partitions: vec![Default::default()] }];
+    let (group_id, member_id) = (Some(id()), Some(id()));
+    let acknowledge = with!(ShareAcknowledgeRequest {
+        group_id: group_id.clone(),
+        member_id: Some(name()),
+        share_session_epoch: 1
+    });
+    vec![
+        call(&[read, describes], 1, heartbeat),
+        call(&[describe], 1, with!(ShareGroupDescribeRequest { group_ids: vec![id()] })),
+        call(&[describe, describes], 1, DescribeShareGroupOffsetsRequest { groups }),
+        call(&[read, reads], 0, AlterShareGroupOffsetsRequest { group_id: id(), topics: altered }),
+        call(
+            &[delete, reads],
+            0,
+            DeleteShareGroupOffsetsRequest { group_id: id(), topics: deleted },
+        ),
+        call(
+            &[read, reads],
+            2,
+            with!(ShareFetchRequest { group_id, member_id, max_records: 1, batch_size: 1, topics }),
+        )
+        .named(BY_ID),
+        call(&[read], 2, acknowledge),
     ]
 }
 

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::consumer::v1 as consumer;
 use thalweg_proto::producer::v1 as producer;
+use thalweg_proto::queue::v1 as queue;
 use thalweg_proto::security::v1 as security;
 use thalweg_types::access::Operation::*;
 use thalweg_types::access::Right;
@@ -39,7 +40,7 @@ impl<M: Message> Encodes for M {
 }
 
 pub(super) fn all() -> Vec<Call> {
-    [producers(), consumers(), topics(), configs(), groups(), transactions(), cluster()]
+    [producers(), consumers(), queues(), topics(), configs(), groups(), transactions(), cluster()]
         .into_iter()
         .flatten()
         .collect()
@@ -156,6 +157,26 @@ fn consumers() -> Vec<Call> {
         call("CommittedOffsets", &[Describe.on_group(GROUP), describe], &committed),
         call("Commit", &[Read.on_group(GROUP), read], &commit(GROUP, TOPIC)),
         call("Subscribe", &[Read.on_group(GROUP), read], &consumer::SubscribeRequest { message }),
+    ]
+}
+
+fn queues() -> Vec<Call> {
+    let (group_id, topics) = (|| "queue".to_owned(), || vec![TOPIC.to_owned()]);
+    let needs = [Read.on_group("queue"), Read.on_topic(TOPIC)];
+    let start = with!(queue::ReceiveStart { group_id: group_id(), topics: topics() });
+    let receive =
+        queue::ReceiveRequest { message: Some(queue::receive_request::Message::Start(start)) };
+    let settle =
+        queue::SettleRequest { group_id: group_id(), settlements: vec![Default::default()] };
+    vec![
+        call(
+            "Queue",
+            "Take",
+            &needs,
+            &with!(queue::TakeRequest { group_id: group_id(), topics: topics() }),
+        ),
+        call("Queue", "Settle", &needs[..1], &settle),
+        call("Queue", "Receive", &needs, &receive),
     ]
 }
 

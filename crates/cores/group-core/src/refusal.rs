@@ -1,12 +1,12 @@
-//! Why a request of the consumer protocol is refused.
+//! Why a request of the consumer protocol or of a share group is refused.
 
 use thalweg_types::ErrorCode;
 
 /// An error code with a message for the user.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Refusal {
-    pub(crate) error: ErrorCode,
-    pub(crate) message: String,
+pub struct Refusal {
+    pub error: ErrorCode,
+    pub message: String,
 }
 
 impl Refusal {

@@ -1,0 +1,183 @@
+//! Records of share groups. The group and its members are Kafka's kinds. Windows are Thalweg's own, which Kafka's tools skip.
+//!
+//! ```text
+//! head   key    i16 kind "wh", group, topic id, i32 partition
+//!        value  i16 version 0, window id, i32 leader epoch, i64 sequence, i64 frontier, i32 frontier epoch, tags
+//! block  key    i16 kind "wb", group, topic id, i32 partition, i64 index
+//!        value  see `block.rs` in `share-core`
+//! ```
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use thalweg_client_core::codec::{Reader, Writer};
+use thalweg_share_core::Block;
+use thalweg_types::{
+    GroupEpoch, GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, TopicId, TopicIdPartition,
+    TopicName, Uuid,
+};
+
+use super::consumer::begin;
+use super::key::Kind;
+use super::{DecodeError, read, topic_name};
+
+const VERSION: i16 = 0;
+
+/// One record of a share group. `None` is a tombstone.
+#[derive(Debug, Clone, PartialEq)]
+pub enum ShareRecord {
+    Group(Option<GroupEpoch>),
+    Member(MemberId, Option<ShareMember>),
+    Head(TopicIdPartition, Option<Head>),
+    Block(TopicIdPartition, i64, Option<Block>),
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ShareMember {
+    pub rack: Option<Arc<str>>,
+    pub client_id: Arc<str>,
+    pub client_host: Arc<str>,
+    pub subscribed_names: Vec<TopicName>,
+}
+
+/// Who may store a window, and how far it has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Head {
+    /// New at every load and reset.
+    pub id: Uuid,
+    /// Of the last load.
+    pub leader_epoch: LeaderEpoch,
+    /// Of the last store since then.
+    pub sequence: i64,
+    /// [`Offset::NONE`] until the group has a position.
+    pub frontier: Offset,
+    /// Of the leader that stored the frontier; [`LeaderEpoch::NONE`] after a reset.
+    pub frontier_epoch: LeaderEpoch,
+}
+
+impl ShareRecord {
+    pub fn is_tombstone(&self) -> bool {
+        matches!(
+            self,
+            Self::Group(None)
+                | Self::Member(_, None)
+                | Self::Head(_, None)
+                | Self::Block(_, _, None)
+        )
+    }
+
+    pub(super) fn encode(&self, group: &GroupId) -> (Bytes, Option<Bytes>) {
+        let key = |kind: Kind, at: Option<&TopicIdPartition>| {
+            let mut key = Writer::new(kind as i16);
+            key.text(group.as_str());
+            if let Some(at) = at {
+                key.uuid(at.topic_id.0);
+                key.i32(at.partition.0);
+            }
+            key
+        };
+        let (key, value) = match self {
+            Self::Group(epoch) => (key(Kind::ShareGroup, None), epoch.map(encode_group)),
+            Self::Member(id, member) => {
+                let mut key = key(Kind::ShareMember, None);
+                key.text(id.as_str());
+                (key, member.as_ref().map(ShareMember::encode))
+            }
+            Self::Head(at, head) => (key(Kind::WindowHead, Some(at)), head.map(Head::encode)),
+            Self::Block(at, index, block) => {
+                let mut key = key(Kind::WindowBlock, Some(at));
+                key.i64(*index);
+                (key, block.as_ref().map(Block::encode))
+            }
+        };
+        (key.finish(), value)
+    }
+
+    /// `key` stands behind the group's id.
+    pub(super) fn decode(
+        kind: Kind,
+        key: &mut Reader,
+        value: Option<&Bytes>,
+    ) -> Result<Self, DecodeError> {
+        let at = |key: &mut Reader| {
+            Ok(TopicIdPartition {
+                topic_id: TopicId(key.uuid()?),
+                partition: PartitionIndex(key.i32()?),
+            })
+        };
+        Ok(match kind {
+            Kind::ShareMember => Self::Member(key.id()?, read(value, ShareMember::decode)?),
+            Kind::WindowHead => Self::Head(at(key)?, read(value, Head::decode)?),
+            Kind::WindowBlock => {
+                Self::Block(at(key)?, key.i64()?, value.map(Block::decode).transpose()?)
+            }
+            _ => Self::Group(read(value, decode_group)?),
+        })
+    }
+}
+
+/// Kafka's hash of the subscribed topics is not used: assignments are not stored.
+fn encode_group(epoch: GroupEpoch) -> Bytes {
+    let mut writer = Writer::flexible(VERSION);
+    writer.i32(epoch.0);
+    writer.i64(0);
+    writer.no_tagged();
+    writer.finish()
+}
+
+fn decode_group(reader: &mut Reader, version: i16) -> Result<GroupEpoch, DecodeError> {
+    begin(reader, Kind::ShareGroup, version)?;
+    let (epoch, _hash) = (reader.i32()?, reader.i64()?);
+    reader.no_tagged()?;
+    Ok(GroupEpoch(epoch))
+}
+
+impl ShareMember {
+    fn encode(&self) -> Bytes {
+        let mut writer = Writer::flexible(VERSION);
+        writer.nullable_text(self.rack.as_deref());
+        writer.text(&self.client_id);
+        writer.text(&self.client_host);
+        writer.list(&self.subscribed_names, |writer, name| writer.text(name.as_str()));
+        writer.no_tagged();
+        writer.finish()
+    }
+
+    fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
+        begin(reader, Kind::ShareMember, version)?;
+        let member = Self {
+            rack: reader.nullable_text()?,
+            client_id: reader.text()?,
+            client_host: reader.text()?,
+            subscribed_names: reader.list(1, |reader| topic_name(&reader.text()?))?,
+        };
+        reader.no_tagged()?;
+        Ok(member)
+    }
+}
+
+impl Head {
+    fn encode(self) -> Bytes {
+        let mut writer = Writer::flexible(VERSION);
+        writer.uuid(self.id);
+        writer.i32(self.leader_epoch.0);
+        writer.i64(self.sequence);
+        writer.i64(self.frontier.0);
+        writer.i32(self.frontier_epoch.0);
+        writer.no_tagged();
+        writer.finish()
+    }
+
+    fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
+        begin(reader, Kind::WindowHead, version)?;
+        let head = Self {
+            id: reader.uuid()?,
+            leader_epoch: LeaderEpoch(reader.i32()?),
+            sequence: reader.i64()?,
+            frontier: Offset(reader.i64()?),
+            frontier_epoch: LeaderEpoch(reader.i32()?),
+        };
+        reader.no_tagged()?;
+        Ok(head)
+    }
+}

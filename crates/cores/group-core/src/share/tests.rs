@@ -1,0 +1,130 @@
+//! Members, and what operators do to a group. The simulation in the tests of `share` tries loads and stores under faults.
+
+use thalweg_types::PartitionIndex;
+
+use super::*;
+use crate::testing::{GROUP, World, join};
+
+const AT: TopicIdPartition = TopicIdPartition {
+    topic_id: TopicId(Uuid::from_bytes(1_u128.to_be_bytes())),
+    partition: PartitionIndex(0),
+};
+
+impl World {
+    fn share(&mut self, request: Request) -> Result<Response, ErrorCode> {
+        match self.ask(crate::Request::Share(GROUP.into(), request)) {
+            crate::Response::Share(response) => response.map_err(|refusal| refusal.error),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// The member's epoch, and the number of its partitions if it is told them.
+    fn share_beat(&mut self, member: &str, epoch: i32) -> Result<(i32, Option<usize>), ErrorCode> {
+        let subscribed_names = (epoch == 0).then(|| vec![TopicName::new("t").unwrap()]);
+        let heartbeat = Heartbeat {
+            member: member.into(),
+            member_epoch: MemberEpoch(epoch),
+            rack: None,
+            subscribed_names,
+        };
+        let Response::Heartbeat(answer) = self.share(Request::Heartbeat(heartbeat))? else {
+            panic!("another response")
+        };
+        Ok((
+            answer.member_epoch.0,
+            answer.assignment.map(|topics| topics.iter().map(|topic| topic.1.len()).sum()),
+        ))
+    }
+
+    fn starts(&mut self) -> Vec<i64> {
+        let Ok(Response::Offsets(positions)) = self.share(Request::DescribeOffsets) else {
+            panic!("another response")
+        };
+        positions.iter().map(|position| position.start.0).collect()
+    }
+
+    fn delete_group(&mut self) -> ErrorCode {
+        let crate::Response::DeleteGroups(results) =
+            self.ask(crate::Request::DeleteGroups(vec![GROUP.into()]))
+        else {
+            panic!("another response")
+        };
+        results[0].1
+    }
+}
+
+#[test]
+fn every_member_gets_every_partition_and_outlives_its_coordinator() {
+    let mut world = World::new(&[("t", 2)]);
+    assert_eq!(world.share_beat("a", 1), Err(ErrorCode::GroupIdNotFound));
+    assert_eq!(
+        (world.share_beat("a", 0), world.share_beat("b", 0)),
+        (Ok((2, Some(2))), Ok((3, Some(2))))
+    );
+    assert_eq!(world.share_beat("a", 2), Ok((3, None)));
+    assert_eq!(
+        (world.share_beat("a", 4), world.share_beat("c", 3)),
+        (Err(ErrorCode::FencedMemberEpoch), Err(ErrorCode::UnknownMemberId))
+    );
+    world.change_topics(|topics| topics.set("t", 1, 5));
+    assert_eq!(world.share_beat("a", 3), Ok((3, Some(5))));
+    world.reload();
+    world.pass(44_000);
+    assert_eq!(world.share_beat("a", 3), Ok((3, Some(5))));
+    world.pass(1_000);
+    assert_eq!(world.share_beat("b", 3), Err(ErrorCode::UnknownMemberId));
+}
+
+#[test]
+fn a_group_id_has_one_type() {
+    let mut world = World::new(&[("t", 1)]);
+    assert_eq!(world.commit("", -1, "t", 7), ErrorCode::None);
+    assert_eq!(world.share_beat("a", 0), Err(ErrorCode::GroupIdNotFound));
+    assert_eq!(world.delete_group(), ErrorCode::None);
+    world.share_beat("a", 0).unwrap();
+    assert_eq!(world.commit("", -1, "t", 7), ErrorCode::GroupIdNotFound);
+    let token = world.call(crate::Request::Join(join("")));
+    assert_eq!(world.joined(token).error, ErrorCode::InconsistentGroupProtocol);
+}
+
+#[test]
+fn progress_never_expires_and_changes_by_hand_only_without_members() {
+    let mut world = World::new(&[("t", 1)]);
+    let reset = Request::AlterOffsets(vec![(AT, Offset(7))]);
+    world.share_beat("a", 0).unwrap();
+    assert_eq!(
+        (world.share(reset.clone()), world.delete_group()),
+        (Err(ErrorCode::NonEmptyGroup), ErrorCode::NonEmptyGroup)
+    );
+    world.share_beat("a", -1).unwrap();
+    world.share(reset.clone()).unwrap();
+    world.pass(30 * 24 * 3_600_000);
+    world.reload();
+    assert_eq!(world.starts(), [7]);
+    let delete = Request::DeleteOffsets(vec![AT.topic_id, AT.topic_id]);
+    assert_eq!(
+        world.share(delete),
+        Ok(Response::Codes(vec![ErrorCode::None, ErrorCode::UnknownTopicOrPartition]))
+    );
+    world.share(reset).unwrap();
+    assert_eq!(world.delete_group(), ErrorCode::None);
+    world.reload();
+    assert_eq!((world.starts(), world.groups.counts().groups), (vec![], 0));
+}
+
+#[test]
+fn the_windows_of_a_deleted_topic_go() {
+    let mut world = World::new(&[("t", 1)]);
+    world.share(Request::AlterOffsets(vec![(AT, Offset(7))])).unwrap();
+    let (key, value) = world.log.last().cloned().unwrap();
+    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+    assert_eq!(hex(&key), format!("7768000567726f7570{:032x}00000000", 1));
+    assert_eq!(
+        hex(&value.unwrap()),
+        format!("0000{:032x}ffffffff{:016x}{:016x}ffffffff00", 1, 0, 7)
+    );
+    world.change_topics(|topics| topics.set("t", 2, 1));
+    assert!(world.starts().is_empty());
+    world.pass(2 * world.config.offsets_check_interval_ms);
+    assert_eq!(world.last_record(), Some(Record::Share(GROUP.into(), ShareRecord::Head(AT, None))));
+}

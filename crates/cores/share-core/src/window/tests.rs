@@ -1,0 +1,214 @@
+//! Single rules and limits. The simulator of queues, in `sim`, runs them all together under faults.
+
+use bytes::Bytes;
+use thalweg_record::{BatchBuilder, Batches, DecompressLimits, RecordHeader, records, stamp};
+use thalweg_types::{CompressionType, LeaderEpoch};
+
+use super::*;
+use crate::{DELIVER_AT_HEADER, Hidden};
+
+const ANN: Holder = Holder(1);
+const BOB: Holder = Holder(2);
+
+struct Rig {
+    window: Window,
+    config: ShareConfig,
+    log: Vec<Bytes>,
+    end: i64,
+    now: Now,
+}
+
+impl Rig {
+    fn new(configs: &[(&str, &'static str)]) -> Self {
+        let config = ShareConfig::of(|name| configs.iter().find(|it| it.0 == name).map(|it| it.1));
+        let now = Now { moment: Moment(0), wall: Timestamp(0) };
+        Self { window: Window::default(), config, log: Vec::new(), end: 0, now }
+    }
+
+    /// One batch, with a record for each character of `keys`.
+    fn append(&mut self, keys: &str, deliver_at: Option<&str>) {
+        let mut batch = BatchBuilder::new(CompressionType::None);
+        let header = deliver_at.map(|at| RecordHeader {
+            key: DELIVER_AT_HEADER.as_bytes(),
+            value: Some(at.as_bytes()),
+        });
+        for key in keys.bytes() {
+            batch.push(Timestamp(0), Some(&[key]), Some(&[0; 20]), header.as_slice()).unwrap();
+        }
+        let mut batch = batch.finish().unwrap();
+        stamp(&mut batch, Offset(self.end), LeaderEpoch(0));
+        self.end += keys.len() as i64;
+        self.log.push(batch.freeze());
+    }
+
+    fn take_into(&mut self, holder: Holder, room: Room) -> Grant {
+        let mut taking = Taking::new(holder, room);
+        self.window.advance(&self.config, self.now);
+        while let Some((from, _)) = self.window.next_read(&taking, Offset(self.end), &self.config) {
+            let read = Read { from, batches: self.log.clone(), hidden: Hidden::default() };
+            self.window.grant(&read, &mut taking, &self.config, self.now).unwrap();
+        }
+        taking.grant
+    }
+
+    fn take(&mut self, holder: Holder, records_max: u32) -> Vec<i64> {
+        let grant = self.take_into(
+            holder,
+            Room { records_max, bytes_max: usize::MAX, is_exact: true, ..Room::default() },
+        );
+        grant.ranges.iter().flat_map(|range| range.first.0..=range.last.0).collect()
+    }
+
+    fn settle(
+        &mut self,
+        holder: Holder,
+        ranges: &[(i64, i64)],
+        kind: &AckKind,
+    ) -> Result<(), Unacknowledged> {
+        let ack = |&(first, last): &(i64, i64)| Ack {
+            first: Offset(first),
+            last: Offset(last),
+            kind: kind.clone(),
+        };
+        self.window.advance(&self.config, self.now);
+        self.window.acknowledge(
+            holder,
+            &ranges.iter().map(ack).collect::<Vec<_>>(),
+            &self.config,
+            self.now,
+        )
+    }
+
+    fn pass(&mut self, ms: u64) {
+        self.now = Now {
+            moment: self.now.moment.saturating_add_ms(ms),
+            wall: self.now.wall.saturating_add_ms(ms as i64),
+        };
+    }
+}
+
+#[test]
+fn wrong_acknowledgements_change_nothing() {
+    let mut rig = Rig::new(&[]);
+    rig.append("abcd", None);
+    assert_eq!((rig.take(ANN, 2), rig.take(BOB, 2)), (vec![0, 1], vec![2, 3]));
+    for (ranges, why) in [
+        (&[(0, 2)][..], Unacknowledged::NotHeld),
+        (&[(0, 0), (1, i64::MAX)], Unacknowledged::NotHeld),
+        (&[(0, 1), (1, 1)], Unacknowledged::Disordered),
+        (&[(1, 0)], Unacknowledged::Disordered),
+        (&[(i64::MIN, 0)], Unacknowledged::Disordered),
+    ] {
+        assert_eq!(rig.settle(ANN, ranges, &AckKind::Accept), Err(why), "{ranges:?}");
+    }
+    assert_eq!(rig.settle(ANN, &[(0, 1)], &AckKind::Accept), Ok(()));
+    assert_eq!(rig.settle(ANN, &[(0, 1)], &AckKind::Accept), Err(Unacknowledged::NotHeld));
+    rig.pass(30_000);
+    assert_eq!(rig.settle(BOB, &[(2, 3)], &AckKind::Accept), Err(Unacknowledged::NotHeld));
+    assert_eq!(rig.window.take_tally(), Tally { accepted: 2, expired: 2, ..Tally::default() });
+}
+
+#[test]
+fn a_record_that_kills_every_worker_dies_alone() {
+    let mut rig = Rig::new(&[("errors.deadletterqueue.topic.name", "dlq.g")]);
+    rig.append(&"k".repeat(100), None);
+    while let taken @ [_, ..] = &rig.take(ANN, 500)[..] {
+        if taken.contains(&50) {
+            rig.window.part(ANN, Parting::Broken, &rig.config, rig.now);
+        } else {
+            rig.settle(
+                ANN,
+                &taken.iter().map(|it| (*it, *it)).collect::<Vec<_>>(),
+                &AckKind::Accept,
+            )
+            .unwrap();
+        }
+    }
+    let dying: Vec<_> =
+        rig.window.dying(Offset::ZERO, 10).iter().map(|it| (it.offset.0, it.deliveries)).collect();
+    assert_eq!((dying, rig.window.take_tally().accepted), (vec![(50, 5)], 99));
+}
+
+#[test]
+fn a_stuck_record_does_not_stop_its_partition() {
+    let mut rig = Rig::new(&[("share.partition.max.record.locks", "100")]);
+    rig.append(&"k".repeat(1_000), None);
+    assert_eq!(rig.take(ANN, 1), [0]);
+    for first in (1..900).step_by(99) {
+        assert_eq!(rig.take(BOB, 500).len(), 99);
+        rig.settle(BOB, &[(first, first + 98)], &AckKind::Accept).unwrap();
+    }
+    let blocks = rig.window.take_changes(&rig.config).blocks;
+    assert_eq!(blocks.iter().map(|(_, block)| block.record_count()).sum::<i64>(), 1);
+}
+
+#[test]
+fn a_retry_holds_up_its_key_and_no_other() {
+    let mut rig =
+        Rig::new(&[("thalweg.share.order", "key"), ("thalweg.share.retry.backoff.ms", "100,1000")]);
+    rig.append("abab", None);
+    assert_eq!(rig.take(ANN, 10), [0, 1]);
+    rig.settle(ANN, &[(1, 1)], &AckKind::Accept).unwrap();
+    for (delay_ms, meanwhile) in [(100, vec![3]), (1_000, vec![]), (1_000, vec![])] {
+        rig.settle(ANN, &[(0, 0)], &AckKind::Release { delay_ms: None }).unwrap();
+        rig.pass(delay_ms - 1);
+        assert_eq!(rig.take(BOB, 10), meanwhile);
+        rig.pass(1);
+        assert_eq!(rig.take(ANN, 10), [0]);
+    }
+    assert_eq!(rig.window.longest_lane(), Some((Offset(0), 1)));
+    rig.settle(ANN, &[(0, 0)], &AckKind::Reject { cause: None }).unwrap();
+    assert_eq!(rig.take(ANN, 10), [2]);
+}
+
+#[test]
+fn a_hot_key_or_many_delays_fill_the_window_and_no_more() {
+    for (config, deliver_at, first) in [
+        (("thalweg.share.order", "key"), None, 1),
+        (("thalweg.share.schedule", "true"), Some("5000"), 0),
+    ] {
+        let mut rig = Rig::new(&[config]);
+        (0..101).for_each(|_| rig.append(&"k".repeat(1_000), deliver_at));
+        assert_eq!(rig.take(ANN, 10).len(), first);
+        assert_eq!(
+            (rig.window.frontier(), rig.window.figures().is_full),
+            (Offset(UNFINISHED_MAX as i64), true)
+        );
+        assert!(!rig.window.has_work(Offset(rig.end), &rig.config));
+
+        rig.window.follow_log_start(Offset(100_500));
+        assert_eq!(rig.window.take_tally().deleted, 100_500 - first as u64);
+        rig.settle(ANN, &[(0, 0)][..first], &AckKind::Accept).unwrap();
+        rig.pass(5_000);
+        assert_eq!(rig.take(BOB, 1), [100_500]);
+    }
+}
+
+#[test]
+fn a_batch_goes_whole_or_filtered_and_the_first_may_exceed_the_bytes() {
+    let mut rig = Rig::new(&[]);
+    (0..3).for_each(|_| rig.append(&"k".repeat(200), None));
+    let whole = rig.take_into(ANN, Room { records_max: 1, bytes_max: 1, ..Room::default() });
+    assert_eq!((whole.ranges[0].last, &whole.batches[..]), (Offset(199), &rig.log[..1]));
+    let part = rig.take_into(
+        ANN,
+        Room { records_max: 3, bytes_max: 1 << 20, is_exact: true, ..Room::default() },
+    );
+    let (header, _) = Batches::new(&part.batches[0]).next().unwrap().unwrap();
+    assert_eq!((header.record_count, part.ranges[0].first), (3, Offset(200)));
+}
+
+#[test]
+fn what_compaction_has_removed_finishes_by_itself() {
+    let mut rig = Rig::new(&[]);
+    (0..3).for_each(|_| rig.append("abc", None));
+    assert_eq!(rig.take(ANN, 2), [0, 1]);
+    rig.window.part(ANN, Parting::Closed, &rig.config, rig.now);
+    let kept = records(&rig.log[0], &DecompressLimits::default())
+        .unwrap()
+        .filtered(&[Offset(1)], None)
+        .unwrap();
+    rig.log.splice(..2, [kept.freeze()]);
+    assert_eq!(rig.take(ANN, 10), [1, 6, 7, 8]);
+    assert_eq!(rig.window.take_tally().deleted, 1);
+}

@@ -1,0 +1,81 @@
+//! Metrics of share groups, read from the broker's windows at each scrape.
+
+use std::fmt;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
+use prometheus_client::metrics::MetricType::{Counter, Gauge};
+use thalweg_share::Totals;
+
+use crate::broker::Broker;
+
+/// Exports nothing until it observes a broker. The registry outlives the broker, and must not keep its logs open.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ShareMetrics(Arc<Mutex<Weak<Broker>>>);
+
+impl ShareMetrics {
+    pub(crate) fn observe(&self, broker: &Arc<Broker>) {
+        *self.0.lock() = Arc::downgrade(broker);
+    }
+}
+
+impl Collector for ShareMetrics {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let Some(broker) = self.0.lock().upgrade() else { return Ok(()) };
+        let Totals { tally, stores, store_time, windows, held, delayed, dying, stuck_windows } =
+            broker.windows.totals();
+        let mut deliveries = encoder.encode_descriptor(
+            "deliveries",
+            "Deliveries of share groups that have ended, by result",
+            None,
+            Counter,
+        )?;
+        for (result, count) in [
+            ("accepted", tally.accepted),
+            ("released", tally.released),
+            ("rejected", tally.rejected),
+            ("expired", tally.expired),
+        ] {
+            deliveries
+                .encode_family(&[("result", result)])?
+                .encode_counter::<NoLabelSet, _, u64>(&count, None)?;
+        }
+        let counters = [
+            (
+                "dead_letters",
+                "Records that were given up and have a dead letter",
+                tally.dead_letters as f64,
+            ),
+            (
+                "given_up_records",
+                "Records that were given up by a group without a dead-letter topic",
+                tally.given_up as f64,
+            ),
+            (
+                "deleted_records",
+                "Records that were deleted from the log before their share group had finished them",
+                tally.deleted as f64,
+            ),
+            ("stores", "Calls that stored windows at a coordinator", stores as f64),
+            ("store_seconds", "Time of those calls", store_time.as_secs_f64()),
+        ];
+        for (name, help, value) in counters {
+            encoder
+                .encode_descriptor(name, help, None, Counter)?
+                .encode_counter::<NoLabelSet, _, u64>(&value, None)?;
+        }
+        let gauges = [
+            ("windows", "Pairs of a share group and a partition that this broker serves", windows),
+            ("held_records", "Records that workers hold", held),
+            ("delayed_records", "Records that wait for their time", delayed),
+            ("dying_records", "Records that wait for their dead letter", dying),
+            ("stuck_windows", "Windows whose dead letters cannot be written", stuck_windows),
+        ];
+        for (name, help, value) in gauges {
+            encoder.encode_descriptor(name, help, None, Gauge)?.encode_gauge(&(value as i64))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,200 @@
+//! What differs for share groups when they are described, measured and reset.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use thalweg_kafka::messages::{
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest,
+    DescribeShareGroupOffsetsRequest, Response, ShareGroupDescribeRequest,
+    alter_share_group_offsets as alter, delete_share_group_offsets, describe_share_group_offsets,
+    share_group_describe,
+};
+use thalweg_metadata_core::ConfigResource;
+use thalweg_proto::admin::v1 as proto;
+use thalweg_rpc::{CallContext, Error};
+use thalweg_share_core::ShareConfig;
+use thalweg_types::access::Operation::Read;
+use thalweg_types::{CoordinatorKey, PartitionIndex, TopicIdPartition, TopicName};
+
+use super::by_topic;
+use super::describe::{state, what};
+use super::offsets::{Kept, Name, Position};
+use crate::coordinators::{ask, error_of, unexpected};
+use crate::shared::Shared;
+
+/// How far a share group has come in the partitions in which it has a position.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// The oldest unfinished offsets.
+    pub(super) starts: BTreeMap<Name, Kept>,
+    pub(super) unfinished: BTreeMap<Name, i64>,
+}
+
+pub(super) fn config(shared: &Shared, group: &str) -> ShareConfig {
+    let resource = ConfigResource::Group(group.into());
+    shared.feed.with_image(|image| ShareConfig::of(|name| image.config(&resource, name)))
+}
+
+pub(super) async fn describe(
+    shared: &Shared,
+    group: &str,
+    context: &CallContext,
+) -> Result<proto::GroupDescription, Error> {
+    let request = ShareGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
+    let answer = ask(shared, CoordinatorKey::Group(group), request, 1, context).await?;
+    let Response::ShareGroupDescribe(mut answer) = answer.response else {
+        return Err(unexpected());
+    };
+    let found = answer.groups.pop().ok_or_else(unexpected)?;
+    check(found.error_code, found.error_message.as_deref(), group)?;
+    Ok(proto::GroupDescription {
+        group_id: group.to_owned(),
+        error: None,
+        r#type: proto::GroupType::Share.into(),
+        state: state(&found.group_state).into(),
+        assignor: found.assignor_name.to_string(),
+        group_epoch: Some(found.group_epoch),
+        assignment_epoch: Some(found.assignment_epoch),
+        members: found.members.into_iter().map(member).collect(),
+    })
+}
+
+pub(super) async fn progress(
+    shared: &Shared,
+    group: &str,
+    context: &CallContext,
+) -> Result<Progress, Error> {
+    let groups =
+        vec![describe_share_group_offsets::AskedGroup { group_id: group.into(), topics: None }];
+    let answer = ask(
+        shared,
+        CoordinatorKey::Group(group),
+        DescribeShareGroupOffsetsRequest { groups },
+        1,
+        context,
+    )
+    .await?;
+    let Response::DescribeShareGroupOffsets(mut answer) = answer.response else {
+        return Err(unexpected());
+    };
+    let found = answer.groups.pop().ok_or_else(unexpected)?;
+    check(found.error_code, found.error_message.as_deref(), group)?;
+    let mut progress = Progress::default();
+    for topic in found.topics {
+        for partition in topic.partitions {
+            let name = (topic.topic_name.to_string(), partition.partition_index);
+            progress.unfinished.extend((partition.lag >= 0).then(|| (name.clone(), partition.lag)));
+            progress.starts.insert(name, Ok(Some(Position::at(partition.start_offset))));
+        }
+    }
+    Ok(progress)
+}
+
+/// Takes the finished records out of the rows' lag, and adds what the leaders know.
+pub(super) async fn add_windows(
+    shared: &Shared,
+    group: &str,
+    unfinished: &BTreeMap<Name, i64>,
+    rows: &mut BTreeMap<Name, proto::PartitionLag>,
+) {
+    let image = shared.feed.image();
+    let place = |(topic, index): &Name| {
+        Some(TopicIdPartition {
+            topic_id: image.topic(topic)?.id,
+            partition: PartitionIndex(*index),
+        })
+    };
+    let places: Vec<_> = rows.keys().filter_map(place).collect();
+    let mut windows = shared.broker.routed().describe_windows(&group.into(), &places).await;
+    for (name, row) in rows {
+        row.lag_records = row
+            .lag_records
+            .map(|lag| unfinished.get(name).map_or(lag, |unfinished| lag.min(*unfinished)));
+        row.queue = place(name).and_then(|at| windows.remove(&at));
+    }
+}
+
+/// Sets the positions that the caller may, and tells what became of each partition.
+pub(super) async fn reset(
+    shared: &Shared,
+    group: &str,
+    positions: BTreeMap<Name, Position>,
+    context: &CallContext,
+) -> Result<BTreeMap<Name, Result<(), Error>>, Error> {
+    let (rights, mut results) = (shared.rights(context)?, BTreeMap::new());
+    let mut topics = BTreeMap::<_, Vec<_>>::new();
+    for (name, position) in positions {
+        match rights.check(Read.on_topic(&name.0)) {
+            Ok(()) => topics.entry(name.0).or_default().push(alter::AskedPartition {
+                partition_index: name.1,
+                start_offset: position.offset,
+            }),
+            Err(refusal) => drop(results.insert(name, Err(refusal.into()))),
+        }
+    }
+    let topics = topics
+        .into_iter()
+        .map(|(name, partitions)| alter::AskedTopic { topic_name: name.into(), partitions });
+    let request =
+        AlterShareGroupOffsetsRequest { group_id: group.into(), topics: topics.collect() };
+    let answer = ask(shared, CoordinatorKey::Group(group), request, 0, context).await?;
+    let Response::AlterShareGroupOffsets(response) = &answer.response else {
+        return Err(unexpected());
+    };
+    check(response.error_code, response.error_message.as_deref(), group)
+        .map_err(|error| answer.with_outcome(error))?;
+    for topic in &response.responses {
+        let result = |it: &alter::AlteredPartition| {
+            ((topic.topic_name.to_string(), it.partition_index), check(it.error_code, None, group))
+        };
+        results.extend(topic.partitions.iter().map(result));
+    }
+    Ok(results)
+}
+
+/// A share group forgets only whole topics.
+pub(crate) async fn delete_offsets(
+    shared: &Shared,
+    group: &str,
+    topic: &TopicName,
+    partitions: BTreeSet<i32>,
+    context: &CallContext,
+) -> Result<BTreeMap<i32, Result<(), Error>>, Error> {
+    if !partitions.iter().copied().eq(0..shared.partition_count(topic)?.cast_signed()) {
+        return Err(Error::invalid_request(format!(
+            "{} is a share group, which can forget only all partitions of a topic",
+            what(group)
+        )));
+    }
+    let topics = vec![delete_share_group_offsets::AskedTopic { topic_name: topic.into() }];
+    let request = DeleteShareGroupOffsetsRequest { group_id: group.into(), topics };
+    let answer = ask(shared, CoordinatorKey::Group(group), request, 0, context).await?;
+    let Response::DeleteShareGroupOffsets(response) = &answer.response else {
+        return Err(unexpected());
+    };
+    let of_topics = response.responses.iter().map(|it| (it.error_code, &it.error_message));
+    for (code, message) in of_topics.chain([(response.error_code, &response.error_message)]) {
+        check(code, message.as_deref(), group).map_err(|error| answer.with_outcome(error))?;
+    }
+    Ok(partitions.into_iter().map(|partition| (partition, Ok(()))).collect())
+}
+
+fn member(member: share_group_describe::Member) -> proto::GroupMember {
+    let topics = member.assignment.topic_partitions.iter();
+    let assignment = by_topic(topics.flat_map(|topic| {
+        topic.partitions.iter().map(|index| (topic.topic_name.to_string(), *index))
+    }));
+    proto::GroupMember {
+        member_id: member.member_id.to_string(),
+        client_id: member.client_id.to_string(),
+        client_host: member.client_host.to_string(),
+        member_epoch: Some(member.member_epoch),
+        subscribed_topics: member.subscribed_topic_names.iter().map(ToString::to_string).collect(),
+        target_assignment: assignment.clone(),
+        assignment,
+        ..Default::default()
+    }
+}
+
+fn check(code: i16, message: Option<&str>, group: &str) -> Result<(), Error> {
+    error_of(code, message, &what(group)).map_or(Ok(()), Err)
+}

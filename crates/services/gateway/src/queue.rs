@@ -1,0 +1,130 @@
+//! The Queue service: share groups for workers that speak gRPC.
+
+mod member;
+mod receive;
+mod settling;
+mod token;
+mod worker;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::BoxStream;
+use thalweg_kafka_cluster::SHARE_GROUPS_OFF;
+use thalweg_proto::queue::v1 as proto;
+use thalweg_rpc::{CallContext, Error, context_of};
+use thalweg_share::{Leaders as _, Refusal, ShareCall};
+use thalweg_types::access::Operation::Read;
+use thalweg_types::{ErrorCode, GroupId};
+use tokio::time::Instant;
+use tonic::{Request, Response, Status, Streaming};
+
+use crate::groups::group_id;
+use crate::shared::Shared;
+use crate::words;
+use settling::Settling;
+use worker::Worker;
+
+/// Of one call or message, to take or to settle.
+const RECORDS_MAX: u32 = 10_000;
+const BYTES_DEFAULT: usize = 1 << 20;
+const BYTES_MAX: u32 = 32 << 20;
+const WAIT_MS_MAX: u32 = 60_000;
+/// A Take ends this long before its deadline: records that are granted too late use up a delivery.
+const DEADLINE_MARGIN: Duration = Duration::from_millis(250);
+
+/// Implements `thalweg.queue.v1.Queue`.
+pub(crate) struct QueueService(pub(crate) Arc<Shared>);
+
+#[tonic::async_trait]
+impl proto::queue_server::Queue for QueueService {
+    async fn take(
+        &self,
+        request: Request<proto::TakeRequest>,
+    ) -> Result<Response<proto::TakeResponse>, Status> {
+        let context = context_of(&request);
+        Ok(Response::new(take(&self.0, request.into_inner(), &context).await?))
+    }
+
+    async fn settle(
+        &self,
+        request: Request<proto::SettleRequest>,
+    ) -> Result<Response<proto::SettleResponse>, Status> {
+        let context = context_of(&request);
+        Ok(Response::new(settle(&self.0, request.into_inner(), &context).await?))
+    }
+
+    type ReceiveStream = BoxStream<'static, Result<proto::ReceiveResponse, Status>>;
+
+    async fn receive(
+        &self,
+        request: Request<Streaming<proto::ReceiveRequest>>,
+    ) -> Result<Response<Self::ReceiveStream>, Status> {
+        let context = context_of(&request);
+        Ok(Response::new(receive::deliveries(Arc::clone(&self.0), request.into_inner(), context)))
+    }
+}
+
+async fn take(
+    shared: &Shared,
+    request: proto::TakeRequest,
+    context: &CallContext,
+) -> Result<proto::TakeResponse, Error> {
+    let records_max = words::at_most("max_records", request.max_records, RECORDS_MAX)?.max(1);
+    let bytes_max = match words::at_most("max_bytes", request.max_bytes, BYTES_MAX)? {
+        0 => BYTES_DEFAULT,
+        bytes => bytes as usize,
+    };
+    let wait = Duration::from_millis(
+        words::at_most("max_wait_ms", request.max_wait_ms, WAIT_MS_MAX)?.into(),
+    );
+    let until =
+        Instant::now() + wait.min(context.deadline.remaining().saturating_sub(DEADLINE_MARGIN));
+    let mut worker = Worker::new(shared, context, &request.group_id, &request.topics)?;
+    loop {
+        let taken = worker.exchange(Settling::default(), records_max, bytes_max).await?;
+        let left = until.saturating_duration_since(Instant::now());
+        if !taken.deliveries.is_empty() || left.is_zero() {
+            return match worker.trouble() {
+                Some(trouble) if taken.deliveries.is_empty() => {
+                    Err(error_of(trouble.clone()).not_applied())
+                }
+                _ => {
+                    Ok(proto::TakeResponse { deliveries: taken.deliveries, lock_ms: taken.lock_ms })
+                }
+            };
+        }
+        tokio::select! {
+            () = worker.wait(left) => {}
+            () = shared.stopped() => return Ok(proto::TakeResponse::default()),
+        }
+    }
+}
+
+async fn settle(
+    shared: &Shared,
+    request: proto::SettleRequest,
+    context: &CallContext,
+) -> Result<proto::SettleResponse, Error> {
+    words::some_but_at_most("settlements", request.settlements.len(), RECORDS_MAX as usize)?;
+    let group = allowed_group(shared, context, &request.group_id)?;
+    let mut settling = Settling::new(shared, shared.rights(context)?, request.settlements);
+    let call = ShareCall { group, settlements: settling.take_valid(), take: None };
+    Ok(proto::SettleResponse {
+        results: settling.results(shared.broker.routed().share(call).await.settled),
+    })
+}
+
+fn allowed_group(shared: &Shared, context: &CallContext, id: &str) -> Result<GroupId, Error> {
+    shared.require(context, Read.on_group(group_id(id)?))?;
+    if !shared.feed.with_image(|image| image.has_share_groups()) {
+        return Err(Error::new(ErrorCode::UnsupportedVersion, SHARE_GROUPS_OFF).not_applied());
+    }
+    Ok(id.into())
+}
+
+fn error_of(refusal: Refusal) -> Error {
+    let is_passing = refusal.is_passing();
+    let error = Error::new(refusal.code, refusal.message);
+    Error { retriable: is_passing || error.retriable, ..error }
+}

@@ -1,0 +1,102 @@
+//! A stream's place in its share group. It shows the worker to operators, and keeps the group from being reset or deleted under it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use thalweg_kafka::messages::{Response, ShareGroupHeartbeatRequest};
+use thalweg_routes::ClientRef;
+use thalweg_rpc::{CallContext, Error};
+use thalweg_types::{CoordinatorKey, ErrorCode};
+
+use super::worker::Worker;
+use crate::coordinators::{ANSWER_WAIT_MAX, Call, ask_as, error_of, shown, unexpected};
+use crate::shared::Shared;
+
+const VERSION: i16 = 1;
+/// Member epochs that stand for something else.
+const JOINS: i32 = 0;
+const LEAVES: i32 = -1;
+const LEAVE_WAIT_MAX: Duration = Duration::from_secs(3);
+const INTERVAL_MIN: Duration = Duration::from_millis(100);
+
+pub(super) struct Member<'a> {
+    shared: &'a Shared,
+    client: ClientRef,
+    /// With the member's present epoch.
+    heartbeat: ShareGroupHeartbeatRequest,
+    interval: Duration,
+}
+
+impl<'a> Member<'a> {
+    pub(super) fn new(shared: &'a Shared, context: &CallContext, worker: &Worker<'_>) -> Self {
+        let host = context
+            .caller
+            .peer
+            .map(|peer| format!("/{}", peer.ip().to_canonical()))
+            .unwrap_or_default();
+        let heartbeat = ShareGroupHeartbeatRequest {
+            group_id: worker.group.shared().into(),
+            member_id: format!("grpc-{:016x}", worker.holder.0).into(),
+            member_epoch: JOINS,
+            rack_id: None,
+            subscribed_topic_names: Some(worker.topics.iter().map(Into::into).collect()),
+        };
+        let client = ClientRef::new(context.client_id.as_str(), host, Arc::clone(&context.caller));
+        Self { shared, client, heartbeat, interval: INTERVAL_MIN }
+    }
+
+    pub(super) async fn join(&mut self) -> Result<(), Error> {
+        self.beat(ANSWER_WAIT_MAX).await
+    }
+
+    /// Returns only if the group will not have the member any more.
+    pub(super) async fn stay(&mut self) -> Error {
+        loop {
+            tokio::time::sleep(self.interval).await;
+            match self.beat(ANSWER_WAIT_MAX).await {
+                Err(error)
+                    if matches!(
+                        error.code,
+                        ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch
+                    ) =>
+                {
+                    self.heartbeat.member_epoch = JOINS
+                }
+                Err(error) if !error.retriable => return error,
+                _ => {}
+            }
+        }
+    }
+
+    pub(super) async fn leave(mut self) {
+        self.heartbeat.member_epoch = LEAVES;
+        // A member that could not say good-bye is missed when its session ends.
+        let _ = self.beat(LEAVE_WAIT_MAX).await;
+    }
+
+    async fn beat(&mut self, wait_max: Duration) -> Result<(), Error> {
+        let key = CoordinatorKey::Group(&self.heartbeat.group_id);
+        let call = Call {
+            key,
+            client: self.client.clone(),
+            request: self.heartbeat.clone().into(),
+            version: VERSION,
+        };
+        let Response::ShareGroupHeartbeat(answer) =
+            ask_as(self.shared, call, wait_max).await?.response
+        else {
+            return Err(unexpected());
+        };
+        if let Some(error) = error_of(
+            answer.error_code,
+            answer.error_message.as_deref(),
+            &format!("cannot work in {}", shown(key)),
+        ) {
+            return Err(error);
+        }
+        self.heartbeat.member_epoch = answer.member_epoch;
+        self.interval = Duration::from_millis(answer.heartbeat_interval_ms.unsigned_abs().into())
+            .max(INTERVAL_MIN);
+        Ok(())
+    }
+}

@@ -1,0 +1,39 @@
+//! Share groups: the guide's commands and workers, bad input over gRPC, Kafka's tools, and order through kills.
+
+mod calls;
+mod guide;
+mod kills;
+
+use thalweg_testkit::{Operator, finish};
+
+const FEW_PARTITIONS: [(&str, &str); 2] =
+    [("broker.offsets_topic_partitions", "1"), ("broker.transactions_topic_partitions", "1")];
+const TAKES_LETTERS: &str = "--config errors.deadletterqueue.group.enable=true";
+
+/// Lines of `KEY:VALUE`.
+fn produce(
+    to: &impl Operator,
+    topic: &str,
+    lines: impl IntoIterator<Item = impl std::fmt::Display>,
+) {
+    let input: String = lines.into_iter().map(|line| format!("{line}\n")).collect();
+    finish(&mut to.command_of(&format!("produce {topic} --key-separator :")), input.as_bytes())
+        .expect_success();
+}
+
+/// The group begins at the earliest record. `configs` are separated by blanks.
+fn configure(at: &impl Operator, group: &str, configs: &str) {
+    at.ok(&format!("config set group {group} share.auto.offset.reset=earliest {configs}"));
+}
+
+/// `None` while it cannot be told.
+fn lag(at: &impl Operator, group: &str) -> Option<i64> {
+    let finished = finish(&mut at.command_of(&format!("group lag {group} --output json")), b"");
+    let groups: serde_json::Value =
+        serde_json::from_slice(&finished.stdout).ok().filter(|_| finished.status.success())?;
+    groups[0]["partitions"]
+        .as_array()?
+        .iter()
+        .map(|partition| partition["lag_records"].as_i64())
+        .sum()
+}

@@ -1,0 +1,29 @@
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import org.apache.kafka.clients.consumer.AcknowledgeType;
+import org.apache.kafka.clients.consumer.KafkaShareConsumer;
+import org.apache.kafka.common.serialization.StringDeserializer;
+
+/** Works off a topic as one of any number of workers: QueueWorker.java ADDRESS GROUP TOPIC */
+public class QueueWorker {
+    public static void main(String[] arguments) {
+        Map<String, Object> settings = Map.of(
+                "bootstrap.servers", arguments[0],
+                "group.id", arguments[1],
+                "share.acknowledgement.mode", "explicit");
+        try (var consumer = new KafkaShareConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
+            consumer.subscribe(List.of(arguments[2]));
+            while (true) {
+                for (var record : consumer.poll(Duration.ofSeconds(1))) {
+                    if (record.value() == null) {
+                        consumer.acknowledge(record, AcknowledgeType.REJECT);
+                        continue;
+                    }
+                    System.out.println(record.value());
+                    consumer.acknowledge(record, System.out.checkError() ? AcknowledgeType.RELEASE : AcknowledgeType.ACCEPT);
+                }
+            }
+        }
+    }
+}
