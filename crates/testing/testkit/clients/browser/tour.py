@@ -115,7 +115,8 @@ def change_a_config(person: Visitor) -> None:
     person.sees("thalweg config unset topic orders retention.ms")
     person.run(setting)
     person.follow("Configs")
-    expect(person.row("Configs", "this topic")).to_contain_text(re.compile("retention.ms.*259200000.*604800000"))
+    own = person.row("Configs", "this topic").filter(has=person.page.get_by_text("this topic", exact=True))
+    expect(own).to_contain_text(re.compile("retention.ms.*259200000.*604800000"))
     person.check()
 
 

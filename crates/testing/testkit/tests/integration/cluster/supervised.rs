@@ -110,12 +110,14 @@ fn the_cluster_is_fitted_to_names_and_a_lost_disk_is_replaced() {
         script("docs/guides/recovery.md", "replace-broker").replace("\"$OLD_ID\"", &id.to_string());
     let mut replacing = cluster.command(&guide.split_whitespace().skip(1).collect::<Vec<_>>());
     let replacing = thread::spawn(move || finish(&mut replacing, b""));
+    // As a supervisor does, which starts it again after each refusal.
     wait_until("the disk is admitted", || {
-        run(&cluster, &format!("config describe broker {id}"))
-            .expect_success()
-            .contains("thalweg.log.dir.lost")
+        cluster.spawn(lost);
+        wait_until("it is ready or refused", || {
+            cluster.is_started(lost) || !cluster.is_running(lost)
+        });
+        cluster.is_running(lost) || cluster.wait_end(lost).success()
     });
-    cluster.restart(lost);
     replacing.join().unwrap().expect_success();
     assert!(cluster.id_of_broker(2) != id && brokers(&cluster).len() == 3);
     assert_eq!(run(&cluster, "consume t").expect_success().lines().count(), 2);
