@@ -10,6 +10,7 @@
 //! ```
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use thalweg_types::Offset;
 
@@ -42,9 +43,15 @@ pub(super) struct Contents {
 struct Cached {
     /// By their next offset, with the time at which each was loaded. They may overlap.
     runs: BTreeMap<Offset, (Run, u64)>,
-    /// The offset that each reader will ask for next, and when it last read; oldest first. Fetches do not say who reads, so a reader is
-    /// recognised by that offset.
-    readers: Vec<(Offset, u64)>,
+    /// Oldest first. Fetches do not say who reads, so a reader is recognised by the offset that it asks for.
+    readers: Vec<Reader>,
+}
+
+#[derive(Debug)]
+struct Reader {
+    /// What it got last. It usually goes on at the end, but one that had no room for all of it comes back for the rest.
+    got: Range<Offset>,
+    read_ns: u64,
 }
 
 impl Contents {
@@ -86,11 +93,12 @@ impl Contents {
     /// The reader that stood at `from`, or a new one, stands at `to` now.
     pub(super) fn move_reader(&mut self, segment: u64, from: Offset, to: Offset, now_ns: u64) {
         let readers = &mut self.segments.entry(segment).or_default().readers;
-        let known = readers.iter().position(|(offset, _)| *offset == from);
+        let came_back = || readers.iter().position(|it| it.got.start < from && from < it.got.end);
+        let known = readers.iter().position(|it| it.got.end == from).or_else(came_back);
         if let Some(at) = known.or_else(|| (readers.len() == READERS_MAX).then_some(0)) {
             readers.remove(at);
         }
-        readers.push((to, now_ns));
+        readers.push(Reader { got: from..to, read_ns: now_ns });
     }
 
     /// Evicts passed runs, oldest first, until a run of `bytes` fits below the floor.
@@ -126,7 +134,7 @@ impl Contents {
     pub(super) fn expire(&mut self, now_ns: u64) -> (Vec<Run>, bool) {
         let mut expired = Vec::new();
         self.segments.retain(|_, cached| {
-            cached.readers.retain(|(_, read_ns)| now_ns < read_ns + READER_NS);
+            cached.readers.retain(|reader| now_ns < reader.read_ns + READER_NS);
             while let Some((key, (_, loaded_ns))) = cached.runs.first_key_value()
                 && cached.is_passed(*key)
                 && now_ns >= loaded_ns + RUN_NS
@@ -142,7 +150,7 @@ impl Contents {
 
 impl Cached {
     fn hindmost_reader(&self) -> Option<Offset> {
-        self.readers.iter().map(|(offset, _)| *offset).min()
+        self.readers.iter().map(|reader| reader.got.end).min()
     }
 
     fn is_passed(&self, next_offset: Offset) -> bool {
@@ -152,10 +160,29 @@ impl Cached {
     /// For each run, its key and how many runs the nearest reader behind it reads until it has that one.
     fn distances(&self) -> impl Iterator<Item = (usize, Offset)> {
         self.runs.keys().scan((usize::MAX, Offset::NONE), |(distance, previous), key| {
-            let is_entered = self.readers.iter().any(|(it, _)| (*previous..*key).contains(it));
+            let is_entered = self.readers.iter().any(|it| (*previous..*key).contains(&it.got.end));
             *distance = if is_entered { 1 } else { distance.saturating_add(1) };
             *previous = *key;
             Some((*distance, *key))
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reader_that_comes_back_for_the_rest_leaves_nobody_behind() {
+        let mut contents = Contents::default();
+        let mut hindmost_after = |from, to| {
+            contents.move_reader(1, Offset(from), Offset(to), 0);
+            contents.segments[&1].hindmost_reader()
+        };
+        hindmost_after(0, 100);
+        assert_eq!(hindmost_after(90, 200), Some(Offset(200)));
+        assert_eq!(hindmost_after(200, 300), Some(Offset(300)));
+        assert_eq!(hindmost_after(200, 250), Some(Offset(250)), "a second reader");
+        assert_eq!(hindmost_after(300, 400), Some(Offset(250)));
     }
 }
