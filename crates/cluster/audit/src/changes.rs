@@ -9,6 +9,21 @@ use thalweg_types::{Caller, Outcome};
 
 use crate::recorder::Recorder;
 
+impl Recorder {
+    /// A change in the schema registry. In a cluster without logins or rules, it does not start an audit log.
+    pub fn record_schema_change(
+        &self,
+        caller: &Caller,
+        has_rules: bool,
+        action: &str,
+        detail: &str,
+    ) {
+        if has_rules || self.is_in_use() {
+            self.record_change(caller, action, detail);
+        }
+    }
+}
+
 impl ChangeObserver for Recorder {
     fn altered(&self, caller: &Caller, change: &SecurityChange, result: Result<&Altered, &Error>) {
         let (action, detail) = describe(change);

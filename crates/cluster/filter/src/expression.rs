@@ -17,6 +17,7 @@ use cel::parser::PrattParser;
 use cel::{Context, Env, ExecutionError, IdedExpr, Value};
 use rustix::time::{ClockId, clock_gettime};
 use thalweg_record::Record;
+use thalweg_schema::framing::Part;
 use thalweg_types::PartitionIndex;
 
 use crate::{Decoders, Invalid};
@@ -105,13 +106,16 @@ impl Expression {
         record: &Record<'_>,
         decoders: &Decoders,
     ) -> Result<bool, Undecided> {
-        let read = |bytes, wanted: &Option<Wanted>| {
-            wanted.as_ref().map(|wanted| values::payload(bytes, wanted, decoders)).transpose()
+        let read = |part, wanted: &Option<Wanted>| {
+            wanted
+                .as_ref()
+                .map(|wanted| values::payload(part, record, wanted, decoders))
+                .transpose()
         };
         let headers = self.reads.headers.as_ref();
         let variables = Variables {
-            key: read(record.key, &self.reads.key)?,
-            value: read(record.value, &self.reads.value)?,
+            key: read(Part::Key, &self.reads.key)?,
+            value: read(Part::Value, &self.reads.value)?,
             headers: headers.map(|wanted| values::headers(record, wanted)).transpose()?,
             partition: i64::from(partition.0).into(),
             offset: record.offset.0.into(),

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `text` | finds text in any letter case |
 //! | `expression` | checks a CEL expression once, and evaluates it for each record |
-//! | `payload` | what the bytes of a key or value say; every binary format is a [`Decoder`] |
+//! | `payload` | what the bytes of a key or value say; by their schema or by a guess |
 
 mod expression;
 mod payload;
@@ -17,7 +17,7 @@ use thalweg_types::PartitionIndex;
 
 use expression::Expression;
 pub use expression::Undecided;
-pub use payload::{Decoded, Decoder, Decoders};
+pub use payload::{Decoded, Decoders, Schemas};
 use text::Text;
 
 /// A record must meet all of its conditions.
@@ -62,7 +62,7 @@ impl Filter {
         decoders: &Decoders,
     ) -> Result<bool, Undecided> {
         if self.key.as_deref().is_some_and(|key| record.key != Some(key))
-            || self.text.as_ref().is_some_and(|text| !text.is_in(record))
+            || self.text.as_ref().is_some_and(|text| !text.is_in(record, decoders))
         {
             return Ok(false);
         }

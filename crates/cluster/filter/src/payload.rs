@@ -1,15 +1,16 @@
-//! What the bytes of a key or value say. Text needs no decoder; each binary format has one, which turns it into JSON.
+//! What the bytes of a key or value say. Binary formats are turned into JSON.
 
 mod message_pack;
 
 use std::sync::Arc;
 
-use message_pack::MessagePack;
+use thalweg_record::Record;
+use thalweg_schema::framing::{Framed, Part};
 
-/// Recognises one binary format.
-pub trait Decoder: Send + Sync {
-    /// `None` unless all of `bytes` is in this format. Time and output must be bounded by their length.
-    fn decode(&self, bytes: &[u8]) -> Option<Decoded>;
+/// Reads keys and values by the schemas that they name.
+pub trait Schemas: Send + Sync {
+    /// The error says why not.
+    fn decode(&self, framed: &Framed<'_>) -> Result<Decoded, String>;
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,45 +20,57 @@ pub struct Decoded {
     pub json: String,
 }
 
-/// Asked in their order. Cheap to clone.
-#[derive(Clone)]
-pub struct Decoders(Arc<[Box<dyn Decoder>]>);
-
-/// As Kafka's `IntegerSerializer` and `LongSerializer` write them.
-struct BigEndianInteger;
+/// Cheap to clone. The default knows no schemas.
+#[derive(Clone, Default)]
+pub struct Decoders(Option<Arc<dyn Schemas>>);
 
 impl Decoders {
-    /// `first` come before the built-in ones, which can only guess from the bytes.
-    pub fn new(mut first: Vec<Box<dyn Decoder>>) -> Self {
-        first.push(Box::new(MessagePack));
-        first.push(Box::new(BigEndianInteger));
-        Self(first.into())
+    pub fn new(schemas: Arc<dyn Schemas>) -> Self {
+        Self(Some(schemas))
     }
 
-    /// `None` for text, and for bytes of an unknown format.
-    pub fn decode(&self, bytes: &[u8]) -> Option<Decoded> {
-        match as_text(bytes) {
-            Some(_) => None,
-            None => self.0.iter().find_map(|decoder| decoder.decode(bytes)),
+    /// `None` for null, for text, and for bytes of an unknown format. An integer can look like the id of a schema, so an error is told only
+    /// if no guess fits.
+    pub fn decode(&self, part: Part, record: &Record<'_>) -> Option<Result<Decoded, String>> {
+        match self.by_schema(part, record) {
+            Some(Ok(decoded)) => Some(Ok(decoded)),
+            failed => guess(bytes_of(part, record)?).map(Ok).or(failed),
         }
     }
-}
 
-impl Default for Decoders {
-    fn default() -> Self {
-        Self::new(Vec::new())
+    pub(crate) fn by_schema(
+        &self,
+        part: Part,
+        record: &Record<'_>,
+    ) -> Option<Result<Decoded, String>> {
+        let (schemas, bytes) = (self.0.as_ref()?, bytes_of(part, record)?);
+        let headers = record.headers.clone().map(|header| (header.key, header.value));
+        Some(schemas.decode(&Framed::of(part, bytes, headers)?))
     }
 }
 
-impl Decoder for BigEndianInteger {
-    fn decode(&self, bytes: &[u8]) -> Option<Decoded> {
-        let number = match bytes.len() {
-            4 => i32::from_be_bytes(bytes.try_into().ok()?).into(),
-            _ => i64::from_be_bytes(bytes.try_into().ok()?),
-        };
-        let format = format!("{}-bit integer", 8 * bytes.len());
-        Some(Decoded { format, json: number.to_string() })
+pub(crate) fn bytes_of<'a>(part: Part, record: &Record<'a>) -> Option<&'a [u8]> {
+    match part {
+        Part::Key => record.key,
+        Part::Value => record.value,
     }
+}
+
+/// The formats that can be recognised from the bytes alone. Time and output are bounded by their length.
+pub(crate) fn guess(bytes: &[u8]) -> Option<Decoded> {
+    match as_text(bytes) {
+        Some(_) => None,
+        None => message_pack::decode(bytes).or_else(|| big_endian_integer(bytes)),
+    }
+}
+
+/// As Kafka's `IntegerSerializer` and `LongSerializer` write them.
+fn big_endian_integer(bytes: &[u8]) -> Option<Decoded> {
+    let number = match bytes.len() {
+        4 => i32::from_be_bytes(bytes.try_into().ok()?).into(),
+        _ => i64::from_be_bytes(bytes.try_into().ok()?),
+    };
+    Some(Decoded { format: format!("{}-bit integer", 8 * bytes.len()), json: number.to_string() })
 }
 
 /// UTF-8 that does not begin with a control character, as small integers and most framed formats do.

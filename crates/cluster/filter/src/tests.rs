@@ -75,7 +75,7 @@ fn other_values_are_text_numbers_or_bytes() {
 
 #[test]
 fn message_pack_becomes_json_only_if_all_of_it_is_valid() {
-    let decode = |bytes: &[u8]| Decoders::default().decode(bytes).map(|it| it.json);
+    let decode = |bytes: &[u8]| payload::guess(bytes).map(|it| it.json);
     let json = r#"{"id":7,"1":[null,true,-2,1.5],"raw":"00ff","at":[-1,"00000001"]}"#;
     assert_eq!(decode(PACKED).as_deref(), Some(json));
     for bytes in
@@ -151,7 +151,7 @@ proptest! {
 
     #[test]
     fn what_a_decoder_returns_is_json(first in 0x80_u8..0xa0, rest in prop::collection::vec(any::<u8>(), 0..12)) {
-        if let Some(decoded) = Decoders::default().decode(&[&[first], &rest[..]].concat()) {
+        if let Some(decoded) = payload::guess(&[&[first], &rest[..]].concat()) {
             prop_assert!(serde_json::from_str::<serde_json::Value>(&decoded.json).is_ok());
         }
     }

@@ -4,7 +4,6 @@
 //! accepted ones are committed together.
 
 mod alter_partition;
-mod audit;
 mod balancing;
 mod configs;
 mod coordinators;
@@ -15,6 +14,7 @@ mod nodes;
 mod producer_ids;
 mod reassignment;
 mod recovery;
+mod reserved;
 mod security;
 mod topics;
 

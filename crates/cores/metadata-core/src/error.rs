@@ -129,8 +129,8 @@ pub enum Error {
          group"
     )]
     FixedPartitionCount(TopicName),
-    #[error("{0} is the audit log: it cannot be deleted or get more partitions")]
-    AuditTopic(TopicName),
+    #[error("{0} belongs to the system: it cannot be deleted or get more partitions")]
+    ReservedTopic(TopicName),
     #[error("too many partitions in one request: {given}, the limit is {max}")]
     TooManyPartitions { given: usize, max: usize },
     #[error("invalid replication factor {0}: it must be at least 1, or -1 for the default")]
@@ -301,7 +301,9 @@ impl Error {
             Self::UnknownTopicName(_) => ErrorCode::UnknownTopicOrPartition,
             Self::UnknownTopicId(_) => ErrorCode::UnknownTopicId,
             Self::TopicDeletionDisabled => ErrorCode::TopicDeletionDisabled,
-            Self::FixedPartitionCount(_) | Self::AuditTopic(_) => ErrorCode::InvalidTopicException,
+            Self::FixedPartitionCount(_) | Self::ReservedTopic(_) => {
+                ErrorCode::InvalidTopicException
+            }
             Self::InvalidPartitionCount { .. } | Self::PartitionCountNotIncreased { .. } => {
                 ErrorCode::InvalidPartitions
             }

@@ -38,6 +38,9 @@ const SECURITY_LEVEL: RequiredLevel = RequiredLevel {
     subject: "changing users, rules, roles or quotas",
 };
 
+/// The schema registry. It reserves [`SCHEMAS_TOPIC`](crate::SCHEMAS_TOPIC), which release 0.2.0 would let clients write and delete.
+pub const REGISTRY_VERSION: &str = "registry.version";
+
 /// Share groups (KIP-932). A coordinator of release 0.2.0 would skip their records, so there is no way back.
 ///
 /// Level 2 allows dead letters (KIP-1191).
@@ -80,6 +83,13 @@ pub const FEATURES: &[Feature] = &[
         level_max: 1,
         level_default: 1,
         is_reversible: true,
+    },
+    Feature {
+        name: REGISTRY_VERSION,
+        level_min: 0,
+        level_max: 1,
+        level_default: 1,
+        is_reversible: false,
     },
     Feature {
         name: SECURITY_VERSION,
@@ -190,6 +200,13 @@ impl Record {
                     feature: SHARE_VERSION,
                     level: 2,
                     subject: "a dead-letter topic",
+                })
+            }
+            Self::ConfigSet { name, .. } if name == crate::config::SCHEMA_CHECK_CONFIG => {
+                Some(RequiredLevel {
+                    feature: REGISTRY_VERSION,
+                    level: 1,
+                    subject: "a check of schemas",
                 })
             }
             // A controller of release 0.2.0 would go on refusing the disk.

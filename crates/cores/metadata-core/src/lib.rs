@@ -61,9 +61,9 @@ pub use decide::{
 };
 pub use error::{Error, FeatureRefusal, Holdout};
 pub use features::{
-    COMPACTION_LEVEL, FEATURES, Feature, GROUP_VERSION, LINEAGE_LEVEL, RequiredLevel,
-    SECURITY_VERSION, SHARE_VERSION, STAND_IN_LEVEL, SupportedFeatures, THALWEG_VERSION,
-    TRANSACTION_VERSION,
+    COMPACTION_LEVEL, FEATURES, Feature, GROUP_VERSION, LINEAGE_LEVEL, REGISTRY_VERSION,
+    RequiredLevel, SECURITY_VERSION, SHARE_VERSION, STAND_IN_LEVEL, SupportedFeatures,
+    THALWEG_VERSION, TRANSACTION_VERSION,
 };
 pub use image::{Coordinator, Image, Node, Partition, Position, Topic};
 pub use key::Key;
@@ -73,3 +73,6 @@ pub use record::{ConfigResource, Endpoint, LeaderRecovery, NodeRole, Record, Reg
 pub use rolling::{CatchingUp, NotYet, Turns};
 pub use sender::{Fingerprint, Sender};
 pub use sessions::{HoldId, SessionTiming, Sessions};
+
+/// Stores the schema registry. See [`Image::is_reserved_topic`].
+pub const SCHEMAS_TOPIC: &str = "__schemas";

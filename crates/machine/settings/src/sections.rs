@@ -225,6 +225,7 @@ pub struct Gateway {
     /// 0 = never.
     pub group_lag_interval_ms: u64,
     pub console: bool,
+    pub registry: bool,
     pub stop_delay_ms: u64,
     #[serde(deserialize_with = "networks")]
     pub proxy_from: Vec<IpNet>,

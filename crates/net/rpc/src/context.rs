@@ -10,6 +10,9 @@ use crate::deadline::{Deadline, deadline_of};
 /// The header in which a client names its application, as Kafka's `client.id` does.
 pub const CLIENT_ID_HEADER: &str = "thalweg-client-id";
 
+/// The trailer in which the schema registry gives the error code of its REST API.
+pub const REGISTRY_CODE_HEADER: &str = "thalweg-registry-code";
+
 /// Who calls, and how long it waits. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct CallContext {

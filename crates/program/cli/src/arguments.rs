@@ -21,6 +21,7 @@ pub(crate) mod group;
 pub(crate) mod maintenance;
 pub(crate) mod manifest;
 pub(crate) mod quota;
+pub(crate) mod schema;
 pub(crate) mod security;
 pub(crate) mod services;
 pub(crate) mod txn;
@@ -77,7 +78,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Topic(Topic),
     /// Write records to a topic, one for each line of standard input or a file.
-    Produce(Produce),
+    Produce(Box<Produce>),
     /// Read records from a topic.
     Consume(Box<Consume>),
     /// Inspect and delete consumer groups, and reset their offsets.
@@ -86,6 +87,9 @@ pub(crate) enum Command {
     /// List the dead letters of a queue, send them back, or discard them.
     #[command(subcommand)]
     Dlq(dlq::Dlq),
+    /// Add, check, show, delete and import schemas.
+    #[command(subcommand)]
+    Schema(schema::Schema),
     /// Inspect and abort transactions.
     #[command(subcommand)]
     Txn(txn::Txn),
@@ -107,7 +111,7 @@ pub(crate) enum Command {
     /// Limit how much users, clients and addresses may use.
     #[command(subcommand)]
     Quota(quota::Quota),
-    /// Write topics, configs, roles, rules and quotas as a file to keep in git.
+    /// Write topics, configs, rights, quotas and compatibility levels as a file to keep in git.
     Export(manifest::Export),
     /// Make the cluster match a file as `export` writes it.
     Apply(manifest::Apply),
@@ -267,6 +271,7 @@ pub(crate) enum OutputFormat {
   printf 'alice:12\\nbob:7\\n' | thalweg produce orders --key-separator :
   thalweg produce photos --file cat.jpg --input whole --record-key cat
   thalweg produce customers --record-key alice --tombstone
+  echo '{\"id\": 7}' | thalweg produce orders --encode
   thalweg consume orders --output json | thalweg produce copy --input json
 
 Each line is one record, without its line ending. Empty lines and a last line
@@ -294,6 +299,17 @@ pub(crate) struct Produce {
     /// without reading any input, or else one for each line, which is its key.
     #[arg(long, conflicts_with = "key_separator")]
     pub(crate) tombstone: bool,
+    /// Encode each value, which is JSON, with a schema of this subject [default: TOPIC-value].
+    #[arg(long, value_name = "SUBJECT[:VERSION]", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "", conflicts_with = "kafka")]
+    pub(crate) encode: Option<schema::Versioned>,
+    /// The same for each key [default: TOPIC-key].
+    #[arg(long, value_name = "SUBJECT[:VERSION]", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "", conflicts_with = "kafka")]
+    pub(crate) encode_key: Option<schema::Versioned>,
+    /// The Protobuf message of the values [default: the file's first].
+    #[arg(long, value_name = "NAME", requires = "encode")]
+    pub(crate) message: Option<String>,
     /// Partition for all records.
     #[arg(long, short, value_name = "NUMBER", value_parser = clap::value_parser!(i32).range(0..))]
     pub(crate) partition: Option<i32>,
@@ -353,6 +369,7 @@ pub(crate) enum InputFormat {
   thalweg consume orders --partition 0 --from 1200 --count 5 --output table
   thalweg consume orders --from 2026-01-31T12:00:00Z --output json --follow
   thalweg consume orders --from -10
+  thalweg consume orders --decode
   thalweg consume orders --from 2h --until 1h
   thalweg consume orders --where 'value.total > 100' --follow
   thalweg consume orders returns --format '%t %k=%s\\n'
@@ -369,8 +386,8 @@ commits the offsets of the records it has printed. --from then applies only to
 partitions without a committed offset.
 
 --where sees key, value, headers, partition, offset and timestamp_ms. Fields of
-JSON and MessagePack are written value.customer.name. A record that lacks a
-field does not match.
+JSON, MessagePack and records with a schema are written value.customer.name. A
+record that lacks a field does not match.
 
 --format takes %t topic, %p partition, %o offset, %T timestamp in milliseconds,
 %k key, %s value, %K and %S their lengths (-1 for null), %h headers, and %%.")]
@@ -433,6 +450,9 @@ pub(crate) struct Consume {
     /// rack.
     #[arg(long, value_name = "RACK")]
     pub(crate) rack: Option<String>,
+    /// Print keys and values that name a schema as JSON.
+    #[arg(long, conflicts_with = "kafka")]
+    pub(crate) decode: bool,
     /// Output format: raw (values only), json (one object per line) or table.
     #[arg(long, value_enum, default_value_t = RecordFormat::Raw, value_name = "FORMAT")]
     pub(crate) output: RecordFormat,

@@ -68,6 +68,7 @@ pub fn run() -> ExitCode {
         Command::Cluster(command) => client::run(client::cluster::run(&cli.bootstrap, command)),
         Command::Group(command) => client::run(client::group::run(&cli.bootstrap, command)),
         Command::Dlq(command) => client::run(client::dlq::run(&cli.bootstrap, command)),
+        Command::Schema(command) => client::run(client::schema::run(&cli.bootstrap, command)),
         Command::Txn(command) => client::run(client::txn::run(&cli.bootstrap, command)),
         Command::Config(command) => client::run(client::config::run(&cli.bootstrap, command)),
         Command::User(command) => client::run(client::user::run(&cli.bootstrap, command)),
@@ -82,7 +83,9 @@ pub fn run() -> ExitCode {
         }
         Command::Audit(command) => client::run(client::audit::run(&cli.bootstrap, command)),
         Command::Whoami(output) => client::run(client::user::whoami(&cli.bootstrap, output.format)),
-        Command::Produce(arguments) => client::run(client::produce::run(&cli.bootstrap, arguments)),
+        Command::Produce(arguments) => {
+            client::run(client::produce::run(&cli.bootstrap, *arguments))
+        }
         Command::Consume(arguments) => {
             client::run(client::consume::run(&cli.bootstrap, *arguments))
         }

@@ -68,6 +68,7 @@ impl Command {
         for (option, value) in &self.options {
             options.push(match value {
                 None => (*option).to_owned(),
+                Some(value) if option.ends_with('=') => format!("{option}{}", quoted(value)?),
                 Some(value) if value.starts_with('-') => format!("{option}={}", quoted(value)?),
                 Some(value) => format!("{option} {}", quoted(value)?),
             });

@@ -10,6 +10,7 @@ use thalweg_metadata_feed::Feed;
 use thalweg_proto::admin::v1::admin_client::AdminClient;
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
+use thalweg_proto::registry::v1::registry_client::RegistryClient;
 use thalweg_proto::security::v1::security_client::SecurityClient;
 use thalweg_rpc::{Deadline, MESSAGE_BYTES_MAX, Routes};
 use thalweg_types::{Caller, PartitionIndex};
@@ -62,6 +63,10 @@ impl Gateway {
 
     pub(crate) fn producer(&self) -> ProducerClient<Self> {
         ProducerClient::new(self.clone())
+    }
+
+    pub(crate) fn registry(&self) -> RegistryClient<Self> {
+        RegistryClient::new(self.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     pub(crate) fn security(&self) -> SecurityClient<Self> {

@@ -10,7 +10,9 @@ mod groups;
 mod login;
 mod records;
 mod reset;
+mod schemas;
 mod security;
+mod subject;
 mod topic;
 mod topics;
 mod transactions;
@@ -54,6 +56,8 @@ pub(crate) async fn show(visit: &Visit) -> Page {
         Route::Group => group::show(visit).await,
         Route::Diagnosis => diagnosis::show(visit).await,
         Route::Reset => reset::show(visit).await,
+        Route::Schemas => schemas::show(visit).await,
+        Route::Subject => subject::show(visit).await,
         Route::Transactions => transactions::show(visit).await,
         Route::Clients => clients::show(visit).await,
         Route::Security => security::show(visit).await,

@@ -89,7 +89,9 @@ impl From<Error> for Problem {
                 let advice = "Log in as a user who has this right, or ask an administrator for it.";
                 Self::new(StatusCode::FORBIDDEN, message, advice)
             }
-            Code::UnknownTopicOrPartition | Code::GroupIdNotFound => Self::not_found(message),
+            Code::UnknownTopicOrPartition | Code::GroupIdNotFound | Code::ResourceNotFound => {
+                Self::not_found(message)
+            }
             _ if retriable => {
                 let advice = "Try again in a moment. The Cluster page shows which nodes are down.";
                 Self::new(StatusCode::SERVICE_UNAVAILABLE, message, advice)

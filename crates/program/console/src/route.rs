@@ -22,6 +22,8 @@ pub(crate) enum Route {
     Group,
     Diagnosis,
     Reset,
+    Schemas,
+    Subject,
     Transactions,
     Clients,
     Security,
@@ -52,7 +54,7 @@ pub(crate) enum Action {
     DeleteQuota,
 }
 
-const PATHS: [(Route, &str); 38] = [
+const PATHS: [(Route, &str); 40] = [
     (Route::Cluster, "/"),
     (Route::Topics, "/topics"),
     (Route::Topic, "/topic"),
@@ -70,6 +72,8 @@ const PATHS: [(Route, &str); 38] = [
     (Route::Group, "/group"),
     (Route::Diagnosis, "/group/diagnosis"),
     (Route::Reset, "/group/reset"),
+    (Route::Schemas, "/schemas"),
+    (Route::Subject, "/schemas/subject"),
     (Route::Transactions, "/transactions"),
     (Route::Clients, "/clients"),
     (Route::Security, "/security"),
@@ -127,6 +131,7 @@ impl Route {
         match self.path().split('/').nth(1) {
             Some("topic") => Self::Topics,
             Some("group") => Self::Groups,
+            Some("schemas") => Self::Schemas,
             Some("transactions") => Self::Transactions,
             Some("security") => Self::Security,
             _ => self,

@@ -9,6 +9,7 @@ use http::{HeaderMap, HeaderName, Request, Response};
 use thalweg_login::HttpSession;
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
+use thalweg_proto::registry::v1::registry_client::RegistryClient;
 use thalweg_rpc::stack::identify::refused;
 use thalweg_rpc::{CLIENT_ID_HEADER, Error, GrpcService, MESSAGE_BYTES_MAX};
 use thalweg_telemetry::ops::Client;
@@ -70,6 +71,10 @@ impl Gateway {
 
     pub(crate) fn consumer(&self) -> ConsumerClient<Self> {
         ConsumerClient::new(self.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    pub(crate) fn registry(&self) -> RegistryClient<Self> {
+        RegistryClient::new(self.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     pub(crate) fn producer(&self) -> ProducerClient<Self> {

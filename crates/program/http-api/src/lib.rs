@@ -1,8 +1,9 @@
-//! The HTTP API: records for curl and browsers, and every unary gRPC call as JSON.
+//! The HTTP API: records for curl and browsers, every unary gRPC call as JSON, and the schema registry's REST API.
 //!
 //! ```text
 //!  client ─► server ─► admission: which site, which user? ─► records: write, read, follow ─► the gateway's gRPC services,
 //!                                                            connect: any unary call       ─► as that user
+//!                                                            registry: Confluent's routes
 //! ```
 //!
 //! It has no rights and no state of its own. Rules, quotas, the audit log and the metrics are those of the gRPC call behind a request.
@@ -17,6 +18,7 @@ mod openapi;
 mod problem;
 mod query;
 mod records;
+mod registry;
 mod server;
 
 use std::sync::{Arc, OnceLock};
@@ -42,6 +44,9 @@ pub struct Parts {
 /// Who may use the API.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
+    /// Records and gRPC calls are served.
+    pub serves_calls: bool,
+    pub serves_registry: bool,
     /// The HTTP listener uses TLS.
     pub has_tls: bool,
     /// Clients of this process must prove who they are.
@@ -78,9 +83,17 @@ impl HttpApi {
 
     /// For the operations listener, which names each request's client.
     pub fn router(&self) -> Router {
-        Router::new()
-            .route("/v1/{*path}", any(server::answer))
-            .route("/thalweg.{*call}", any(server::answer))
-            .with_state(Arc::clone(&self.0))
+        let Options { serves_calls, serves_registry, .. } = self.0.options;
+        let paths = [
+            ("/v1/{*path}", serves_calls),
+            ("/thalweg.{*call}", serves_calls),
+            ("/registry", serves_registry),
+            ("/registry/", serves_registry),
+            ("/registry/{*path}", serves_registry),
+        ];
+        let served = paths.into_iter().filter(|(_, is_served)| *is_served);
+        let router =
+            served.fold(Router::new(), |router, (path, _)| router.route(path, any(server::answer)));
+        router.with_state(Arc::clone(&self.0))
     }
 }

@@ -11,7 +11,7 @@ use tonic::{Code, Status};
 
 use crate::media;
 
-const CHALLENGE: &str = r#"Basic realm="thalweg", charset="UTF-8""#;
+pub(crate) const CHALLENGE: &str = r#"Basic realm="thalweg", charset="UTF-8""#;
 
 #[derive(Debug)]
 pub(crate) struct Problem {

@@ -18,7 +18,7 @@ use crate::limits::Place;
 use crate::media::ContentType;
 use crate::problem::Problem;
 use crate::records::{follow, read, write};
-use crate::{Shared, connect, media, openapi};
+use crate::{Shared, connect, media, openapi, registry};
 
 /// Whatever a record holds, a browser neither guesses that it is a page nor runs any of it.
 const HEADERS: [(HeaderName, &str); 3] = [
@@ -52,6 +52,7 @@ pub(crate) async fn answer(
     }
     let mut response = match Box::pin(respond(&shared, &client, &head, body)).await {
         Ok(response) => response,
+        Err(problem) if is_registry(&head) => registry::Refused::from(problem).into_response(),
         Err(problem) if is_stream(&head) => follow::refuse(&head, problem),
         Err(problem) => problem.into_response(),
     };
@@ -80,6 +81,9 @@ async fn respond(
     let call = Call { shared, head, gateway, place: shared.limits.admit(is_stream(head))? };
     let segments: Vec<_> = head.uri.path().split('/').skip(1).collect();
     match (&segments[..], &head.method) {
+        (["registry", path @ ..], _) => {
+            Ok(registry::answer(call, path, body).await.into_response())
+        }
         (["v1", "topics", topic, "records"], _) if is_stream(head) => {
             follow::open(call, topic).await
         }
@@ -101,6 +105,10 @@ async fn respond(
         ([_, _], _) => Err(Problem::method("POST")),
         _ => Err(Problem::input("expected /SERVICE/METHOD").with_status(StatusCode::NOT_FOUND)),
     }
+}
+
+fn is_registry(head: &Head) -> bool {
+    head.uri.path().starts_with("/registry")
 }
 
 fn is_stream(head: &Head) -> bool {

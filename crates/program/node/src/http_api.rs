@@ -13,6 +13,8 @@ use super::operations::Operations;
 pub(super) fn new(settings: &Settings, service: Service) -> Option<HttpApi> {
     let (gateway, like_console) = (&settings.gateway, console::options(settings));
     let options = Options {
+        serves_calls: gateway.http.enabled,
+        serves_registry: gateway.registry,
         has_tls: like_console.has_tls,
         needs_identity: like_console.needs_identity,
         trusts_network: like_console.trusts_network,
@@ -22,7 +24,7 @@ pub(super) fn new(settings: &Settings, service: Service) -> Option<HttpApi> {
         requests_max: gateway.http.requests_max,
     };
     let has_gateway = matches!(service, Service::Gateway | Service::Standalone);
-    (has_gateway && gateway.http.enabled).then(|| HttpApi::new(options))
+    (has_gateway && (gateway.http.enabled || gateway.registry)).then(|| HttpApi::new(options))
 }
 
 pub(super) fn open(

@@ -66,6 +66,10 @@ impl Broker {
         condition: Option<&Condition>,
         transaction: Option<&Transaction>,
     ) -> Result<Submitted, AppendError> {
+        let _turn = match partition.rules().checks_schemas {
+            [false, false] => None,
+            parts => Some(Box::pin(self.check_schemas(partition, &batch, parts)).await?),
+        };
         let Some(transaction) = transaction.filter(|_| is_transactional(&batch)) else {
             return self
                 .append_if(partition, batch, acks, condition)

@@ -27,6 +27,7 @@ use crate::partition::{AppendRules, Lease, Partition, PartitionHub};
 pub(crate) const RULES: AppendRules = AppendRules {
     batch_bytes_max: 1 << 20,
     keys_required: false,
+    checks_schemas: [false; 2],
     timestamps: thalweg_log_core::TimestampLimits::NONE,
     compression: None,
 };

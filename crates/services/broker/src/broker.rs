@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use thalweg_env::Clock;
 use thalweg_metadata_core::Image;
-use thalweg_metadata_core::access::AUDIT_TOPIC;
 use thalweg_metadata_feed::Feed;
 use thalweg_routes::{Fetched, Verifier};
 use thalweg_rpc::Error;
@@ -33,6 +32,7 @@ use crate::options::BrokerOptions;
 use crate::partition::{Condition, CoordinatorCondition, LineBudget, Partition, Pending};
 use crate::producer_ids::ProducerIds;
 use crate::replication::ReplicationService;
+use crate::schema_check::Schemas;
 use crate::share::Peers;
 use crate::tasks::{ControllerSession, Tasks};
 use thalweg_controller_client::ControllerClient;
@@ -58,6 +58,7 @@ pub struct Broker {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) windows: Windows,
     pub(crate) peers: OnceLock<Peers>,
+    pub(crate) schemas: Schemas,
 }
 
 /// A topic as a request names it.
@@ -213,9 +214,9 @@ impl Broker {
         partition.check(&condition)
     }
 
-    /// Nodes append to the audit log as ordinary producers, so clients must be refused at the listeners.
-    pub(crate) fn is_audit_topic(&self, name: &TopicName) -> bool {
-        name.as_str() == AUDIT_TOPIC && self.image().is_audit_topic(AUDIT_TOPIC)
+    /// Nodes append to a reserved topic as ordinary producers, so clients must be refused at the listeners.
+    pub(crate) fn is_reserved_topic(&self, name: &TopicName) -> bool {
+        name.as_str().starts_with("__") && self.image().is_reserved_topic(name.as_str())
     }
 
     /// Only coordinators may write to internal topics. The check of the coordinator epoch here is the second line of defence. The first is

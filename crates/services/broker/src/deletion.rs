@@ -19,14 +19,14 @@ use crate::{Broker, TopicRef};
 /// The first offset to keep, and the result of looking up its partition. [`Offset::NONE`] deletes everything committed.
 pub(crate) type Wanted = (Offset, Result<Arc<Partition>, DeleteRecordsError>);
 
-/// The partition, unless it belongs to the audit log.
+/// The partition, unless its topic is reserved.
 pub(crate) fn find(
     broker: &Broker,
     topic: &str,
     index: PartitionIndex,
 ) -> Result<Arc<Partition>, DeleteRecordsError> {
     let partition = broker.partition(&TopicRef::Name(topic), index)?;
-    if broker.is_audit_topic(&partition.name().topic) {
+    if broker.is_reserved_topic(&partition.name().topic) {
         Err(DeleteRecordsError::InternalTopic(topic.to_owned()))
     } else {
         Ok(partition)

@@ -130,6 +130,10 @@ pub enum AppendError {
     InternalTopic(String),
     #[error(transparent)]
     Records(#[from] InvalidRecords),
+    #[error(
+        "the batch names a schema that this broker does not know, and the schema registry cannot be read now"
+    )]
+    SchemasUnavailable,
     #[error("the batch is compressed with {0}, which this request version does not support")]
     CompressionNotCarried(thalweg_types::CompressionType),
     #[error(
@@ -311,7 +315,9 @@ impl AppendError {
         match self {
             Self::Unknown(error) => error.code(),
             Self::NotLeading(error) => error.code(),
-            Self::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
+            Self::NotEnoughReplicas { .. } | Self::SchemasUnavailable => {
+                ErrorCode::NotEnoughReplicas
+            }
             Self::Batch(error) => error.code(),
             Self::InternalTopic(_) => ErrorCode::InvalidTopicException,
             Self::Records(error) => error.code,

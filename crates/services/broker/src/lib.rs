@@ -61,6 +61,7 @@ mod producer_ids;
 mod record_errors;
 mod refusal;
 mod replication;
+mod schema_check;
 mod share;
 mod shutdown;
 mod start;

@@ -66,6 +66,8 @@ pub struct Partition {
     rules: ArcSwap<AppendRules>,
     hub: Arc<PartitionHub>,
     pub(crate) traffic: Arc<TopicCounters>,
+    /// Keeps the order of batches while one waits for the schema registry.
+    pub(crate) schema_turn: tokio::sync::Mutex<()>,
     this: Weak<Self>,
     /// Held while a follower's log is truncated and while metadata is applied, so that the role cannot change during a truncation. Taken
     /// before `inner`.
@@ -80,6 +82,8 @@ pub(crate) struct AppendRules {
     pub(crate) batch_bytes_max: usize,
     /// `cleanup.policy` contains `compact`.
     pub(crate) keys_required: bool,
+    /// `thalweg.schema.check` contains `key`, and `value`.
+    pub(crate) checks_schemas: [bool; 2],
     /// The log checks these too, but cannot name the records.
     pub(crate) timestamps: TimestampLimits,
     /// `compression.type`; `None` keeps what the producer chose.
@@ -158,6 +162,7 @@ impl Partition {
         let cutting = Mutex::default();
         Arc::new_cyclic(|this| Self {
             traffic: hub.topics.of(&name.topic),
+            schema_turn: tokio::sync::Mutex::default(),
             name,
             id,
             log,

@@ -1,7 +1,7 @@
 //! Names the records for which a topic refuses a batch (KIP-467), so that a producer can tell them from the others.
 
 use thalweg_log_core::SequenceCheck;
-use thalweg_record::{BatchError, visit_records};
+use thalweg_record::{BatchError, BatchHeader, visit_records};
 use thalweg_rpc::{RECORD_MESSAGES_MAX, RecordError};
 use thalweg_types::{ErrorCode, Timestamp};
 
@@ -31,10 +31,25 @@ pub(crate) fn check(
     checked: &Checked,
     now: Timestamp,
 ) -> Result<(), AppendError> {
-    let Some(invalid) = find(rules, checked, now)? else { return Ok(()) };
-    match partition.log().inspect(|log| log.producers().check(checked.header())) {
-        Ok(SequenceCheck::Duplicate(_)) => Ok(()),
-        _ => Err(invalid.into()),
+    match find(rules, checked, now)? {
+        Some(invalid) if !is_duplicate(partition, checked.header()) => Err(invalid.into()),
+        _ => Ok(()),
+    }
+}
+
+pub(crate) fn is_duplicate(partition: &Partition, header: &BatchHeader) -> bool {
+    let verdict = partition.log().inspect(|log| log.producers().check(header));
+    matches!(verdict, Ok(SequenceCheck::Duplicate(_)))
+}
+
+/// Adds the record at `index` to those that a refusal names, as far as there is room.
+pub(crate) fn name(records: &mut Vec<RecordError>, index: i32, reason: impl FnOnce() -> String) {
+    match records.len() {
+        ..RECORD_MESSAGES_MAX => records.push(RecordError { index, message: reason() }),
+        RECORD_MESSAGES_MAX..NAMED_MAX => {
+            records.push(RecordError { index, message: String::new() })
+        }
+        _ => {}
     }
 }
 
@@ -63,15 +78,7 @@ fn find(
                 untimely
             }
         };
-        match records.len() {
-            ..RECORD_MESSAGES_MAX => {
-                records.push(RecordError { index, message: reason.to_string() })
-            }
-            RECORD_MESSAGES_MAX..NAMED_MAX => {
-                records.push(RecordError { index, message: String::new() })
-            }
-            _ => {}
-        }
+        name(&mut records, index, || reason.to_string());
     })?;
     Ok((!records.is_empty()).then(|| InvalidRecords { code, records: records.into() }))
 }
@@ -91,6 +98,7 @@ mod tests {
     const STRICT: AppendRules = AppendRules {
         batch_bytes_max: 1 << 20,
         keys_required: true,
+        checks_schemas: [false; 2],
         timestamps: TimestampLimits { before_ms: 1_000, after_ms: 1_000 },
         compression: None,
     };

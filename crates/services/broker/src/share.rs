@@ -44,8 +44,9 @@ pub(crate) struct BrokerHost {
 }
 
 impl Broker {
-    /// Share groups are served from now on. In one process the other services need the broker first, so this is not a part of its start.
+    /// Share groups are served, and schemas are checked, from now on. In one process the other services need the broker first, so this is not a part of its start.
     pub fn connect(&self, coordinators: Arc<dyn CoordinatorPort>, brokers: Arc<dyn BrokerPort>) {
+        self.connect_schemas(Arc::clone(&brokers));
         self.peers.get_or_init(|| Peers { coordinators, brokers });
     }
 

@@ -34,6 +34,7 @@ use crate::options::BrokerOptions;
 use crate::partition::{Lease, LineBudget, PartitionHub};
 use crate::producer_ids::ProducerIds;
 use crate::replication::ReplicationService;
+use crate::schema_check::Schemas;
 use crate::share::BrokerHost;
 use crate::tasks::{ControllerSession, Tasks};
 use thalweg_controller_client::{ControllerClient, Registered};
@@ -158,6 +159,7 @@ impl Broker {
                 clock: Arc::clone(&clock),
             }),
             peers: OnceLock::new(),
+            schemas: Schemas::default(),
             node_id: registered.node_id,
             broker_epoch: registered.broker_epoch,
             hosted: Arc::clone(&events.hosted),

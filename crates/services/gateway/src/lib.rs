@@ -8,6 +8,7 @@
 //!  clients ─► rpc's stack ─► Producer ─► batches, by key ──────► BrokerPort::produce
 //!                            Consumer ─► records or batches ◄─── BrokerPort::fetch
 //!                            Queue ────► grants, settlements ◄── the leaders' windows
+//!                            Registry ─► a copy of `__schemas` ◄──── BrokerPort::fetch, produce
 //!                            Admin ────► controller (changes), image (questions)
 //!                            Security ─► controller (changes), image and audit log (questions)
 //!                            groups, transactions ─► CoordinatorPort::call
@@ -37,6 +38,7 @@ mod metrics;
 mod peek;
 mod producer;
 mod queue;
+mod registry;
 mod rights;
 mod security;
 mod service;

@@ -13,6 +13,7 @@ use thalweg_proto::admin::v1::admin_server::AdminServer;
 use thalweg_proto::consumer::v1::consumer_server::ConsumerServer;
 use thalweg_proto::producer::v1::producer_server::ProducerServer;
 use thalweg_proto::queue::v1::queue_server::QueueServer;
+use thalweg_proto::registry::v1::registry_server::RegistryServer;
 use thalweg_proto::security::v1::security_server::SecurityServer;
 use thalweg_rpc::{
     GrpcService, MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, Routes, Server, ServerHandle, ServerOptions,
@@ -28,6 +29,7 @@ use crate::consumer::{ConsumerService, Sliced};
 use crate::groups::figures;
 use crate::producer::ProducerService;
 use crate::queue::QueueService;
+use crate::registry::{self, RegistryService};
 use crate::rights::guarded;
 use crate::security::SecurityService;
 use crate::shared::{Parts, Shared};
@@ -108,6 +110,7 @@ impl Gateway {
         let (stopping, stopped) = watch::channel(false);
         let metrics = Arc::clone(&parts.metrics);
         let shared = Arc::new(Shared::new(parts, options.leader_wait_max, stopped));
+        tokio::spawn(registry::follow(Arc::clone(&shared)));
         if !options.lag_interval.is_zero() {
             tokio::spawn(figures::keep(Arc::clone(&shared), options.lag_interval));
         }
@@ -173,6 +176,12 @@ fn services(shared: &Arc<Shared>, authenticator: Option<Authenticator>) -> Route
         .accept_compressed(Zstd)
         .send_compressed(Zstd)
         .send_compressed(Gzip);
+    let registry = RegistryServer::new(RegistryService(Arc::clone(shared)))
+        .max_decoding_message_size(REQUEST_BYTES_MAX)
+        .accept_compressed(Gzip)
+        .accept_compressed(Zstd)
+        .send_compressed(Zstd)
+        .send_compressed(Gzip);
     let security =
         SecurityServer::new(SecurityService { shared: Arc::clone(shared), authenticator })
             .accept_compressed(Gzip)
@@ -190,6 +199,7 @@ fn services(shared: &Arc<Shared>, authenticator: Option<Authenticator>) -> Route
         .with(guarded(throttled(producer, meters), &shared.authorizer))
         .with(guarded(throttled(consumer, meters), &shared.authorizer))
         .with(guarded(throttled(queue, meters), &shared.authorizer))
+        .with(guarded(throttled(registry, meters), &shared.authorizer))
         .with(guarded(throttled(admin, meters), &shared.authorizer))
         .with(guarded(security, &shared.authorizer))
 }

@@ -8,7 +8,6 @@ use thalweg_audit::Recorder;
 use thalweg_client_core::partitioner::Rotation;
 use thalweg_controller_client::{ControllerClient, NodeSession};
 use thalweg_env::Clock;
-use thalweg_filter::Decoders;
 use thalweg_metadata_feed::Feed;
 use thalweg_routes::{BrokerPort, CoordinatorPort};
 use thalweg_rpc::{CallContext, Deadline, Error, LeaderChannel};
@@ -17,6 +16,7 @@ use thalweg_types::{ErrorCode, LogIndex, TopicName};
 use tokio::sync::{Semaphore, watch};
 
 use crate::metrics::Metrics;
+use crate::registry::Registry;
 
 /// Longest wait for this node to see a change it has made itself. The change stands in any case.
 const OWN_CHANGE_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -53,8 +53,7 @@ pub(crate) struct Shared {
     pub(crate) leader_wait_max: Duration,
     /// Partitions for records without a key.
     pub(crate) rotation: Rotation,
-    /// For binary keys and values, in filters and for display.
-    pub(crate) decoders: Decoders,
+    pub(crate) registry: Arc<Registry>,
     /// Filters run on at most half of the processors, so that producers keep the others.
     pub(crate) search_threads: Arc<Semaphore>,
     /// True once streams shall come to an end.
@@ -69,6 +68,7 @@ impl Shared {
     ) -> Self {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
+            registry: Arc::new(Registry::new(&parts, processors)),
             broker: parts.broker,
             coordinators: parts.coordinators,
             feed: parts.feed,
@@ -79,7 +79,6 @@ impl Shared {
             metrics: parts.metrics,
             leader_wait_max,
             rotation: Rotation::default(),
-            decoders: Decoders::default(),
             search_threads: Arc::new(Semaphore::new((processors / 2).max(1))),
             stopping,
         }

@@ -134,10 +134,10 @@ fn some(count: usize) -> Result<usize, Error> {
     Some(count).filter(|count| *count > 0).ok_or(Error::Malformed("records are missing"))
 }
 
-struct Http(BufReader<TcpStream>);
+pub(crate) struct Http(BufReader<TcpStream>);
 
 impl Http {
-    fn open(address: SocketAddr) -> Result<Self, Error> {
+    pub(crate) fn open(address: SocketAddr) -> Result<Self, Error> {
         let socket = TcpStream::connect(address)?;
         socket.set_nodelay(true)?;
         Ok(Self(BufReader::new(socket)))
@@ -145,9 +145,18 @@ impl Http {
 
     /// Returns the header `Thalweg-Next` and the body.
     fn call(&mut self, start: &str, body: &str) -> Result<(String, Bytes), Error> {
+        self.call_with("application/x-ndjson", start, body)
+    }
+
+    pub(crate) fn call_with(
+        &mut self,
+        media_type: &str,
+        start: &str,
+        body: &str,
+    ) -> Result<(String, Bytes), Error> {
         let request = format!(
-            "{start} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/x-ndjson\r\nAccept: \
-             application/x-ndjson\r\nContent-Length: {}\r\n\r\n{body}",
+            "{start} HTTP/1.1\r\nHost: localhost\r\nContent-Type: {media_type}\r\nAccept: \
+             {media_type}\r\nContent-Length: {}\r\n\r\n{body}",
             body.len()
         );
         self.0.get_mut().write_all(request.as_bytes())?;

@@ -30,6 +30,7 @@ mod kafka;
 mod pace;
 mod produce;
 mod recover;
+mod schemas;
 mod search;
 mod security;
 mod system;
@@ -78,6 +79,8 @@ enum Command {
     Console(console::Console),
     /// Time searches beside a plain fetch, and a producer beside a search.
     Search(search::Search),
+    /// Time the schema registry beside plain requests, its check beside a produce without it, and a start with many schemas.
+    Schemas(schemas::Schemas),
     /// Kill a server under load and print how long it takes to acknowledge again.
     Recover(recover::Recover),
     /// Measure failover and many partitions on a cluster of the program that THALWEG_BIN names.
@@ -228,6 +231,7 @@ fn main() -> ExitCode {
         Command::ClientRun(arguments) => ("client-run", client::run_ours(&arguments)),
         Command::Console(arguments) => ("console", console::run(&arguments)),
         Command::Search(arguments) => ("search", search::run(&arguments)),
+        Command::Schemas(arguments) => ("schemas", schemas::run(&arguments)),
         Command::Recover(arguments) => ("recover", recover::run(&arguments)),
         Command::Cluster(measure) => ("cluster", cluster::run(&measure)),
         Command::Groups(measure) => ("groups", groups::run(&measure)),

@@ -10,6 +10,7 @@ mod logins;
 mod metadata;
 mod raft;
 mod records;
+mod schemas;
 mod settings;
 
 use crate::{Seeds, Target};
@@ -87,6 +88,10 @@ pub const TARGETS: &[Target] = &[
     Target { name: "sasl", run: logins::sasl, seeds: logins::sasl_seeds },
     Target { name: "token", run: logins::token, seeds: logins::token_seeds },
     Target { name: "proxy_header", run: logins::proxy_header, seeds: logins::proxy_header_seeds },
+    // Schemas and their data.
+    Target { name: "schema_avro", run: schemas::avro, seeds: schemas::avro_seeds },
+    Target { name: "schema_protobuf", run: schemas::protobuf, seeds: schemas::protobuf_seeds },
+    Target { name: "schema_json", run: schemas::json, seeds: schemas::json_seeds },
     // What an operator writes.
     Target { name: "settings_file", run: settings::file, seeds: settings::file_seeds },
     Target {

@@ -11,6 +11,7 @@ mod listener;
 mod manual;
 mod other_clients;
 mod producer;
+mod registry;
 mod released;
 mod security;
 mod suite;

@@ -11,10 +11,11 @@ use cel::common::types::{
 use cel::common::value::Val;
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use thalweg_record::Record;
+use thalweg_schema::framing::Part;
 
 use super::Undecided;
 use crate::Decoders;
-use crate::payload::as_text;
+use crate::payload::{as_text, bytes_of, guess};
 
 /// Values that are built from one key, value or list of headers. Each takes about 100 bytes.
 const VALUES_MAX: usize = 200_000;
@@ -65,20 +66,22 @@ impl Wanted {
 
 /// A JSON object or list, text, what a decoder makes of it, or else bytes.
 pub(super) fn payload<'a>(
-    bytes: Option<&'a [u8]>,
+    part: Part,
+    record: &Record<'a>,
     wanted: &Wanted,
     decoders: &Decoders,
 ) -> Result<Built<'a>, Undecided> {
-    let Some(bytes) = bytes else { return Ok(Box::new(CelNull)) };
+    let Some(bytes) = bytes_of(part, record) else { return Ok(Box::new(CelNull)) };
     let count = Cell::new(0);
     let builder = Builder { wanted, count: &count };
-    let built = match as_text(bytes) {
-        Some(text) => {
+    let built = match (decoders.by_schema(part, record), as_text(bytes)) {
+        (Some(Ok(decoded)), _) => builder.read(&decoded.json),
+        (_, Some(text)) => {
             let json = text.trim_start_matches('\u{feff}').trim_ascii_start();
             let built = json.starts_with(['{', '[']).then(|| builder.read(json)).flatten();
             built.or_else(|| Some(Box::new(CelString::from(text))))
         }
-        None => decoders.decode(bytes).and_then(|decoded| builder.read(&decoded.json)),
+        (_, None) => guess(bytes).and_then(|decoded| builder.read(&decoded.json)),
     };
     match count.get() > VALUES_MAX {
         true => Err(Undecided::OverBudget),

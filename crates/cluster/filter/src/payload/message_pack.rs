@@ -6,14 +6,12 @@ use std::io::Cursor;
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
 
-use super::{Decoded, Decoder};
+use super::Decoded;
 
 const DEPTH_MAX: usize = 64;
 
 /// Larger values stay bytes. Their JSON can be six times as long.
 const BYTES_MAX: usize = 4 << 20;
-
-pub(super) struct MessagePack;
 
 /// Appends one value.
 struct Json<'a> {
@@ -22,19 +20,17 @@ struct Json<'a> {
     is_key: bool,
 }
 
-impl Decoder for MessagePack {
-    fn decode(&self, bytes: &[u8]) -> Option<Decoded> {
-        // Only maps and arrays: almost any byte is some other value.
-        if bytes.len() > BYTES_MAX || !matches!(bytes.first()?, 0x80..=0x9f | 0xdc..=0xdf) {
-            return None;
-        }
-        let mut reader = rmp_serde::Deserializer::new(Cursor::new(bytes));
-        reader.set_max_depth(DEPTH_MAX);
-        let mut json = String::new();
-        Json { text: &mut json, is_key: false }.deserialize(&mut reader).ok()?;
-        let is_whole = reader.position() == bytes.len() as u64;
-        is_whole.then(|| Decoded { format: "MessagePack".to_owned(), json })
+pub(super) fn decode(bytes: &[u8]) -> Option<Decoded> {
+    // Only maps and arrays: almost any byte is some other value.
+    if bytes.len() > BYTES_MAX || !matches!(bytes.first()?, 0x80..=0x9f | 0xdc..=0xdf) {
+        return None;
     }
+    let mut reader = rmp_serde::Deserializer::new(Cursor::new(bytes));
+    reader.set_max_depth(DEPTH_MAX);
+    let mut json = String::new();
+    Json { text: &mut json, is_key: false }.deserialize(&mut reader).ok()?;
+    let is_whole = reader.position() == bytes.len() as u64;
+    is_whole.then(|| Decoded { format: "MessagePack".to_owned(), json })
 }
 
 impl Json<'_> {

@@ -138,6 +138,8 @@ pub(super) const TOPIC: &[Definition] = configs! {
     "thalweg.durability" String Some("fsync"), Allowed::OneOf(DURABILITIES), ["thalweg.durability"], Dynamic,
         "When a record counts as committed: once it is on disk (fsync) or in memory (replicated) \
          on every in-sync replica.";
+    "thalweg.schema.check" List Some(""), Allowed::Among(&["key", "value"]), [], Dynamic,
+        "Which parts of a record must carry the id of a schema in the subject TOPIC-key or TOPIC-value. Nulls pass.";
     "unclean.leader.election.enable" Boolean Some("false"), Allowed::Only("false", UNCLEAN_BY_COMMAND), ["unclean.leader.election.enable"], Dynamic,
         "Always false: an unclean leader election requires an explicit command for each partition.";
 };

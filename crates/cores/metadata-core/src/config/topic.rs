@@ -14,6 +14,8 @@ pub struct TopicConfig {
     pub cleanup_delete: bool,
     /// `cleanup.policy` contains `compact`.
     pub cleanup_compact: bool,
+    /// `thalweg.schema.check` contains `key`, and `value`.
+    pub checks_schemas: [bool; 2],
     /// `compression.type`; `None` keeps what the producer chose.
     pub compression_type: Option<CompressionType>,
     /// The level for `compression_type`; `None` is the codec's default, or there is no level.
@@ -52,10 +54,12 @@ impl TopicConfig {
         let values = Values(Resolver { image, topic: Some(topic), broker, settings });
         let of_broker = Values(Resolver { image, topic: None, broker, settings });
         let policy = values.text("cleanup.policy");
+        let checked = values.text(super::SCHEMA_CHECK_CONFIG);
         let compression_type = values.text("compression.type").parse().ok();
         Self {
             cleanup_delete: list(&policy).any(|item| item == "delete"),
             cleanup_compact: list(&policy).any(|item| item == "compact"),
+            checks_schemas: ["key", "value"].map(|part| list(&checked).any(|item| item == part)),
             compression_type,
             compression_level: values.compression_level(compression_type),
             delete_retention_ms: values.number("delete.retention.ms"),

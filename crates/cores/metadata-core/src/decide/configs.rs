@@ -136,8 +136,10 @@ impl Image {
                 Record::ConfigRemoved { resource, name }
             }));
         }
-        if matches!(&alteration.target, ConfigTarget::Topic(name) if self.is_audit_topic(name)) {
-            super::audit::check_configs(&records)?;
+        if let ConfigTarget::Topic(name) = &alteration.target
+            && self.is_reserved_topic(name)
+        {
+            super::reserved::check_configs(name, &records)?;
         }
         let altered = self.with(&records);
         match &resource {

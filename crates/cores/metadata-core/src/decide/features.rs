@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Decision;
+use crate::SCHEMAS_TOPIC;
 use crate::access::AUDIT_TOPIC;
 use crate::error::{Error, FeatureRefusal, Holdout};
-use crate::features::{FEATURES, Feature, SECURITY_VERSION, SupportedFeatures};
+use crate::features::{FEATURES, Feature, REGISTRY_VERSION, SECURITY_VERSION, SupportedFeatures};
 use crate::image::Image;
 use crate::record::Record;
 
@@ -87,8 +88,11 @@ impl Image {
         if *level > current && *may_lower {
             return Err(FeatureRefusal::Higher { level: *level, current });
         }
-        if name == SECURITY_VERSION && current == 0 && self.topic(AUDIT_TOPIC).is_some() {
-            return Err(FeatureRefusal::ReservesTopic(AUDIT_TOPIC));
+        let reserved = [(SECURITY_VERSION, AUDIT_TOPIC), (REGISTRY_VERSION, SCHEMAS_TOPIC)];
+        for (_, topic) in reserved.into_iter().filter(|(by, _)| by == name && current == 0) {
+            if self.topic(topic).is_some() {
+                return Err(FeatureRefusal::ReservesTopic(topic));
+            }
         }
         let holdouts = self.holdouts(update, quorum);
         if !holdouts.is_empty() {

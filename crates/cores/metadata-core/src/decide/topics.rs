@@ -126,8 +126,8 @@ impl Image {
                 if disabled {
                     return Err(Error::TopicDeletionDisabled);
                 }
-                if self.is_audit_topic(topic.name.as_str()) {
-                    return Err(Error::AuditTopic(topic.name.clone()));
+                if self.is_reserved_topic(topic.name.as_str()) {
+                    return Err(Error::ReservedTopic(topic.name.clone()));
                 }
                 if ids.get(&topic.id) != Some(&1) {
                     return Err(Error::DuplicateTopic(topic.name.to_string()));

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use thalweg_types::{ScramCredential, ScramMechanism, TopicName};
 
 use super::Image;
+use crate::SCHEMAS_TOPIC;
 use crate::access::{
     AUDIT_TOPIC, Access, Mode, Quotas, RuleFilter, SaltSecret, SecurityFact, SecurityKey,
 };
-use crate::features::SECURITY_VERSION;
+use crate::features::{REGISTRY_VERSION, SECURITY_VERSION};
 use crate::shared_map::SharedMap;
 
 /// The part of an image that [`SecurityFact`]s build.
@@ -70,9 +71,16 @@ impl Image {
         name == AUDIT_TOPIC && self.feature_level(SECURITY_VERSION) > 0
     }
 
-    /// Whether the system writes the topic: a coordinator's, or the audit log.
+    /// Whether the topic is one that nodes append to as ordinary producers, and that clients can neither write nor delete: the audit log, or
+    /// the schema registry's.
+    pub fn is_reserved_topic(&self, name: &str) -> bool {
+        self.is_audit_topic(name)
+            || name == SCHEMAS_TOPIC && self.feature_level(REGISTRY_VERSION) > 0
+    }
+
+    /// Whether the system writes the topic: a coordinator's, or a reserved one.
     pub fn is_internal_topic(&self, name: &TopicName) -> bool {
-        name.is_internal() || self.is_audit_topic(name.as_str())
+        name.is_internal() || self.is_reserved_topic(name.as_str())
     }
 
     pub(crate) fn credential_count(&self) -> usize {

@@ -838,6 +838,12 @@ pub const KEYS: &[Key] = &[
         "Whether the web console is served at `operations.address`.",
     ),
     Key::new(
+        "gateway.registry",
+        Kind::Boolean,
+        Default::SameAs("gateway.console"),
+        "Whether the schema registry's REST API is served under `/registry` at `operations.address`.",
+    ),
+    Key::new(
         "gateway.http.enabled",
         Kind::Boolean,
         Default::SameAs("gateway.console"),

@@ -56,14 +56,15 @@ const ROWS: &[(&str, &[Role])] = &[
     ("replication.v1.Replication/ReadReplica", &[Broker]),
     // Brokers append their audit events and dead letters.
     ("broker.v1.Broker/Append", SERVING),
-    ("broker.v1.Broker/Fetch", &[Coordinator, Gateway]),
+    // Brokers follow the schema registry.
+    ("broker.v1.Broker/Fetch", SERVING),
     // A gateway sends an operator's abort.
     ("broker.v1.Broker/WriteMarkers", &[Coordinator, Gateway]),
     ("broker.v1.Broker/DescribeConfigs", &[Coordinator, Gateway]),
     ("broker.v1.Broker/InitProducer", &[Coordinator, Gateway]),
     ("broker.v1.Broker/DescribeLog", &[Coordinator]),
     ("broker.v1.Broker/DescribeProducers", &[Gateway]),
-    ("broker.v1.Broker/FindOffset", &[Coordinator, Gateway]),
+    ("broker.v1.Broker/FindOffset", SERVING),
     ("broker.v1.Broker/Share", &[Gateway]),
     ("broker.v1.Broker/AwaitShare", &[Gateway]),
     ("broker.v1.Broker/DescribeWindows", &[Gateway]),

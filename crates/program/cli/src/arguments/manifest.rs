@@ -11,7 +11,7 @@ use super::{Kafka, Output};
   thalweg export > cluster.toml
   thalweg export --only rules,quotas --kafka kafka:9092 > rights.toml
 
-The file holds no users, passwords, records or offsets.")]
+The file holds no users, passwords, schemas, records or offsets.")]
 pub(crate) struct Export {
     #[command(flatten)]
     pub(crate) sections: Sections,
@@ -33,7 +33,7 @@ pub(crate) struct Apply {
     /// Check the file and show the plan, but change nothing.
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Also remove the topics, configs, members, rules and quotas that the file lacks.
+    /// Also remove the topics, configs, members, rules, quotas and levels that the file lacks.
     #[arg(long)]
     pub(crate) prune: bool,
     /// Let --prune delete topics, and unset retention and cleanup.policy. Records can be lost for good.
@@ -59,6 +59,8 @@ pub(crate) enum Section {
     Roles,
     Rules,
     Quotas,
+    /// The compatibility levels of the schema registry.
+    Compatibility,
 }
 
 impl Sections {

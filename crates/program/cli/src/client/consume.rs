@@ -2,6 +2,7 @@
 //!
 //! The consumer fetches ahead within a fixed memory. A slow reader of the output therefore stops the fetching.
 
+mod decoder;
 mod member;
 mod plan;
 mod printer;
@@ -66,7 +67,8 @@ async fn read(link: &Link, bootstrap: &Bootstrap, arguments: &Consume) -> Result
     if plan.values().all(|range| range.is_empty()) || arguments.count == Some(0) {
         return Ok(());
     }
-    let mut printer = Printer::begin(arguments)?;
+    let gateway = arguments.decode.then(|| Server::at(bootstrap)).transpose()?;
+    let mut printer = Printer::begin(arguments, gateway.as_ref())?;
     let mut reading = Reading::open(source, plan).await?;
     while !printer.has_enough()
         && let Some(records) = reading.next().await?

@@ -39,6 +39,8 @@ struct Manifest {
     members: BTreeSet<Membership>,
     rules: BTreeSet<Rule>,
     quotas: BTreeMap<(QuotaEntity, QuotaKind), f64>,
+    /// By subject; the global one has an empty name.
+    levels: BTreeMap<String, String>,
 }
 
 /// A count that a file leaves out is the cluster's default for a new topic, and stays as it is for others.
@@ -162,6 +164,7 @@ impl Manifest {
             Section::Roles => !self.members.is_empty(),
             Section::Rules => !self.rules.is_empty(),
             Section::Quotas => !self.quotas.is_empty(),
+            Section::Compatibility => !self.levels.is_empty(),
         }
     }
 }

@@ -8,6 +8,7 @@
 //!
 //! Everything between the stages is bounded, so a slow server slows the reader down.
 
+mod encoder;
 mod lines;
 mod outlet;
 mod progress;
@@ -28,6 +29,7 @@ use crate::arguments::values::Bootstrap;
 use crate::arguments::{InputFormat, OutputFormat, Produce};
 use crate::client::link::{Link, Purpose, Writing};
 use crate::client::{Failure, output};
+use encoder::Encoder;
 use outlet::Outlet;
 use progress::Progress;
 use receipts::{Batches, Receipts, Totals};
@@ -44,6 +46,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Produce) -> Result<(),
         true => lines::Input::none(),
         false => lines::Input::open(arguments.file.as_deref())?,
     };
+    let encoder = Encoder::open(bootstrap, &arguments).await?;
     let link = link(bootstrap, &arguments).await?;
     let progress = Progress::new(&input);
     let started = Instant::now();
@@ -52,7 +55,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Produce) -> Result<(),
     let producer = link.run(producer(&link, &arguments, &topic, batches.clone())).await?;
     let turns = Turns::new(link.partition_count(), arguments.batch_bytes as usize);
     let (outlet, deliveries) = Outlet::new(producer, topic, arguments.partition, turns);
-    let records = Records::new(&arguments, outlet);
+    let records = Records::new(&arguments, outlet, encoder);
     let reading = thread::Builder::new()
         .name("lines".to_owned())
         .spawn(move || lines::read_all(input, records))?;

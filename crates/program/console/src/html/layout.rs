@@ -11,10 +11,11 @@ pub(crate) const STYLE_PATH: &str = "/console.css";
 pub(crate) const SCRIPT_PATH: &str = "/console.js";
 pub(crate) const ICON_PATH: &str = "/icon.svg";
 
-const SECTIONS: [(Route, &str); 6] = [
+const SECTIONS: [(Route, &str); 7] = [
     (Route::Cluster, "Cluster"),
     (Route::Topics, "Topics"),
     (Route::Groups, "Groups"),
+    (Route::Schemas, "Schemas"),
     (Route::Transactions, "Transactions"),
     (Route::Clients, "Clients"),
     (Route::Security, "Security"),

@@ -24,6 +24,8 @@ pub(crate) struct Payload {
     length: usize,
     /// The name of its binary format, and its content as JSON.
     decoded: Option<Box<(String, Payload)>>,
+    /// Why it is not decoded, although it names a schema.
+    problem: String,
 }
 
 impl Payload {
@@ -32,12 +34,16 @@ impl Payload {
             start: bytes[..bytes.len().min(bytes_max)].to_vec(),
             length: bytes.len(),
             decoded: None,
+            problem: String::new(),
         }
     }
 
     pub(crate) fn with(self, decoded: Option<Decoded>, bytes_max: usize) -> Self {
         let cut = |it: Decoded| Box::new((it.format, Self::cut(it.json.as_bytes(), bytes_max)));
-        Self { decoded: decoded.map(cut), ..self }
+        match decoded {
+            Some(Decoded { problem, .. }) if !problem.is_empty() => Self { problem, ..self },
+            decoded => Self { decoded: decoded.map(cut), ..self },
+        }
     }
 
     /// What it says, if that is not its bytes themselves.
@@ -111,6 +117,7 @@ pub(crate) fn block(payload: Option<&Payload>, is_raw: bool) -> Markup {
     html! {
         (content)
         p.quiet {
+            @if !payload.problem.is_empty() { "Not decoded: " (text::visible(&payload.problem)) ". " }
             (format.unwrap_or(kind)) ", " (amounts::bytes(payload.length as u64))
             @if shown_bytes < shown.length { "; the first " (amounts::bytes(shown_bytes as u64)) " are shown" }
         }

@@ -128,27 +128,34 @@ impl Follower {
         match timeout_at(self.look_at, self.messages.message()).await {
             Err(_) => out.extend(b":\n\n"),
             Ok(message) => match message? {
-                Some(message) => self.write(&message, out)?,
+                Some(message) => self.write(&message, out).await?,
                 None => return Ok(false),
             },
         }
         Ok(true)
     }
 
-    fn write(&mut self, message: &FetchStreamResponse, out: &mut Vec<u8>) -> Result<(), Error> {
+    async fn write(
+        &mut self,
+        message: &FetchStreamResponse,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Error> {
         let reading = &mut self.reading;
+        let decoded = reading.decode(&message.partitions).await?;
         let has_every_id = reading.cursor.0.len() <= PARTITIONS_IN_EVERY_ID_MAX;
         // Memory takes every byte.
         let write_id = |out: &mut Vec<u8>, cursor: &Cursor| drop(writeln!(out, "id: {cursor}"));
         let mut is_id_owed = !has_every_id;
-        for fetched in message.partitions.iter().filter(|fetched| fetched.error.is_none()) {
-            for record in &fetched.records {
+        for (fetched, decoded) in
+            message.partitions.iter().zip(&decoded).filter(|(it, _)| it.error.is_none())
+        {
+            for (place, record) in fetched.records.iter().enumerate() {
                 reading.cursor.0.insert(fetched.partition, record.offset.saturating_add(1));
                 if has_every_id {
                     write_id(out, &reading.cursor);
                 }
                 out.extend(b"data: ");
-                reading.write(out, fetched.partition, record);
+                reading.write(out, fetched.partition, record, decoded.get(place));
                 out.extend(b"\n\n");
             }
             let told = reading.cursor.0.insert(fetched.partition, fetched.next_offset);

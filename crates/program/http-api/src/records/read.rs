@@ -9,6 +9,7 @@ use http::{HeaderName, HeaderValue};
 use thalweg_notation::units::{MS_UNITS, scaled};
 use thalweg_proto::common::v1::IsolationLevel;
 use thalweg_proto::consumer::v1::FetchedPartition;
+use thalweg_proto::registry::v1::DecodedRecord;
 use tokio::time::Instant;
 
 use super::reading::{Reading, Start};
@@ -105,7 +106,8 @@ impl Page {
         let first = (progress.wrapping_mul(0x9e37_79b9) >> 16) % asked.len().max(1);
         asked.rotate_left(first);
         let fetched = self.reading.fetch(asked, FETCH_BYTES, wait).await?;
-        self.take(&fetched);
+        let decoded = self.reading.decode(&fetched).await?;
+        self.take(&fetched, &decoded);
         let end = |one: &FetchedPartition| match self.reading.isolation {
             IsolationLevel::ReadCommitted => one.last_stable_offset,
             _ => one.high_watermark,
@@ -116,7 +118,7 @@ impl Page {
     }
 
     /// Takes the oldest next record of any partition, until the page is full.
-    fn take(&mut self, fetched: &[FetchedPartition]) {
+    fn take(&mut self, fetched: &[FetchedPartition], decoded: &[Vec<DecodedRecord>]) {
         let mut heads = BinaryHeap::new();
         for index in 0..fetched.len() {
             heads.extend(self.advance(fetched, index, 0));
@@ -124,7 +126,12 @@ impl Page {
         while !self.is_full()
             && let Some(Reverse((_, partition, index, place))) = heads.pop()
         {
-            self.reading.write(&mut self.out, partition, &fetched[index].records[place]);
+            self.reading.write(
+                &mut self.out,
+                partition,
+                &fetched[index].records[place],
+                decoded[index].get(place),
+            );
             self.out.extend(self.separator);
             self.room -= 1;
             heads.extend(self.advance(fetched, index, place + 1));

@@ -12,6 +12,7 @@ use thalweg_proto::consumer::v1::{
     FetchPartition, FetchRequest, FetchedPartition, ListOffsetsRequest, OffsetQuery, OffsetSpec,
     Record,
 };
+use thalweg_proto::registry::v1::{DecodeRecordsRequest, DecodedRecord};
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, Offset};
 use tokio::time::timeout;
@@ -43,6 +44,8 @@ pub(super) struct Reading {
     pub(super) topic: String,
     pub(super) isolation: IsolationLevel,
     style: Style,
+    /// Keys and values that name a schema are shown as JSON.
+    decodes: bool,
     /// Empty: all, also those that are added.
     partitions: Vec<i32>,
     pub(super) cursor: Cursor,
@@ -77,6 +80,7 @@ impl Reading {
             topic: topic.to_owned(),
             isolation: query.choice("isolation", ISOLATIONS)?,
             style: query.choice("values", STYLES)?,
+            decodes: query.choice("decode", [("false", false), ("true", true)])?,
             partitions: partitions
                 .map(|it| query::parse("partition", it))
                 .collect::<Result<_, _>>()?,
@@ -210,8 +214,36 @@ impl Reading {
         Ok(fetched)
     }
 
+    /// One for each record, or none if that is not asked for.
+    pub(super) async fn decode(
+        &self,
+        fetched: &[FetchedPartition],
+    ) -> Result<Vec<Vec<DecodedRecord>>, Error> {
+        let records =
+            fetched.iter().filter(|_| self.decodes).flat_map(|one| one.records.iter().cloned());
+        let request = DecodeRecordsRequest { records: records.collect() };
+        let mut decoded = match request.records.is_empty() {
+            true => Vec::new().into_iter(),
+            false => self
+                .gateway
+                .registry()
+                .decode_records(request)
+                .await?
+                .into_inner()
+                .records
+                .into_iter(),
+        };
+        Ok(fetched.iter().map(|one| decoded.by_ref().take(one.records.len()).collect()).collect())
+    }
+
     /// Appends the record as one line of JSON, without the line's end.
-    pub(super) fn write(&self, out: &mut Vec<u8>, partition: i32, record: &Record) {
+    pub(super) fn write(
+        &self,
+        out: &mut Vec<u8>,
+        partition: i32,
+        record: &Record,
+        decoded: Option<&DecodedRecord>,
+    ) {
         let headers = record.headers.iter().map(|it| (it.key.as_bytes(), it.value.as_deref()));
         let written = Written {
             topic: &self.topic,
@@ -222,6 +254,7 @@ impl Reading {
             value: record.value.as_deref(),
             headers: headers.collect(),
             style: self.style,
+            decoded,
         };
         serde_json::to_writer(out, &written).expect("memory takes every byte");
     }

@@ -15,6 +15,7 @@ fn written(value: &[u8], style: Style) -> String {
         value,
         headers,
         style,
+        decoded: None,
     };
     serde_json::to_string(&record).unwrap()
 }

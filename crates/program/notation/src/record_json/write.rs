@@ -7,6 +7,8 @@ use memchr::{memchr, memchr2, memchr2_iter};
 use serde::ser::{Serialize, SerializeMap, Serializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
+use thalweg_proto::consumer::v1::Decoded;
+use thalweg_proto::registry::v1::DecodedRecord;
 
 /// With fewer brackets, JSON cannot be nested too deeply for any reader.
 const BRACKETS_UNCHECKED_MAX: usize = 100;
@@ -31,6 +33,8 @@ pub struct Written<'a> {
     pub value: Option<&'a [u8]>,
     pub headers: Vec<(&'a [u8], Option<&'a [u8]>)>,
     pub style: Style,
+    /// What schemas have made of the key and the value.
+    pub decoded: Option<&'a DecodedRecord>,
 }
 
 struct Header<'a>(&'a [u8], Option<&'a [u8]>, Style);
@@ -42,8 +46,16 @@ impl Serialize for Written<'_> {
         map.serialize_entry("partition", &self.partition)?;
         map.serialize_entry("offset", &self.offset)?;
         map.serialize_entry("timestamp_ms", &self.timestamp_ms)?;
-        bytes_entry(&mut map, ["key", "key_base64"], self.key, self.style)?;
-        bytes_entry(&mut map, ["value", "value_base64"], self.value, self.style)?;
+        let (key, value) =
+            self.decoded.map(|it| (it.key.as_ref(), it.value.as_ref())).unwrap_or_default();
+        part_entry(&mut map, ["key", "key_base64", "key_problem"], self.key, key, self.style)?;
+        part_entry(
+            &mut map,
+            ["value", "value_base64", "value_problem"],
+            self.value,
+            value,
+            self.style,
+        )?;
         let headers = self.headers.iter().map(|(key, value)| Header(key, *value, self.style));
         map.serialize_entry("headers", &headers.collect::<Vec<_>>())?;
         map.end()
@@ -57,6 +69,26 @@ impl Serialize for Header<'_> {
         bytes_entry(&mut map, ["value", "value_base64"], self.1, self.2)?;
         map.end()
     }
+}
+
+/// Decoded JSON stands as it is, even if it is a number or a string. What could not be decoded stands as bytes, with the reason.
+fn part_entry<M: SerializeMap>(
+    map: &mut M,
+    [name, base64_name, problem_name]: [&str; 3],
+    bytes: Option<&[u8]>,
+    decoded: Option<&Decoded>,
+    style: Style,
+) -> Result<(), M::Error> {
+    if let Some(json) = decoded.and_then(|it| serde_json::from_str::<&RawValue>(&it.json).ok()) {
+        return map.serialize_entry(name, json);
+    }
+    bytes_entry(
+        map,
+        [name, base64_name],
+        bytes,
+        if decoded.is_some() { Style::Base64 } else { style },
+    )?;
+    decoded.map_or(Ok(()), |it| map.serialize_entry(problem_name, &it.problem))
 }
 
 fn bytes_entry<M: SerializeMap>(

@@ -23,6 +23,7 @@ pub(super) fn append_rules(config: &TopicConfig) -> AppendRules {
     AppendRules {
         batch_bytes_max: usize::try_from(config.max_message_bytes).unwrap_or(usize::MAX),
         keys_required: config.cleanup_compact,
+        checks_schemas: config.checks_schemas,
         timestamps: match config.timestamp_type {
             TimestampType::CreateTime => TimestampLimits {
                 before_ms: config.timestamp_before_max_ms,

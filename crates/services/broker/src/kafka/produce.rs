@@ -98,7 +98,7 @@ async fn store(
         .await
         .map_err(AppendError::from)?;
     let name = &awaited.partition.name().topic;
-    if broker.is_audit_topic(name) {
+    if broker.is_reserved_topic(name) {
         return Err(AppendError::InternalTopic(name.to_string()).into());
     }
     let batch: BytesMut = data.records.unwrap_or_default();

@@ -54,7 +54,11 @@ pub(super) async fn search(
     request: proto::SearchRequest,
     context: &CallContext,
 ) -> Result<proto::SearchResponse, Error> {
+    let decodes = request.decode || request.filter.is_some();
     let (options, page) = request::check(shared, request, context)?;
+    if decodes {
+        shared.registry.prepare_to_decode().await;
+    }
     let account = shared.authorizer.meters().account(&context.caller, context.client_id.as_str());
     Search { shared, context, options, account, read_bytes: 0 }.run(page).await
 }

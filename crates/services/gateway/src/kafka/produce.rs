@@ -93,7 +93,7 @@ fn check(
         Err(code) => return refused(*code),
     };
     // Brokers take this topic's batches from gateways, which write their own events to it.
-    if image.is_audit_topic(topic.as_str()) {
+    if image.is_reserved_topic(topic.as_str()) {
         let message = format!("clients cannot write to the internal topic {topic}");
         return Err(Error::new(ErrorCode::InvalidTopicException, message).not_applied());
     }

@@ -23,7 +23,7 @@ pub(super) async fn partition_count(
     order: &Order,
     context: &CallContext,
 ) -> Result<(u32, bool), Error> {
-    if shared.feed.with_image(|image| image.is_audit_topic(order.topic.as_str())) {
+    if shared.feed.with_image(|image| image.is_reserved_topic(order.topic.as_str())) {
         return Err(super::order::internal_topic(&order.topic));
     }
     let (count, is_new) = match shared.partition_count(&order.topic) {

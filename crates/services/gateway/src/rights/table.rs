@@ -23,6 +23,7 @@ const SERVICES: &[(&str, &[(&str, Row)])] = &[
     ("thalweg.producer.v1.Producer", PRODUCER),
     ("thalweg.consumer.v1.Consumer", CONSUMER),
     ("thalweg.queue.v1.Queue", QUEUE),
+    ("thalweg.registry.v1.Registry", REGISTRY),
     ("thalweg.admin.v1.Admin", ADMIN),
     ("thalweg.security.v1.Security", SECURITY),
     ("grpc.reflection.v1.ServerReflection", REFLECTION),
@@ -48,6 +49,20 @@ const CONSUMER: &[(&str, Row)] = &[
 ];
 
 const QUEUE: &[(&str, Row)] = &[("Take", Named), ("Settle", Named), ("Receive", Named)];
+
+const REGISTRY: &[(&str, Row)] = &[
+    ("RegisterSchema", Named),
+    ("LookUpSchema", Named),
+    ("CheckSchema", Named),
+    ("GetSchema", Named),
+    ("ListSubjects", Named),
+    ("ListVersions", Named),
+    ("DeleteVersions", Named),
+    ("DescribeSettings", Named),
+    ("AlterSettings", Named),
+    ("DecodeRecords", Named),
+    ("EncodeJson", Named),
+];
 
 const ADMIN: &[(&str, Row)] = &[
     ("CreateTopics", Named),

@@ -65,6 +65,18 @@ fn bad_input(test: &str, partition_count: u32) {
 }
 
 #[test]
+fn schemas_are_compared_and_their_records_read_and_written() {
+    let test = "console::schemas";
+    let Some(script) = browser("schemas.py", test) else { return };
+    let Some(server) = Server::start_with(test, &[("broker.offsets_topic_partitions", "1")]) else {
+        return;
+    };
+    let arguments =
+        [format!("--console=http://{}", server.http()), format!("--grpc={}", server.grpc())];
+    run(script, &server.command(&[]), &arguments);
+}
+
+#[test]
 fn a_page_acts_as_the_user_who_has_logged_in() {
     let test = "console::logins";
     let (Some(script), Some(files)) = (browser("logins.py", test), Files::new(test)) else {

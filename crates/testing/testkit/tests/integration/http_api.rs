@@ -14,7 +14,7 @@ const FEW_PARTITIONS: [(&str, &str); 2] =
     [("broker.offsets_topic_partitions", "1"), ("broker.transactions_topic_partitions", "1")];
 
 /// `None`, with a recorded skip of `test`, without Python.
-fn steps(script: &str, test: &str, server: &Server) -> Option<Command> {
+pub(crate) fn steps(script: &str, test: &str, server: &Server) -> Option<Command> {
     Client::find(Library::Librdkafka, test)?;
     let mut python = Client::python();
     python.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/http").join(script));

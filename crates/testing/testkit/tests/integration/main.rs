@@ -26,6 +26,7 @@ mod offsets_topic;
 mod queues;
 mod recovery;
 mod releases;
+mod schemas;
 mod security;
 mod streams;
 mod transactions;

@@ -117,6 +117,7 @@ pub(super) const NEVER_REACHED: &[(&str, &[Never])] = &[
     ("types", &[AnyWorkspaceCrate, External(WIRES)]),
     ("record", &[Crate("proto"), External(WIRES), External(&["rustix", "memmap2"])]),
     ("kafka-codec", &[Crate("proto"), External(WIRES)]),
+    ("schema", &[AnyWorkspaceCrate, External(&["tokio", "tonic"])]),
     ("invariants", &[Anything]),
     ("base2histogram", &[Anything]),
     ("client-core", &[Any(Floor::Cores)]),
@@ -147,6 +148,7 @@ pub(super) const NEVER_REACHED: &[(&str, &[Never])] = &[
     ("kafka-coordination", &[Crate("proto"), Crate("env"), External(&["tokio"])]),
     ("share", &[Crate("proto"), Crate("group-core"), Crate("metadata-core"), Crate("storage")]),
     ("routes", &[Crate("group-core"), Crate("txn-core"), Crate("storage"), Crate("raft")]),
+    ("registry-feed", &[Crate("schema"), Crate("storage"), Crate("raft")]),
     ("audit", &[Crate("group-core"), Crate("txn-core"), Crate("storage"), Crate("raft")]),
     ("rpc", &[Any(Floor::Cores), Crate("storage"), Crate("raft"), External(&["openraft"])]),
     (

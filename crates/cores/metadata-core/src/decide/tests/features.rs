@@ -28,7 +28,14 @@ impl Cluster {
         let mut cluster = Self::of_brokers(1);
         let off = |name: &str| Record::FeatureSet { name: name.to_owned(), level: 0 };
         cluster.commit(
-            &[SECURITY_VERSION, SHARE_VERSION, THALWEG_VERSION, TRANSACTION_VERSION].map(off),
+            &[
+                crate::REGISTRY_VERSION,
+                SECURITY_VERSION,
+                SHARE_VERSION,
+                THALWEG_VERSION,
+                TRANSACTION_VERSION,
+            ]
+            .map(off),
         );
         cluster
     }

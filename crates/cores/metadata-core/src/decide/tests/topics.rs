@@ -363,10 +363,10 @@ fn a_client_can_neither_shape_nor_delete_the_audit_log() {
 
     let (image, policy) = (&cluster.image, &cluster.policy);
     let deleted = image.decide_delete_topics(&[TopicReference::Id(created.topic_id)], policy);
-    assert!(matches!(deleted.response[..], [Err(Error::AuditTopic(_))]));
+    assert!(matches!(deleted.response[..], [Err(Error::ReservedTopic(_))]));
     let more =
         GrowTopic { name: "__audit".to_owned(), partition_count: 2, assignments: Vec::new() };
     let more = CreatePartitions { topics: vec![more], validate_only: false };
     let grown = image.decide_create_partitions(&more, 0, policy);
-    assert!(matches!(grown.response[..], [Err(Error::AuditTopic(_))]));
+    assert!(matches!(grown.response[..], [Err(Error::ReservedTopic(_))]));
 }

@@ -41,8 +41,8 @@ impl<'a> Growth<'a> {
         if topic.name.is_internal() {
             return Err(Error::FixedPartitionCount(topic.name.clone()));
         }
-        if self.image.is_audit_topic(&request.name) {
-            return Err(Error::AuditTopic(topic.name.clone()));
+        if self.image.is_reserved_topic(&request.name) {
+            return Err(Error::ReservedTopic(topic.name.clone()));
         }
         let added = added_count(topic, request.partition_count)?;
         let total = self.records.len() + added;

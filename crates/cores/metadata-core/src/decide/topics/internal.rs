@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use thalweg_types::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 
 use super::{CreateTopic, static_value};
-use crate::decide::{Policy, audit};
+use crate::decide::{Policy, reserved};
 use crate::image::Image;
 
 /// As Kafka's, for topics that have no setting of their own.
@@ -30,8 +30,8 @@ pub(super) fn completed<'a>(
     request: &'a CreateTopic,
     policy: &Policy,
 ) -> Cow<'a, CreateTopic> {
-    if image.is_audit_topic(&request.name) {
-        return Cow::Owned(audit_topic(image, request));
+    if image.is_reserved_topic(&request.name) {
+        return Cow::Owned(reserved_topic(image, request));
     }
     let Some((partition_count, replication_factor)) = dimensions(&request.name, policy) else {
         return Cow::Borrowed(request);
@@ -54,13 +54,16 @@ pub(super) fn completed<'a>(
 }
 
 /// The request decides nothing: a client that came first could otherwise choose how little is kept.
-fn audit_topic(image: &Image, request: &CreateTopic) -> CreateTopic {
+fn reserved_topic(image: &Image, request: &CreateTopic) -> CreateTopic {
     CreateTopic {
         name: request.name.clone(),
         partition_count: 1,
         replication_factor: within_live_brokers(image, REPLICATION_FACTOR),
         assignments: BTreeMap::new(),
-        configs: audit::CONFIGS.map(|(name, value)| (name.into(), Some(value.into()))).into(),
+        configs: reserved::configs(&request.name)
+            .iter()
+            .map(|&(name, value)| (name.into(), Some(value.into())))
+            .collect(),
         new_topic_id: request.new_topic_id,
     }
 }

@@ -14,7 +14,7 @@ const CLOSE_TIME_MAX: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(client: &Client, arguments: &Consume, group: &str) -> Result<(), Failure> {
     let mut consumer = join(client, arguments, group).await?;
-    let mut printer = Printer::begin(arguments)?;
+    let mut printer = Printer::begin(arguments, None)?;
     let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
     while !printer.has_enough() {
         let records = tokio::select! {

@@ -4,8 +4,10 @@ use std::io::{self, BufWriter, Write as _};
 
 use thalweg_client::Record;
 
+use super::decoder::Decoder;
 use super::render::{Renderer, Shown};
 use crate::arguments::Consume;
+use crate::client::Server;
 
 /// Output gathered before it is written.
 const BUFFER_BYTES: usize = 1024 * 1024;
@@ -15,16 +17,18 @@ pub(super) struct Printer {
     out: BufWriter<io::Stdout>,
     /// Records still to be written; `None` sets no bound.
     left: Option<u64>,
+    decoder: Option<Decoder>,
 }
 
 impl Printer {
-    /// Writes the heading, if the format has one.
-    pub(super) fn begin(arguments: &Consume) -> io::Result<Self> {
+    /// Writes the heading, if the format has one. Without a gateway, nothing is decoded.
+    pub(super) fn begin(arguments: &Consume, gateway: Option<&Server>) -> io::Result<Self> {
         let (renderer, mut out) =
             (Renderer::new(arguments), BufWriter::with_capacity(BUFFER_BYTES, io::stdout()));
         renderer.begin(&mut out)?;
         out.flush()?;
-        Ok(Self { renderer, out, left: arguments.count })
+        let decoder = gateway.filter(|_| arguments.decode).cloned().map(Decoder::new);
+        Ok(Self { renderer, out, left: arguments.count, decoder })
     }
 
     pub(super) fn has_enough(&self) -> bool {
@@ -33,7 +37,11 @@ impl Printer {
 
     pub(super) fn print(&mut self, at: (&str, i32), record: &Shown<'_>) -> io::Result<()> {
         self.left = self.left.map(|left| left.saturating_sub(1));
-        self.renderer.record(&mut self.out, at, record)
+        match self.decoder.as_mut().map(|decoder| decoder.hold(at, record)) {
+            None => self.renderer.record(&mut self.out, at, record),
+            Some(true) => self.flush(),
+            Some(false) => Ok(()),
+        }
     }
 
     /// Prints and flushes. Returns the records that were beyond `--count`.
@@ -48,6 +56,11 @@ impl Printer {
     }
 
     pub(super) fn flush(&mut self) -> io::Result<()> {
+        if let Some(decoder) = &mut self.decoder {
+            decoder.decode(|at, record, decoded| {
+                self.renderer.record(&mut self.out, at, &Shown::from(record).with(decoded))
+            })?;
+        }
         self.out.flush()
     }
 }

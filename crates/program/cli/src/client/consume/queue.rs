@@ -25,7 +25,7 @@ struct Stream {
 }
 
 pub(super) async fn run(server: &Server, arguments: &Consume, group: &str) -> Result<(), Failure> {
-    let mut printer = Printer::begin(arguments)?;
+    let mut printer = Printer::begin(arguments, Some(server))?;
     if printer.has_enough() {
         return Ok(());
     }

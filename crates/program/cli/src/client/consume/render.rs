@@ -5,6 +5,8 @@ use std::io::{self, Write};
 use jiff::Timestamp as Instant;
 use thalweg_notation::hidden;
 use thalweg_notation::record_json::{Style, Written};
+use thalweg_proto::consumer::v1::Decoded;
+use thalweg_proto::registry::v1::DecodedRecord;
 use thalweg_record::{Record, RecordHeader};
 use thalweg_types::{Offset, Timestamp};
 
@@ -33,17 +35,18 @@ pub(super) enum Renderer {
 
 /// What is shown of a record, from the client, from a search or straight from a batch.
 pub(crate) struct Shown<'a> {
-    offset: Offset,
-    timestamp: Timestamp,
-    key: Option<&'a [u8]>,
-    value: Option<&'a [u8]>,
-    headers: Vec<RecordHeader<'a>>,
+    pub(super) offset: Offset,
+    pub(super) timestamp: Timestamp,
+    pub(super) key: Option<&'a [u8]>,
+    pub(super) value: Option<&'a [u8]>,
+    pub(super) headers: Vec<RecordHeader<'a>>,
+    decoded: Option<&'a DecodedRecord>,
 }
 
 impl<'a> From<&Record<'a>> for Shown<'a> {
     fn from(record: &Record<'a>) -> Self {
         let Record { offset, timestamp, key, value, ref headers } = *record;
-        Self { offset, timestamp, key, value, headers: headers.clone().collect() }
+        Self { offset, timestamp, key, value, headers: headers.clone().collect(), decoded: None }
     }
 }
 
@@ -57,6 +60,7 @@ impl<'a> From<&'a thalweg_client::Record> for Shown<'a> {
             key: record.key.as_deref(),
             value: record.value.as_deref(),
             headers: headers.collect(),
+            decoded: None,
         }
     }
 }
@@ -72,6 +76,7 @@ impl<'a> From<&'a thalweg_proto::consumer::v1::Record> for Shown<'a> {
             key: record.key.as_deref(),
             value: record.value.as_deref(),
             headers: headers.collect(),
+            decoded: None,
         }
     }
 }
@@ -150,6 +155,15 @@ impl Renderer {
 }
 
 impl<'a> Shown<'a> {
+    /// With JSON in place of the bytes that were decoded.
+    pub(super) fn with(self, decoded: &'a DecodedRecord) -> Self {
+        let json = |part: &'a Option<Decoded>| {
+            part.as_ref().map(|it| it.json.as_bytes()).filter(|it| !it.is_empty())
+        };
+        let (key, value) = (json(&decoded.key).or(self.key), json(&decoded.value).or(self.value));
+        Self { key, value, decoded: Some(decoded), ..self }
+    }
+
     fn write_piece(
         &self,
         out: &mut impl Write,
@@ -185,6 +199,7 @@ impl<'a> Shown<'a> {
             value: self.value,
             headers: self.headers.iter().map(|header| (header.key, header.value)).collect(),
             style: Style::Text,
+            decoded: self.decoded,
         }
     }
 }

@@ -60,7 +60,7 @@ pub(super) async fn run(
         rack: arguments.rack.clone().unwrap_or_default(),
         ..Default::default()
     };
-    let (mut printer, mut undecided) = (Printer::begin(arguments)?, 0);
+    let (mut printer, mut undecided) = (Printer::begin(arguments, Some(server))?, 0);
     while !request.ranges.is_empty() && !printer.has_enough() {
         let page = next_page(server, &request).await?;
         for found in &page.records {

@@ -30,7 +30,8 @@ pub(super) const RESUME_PAUSE: Duration = Duration::from_millis(100);
 pub(super) async fn run(server: &Server, arguments: &Consume, group: &str) -> Result<(), Failure> {
     let mut start = start(arguments, group);
     let mut stream = Stream::open(server, start.clone()).await.map_err(|it| server.failed(it))?;
-    let mut writer = GroupWriter { printer: Printer::begin(arguments)?, next: BTreeMap::new() };
+    let mut writer =
+        GroupWriter { printer: Printer::begin(arguments, Some(server))?, next: BTreeMap::new() };
     let mut broken_since = None;
     while !writer.printer.has_enough() {
         let next = async {

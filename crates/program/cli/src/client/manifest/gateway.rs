@@ -3,8 +3,9 @@
 use thalweg_metadata_core::access::Membership;
 use thalweg_metadata_feed::rights;
 use thalweg_proto::admin::v1 as admin;
+use thalweg_proto::registry::v1::DescribeSettingsRequest;
 use thalweg_proto::security::v1 as security;
-use thalweg_types::TopicName;
+use thalweg_types::{ErrorCode, TopicName};
 
 use super::{Configs, Manifest, Topic, entity_of};
 use crate::arguments::config::Resource;
@@ -37,6 +38,7 @@ pub(super) async fn manifest(server: &Server, sections: &[Section]) -> Result<Ma
                 }
             }
             Section::Quotas => quotas(server, &mut manifest).await?,
+            Section::Compatibility => levels(server, &mut manifest).await?,
         }
     }
     Ok(manifest)
@@ -86,6 +88,22 @@ async fn quotas(server: &Server, manifest: &mut Manifest) -> Result<(), Failure>
         for (kind, rate) in values {
             manifest.quotas.insert((entity.clone(), kind.parse().map_err(unexpected)?), rate);
         }
+    }
+    Ok(())
+}
+
+async fn levels(server: &Server, manifest: &mut Manifest) -> Result<(), Failure> {
+    let request = DescribeSettingsRequest { subject: String::new(), with_all: true };
+    match server.answer(server.registry().describe_settings(request).await) {
+        // The cluster has no registry yet.
+        Err(failure) if failure.is(ErrorCode::UnsupportedVersion) => {}
+        found => manifest.levels.extend(
+            found?
+                .all
+                .into_iter()
+                .filter(|it| !it.level.is_empty())
+                .map(|it| (it.subject, it.level)),
+        ),
     }
     Ok(())
 }

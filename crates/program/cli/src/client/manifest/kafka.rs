@@ -40,7 +40,7 @@ pub(super) async fn manifest(
             Section::Configs => reader.cluster_configs().await?,
             Section::Topics => reader.topics().await?,
             // Kafka has none.
-            Section::Roles => {}
+            Section::Roles | Section::Compatibility => {}
             Section::Rules => reader.rules().await?,
             Section::Quotas => reader.quotas().await?,
         }

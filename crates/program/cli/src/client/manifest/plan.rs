@@ -22,6 +22,8 @@ pub(super) enum Step {
     /// Of a topic, or of all brokers. They change together, because some limit each other.
     AlterConfigs(Option<TopicName>, Vec<Difference<String, String>>),
     AlterQuota(Difference<(QuotaEntity, QuotaKind), f64>),
+    /// Of a subject, or of all if its name is empty.
+    AlterLevel(Difference<String, String>),
     AddRule(Rule),
     AddMember(Membership),
     DeleteTopic(TopicName),
@@ -70,6 +72,9 @@ pub(super) fn steps(
     steps.extend(
         differences(&present.quotas, &wanted.quotas, prune).into_iter().map(Step::AlterQuota),
     );
+    steps.extend(
+        differences(&present.levels, &wanted.levels, prune).into_iter().map(Step::AlterLevel),
+    );
     if prune {
         let topics = present.topics.keys().filter(|name| !wanted.topics.contains_key(*name));
         steps.extend(topics.cloned().map(Step::DeleteTopic));
@@ -117,6 +122,7 @@ impl Step {
         match self {
             Self::AlterConfigs(None, _) => Section::Configs,
             Self::AlterQuota(_) => Section::Quotas,
+            Self::AlterLevel(_) => Section::Compatibility,
             Self::AddRule(_) | Self::RemoveRule(_) => Section::Rules,
             Self::AddMember(_) | Self::RemoveMember(_) => Section::Roles,
             Self::CreateTopic(..)
@@ -176,6 +182,10 @@ impl fmt::Display for Step {
                 differences.iter().try_for_each(|it| write!(out, ", {} {}", it.key, it.arrow()))
             }
             Self::AlterQuota(it) => write!(out, "change {}, {} {}", it.key.0, it.key.1, it.arrow()),
+            Self::AlterLevel(it) if it.key.is_empty() => {
+                write!(out, "change all subjects, level {}", it.arrow())
+            }
+            Self::AlterLevel(it) => write!(out, "change subject {}, level {}", it.key, it.arrow()),
             Self::AddRule(rule) => write!(out, "add rule: {rule}"),
             Self::RemoveRule(rule) => write!(out, "remove rule: {rule}"),
             Self::AddMember(it) => write!(out, "add {} to role {}", it.member, it.role),

@@ -8,6 +8,7 @@ use thalweg_metadata_core::access::{Host, Membership, Pattern, Permission, Quota
 use thalweg_metadata_core::config::{InvalidConfig, cluster_value, topic_value};
 use thalweg_notation::rights::principal;
 use thalweg_notation::units::{quota_rate, without_unit};
+use thalweg_registry_core::{Level, check_subject};
 use thalweg_types::TopicName;
 use thalweg_types::access::{CLUSTER_RESOURCE_NAME, ResourceType};
 
@@ -32,7 +33,7 @@ pub(super) fn manifest(text: &str) -> Result<(Manifest, Lines), String> {
 
 fn parse(text: &str) -> Result<(Manifest, BTreeMap<TopicName, usize>), Mistake> {
     let mut file = Fields::parse(text)?;
-    file.allow_only(&["configs", "topics", "roles", "rules", "quotas"])?;
+    file.allow_only(&["configs", "topics", "roles", "rules", "quotas", "compatibility"])?;
     let (mut manifest, mut starts) = (Manifest::default(), BTreeMap::new());
     manifest.configs = configs(file.take("configs"), cluster_value)?;
     for mut fields in file.blocks("topics")? {
@@ -65,6 +66,16 @@ fn parse(text: &str) -> Result<(Manifest, BTreeMap<TopicName, usize>), Mistake> 
     }
     for fields in file.blocks("quotas")? {
         quotas(fields, &mut manifest)?;
+    }
+    for mut fields in file.blocks("compatibility")? {
+        fields.allow_only(&["subject", "level"])?;
+        let subject = fields
+            .take("subject")
+            .map(|it| it.read(|name| check_subject(name).map(|()| name.to_owned())));
+        let level = fields.require("level")?.read(str::parse::<Level>)?.to_string();
+        if manifest.levels.insert(subject.transpose()?.unwrap_or_default(), level).is_some() {
+            return Err(fields.mistake("this level is also given further up"));
+        }
     }
     Ok((manifest, starts))
 }

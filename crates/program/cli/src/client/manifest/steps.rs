@@ -5,6 +5,7 @@ use thalweg_metadata_feed::rights::from_rule;
 use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::admin::v1::config_change::{Change, Unset};
 use thalweg_proto::common::v1::ErrorDetail;
+use thalweg_proto::registry::v1::AlterSettingsRequest;
 use thalweg_proto::security::v1 as security;
 
 use super::ENTITY_PARTS;
@@ -63,6 +64,11 @@ async fn call(server: &Server, step: &Step, validate_only: bool) -> Result<(), F
             server.answer(security.alter_quotas(request).await).map(drop)
         }
         _ if validate_only => Ok(()),
+        Step::AlterLevel(Difference { key, to, .. }) => {
+            let (subject, level) = (key.clone(), Some(to.clone().unwrap_or_default()));
+            let request = AlterSettingsRequest { subject, level, ..Default::default() };
+            server.answer(server.registry().alter_settings(request).await).map(drop)
+        }
         Step::AddRule(rule) => {
             let request = security::AddRulesRequest { rules: vec![from_rule(rule)] };
             only(server.answer(security.add_rules(request).await)?.results, |it| it.error)

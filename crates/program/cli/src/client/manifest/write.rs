@@ -47,6 +47,11 @@ pub(super) fn text(manifest: &Manifest) -> String {
         }
         blocks.push(block);
     }
+    for (subject, level) in &manifest.levels {
+        let subject =
+            if subject.is_empty() { String::new() } else { line("subject", subject.as_str()) };
+        blocks.push(format!("[[compatibility]]\n{subject}{}", line("level", level.as_str())));
+    }
     blocks.join("\n")
 }
 

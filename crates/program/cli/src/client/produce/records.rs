@@ -6,6 +6,7 @@ use memchr::memmem;
 use thalweg_client::Header;
 use thalweg_notation::record_json::{self, Invalid, Parsed};
 
+use super::encoder::Encoder;
 use super::outlet::{Line, Outlet, Stopped};
 use super::text::Text;
 use crate::arguments::{InputFormat, Produce, values};
@@ -24,10 +25,11 @@ pub(super) struct Records {
     line_number: u64,
     has_warned_of_seconds: bool,
     outlet: Outlet,
+    encoder: Option<Encoder>,
 }
 
 impl Records {
-    pub(super) fn new(arguments: &Produce, outlet: Outlet) -> Self {
+    pub(super) fn new(arguments: &Produce, outlet: Outlet, encoder: Option<Encoder>) -> Self {
         let separator = arguments.key_separator.as_ref();
         Self {
             format: match arguments.tombstone && arguments.record_key.is_some() {
@@ -42,6 +44,7 @@ impl Records {
             line_number: 1,
             has_warned_of_seconds: false,
             outlet,
+            encoder,
         }
     }
 
@@ -80,16 +83,22 @@ impl Records {
                 let own =
                     headers.iter().map(|(name, value)| Header { name, value: value.as_deref() });
                 let headers: Vec<_> = own.chain(common).collect();
-                self.outlet.push(&Line {
-                    timestamp,
-                    key: key.as_deref(),
-                    value: value.as_deref(),
-                    headers: &headers,
-                    ..line
-                })?;
+                send(
+                    &mut self.encoder,
+                    &mut self.outlet,
+                    &Line {
+                        timestamp,
+                        key: key.as_deref(),
+                        value: value.as_deref(),
+                        headers: &headers,
+                        ..line
+                    },
+                )?;
             }
             // An empty file, saved with a byte-order mark.
             InputFormat::Text if content.is_empty() && !had_newline => {}
+            // A blank line is no JSON.
+            InputFormat::Text if content.trim_ascii().is_empty() && self.encoder.is_some() => {}
             // A blank line is no key.
             InputFormat::Text if content.is_empty() && self.is_tombstone => {}
             InputFormat::Text | InputFormat::Raw | InputFormat::Whole => {
@@ -105,7 +114,11 @@ impl Records {
                     }
                 };
                 let headers: Vec<_> = common.collect();
-                self.outlet.push(&Line { key, value, headers: &headers, ..line })?;
+                send(
+                    &mut self.encoder,
+                    &mut self.outlet,
+                    &Line { key, value, headers: &headers, ..line },
+                )?;
             }
         }
         self.line_number += 1;
@@ -113,7 +126,9 @@ impl Records {
     }
 
     pub(super) fn flush(&mut self) -> Result<(), Stopped> {
-        self.outlet.flush()
+        let encoded =
+            self.encoder.as_mut().map_or(Ok(()), |encoder| encoder.flush(&mut self.outlet));
+        self.outlet.flush().and(encoded)
     }
 
     /// Of the line that is being read, counted from 1.
@@ -126,6 +141,17 @@ impl Records {
         let Some(end) = separator.find(line) else { return (None, line) };
         let (key, rest) = line.split_at(end);
         (Some(key), rest.get(separator.needle().len()..).unwrap_or_default())
+    }
+}
+
+fn send(
+    encoder: &mut Option<Encoder>,
+    outlet: &mut Outlet,
+    line: &Line<'_>,
+) -> Result<(), Stopped> {
+    match encoder {
+        Some(encoder) => encoder.push(line, outlet),
+        None => outlet.push(line),
     }
 }
 

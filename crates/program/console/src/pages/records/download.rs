@@ -80,6 +80,7 @@ fn line(found: &FoundRecord) -> String {
         value: record.value.as_deref(),
         headers: record.headers.iter().map(|it| (it.key.as_bytes(), it.value.as_deref())).collect(),
         style: Style::Text,
+        decoded: None,
     };
     without_formulas(&serde_json::to_string(&written).expect("text and numbers")) + "\n"
 }

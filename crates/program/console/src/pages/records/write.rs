@@ -1,10 +1,12 @@
 //! The form that writes one record.
 
+use axum::body::Bytes;
 use maud::html;
 use serde_json::json;
 use thalweg_notation::hidden::is_hidden;
 use thalweg_proto::common::v1::Header;
 use thalweg_proto::producer::v1 as proto;
+use thalweg_proto::registry::v1::EncodeJsonRequest;
 
 use crate::command::Command;
 use crate::html::payload::Payload;
@@ -25,6 +27,8 @@ pub(super) struct Draft {
     key: Option<String>,
     value: Option<String>,
     headers: Vec<(String, String)>,
+    /// The subjects that encode the key and the value. Empty for text.
+    subjects: [String; 2],
 }
 
 /// If the address names a record, the form begins as a copy of it.
@@ -68,6 +72,8 @@ fn form(visit: &Visit, problem: Option<&Problem>) -> Result<Page, Problem> {
                 "Headers, one name=value in each line"
                 textarea name="headers" rows="2" spellcheck="false" { "\n" (visit.text("headers")) }
             }
+            (widgets::field(visit, "value_subject", "Encode the JSON with the subject", &format!("such as {topic}-value; none for text")))
+            (widgets::field(visit, "key_subject", "Encode the key with the subject", "none"))
             (widgets::field(visit, "partition", "Partition", "by the key's hash"))
             button { "Write the record" }
         }
@@ -87,15 +93,29 @@ pub(in crate::pages) async fn change(visit: &Visit) -> Result<Changed, Problem> 
 }
 
 async fn write(visit: &Visit, topic: &str) -> Result<proto::ProducedPartition, Problem> {
-    let Draft { partition, key, value, headers } = Draft::of_form(visit)?;
+    let Draft { partition, key, value, headers, subjects } = Draft::of_form(visit)?;
     let headers = headers.into_iter().map(|(key, value)| Header { key, value: Some(value.into()) });
     let record = proto::Record {
-        key: key.map(Into::into),
-        value: value.map(Into::into),
+        key: encoded(visit, key, &subjects[0]).await?,
+        value: encoded(visit, value, &subjects[1]).await?,
         headers: headers.collect(),
         timestamp_ms: None,
     };
     produce(visit, topic, partition, record).await
+}
+
+async fn encoded(
+    visit: &Visit,
+    text: Option<String>,
+    subject: &str,
+) -> Result<Option<Bytes>, Problem> {
+    let Some(json) = text.clone().filter(|_| !subject.is_empty()) else {
+        return Ok(text.map(Into::into));
+    };
+    let request =
+        EncodeJsonRequest { subject: subject.to_owned(), json: vec![json], ..Default::default() };
+    let mut encoded = visit.gateway.registry().encode_json(request).await?.into_inner();
+    encoded.data.pop().map(Some).ok_or_else(|| Problem::input(encoded.problem))
 }
 
 pub(in crate::pages) async fn produce(
@@ -128,6 +148,7 @@ impl Draft {
             key: nullable(&record.key)?,
             value: nullable(&record.value)?,
             headers: headers.collect::<Option<_>>()?,
+            subjects: Default::default(),
         };
         (draft.headers.len() == record.header_count).then_some(draft)
     }
@@ -160,13 +181,17 @@ impl Draft {
             key: Some(visit.text("key").to_owned()).filter(|key| !key.is_empty()),
             value: (!is_null).then_some(value),
             headers: lines.map(header).collect::<Result<_, _>>()?,
+            subjects: ["key_subject", "value_subject"]
+                .map(|name| visit.text(name).trim().to_owned()),
         })
     }
 
     /// A plain line where that says the same, or else JSON.
     pub(super) fn command(&self, topic: &str) -> Command {
         let command = Command::new("produce").operand(topic).options("--partition", self.partition);
-        let Self { key, value, headers, .. } = self;
+        let Self { key, value, headers, subjects, .. } = self;
+        let [of_key, of_value] = subjects.each_ref().map(|it| Some(it).filter(|it| !it.is_empty()));
+        let command = command.options("--encode-key=", of_key).options("--encode=", of_value);
         let all = [key, value].into_iter().flatten().flat_map(|text| text.chars());
         let separator =
             SEPARATORS.into_iter().find(|separator| !all.clone().any(|it| it == *separator));

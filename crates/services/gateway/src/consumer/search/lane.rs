@@ -12,10 +12,12 @@ use thalweg_proto::consumer::v1 as proto;
 use thalweg_record::{BatchError, BatchHeader, Batches, DecompressLimits, Record, records};
 use thalweg_routes::{FetchPartition, Fetched, Wanted};
 use thalweg_rpc::Error;
+use thalweg_schema::framing::Part;
 use thalweg_types::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, TopicPartition};
 
 use super::page::{Order, Terms, Undecided};
 use crate::decode::{self, Hidden};
+use crate::registry;
 
 /// A page in order needs a look at every partition, so the first fetch is small.
 const FETCH_BYTES_MIN: usize = 16 << 10;
@@ -313,14 +315,13 @@ impl Lane {
     }
 
     fn add(&mut self, header: &BatchHeader, record: &Record<'_>, rank: i64, terms: &Terms) {
-        let decoded = |bytes: Option<&[u8]>| {
-            let decoded = terms.decoders.decode(bytes.filter(|_| terms.decodes)?)?;
-            Some(proto::Decoded { format: decoded.format, json: decoded.json })
-        };
-        let (decoded_key, decoded_value) = (decoded(record.key), decoded(record.value));
+        let decoded = |part| terms.decodes.then(|| terms.decoders.decode(part, record)).flatten();
+        let [decoded_key, decoded_value] =
+            [Part::Key, Part::Value].map(|part| decoded(part).map(registry::on_the_wire));
         // A copy, so that one small match does not keep a whole fetch in memory.
         let copy = decode::copied(header, record);
-        let json_bytes = decoded_key.iter().chain(&decoded_value).map(|it| it.json.len());
+        let json_bytes =
+            decoded_key.iter().chain(&decoded_value).map(|it| it.json.len() + it.problem.len());
         let topic = self.name.topic.to_string();
         let bytes = decode::charged_bytes(&copy) + json_bytes.sum::<usize>() + topic.len();
         let (partition, offset) = (self.name.partition.0, record.offset.0);

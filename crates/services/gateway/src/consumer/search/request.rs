@@ -12,7 +12,7 @@ use super::lane::Lane;
 use super::page::{Order, Page, Terms};
 use crate::consumer::{fetch, reading};
 use crate::shared::Shared;
-use crate::words;
+use crate::{registry, words};
 
 const RECORDS_DEFAULT: u32 = 100;
 const RECORDS_MAX: u32 = 100_000;
@@ -63,7 +63,7 @@ pub(super) fn check(
     let terms = Terms {
         filter: Filter::new(filter.key.as_deref(), &filter.contains, &filter.expression)
             .map_err(|invalid| Error::invalid_request(invalid.to_string()))?,
-        decoders: shared.decoders.clone(),
+        decoders: registry::decoders(shared, context),
         decodes: request.decode,
         order,
         records_max: records_max as usize,

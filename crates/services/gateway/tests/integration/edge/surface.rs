@@ -64,6 +64,7 @@ async fn reflection_lists_the_public_services_in_both_versions() {
         "thalweg.consumer.v1.Consumer",
         "thalweg.producer.v1.Producer",
         "thalweg.queue.v1.Queue",
+        "thalweg.registry.v1.Registry",
         "thalweg.security.v1.Security",
     ];
     assert_eq!(reflected!(v1, rig), expected);

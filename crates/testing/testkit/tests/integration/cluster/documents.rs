@@ -25,7 +25,7 @@ fn shape() -> Shape {
 /// Names as `package.Service/Method`.
 fn public_methods() -> BTreeSet<String> {
     let mut methods = BTreeSet::new();
-    for service in ["admin", "consumer", "producer", "queue", "security"] {
+    for service in ["admin", "consumer", "producer", "queue", "registry", "security"] {
         let source = read(&format!("proto/thalweg/{service}/v1/{service}.proto"));
         let mut name = String::new();
         for line in source.lines().map(str::trim) {

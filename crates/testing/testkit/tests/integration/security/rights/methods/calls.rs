@@ -5,6 +5,7 @@ use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::consumer::v1 as consumer;
 use thalweg_proto::producer::v1 as producer;
 use thalweg_proto::queue::v1 as queue;
+use thalweg_proto::registry::v1 as registry;
 use thalweg_proto::security::v1 as security;
 use thalweg_types::access::Operation::*;
 use thalweg_types::access::Right;
@@ -40,10 +41,20 @@ impl<M: Message> Encodes for M {
 }
 
 pub(super) fn all() -> Vec<Call> {
-    [producers(), consumers(), queues(), topics(), configs(), groups(), transactions(), cluster()]
-        .into_iter()
-        .flatten()
-        .collect()
+    [
+        producers(),
+        consumers(),
+        queues(),
+        schemas(),
+        topics(),
+        configs(),
+        groups(),
+        transactions(),
+        cluster(),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 fn commit(group: &str, topic: &str) -> consumer::CommitRequest {
@@ -177,6 +188,30 @@ fn queues() -> Vec<Call> {
         ),
         call("Queue", "Settle", &needs[..1], &settle),
         call("Queue", "Receive", &needs, &receive),
+    ]
+}
+
+/// A registration is a read once it has succeeded, so it has its own test in `schemas`, as the calls by id have.
+fn schemas() -> Vec<Call> {
+    let schema = Some(with!(registry::Schema { text: "\"int\"".into() }));
+    // The other requests also begin with these fields, or with the subject alone.
+    let of = |subject: &str| {
+        with!(registry::RegisterSchemaRequest { subject: subject.into(), schema: schema.clone() })
+    };
+    let named =
+        |subject: &str| with!(registry::DescribeSettingsRequest { subject: subject.into() });
+    let call = |method, need, message: &dyn Encodes| call("Registry", method, &[need], message);
+    let (subject, describe) = ("topic-value", Describe.on_topic(TOPIC));
+    vec![
+        call("LookUpSchema", describe, &of(subject)),
+        call("CheckSchema", describe, &of(subject)),
+        call("ListVersions", describe, &named(subject)),
+        call("DescribeSettings", describe, &named(subject)),
+        call("EncodeJson", describe, &named(subject)),
+        call("DeleteVersions", Delete.on_topic(TOPIC), &named(subject)),
+        call("DeleteVersions", Delete.on_topic("__schemas"), &named("shared")),
+        call("AlterSettings", AlterConfigs.on_topic(TOPIC), &named(subject)),
+        call("AlterSettings", AlterConfigs.on_topic("__schemas"), &named("")),
     ]
 }
 

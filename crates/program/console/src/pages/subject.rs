@@ -1,0 +1,169 @@
+//! One subject: a version's schema, how it differs from another, and the list of versions.
+
+use std::time::Duration;
+
+use maud::{Markup, html};
+use similar::{ChangeTag, TextDiff};
+use thalweg_proto::registry::v1 as proto;
+use thalweg_schema::Format;
+
+use crate::command::Command;
+use crate::html::widgets::Column::{Number, Text};
+use crate::html::widgets::{self, Tone, cell};
+use crate::html::{Page, text};
+use crate::problem::Problem;
+use crate::route::{Address, Route};
+use crate::visit::Visit;
+
+/// After this, the differences are coarser than they could be.
+const DIFF_TIME_MAX: Duration = Duration::from_millis(50);
+const CONTEXT_LINES: usize = 4;
+/// Of an indented schema. The command prints all of it.
+const SHOWN_BYTES_MAX: usize = 512 << 10;
+
+pub(super) fn address(subject: &str) -> Address {
+    Route::Subject.address().with("subject", subject)
+}
+
+pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
+    let subject = visit.required("subject")?;
+    let mut versions = list(visit, subject, 0).await?;
+    versions.reverse();
+    let latest = versions
+        .iter()
+        .find(|it| !it.deleted)
+        .or_else(|| versions.first())
+        .map_or(-1, |it| it.version);
+    let shown =
+        Problem::first(list(visit, subject, visit.number("version")?.unwrap_or(latest)).await?)?;
+    let before = versions.iter().map(|it| it.version).find(|number| *number < shown.version);
+    let other = match visit.number("against")?.or(before) {
+        Some(number) => Some(Problem::first(list(visit, subject, number).await?)?),
+        None => None,
+    };
+    let request = proto::DescribeSettingsRequest { subject: subject.to_owned(), with_all: false };
+    let settings = visit
+        .gateway
+        .registry()
+        .describe_settings(request)
+        .await?
+        .into_inner()
+        .effective
+        .unwrap_or_default();
+    let (schema, slice) =
+        (shown.schema.clone().unwrap_or_default(), widgets::slice(visit, "skip", &versions)?);
+    let rows = slice.items.iter().map(|it| row(it, shown.version));
+    let content = html! {
+        h1 { span.kind { "Subject " } (text::name(subject)) }
+        (widgets::figures([
+            ("Version", cell(shown.version)),
+            ("Id", cell(shown.id)),
+            ("Type", cell(&schema.format)),
+            ("Level", cell(&settings.level)),
+            ("Mode", cell(&settings.mode)),
+        ]))
+        @if let Some(other) = &other {
+            h2 { "Changes from version " (other.version) " to version " (shown.version) }
+            (differences(&lines(other), &lines(&shown)))
+        }
+        h2 { "Version " (shown.version) @if shown.deleted { " " (widgets::badge(Tone::Neutral, "deleted")) } }
+        pre.lines aria-label="Schema" { (line(&indented(&schema))) }
+        (references(&schema, &shown.referenced_by))
+        h2 { "Versions" }
+        (widgets::table("Versions", [Text("Version"), Number("Id"), Text("Guid"), Text("Differences")], rows))
+        (slice.links)
+        (widgets::same_as(&Command::new("schema show").operand(subject).option("--version", shown.version)))
+    };
+    Ok(Page::new(subject, content))
+}
+
+/// One version with its schema, or with 0 all without.
+async fn list(
+    visit: &Visit,
+    subject: &str,
+    version: i32,
+) -> Result<Vec<proto::SubjectVersion>, Problem> {
+    let (subject, with_schemas) = (subject.to_owned(), version != 0);
+    let request = proto::ListVersionsRequest {
+        subject,
+        version,
+        include_deleted: true,
+        with_schemas,
+        ..Default::default()
+    };
+    Ok(visit.gateway.registry().list_versions(request).await?.into_inner().versions)
+}
+
+fn row(it: &proto::SubjectVersion, shown: i32) -> [Markup; 4] {
+    let link = html! {
+        a href=(address(&it.subject).with("version", it.version)) { "Version " (it.version) }
+        @if it.deleted { " " (widgets::badge(Tone::Neutral, "deleted")) }
+    };
+    let compare = html! {
+        @if it.version != shown {
+            a href=(address(&it.subject).with("version", shown).with("against", it.version)) { "to version " (shown) }
+        }
+    };
+    [link, cell(it.id), html! { code { (it.guid) } }, compare]
+}
+
+fn references(schema: &proto::Schema, referenced_by: &[i32]) -> Markup {
+    let rows = schema.references.iter().map(|it| {
+        let link = html! { a href=(address(&it.subject).with("version", it.version)) { (text::name(&it.subject)) } };
+        [text::name(&it.name), link, cell(it.version)]
+    });
+    html! {
+        @if !schema.references.is_empty() {
+            h2 { "References" }
+            (widgets::table("References", [Text("Name"), Text("Subject"), Number("Version")], rows))
+        }
+        @if !referenced_by.is_empty() {
+            p { "It cannot be deleted, because it is referenced by " (text::counted(referenced_by.len(), "schema")) "." }
+        }
+    }
+}
+
+fn indented(schema: &proto::Schema) -> String {
+    let mut text =
+        Format::named(&schema.format).map(|it| it.indent(&schema.text)).unwrap_or_default();
+    if text.len() > SHOWN_BYTES_MAX {
+        text.truncate(text.floor_char_boundary(SHOWN_BYTES_MAX));
+        text.push_str("\n… the rest is not shown or compared\n");
+    }
+    text
+}
+
+/// What is compared. Two versions may differ only in what they refer to.
+fn lines(version: &proto::SubjectVersion) -> String {
+    let schema = version.schema.clone().unwrap_or_default();
+    let references = schema
+        .references
+        .iter()
+        .map(|it| format!("reference {}: version {} of {}\n", it.name, it.version, it.subject));
+    references.collect::<String>() + &indented(&schema)
+}
+
+fn differences(old: &str, new: &str) -> Markup {
+    let diff = TextDiff::configure().timeout(DIFF_TIME_MAX).diff_lines(old, new);
+    let groups = diff.grouped_ops(CONTEXT_LINES);
+    html! {
+        @if groups.is_empty() { p { "They are equal." } } @else {
+            pre.lines aria-label="Changes" {
+                @for (index, group) in groups.iter().enumerate() {
+                    @if index > 0 { span.quiet { "…\n" } }
+                    @for change in group.iter().flat_map(|op| diff.iter_changes(op)) {
+                        @match change.tag() {
+                            ChangeTag::Equal => { "  " (line(change.value())) }
+                            ChangeTag::Delete => del.bad { "- " (line(change.value())) },
+                            ChangeTag::Insert => ins.good { "+ " (line(change.value())) },
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn line(text: &str) -> Markup {
+    text::in_order(&text::visible(text))
+}

@@ -1,0 +1,167 @@
+//! `thalweg.schema.check`: every key or value names a schema of its topic's subject. The data itself is not validated.
+//!
+//! A producer registers a schema and sends at once, so an id may be newer than this broker's copy of the registry. The batch then waits
+//! briefly for the copy to catch up, and its partition's later batches wait behind it.
+
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use thalweg_record::{BatchError, DecompressLimits, ProduceLimits, check_produced, records};
+use thalweg_registry_core::State;
+use thalweg_registry_feed::{Parts, RegistryFeed};
+use thalweg_routes::BrokerPort;
+use thalweg_rpc::RecordError;
+use thalweg_schema::framing::{Framed, Part, SchemaId};
+use thalweg_types::ErrorCode;
+use tokio::runtime::Handle;
+use tokio::sync::MutexGuard;
+use tokio::task::{AbortHandle, unconstrained};
+
+use crate::broker::Broker;
+use crate::error::AppendError;
+use crate::partition::Partition;
+use crate::record_errors::{self, InvalidRecords};
+
+/// The registry is followed only from the first checked batch on.
+#[derive(Default)]
+pub(crate) struct Schemas {
+    connected: OnceLock<(Arc<RegistryFeed>, Handle)>,
+    following: OnceLock<AbortHandle>,
+}
+
+/// The records of a batch that fail the check.
+#[derive(Default)]
+struct Faults {
+    records: Vec<RecordError>,
+    has_unknown_id: bool,
+}
+
+impl Broker {
+    pub(crate) fn connect_schemas(&self, brokers: Arc<dyn BrokerPort>) {
+        let (feed, controller) = (self.feed.clone(), self.controller.clone());
+        let registry = RegistryFeed::new(Parts { feed, controller, brokers, keeps_texts: false });
+        self.schemas.connected.get_or_init(|| (Arc::new(registry), Handle::current()));
+    }
+
+    /// Hold the result until the batch has its place.
+    pub(crate) async fn check_schemas<'a>(
+        &self,
+        partition: &'a Partition,
+        batch: &[u8],
+        parts: [bool; 2],
+    ) -> Result<MutexGuard<'a, ()>, AppendError> {
+        // The mutex is fair. A busy task must not yield before it has its place in the queue.
+        let turn = unconstrained(partition.schema_turn.lock()).await;
+        let verdict = self.judge(partition, batch, parts).await;
+        verdict
+            .inspect_err(|error| self.metrics.count_append(partition, Err(error), batch.len()))?;
+        Ok(turn)
+    }
+
+    async fn judge(
+        &self,
+        partition: &Partition,
+        batch: &[u8],
+        parts: [bool; 2],
+    ) -> Result<(), AppendError> {
+        let registry = self.schemas.followed().ok_or(AppendError::SchemasUnavailable)?;
+        let find =
+            || find_faults(&registry.copy().state, partition.name().topic.as_str(), batch, parts);
+        let found = find();
+        if found.as_ref().is_ok_and(|faults| faults.records.is_empty()) {
+            return Ok(());
+        }
+        // A damaged batch is refused for that.
+        let limits = ProduceLimits { batch_bytes_max: partition.rules().batch_bytes_max };
+        if record_errors::is_duplicate(partition, &check_produced(batch, &limits)?.header) {
+            return Ok(());
+        }
+        let faults = match found? {
+            faults if !faults.has_unknown_id => faults,
+            _ if registry.catch_up_briefly().await => find()?,
+            _ => return Err(AppendError::SchemasUnavailable),
+        };
+        match faults.records.is_empty() {
+            true => Ok(()),
+            false => Err(InvalidRecords {
+                code: ErrorCode::InvalidRecord,
+                records: faults.records.into(),
+            }
+            .into()),
+        }
+    }
+}
+
+impl Schemas {
+    fn followed(&self) -> Option<&RegistryFeed> {
+        let (registry, runtime) = self.connected.get()?;
+        self.following.get_or_init(|| {
+            let registry = Arc::clone(registry);
+            runtime.spawn(async move { registry.follow().await }).abort_handle()
+        });
+        Some(registry)
+    }
+
+    pub(crate) fn stop(&self) {
+        self.following.get().inspect(|task| task.abort());
+    }
+}
+
+fn find_faults(
+    state: &State,
+    topic: &str,
+    batch: &[u8],
+    parts: [bool; 2],
+) -> Result<Faults, BatchError> {
+    // Nearly every record has the ids of the one before it.
+    let (mut faults, mut passed) = (Faults::default(), [None; 2]);
+    for (index, record) in (0..).zip(&records(batch, &DecompressLimits::default())?) {
+        let record = record?;
+        for (part, bytes) in [(Part::Key, record.key), (Part::Value, record.value)] {
+            let Some(bytes) = bytes.filter(|_| parts[part as usize]) else { continue };
+            let headers = record.headers.clone().map(|header| (header.key, header.value));
+            let id = Framed::of(part, bytes, headers).map(|framed| framed.id);
+            if id.is_some_and(|id| {
+                passed[part as usize] == Some(id) || is_in(state, id, &part.subject_of(topic))
+            }) {
+                passed[part as usize] = id;
+                continue;
+            }
+            faults.has_unknown_id |= id.is_some();
+            record_errors::name(&mut faults.records, index, || {
+                let (name, subject) = (part.name(), part.subject_of(topic));
+                match id {
+                    Some(id) => {
+                        format!("the {name} has schema {id}, which is not in the subject {subject}")
+                    }
+                    None => format!(
+                        "the {name} has no schema id, and the topic needs one of the subject {subject}"
+                    ),
+                }
+            });
+            break;
+        }
+    }
+    Ok(faults)
+}
+
+fn is_in(state: &State, id: SchemaId, subject: &str) -> bool {
+    match id {
+        SchemaId::Number(id) => state.is_in_subject(id, subject),
+        SchemaId::Guid(guid) => {
+            state.ids_of_guid(&guid.to_string()).any(|id| state.is_in_subject(id, subject))
+        }
+    }
+}
+
+impl Drop for Schemas {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+impl fmt::Debug for Schemas {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_struct("Schemas").finish_non_exhaustive()
+    }
+}

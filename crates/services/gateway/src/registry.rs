@@ -1,0 +1,174 @@
+//! The Registry service: schemas by subject and by id.
+//!
+//! | module | job |
+//! |---|---|
+//! | `changes` | registers, deletes and alters settings: decide, check, append |
+//! | `questions` | answers from this gateway's copy |
+//! | `parsing` | parses and compares schemas, off the runtime's threads |
+//! | `records` | decodes and encodes keys and values |
+//! | `rights` | the topic whose rules hold for a subject |
+
+mod changes;
+mod parsing;
+mod questions;
+mod records;
+mod rights;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use thalweg_audit::Recorder;
+use thalweg_controller_client::ControllerClient;
+use thalweg_proto::registry::v1 as proto;
+use thalweg_registry_core::Refusal;
+use thalweg_registry_feed::RegistryFeed;
+use thalweg_rpc::{CallContext, Error, REGISTRY_CODE_HEADER, context_of};
+use thalweg_types::ErrorCode;
+use tokio::sync::{Mutex, Semaphore};
+use tonic::{Request, Response, Status};
+
+use crate::shared::{Parts, Shared};
+pub(crate) use records::{decoders, on_the_wire};
+
+/// Long enough for a new leader of the registry's topic.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+
+pub(crate) struct Registry {
+    feed: RegistryFeed,
+    audit: Recorder,
+    cache: parsing::Cache,
+    /// One append is in flight, so that this gateway's own changes do not outdate each other.
+    writing: Mutex<()>,
+    threads: Arc<Semaphore>,
+}
+
+/// Implements `thalweg.registry.v1.Registry`.
+pub(crate) struct RegistryService(pub(crate) Arc<Shared>);
+
+#[derive(Debug)]
+enum Failure {
+    Refused(Refusal),
+    Other(Error),
+}
+
+type Answer<T> = Result<T, Failure>;
+
+macro_rules! methods {
+    ($($method:ident($request:ident) -> $response:ident = $answer:path;)*) => {
+        #[tonic::async_trait]
+        impl proto::registry_server::Registry for RegistryService {
+            $(async fn $method(
+                &self,
+                request: Request<proto::$request>,
+            ) -> Result<Response<proto::$response>, Status> {
+                let context = context_of(&request);
+                self.0.registry.check_enabled()?;
+                Ok(Response::new($answer(&self.0, request.into_inner(), &context).await?))
+            })*
+        }
+    };
+}
+
+methods! {
+    register_schema(RegisterSchemaRequest) -> RegisterSchemaResponse = changes::register;
+    delete_versions(DeleteVersionsRequest) -> DeleteVersionsResponse = changes::delete;
+    alter_settings(AlterSettingsRequest) -> AlterSettingsResponse = changes::alter_settings;
+    look_up_schema(LookUpSchemaRequest) -> LookUpSchemaResponse = questions::look_up;
+    check_schema(CheckSchemaRequest) -> CheckSchemaResponse = questions::check;
+    get_schema(GetSchemaRequest) -> GetSchemaResponse = questions::get;
+    list_subjects(ListSubjectsRequest) -> ListSubjectsResponse = questions::subjects;
+    list_versions(ListVersionsRequest) -> ListVersionsResponse = questions::versions;
+    describe_settings(DescribeSettingsRequest) -> DescribeSettingsResponse = questions::settings;
+    decode_records(DecodeRecordsRequest) -> DecodeRecordsResponse = records::decode;
+    encode_json(EncodeJsonRequest) -> EncodeJsonResponse = records::encode;
+}
+
+/// Keeps the copy current until the gateway stops.
+pub(crate) async fn follow(shared: Arc<Shared>) {
+    tokio::select! {
+        never = shared.registry.feed.follow() => match never {},
+        () = shared.stopped() => {}
+    }
+}
+
+impl Registry {
+    pub(crate) fn new(parts: &Parts, processors: usize) -> Self {
+        let feed = RegistryFeed::new(thalweg_registry_feed::Parts {
+            feed: parts.feed.clone(),
+            controller: ControllerClient::new(parts.controller.clone()),
+            brokers: Arc::clone(&parts.broker),
+            keeps_texts: true,
+        });
+        Self {
+            feed,
+            audit: parts.audit.clone(),
+            cache: parsing::Cache::default(),
+            writing: Mutex::default(),
+            threads: Arc::new(Semaphore::new((processors / 2).max(2))),
+        }
+    }
+
+    fn check_enabled(&self) -> Result<(), Error> {
+        let message = "the schema registry is off in this cluster (registry.version=0): turn it on with \
+                       `thalweg cluster features registry.version=1`";
+        self.feed
+            .is_enabled()
+            .then_some(())
+            .ok_or_else(|| Error::new(ErrorCode::UnsupportedVersion, message).not_applied())
+    }
+
+    async fn catch_up(&self, context: &CallContext) -> Result<(), Error> {
+        self.feed.catch_up(patience(context)).await
+    }
+
+    /// Records are shown also while the registry's topic is down, by the schemas that are known.
+    pub(crate) async fn prepare_to_decode(&self) {
+        if self.feed.has_topic() {
+            self.feed.catch_up_briefly().await;
+        }
+    }
+
+    async fn off_thread<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self) -> Answer<T> + Send + 'static,
+    ) -> Answer<T> {
+        let (registry, permit) =
+            (Arc::clone(self), Arc::clone(&self.threads).acquire_owned().await);
+        let done = tokio::task::spawn_blocking(move || (work(&registry), permit).0).await;
+        done.map_err(|_| Error::from(ErrorCode::UnknownServerError))?
+    }
+}
+
+/// It leaves the time to tell the caller why not.
+fn patience(context: &CallContext) -> Duration {
+    WAIT_MAX.min(context.deadline.remaining() / 10 * 9)
+}
+
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Self::Other(error)
+    }
+}
+
+impl From<Failure> for Status {
+    fn from(failure: Failure) -> Self {
+        let refusal = match failure {
+            Failure::Refused(refusal) => refusal,
+            Failure::Other(error) => return error.into(),
+        };
+        let code = match refusal.code() {
+            40401..=40403 => ErrorCode::ResourceNotFound,
+            42201..=42204 | 42208 => ErrorCode::InvalidRequest,
+            _ => ErrorCode::PolicyViolation,
+        };
+        let mut status = Self::from(Error::new(code, refusal.to_string()).not_applied());
+        status.metadata_mut().insert(REGISTRY_CODE_HEADER, refusal.code().into());
+        status
+    }
+}

@@ -1,0 +1,260 @@
+//! Registers, deletes and alters settings: decide on this gateway's copy, check, and append unless the log has moved.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use thalweg_metadata_core::access::Mode;
+use thalweg_proto::registry::v1 as proto;
+use thalweg_registry_core::{
+    Decision, Deletion, Imported, Refusal, Registration, SettingsChange, State, Stored, Version,
+    check_subject,
+};
+use thalweg_registry_feed::NotAppended;
+use thalweg_rpc::{CallContext, Error};
+use thalweg_schema::Strictness;
+use thalweg_schema::framing::Guid;
+use thalweg_types::access::Operation::{AlterConfigs, Delete, Describe, Write};
+use thalweg_types::{ErrorCode, Outcome};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::parsing::{self, Candidate, Reading};
+use super::questions::{self, settings_on_the_wire};
+use super::{Answer, patience, rights};
+use crate::shared::Shared;
+
+/// A log that has moved without new committed entries has an append under way.
+const UNCOMMITTED_PAUSE: Duration = Duration::from_millis(2);
+
+/// One change, with what the audit log calls it.
+struct Change<'a, T> {
+    action: &'static str,
+    describe: &'a (dyn Fn(&T) -> String + Sync),
+    decide: &'a (dyn Fn(&State) -> Result<Decision<T>, Refusal> + Sync),
+    /// What the decision's checks are about, with its subject.
+    candidate: Option<(&'a Candidate, &'a str)>,
+}
+
+pub(super) async fn register(
+    shared: &Shared,
+    request: proto::RegisterSchemaRequest,
+    context: &CallContext,
+) -> Answer<proto::RegisterSchemaResponse> {
+    let proto::RegisterSchemaRequest { subject, schema, normalize, imported } = request;
+    let (registry, rights) = (&shared.registry, shared.rights(context)?);
+    check_subject(&subject)?;
+    if !rights::allows(rights, Describe, &subject) {
+        rights::check(rights, Write, &subject)?;
+    }
+    if imported.is_some() {
+        // All subjects share the ids.
+        rights::check(rights, AlterConfigs, "")?;
+    }
+    let strictness = if imported.is_some() { Strictness::Lenient } else { Strictness::Strict };
+    let reading = |strictness| Reading { strictness, normalizes: normalize };
+    let (candidate, invalid) =
+        match parsing::candidate(shared, context, schema.clone(), reading(strictness)).await {
+            Ok(candidate) => (candidate, None),
+            // An import may have brought it, and then its producers must go on.
+            Err(invalid) => {
+                match parsing::candidate(shared, context, schema, reading(Strictness::Lenient))
+                    .await
+                {
+                    Ok(candidate) => (candidate, Some(invalid)),
+                    Err(_) => return Err(invalid),
+                }
+            }
+        };
+    let registration = registration(subject, &candidate, normalize, imported)?;
+    let (subject, known) =
+        (&registration.subject, || registry.feed.copy().state.registered(&registration));
+    // Registering what the subject has counts as a read (E3).
+    if invalid.is_some() || known().is_some() || !rights::allows(rights, Write, subject) {
+        registry.catch_up(context).await?;
+        if let Some(found) = known() {
+            let version = questions::described(shared, subject, found, false).await?;
+            return Ok(proto::RegisterSchemaResponse { version: Some(version), added: false });
+        }
+    }
+    invalid.map_or(Ok(()), Err)?;
+    rights::check(rights, Write, subject)?;
+    let change = Change {
+        action: "register-schema",
+        describe: &|(number, it): &(i32, Version)| {
+            format!("{subject}: version {number}, id {}", it.id)
+        },
+        decide: &|state| state.decide_register(&registration),
+        candidate: Some((&candidate, subject)),
+    };
+    let (found, added) = commit(shared, context, change).await?;
+    // The copy may not have the new schema yet.
+    let stored =
+        registry.feed.copy().state.schema(found.1.id).filter(|it| !it.text.is_empty()).cloned();
+    let version = questions::described_with(
+        shared,
+        subject,
+        found,
+        stored.unwrap_or_else(|| Arc::clone(&registration.schema)),
+        false,
+    )
+    .await?;
+    Ok(proto::RegisterSchemaResponse { version: Some(version), added })
+}
+
+fn registration(
+    subject: String,
+    candidate: &Candidate,
+    normalizes: bool,
+    foreign: Option<proto::SubjectVersion>,
+) -> Result<Registration, Refusal> {
+    let mut schema = Arc::clone(&candidate.stored);
+    if let Some(guid) = foreign.as_ref().map(|it| &it.guid).filter(|guid| !guid.is_empty()) {
+        let guid = Guid::parse(guid)
+            .ok_or_else(|| Refusal::InvalidSchema("its guid is not a UUID".into()))?;
+        schema = Arc::new(Stored { guid: guid.to_string(), ..Stored::clone(&schema) });
+    }
+    let imported = foreign.map(|it| Imported {
+        id: it.id,
+        version: (it.version != 0).then_some(it.version),
+        has_guid: !it.guid.is_empty(),
+        is_deleted: it.deleted,
+    });
+    Ok(Registration { subject, schema, normalizes, imported })
+}
+
+pub(super) async fn delete(
+    shared: &Shared,
+    request: proto::DeleteVersionsRequest,
+    context: &CallContext,
+) -> Answer<proto::DeleteVersionsResponse> {
+    let proto::DeleteVersionsRequest { subject, version, permanent } = request;
+    check_subject(&subject)?;
+    rights::check(shared.rights(context)?, Delete, &subject)?;
+    let deletion = Deletion { subject, which: questions::which(version)?, is_permanent: permanent };
+    let change = Change {
+        action: if permanent { "delete-schema-permanently" } else { "delete-schema" },
+        describe: &|versions| format!("{}: versions {versions:?}", deletion.subject),
+        decide: &|state| state.decide_delete(&deletion),
+        candidate: None,
+    };
+    Ok(proto::DeleteVersionsResponse { versions: commit(shared, context, change).await?.0 })
+}
+
+pub(super) async fn alter_settings(
+    shared: &Shared,
+    request: proto::AlterSettingsRequest,
+    context: &CallContext,
+) -> Answer<proto::AlterSettingsResponse> {
+    fn parsed<T: std::str::FromStr>(given: Option<&str>) -> Result<Option<Option<T>>, T::Err> {
+        given.map(|text| (!text.is_empty()).then(|| text.parse()).transpose()).transpose()
+    }
+    let proto::AlterSettingsRequest { subject, level, mode, force } = request;
+    rights::check(shared.rights(context)?, AlterConfigs, &subject)?;
+    let wanted = SettingsChange {
+        subject,
+        level: parsed(level.as_deref())?,
+        mode: parsed(mode.as_deref())?,
+        is_forced: force,
+    };
+    let describe = |_: &_| {
+        let given = [("level", &level), ("mode", &mode)].into_iter();
+        let given: Vec<_> =
+            given.filter_map(|(name, value)| Some(format!("{name}={}", value.as_ref()?))).collect();
+        format!(
+            "{}: {}",
+            if wanted.subject.is_empty() { "all subjects" } else { &wanted.subject },
+            given.join(", ")
+        )
+    };
+    let decide = |state: &State| state.decide_settings(&wanted);
+    let change = Change {
+        action: "alter-schema-settings",
+        describe: &describe,
+        decide: &decide,
+        candidate: None,
+    };
+    let (previous, _) = commit(shared, context, change).await?;
+    Ok(proto::AlterSettingsResponse {
+        previous: Some(settings_on_the_wire(&wanted.subject, previous)),
+    })
+}
+
+/// The decision's result, and whether it has appended anything.
+async fn commit<T>(
+    shared: &Shared,
+    context: &CallContext,
+    change: Change<'_, T>,
+) -> Answer<(T, bool)> {
+    let (registry, until) = (&shared.registry, Instant::now() + patience(context));
+    let left = || until.saturating_duration_since(Instant::now());
+    let _turn = timeout_at(until, registry.writing.lock()).await.map_err(|_| busy())?;
+    // The condition of an append proves that the copy was current. Any other outcome needs a read to the log's end first (E2).
+    let mut is_current = false;
+    loop {
+        let (decided, end) = {
+            let copy = registry.feed.copy();
+            ((change.decide)(&copy.state), copy.end)
+        };
+        match checked(shared, decided, change.candidate).await? {
+            Ok(Decision { entries, result, .. }) if !entries.is_empty() => {
+                let record = |doubt: &str| {
+                    let has_rules =
+                        shared.feed.with_image(|image| image.access().mode() != Mode::Off);
+                    let detail = format!("{doubt}{}", (change.describe)(&result));
+                    registry.audit.record_schema_change(
+                        &context.caller,
+                        has_rules,
+                        change.action,
+                        &detail,
+                    );
+                };
+                match registry.feed.append(&entries, end, shared.clock.now(), left()).await {
+                    Ok(()) => {
+                        record("");
+                        return Ok((result, true));
+                    }
+                    Err(NotAppended::Outdated) => {}
+                    Err(NotAppended::Failed(error)) => {
+                        if error.outcome == Outcome::Unknown {
+                            record("outcome unknown: ");
+                        }
+                        return Err(Error { retriable: true, ..error }.into());
+                    }
+                }
+            }
+            outcome if is_current => return Ok((outcome?.result, false)),
+            _ => {}
+        }
+        if left().is_zero() {
+            return Err(busy().into());
+        }
+        registry.feed.catch_up(left()).await?;
+        if is_current && registry.feed.copy().end == end {
+            sleep(UNCOMMITTED_PAUSE).await;
+        }
+        is_current = true;
+    }
+}
+
+/// The decision, unless one of its checks fails.
+async fn checked<T>(
+    shared: &Shared,
+    decided: Result<Decision<T>, Refusal>,
+    candidate: Option<(&Candidate, &str)>,
+) -> Answer<Result<Decision<T>, Refusal>> {
+    let checks = decided.as_ref().map(|decision| decision.checks.clone()).unwrap_or_default();
+    let (Some(level), Some((candidate, subject))) = (checks.first().map(|it| it.level), candidate)
+    else {
+        return Ok(decided);
+    };
+    let faults = shared.registry.incompatibilities(candidate, checks).await?;
+    let faults: Vec<_> = faults.into_iter().map(|fault| fault.message).collect();
+    Ok(match faults.is_empty() {
+        true => decided,
+        false => Err(Refusal::Incompatible { subject: subject.to_owned(), level, faults }),
+    })
+}
+
+fn busy() -> Error {
+    let message = "the schema registry has too many changes at once; try again";
+    Error { retriable: true, ..Error::new(ErrorCode::BrokerNotAvailable, message).not_applied() }
+}

@@ -1,0 +1,283 @@
+//! Answers from this gateway's copy. It is first brought to the log's end (E2), except for an id that it knows (E5).
+
+use std::sync::Arc;
+
+use thalweg_access::Rights;
+use thalweg_proto::registry::v1 as proto;
+use thalweg_registry_core::{
+    Deleted, Id, Refusal, STATE_BYTES_MAX, Settings, State, Stored, Version, Which, check_subject,
+};
+use thalweg_rpc::{CallContext, Error};
+use thalweg_schema::Strictness;
+use thalweg_schema::framing::{Guid, SchemaId};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::Operation::Describe;
+
+use super::parsing::{self, Reading};
+use super::{Answer, rights};
+use crate::shared::Shared;
+
+const RESPONSE_BYTES_MAX: usize = 32_000_000;
+
+pub(super) async fn look_up(
+    shared: &Shared,
+    request: proto::LookUpSchemaRequest,
+    context: &CallContext,
+) -> Answer<proto::LookUpSchemaResponse> {
+    let proto::LookUpSchemaRequest { subject, schema, normalize, include_deleted, serialized } =
+        request;
+    let deleted = Deleted::shown_if(include_deleted);
+    begin(shared, context, &subject).await?;
+    shared.registry.feed.copy().state.version(&subject, Which::Latest, deleted)?;
+    let reading = Reading { strictness: Strictness::Lenient, normalizes: normalize };
+    let candidate = parsing::candidate(shared, context, schema, reading).await?;
+    let found =
+        shared.registry.feed.copy().state.find(&subject, &candidate.stored, normalize, deleted);
+    let found =
+        found.ok_or_else(|| Refusal::NoSchema(format!("of this text in subject '{subject}'")))?;
+    Ok(proto::LookUpSchemaResponse {
+        version: Some(described(shared, &subject, found, serialized).await?),
+    })
+}
+
+pub(super) async fn check(
+    shared: &Shared,
+    request: proto::CheckSchemaRequest,
+    context: &CallContext,
+) -> Answer<proto::CheckSchemaResponse> {
+    let proto::CheckSchemaRequest { subject, schema, version } = request;
+    let which = which(version)?;
+    begin(shared, context, &subject).await?;
+    let reading = Reading { strictness: Strictness::Strict, normalizes: false };
+    let candidate = parsing::candidate(shared, context, schema, reading).await?;
+    let (level, checks) = {
+        let state = &shared.registry.feed.copy().state;
+        // A registration would succeed without a check.
+        let is_known = which.is_none()
+            && state.find(&subject, &candidate.stored, false, Deleted::Hidden).is_some();
+        (state.level(&subject), if is_known { Vec::new() } else { state.checks(&subject, which)? })
+    };
+    let incompatibilities = shared.registry.incompatibilities(&candidate, checks).await?;
+    Ok(proto::CheckSchemaResponse { level: level.to_string(), incompatibilities })
+}
+
+pub(super) async fn get(
+    shared: &Shared,
+    request: proto::GetSchemaRequest,
+    context: &CallContext,
+) -> Answer<proto::GetSchemaResponse> {
+    let (registry, rights) = (&shared.registry, shared.rights(context)?);
+    let asked = match request.guid.as_str() {
+        "" => SchemaId::Number(request.id),
+        guid => SchemaId::Guid(
+            Guid::parse(guid).ok_or_else(|| Refusal::NoSchema(format!("{guid:.40}")))?,
+        ),
+    };
+    let find = || readable(&registry.feed.copy().state, rights, asked);
+    let (id, stored) = match find() {
+        Ok(found) if !request.with_uses => found,
+        _ => {
+            registry.catch_up(context).await?;
+            find()?
+        }
+    };
+    let mut response =
+        proto::GetSchemaResponse { id, guid: stored.guid.clone(), ..Default::default() };
+    response.schema = registry.shown(vec![stored], request.serialized).await?.pop();
+    if request.with_uses {
+        let state = &registry.feed.copy().state;
+        let uses = state.uses(id).filter(|(subject, _)| rights::allows(rights, Describe, subject));
+        let uses = uses.filter_map(|(subject, number)| {
+            let found = state.version(subject, Which::Number(number), Deleted::Shown).ok()?;
+            Some(on_the_wire(subject, found, &response.guid))
+        });
+        response.uses = uses.collect();
+        response.max_id = state.id_max();
+    }
+    Ok(response)
+}
+
+/// A caller without the right is not told whether the id exists (S3).
+pub(super) fn readable(
+    state: &State,
+    rights: Rights<'_>,
+    asked: SchemaId,
+) -> Result<(Id, Arc<Stored>), Refusal> {
+    let may_read = |id: &Id| rights::may_read_id(rights, state, *id);
+    let id = match asked {
+        SchemaId::Number(id) => Some(id).filter(may_read),
+        SchemaId::Guid(guid) => state.ids_of_guid(&guid.to_string()).find(may_read),
+    };
+    id.and_then(|id| Some((id, Arc::clone(state.schema(id)?))))
+        .ok_or_else(|| Refusal::NoSchema(asked.to_string()))
+}
+
+pub(super) async fn subjects(
+    shared: &Shared,
+    request: proto::ListSubjectsRequest,
+    context: &CallContext,
+) -> Answer<proto::ListSubjectsResponse> {
+    let (rights, deleted) = (shared.rights(context)?, Deleted::shown_if(request.include_deleted));
+    shared.registry.catch_up(context).await?;
+    let state = &shared.registry.feed.copy().state;
+    let names = state
+        .subjects(&request.prefix, deleted)
+        .filter(|name| rights::allows(rights, Describe, name));
+    let subjects = names.filter_map(|name| {
+        let latest = |deleted| state.versions(name, deleted).next_back();
+        let (version, Version { id, is_deleted }) =
+            latest(Deleted::Hidden).or_else(|| latest(Deleted::Shown))?;
+        Some(proto::Subject {
+            name: name.to_owned(),
+            version_count: state.versions(name, deleted).count() as u32,
+            version,
+            id,
+            format: state.schema(id)?.format.clone(),
+            level: state.level(name).to_string(),
+            deleted: is_deleted,
+        })
+    });
+    let (size_bytes, max_bytes) = (state.size_bytes() as u64, STATE_BYTES_MAX as u64);
+    Ok(proto::ListSubjectsResponse { subjects: subjects.collect(), size_bytes, max_bytes })
+}
+
+pub(super) async fn versions(
+    shared: &Shared,
+    request: proto::ListVersionsRequest,
+    context: &CallContext,
+) -> Answer<proto::ListVersionsResponse> {
+    let (rights, which) = (shared.rights(context)?, which(request.version)?);
+    match request.subject.as_str() {
+        "" => shared.registry.catch_up(context).await?,
+        subject => begin(shared, context, subject).await?,
+    }
+    let (mut versions, stored) =
+        listed(&shared.registry.feed.copy().state, rights, &request, which)?;
+    if request.with_schemas {
+        let schemas = shared.registry.shown(stored, request.serialized).await?;
+        versions
+            .iter_mut()
+            .zip(schemas)
+            .for_each(|(version, schema)| version.schema = Some(schema));
+    }
+    Ok(proto::ListVersionsResponse { versions })
+}
+
+fn listed(
+    state: &State,
+    rights: Rights<'_>,
+    request: &proto::ListVersionsRequest,
+    which: Option<Which>,
+) -> Answer<(Vec<proto::SubjectVersion>, Vec<Arc<Stored>>)> {
+    let deleted = Deleted::shown_if(request.include_deleted);
+    let subjects: Vec<&str> = match request.subject.as_str() {
+        "" => state
+            .subjects(&request.prefix, deleted)
+            .filter(|it| rights::allows(rights, Describe, it))
+            .collect(),
+        subject => state
+            .version(subject, which.unwrap_or(Which::Latest), deleted)
+            .map(|_| vec![subject])?,
+    };
+    let all = subjects.into_iter().flat_map(|subject| {
+        let one = which.and_then(|which| state.version(subject, which, deleted).ok());
+        let every = state.versions(subject, deleted).take_while(move |_| which.is_none());
+        one.into_iter().chain(every).map(move |found| (subject, found))
+    });
+    let limit = if request.limit == 0 { usize::MAX } else { request.limit as usize };
+    let (mut listed, mut bytes) = ((Vec::new(), Vec::new()), 0);
+    for (subject, (number, version)) in all.skip(request.skip as usize).take(limit) {
+        let stored = state.schema(version.id).cloned().unwrap_or_default();
+        bytes += 60 + subject.len() + if request.with_schemas { stored.text.len() } else { 0 };
+        if bytes > RESPONSE_BYTES_MAX {
+            let message =
+                format!("the list has more than {RESPONSE_BYTES_MAX} bytes; ask for it in parts");
+            return Err(Error::new(ErrorCode::MessageTooLarge, message).not_applied().into());
+        }
+        let referrers = which.iter().flat_map(|_| state.referrers(subject, number, version.id));
+        let referenced_by =
+            referrers.filter(|id| rights::may_read_id(rights, state, *id)).collect();
+        listed.0.push(proto::SubjectVersion {
+            referenced_by,
+            ..on_the_wire(subject, (number, version), &stored.guid)
+        });
+        listed.1.push(stored);
+    }
+    Ok(listed)
+}
+
+pub(super) async fn settings(
+    shared: &Shared,
+    request: proto::DescribeSettingsRequest,
+    context: &CallContext,
+) -> Answer<proto::DescribeSettingsResponse> {
+    let (rights, subject) = (shared.rights(context)?, request.subject.as_str());
+    rights::check(rights, Describe, subject)?;
+    shared.registry.catch_up(context).await?;
+    let state = &shared.registry.feed.copy().state;
+    let effective = Settings { level: Some(state.level(subject)), mode: Some(state.mode(subject)) };
+    let all = state.all_settings().take_while(|_| request.with_all);
+    let all = all.filter(|(subject, _)| rights::allows(rights, Describe, subject));
+    Ok(proto::DescribeSettingsResponse {
+        own: Some(settings_on_the_wire(subject, state.own_settings(subject))),
+        effective: Some(settings_on_the_wire(subject, effective)),
+        all: all.map(|(subject, settings)| settings_on_the_wire(subject, settings)).collect(),
+    })
+}
+
+/// What comes before every question about one subject.
+pub(super) async fn begin(shared: &Shared, context: &CallContext, subject: &str) -> Answer<()> {
+    check_subject(subject)?;
+    rights::check(shared.rights(context)?, Describe, subject)?;
+    Ok(shared.registry.catch_up(context).await?)
+}
+
+/// 0 names none.
+pub(super) fn which(version: i32) -> Result<Option<Which>, Refusal> {
+    (version != 0).then(|| Which::of(version)).transpose()
+}
+
+/// The version with its schema.
+pub(super) async fn described(
+    shared: &Shared,
+    subject: &str,
+    found: (i32, Version),
+    is_serialized: bool,
+) -> Answer<proto::SubjectVersion> {
+    let stored = shared.registry.feed.copy().state.schema(found.1.id).cloned().unwrap_or_default();
+    described_with(shared, subject, found, stored, is_serialized).await
+}
+
+pub(super) async fn described_with(
+    shared: &Shared,
+    subject: &str,
+    found: (i32, Version),
+    stored: Arc<Stored>,
+    is_serialized: bool,
+) -> Answer<proto::SubjectVersion> {
+    let version = on_the_wire(subject, found, &stored.guid);
+    Ok(proto::SubjectVersion {
+        schema: shared.registry.shown(vec![stored], is_serialized).await?.pop(),
+        ..version
+    })
+}
+
+fn on_the_wire(
+    subject: &str,
+    (version, Version { id, is_deleted }): (i32, Version),
+    guid: &str,
+) -> proto::SubjectVersion {
+    let (subject, guid) = (subject.to_owned(), guid.to_owned());
+    proto::SubjectVersion { subject, version, id, guid, deleted: is_deleted, ..Default::default() }
+}
+
+pub(super) fn settings_on_the_wire(
+    subject: &str,
+    Settings { level, mode }: Settings,
+) -> proto::Settings {
+    proto::Settings {
+        subject: subject.to_owned(),
+        level: level.map(|it| it.to_string()).unwrap_or_default(),
+        mode: mode.map(|it| it.to_string()).unwrap_or_default(),
+    }
+}

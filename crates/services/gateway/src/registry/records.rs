@@ -1,0 +1,179 @@
+//! Keys and values to JSON and back, by the schemas that their reader may see.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use thalweg_access::Authorizer;
+use thalweg_filter::{Decoded, Decoders, Schemas};
+use thalweg_proto::consumer::v1 as consumer;
+use thalweg_proto::registry::v1 as proto;
+use thalweg_registry_core::{Deleted, Which};
+use thalweg_rpc::CallContext;
+use thalweg_schema::framing::{Framed, Part, SchemaId, frame};
+use thalweg_schema::{Format, Mismatch, Schema};
+use thalweg_types::Caller;
+
+use super::{Answer, Registry, questions};
+use crate::shared::Shared;
+use crate::words;
+
+const RECORDS_MAX: usize = 200_000;
+/// Of the JSON or the data in one response.
+const OUTPUT_BYTES_MAX: usize = 48_000_000;
+const WORK_TIME_MAX: Duration = Duration::from_secs(10);
+const SPENT: &str = "this call has used up its time or its room; send fewer records at once";
+/// Of a reason, which may quote a schema or a record.
+const PROBLEM_CHARACTERS_MAX: usize = 300;
+const RECENT_MAX: usize = 16;
+
+/// The schemas of one call.
+struct Readable {
+    registry: Arc<Registry>,
+    authorizer: Authorizer,
+    caller: Arc<Caller>,
+    /// It spares most records the check of rights.
+    recent: Mutex<HashMap<SchemaId, Found>>,
+}
+
+/// A schema with the name of its format, or why there is none.
+type Found = Result<(Arc<Schema>, String), String>;
+
+/// For a search.
+pub(crate) fn decoders(shared: &Shared, context: &CallContext) -> Decoders {
+    match shared.registry.feed.has_topic() {
+        true => Decoders::new(Arc::new(Readable::new(shared, context))),
+        false => Decoders::default(),
+    }
+}
+
+pub(crate) fn on_the_wire(decoded: Result<Decoded, String>) -> consumer::Decoded {
+    match decoded {
+        Ok(Decoded { format, json }) => consumer::Decoded { format, json, problem: String::new() },
+        Err(problem) => consumer::Decoded { problem, ..Default::default() },
+    }
+}
+
+pub(super) async fn decode(
+    shared: &Shared,
+    request: proto::DecodeRecordsRequest,
+    context: &CallContext,
+) -> Answer<proto::DecodeRecordsResponse> {
+    words::at_most("the number of records", request.records.len(), RECORDS_MAX)?;
+    shared.registry.prepare_to_decode().await;
+    let schemas = Readable::new(shared, context);
+    let work = move |_: &Registry| {
+        let (mut bytes, until) = (0, Instant::now() + WORK_TIME_MAX);
+        let mut decode = |part, data: Option<&[u8]>, record: &consumer::Record| {
+            let headers = record.headers.iter().map(|it| (it.key.as_bytes(), it.value.as_deref()));
+            let framed = Framed::of(part, data?, headers)?;
+            let decoded = (bytes < OUTPUT_BYTES_MAX && Instant::now() < until)
+                .then(|| schemas.decode(&framed));
+            bytes += decoded
+                .iter()
+                .map(|it| it.as_ref().map_or_else(String::len, |it| it.json.len()))
+                .sum::<usize>();
+            let fitting = decoded.filter(|_| bytes < OUTPUT_BYTES_MAX);
+            Some(on_the_wire(fitting.unwrap_or_else(|| Err(SPENT.to_owned()))))
+        };
+        let records = request.records.iter().map(|record| proto::DecodedRecord {
+            key: decode(Part::Key, record.key.as_deref(), record),
+            value: decode(Part::Value, record.value.as_deref(), record),
+        });
+        Ok(proto::DecodeRecordsResponse { records: records.collect() })
+    };
+    shared.registry.off_thread(work).await
+}
+
+pub(super) async fn encode(
+    shared: &Shared,
+    request: proto::EncodeJsonRequest,
+    context: &CallContext,
+) -> Answer<proto::EncodeJsonResponse> {
+    let proto::EncodeJsonRequest { subject, version, message, json } = request;
+    words::at_most("the number of json", json.len(), RECORDS_MAX)?;
+    let which = questions::which(version)?.unwrap_or(Which::Latest);
+    questions::begin(shared, context, &subject).await?;
+    let (version, found) =
+        shared.registry.feed.copy().state.version(&subject, which, Deleted::Hidden)?;
+    let work = move |registry: &Registry| {
+        let stored = registry.feed.copy().state.schema(found.id).cloned().unwrap_or_default();
+        let (schema, message) =
+            (registry.parsed(&stored)?, Some(message.as_str()).filter(|it| !it.is_empty()));
+        let (mut bytes, until) = (0, Instant::now() + WORK_TIME_MAX);
+        let mut response = proto::EncodeJsonResponse { version, ..Default::default() };
+        for text in &json {
+            let encoded = encode_text(&schema, text, message);
+            bytes += encoded.as_ref().map_or(0, Vec::len);
+            response.problem = match encoded {
+                Ok(_) if bytes > OUTPUT_BYTES_MAX || Instant::now() > until => SPENT.to_owned(),
+                Ok(data) => {
+                    response.data.push(frame(found.id, &data).into());
+                    continue;
+                }
+                Err(why) => format!(
+                    "it does not fit version {version} of {subject}: {:.PROBLEM_CHARACTERS_MAX$}",
+                    why.0
+                ),
+            };
+            break;
+        }
+        Ok(response)
+    };
+    shared.registry.off_thread(work).await
+}
+
+/// People write a key that is a string without its quotes.
+fn encode_text(schema: &Schema, text: &str, message: Option<&str>) -> Result<Vec<u8>, Mismatch> {
+    schema.encode(text, message).or_else(|mismatch| {
+        match text.trim_start().starts_with(['{', '[']) {
+            true => Err(mismatch),
+            false => schema
+                .encode(&serde_json::Value::from(text).to_string(), message)
+                .map_err(|_| mismatch),
+        }
+    })
+}
+
+impl Readable {
+    fn new(shared: &Shared, context: &CallContext) -> Self {
+        Self {
+            registry: Arc::clone(&shared.registry),
+            authorizer: shared.authorizer.clone(),
+            caller: Arc::clone(&context.caller),
+            recent: Mutex::default(),
+        }
+    }
+
+    fn find(&self, asked: SchemaId) -> Found {
+        let rights = self.authorizer.rights_of_admitted(&self.caller);
+        let found = questions::readable(&self.registry.feed.copy().state, rights, asked);
+        let (id, stored) = found.map_err(|_| {
+            format!("schema {asked} is not in the registry, or you may not read it")
+        })?;
+        let schema = self.registry.parsed(&stored).map_err(|why| format!("schema {id}: {why}"))?;
+        let format = match schema.format() {
+            Format::Avro => "Avro",
+            Format::Protobuf => "Protobuf",
+            Format::Json => "JSON",
+        };
+        Ok((schema, format!("{format}, schema {id}")))
+    }
+}
+
+impl Schemas for Readable {
+    fn decode(&self, framed: &Framed<'_>) -> Result<Decoded, String> {
+        let mut recent = self.recent.lock();
+        if recent.len() > RECENT_MAX {
+            recent.clear();
+        }
+        let (schema, format) =
+            recent.entry(framed.id).or_insert_with(|| self.find(framed.id)).clone()?;
+        let json = schema.decode(&framed.data());
+        let json = json.map_err(|why| {
+            format!("it does not fit schema {}: {:.PROBLEM_CHARACTERS_MAX$}", framed.id, why.0)
+        })?;
+        Ok(Decoded { format, json })
+    }
+}

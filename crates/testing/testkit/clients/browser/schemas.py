@@ -1,0 +1,78 @@
+"""Subjects and their differences, and records with a schema: shown, searched and written."""
+
+import json
+
+from playwright.sync_api import expect
+
+from visitor import NARROW, WIDE, Visitor, visit
+
+ODD = "<img src=x onerror=alert(1)>/'\""
+
+
+def order(*more: dict[str, object]) -> bytes:
+    fields = [{"name": "id", "type": "long"}, {"name": "total", "type": "double"}, *more]
+    return json.dumps({"type": "record", "name": "Order", "namespace": "shop", "fields": fields}).encode()
+
+
+def subjects(person: Visitor) -> None:
+    person.open("/schemas")
+    person.sees("There are no schemas yet.")
+    person.check()
+    for schema in (order(), order({"name": "coupon", "type": ["null", "string"], "default": None})):
+        person.run("thalweg schema add orders-value - --type avro", schema)
+    person.run('read -r subject; thalweg schema add "$subject" - --type json', f"{ODD}\n{json.dumps({'title': ODD})}".encode())
+    for width in (NARROW, WIDE):
+        person.resize(width)
+        person.open("/schemas")
+        expect(person.row("Subjects", "orders-value")).to_contain_text("BACKWARD")
+        person.check()
+        person.follow(ODD)
+        person.check()
+        assert json.loads(person.run(person.command())) == {"title": ODD}
+        person.open("/schemas?name=ORDER")
+        person.follow("orders-value")
+        person.sees("Changes from version 1 to version 2")
+        expect(person.page.locator("ins").filter(has_text="coupon")).to_have_count(1)
+        expect(person.page.locator("del")).to_have_count(0)
+        person.check("subject")
+    person.follow("Version 1")
+    person.follow("to version 1")
+    expect(person.page.locator("del").filter(has_text="coupon")).to_have_count(1)
+    assert person.open("/schemas/subject?subject=absent") == 404
+
+
+def records(person: Visitor) -> None:
+    person.run("thalweg topic create orders; thalweg produce orders --encode", b'{"id": 1, "total": 5}\n{"id": 2, "total": 500}\n')
+    person.run("thalweg produce orders --input whole", b"\0\0\0\0\1 is no order")
+    person.open("/topic/records?topic=orders&where=value.total>100")
+    person.sees("Avro, schema 2")
+    assert [json.loads(it.split(" Avro")[0])["id"] for it in person.listed()] == [2], person.listed()
+    person.open("/topic/record?topic=orders&partition=0&offset=2")
+    person.sees("Not decoded: it does not fit schema 1")
+    person.open("/topic/write?topic=orders")
+    person.submit("Write the record", {"Value": '{"id": 3}', "Encode the JSON with the subject": "orders-value"})
+    person.sees("total")
+    assert "--encode=orders-value" in person.command()
+    person.check()
+    person.submit("Write the record", {"Value": '{"id": 3, "total": 1.5}'})
+    person.sees("The record is written.", "Avro, schema 2")
+    assert json.loads(person.run("thalweg consume orders --from -1 --decode")) == {"id": 3, "total": 1.5, "coupon": None}
+
+
+def a_queue(person: Visitor) -> None:
+    person.run("thalweg config set group workers share.auto.offset.reset=earliest; thalweg consume orders --queue workers --count 1")
+    person.open("/groups")
+    person.follow("workers")
+    person.sees("orders")
+    person.check("queue")
+
+
+def main() -> None:
+    with visit() as person:
+        subjects(person)
+        records(person)
+        a_queue(person)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,139 @@
+//! Writes a model in one of the forms.
+//!
+//! `Stored` has the members in the order of Java's Avro, and leaves out a namespace that is inherited. The other two have full names and sorted
+//! members, and one spelling for each number of a default. `Normalized` also sorts aliases. The types of references stay names.
+
+use super::decimal::Decimal;
+use super::model::{Field, Id, Kind, Model, Name, Properties, Type};
+use crate::Form;
+use crate::json::Json;
+
+pub(super) fn print(model: &Model, form: Form) -> String {
+    let mut is_defined = vec![false; model.types.len()];
+    is_defined[..model.first_own].fill(true);
+    let mut json = Printer { model, form, is_defined }.any(model.root, "");
+    if form != Form::Stored {
+        json.sort_members();
+    }
+    json.to_string()
+}
+
+/// A default with one spelling for each value. JavaScript and Go turn `1.0` into `1` when they pass a schema on.
+pub(super) fn canonical(value: &Json) -> Json {
+    match value {
+        Json::Number(text) => {
+            Json::Number(Decimal::parse(text).map_or_else(|| text.clone(), Decimal::canonical))
+        }
+        Json::Array(items) => Json::Array(items.iter().map(canonical).collect()),
+        Json::Object(members) => {
+            let mut members: Properties =
+                members.iter().map(|(name, it)| (name.clone(), canonical(it))).collect();
+            members.sort_unstable_by(|a, b| a.0.cmp(&b.0));
+            Json::Object(members)
+        }
+        _ => value.clone(),
+    }
+}
+
+struct Printer<'a> {
+    model: &'a Model,
+    form: Form,
+    is_defined: Vec<bool>,
+}
+
+impl Printer<'_> {
+    fn any(&mut self, id: Id, enclosing: &str) -> Json {
+        let Type { kind, name, aliases, properties, .. } = &self.model[id];
+        let is_error = matches!(kind, Kind::Record(record) if record.is_error);
+        let mut members = vec![member("type", text(if is_error { "error" } else { kind.word() }))];
+        let namespace = name.as_ref().map_or(enclosing, Name::namespace);
+        if let Some(name) = name {
+            if std::mem::replace(&mut self.is_defined[id], true) {
+                return self.mention(name, enclosing);
+            }
+            let is_stored = self.form == Form::Stored;
+            members.push(member("name", text(if is_stored { name.short() } else { &name.0 })));
+            if namespace != enclosing && (is_stored || namespace.is_empty()) {
+                members.push(member("namespace", text(namespace)));
+            }
+        }
+        members.extend(only(properties, "doc"));
+        match kind {
+            Kind::Union(branches) => {
+                return Json::Array(branches.iter().map(|it| self.any(*it, namespace)).collect());
+            }
+            Kind::Array(items) => members.push(member("items", self.any(*items, namespace))),
+            Kind::Map(values) => members.push(member("values", self.any(*values, namespace))),
+            Kind::Fixed(size) => members.push(member("size", Json::Number(size.to_string()))),
+            Kind::Enum(it) => {
+                members.push(member(
+                    "symbols",
+                    Json::Array(it.symbols.iter().map(|it| text(it)).collect()),
+                ));
+            }
+            Kind::Record(record) => {
+                let fields = record.fields.iter().map(|it| self.field(it, namespace));
+                members.push(member("fields", Json::Array(fields.collect())));
+            }
+            _ => {}
+        }
+        members.extend(properties.iter().filter(|it| it.0 != "doc").cloned());
+        members.extend(self.aliases(aliases.iter().map(|it| self.spell(it, namespace)).collect()));
+        if members.len() == 1 { text(kind.word()) } else { Json::Object(members) }
+    }
+
+    fn field(&mut self, field: &Field, namespace: &str) -> Json {
+        let Field { name, of, default, aliases, properties, .. } = field;
+        let mut members =
+            vec![member("name", text(name)), member("type", self.any(*of, namespace))];
+        members.extend(only(properties, "doc"));
+        let spell = if self.form == Form::Stored { Json::clone } else { canonical };
+        members.extend(default.as_ref().map(|it| member("default", spell(it))));
+        members.extend(properties.iter().filter(|it| it.0 == "order").cloned());
+        members.extend(self.aliases(aliases.clone()));
+        members.extend(properties.iter().filter(|it| it.0 != "doc" && it.0 != "order").cloned());
+        Json::Object(members)
+    }
+
+    fn mention(&self, name: &Name, namespace: &str) -> Json {
+        // Few parsers know the leading dot, so a name gets it only if it would mean another type without.
+        let is_hidden = || {
+            let other = self.model.named.get(&Name::new(&name.0, namespace).0);
+            other.is_some_and(|it| self.is_defined[*it] || self.model.first_own > 0)
+        };
+        let is_plain = name.namespace().is_empty() && !is_hidden();
+        if is_plain || Kind::primitive(name.short()).is_some() {
+            return text(&name.0);
+        }
+        Json::String(self.spell(name, namespace))
+    }
+
+    fn spell(&self, name: &Name, namespace: &str) -> String {
+        if self.form == Form::Stored && name.namespace() == namespace {
+            return name.short().to_owned();
+        }
+        name.within(namespace)
+    }
+
+    fn aliases(&self, mut aliases: Vec<String>) -> Option<(String, Json)> {
+        if self.form == Form::Normalized {
+            aliases.sort_unstable();
+            aliases.dedup();
+        }
+        let aliases: Vec<Json> = aliases.into_iter().map(Json::String).collect();
+        (!aliases.is_empty()).then(|| member("aliases", Json::Array(aliases)))
+    }
+}
+
+/// The property `name`, unless it is null.
+fn only(properties: &Properties, name: &str) -> Option<(String, Json)> {
+    properties.iter().find(|it| it.0 == name && it.1 != Json::Null).cloned()
+}
+
+fn member(name: &str, value: Json) -> (String, Json) {
+    (name.to_owned(), value)
+}
+
+fn text(text: &str) -> Json {
+    Json::String(text.to_owned())
+}

@@ -1,0 +1,5 @@
+//! The three formats, through the methods of `Schema`.
+
+mod avro;
+mod json_schema;
+mod protobuf;
