@@ -56,6 +56,7 @@ pub(crate) fn run(Schemas { site, rounds }: &Schemas) -> Result<(), Error> {
     let server = Running::start(site, &system)?;
     ["checked", "plain"].into_iter().try_for_each(|topic| server.make_topic(topic, 1).map(drop))?;
     server.configure(Resource::Topic("checked"), "thalweg.schema.check", "value")?;
+    answered_after(&server, "GET /readyz")?;
     let (mut http, mut count) = (Http::open(server.http_address())?, 0);
     register(&mut http, "checked-value", 0)?;
     compare("one connection", ["read by id", "/healthz"], RATE, rounds, |turn| {

@@ -27,6 +27,7 @@ export THALWEG_HOSTS=10.88.0.1 THALWEG_BOOTSTRAP=https://10.88.0.1:30051 THALWEG
 export THALWEG_CA=$PWD/deploy/secrets/default-thalweg/ca.pem THALWEG_PASSWORD_FILE=$PWD/deploy/secrets/default-thalweg/admin.password
 soon() { for _ in $(seq 180); do eval "$1" && return; sleep 1; done; return 1; }
 refused() { if said="$(eval "$2" 2>&1)"; then return 1; fi; grep -F -e "$1" <<<"$said" || { echo "$said"; return 1; }; }
+registry() { curl -sS --fail --cacert "$THALWEG_CA" --user "admin:$(cat "$THALWEG_PASSWORD_FILE")" "https://10.88.0.1:30080/registry/$@"; }
 brokers() { thalweg cluster nodes | awk '$2 == "broker" && ('"$1"')' | wc -l; }
 settled() {
     soon '[ -z "$(kubectl get pods --no-headers | grep -v -E "1/1 +Running|Completed|-fit-")" ]'
@@ -55,6 +56,7 @@ settled
 thalweg role add admin User:CN=checker
 thalweg topic create others --partitions 12
 seq 100000 | thalweg produce others
+registry subjects/numbers-value/versions --json '{"schema": "\"long\""}'
 "#;
 
 /// Its name, what comes before the guide's block of that name, and what after. A step that begins with `!` has no block.
@@ -89,7 +91,8 @@ const STEPS: [(&str, &str, &str); 8] = [
         "lost-volume",
         r#"kubectl delete pvc data-thalweg-broker-1 --wait=false; kubectl delete pod thalweg-broker-1
            soon 'ID="$(kubectl logs thalweg-broker-1 | grep -o -m 1 "replace-broker [0-9]*" | cut -d " " -f 2)"; [ -n "$ID" ]'"#,
-        r#"settled; [ "$(brokers 1)" = 3 ]; [ "$(thalweg consume others | wc -l)" = 100000 ]"#,
+        r#"settled; [ "$(brokers 1)" = 3 ]; [ "$(thalweg consume others | wc -l)" = 100000 ]
+           registry subjects/numbers-value/versions/latest | grep long"#,
     ),
     (
         "renew",

@@ -23,13 +23,14 @@ const PORTS: [u16; 3] = [9092, 50051, 8080];
 const PATIENCE: Duration = Duration::from_secs(900);
 
 /// What a block prints that has these words in it.
-const SHOWN: [(&str, &[&str]); 7] = [
+const SHOWN: [(&str, &[&str]); 8] = [
     ("consume orders", &["first", "second"]),
     ("grpcurl", &["thalweg.admin.v1.Admin", "highWatermark"]),
     ("kcat", &["from kcat"]),
     ("orders.py", &["from Python"]),
     ("Orders.java", &["from Java"]),
     ("go run", &["from Go"]),
+    ("schema add", &[r#"{"cents":250}"#, r#"["prices-value"]"#]),
     ("make down", &["first", "from kcat", "from Python", "from Java", "from Go"]),
 ];
 
