@@ -117,10 +117,16 @@ async fn a_deletion_that_a_follower_in_sync_does_not_confirm_times_out_and_stays
     let log = rig.log(3, "orders");
     let (hold, held) = mpsc::channel();
     let (release, released) = mpsc::channel::<()>();
+    let runtime = tokio::runtime::Handle::current();
     let holding = std::thread::spawn(move || {
         log.inspect(|_| {
             hold.send(()).unwrap();
-            released.recv().unwrap();
+            // The worker that blocks on the lock may be the one that ran the timers. A new task wakes another, which takes them over.
+            while released.recv_timeout(Duration::from_millis(20))
+                == Err(mpsc::RecvTimeoutError::Timeout)
+            {
+                runtime.spawn(async {});
+            }
         });
     });
     held.recv().unwrap();
