@@ -35,6 +35,11 @@ macro_rules! catalogue {
                 (Self::M50..=Self::M69).contains(&self)
             }
 
+            /// Whether it is a bug of archives and backups, which have a model of their own.
+            pub fn is_of_archives(self) -> bool {
+                (Self::M70..=Self::M78).contains(&self)
+            }
+
             /// Whether it is a bug of the log dir, which only simulations with real log dirs find.
             pub fn is_of_storage(self) -> bool {
                 matches!(self, Self::M36 | Self::M44)
@@ -122,6 +127,14 @@ catalogue! {
     M67 "A new leader does not resume dying records.",
     M68 "An aborted record is granted under read_committed.",
     M69 "The frontier stays beyond a truncated log.",
+    M70 "The leader of an old epoch changes an archive.",
+    M71 "An upload passes the last stable offset.",
+    M72 "A replica drops records without having read the manifest.",
+    M73 "A sweep deletes names that the leader may still commit.",
+    M74 "A sweep ignores a hold.",
+    M75 "A replica leads although its log is not the archive's history.",
+    M76 "A log that restarts at an archive's end keeps its open transactions.",
+    M78 "A backup reads the groups' offsets after the high watermarks.",
 }
 
 /// Whether the given bug is planted on this thread: a rule's condition, or'ed or and'ed with its absence. Constant `false` in the

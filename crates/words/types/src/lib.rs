@@ -7,6 +7,7 @@
 //! `-1` ("none" in the Kafka protocol) is a named constant, never a bare literal; conversions to raw integers are explicit.
 
 pub mod access;
+mod archive;
 mod caller;
 pub mod coordination;
 mod coordinator_key;
@@ -26,6 +27,7 @@ mod topic;
 mod transaction;
 mod uuid;
 
+pub use archive::{Archive, Backup, BackupName, BackupStage, ForeignName, ObjectId, ObjectName};
 pub use caller::{Caller, Identity, Proof};
 pub use coordinator_key::{CoordinatorKey, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 pub use credential::{SCRAM_ITERATIONS, ScramCredential, ScramMechanism};

@@ -78,8 +78,12 @@ const BUG_SEEDS_MAX: u64 = 130;
 #[test]
 fn every_planted_bug_is_found() {
     let mut missed = Vec::new();
-    let is_elsewhere =
-        |bug: &Mutant| bug.is_of_coordinators() || bug.is_of_storage() || bug.is_of_queues();
+    let is_elsewhere = |bug: &Mutant| {
+        bug.is_of_coordinators()
+            || bug.is_of_storage()
+            || bug.is_of_queues()
+            || bug.is_of_archives()
+    };
     for bug in Mutant::ALL.iter().filter(|bug| !is_elsewhere(bug)) {
         match seeds_to_find(*bug, BUG_SEEDS_MAX) {
             Some((seeds, what)) => println!("{}: {seeds} seeds: {what}", bug.name()),

@@ -1,0 +1,1 @@
+//! Partitions' archives in a bucket.

@@ -1,0 +1,1 @@
+//! Backups, sweeps and restores.

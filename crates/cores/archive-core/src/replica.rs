@@ -1,0 +1,78 @@
+//! What an archive means for a replica's local log: what it may upload and drop, and where it must begin.
+
+use thalweg_invariants::{Mutant, mutant};
+use thalweg_log_core::{EpochIndex, LogOffsets, ProducerStates, SegmentFacts};
+use thalweg_types::{Archive, Offset, Timestamp};
+
+/// A follower that lacks more than this of an archive does not copy it from the leader.
+const COPIED_BYTES_MAX: u128 = 256 << 20;
+
+/// `local.retention.ms` and `local.retention.bytes`, with their defaults resolved. `None` sets no limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct LocalRetention {
+    pub ms: Option<i64>,
+    pub bytes: Option<u64>,
+}
+
+/// The log start that clients see.
+pub fn visible_start(archive: &Archive, local_start: Offset) -> Offset {
+    if archive.has_records() { archive.start } else { archive.start.max(local_start) }
+}
+
+/// O3: an upload ends here at the latest.
+pub fn upload_limit(offsets: &LogOffsets) -> Offset {
+    if mutant!(Mutant::M71) { offsets.log_end() } else { offsets.last_stable() }
+}
+
+/// O4: a replica may drop its records below this offset. `read_end` is the end of the newest manifest that it has read from its own bucket.
+pub fn drop_limit(archive: &Archive, read_end: Offset) -> Offset {
+    let read_end = if mutant!(Mutant::M72) { archive.end } else { read_end };
+    if archive.has_records() { archive.start.max(read_end.min(archive.end)) } else { archive.start }
+}
+
+/// O5: whether a replica must restart its log at [`Archive::next_offset`] before it leads.
+pub fn must_restart_to_lead(archive: &Archive, offsets: &LogOffsets, epochs: &EpochIndex) -> bool {
+    let has_other_history = archive.has_records()
+        && offsets.log_start() < archive.end
+        && epochs.ending_at(archive.end).epoch != archive.end_epoch;
+    (offsets.log_end() < archive.next_offset() || has_other_history) && !mutant!(Mutant::M75)
+}
+
+/// Whether a replica that begins to follow skips to the archive's end, instead of copying what the bucket has.
+pub fn skips_to_end(archive: &Archive, offsets: &LogOffsets) -> bool {
+    if !archive.has_records() || offsets.log_end() >= archive.end {
+        return false;
+    }
+    let count_from = |from: Offset| u128::from(archive.end.0.abs_diff(from.max(archive.start).0));
+    let lacking =
+        u128::from(archive.bytes) * count_from(offsets.log_end()) / count_from(archive.start);
+    offsets.log_start() == offsets.log_end() || lacking > COPIED_BYTES_MAX
+}
+
+/// The producers of a log that restarts at an archive's end, from those in the manifest.
+///
+/// Every transaction in an archive is decided, and the footers say how. After a restore its marker never comes, and it would hold back the
+/// last stable offset for ever.
+pub fn restarted_producers(mut archived: ProducerStates) -> ProducerStates {
+    if !mutant!(Mutant::M76) {
+        archived.forget_open_transactions();
+    }
+    archived
+}
+
+impl LocalRetention {
+    /// Where the local log should begin: at the end of the last segment that is not wanted and ends at or below `limit`.
+    ///
+    /// A segment expires by its append time at the latest, so that timestamps in the future cannot pin the disk.
+    pub fn start(self, segments: &[SegmentFacts], limit: Offset, now: Timestamp) -> Offset {
+        let mut left: u64 = segments.iter().map(|segment| segment.size_bytes).sum();
+        let is_unwanted = |segment: &&SegmentFacts| {
+            left -= segment.size_bytes;
+            let age_ms = now.ms_since(segment.newest_timestamp().min(segment.appended_at));
+            let is_old = self.ms.is_some_and(|ms| age_ms > ms);
+            segment.next_offset <= limit
+                && (is_old || self.bytes.is_some_and(|bytes| left >= bytes))
+        };
+        segments.iter().take_while(is_unwanted).last().map_or(Offset::ZERO, |last| last.next_offset)
+    }
+}

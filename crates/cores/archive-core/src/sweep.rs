@@ -1,0 +1,21 @@
+//! O6 and O7: what a sweep may delete.
+
+use thalweg_invariants::{Mutant, mutant};
+use thalweg_types::{Archive, LeaderEpoch, ObjectName};
+
+/// The lowest name that can still become part of an archive. `leader_epoch` is the partition's in the same metadata, or `None` if its
+/// topic was deleted.
+pub fn settled(archive: &Archive, leader_epoch: Option<LeaderEpoch>) -> ObjectName {
+    leader_epoch.map_or(ObjectName::MAX, |epoch| archive.settled.max(ObjectName::first_of(epoch)))
+}
+
+/// Whether an object is garbage for ever. `settled` and `is_reached` are those of the oldest kept backup.
+pub fn is_garbage(name: ObjectName, settled: ObjectName, is_reached: bool) -> bool {
+    !is_reached && (name < settled || mutant!(Mutant::M73))
+}
+
+/// Whether a sweep may go on. The holds must have been listed after the older backups were deleted: a restore that leaves its hold later
+/// finds only backups that are kept.
+pub fn may_delete(hold_count: usize) -> bool {
+    hold_count == 0 || mutant!(Mutant::M74)
+}

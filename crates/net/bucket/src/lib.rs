@@ -1,0 +1,1 @@
+//! A bucket of objects: S3, GCS, Azure or a directory.
