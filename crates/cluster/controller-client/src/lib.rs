@@ -6,6 +6,7 @@
 //! The session of a coordinator or gateway is in `session`. The stream that closes when a node dies is in `hold`.
 
 mod administration;
+mod archives;
 mod heartbeat_log;
 mod hold;
 mod observer;
@@ -20,7 +21,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_login::Roster;
-use thalweg_metadata_core::{ConfigTarget, DiskPast, Endpoint, NodeRole, Seen};
+use thalweg_metadata_core::{
+    ARCHIVE_VERSION, ConfigTarget, DiskPast, Endpoint, HAS_BUCKET, NodeRole, Seen,
+};
 use thalweg_metadata_feed::codec;
 use thalweg_proto::common::v1::ErrorDetail;
 use thalweg_proto::internal::controller::v1 as proto;
@@ -54,6 +57,7 @@ pub struct ControllerClient {
 #[derive(Debug, Clone)]
 pub struct Registering {
     pub role: NodeRole,
+    pub has_bucket: bool,
     pub dir_id: DirId,
     pub incarnation: IncarnationId,
     pub cluster_id: Option<ClusterId>,
@@ -243,6 +247,10 @@ impl ControllerClient {
     }
 
     pub async fn register(&self, node: Registering) -> Result<Registered, Error> {
+        let mut features = thalweg_metadata_feed::own_features();
+        if node.has_bucket && features.levels(ARCHIVE_VERSION).contains(&1) {
+            features = features.with_next_level(HAS_BUCKET);
+        }
         let request = proto::RegisterNodeRequest {
             role: codec::node_role_to_proto(node.role).into(),
             dir_id: codec::uuid_to_proto(node.dir_id.0),
@@ -253,7 +261,7 @@ impl ControllerClient {
             previous_broker_epoch: node.previous_broker_epoch.map(|epoch| epoch.0),
             endpoints: node.endpoints.iter().map(codec::endpoint_to_proto).collect(),
             rack: node.rack,
-            features: codec::features_to_proto(&thalweg_metadata_feed::own_features()),
+            features: codec::features_to_proto(&features),
             suspect: node.suspect.iter().map(replicas::topic_id_partition).collect(),
             past: node.past.map(|past| proto::DiskPast {
                 incarnations: past

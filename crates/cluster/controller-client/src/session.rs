@@ -318,6 +318,7 @@ impl<C: Calls> Keeper<C> {
         Registering {
             role: self.options.role,
             dir_id: self.options.identity,
+            has_bucket: false,
             incarnation: self.options.incarnation,
             cluster_id: None,
             node_id: None,

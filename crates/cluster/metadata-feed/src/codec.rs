@@ -3,6 +3,7 @@
 //! Decoding checks what the types demand: identities of 16 bytes, valid names, known enum values. A fact this build does not know is
 //! an error, never skipped: an image that lacks a committed fact would be a lie.
 
+mod archives;
 mod decode;
 mod encode;
 mod lineage;
@@ -16,6 +17,10 @@ use thalweg_metadata_core::{Position, Record};
 use thalweg_proto::internal::metadata::v1 as proto;
 use thalweg_types::{ControllerEpoch, LogIndex, Uuid};
 
+pub use archives::{
+    archive_proposal_from_proto, archive_proposal_to_proto, backup_change_from_proto,
+    backup_change_to_proto, backup_name_to_proto, restore_from_proto,
+};
 pub use decode::{
     endpoint_from_proto, features_from_proto, node_role_from_proto, partition_from_proto,
     record_from_proto,

@@ -16,6 +16,7 @@ const REPEATABLE: &[&str] = &[
     "ReportUnfitReplicas",
     "RequestShutdown",
     "PlanMoves",
+    "Restore",
 ];
 
 /// A channel for `thalweg.internal.controller.v1.Controller` that goes to the active one of several controllers, given by the addresses of

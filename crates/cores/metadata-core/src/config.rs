@@ -7,6 +7,7 @@
 //!  topic ─► one broker (dynamic) ─► all brokers (dynamic) ─► settings file (static) ─► default
 //! ```
 
+mod archive;
 mod broker;
 mod catalogue;
 mod definition;
@@ -18,6 +19,8 @@ mod unknown;
 
 use std::collections::BTreeMap;
 
+pub(crate) use archive::{ARCHIVE_CONFIG, check_archive, check_buckets, is_archived_by_default};
+pub use archive::{ArchiveConfig, BackupConfig};
 pub use broker::{BrokerConfig, MaintenanceConfig};
 pub use definition::{Definition, InvalidConfig, Kind, Scope, Synonym};
 pub(crate) use definition::{list_with, list_without};
@@ -65,7 +68,14 @@ pub fn group_config(name: &str) -> Option<&'static Definition> {
 
 /// `value` as a topic stores it.
 pub fn topic_value(name: &str, value: &str) -> Result<String, InvalidConfig> {
-    topic_config(name).ok_or_else(|| InvalidConfig::unknown_of_topics(name))?.normalize(value)
+    let value = topic_config(name)
+        .ok_or_else(|| InvalidConfig::unknown_of_topics(name))?
+        .normalize(value)?;
+    // No released build supports `archive.version`.
+    if name == ARCHIVE_CONFIG && value == "true" {
+        return Err(archive::refusal(unknown::NO_TIERS));
+    }
+    Ok(value)
 }
 
 /// `value` as it is stored for all brokers.

@@ -4,6 +4,8 @@
 //! accepted ones are committed together.
 
 mod alter_partition;
+mod archives;
+mod backups;
 mod balancing;
 mod configs;
 mod coordinators;
@@ -15,10 +17,13 @@ mod producer_ids;
 mod reassignment;
 mod recovery;
 mod reserved;
+mod restore;
 mod security;
 mod topics;
 
 pub use alter_partition::AlterPartition;
+pub use archives::ArchiveProposal;
+pub use backups::BackupChange;
 pub use balancing::{BalanceLimits, Balanced, Pause};
 pub use configs::{AlterConfigs, AlteredResource, ConfigAlteration, ConfigChange, ConfigTarget};
 pub use features::{FeatureUpdate, QuorumSupport};
@@ -27,6 +32,7 @@ pub use nodes::{DiskPast, Heartbeat, HeartbeatAnswer, LostDisk, RegisterNode, Re
 pub use producer_ids::{PRODUCER_ID_BLOCK_COUNT, ProducerIdBlock};
 pub use reassignment::{OngoingReassignment, Reassign};
 pub use recovery::{LogHolding, Recover, RecoveredPartition, Recovery, Stock};
+pub use restore::Restore;
 pub use security::FACTS_PER_REQUEST_MAX;
 pub use topics::{
     CreatePartitions, CreateTopic, CreatedTopic, GrowTopic, PARTITIONS_PER_REQUEST_MAX,

@@ -169,6 +169,24 @@ pub enum Error {
     #[error("node {0} is currently not eligible to be an in-sync replica")]
     IneligibleReplica(NodeId),
 
+    // Archives and backups
+    #[error("revision {given} of the archive does not follow the current revision {current}")]
+    StaleArchive { given: u64, current: u64 },
+    #[error("invalid change of an archive: {0}")]
+    InvalidArchive(&'static str),
+    #[error("backup {0} is finished, or a later one has begun")]
+    BackupOvertaken(u64),
+    #[error("this cluster has not been restored from a backup")]
+    NotRestored,
+    #[error(
+        "a cluster cannot be restored from its own backup: start a new cluster with the same bucket"
+    )]
+    RestoreOfItself,
+    #[error("only a cluster without topics can be restored, and this one has the topic {0}")]
+    RestoreOverTopics(TopicName),
+    #[error("the backup has passwords, which only a cluster with TLS between its nodes may store")]
+    RestoreOfPasswords,
+
     // Quorum
     #[error(
         "controller id {0} was removed from the quorum and cannot be reused: give the controller \
@@ -269,6 +287,12 @@ impl Error {
             Self::BrokersNotWaiting(_) | Self::NodeIdShared(_) | Self::RecoveryMovesRecords => {
                 ErrorCode::PolicyViolation
             }
+            Self::StaleArchive { .. } | Self::BackupOvertaken(_) => ErrorCode::InvalidUpdateVersion,
+            Self::InvalidArchive(_) => ErrorCode::InvalidRequest,
+            Self::NotRestored
+            | Self::RestoreOfItself
+            | Self::RestoreOverTopics(_)
+            | Self::RestoreOfPasswords => ErrorCode::PolicyViolation,
             Self::UnknownNode(_) => ErrorCode::BrokerIdNotRegistered,
             Self::StaleBrokerEpoch { .. } => ErrorCode::StaleBrokerEpoch,
             Self::NodeIdsExhausted => ErrorCode::InvalidRegistration,

@@ -24,6 +24,21 @@ pub struct Feature {
     pub is_reversible: bool,
 }
 
+/// Archives in a bucket, backups and restores.
+pub const ARCHIVE_VERSION: &str = "archive.version";
+
+/// Not among the [`FEATURES`] while its stored formats may change. Only a debug build can claim its first level, for tests.
+const UNRELEASED: Feature = Feature {
+    name: ARCHIVE_VERSION,
+    level_min: 0,
+    level_max: 0,
+    level_default: 0,
+    is_reversible: false,
+};
+
+/// Never a feature of the cluster: a broker that has a bucket says so by supporting level 1.
+pub const HAS_BUCKET: &str = "bucket";
+
 /// The consumer group protocol of KIP-848.
 pub const GROUP_VERSION: &str = "group.version";
 
@@ -136,7 +151,7 @@ pub struct RequiredLevel {
 
 impl Feature {
     pub fn find(name: &str) -> Option<&'static Self> {
-        FEATURES.iter().find(|feature| feature.name == name)
+        FEATURES.iter().chain([&UNRELEASED]).find(|feature| feature.name == name)
     }
 }
 
@@ -234,6 +249,13 @@ impl Record {
                 level: LINEAGE_LEVEL,
                 subject: "recording the history of the metadata",
             }),
+            Self::ArchiveChanged { .. }
+            | Self::ArchiveRemoved { .. }
+            | Self::BackupChanged(_)
+            | Self::BackupRemoved { .. }
+            | Self::RestorationChanged(_) => {
+                Some(RequiredLevel { feature: ARCHIVE_VERSION, level: 1, subject: "a bucket" })
+            }
             Self::ClusterCreated { .. }
             | Self::NodeIdAllocated { .. }
             | Self::NodeRegistered(_)

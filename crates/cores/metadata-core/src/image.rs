@@ -3,6 +3,7 @@
 //! Cloning an image shares all of it; applying a fact copies only the map it changes, and only while somebody else holds the older
 //! image. Readers keep an image for as long as they need one consistent view.
 
+mod archives;
 mod coordinators;
 mod features;
 mod lineage;
@@ -24,6 +25,7 @@ use crate::key::Key;
 use crate::lineage::Lineage;
 use crate::record::{ConfigResource, Endpoint, LeaderRecovery, NodeRole, Record};
 use crate::sender::Fingerprint;
+use archives::Archives;
 use security::Security;
 
 /// First node id: 0 is left out, so that a field nobody filled in is no node.
@@ -49,6 +51,7 @@ pub struct Image {
     retired_voters: Arc<BTreeSet<u64>>,
     security: Security,
     lineage: Arc<Lineage>,
+    archives: Archives,
 }
 
 /// Where in the metadata log an image or fact stands.
@@ -152,12 +155,13 @@ impl Default for Image {
             retired_voters: Arc::default(),
             security: Security::default(),
             lineage: Arc::default(),
+            archives: Archives::default(),
         }
     }
 }
 
 /// Config that keeps new replicas off a broker.
-const CORDON_CONFIG: &str = "cordoned.log.dirs";
+pub(crate) const CORDON_CONFIG: &str = "cordoned.log.dirs";
 
 impl Image {
     /// From the facts of a snapshot ([`Self::to_records`]) taken at `position`.
@@ -217,10 +221,27 @@ impl Image {
                 let first = LogIndex(before.index.0.saturating_add(1)).min(position.index);
                 self.lineage = Arc::new(lineage.begun_at(first));
             }
+            Record::ArchiveChanged { id, archive } => self.archives.set(*id, Some(*archive)),
+            Record::ArchiveRemoved { id } => self.archives.set(*id, None),
+            Record::BackupChanged(it) => self.archives.set_backup(it.name.number, Some(*it)),
+            Record::BackupRemoved { number } => self.archives.set_backup(*number, None),
+            Record::RestorationChanged(it) => self.archives.restoration = Some(*it),
             Record::VoterRetired { voter_id } => self.retire_voter(*voter_id),
             Record::ProducerIdsAllocated { next_producer_id } => {
                 self.next_producer_id = *next_producer_id;
             }
+        }
+    }
+
+    /// The nodes, the features and the configs of all brokers: a cheap ground on which to try the facts of a new topic.
+    pub(crate) fn without_topics(&self) -> Self {
+        let of_brokers = self.configs.get_key_value(&ConfigResource::Cluster);
+        let configs = of_brokers.map(|(resource, entries)| (resource.clone(), Arc::clone(entries)));
+        Self {
+            nodes: Arc::clone(&self.nodes),
+            features: Arc::clone(&self.features),
+            configs: Arc::new(configs.into_iter().collect()),
+            ..Self::default()
         }
     }
 
@@ -302,6 +323,13 @@ impl Image {
             Key::Security(key) => self.security.fact_at(key).map(Record::Security),
             Key::Lineage => (*self.lineage != Lineage::default())
                 .then(|| Record::LineageSet(Lineage::clone(&self.lineage))),
+            Key::Archive(id) => {
+                self.archive(*id).map(|it| Record::ArchiveChanged { id: *id, archive: *it })
+            }
+            Key::Backup(number) => {
+                self.archives.backups.get(number).copied().map(Record::BackupChanged)
+            }
+            Key::Restoration => self.restoration().map(Record::RestorationChanged),
             Key::Coordinator(id) => self.coordinators.get(id).map(|c| c.to_record(*id)),
             Key::ProducerIds => {
                 (self.next_producer_id > ProducerId(0)).then_some(Record::ProducerIdsAllocated {
@@ -337,6 +365,9 @@ impl Image {
             .chain(self.retired_voters.iter().copied().map(Key::RetiredVoter))
             .chain(self.security.keys().map(Key::Security))
             .chain([Key::Lineage])
+            .chain(self.archives().map(|(id, _)| Key::Archive(id)))
+            .chain(self.backups().map(|backup| Key::Backup(backup.name.number)))
+            .chain([Key::Restoration])
             .collect()
     }
 

@@ -16,6 +16,9 @@
 //! 10 voter_id[8]                  a controller's id that is not used again
 //! 11 ...                          security: see `access/fact.rs`
 //! 12                              the lineage
+//! 13 topic_id[16] partition[4]    a partition's archive
+//! 14 number[8]                    a backup
+//! 15                              the backup that the cluster was filled from
 //! ```
 
 use thalweg_types::{DirId, NodeId, TopicId, TopicIdPartition};
@@ -38,6 +41,9 @@ pub enum Key {
     RetiredVoter(u64),
     Security(SecurityKey),
     Lineage,
+    Archive(TopicIdPartition),
+    Backup(u64),
+    Restoration,
 }
 
 impl Key {
@@ -68,6 +74,15 @@ impl Key {
             }
             Self::ProducerIds => bytes.push(7),
             Self::Lineage => bytes.push(12),
+            Self::Archive(id) => {
+                bytes.push(13);
+                push_partition(&mut bytes, id);
+            }
+            Self::Backup(number) => {
+                bytes.push(14);
+                bytes.extend(number.to_be_bytes());
+            }
+            Self::Restoration => bytes.push(15),
             Self::Coordinator(id) => {
                 bytes.push(8);
                 push_partition(&mut bytes, id);

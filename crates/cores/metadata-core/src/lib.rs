@@ -27,6 +27,7 @@
 //! | | features: what the whole cluster can do | `features.rs`, `decide/features.rs` |
 //! | R15 | reassignment; plans for brokers that come or go | `decide/reassignment.rs`, `placement/moves.rs`, `placement/balance.rs` |
 //! | S5 | who may do what | `access.rs`, `decide/security.rs` |
+//! | O2, O3 | archives, backups, restores | `decide/archives.rs`, `decide/backups.rs`, `decide/restore.rs` |
 //! | | whose turn it is to restart | `rolling.rs` |
 //! | | balancing by itself | `decide/balancing.rs` |
 //! | | topic creation | `decide/topics.rs` |
@@ -51,25 +52,28 @@ mod shared_map;
 
 pub use config::{StaticConfigs, TopicConfig};
 pub use decide::{
-    AlterConfigs, AlterPartition, AlteredResource, BalanceLimits, Balanced, Candidate,
-    ConfigAlteration, ConfigChange, ConfigTarget, CreatePartitions, CreateTopic, CreatedTopic,
-    Decision, DiskPast, ElectUnclean, ElectedUnclean, FACTS_PER_REQUEST_MAX, FeatureUpdate,
-    GrowTopic, Heartbeat, HeartbeatAnswer, ItemResult, LogHolding, LostDisk, OngoingReassignment,
-    PARTITIONS_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX, PRODUCER_ID_BLOCK_COUNT,
-    PartitionReference, Pause, Policy, ProducerIdBlock, QuorumSupport, Reassign, Recover,
-    RecoveredPartition, Recovery, RegisterNode, Registered, RemovedTopic, Stock, TopicReference,
+    AlterConfigs, AlterPartition, AlteredResource, ArchiveProposal, BackupChange, BalanceLimits,
+    Balanced, Candidate, ConfigAlteration, ConfigChange, ConfigTarget, CreatePartitions,
+    CreateTopic, CreatedTopic, Decision, DiskPast, ElectUnclean, ElectedUnclean,
+    FACTS_PER_REQUEST_MAX, FeatureUpdate, GrowTopic, Heartbeat, HeartbeatAnswer, ItemResult,
+    LogHolding, LostDisk, OngoingReassignment, PARTITIONS_PER_REQUEST_MAX,
+    PARTITIONS_PER_TOPIC_MAX, PRODUCER_ID_BLOCK_COUNT, PartitionReference, Pause, Policy,
+    ProducerIdBlock, QuorumSupport, Reassign, Recover, RecoveredPartition, Recovery, RegisterNode,
+    Registered, RemovedTopic, Restore, Stock, TopicReference,
 };
 pub use error::{Error, FeatureRefusal, Holdout};
 pub use features::{
-    COMPACTION_LEVEL, FEATURES, Feature, GROUP_VERSION, LINEAGE_LEVEL, REGISTRY_VERSION,
-    RequiredLevel, SECURITY_VERSION, SHARE_VERSION, STAND_IN_LEVEL, SupportedFeatures,
-    THALWEG_VERSION, TRANSACTION_VERSION,
+    ARCHIVE_VERSION, COMPACTION_LEVEL, FEATURES, Feature, GROUP_VERSION, HAS_BUCKET, LINEAGE_LEVEL,
+    REGISTRY_VERSION, RequiredLevel, SECURITY_VERSION, SHARE_VERSION, STAND_IN_LEVEL,
+    SupportedFeatures, THALWEG_VERSION, TRANSACTION_VERSION,
 };
 pub use image::{Coordinator, Image, Node, Partition, Position, Topic};
 pub use key::Key;
 pub use lineage::{Descent, Lineage, Seen, TENURES_MAX, Tenure};
 pub use placement::{StayReason, Staying};
-pub use record::{ConfigResource, Endpoint, LeaderRecovery, NodeRole, Record, Registration};
+pub use record::{
+    ConfigResource, Endpoint, LeaderRecovery, NodeRole, Record, Registration, Restoration,
+};
 pub use rolling::{CatchingUp, NotYet, Turns};
 pub use sender::{Fingerprint, Sender};
 pub use sessions::{HoldId, SessionTiming, Sessions};

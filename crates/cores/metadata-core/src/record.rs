@@ -7,8 +7,9 @@ use std::fmt;
 use std::str::FromStr;
 
 use thalweg_types::{
-    BrokerEpoch, ClusterId, CoordinatorEpoch, DirId, GroupId, IncarnationId, LogIndex, NodeId,
-    PartitionIndex, ProducerId, TopicId, TopicIdPartition, TopicName,
+    Archive, Backup, BackupName, BrokerEpoch, ClusterId, CoordinatorEpoch, DirId, GroupId,
+    IncarnationId, LogIndex, NodeId, PartitionIndex, ProducerId, TopicId, TopicIdPartition,
+    TopicName,
 };
 
 use crate::access::SecurityFact;
@@ -103,6 +104,29 @@ pub enum Record {
     Security(SecurityFact),
     /// The whole history, whenever a tenure begins and after a recovery.
     LineageSet(Lineage),
+    /// The whole new state of a partition's archive. It outlives its topic, until a sweep has emptied its folder.
+    ArchiveChanged {
+        id: TopicIdPartition,
+        archive: Archive,
+    },
+    ArchiveRemoved {
+        id: TopicIdPartition,
+    },
+    BackupChanged(Backup),
+    BackupRemoved {
+        number: u64,
+    },
+    RestorationChanged(Restoration),
+}
+
+/// The backup that a cluster was filled from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Restoration {
+    pub source: ClusterId,
+    pub backup: BackupName,
+    pub is_finished: bool,
+    /// An operator has declared the source dead, so this cluster sweeps its folder too.
+    pub is_adopted: bool,
 }
 
 /// One uptime session of a node.
@@ -195,6 +219,10 @@ impl Record {
             Self::ProducerIdsAllocated { .. } => Key::ProducerIds,
             Self::Security(fact) => Key::Security(fact.key()),
             Self::LineageSet(_) => Key::Lineage,
+            Self::ArchiveChanged { id, .. } | Self::ArchiveRemoved { id } => Key::Archive(*id),
+            Self::BackupChanged(backup) => Key::Backup(backup.name.number),
+            Self::BackupRemoved { number } => Key::Backup(*number),
+            Self::RestorationChanged(_) => Key::Restoration,
         }
     }
 

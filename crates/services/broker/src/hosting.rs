@@ -239,6 +239,11 @@ impl Reconciler {
                 | Record::VoterRetired { .. }
                 | Record::Security(_)
                 | Record::LineageSet(_)
+                | Record::ArchiveChanged { .. }
+                | Record::ArchiveRemoved { .. }
+                | Record::BackupChanged(_)
+                | Record::BackupRemoved { .. }
+                | Record::RestorationChanged(_)
                 | Record::TopicDeleted { .. }
                 | Record::ProducerIdsAllocated { .. } => {}
             }

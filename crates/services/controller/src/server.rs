@@ -1,5 +1,6 @@
 //! The controller's gRPC service. Each method decodes its request, asks for a decision and encodes the response.
 
+mod archives;
 mod features;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
@@ -538,6 +539,28 @@ impl Controller for Server {
             first_producer_id: block.first.0,
             count: block.count,
         }))
+    }
+
+    async fn change_archives(
+        &self,
+        request: Request<proto::ChangeArchivesRequest>,
+    ) -> Result<Response<proto::ChangeArchivesResponse>, Status> {
+        let sender = sender_of(&request);
+        archives::change_archives(self, sender, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn change_backups(
+        &self,
+        request: Request<proto::ChangeBackupsRequest>,
+    ) -> Result<Response<proto::ChangeBackupsResponse>, Status> {
+        archives::change_backups(self, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn restore(
+        &self,
+        request: Request<proto::RestoreRequest>,
+    ) -> Result<Response<proto::RestoreResponse>, Status> {
+        archives::restore(self, request.into_inner()).await.map(Response::new)
     }
 
     async fn describe_quorum(

@@ -10,7 +10,7 @@ use thalweg_types::{
     LogIndex, NodeId, PartitionEpoch, PartitionIndex, ProducerId, TopicId, TopicName,
 };
 
-use super::{DecodeError, lineage_from_proto, security, uuid_from_proto};
+use super::{DecodeError, archives, lineage_from_proto, security, uuid_from_proto};
 
 pub fn record_from_proto(record: proto::Record) -> Result<Record, DecodeError> {
     let fact = record.fact.ok_or(DecodeError::Missing { field: "fact" })?;
@@ -58,6 +58,16 @@ pub fn record_from_proto(record: proto::Record) -> Result<Record, DecodeError> {
         }
         Fact::Security(fact) => Record::Security(security::fact_from_proto(fact)?),
         Fact::LineageSet(fact) => Record::LineageSet(lineage_from_proto(&fact)?),
+        Fact::ArchiveChanged(fact) => {
+            let (id, archive) = archives::archive_from_proto(&fact)?;
+            Record::ArchiveChanged { id, archive }
+        }
+        Fact::ArchiveRemoved(id) => Record::ArchiveRemoved { id: archives::id_from_proto(&id)? },
+        Fact::BackupChanged(fact) => Record::BackupChanged(archives::backup_from_proto(&fact)?),
+        Fact::BackupRemoved(number) => Record::BackupRemoved { number },
+        Fact::RestorationChanged(fact) => {
+            Record::RestorationChanged(archives::restoration_from_proto(&fact)?)
+        }
         Fact::VoterRetired(fact) => Record::VoterRetired { voter_id: fact.voter_id },
         Fact::FeatureSet(fact) => {
             let level = i16::try_from(fact.level).ok().filter(|level| *level >= 0);
@@ -167,11 +177,11 @@ fn config_resource(resource: Option<proto::ConfigResource>) -> Result<ConfigReso
     }
 }
 
-fn topic_id(bytes: &[u8]) -> Result<TopicId, DecodeError> {
+pub(super) fn topic_id(bytes: &[u8]) -> Result<TopicId, DecodeError> {
     uuid_from_proto("topic_id", bytes).map(TopicId)
 }
 
-fn partition_index(index: i32) -> Result<PartitionIndex, DecodeError> {
+pub(super) fn partition_index(index: i32) -> Result<PartitionIndex, DecodeError> {
     if index < 0 { Err(invalid("partition", index)) } else { Ok(PartitionIndex(index)) }
 }
 

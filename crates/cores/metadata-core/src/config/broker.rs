@@ -23,6 +23,12 @@ pub struct BrokerConfig {
     pub follower_catch_up_rate: u64,
     /// `thalweg.trace.slow.ms`; `None` while the trace is off.
     pub trace_slow_ms: Option<u64>,
+    /// `remote.log.manager.copy.max.bytes.per.second`.
+    pub upload_rate: u64,
+    /// `remote.log.manager.fetch.max.bytes.per.second`.
+    pub download_rate: u64,
+    /// `remote.fetch.max.wait.ms`.
+    pub archive_wait_ms: u64,
 }
 
 /// The configs of a broker's cleaner and scrubber.
@@ -77,6 +83,9 @@ impl BrokerConfig {
             leader_catch_up_rate: rate("leader.replication.throttled.rate"),
             follower_catch_up_rate: rate("follower.replication.throttled.rate"),
             trace_slow_ms: u64::try_from(values.number("thalweg.trace.slow.ms")).ok(),
+            upload_rate: rate("remote.log.manager.copy.max.bytes.per.second"),
+            download_rate: rate("remote.log.manager.fetch.max.bytes.per.second"),
+            archive_wait_ms: rate("remote.fetch.max.wait.ms"),
         }
     }
 }

@@ -5,7 +5,6 @@
 use thalweg_types::{ShareStart, TopicName};
 
 use super::definition::{Allowed, Definition, Kind, Scope, Synonym, list};
-use super::unknown::NO_TIERS;
 
 const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
@@ -55,7 +54,7 @@ const OWN_EXPANSION_LIMIT: &str = "No effect: the decompressed size of a batch h
 const THROTTLED_UNLISTED: &str =
     "No effect: the throttled rates apply to every replica that is catching up.";
 const WITHOUT_LOGIN: &str = "No effect: a node logs in nowhere with SASL.";
-const WITHOUT_TIERS: &str = "No effect: tiered storage is not supported.";
+const UPLOADED_BY_SIZE: &str = "No effect: records are uploaded when an object is full, or a backup or local retention needs them.";
 
 macro_rules! configs {
     ($($name:literal $kind:ident $default:expr, $allowed:expr, [$($synonym:literal $(* $factor:expr)?),*], $scope:ident, $doc:expr;)+) => {
@@ -93,8 +92,10 @@ pub(super) const TOPIC: &[Definition] = configs! {
     "index.interval.bytes" Int Some("4096"), Allowed::Range(0, INT_MAX), ["log.index.interval.bytes"], Dynamic,
         "Log bytes between two entries of the offset index.";
     "leader.replication.throttled.replicas" List Some(""), Allowed::Any, [], Dynamic, THROTTLED_UNLISTED;
-    "local.retention.bytes" Long Some("-2"), Allowed::Range(-2, LONG_MAX), ["log.local.retention.bytes"], Dynamic, WITHOUT_TIERS;
-    "local.retention.ms" Long Some("-2"), Allowed::Range(-2, LONG_MAX), ["log.local.retention.ms"], Dynamic, WITHOUT_TIERS;
+    "local.retention.bytes" Long Some("-2"), Allowed::Range(-2, LONG_MAX), ["log.local.retention.bytes"], Dynamic,
+        "With an archive: size per partition above which uploaded segments leave the disks, in bytes; -2 is retention.bytes.";
+    "local.retention.ms" Long Some("-2"), Allowed::Range(-2, LONG_MAX), ["log.local.retention.ms"], Dynamic,
+        "With an archive: age above which uploaded segments leave the disks, in milliseconds; -2 is retention.ms.";
     "max.compaction.lag.ms" Long Some(LONG_MAX_TEXT), Allowed::Range(1, LONG_MAX), ["log.cleaner.max.compaction.lag.ms"], Dynamic,
         "Maximum time a record in a compacted topic stays uncompacted, in milliseconds.";
     "max.decompressed.message.bytes" Int Some("2147483639"), Allowed::Range(1, INT_MAX), ["max.decompressed.message.bytes"], Dynamic,
@@ -116,12 +117,14 @@ pub(super) const TOPIC: &[Definition] = configs! {
         "Minimum number of in-sync replicas for acks=all, capped at the replication factor. \
          Defaults to 2 for topics with three or more replicas.";
     "preallocate" Boolean Some("false"), Allowed::Any, ["log.preallocate"], Dynamic, NOT_PREALLOCATED;
-    "remote.copy.lag.bytes" Long Some("-1"), Allowed::Range(-1, LONG_MAX), ["log.remote.copy.lag.bytes"], Dynamic, WITHOUT_TIERS;
-    "remote.copy.lag.ms" Long Some("0"), Allowed::Range(-1, LONG_MAX), ["log.remote.copy.lag.ms"], Dynamic, WITHOUT_TIERS;
-    "remote.log.copy.disable" Boolean Some("false"), Allowed::Any, [], Dynamic, WITHOUT_TIERS;
-    "remote.log.delete.on.disable" Boolean Some("false"), Allowed::Any, [], Dynamic, WITHOUT_TIERS;
-    "remote.storage.enable" Boolean Some("false"), Allowed::Only("false", NO_TIERS), [], Dynamic,
-        "Always false: tiered storage is not supported.";
+    "remote.copy.lag.bytes" Long Some("-1"), Allowed::Range(-1, LONG_MAX), ["log.remote.copy.lag.bytes"], Dynamic, UPLOADED_BY_SIZE;
+    "remote.copy.lag.ms" Long Some("0"), Allowed::Range(-1, LONG_MAX), ["log.remote.copy.lag.ms"], Dynamic, UPLOADED_BY_SIZE;
+    "remote.log.copy.disable" Boolean Some("false"), Allowed::Any, [], Dynamic,
+        "Stops uploads to the archive, which stays readable.";
+    "remote.log.delete.on.disable" Boolean Some("false"), Allowed::Any, [], Dynamic,
+        "Allows switching the archive off, which deletes it.";
+    "remote.storage.enable" Boolean Some("false"), Allowed::Any, [], Dynamic,
+        "Keeps the topic's records in an archive in the bucket. Refused without the feature archive.version.";
     "retention.bytes" Long Some("-1"), Allowed::Any, ["log.retention.bytes"], Dynamic,
         "Size per partition above which old segments are deleted, in bytes; -1 sets no limit.";
     "retention.ms" Long Some("604800000"), Allowed::Range(-1, LONG_MAX),
@@ -298,8 +301,10 @@ pub(super) const BROKER: &[Definition] = configs! {
         "Default of the topic config index.interval.bytes.";
     "log.index.size.max.bytes" Int Some("10485760"), Allowed::Range(4, INT_MAX), [], Dynamic,
         "Default of the topic config segment.index.bytes.";
-    "log.local.retention.bytes" Long Some("-2"), Allowed::Range(-2, LONG_MAX), [], Dynamic, WITHOUT_TIERS;
-    "log.local.retention.ms" Long Some("-2"), Allowed::Range(-2, LONG_MAX), [], Dynamic, WITHOUT_TIERS;
+    "log.local.retention.bytes" Long Some("-2"), Allowed::Range(-2, LONG_MAX), [], Dynamic,
+        "Default of the topic config local.retention.bytes.";
+    "log.local.retention.ms" Long Some("-2"), Allowed::Range(-2, LONG_MAX), [], Dynamic,
+        "Default of the topic config local.retention.ms.";
     "log.message.timestamp.after.max.ms" Long Some("3600000"), Allowed::Range(0, LONG_MAX), [], Dynamic,
         "Default of the topic config message.timestamp.after.max.ms.";
     "log.message.timestamp.before.max.ms" Long Some(LONG_MAX_TEXT), Allowed::Range(0, LONG_MAX), [], Dynamic,
@@ -307,8 +312,8 @@ pub(super) const BROKER: &[Definition] = configs! {
     "log.message.timestamp.type" String Some("CreateTime"), Allowed::OneOf(TIMESTAMP_TYPES), [], Dynamic,
         "Default of the topic config message.timestamp.type.";
     "log.preallocate" Boolean Some("false"), Allowed::Any, [], Dynamic, NOT_PREALLOCATED;
-    "log.remote.copy.lag.bytes" Long Some("-1"), Allowed::Range(-1, LONG_MAX), [], Dynamic, WITHOUT_TIERS;
-    "log.remote.copy.lag.ms" Long Some("0"), Allowed::Range(-1, LONG_MAX), [], Dynamic, WITHOUT_TIERS;
+    "log.remote.copy.lag.bytes" Long Some("-1"), Allowed::Range(-1, LONG_MAX), [], Dynamic, UPLOADED_BY_SIZE;
+    "log.remote.copy.lag.ms" Long Some("0"), Allowed::Range(-1, LONG_MAX), [], Dynamic, UPLOADED_BY_SIZE;
     "log.retention.bytes" Long Some("-1"), Allowed::Any, [], Dynamic,
         "Default of the topic config retention.bytes.";
     "log.retention.check.interval.ms" Long Some("300000"), Allowed::Range(1, LONG_MAX), [], ReadOnly,
@@ -364,6 +369,12 @@ pub(super) const BROKER: &[Definition] = configs! {
         "The role of this node: broker, coordinator or gateway. Only brokers store replicas.";
     "producer.id.expiration.ms" Int Some("86400000"), Allowed::Range(1, INT_MAX), [], Dynamic,
         "Time after which the state of an inactive idempotent producer expires, in milliseconds.";
+    "remote.fetch.max.wait.ms" Int Some("500"), Allowed::Range(1, INT_MAX), [], Dynamic,
+        "Least time that a fetch with no other records waits for an archive, in milliseconds.";
+    "remote.log.manager.copy.max.bytes.per.second" Long Some(LONG_MAX_TEXT), Allowed::Range(1, LONG_MAX), [], Dynamic,
+        "Rate at which a broker uploads to archives, in bytes per second.";
+    "remote.log.manager.fetch.max.bytes.per.second" Long Some(LONG_MAX_TEXT), Allowed::Range(1, LONG_MAX), [], Dynamic,
+        "Rate at which a broker reads archives, in bytes per second.";
     "replica.alter.log.dirs.io.max.bytes.per.second" Long Some(LONG_MAX_TEXT), Allowed::Range(0, LONG_MAX), [], Dynamic,
         "Accepted because Kafka's tools clear it after a reassignment; a broker has only one log \
          directory.";
@@ -382,14 +393,22 @@ pub(super) const BROKER: &[Definition] = configs! {
     "sasl.login.refresh.window.jitter" Double Some("0.05"), Allowed::Any, [], Dynamic, WITHOUT_LOGIN;
     "socket.request.max.bytes" Int Some("104857600"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "Maximum size of a request, in bytes.";
+    "thalweg.backup.interval.ms" Long Some("300000"), Allowed::Range(100, LONG_MAX), [], AllBrokers,
+        "Time between two backups of a cluster with archives, in milliseconds.";
+    "thalweg.backup.keep.ms" Long Some("86400000"), Allowed::Range(0, LONG_MAX), [], AllBrokers,
+        "How long backups are kept, in milliseconds. The newest complete one is always kept.";
     "thalweg.durability" String Some("fsync"), Allowed::OneOf(DURABILITIES), [], AllBrokers,
         "Default of the topic config of the same name.";
     "thalweg.log.dir.lost" Boolean Some("false"), Allowed::Any, [], Dynamic,
         "Set on one broker by thalweg cluster replace-broker: an empty log directory may join at its address, once.";
+    "thalweg.remote.storage.default" Boolean Some("false"), Allowed::Any, [], AllBrokers,
+        "Writes remote.storage.enable=true into each new topic that can have an archive.";
     "thalweg.scrub.bytes.per.second" Long Some("8388608"), Allowed::Range(0, LONG_MAX), [], Dynamic,
         "Rate at which the scrubber reads all segments, in bytes per second; 0 switches that off.";
     "thalweg.scrub.interval.ms" Long Some("604800000"), Allowed::Range(1, LONG_MAX), [], Dynamic,
         "Time between the starts of two passes of the scrubber, in milliseconds.";
+    "thalweg.sweep.interval.ms" Long Some("21600000"), Allowed::Range(100, LONG_MAX), [], AllBrokers,
+        "Time between two sweeps of garbage from the bucket, in milliseconds.";
     "thalweg.trace.slow.ms" Long Some("-1"), Allowed::Range(-1, LONG_MAX), [], Dynamic,
         "Log the stages of acknowledgements and flushes that take at least this many milliseconds; -1 switches that off.";
     "transaction.max.timeout.ms" Int Some("900000"), Allowed::Range(1, INT_MAX), [], ReadOnly,

@@ -70,7 +70,6 @@ fn values_outside_their_range_are_refused_with_name_value_and_range() {
          from: compact, delete"
     );
     refusal("cleanup.policy", ",");
-    assert!(refusal("remote.storage.enable", "true").ends_with("Thalweg has no tiered storage"));
     refusal("retention.ms", "-2");
     refusal("retention.ms", "soon");
     refusal("segment.bytes", "99999999999");

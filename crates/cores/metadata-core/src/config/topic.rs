@@ -4,12 +4,14 @@ use thalweg_types::{CompressionType, Durability, NodeId, TimestampType, TopicId}
 
 use super::definition::{Definition, list};
 use super::describe::Resolver;
-use super::{StaticConfigs, broker_config, topic_config};
+use super::{ArchiveConfig, StaticConfigs, broker_config, topic_config};
 use crate::image::Image;
 
 /// What a topic's configs amount to, topic overrides and defaults taken together. "Unlimited", which Kafka writes as -1, is `None`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TopicConfig {
+    /// `None` without `remote.storage.enable`.
+    pub archive: Option<ArchiveConfig>,
     /// `cleanup.policy` contains `delete`.
     pub cleanup_delete: bool,
     /// `cleanup.policy` contains `compact`.
@@ -56,9 +58,12 @@ impl TopicConfig {
         let policy = values.text("cleanup.policy");
         let checked = values.text(super::SCHEMA_CHECK_CONFIG);
         let compression_type = values.text("compression.type").parse().ok();
+        let archive = ArchiveConfig::of(&values);
         Self {
+            archive,
             cleanup_delete: list(&policy).any(|item| item == "delete"),
-            cleanup_compact: list(&policy).any(|item| item == "compact"),
+            // The default of all brokers may say `compact` after the topic got its archive.
+            cleanup_compact: archive.is_none() && list(&policy).any(|item| item == "compact"),
             checks_schemas: ["key", "value"].map(|part| list(&checked).any(|item| item == part)),
             compression_type,
             compression_level: values.compression_level(compression_type),
@@ -102,7 +107,7 @@ impl TopicConfig {
 pub(super) struct Values<'a>(pub(super) Resolver<'a>);
 
 impl Values<'_> {
-    fn definition(&self, name: &'static str) -> &'static Definition {
+    pub(super) fn definition(&self, name: &'static str) -> &'static Definition {
         match self.0.topic {
             Some(_) => topic_config(name),
             None => broker_config(name),

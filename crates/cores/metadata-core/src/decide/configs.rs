@@ -93,8 +93,9 @@ impl Image {
         if request.validate_only {
             records.clear();
         } else {
-            let following = self.with(&records).partitions_following(&records, policy);
-            records.extend(following);
+            let altered = self.with(&records);
+            records.extend(altered.partitions_following(&records, policy));
+            records.extend(altered.archives_switched_off(self));
         }
         Decision { records, response }
     }
@@ -145,6 +146,9 @@ impl Image {
         match &resource {
             ConfigResource::Group(group) => config::check_group(&altered, group, &policy.settings)?,
             _ => config::check_compaction_lags(&altered, &resource, &records, &policy.settings)?,
+        }
+        if let ConfigResource::Topic(id) = resource {
+            config::check_archive(self.is_archived(id), &altered, id, &policy.settings)?;
         }
         self.check_levels(&records)?;
         Ok((resource, records))

@@ -23,7 +23,7 @@ use crate::lineage::{Descent, Lineage, Seen};
 use crate::record::{NodeRole, Record};
 
 /// More leader, partition and coordinator epochs than one partition uses while no broker hears of it.
-const EPOCHS_SKIPPED: i32 = 1_000;
+pub(super) const EPOCHS_SKIPPED: i32 = 1_000;
 
 /// More producer ids than are given out between a backup and its restore.
 const PRODUCER_IDS_SKIPPED: i64 = 1 << 32;

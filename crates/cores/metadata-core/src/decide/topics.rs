@@ -7,7 +7,7 @@ mod create;
 mod grow;
 mod internal;
 
-pub(super) use assignment::check as check_replicas;
+pub(super) use assignment::{check as check_replicas, place};
 
 use std::collections::BTreeMap;
 

@@ -35,11 +35,13 @@ impl Image {
         records
     }
 
-    /// The configs of the topics that only this image has stay as they are.
+    /// Configs, archives and backups. Those of the topics that only this image has stay as they are.
     pub(super) fn configs_as_in(&self, source: &Self) -> Vec<Record> {
         let is_meant = |key: &Key| match key {
             Key::Config(ConfigResource::Topic(id), _) => source.topic_by_id(*id).is_some(),
-            key => matches!(key, Key::Config(..)),
+            key => {
+                matches!(key, Key::Config(..) | Key::Archive(_) | Key::Backup(_) | Key::Restoration)
+            }
         };
         let mut records = self.differing_in(source, is_meant);
         records.extend(self.lacking_in(source, is_meant));
@@ -63,6 +65,7 @@ impl Image {
             Record::ConfigSet { resource, name, .. } => {
                 Some(Record::ConfigRemoved { resource, name })
             }
+            Record::BackupChanged(it) => Some(Record::BackupRemoved { number: it.name.number }),
             Record::Security(fact) => fact.undone().map(Record::Security),
             _ => None,
         })

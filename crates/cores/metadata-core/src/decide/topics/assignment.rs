@@ -50,7 +50,7 @@ fn no_broker(image: &Image, id: NodeId) -> String {
 }
 
 /// Places new partitions on live brokers, and on others if those are too few: topics are made during rolling restarts too.
-pub(super) fn place(
+pub(in crate::decide) fn place(
     image: &Image,
     placement: &mut Placement,
     partition_count: usize,

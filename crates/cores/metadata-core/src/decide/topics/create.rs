@@ -9,7 +9,8 @@ use super::{
     internal, static_value,
 };
 use crate::config::{
-    InvalidConfig, TopicConfig, check_compaction_lags, describe_topic, topic_config,
+    ARCHIVE_CONFIG, InvalidConfig, TopicConfig, check_archive, check_compaction_lags,
+    describe_topic, is_archived_by_default, topic_config,
 };
 use crate::decide::{ItemResult, Policy};
 use crate::error::Error;
@@ -48,6 +49,7 @@ impl<'a> Creation<'a> {
         let mut records =
             vec![Record::TopicCreated { topic_id: request.new_topic_id, name: name.clone() }];
         records.extend(config_records(&self.image, request, self.policy)?);
+        self.settle_archive(request.new_topic_id, &mut records)?;
         let assigned = self.replicas(request)?;
         self.reserve(assigned.len())?;
 
@@ -77,6 +79,19 @@ impl<'a> Creation<'a> {
         }
         self.records.append(&mut records);
         Ok(created)
+    }
+
+    /// Checks the configs of an archive, and adds one if that is the default.
+    fn settle_archive(&self, topic_id: TopicId, records: &mut Vec<Record>) -> ItemResult<()> {
+        // A request may have thousands of topics, so the image is not copied for each.
+        let (mut image, settings) = (self.image.without_topics(), &self.policy.settings);
+        image.take_in(records);
+        if is_archived_by_default(&image, topic_id, settings) {
+            let (resource, name) = (ConfigResource::Topic(topic_id), ARCHIVE_CONFIG.to_owned());
+            records.push(Record::ConfigSet { resource, name, value: "true".to_owned() });
+            image.take_in(&records[records.len() - 1..]);
+        }
+        Ok(check_archive(false, &image, topic_id, settings)?)
     }
 
     fn check_name(&mut self, given: &str) -> ItemResult<TopicName> {

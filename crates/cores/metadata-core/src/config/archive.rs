@@ -1,0 +1,146 @@
+//! The configs of archives and backups, and Kafka's checks of them (KIP-405, KIP-950).
+
+use thalweg_types::TopicId;
+
+use super::describe::Resolver;
+use super::topic::Values;
+use super::unknown::NO_TIERS;
+use super::{InvalidConfig, StaticConfigs};
+use crate::features::HAS_BUCKET;
+use crate::image::Image;
+use crate::record::NodeRole;
+
+pub(crate) const ARCHIVE_CONFIG: &str = "remote.storage.enable";
+
+/// `local.retention.*` has this value while it follows `retention.*`.
+const AS_RETENTION: i64 = -2;
+
+const RETENTIONS: [[&str; 2]; 2] =
+    [["local.retention.ms", "retention.ms"], ["local.retention.bytes", "retention.bytes"]];
+
+/// The configs of a topic that has an archive. `None` sets no limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ArchiveConfig {
+    /// False with `remote.log.copy.disable`.
+    pub is_copying: bool,
+    pub local_retention_ms: Option<i64>,
+    pub local_retention_bytes: Option<u64>,
+}
+
+/// When the keeper writes backups and sweeps.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BackupConfig {
+    pub interval_ms: i64,
+    pub keep_ms: i64,
+    pub sweep_interval_ms: i64,
+}
+
+impl ArchiveConfig {
+    /// `None` if the topic has no archive.
+    pub(super) fn of(values: &Values<'_>) -> Option<Self> {
+        (values.text(ARCHIVE_CONFIG) == "true").then(|| {
+            let [ms, bytes] = RETENTIONS.map(|[local, total]| match values.number(local) {
+                AS_RETENTION => values.number(total),
+                limit => limit,
+            });
+            Self {
+                is_copying: values.text("remote.log.copy.disable") == "false",
+                local_retention_ms: (ms >= 0).then_some(ms),
+                local_retention_bytes: u64::try_from(bytes).ok(),
+            }
+        })
+    }
+}
+
+impl BackupConfig {
+    pub fn resolve(image: &Image, settings: &StaticConfigs) -> Self {
+        let values = Values(Resolver { image, topic: None, broker: None, settings });
+        Self {
+            interval_ms: values.number("thalweg.backup.interval.ms"),
+            keep_ms: values.number("thalweg.backup.keep.ms"),
+            sweep_interval_ms: values.number("thalweg.sweep.interval.ms"),
+        }
+    }
+}
+
+/// Whether a new topic, whose configs `image` has, gets an archive without asking for one.
+pub(crate) fn is_archived_by_default(
+    image: &Image,
+    topic: TopicId,
+    settings: &StaticConfigs,
+) -> bool {
+    let of_brokers = Values(Resolver { image, topic: None, broker: None, settings });
+    let values = Values(Resolver { image, topic: Some(topic), broker: None, settings });
+    image.has_archives()
+        && of_brokers.text("thalweg.remote.storage.default") == "true"
+        && !values.0.is_configured(values.definition(ARCHIVE_CONFIG))
+        && unfit_for_archive(&values).is_none()
+}
+
+/// Checks a topic's configs as `altered` has them.
+pub(crate) fn check_archive(
+    was_archived: bool,
+    altered: &Image,
+    topic: TopicId,
+    settings: &StaticConfigs,
+) -> Result<(), InvalidConfig> {
+    let values = Values(Resolver { image: altered, topic: Some(topic), broker: None, settings });
+    let Some(config) = ArchiveConfig::of(&values) else {
+        if was_archived && values.text("remote.log.delete.on.disable") == "false" {
+            return Err(refusal(
+                "switching it off deletes the records that only the bucket has. To accept that, set \
+                 remote.log.delete.on.disable=true too. To keep them, set remote.log.copy.disable=true instead",
+            ));
+        }
+        return Ok(());
+    };
+    if !was_archived {
+        check_buckets(altered)?;
+    }
+    if let Some(reason) = unfit_for_archive(&values) {
+        return Err(refusal(reason));
+    }
+    RETENTIONS.into_iter().try_for_each(|[name, other]| {
+        let (local, total) = (values.number(name), values.number(other));
+        let allowed = match local {
+            _ if local == AS_RETENTION || local == total => return Ok(()),
+            _ if !config.is_copying => {
+                format!("with remote.log.copy.disable it must be -2 or equal to {other}")
+            }
+            _ if total < 0 || (0..total).contains(&local) => return Ok(()),
+            _ => format!("it must not be above {other} ({total})"),
+        };
+        Err(InvalidConfig::Value { name, value: local.to_string(), allowed })
+    })
+}
+
+/// Any broker may come to lead or follow an archived partition.
+pub(crate) fn check_buckets(image: &Image) -> Result<(), InvalidConfig> {
+    if !image.has_archives() {
+        return Err(refusal(NO_TIERS));
+    }
+    let mut brokers = image.nodes().filter(|node| node.role == NodeRole::Broker);
+    match brokers.find(|broker| !broker.features.levels(HAS_BUCKET).contains(&1)) {
+        Some(broker) => {
+            Err(refusal(&format!("broker {} has no bucket: set its bucket.url", broker.id)))
+        }
+        None => Ok(()),
+    }
+}
+
+fn unfit_for_archive(values: &Values<'_>) -> Option<&'static str> {
+    let Resolver { image, topic, .. } = values.0;
+    let topic = topic.and_then(|id| image.topic_by_id(id));
+    if topic.is_some_and(|topic| image.is_internal_topic(&topic.name)) {
+        Some("the system's own topics have no archive")
+    } else {
+        values
+            .text("cleanup.policy")
+            .contains("compact")
+            .then_some("a compacted topic has no archive")
+    }
+}
+
+pub(super) fn refusal(reason: &str) -> InvalidConfig {
+    InvalidConfig::Archive(reason.to_owned())
+}
