@@ -97,7 +97,8 @@ pub(super) const CORE_FENCE: &[&str] = &[
 ];
 
 /// Externals that one crate alone names, so that they can be replaced.
-pub(super) const EXCLUSIVE: &[(&str, &str)] = &[("openraft", "raft"), ("sled", "raft")];
+pub(super) const EXCLUSIVE: &[(&str, &str)] =
+    &[("openraft", "raft"), ("sled", "raft"), ("object_store", "bucket"), ("reqwest", "bucket")];
 
 /// Crates that only these may have as a normal dependency.
 pub(super) const ONLY_USED_BY: &[(&str, &[&str])] = &[
@@ -168,6 +169,7 @@ pub(super) const NEVER_REACHED: &[(&str, &[Never])] = &[
     ("access", &[AnyCoreBut("metadata-core"), Crate("storage"), Crate("raft")]),
     ("settings", &[Any(Floor::Cores), External(&["tokio"])]),
     ("tls", &[Any(Floor::Cores), Crate("kafka"), Crate("rpc")]),
+    ("bucket", &[AnyWorkspaceCrate]),
     ("inline", &[Any(Floor::Cores)]),
     ("telemetry", &[Any(Floor::Cores)]),
     ("notation", &[Any(Floor::Cores)]),

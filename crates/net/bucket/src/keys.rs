@@ -1,0 +1,130 @@
+//! Keys from a file or from the environment. A key has the same name in both.
+//!
+//! A file may be AWS's `credentials` with profiles, the CSV of AWS's console, lines of `NAME=value`, or Azure's connection string.
+//! Errors name lines and keys, never values.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+
+use crate::error::OpenError;
+use crate::options::BucketOptions;
+
+/// Google's, the largest, have 3 KiB.
+const FILE_BYTES_MAX: u64 = 64 << 10;
+
+const FILE_SETTING: &str = "bucket.credentials_file";
+
+/// Values by the [`plain`] form of their names.
+type Values = BTreeMap<String, String>;
+
+pub(crate) enum Keys<'a> {
+    File { path: &'a Path, values: Values },
+    Environment(&'a BucketOptions),
+}
+
+impl<'a> Keys<'a> {
+    pub(crate) fn read(path: &'a Path) -> Result<Self, OpenError> {
+        let values = parse(&read_text(path)?).map_err(|problem| in_file(path, &problem))?;
+        Ok(Self::File { path, values })
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Result<Option<String>, OpenError> {
+        let value = match self {
+            Self::File { values, .. } => values.get(&plain(name)).cloned(),
+            Self::Environment(options) => options.variable(name),
+        };
+        match value {
+            Some(value) if !value.chars().all(|c| c.is_ascii_graphic()) => {
+                Err(self.problem(&format!("has a blank or a character beyond ASCII in {name}")))
+            }
+            value => Ok(value),
+        }
+    }
+
+    pub(crate) fn require(&self, name: &str) -> Result<String, OpenError> {
+        self.get(name)?.ok_or_else(|| self.problem(&format!("has no {name}")))
+    }
+
+    pub(crate) fn problem(&self, problem: &str) -> OpenError {
+        match self {
+            Self::File { path, .. } => in_file(path, problem),
+            Self::Environment(_) => {
+                OpenError::new("bucket.credentials", format!("the environment {problem}"))
+            }
+        }
+    }
+}
+
+/// The text of a file of keys, without a byte order mark.
+pub(crate) fn read_text(path: &Path) -> Result<String, OpenError> {
+    let mut bytes = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
+        .map_err(|error| in_file(path, &format!("cannot be read: {error}")))?;
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        return Err(in_file(path, "is too large for a file of keys"));
+    }
+    let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
+    let text = text.ok_or_else(|| in_file(path, "is not UTF-8: save it in that encoding"))?;
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
+}
+
+pub(crate) fn in_file(path: &Path, problem: &str) -> OpenError {
+    OpenError::new(FILE_SETTING, format!("{} {problem}", path.display()))
+}
+
+/// The values of the profile `default`, or of the only one.
+fn parse(text: &str) -> Result<Values, String> {
+    let lines = (1..).zip(text.lines().map(str::trim));
+    let lines: Vec<(usize, &str)> =
+        lines.filter(|(_, line)| !line.is_empty() && !line.starts_with(['#', ';'])).collect();
+    if let [(_, names), (_, values)] = lines[..]
+        && names.split(',').any(|name| plain(name) == "accesskeyid")
+    {
+        let values = values.split(',').map(|value| unquoted(value).to_owned());
+        let pairs = names.split(',').map(plain).zip(values);
+        return Ok(pairs.filter(|(_, value)| !value.is_empty()).collect());
+    }
+
+    let mut profiles = BTreeMap::<String, Values>::new();
+    let mut profile = "default".to_owned();
+    for (number, line) in lines {
+        if let Some((name, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+            profile = name.trim().to_ascii_lowercase();
+            continue;
+        }
+        let is_connection_string = line.to_ascii_lowercase().contains("accountname=");
+        for pair in line.split(|c| c == ';' && is_connection_string).filter(|it| !it.is_empty()) {
+            let (name, value) = pair
+                .split_once('=')
+                .ok_or_else(|| format!("has no NAME=value in line {number}"))?;
+            let (values, value) = (profiles.entry(profile.clone()).or_default(), unquoted(value));
+            if !value.is_empty()
+                && values.insert(plain(name), value.to_owned()).is_some_and(|old| old != value)
+            {
+                return Err(format!("gives a name a second value in line {number}"));
+            }
+        }
+    }
+    match profiles.remove("default") {
+        Some(values) => Ok(values),
+        None if profiles.len() > 1 => Err("has several profiles, but no [default]".to_owned()),
+        None => Ok(profiles.into_values().next().unwrap_or_default()),
+    }
+}
+
+/// Makes one name of `export AWS_ACCESS_KEY_ID`, `aws_access_key_id` and `Access key ID`.
+fn plain(name: &str) -> String {
+    let mut name = name.to_ascii_lowercase();
+    name.retain(|c| c.is_ascii_alphanumeric());
+    let prefixes = ["export", "aws", "azurestorage"];
+    prefixes.iter().fold(&*name, |name, it| name.strip_prefix(it).unwrap_or(name)).to_owned()
+}
+
+fn unquoted(value: &str) -> &str {
+    let value = value.trim();
+    let inside = |quote| value.strip_prefix(quote)?.strip_suffix(quote);
+    inside('"').or_else(|| inside('\'')).unwrap_or(value)
+}

@@ -1,0 +1,64 @@
+//! The bucket's own threads, which start at its first call.
+//!
+//! Signing and encrypting an object takes tens of milliseconds, and a directory may block for ever. Neither may delay a request.
+
+use std::io;
+use std::num::NonZero;
+use std::sync::OnceLock;
+
+use tokio::runtime::{Builder, Runtime};
+use tokio::task::AbortHandle;
+
+use crate::error::Failure;
+
+/// For a directory's files and for looking up names. This many are lost if a network file system hangs.
+const BLOCKING_THREADS_MAX: usize = 16;
+
+#[derive(Debug, Default)]
+pub(crate) struct Threads(OnceLock<Runtime>);
+
+struct AbortOnDrop(AbortHandle);
+
+impl Threads {
+    /// Dropping the future ends the work, and frees the bytes that it holds.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = Result<T, Failure>> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let task = self.runtime()?.spawn(work);
+        let _abort = AbortOnDrop(task.abort_handle());
+        task.await.map_err(io::Error::from)?
+    }
+
+    fn runtime(&self) -> io::Result<&Runtime> {
+        if let Some(runtime) = self.0.get() {
+            return Ok(runtime);
+        }
+        let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
+        let runtime = Builder::new_multi_thread()
+            .thread_name("bucket")
+            .worker_threads(cores.clamp(2, 4))
+            .max_blocking_threads(BLOCKING_THREADS_MAX)
+            .enable_all()
+            .build()?;
+        if let Err(second) = self.0.set(runtime) {
+            second.shutdown_background();
+        }
+        self.runtime()
+    }
+}
+
+impl Drop for Threads {
+    fn drop(&mut self) {
+        // A plain drop waits for the threads, and panics inside another runtime.
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+impl Drop for AbortOnDrop {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
