@@ -25,6 +25,8 @@ pub fn upload_limit(offsets: &LogOffsets) -> Offset {
 }
 
 /// O4: a replica may drop its records below this offset. `read_end` is the end of the newest manifest that it has read from its own bucket.
+///
+/// Only for a leader, or a follower that the leader has accepted. Another log could drop the record by which O5 tells that it has diverged.
 pub fn drop_limit(archive: &Archive, read_end: Offset) -> Offset {
     let read_end = if mutant!(Mutant::M72) { archive.end } else { read_end };
     if archive.has_records() { archive.start.max(read_end.min(archive.end)) } else { archive.start }
@@ -32,7 +34,8 @@ pub fn drop_limit(archive: &Archive, read_end: Offset) -> Offset {
 
 /// O5: whether a replica must restart its log at [`Archive::next_offset`] before it leads.
 pub fn must_restart_to_lead(archive: &Archive, offsets: &LogOffsets, epochs: &EpochIndex) -> bool {
-    let has_other_history = archive.has_records()
+    // Also if all records have expired: the manifest carries its epochs and producers forward.
+    let has_other_history = archive.manifest.is_some()
         && offsets.log_start() < archive.end
         && epochs.ending_at(archive.end).epoch != archive.end_epoch;
     (offsets.log_end() < archive.next_offset() || has_other_history) && !mutant!(Mutant::M75)

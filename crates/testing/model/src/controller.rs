@@ -62,7 +62,7 @@ pub(crate) fn dir_id(node: NodeId) -> DirId {
     DirId(uuid(u128::from(node.0.unsigned_abs())))
 }
 
-fn partition_id() -> TopicIdPartition {
+pub(crate) fn partition_id() -> TopicIdPartition {
     TopicIdPartition { topic_id: TopicId(uuid(7000)), partition: PartitionIndex(0) }
 }
 

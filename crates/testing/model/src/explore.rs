@@ -69,6 +69,13 @@ impl<S> Explored<S> {
     pub fn is_sound(&self) -> bool {
         self.is_complete && self.broken.is_empty() && self.missed.is_empty()
     }
+
+    pub(crate) fn map<T>(self, wrap: fn(S) -> T) -> Explored<T> {
+        let Self { states, steps, depth, is_complete, broken, missed } = self;
+        let wrap_all = |(name, steps): (_, Vec<S>)| (name, steps.into_iter().map(wrap).collect());
+        let broken = broken.into_iter().map(wrap_all).collect();
+        Explored { states, steps, depth, is_complete, broken, missed }
+    }
 }
 
 impl<S: fmt::Debug> fmt::Display for Explored<S> {

@@ -18,8 +18,9 @@
 //! Left out, because the simulator has it: several partitions, retention, producers, controllers that come and go, damage
 //! that is found by a process that has long been running. Flushing takes a whole log at a time, and a follower's streams are told of a crash at once.
 //!
-//! [`transactions`] is a second model, of one producer, its coordinators and two partitions.
+//! [`transactions`] is a second model, of one producer, its coordinators and two partitions. [`archives`] has two more, of what is kept in a bucket.
 
+pub mod archives;
 mod broker;
 mod controller;
 mod explore;

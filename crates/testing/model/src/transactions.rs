@@ -19,7 +19,7 @@
 
 mod coordinator;
 mod oracle;
-mod partition;
+pub(crate) mod partition;
 mod producer;
 mod scope;
 mod state;

@@ -19,8 +19,8 @@ use super::state::Reply;
 const NOW: Timestamp = Timestamp(0);
 
 /// Bits of a header's attributes.
-const TRANSACTIONAL: i16 = 0x10;
-const CONTROL: i16 = 0x20;
+pub(crate) const TRANSACTIONAL: i16 = 0x10;
+pub(crate) const CONTROL: i16 = 0x20;
 
 /// A batch of one record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -176,21 +176,30 @@ impl Entry {
             Self::Batch(batch) => (TRANSACTIONAL, Sequence(batch.sequence)),
             Self::Marker(_) => (TRANSACTIONAL | CONTROL, Sequence::NONE),
         };
-        BatchHeader {
-            base_offset: Offset::ZERO,
-            batch_length: 70,
-            leader_epoch: LeaderEpoch::NONE,
-            magic: 2,
-            crc: 0,
-            attributes: Attributes(attributes),
-            last_offset_delta: 0,
-            base_timestamp: NOW,
-            max_timestamp: NOW,
-            producer_id: self.producer().id,
-            producer_epoch: self.producer().epoch,
-            base_sequence,
-            record_count: 1,
-        }
+        header(Attributes(attributes), self.producer(), base_sequence)
+    }
+}
+
+/// Of a batch of one record that has no offset yet.
+pub(crate) fn header(
+    attributes: Attributes,
+    producer: Producer,
+    base_sequence: Sequence,
+) -> BatchHeader {
+    BatchHeader {
+        base_offset: Offset::ZERO,
+        batch_length: 70,
+        leader_epoch: LeaderEpoch::NONE,
+        magic: 2,
+        crc: 0,
+        attributes,
+        last_offset_delta: 0,
+        base_timestamp: NOW,
+        max_timestamp: NOW,
+        producer_id: producer.id,
+        producer_epoch: producer.epoch,
+        base_sequence,
+        record_count: 1,
     }
 }
 
