@@ -52,8 +52,8 @@ soak: ## Run the simulators for SECONDS=600, then the slow tests.
 image: ## Build the container image thalweg:latest.
 	scripts/cluster image
 
-up: ## Start a cluster in containers, with Kafka on port 9092. SECURE=1 adds TLS and logins.
-	$(if $(SECURE),THALWEG_SECURE=$(SECURE) )scripts/cluster up
+up: ## Start a cluster in containers, with Kafka on port 9092. SECURE=1 adds TLS and logins, BUCKET=1 a bucket.
+	$(if $(SECURE),THALWEG_SECURE=$(SECURE) )$(if $(BUCKET),THALWEG_BUCKET=$(BUCKET) )scripts/cluster up
 
 down: ## Stop that cluster and keep its data.
 	scripts/cluster down

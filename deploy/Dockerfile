@@ -76,4 +76,5 @@ FROM runtime
 COPY --from=build /out/thalweg /usr/local/bin/thalweg
 # A named volume that is mounted here for the first time takes over the owner.
 COPY --from=build --chown=65532:65532 /out/data /var/lib/thalweg
+COPY --from=build --chown=65532:65532 /out/data /var/lib/thalweg-bucket
 WORKDIR /var/lib/thalweg

@@ -2,6 +2,7 @@
 #
 #   make up          builds the image, starts everything, waits until it serves
 #   make up SECURE=1 the same with TLS and logins (deploy/secure.yaml)
+#   make up BUCKET=1 the same with a bucket for archives and backups (deploy/bucket.yaml)
 #   make down        stops everything; keeps the data
 #
 # scripts/compose is docker compose with this file, in whichever generation is installed. Only the edge publishes ports: Kafka on

@@ -9,6 +9,8 @@ THALWEG_SECRETS="${THALWEG_SECRETS:-deploy/secrets/$project}"
 [[ "$THALWEG_SECRETS" == /* ]] || THALWEG_SECRETS="$PWD/$THALWEG_SECRETS"
 export THALWEG_SECRETS
 is_secured() { [ -e "$THALWEG_SECRETS/nodes.pem" ]; }
+# Likewise it keeps its bucket, which holds records that the brokers no longer have.
+has_bucket() { [ "${THALWEG_BUCKET:-}" = 1 ] || docker volume inspect "${project}_bucket" >/dev/null 2>&1; }
 is_observed() { [ "${THALWEG_OBSERVABILITY:-}" = 1 ]; }
 
 say() { printf '%s: %s\n' "$(basename "$0")" "$*"; }

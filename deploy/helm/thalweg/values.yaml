@@ -21,6 +21,18 @@ tls:
   # A Secret with tls.crt, tls.key and ca.crt, such as cert-manager's. Clients are then shown that certificate.
   secret: ""
 
+# For archives and backups.
+bucket:
+  # s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. Empty: none.
+  url: ""
+  # Empty: the cloud's own server.
+  endpoint: ""
+  region: ""
+  # A Secret whose key `credentials` is the file of `bucket.credentials_file`. Only brokers get it.
+  secret: ""
+  # Instead of a Secret: a ServiceAccount of yours for the brokers, to which the cloud has given an identity.
+  serviceAccount: ""
+
 # Of new topics, and of the internal ones.
 replicationFactor: 3
 

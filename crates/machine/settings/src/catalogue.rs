@@ -63,6 +63,10 @@ pub enum Kind {
     Secret,
     /// A path or an https address; empty for none. A wrong value is never repeated, because it may hold a password.
     Location,
+    /// A URL or a path; empty for none. A wrong value is never repeated, because it may hold keys.
+    Url,
+    /// The path of a file of keys; empty for none. A wrong value is never repeated, because it may be the keys.
+    KeysFile,
     /// IP addresses or networks, comma-separated; empty for none.
     Networks,
     /// Web origins, `scheme://host:port`, comma-separated; empty for none.
@@ -152,7 +156,7 @@ impl Key {
             (Service::Controller, "broker" | "coordinator") => self.broker_config.is_some(),
             // Brokers tell clients what holds for groups.
             (Service::Broker, "coordinator") => self.broker_config.is_some(),
-            (Service::Broker, "broker" | "cluster") => true,
+            (Service::Broker, "broker" | "bucket" | "cluster") => true,
             (Service::Coordinator, "coordinator" | "cluster") => true,
             (Service::Gateway, "gateway" | "cluster") => true,
             (Service::Edge, "edge") => true,

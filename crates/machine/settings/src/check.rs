@@ -66,10 +66,12 @@ pub(crate) fn value(key: &Key, raw: &Value) -> Result<Checked, String> {
 
 /// The value as error messages show it, bounded.
 pub(crate) fn shown(key: &Key, raw: &Value) -> String {
+    let is_hidden = matches!(
+        key.kind,
+        Kind::PemFile | Kind::Secret | Kind::Location | Kind::Url | Kind::KeysFile
+    );
     let text = match &raw.kind {
-        _ if matches!(key.kind, Kind::PemFile | Kind::Secret | Kind::Location) => {
-            "(hidden)".to_owned()
-        }
+        _ if is_hidden => "(hidden)".to_owned(),
         ValueKind::String(text) => format!("{text:?}"),
         ValueKind::Table(_) => "a table".to_owned(),
         ValueKind::Array(_) => "a list".to_owned(),
@@ -102,6 +104,8 @@ pub(crate) fn allowed(kind: Kind) -> String {
         Kind::PemFile => "the path of a PEM file".to_owned(),
         Kind::Secret => "`file:PATH` or `env:NAME`, never the secret itself".to_owned(),
         Kind::Location => "a path, or an https address without a password".to_owned(),
+        Kind::Url => "an address without keys or parameters".to_owned(),
+        Kind::KeysFile => "the path of a file, never the keys themselves".to_owned(),
         Kind::Networks => "IP addresses or networks, such as 10.0.0.7,172.18.0.0/16".to_owned(),
         Kind::Origins => {
             "origins without a path, such as https://shop.example,http://localhost:3000".to_owned()
@@ -184,6 +188,10 @@ fn text_fits(kind: Kind, text: &str) -> bool {
         // The content of a file in place of its path would be printed with the settings (S8).
         Kind::PemFile => !text.contains(['\0', '\n']) && !text.contains("-----BEGIN"),
         Kind::Secret => text.is_empty() || text.parse::<SecretSource>().is_ok(),
+        Kind::Url => {
+            !(text.contains(char::is_control) || text.contains("://") && text.contains(['@', '?']))
+        }
+        Kind::KeysFile => !text.contains(char::is_control) && !text.contains(['=', '{']),
         Kind::Location => is_location(text),
         Kind::Networks => items(text).all(|item| network(item).is_some()),
         Kind::Origins => items(text).all(is_origin),

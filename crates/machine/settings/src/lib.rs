@@ -14,6 +14,7 @@ pub mod catalogue;
 pub mod text;
 
 mod advertised;
+mod bucket;
 mod check;
 mod documentation;
 mod endpoint;
@@ -29,6 +30,7 @@ mod sections;
 mod security;
 mod spelling;
 
+pub use bucket::{Bucket, BucketCredentials};
 pub use catalogue::Service;
 pub use documentation::reference;
 pub use endpoint::{HostPort, InvalidEndpoint, Voter};

@@ -12,6 +12,7 @@ use ipnet::IpNet;
 use serde::{Deserialize, Deserializer, de};
 use thalweg_types::{Durability, TimestampType};
 
+use crate::bucket::Bucket;
 use crate::endpoint::{Endpoints, HostPort, Voter, Voters};
 use crate::listeners::{Listeners, Protocol, Tls, networks};
 use crate::sasl::Sasl;
@@ -23,6 +24,7 @@ use crate::security::Security;
 pub struct Settings {
     pub standalone: Standalone,
     pub cluster: Cluster,
+    pub bucket: Bucket,
     pub operations: Operations,
     pub tls: Tls,
     pub sasl: Sasl,

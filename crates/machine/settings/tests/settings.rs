@@ -5,7 +5,9 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use thalweg_settings::catalogue::{Default, KEYS, Kind};
-use thalweg_settings::{Broker, Layers, Loaded, Problem, Service, SettingsError, Source};
+use thalweg_settings::{
+    Broker, BucketCredentials, Layers, Loaded, Problem, Service, SettingsError, Source,
+};
 use thalweg_types::Durability;
 
 fn file(text: &str) -> tempfile::NamedTempFile {
@@ -493,4 +495,24 @@ fn a_listener_that_cannot_work_is_refused_with_the_cause() {
         ("THALWEG__TLS__CLIENT_CERTIFICATE", "required"),
     ]);
     assert!(error.unwrap_err().contains("`tls.client_ca_file` is not set"));
+}
+
+#[test]
+fn a_bucket_asks_the_cloud_for_keys_only_when_told_to() {
+    let bucket = load_variables(&[]).unwrap().settings.bucket;
+    assert_eq!((&*bucket.url, bucket.credentials), ("", BucketCredentials::File));
+    let told = load_variables(&[("THALWEG__BUCKET__CREDENTIALS", " Instance")]).unwrap();
+    assert_eq!(told.settings.bucket.credentials, BucketCredentials::Instance);
+}
+
+#[test]
+fn keys_in_the_settings_of_a_bucket_are_refused_and_not_repeated() {
+    for (name, value) in [
+        ("THALWEG__BUCKET__URL", "s3://id:hunter2@logs/prefix"),
+        ("THALWEG__BUCKET__ENDPOINT", "https://store.example?sig=hunter2"),
+        ("THALWEG__BUCKET__CREDENTIALS_FILE", "aws_secret_access_key=hunter2"),
+    ] {
+        let said = load_variables(&[(name, value)]).unwrap_err();
+        assert!(said.contains(name) && !said.contains("hunter2"), "{said}");
+    }
 }

@@ -286,3 +286,19 @@ async fn within<T>(
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_deadline_grows_once_the_size_is_known() {
+        let (began, bytes) = (Instant::now(), Arc::new(AtomicU64::new(0)));
+        let work = async {
+            bytes.store(64 << 20, Relaxed);
+            std::future::pending::<Result<(), _>>().await
+        };
+        assert!(matches!(within(DEADLINE, bytes.clone(), work).await, Err(Failure::TimedOut(_))));
+        assert_eq!(began.elapsed(), DEADLINE * 3);
+    }
+}

@@ -181,3 +181,6 @@ fn named(file: Option<&Path>) -> Result<&Path, OpenError> {
                    `environment` or `instance`";
     file.ok_or_else(|| OpenError::new("bucket.credentials_file", problem))
 }
+
+#[cfg(test)]
+mod tests;

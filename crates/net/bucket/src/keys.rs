@@ -128,3 +128,49 @@ fn unquoted(value: &str) -> &str {
     let inside = |quote| value.strip_prefix(quote)?.strip_suffix(quote);
     inside('"').or_else(|| inside('\'')).unwrap_or(value)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(bytes: &[u8]) -> Result<String, String> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, bytes).unwrap();
+        let both = Keys::read(file.path()).and_then(|keys| {
+            Ok(keys.require("AWS_ACCESS_KEY_ID")? + " " + &keys.require("AWS_SECRET_ACCESS_KEY")?)
+        });
+        both.map_err(|error| error.problem.replace(&format!("{} ", file.path().display()), ""))
+    }
+
+    #[test]
+    fn a_file_means_the_same_however_it_was_saved() {
+        for text in [
+            "aws_access_key_id=ID\naws_secret_access_key=s/+=",
+            "\u{feff}[Default]\r\n  AWS_Access_Key_Id = ID \r\n\r\n# old\r\naws_secret_access_key\t= s/+=\r\n",
+            "[default]\naws_access_key_id=ID\naws_secret_access_key=s/+=\n[b]\naws_access_key_id=B",
+            "; ours\n[profile logs]\nregion=x\naws_access_key_id=ID\naws_secret_access_key=s/+=",
+            "export AWS_ACCESS_KEY_ID=\"ID\"\nexport AWS_SECRET_ACCESS_KEY='s/+='\n",
+            "\u{feff}Access key ID,Secret access key\r\nID,s/+=\r\n",
+        ] {
+            assert_eq!(read(text.as_bytes()).as_deref(), Ok("ID s/+="), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_file_that_cannot_work_says_why_without_its_values() {
+        for (bytes, expected) in [
+            (&b"aws_access_key_id=ID\naws_secret_access_key="[..], "has no AWS_SECRET_ACCESS_KEY"),
+            (b"\nID:hunter2", "has no NAME=value in line 2"),
+            (b"[a]\nk=1\n[b]\nk=2", "has several profiles, but no [default]"),
+            (b"k=1\nK=2", "gives a name a second value in line 2"),
+            (
+                b"aws_access_key_id=ID # ours",
+                "has a blank or a character beyond ASCII in AWS_ACCESS_KEY_ID",
+            ),
+            (b"\xff\xfek\0=\0", "is not UTF-8: save it in that encoding"),
+            (&[b'#'; 65 << 10], "is too large for a file of keys"),
+        ] {
+            assert_eq!(read(bytes), Err(expected.to_owned()));
+        }
+    }
+}

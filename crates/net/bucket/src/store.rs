@@ -1,7 +1,8 @@
 //! Where a bucket's objects are.
 
-use std::fs::{self, File};
+use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -43,7 +44,8 @@ fn reach_directory(path: &Path, operation: Operation) -> Result<Arc<dyn ObjectSt
             if operation != Operation::Put {
                 return Ok(Arc::new(InMemory::new()));
             }
-            fs::create_dir_all(path)?;
+            // For its owner only, because backups hold the hashes of passwords.
+            DirBuilder::new().recursive(true).mode(0o700).create(path)?;
             File::open(parent)?.sync_all()?;
         }
         Err(error) => return Err(error.into()),

@@ -62,3 +62,26 @@ impl Drop for AbortOnDrop {
         self.0.abort();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn threads_start_at_the_first_call_and_drop_the_work_that_nobody_awaits() {
+        let threads = Threads::default();
+        assert!(threads.0.get().is_none());
+        let name = threads.run(async { Ok(std::thread::current().name().map(str::to_owned)) });
+        assert_eq!(name.await.unwrap().as_deref(), Some("bucket"));
+
+        let (held, freed) = tokio::sync::oneshot::channel::<()>();
+        let endless = threads.run::<()>(async move {
+            let _held = held;
+            std::future::pending().await
+        });
+        assert!(endless.now_or_never().is_none());
+        freed.await.unwrap_err();
+    }
+}

@@ -14,6 +14,7 @@ use thalweg_audit::Writer;
 use thalweg_broker::{
     BrokerOptions, InternalService, InternalStreams, LogEvents, Parts, remembered_voters,
 };
+use thalweg_bucket::Bucket;
 use thalweg_controller_client::ControllerClient;
 use thalweg_kafka::listener::{Bound, ListenerHandle};
 use thalweg_metadata_core::{Endpoint, StaticConfigs};
@@ -30,7 +31,7 @@ use super::error::StartError;
 use super::machine::Machine;
 use super::node::{Announce, Composition};
 use super::operations::Operations;
-use super::{kafka, log_dir, nodes};
+use super::{bucket, kafka, log_dir, nodes};
 
 /// How long a broker that stops waits for others to take over what it leads.
 const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(20);
@@ -57,6 +58,7 @@ impl Composition for Broker {
         let settings = &loaded.settings;
         let machine = Machine::new(settings, SERVICE)?;
         nodes::report_open_listeners(settings, SERVICE, &machine.registry);
+        let bucket = bucket::open(settings, SERVICE)?;
         let logs = BrokerDir::examine(&*machine.fs, &settings.broker.data_dir)?;
         let nodes = nodes::start(settings, SERVICE, Some(&logs.path), &machine.registry)?;
         let kafka = kafka::Listeners::bind(settings, SERVICE, Bound::new)?;
@@ -83,7 +85,7 @@ impl Composition for Broker {
         let controller = audit::controller(&machine, controllers);
         let coordinators = Arc::new(RoutedCoordinators::new(feed.clone(), controller.clone()));
         let broker = thalweg_broker::Broker::start(Parts {
-            options: options(settings, configs, endpoints, &machine),
+            options: options(settings, configs, endpoints, bucket, &machine),
             log_dir,
             events,
             feed: feed.clone(),
@@ -166,6 +168,7 @@ pub(super) fn options(
     settings: &Settings,
     configs: StaticConfigs,
     endpoints: Vec<Endpoint>,
+    bucket: Option<Bucket>,
     machine: &Machine,
 ) -> BrokerOptions {
     let broker = &settings.broker;
@@ -184,6 +187,8 @@ pub(super) fn options(
         session_timeout: Duration::from_millis(broker.session_timeout_ms),
         return_timeout: Duration::from_millis(broker.return_timeout_ms),
         retention_check_interval: Duration::from_millis(broker.log.retention_check_interval_ms),
+        bucket,
+        bucket_cache_bytes: settings.bucket.cache_bytes,
         ..BrokerOptions::new(incarnation, endpoints)
     }
 }

@@ -11,6 +11,7 @@
 mod audit;
 mod broker;
 mod broker_port;
+mod bucket;
 mod console;
 mod controller;
 mod coordination;

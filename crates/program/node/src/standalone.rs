@@ -39,7 +39,7 @@ use super::error::StartError;
 use super::machine::Machine;
 use super::node::{Announce, Composition};
 use super::operations::Operations;
-use super::{broker, console, controller, gateway, http_api, kafka, log_dir, nodes};
+use super::{broker, bucket, console, controller, gateway, http_api, kafka, log_dir, nodes};
 
 /// Everything that runs.
 pub(super) struct Standalone {
@@ -76,6 +76,7 @@ impl Composition for Standalone {
         let settings = &loaded.settings;
         let machine = Machine::new(settings, SERVICE)?;
         nodes::report_open_listeners(settings, SERVICE, &machine.registry);
+        let bucket = bucket::open(settings, SERVICE)?;
         let data_dir = StandaloneDir::examine(&*machine.fs, &settings.standalone.data_dir)?;
         let (addresses, operations) = listen(settings, &machine, announce).await?;
 
@@ -98,7 +99,7 @@ impl Composition for Standalone {
         let broker = Broker::start(Parts {
             options: BrokerOptions {
                 recovers_alone: true,
-                ..broker::options(settings, configs.clone(), endpoints, &machine)
+                ..broker::options(settings, configs.clone(), endpoints, bucket, &machine)
             },
             log_dir,
             events,

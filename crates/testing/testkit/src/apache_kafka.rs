@@ -139,7 +139,7 @@ impl ApacheKafka {
 }
 
 /// Binds without listening. Kafka can still listen there, but no other socket gets the port while a node starts or is down.
-fn reserve_port() -> TcpSocket {
+pub(crate) fn reserve_port() -> TcpSocket {
     let socket = TcpSocket::new_v4().expect("a socket");
     socket.set_reuseaddr(true).expect("an option of every socket");
     socket.bind((Ipv4Addr::LOCALHOST, 0).into()).expect("a port");

@@ -28,6 +28,7 @@ mod node;
 mod operator;
 mod process;
 mod record_line;
+pub mod s3;
 pub mod secure;
 mod server;
 mod skip;

@@ -45,6 +45,8 @@ pub enum Fault {
     Cut,
     /// Everything arrives this much later.
     Delay(Duration),
+    /// The first bytes after the other side has spoken arrive this much later. Unlike a delay, it does not limit the rate.
+    Lag(Duration),
 }
 
 /// The proxies of a cluster and the faults between its parties. Ends with the last clone.

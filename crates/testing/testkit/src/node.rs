@@ -86,6 +86,8 @@ impl Node {
         let log = File::create(self.log_file()).expect("the temporary directory is writable");
         let mut process = Command::new(&self.program)
             .args(arguments)
+            // Whatever its settings, it reaches no bucket and no metadata address beyond this machine.
+            .env("THALWEG_TEST_LOOPBACK_ONLY", "1")
             .envs(variables.iter().map(|(name, value)| (name, value)))
             .stdin(Stdio::null())
             .stdout(Stdio::piped())

@@ -44,6 +44,7 @@ terminationMessagePolicy: FallbackToLogsOnError
 {{- $rack := index . 2 -}}
 {{- $own := get $.Values $role -}}
 {{- $secret := $.Values.security.secret -}}
+{{- $bucket := ternary $.Values.bucket (dict) (eq $role "broker") -}}
 metadata:
   labels:
     {{- include "thalweg.labels" . | nindent 4 }}
@@ -53,6 +54,9 @@ metadata:
   annotations: {{ toJson $own.annotations }}
 spec:
   {{- include "thalweg.podBasics" $ | nindent 2 }}
+  {{- with $bucket.serviceAccount }}
+  serviceAccountName: {{ quote . }}
+  {{- end }}
   # A broker waits up to five minutes for its turn, and then hands its partitions over.
   terminationGracePeriodSeconds: 360
   nodeSelector: {{ merge (ternary (dict "topology.kubernetes.io/zone" $rack) (dict) (ne $rack "")) $own.nodeSelector | toJson }}
@@ -96,10 +100,21 @@ spec:
         {{- if $own.storage }}
         - { name: data, mountPath: /var/lib/thalweg }
         {{- end }}
+        {{- if $bucket.secret }}
+        - { name: bucket, mountPath: /run/thalweg-bucket, readOnly: true }
+        {{- end }}
         {{- if $secret }}
         # Without subPath, so that renewed files arrive.
         - { name: secrets, mountPath: /run/thalweg, readOnly: true }
+        {{- end }}
+  {{- if or $secret $bucket.secret }}
   volumes:
+  {{- end }}
+    {{- with $bucket.secret }}
+    - name: bucket
+      secret: { secretName: {{ quote . }}, defaultMode: 288, items: [{ key: credentials, path: credentials }] }
+    {{- end }}
+    {{- if $secret }}
     - name: secrets
       projected:
         defaultMode: 288 # 0440
@@ -114,7 +129,7 @@ spec:
           {{- else }}
           {{- include "thalweg.clientFiles" (list $ "server.pem" "server.key" "ca.pem") | nindent 10 }}
           {{- end }}
-        {{- end }}
+    {{- end }}
 {{- end }}
 
 {{/* It has no labels with a version, because a StatefulSet's claims cannot change. */}}

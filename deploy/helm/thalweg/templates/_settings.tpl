@@ -67,6 +67,17 @@
   {{- end -}}
 {{- end -}}
 
+{{- if and (eq $role "broker") $values.bucket.url -}}
+  {{- range $key, $value := pick $values.bucket "url" "endpoint" "region" -}}
+    {{- $_ := set $settings (printf "bucket.%s" $key) $value -}}
+  {{- end -}}
+  {{- if $values.bucket.secret -}}
+    {{- $_ := set $settings "bucket.credentials_file" "/run/thalweg-bucket/credentials" -}}
+  {{- else -}}
+    {{- $_ := set $settings "bucket.credentials" "instance" -}}
+  {{- end -}}
+{{- end -}}
+
 {{- range $key, $value := $values.settings -}}
   {{- /* Kubernetes would expand $(NAME) in the user's text. */ -}}
   {{- $_ := set $settings $key (ternary (toString $value | replace "$" "$$") $value (kindIs "string" $value)) -}}

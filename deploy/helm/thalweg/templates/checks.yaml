@@ -10,6 +10,13 @@
 {{- if and $values.tls.secret (not $values.security.secret) -}}
   {{- fail "tls.secret needs security.secret, which has the nodes' keys and the first user" -}}
 {{- end -}}
+{{- $bucket := $values.bucket -}}
+{{- if and $bucket.url (eq (empty $bucket.secret) (empty $bucket.serviceAccount)) -}}
+  {{- fail "bucket.url needs either bucket.secret, which has the keys, or bucket.serviceAccount" -}}
+{{- end -}}
+{{- if and (not $bucket.url) (or $bucket.endpoint $bucket.region $bucket.secret $bucket.serviceAccount) -}}
+  {{- fail "the other values of bucket need bucket.url" -}}
+{{- end -}}
 {{- if and $values.external.type (not $values.external.host) -}}
   {{- fail "external.type needs external.host: Kafka clients are told to connect there" -}}
 {{- end -}}

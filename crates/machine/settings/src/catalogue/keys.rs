@@ -40,6 +40,48 @@ pub const KEYS: &[Key] = &[
     )
     .in_cluster_only(),
     Key::new(
+        "bucket.url",
+        Kind::Url,
+        Default::Text(""),
+        "Where archives and backups are kept: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX`, \
+         `az://CONTAINER/PREFIX` or a directory. All brokers must name the same one. Empty means \
+         none, or for `standalone` the folder `bucket` in its data directory.",
+    ),
+    Key::new(
+        "bucket.endpoint",
+        Kind::Url,
+        Default::Text(""),
+        "The bucket's server, such as `https://s3.example.com:9000`. Empty means the cloud's own.",
+    ),
+    Key::new(
+        "bucket.region",
+        Kind::Name,
+        Default::Text(""),
+        "The region of an S3 bucket. Empty means `AWS_REGION`, or else `us-east-1`.",
+    ),
+    Key::new(
+        "bucket.credentials",
+        Kind::Choice(&["file", "environment", "instance"]),
+        Default::Text("file"),
+        "Where the bucket's keys come from. No other place is tried. `instance` is the identity \
+         that the cloud gives the machine or pod, and only it asks the cloud's metadata address.",
+    ),
+    Key::new(
+        "bucket.credentials_file",
+        Kind::KeysFile,
+        Default::Text(""),
+        "AWS's `credentials` or CSV file, the JSON key of a Google service account, Azure's \
+         connection string, or lines of `NAME=value`. It is read at startup.",
+    ),
+    Key::integer(
+        "bucket.cache_bytes",
+        256 * MIB,
+        16 * MIB,
+        UNBOUNDED,
+        "Memory for what a broker reads from the bucket, including what it reads ahead.",
+    )
+    .within_memory(8),
+    Key::new(
         "operations.address",
         Kind::Address,
         Default::Text("127.0.0.1:8080"),

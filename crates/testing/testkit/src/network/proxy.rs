@@ -164,8 +164,9 @@ async fn carry(
         let outcome = {
             let (near_read, near_write) = near.split();
             let (far_read, far_write) = far.split();
-            let there = pump(near_read, far_write, network, (source, party));
-            let back = pump(far_read, near_write, network, (party, source));
+            let speaker = Mutex::new(None);
+            let there = pump(near_read, far_write, network, (source, party), &speaker);
+            let back = pump(far_read, near_write, network, (party, source), &speaker);
             tokio::try_join!(there, back)
         };
         if outcome.is_err() {
@@ -189,6 +190,7 @@ async fn pump(
     mut to: WriteHalf<'_>,
     network: &Network,
     way: (Party, Party),
+    speaker: &Mutex<Option<Party>>,
 ) -> Result<(), Broken> {
     let mut versions = network.versions();
     let mut buffer = vec![0; UNDER_WAY_BYTES];
@@ -200,7 +202,8 @@ async fn pump(
                 _ => continue,
             },
         };
-        pass(network, way, &mut versions).await?;
+        let begins_turn = speaker.lock().replace(way.0) != Some(way.0);
+        pass(network, way, begins_turn, &mut versions).await?;
         if count == 0 {
             return to.shutdown().await.map_err(|_| Broken::Io);
         }
@@ -212,6 +215,7 @@ async fn pump(
 async fn pass(
     network: &Network,
     (from, to): (Party, Party),
+    begins_turn: bool,
     versions: &mut watch::Receiver<u64>,
 ) -> Result<(), Broken> {
     let arrived = Instant::now();
@@ -220,8 +224,11 @@ async fn pass(
         match network.fault(from, to) {
             None => return Ok(()),
             Some(Fault::Cut) => return Err(Broken::Cut),
-            Some(Fault::Delay(time)) if arrived.elapsed() >= time => return Ok(()),
-            Some(Fault::Delay(time)) => {
+            Some(Fault::Lag(_)) if !begins_turn => return Ok(()),
+            Some(Fault::Delay(time) | Fault::Lag(time)) => {
+                if arrived.elapsed() >= time {
+                    return Ok(());
+                }
                 let _ = tokio::time::timeout_at(arrived + time, versions.changed()).await;
             }
             Some(Fault::Hold) => {

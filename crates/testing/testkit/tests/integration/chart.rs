@@ -13,6 +13,7 @@ const EVERYTHING: &str = "
 security: { secret: keys, user: ops, passwordSecret: logins }
 tls: { secret: from-cert-manager }
 broker: { count: 1, racks: [east, north, west] }
+bucket: { url: 's3://logs/prod', endpoint: 'https://s3.example.com', region: eu-1, secret: s3-keys }
 antiAffinity: required
 external: { type: LoadBalancer, host: kafka.example.com }
 monitoring: { serviceMonitor: true, prometheusRule: true, loginSecret: scraper }
@@ -80,6 +81,39 @@ fn it_passes_the_linter_and_renders_the_same_every_time() {
 }
 
 #[test]
+fn only_brokers_get_the_bucket_and_its_keys() {
+    let settings = |rendered: &str| -> BTreeSet<String> {
+        let of_bucket = |(name, value): (String, String)| {
+            Some(format!("{}={value}", name.strip_prefix("THALWEG__BUCKET__")?))
+        };
+        variables(rendered).into_iter().filter_map(of_bucket).collect()
+    };
+    let Some(brokers) = render("brokers", EVERYTHING) else { return };
+    assert_eq!(
+        Vec::from_iter(settings(&brokers)),
+        [
+            "CREDENTIALS_FILE=/run/thalweg-bucket/credentials",
+            "ENDPOINT=https://s3.example.com",
+            "REGION=eu-1",
+            "URL=s3://logs/prod"
+        ]
+    );
+    assert_eq!(brokers.matches("secretName: \"s3-keys\"").count(), 3);
+    assert_eq!(brokers.matches("mountPath: /run/thalweg-bucket").count(), 3);
+    for others in ["controllers", "deployments", "fit"] {
+        assert!(!render(others, EVERYTHING).unwrap().to_lowercase().contains("bucket"), "{others}");
+    }
+
+    let open = |bucket| format!("{{ security: {{ open: accept }}, bucket: {{ {bucket} }} }}");
+    let with_keys = render("brokers", &open("url: 'gs://logs', secret: keys")).unwrap();
+    assert!(with_keys.contains("  volumes:\n        - name: bucket\n"), "{with_keys}");
+    let with_identity = render("brokers", &open("url: 'gs://logs', serviceAccount: own")).unwrap();
+    assert!(with_identity.contains("serviceAccountName: \"own\""), "{with_identity}");
+    assert!(settings(&with_identity).contains("CREDENTIALS=instance"));
+    assert_eq!(settings(&render("brokers", &open("")).unwrap()), BTreeSet::new());
+}
+
+#[test]
 fn the_program_takes_the_settings_of_every_role() {
     let Some(server) = Server::prepare("chart", &[]) else { return };
     let values =
@@ -115,6 +149,13 @@ fn values_that_are_misspelt_or_impossible_are_refused() {
         ("settings: { broker.auto_create_topic: false }", "broker.auto_create_topic"),
         ("broker: { count: 2 }", "replicationFactor is 3, but there would be only 2 brokers"),
         ("external: { type: NodePort }", "needs external.host"),
+        ("bucket: { url: 's3://logs' }", "needs either bucket.secret"),
+        (
+            "bucket: { url: 's3://logs', secret: a, serviceAccount: b }",
+            "needs either bucket.secret",
+        ),
+        ("bucket: { url: /mnt/logs, secret: a }", "url"),
+        ("bucket: { secret: a }", "need bucket.url"),
         ("monitoring: { serviceMonitor: true }", "needs monitoring.loginSecret"),
     ] {
         let said = run("template t", &format!("security: {{ secret: keys }}\n{values}"))

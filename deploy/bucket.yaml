@@ -1,0 +1,14 @@
+# Gives the brokers of deploy/compose.yaml a bucket for archives and backups: a volume that they all mount.
+#
+#   make up BUCKET=1
+#
+# While the volume exists, scripts/compose lays this file over the other. It lies on the same disk as the logs, so it does not outlive that disk.
+
+services:
+  broker:
+    environment:
+      THALWEG__BUCKET__URL: /var/lib/thalweg-bucket
+    volumes: [bucket:/var/lib/thalweg-bucket]
+
+volumes:
+  bucket:
