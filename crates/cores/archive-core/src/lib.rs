@@ -1,5 +1,14 @@
 //! The rules and formats of a partition's archive in a bucket.
 
+pub mod entry;
+pub mod footer;
+pub mod format;
 pub mod layout;
+pub mod manifest;
+pub mod page;
 pub mod replica;
+pub mod retention;
+pub mod run;
 pub mod sweep;
+pub mod time;
+pub mod upload;

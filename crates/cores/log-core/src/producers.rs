@@ -258,7 +258,7 @@ impl ProducerStates {
     }
 
     /// Notes that the markers below `high_watermark` are committed.
-    pub(crate) fn commit(&mut self, high_watermark: Offset) {
+    pub fn commit(&mut self, high_watermark: Offset) {
         self.unstable.commit(high_watermark);
     }
 

@@ -1,0 +1,233 @@
+//! One cache for manifests, pages, footers and blocks. Its limit also counts the loads in flight.
+//!
+//! A load first claims its key, so that others share it, and then waits for room. It holds no room while it waits for more, so loads
+//! cannot block each other. Something larger than the limit is loaded alone. Objects never change, so nothing is invalidated.
+
+use std::any::Any;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::{Registry, Unit};
+use thalweg_types::{Moment, Offset};
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, timeout};
+
+use crate::error::ArchiveError;
+
+mod contents;
+mod readers;
+mod waits;
+
+use contents::Contents;
+pub(crate) use contents::{Class, History, Key};
+use readers::Readers;
+use waits::Waits;
+
+/// How often a load that waits for room looks for what abandoned readers have left.
+const RECHECK: Duration = Duration::from_millis(500);
+
+pub(crate) type Item = Arc<dyn Any + Send + Sync>;
+type Outcome = Option<Result<Item, ArchiveError>>;
+
+#[derive(Debug)]
+pub(crate) struct Cache {
+    pub(crate) bytes_max: usize,
+    state: Mutex<State>,
+    /// The queue of the loads that wait for room. Only the first waits for `freed`.
+    turn: tokio::sync::Mutex<()>,
+    freed: Notify,
+    origin: Instant,
+    pub(crate) hits: Counter,
+    pub(crate) misses: Counter,
+    bytes: Gauge,
+}
+
+/// All that a read needs, under one lock.
+#[derive(Debug)]
+pub(crate) struct State {
+    pub(crate) contents: Contents,
+    pub(crate) readers: Readers,
+    pub(crate) waits: Waits,
+}
+
+/// Who wants something.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Need {
+    /// Somebody waits for it. It waits for room, and may evict what was read ahead.
+    Now,
+    /// It is read ahead. It evicts nothing unread, and is given up without room.
+    Ahead,
+    /// A load that holds room wants it, and so must not wait for any. It is read past the cache.
+    Aside,
+}
+
+pub(crate) enum Found {
+    Ready(Item),
+    Loading(Loading),
+    Claimed(Claim),
+    NoRoom,
+}
+
+/// Another task's load.
+#[derive(Debug, Clone)]
+pub(crate) struct Loading(watch::Receiver<Outcome>);
+
+/// The duty to load something. If it is dropped, one of those who wait takes over.
+pub(crate) struct Claim {
+    cache: Arc<Cache>,
+    key: Key,
+    /// The room that it has yet to get.
+    lacking_bytes: Option<usize>,
+    outcome: watch::Sender<Outcome>,
+    is_kept: bool,
+}
+
+// ---- Cache ----
+
+impl Cache {
+    pub(crate) fn new(bytes_max: usize) -> Self {
+        let (readers, waits) = Default::default();
+        Self {
+            bytes_max,
+            state: Mutex::new(State { contents: Contents::new(bytes_max), readers, waits }),
+            turn: tokio::sync::Mutex::default(),
+            freed: Notify::new(),
+            origin: Instant::now(),
+            hits: Counter::default(),
+            misses: Counter::default(),
+            bytes: Gauge::default(),
+        }
+    }
+
+    pub(crate) fn register(&self, registry: &mut Registry) {
+        let (hits, misses, bytes) = (self.hits.clone(), self.misses.clone(), self.bytes.clone());
+        registry.register("archive_cache_hits", "Reads of archives served from memory", hits);
+        registry.register("archive_cache_misses", "Reads of archives that had to wait", misses);
+        let help = "Memory of the archives' cache, with the loads in flight";
+        registry.register_with_unit("archive_cache", help, Unit::Bytes, bytes);
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.state.lock().contents.bytes()
+    }
+
+    /// Runs `change` under the lock. What it evicts is freed afterwards, because that may take a system call.
+    pub(crate) fn with<T>(&self, change: impl FnOnce(&mut State, Moment) -> T) -> T {
+        let now = Moment(u64::try_from(self.origin.elapsed().as_millis()).unwrap_or(u64::MAX));
+        let mut state = self.state.lock();
+        let result = change(&mut state, now);
+        let (evicted, has_freed) = state.contents.take_freed();
+        self.bytes.set(i64::try_from(state.contents.bytes()).unwrap_or(i64::MAX));
+        drop(state);
+        drop(evicted);
+        if has_freed {
+            self.freed.notify_one();
+        }
+        result
+    }
+
+    /// What is kept under `key`, or else what `fetch` gives with its memory. `bytes` is the room to hold meanwhile.
+    pub(crate) async fn load<T: Any + Send + Sync>(
+        self: &Arc<Self>,
+        key: Key,
+        bytes: usize,
+        need: Need,
+        fetch: impl Future<Output = Result<(T, usize), ArchiveError>>,
+    ) -> Result<Arc<T>, ArchiveError> {
+        loop {
+            let found = self.with(|state, now| match state.contents.find(key, now) {
+                Some(found) => found,
+                None => self.claim(state, key, Offset::NONE, bytes, need, now),
+            });
+            match found {
+                Found::Ready(item) => return Ok(downcast(item)),
+                Found::Claimed(claim) => return claim.fill(fetch).await,
+                _ if need == Need::Aside => return Ok(Arc::new(fetch.await?.0)),
+                Found::NoRoom => return Err(ArchiveError::Busy),
+                Found::Loading(loading) => {
+                    if let Some(outcome) = loading.outcome().await {
+                        return outcome.map(downcast);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Claims a key that is not there. `start` is the first offset of a run. A claim must not be dropped under the lock.
+    pub(crate) fn claim(
+        self: &Arc<Self>,
+        state: &mut State,
+        key: Key,
+        start: Offset,
+        bytes: usize,
+        need: Need,
+        now: Moment,
+    ) -> Found {
+        let is_first = need != Need::Aside && self.turn.try_lock().is_ok();
+        let has_room = is_first && state.contents.make_room(bytes, need, now);
+        if !has_room && need != Need::Now {
+            return Found::NoRoom;
+        }
+        let (outcome, loading) = watch::channel(None);
+        state.contents.begin(key, start, Loading(loading), need);
+        if has_room {
+            state.contents.reserve(key, bytes);
+        }
+        let lacking_bytes = (!has_room).then_some(bytes);
+        Found::Claimed(Claim { cache: Arc::clone(self), key, lacking_bytes, outcome, is_kept: false })
+    }
+
+    async fn wait_for_room(&self, key: Key, bytes: usize) {
+        let _turn = self.turn.lock().await;
+        let reserve = |state: &mut State, now| {
+            let has_room = state.contents.make_room(bytes, Need::Now, now);
+            has_room.then(|| state.contents.reserve(key, bytes))
+        };
+        while self.with(reserve).is_none() {
+            let _ = timeout(RECHECK, self.freed.notified()).await;
+        }
+    }
+}
+
+pub(crate) fn downcast<T: Any + Send + Sync>(item: Item) -> Arc<T> {
+    item.downcast().expect("each kind of key has one type")
+}
+
+// ---- Loads ----
+
+impl Loading {
+    /// `None` if the load was abandoned.
+    pub(crate) async fn outcome(mut self) -> Outcome {
+        self.0.wait_for(Option::is_some).await.ok()?.clone()
+    }
+}
+
+impl Claim {
+    pub(crate) async fn fill<T: Any + Send + Sync>(
+        mut self,
+        fetch: impl Future<Output = Result<(T, usize), ArchiveError>>,
+    ) -> Result<Arc<T>, ArchiveError> {
+        if let Some(bytes) = self.lacking_bytes {
+            self.cache.wait_for_room(self.key, bytes).await;
+        }
+        let outcome = fetch.await.map(|(value, bytes)| {
+            let item: Item = Arc::new(value);
+            self.cache.with(|state, now| state.contents.keep(self.key, item.clone(), bytes, now));
+            self.is_kept = true;
+            item
+        });
+        self.outcome.send_replace(Some(outcome.clone()));
+        outcome.map(downcast)
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        if !self.is_kept {
+            self.cache.with(|state, _| state.contents.remove(self.key));
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! From a fact to its manifest, pages, footers and blocks. Each is checked against what led to it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use thalweg_archive_core::entry::Entry;
+use thalweg_archive_core::footer::{Block, Footer};
+use thalweg_archive_core::format::{Address, FormatError};
+use thalweg_archive_core::layout::{Kind, object_path};
+use thalweg_archive_core::manifest::Manifest;
+use thalweg_archive_core::page::Page;
+use thalweg_log_core::ProducerStates;
+use thalweg_types::{Archive, ObjectId, Offset, TopicIdPartition};
+
+use crate::cache::{Key, Need};
+use crate::{ArchiveError, Archives};
+
+/// A `.records` object whose footer is known.
+pub(crate) struct Located {
+    pub(crate) address: Address,
+    pub(crate) footer: Arc<Footer>,
+}
+
+impl Archives {
+    /// The producers at [`Archive::next_offset`]: none if the start has passed the end. Checks the manifest against the fact (O4).
+    pub async fn producers(
+        &self,
+        id: TopicIdPartition,
+        archive: &Archive,
+    ) -> Result<ProducerStates, ArchiveError> {
+        let manifest = self.manifest(id, archive, Need::Now).await?;
+        match archive.manifest.filter(|_| archive.start <= archive.end) {
+            Some(object) => manifest.producers().map_err(unusable_manifest(id, object)),
+            None => Ok(ProducerStates::default()),
+        }
+    }
+
+    /// O4: reads the manifest from this broker's bucket, never from the cache, and checks it against the fact.
+    pub async fn confirm(
+        &self,
+        id: TopicIdPartition,
+        archive: &Archive,
+    ) -> Result<(), ArchiveError> {
+        let Some(object) = archive.manifest else { return Ok(()) };
+        let manifest = self.fetch_manifest(Address { id, object }).await?;
+        manifest.check(archive).map_err(unusable_manifest(id, object))
+    }
+
+    /// Everything that a manifest leads to, itself included. Nothing comes from the cache.
+    pub async fn reached(
+        &self,
+        id: TopicIdPartition,
+        manifest: ObjectId,
+    ) -> Result<Vec<(ObjectId, Kind)>, ArchiveError> {
+        let mut reached = vec![(manifest, Kind::Manifest)];
+        let manifest = self.fetch_manifest(Address { id, object: manifest }).await?;
+        let records = |entry: &Entry| (entry.object, Kind::Records);
+        for line in &manifest.pages {
+            let address = Address { id, object: line.object };
+            let page = self.fetch_page(address).await?;
+            let entries = page.entries_of(line).map_err(ArchiveError::unusable(address, Kind::Page));
+            reached.push((line.object, Kind::Page));
+            reached.extend(entries?.iter().map(records));
+        }
+        reached.extend(manifest.entries.iter().map(records));
+        Ok(reached)
+    }
+
+    /// An empty one if the archive has none.
+    pub(crate) async fn manifest(
+        &self,
+        id: TopicIdPartition,
+        archive: &Archive,
+        need: Need,
+    ) -> Result<Arc<Manifest>, ArchiveError> {
+        let Some(object) = archive.manifest else { return Ok(Arc::new(Manifest::EMPTY)) };
+        let address = Address { id, object };
+        let fetch = async {
+            let manifest = self.fetch_manifest(address).await?;
+            let bytes = manifest.memory_bytes();
+            Ok((manifest, bytes))
+        };
+        // The fact does not have its size. This is that of a very large archive without producers.
+        let bytes = 2 * self.0.sizes.page_entries * size_of::<Entry>();
+        let manifest = self.0.cache.load(Key::Manifest(address), bytes, need, fetch).await?;
+        manifest.check(archive).map_err(unusable_manifest(id, object))?;
+        Ok(manifest)
+    }
+
+    /// The entries that a manifest's line stands for.
+    pub(crate) async fn page(
+        &self,
+        id: TopicIdPartition,
+        line: &Entry,
+        need: Need,
+    ) -> Result<Vec<Entry>, ArchiveError> {
+        let address = Address { id, object: line.object };
+        let fetch = async {
+            let page = self.fetch_page(address).await?;
+            let bytes = size_of_val(page.entries.as_slice());
+            Ok((page, bytes))
+        };
+        let page = self.0.cache.load(Key::Page(address), room_for(line), need, fetch).await?;
+        let entries = page.entries_of(line).map_err(ArchiveError::unusable(address, Kind::Page))?;
+        Ok(entries.to_vec())
+    }
+
+    pub(crate) async fn footer(
+        &self,
+        id: TopicIdPartition,
+        entry: &Entry,
+        need: Need,
+    ) -> Result<Located, ArchiveError> {
+        let address = Address { id, object: entry.object };
+        let fetch = async {
+            let path = object_path(id, entry.object, Kind::Records);
+            let bytes = self.0.bucket.get_range(&path, entry.footer_positions()).await?;
+            let footer = match bytes.len() < entry.index_bytes as usize {
+                true => Err(FormatError::Truncated),
+                false => Footer::decode(id, entry, &bytes),
+            };
+            let footer = footer.map_err(ArchiveError::unusable(address, Kind::Records))?;
+            let bytes = footer.memory_bytes();
+            Ok((footer, bytes))
+        };
+        let footer = self.0.cache.load(Key::Footer(address), room_for(entry), need, fetch).await?;
+        Ok(Located { address, footer })
+    }
+
+    /// The object that holds `offset`.
+    pub(crate) async fn locate(
+        &self,
+        id: TopicIdPartition,
+        archive: &Archive,
+        offset: Offset,
+        need: Need,
+    ) -> Result<Located, ArchiveError> {
+        let manifest = self.manifest(id, archive, need).await?;
+        let line = Entry::holding(&manifest.pages, offset);
+        let mut entry = Entry::holding(&manifest.entries, offset);
+        drop(manifest);
+        if let Some(line) = line {
+            entry = Entry::holding(&self.page(id, &line, need).await?, offset);
+        }
+        self.footer(id, &entry.ok_or(ArchiveError::NotArchived { id, offset })?, need).await
+    }
+
+    /// The bytes of adjacent blocks, not checked yet.
+    pub(crate) async fn fetch_blocks(
+        &self,
+        address: Address,
+        blocks: &[Block],
+    ) -> Result<Bytes, ArchiveError> {
+        let Some((first, last)) = blocks.first().zip(blocks.last()) else { return Ok(Bytes::new()) };
+        let path = object_path(address.id, address.object, Kind::Records);
+        Ok(self.0.bucket.get_range(&path, first.position..last.positions().end).await?)
+    }
+
+    async fn fetch_manifest(&self, address: Address) -> Result<Manifest, ArchiveError> {
+        let path = object_path(address.id, address.object, Kind::Manifest);
+        let bytes = self.0.bucket.get(&path).await?;
+        Manifest::decode(address, &bytes).map_err(|cause| ArchiveError::Unusable { path, cause })
+    }
+
+    async fn fetch_page(&self, address: Address) -> Result<Page, ArchiveError> {
+        let path = object_path(address.id, address.object, Kind::Page);
+        let bytes = self.0.bucket.get(&path).await?;
+        Page::decode(address, &bytes).map_err(|cause| ArchiveError::Unusable { path, cause })
+    }
+}
+
+pub(crate) fn unusable_manifest(
+    id: TopicIdPartition,
+    object: ObjectId,
+) -> impl Fn(FormatError) -> ArchiveError {
+    ArchiveError::unusable(Address { id, object }, Kind::Manifest)
+}
+
+/// A footer or a page takes a little more memory than it has bytes.
+fn room_for(entry: &Entry) -> usize {
+    entry.index_bytes as usize * 5 / 4
+}

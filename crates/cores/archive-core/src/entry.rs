@@ -1,0 +1,91 @@
+//! What manifests and pages say about one object, in 80 bytes.
+//!
+//! ```text
+//!  object id 36 | start 8 | end 8 | bytes 8 | index bytes 4 | largest timestamp 8 | append time 8
+//! ```
+
+use std::ops::Range;
+
+use bytes::BufMut;
+use thalweg_types::{ObjectId, Offset, Timestamp};
+
+use crate::format::{FormatError, Reader, put_object, require};
+
+/// Far above what is written. They keep a wrong number from causing a huge read or an overflow.
+const INDEX_BYTES_MAX: u32 = 64 << 20;
+const BYTES_MAX: u64 = 1 << 50;
+
+/// A `.records` object, or the sum of the entries that still count in a `.page`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Entry {
+    /// It names its cluster, because a restored cluster continues another's manifest.
+    pub object: ObjectId,
+    pub start: Offset,
+    pub end: Offset,
+    /// Of the batches. In a `.records` object the footer begins there.
+    pub bytes: u64,
+    /// Of the footer, or of the page.
+    pub index_bytes: u32,
+    /// [`Timestamp::NONE`] if no record has one.
+    pub max_timestamp: Timestamp,
+    /// No batch was appended later.
+    pub appended_at: Timestamp,
+}
+
+impl Entry {
+    /// The line for a page of which `entries` count. `None` if there are none.
+    pub fn of_page(object: ObjectId, index_bytes: u32, entries: &[Self]) -> Option<Self> {
+        let sum = entries.iter().copied().reduce(|sum, next| Self {
+            end: next.end,
+            bytes: sum.bytes.saturating_add(next.bytes),
+            max_timestamp: sum.max_timestamp.max(next.max_timestamp),
+            appended_at: sum.appended_at.max(next.appended_at),
+            ..sum
+        })?;
+        Some(Self { object, index_bytes, ..sum })
+    }
+
+    pub fn holding(entries: &[Self], offset: Offset) -> Option<Self> {
+        let at = entries.partition_point(|entry| entry.end <= offset);
+        entries.get(at).filter(|entry| entry.start <= offset).copied()
+    }
+
+    pub fn footer_positions(&self) -> Range<u64> {
+        self.bytes..self.bytes + u64::from(self.index_bytes)
+    }
+
+    pub(crate) fn put(&self, bytes: &mut Vec<u8>) {
+        put_object(bytes, self.object);
+        bytes.put_i64(self.start.0);
+        bytes.put_i64(self.end.0);
+        bytes.put_u64(self.bytes);
+        bytes.put_u32(self.index_bytes);
+        bytes.put_i64(self.max_timestamp.0);
+        bytes.put_i64(self.appended_at.0);
+    }
+
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, FormatError> {
+        let entry = Self {
+            object: reader.object()?,
+            start: Offset(reader.i64()?),
+            end: Offset(reader.i64()?),
+            bytes: reader.u64()?,
+            index_bytes: reader.u32()?,
+            max_timestamp: Timestamp(reader.i64()?),
+            appended_at: Timestamp(reader.i64()?),
+        };
+        require((Offset::ZERO..entry.end).contains(&entry.start), "an entry has no offsets")?;
+        let has_size = (1..=BYTES_MAX).contains(&entry.bytes)
+            && (1..=INDEX_BYTES_MAX).contains(&entry.index_bytes);
+        require(has_size, "an entry has an impossible size")?;
+        Ok(entry)
+    }
+}
+
+/// O3: each entry begins where the one before it ends.
+pub(crate) fn require_dense<'a>(
+    entries: impl Iterator<Item = &'a Entry> + Clone,
+) -> Result<(), FormatError> {
+    let mut pairs = entries.clone().zip(entries.skip(1));
+    require(pairs.all(|(entry, next)| entry.end == next.start), "its entries have a gap or overlap")
+}

@@ -1,0 +1,145 @@
+//! A `.manifest`: the list of an archive's objects, inside the [envelope](crate::format).
+//!
+//! ```text
+//!  magic "TWMF" | ... | end 8 | end epoch 4 |
+//!    pages 4   | entry 80 x pages | the oldest entry 80, if there are pages |
+//!    entries 4 | entry 80 x entries |
+//!    snapshot of the producers at the end, or nothing | CRC-32C
+//! ```
+//!
+//! Pages and then entries follow each other without a gap, up to the end. A page may have any number of entries, and names need not
+//! ascend. So entries can be replaced by rewritten ones.
+
+use bytes::{BufMut, Bytes};
+use thalweg_log_core::ProducerStates;
+use thalweg_types::{Archive, LeaderEpoch, Offset};
+
+use crate::entry::{Entry, require_dense};
+use crate::format::{Address, FormatError, Reader, put_list, require, seal};
+use crate::page::Page;
+use crate::retention::Expiry;
+
+const MAGIC: [u8; 4] = *b"TWMF";
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Manifest {
+    pub end: Offset,
+    /// Of the last batch.
+    pub end_epoch: LeaderEpoch,
+    pub pages: Vec<Entry>,
+    /// The first entry that counts in the first page. With it, retention sees that nothing is due without reading that page.
+    pub oldest_paged: Option<Entry>,
+    /// The newest objects.
+    pub entries: Vec<Entry>,
+    /// Kept as bytes, because most uses of a manifest do not need it.
+    pub snapshot: Bytes,
+}
+
+impl Manifest {
+    /// Before the first upload.
+    pub const EMPTY: Self = Self {
+        end: Offset::ZERO,
+        end_epoch: LeaderEpoch::NONE,
+        pages: Vec::new(),
+        oldest_paged: None,
+        entries: Vec::new(),
+        snapshot: Bytes::new(),
+    };
+
+    pub fn encode(&self, address: Address) -> Bytes {
+        seal(MAGIC, address, |bytes| {
+            bytes.put_i64(self.end.0);
+            bytes.put_i32(self.end_epoch.0);
+            put_list(bytes, &self.pages, Entry::put);
+            self.oldest_paged.iter().for_each(|oldest| oldest.put(bytes));
+            put_list(bytes, &self.entries, Entry::put);
+            bytes.put_slice(&self.snapshot);
+        })
+    }
+
+    pub fn decode(address: Address, bytes: &[u8]) -> Result<Self, FormatError> {
+        let mut reader = Reader::open(MAGIC, address, bytes)?;
+        let (end, end_epoch) = (Offset(reader.i64()?), LeaderEpoch(reader.i32()?));
+        let pages = reader.list(Entry::read)?;
+        let oldest_paged = pages.first().map(|_| Entry::read(&mut reader)).transpose()?;
+        let entries = reader.list(Entry::read)?;
+        let snapshot = Bytes::copy_from_slice(reader.rest());
+        let manifest = Self { end, end_epoch, pages, oldest_paged, entries, snapshot };
+        require_dense(manifest.lines())?;
+        let is_reached = manifest.lines().next_back().is_none_or(|last| last.end == end);
+        require(is_reached, "its entries do not reach its end")?;
+        let is_first = manifest.oldest().is_none_or(|oldest| oldest.start == manifest.start());
+        require(is_first, "its oldest entry is not the first")?;
+        Ok(manifest)
+    }
+
+    /// Whether this is the manifest that the fact describes.
+    pub fn check(&self, archive: &Archive) -> Result<(), FormatError> {
+        let is_same = (self.end, self.end_epoch) == (archive.end, archive.end_epoch)
+            && self.bytes() == archive.bytes
+            && self.start() <= archive.start;
+        require(is_same, "it differs from the archive in the metadata")
+    }
+
+    /// The producers at the end.
+    pub fn producers(&self) -> Result<ProducerStates, FormatError> {
+        if self.snapshot.is_empty() {
+            return Ok(ProducerStates::default());
+        }
+        match ProducerStates::restore(&self.snapshot) {
+            Ok((producers, end)) if end == self.end => Ok(producers),
+            _ => Err(FormatError::Invalid("its snapshot of the producers is corrupt")),
+        }
+    }
+
+    /// Where the first batch begins. The archive's start may be higher.
+    pub fn start(&self) -> Offset {
+        self.lines().next().map_or(self.end, |first| first.start)
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.lines().fold(0, |sum, line| sum.saturating_add(line.bytes))
+    }
+
+    pub fn oldest(&self) -> Option<&Entry> {
+        self.oldest_paged.as_ref().or_else(|| self.entries.first())
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        (self.pages.len() + self.entries.len()) * size_of::<Entry>() + self.snapshot.len()
+    }
+
+    /// Moves the oldest `count` entries into a page that will lie at `address`, and returns that page's bytes.
+    pub fn turn_page(&mut self, address: Address, count: usize) -> Bytes {
+        let page = Page { entries: self.entries.drain(..count.min(self.entries.len())).collect() };
+        let bytes = page.encode(address);
+        let page_bytes = u32::try_from(bytes.len()).expect("a page is small");
+        self.oldest_paged = self.oldest_paged.or_else(|| page.entries.first().copied());
+        self.pages.extend(Entry::of_page(address.object, page_bytes, &page.entries));
+        bytes
+    }
+
+    /// Drops what has expired at the front, as far as that needs no page. Returns the line of the page to go on with.
+    pub fn expire(&mut self, expiry: &mut Expiry) -> Option<Entry> {
+        self.pages.drain(..expiry.pass_deleted(&self.pages));
+        if self.pages.is_empty() {
+            self.oldest_paged = None;
+            self.entries.drain(..expiry.pass(&self.entries));
+        }
+        self.pages.first().copied()
+    }
+
+    /// Goes on with the `entries` of the page that [`expire`](Self::expire) asked for. Returns whether all of them have expired: then
+    /// `expire` must be called again.
+    pub fn expire_page(&mut self, entries: &[Entry], expiry: &mut Expiry) -> bool {
+        let left = &entries[expiry.pass(entries)..];
+        self.oldest_paged = left.first().copied();
+        let line = self.pages.first().and_then(|it| Entry::of_page(it.object, it.index_bytes, left));
+        self.pages.splice(..self.pages.len().min(1), line);
+        left.is_empty()
+    }
+
+    fn lines(&self) -> impl DoubleEndedIterator<Item = &Entry> + Clone {
+        self.pages.iter().chain(&self.entries)
+    }
+}

@@ -1,0 +1,56 @@
+//! Which objects leave an archive: whole ones, oldest first, by Kafka's rules for segments.
+
+use thalweg_types::{Offset, Timestamp};
+
+use crate::entry::Entry;
+
+/// `retention.ms` and `retention.bytes`. `None` sets no limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Retention {
+    pub ms: Option<i64>,
+    pub bytes: Option<u64>,
+}
+
+/// One walk of retention through an archive, from its front.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Expiry {
+    pub retention: Retention,
+    pub now: Timestamp,
+    /// The archive's start. It moves past each entry that is dropped.
+    pub start: Offset,
+    /// Of the entries that are left, and of the log beyond them.
+    pub bytes: u64,
+}
+
+impl Expiry {
+    /// Whether the oldest entry that is left goes.
+    pub fn drops(&self, oldest: &Entry) -> bool {
+        let has_timestamp = oldest.max_timestamp > Timestamp::NONE;
+        let newest = if has_timestamp { oldest.max_timestamp } else { oldest.appended_at };
+        let rest_bytes = self.bytes.saturating_sub(oldest.bytes);
+        oldest.end <= self.start
+            || self.retention.ms.is_some_and(|ms| self.now.ms_since(newest) > ms)
+            || self.retention.bytes.is_some_and(|bytes| rest_bytes >= bytes)
+    }
+
+    /// Passes the entries that go, and counts them.
+    pub(crate) fn pass(&mut self, entries: &[Entry]) -> usize {
+        self.pass_while(entries, Self::drops)
+    }
+
+    /// Passes the pages below the start. Their lines do not say enough for the other rules.
+    pub(crate) fn pass_deleted(&mut self, pages: &[Entry]) -> usize {
+        self.pass_while(pages, |expiry, line| line.end <= expiry.start)
+    }
+
+    fn pass_while(&mut self, entries: &[Entry], goes: fn(&Self, &Entry) -> bool) -> usize {
+        for (count, entry) in entries.iter().enumerate() {
+            if !goes(self, entry) {
+                return count;
+            }
+            self.start = self.start.max(entry.end);
+            self.bytes = self.bytes.saturating_sub(entry.bytes);
+        }
+        entries.len()
+    }
+}
