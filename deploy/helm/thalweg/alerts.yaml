@@ -166,6 +166,23 @@ groups:
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.job }} {{ $labels.instance }} cannot write dead letters" }
 
+      - alert: ThalwegArchiveFails
+        expr: thalweg_archive_failing_partitions > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "broker {{ $labels.instance }} cannot work on the archives of {{ $value }} partitions" }
+
+      - alert: ThalwegRecoveryPointOld
+        expr: min by (job) (thalweg_backup_recovery_point_age_seconds) > 3600
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "the newest complete backup began {{ $value | humanizeDuration }} ago" }
+
+      - alert: ThalwegObjectsMissing
+        expr: thalweg_backup_missing_objects > 0
+        labels: { severity: critical }
+        annotations: { summary: "{{ $value }} objects are missing from the bucket" }
+
       - alert: ThalwegTransactionBlocksReaders
         expr: thalweg_broker_oldest_open_transaction_seconds > 300
         for: 1m

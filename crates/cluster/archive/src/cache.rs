@@ -177,7 +177,13 @@ impl Cache {
             state.contents.reserve(key, bytes);
         }
         let lacking_bytes = (!has_room).then_some(bytes);
-        Found::Claimed(Claim { cache: Arc::clone(self), key, lacking_bytes, outcome, is_kept: false })
+        Found::Claimed(Claim {
+            cache: Arc::clone(self),
+            key,
+            lacking_bytes,
+            outcome,
+            is_kept: false,
+        })
     }
 
     async fn wait_for_room(&self, key: Key, bytes: usize) {

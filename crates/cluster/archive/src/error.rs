@@ -19,6 +19,8 @@ pub enum ArchiveError {
     Source { id: TopicIdPartition, offset: Offset, cause: String },
     #[error("cannot upload the log of {id}: {cause}")]
     Upload { id: TopicIdPartition, cause: UploadError },
+    #[error("cannot compact the archive of {id}: {cause}")]
+    Compaction { id: TopicIdPartition, cause: String },
     #[error("too many reads wait for the bucket")]
     Busy,
 }

@@ -4,6 +4,7 @@
 //!
 //! ```text
 //!  upload.rs    a leader's pass: retention, objects, the manifest, the fact to propose
+//!  compact.rs   a round of compaction, one group of objects at a time
 //!  read.rs      reads that never wait, and the loads behind them
 //!  time.rs      offsets by time
 //!  objects.rs   manifest -> page -> footer -> blocks, each checked on arrival
@@ -13,10 +14,13 @@
 //! O8: whatever cannot be read or fails its check is an [`ArchiveError`]. No read skips it.
 
 mod cache;
+mod compact;
 mod error;
 mod objects;
 mod pace;
 mod read;
+#[cfg(test)]
+mod tests;
 mod time;
 mod upload;
 
@@ -33,6 +37,7 @@ use thalweg_log_core::LogConfig;
 use tokio::sync::Semaphore;
 
 use cache::Cache;
+pub use compact::{Compacted, Compaction, CompactionTerms};
 pub use error::ArchiveError;
 use pace::Pace;
 pub use upload::{Pass, Source, SourceRead};

@@ -10,7 +10,7 @@ use thalweg_archive_core::layout::{Kind, object_path};
 use thalweg_archive_core::manifest::Manifest;
 use thalweg_archive_core::page::Page;
 use thalweg_log_core::ProducerStates;
-use thalweg_types::{Archive, ObjectId, Offset, TopicIdPartition};
+use thalweg_types::{Archive, ClusterId, ObjectId, Offset, TopicIdPartition};
 
 use crate::cache::{Key, Need};
 use crate::{ArchiveError, Archives};
@@ -22,14 +22,17 @@ pub(crate) struct Located {
 }
 
 impl Archives {
-    /// The producers at [`Archive::next_offset`]: none if the start has passed the end. Checks the manifest against the fact (O4).
+    /// The producers at [`Archive::next_offset`]. Checks the manifest against the fact (O4).
+    ///
+    /// There are none if the start has passed the end, or if another cluster wrote them: `own` may have given out their ids before its restore.
     pub async fn producers(
         &self,
+        own: ClusterId,
         id: TopicIdPartition,
         archive: &Archive,
     ) -> Result<ProducerStates, ArchiveError> {
         let manifest = self.manifest(id, archive, Need::Now).await?;
-        match archive.manifest.filter(|_| archive.start <= archive.end) {
+        match archive.manifest.filter(|it| it.cluster == own && archive.start <= archive.end) {
             Some(object) => manifest.producers().map_err(unusable_manifest(id, object)),
             None => Ok(ProducerStates::default()),
         }
@@ -58,12 +61,22 @@ impl Archives {
         for line in &manifest.pages {
             let address = Address { id, object: line.object };
             let page = self.fetch_page(address).await?;
-            let entries = page.entries_of(line).map_err(ArchiveError::unusable(address, Kind::Page));
+            let entries =
+                page.entries_of(line).map_err(ArchiveError::unusable(address, Kind::Page));
             reached.push((line.object, Kind::Page));
             reached.extend(entries?.iter().map(records));
         }
         reached.extend(manifest.entries.iter().map(records));
         Ok(reached)
+    }
+
+    /// From the cache, if it is there.
+    pub async fn manifest_of(
+        &self,
+        id: TopicIdPartition,
+        archive: &Archive,
+    ) -> Result<Arc<Manifest>, ArchiveError> {
+        self.manifest(id, archive, Need::Now).await
     }
 
     /// An empty one if the archive has none.
@@ -151,7 +164,9 @@ impl Archives {
         address: Address,
         blocks: &[Block],
     ) -> Result<Bytes, ArchiveError> {
-        let Some((first, last)) = blocks.first().zip(blocks.last()) else { return Ok(Bytes::new()) };
+        let Some((first, last)) = blocks.first().zip(blocks.last()) else {
+            return Ok(Bytes::new());
+        };
         let path = object_path(address.id, address.object, Kind::Records);
         Ok(self.0.bucket.get_range(&path, first.position..last.positions().end).await?)
     }

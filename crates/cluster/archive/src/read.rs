@@ -64,11 +64,12 @@ impl Archives {
     ) -> Result<Option<Slice>, ArchiveError> {
         let manifest = archive.manifest.filter(|_| (archive.start..archive.end).contains(&from));
         let manifest = manifest.ok_or(ArchiveError::NotArchived { id, offset: from })?;
-        let history = History::new(id, manifest);
+        let history = History::new(id, manifest, archive.rewrite_count);
         let reading = Reading { archives: self.clone(), id, archive: *archive, manifest, history };
         let cache = &self.0.cache;
         let takes = at_least_one || bytes_max > 0;
-        let plan = cache.with(|state, now| reading.plan(state, from, bytes_max, takes, waker, now))?;
+        let plan =
+            cache.with(|state, now| reading.plan(state, from, bytes_max, takes, waker, now))?;
         if let Some(ahead) = plan.ahead {
             // The reader meets a failure itself when it gets there.
             tokio::spawn(reading.clone().read_ahead(ahead));
@@ -124,7 +125,8 @@ impl Reading {
             }
             let is_due = step.is_due && step.depth > 0 && offsets.end < self.archive.end;
             let (range_count, bytes_max) = (step.depth, share.saturating_sub(range_bytes));
-            ahead = is_due.then_some(Ahead { from: offsets.end, range_count, range_bytes, bytes_max });
+            ahead =
+                is_due.then_some(Ahead { from: offsets.end, range_count, range_bytes, bytes_max });
         }
         let must_load =
             run.is_none() && waits.join((self.history, from), self.manifest, waker, now)?;
@@ -136,7 +138,8 @@ impl Reading {
     async fn load(&self, from: Offset, bytes: usize) -> Result<(), ArchiveError> {
         let cache = &self.archives.0.cache;
         let join = |state: &mut State, now| {
-            let key = Key::Run(self.history, state.contents.run_at(self.history, from)?.offsets.end);
+            let key =
+                Key::Run(self.history, state.contents.run_at(self.history, from)?.offsets.end);
             state.contents.rank(key, Class::Awaited, now);
             state.contents.find(key, now)
         };
@@ -200,10 +203,12 @@ impl Reading {
     ) -> Result<Option<(Claim, Vec<Block>)>, ArchiveError> {
         let cache = &self.archives.0.cache;
         let blocks = located.footer.blocks_from(from);
-        let first = blocks.first().ok_or(ArchiveError::NotArchived { id: self.id, offset: from })?;
+        let first =
+            blocks.first().ok_or(ArchiveError::NotArchived { id: self.id, offset: from })?;
         let claimed = cache.with(|state, now| {
             let next = state.contents.run_from(self.history, from);
-            let limit = Some(next.map_or(Offset::MAX, |it| it.offsets.start)).filter(|it| from < *it)?;
+            let limit =
+                Some(next.map_or(Offset::MAX, |it| it.offsets.start)).filter(|it| from < *it)?;
             let fits = |it: &Block| {
                 it.end <= limit && it.positions().end - first.position <= bytes_max as u64
             };

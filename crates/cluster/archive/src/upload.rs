@@ -16,7 +16,7 @@ use thalweg_bucket::BucketError;
 use thalweg_log_core::ProducerStates;
 use thalweg_types::{AbortedRange, Archive, Offset, Timestamp, TopicIdPartition};
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 
 use crate::cache::{Key, Need};
 use crate::objects::unusable_manifest;
@@ -38,6 +38,8 @@ pub struct Pass<'a> {
     pub upload_to: Offset,
     /// Without it, only full objects are uploaded.
     pub is_urgent: bool,
+    /// The first upload of a log that may have been compacted. It goes all the way, and the archive counts as cleaned up to its end (O10).
+    pub is_whole: bool,
     pub retention: Retention,
     /// Of the log beyond the archive. They count for `retention.bytes`, and tell whether one more object would be full.
     pub unuploaded_bytes: u64,
@@ -47,7 +49,8 @@ pub struct Pass<'a> {
 /// The leader's log.
 #[async_trait]
 pub trait Source: Send + Sync {
-    async fn read(&self, from: Offset, end: Offset, bytes_max: usize) -> Result<SourceRead, String>;
+    async fn read(&self, from: Offset, end: Offset, bytes_max: usize)
+    -> Result<SourceRead, String>;
 }
 
 #[derive(Debug, Clone)]
@@ -72,8 +75,7 @@ impl Archives {
         if !is_expiring && pass.upload_to <= before.next_offset() {
             return Ok(None);
         }
-        pass.names.skip_to(before.settled);
-        let mut manifest = Arc::unwrap_or_clone(previous);
+        let mut manifest = continued(previous, &before, pass.names);
         while is_expiring && let Some(line) = manifest.expire(&mut expiry) {
             if !manifest.expire_page(&self.page(id, &line, Need::Now).await?, &mut expiry) {
                 break;
@@ -82,7 +84,9 @@ impl Archives {
         if !Box::pin(self.upload(&mut pass, &mut manifest)).await? && !is_expiring {
             return Ok(None);
         }
-        self.write_manifest(&mut pass, manifest, expiry.start).await.map(Some)
+        let cleaned_end = if pass.is_whole { manifest.end } else { before.cleaned_end };
+        let next = Archive { start: expiry.start, cleaned_end, ..before };
+        self.write_manifest(id, next, pass.names, manifest).await.map(Some)
     }
 
     /// Adds objects to the bucket and to `manifest`, and says whether there were any.
@@ -96,13 +100,17 @@ impl Archives {
         let mut producers = None;
         // Each PUT is a task, so it ends and frees its memory while this pass waits for more.
         let mut puts = JoinSet::new();
-        while puts.len() < OBJECTS_MAX && from < pass.upload_to {
+        while from < pass.upload_to {
+            if puts.len() == OBJECTS_MAX {
+                if !pass.is_whole {
+                    break;
+                }
+                puts.join_next().await.map_or(Ok(()), |put| ended(put, pass.id, from))?;
+            }
             if !pass.is_urgent && !puts.is_empty() && left_bytes < object_bytes as u64 {
                 break;
             }
-            let permits = u32::try_from(object_bytes).expect("an object is smaller than 4 GiB");
-            let memory = Arc::clone(&self.0.upload_memory).acquire_many_owned(permits).await;
-            let memory = memory.expect("the semaphore is never closed");
+            let memory = self.upload_memory(1).await;
             let Some(object) = self.gather(pass, manifest.end, from).await? else { break };
             let producers = match &mut producers {
                 Some(producers) => producers,
@@ -115,14 +123,19 @@ impl Archives {
             puts.spawn(self.clone().put(pass.id, object, memory));
         }
         while let Some(put) = puts.join_next().await {
-            let cause = |error: tokio::task::JoinError| error.to_string();
-            let (id, offset) = (pass.id, from);
-            put.map_err(|error| ArchiveError::Source { id, offset, cause: cause(error) })??;
+            ended(put, pass.id, from)?;
         }
         let Some(producers) = producers else { return Ok(false) };
         let expiration_ms = self.0.producer_expiration_ms.load(Ordering::Relaxed);
         manifest.snapshot = snapshot(producers, manifest.end, pass.now, expiration_ms);
         Ok(true)
+    }
+
+    /// Waits for the memory of so many full objects.
+    pub(crate) async fn upload_memory(&self, count: usize) -> OwnedSemaphorePermit {
+        let bytes = u32::try_from(count * self.0.sizes.object_bytes).expect("less than 4 GiB");
+        let memory = Arc::clone(&self.0.upload_memory).acquire_many_owned(bytes).await;
+        memory.expect("the semaphore is never closed")
     }
 
     /// Reads one object from the log. `None` if it is not full and can wait.
@@ -147,7 +160,7 @@ impl Archives {
         Ok(writer.finish(Address { id, object: pass.names.take() }))
     }
 
-    async fn put(
+    pub(crate) async fn put(
         self,
         id: TopicIdPartition,
         object: Object,
@@ -162,32 +175,36 @@ impl Archives {
         Ok(self.0.bucket.put(&object_path(id, entry.object, Kind::Records), parts).await?)
     }
 
-    async fn write_manifest(
+    /// Returns the revision after `before` that leads to `manifest`.
+    pub(crate) async fn write_manifest(
         &self,
-        pass: &mut Pass<'_>,
+        id: TopicIdPartition,
+        before: Archive,
+        names: &mut Names,
         mut manifest: Manifest,
-        start: Offset,
     ) -> Result<Archive, ArchiveError> {
-        let (id, bucket, cache) = (pass.id, &self.0.bucket, &self.0.cache);
+        let (bucket, cache) = (&self.0.bucket, &self.0.cache);
         while manifest.entries.len() > self.0.sizes.page_entries {
-            let object = pass.names.take();
+            let object = names.take();
             let page = manifest.turn_page(Address { id, object }, self.0.sizes.page_entries);
             bucket.put(&object_path(id, object, Kind::Page), vec![page]).await?;
         }
-        let object = pass.names.take();
+        let object = names.take();
         let archive = Archive {
-            revision: pass.archive.revision + 1,
-            start,
+            revision: before.revision + 1,
             end: manifest.end,
             end_epoch: manifest.end_epoch,
             bytes: manifest.bytes(),
             manifest: Some(object),
-            settled: pass.names.next_unused(),
+            settled: names.next_unused(),
+            ..before
         };
         manifest.check(&archive).map_err(unusable_manifest(id, object))?;
         let address = Address { id, object };
-        bucket.put(&object_path(id, object, Kind::Manifest), vec![manifest.encode(address)]).await?;
-        if let Some(object) = pass.archive.manifest {
+        bucket
+            .put(&object_path(id, object, Kind::Manifest), vec![manifest.encode(address)])
+            .await?;
+        if let Some(object) = before.manifest {
             self.require_manifest(Address { id, object }).await?;
         }
         // The next pass needs it. Without room, it reads it from the bucket.
@@ -207,6 +224,25 @@ impl Archives {
         self.0.cache.with(|state, _| state.contents.evict(Key::Manifest(address)));
         Err(BucketError::NotFound { path }.into())
     }
+}
+
+/// The manifest to build the next one from.
+pub(crate) fn continued(previous: Arc<Manifest>, archive: &Archive, names: &mut Names) -> Manifest {
+    names.skip_to(archive.settled);
+    let mut manifest = Arc::unwrap_or_clone(previous);
+    // This cluster may have given out the ids of the source's producers before its restore.
+    if archive.manifest.is_some_and(|it| it.cluster != names.cluster()) {
+        manifest.snapshot.clear();
+    }
+    manifest
+}
+
+fn ended(
+    put: Result<Result<(), ArchiveError>, JoinError>,
+    id: TopicIdPartition,
+    offset: Offset,
+) -> Result<(), ArchiveError> {
+    put.map_err(|error| ArchiveError::Source { id, offset, cause: error.to_string() })?
 }
 
 fn carried_producers(pass: &Pass<'_>, manifest: &Manifest) -> Result<ProducerStates, ArchiveError> {

@@ -10,8 +10,8 @@ use thalweg_types::{Caller, Outcome};
 use crate::recorder::Recorder;
 
 impl Recorder {
-    /// A change in the schema registry. In a cluster without logins or rules, it does not start an audit log.
-    pub fn record_schema_change(
+    /// A change of schemas or backups. In a cluster without logins or rules, it does not start an audit log.
+    pub fn record_change_if_secured(
         &self,
         caller: &Caller,
         has_rules: bool,

@@ -21,9 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_login::Roster;
-use thalweg_metadata_core::{
-    ARCHIVE_VERSION, ConfigTarget, DiskPast, Endpoint, HAS_BUCKET, NodeRole, Seen,
-};
+use thalweg_metadata_core::{ConfigTarget, DiskPast, Endpoint, HAS_BUCKET, NodeRole, Seen};
 use thalweg_metadata_feed::codec;
 use thalweg_proto::common::v1::ErrorDetail;
 use thalweg_proto::internal::controller::v1 as proto;
@@ -248,7 +246,7 @@ impl ControllerClient {
 
     pub async fn register(&self, node: Registering) -> Result<Registered, Error> {
         let mut features = thalweg_metadata_feed::own_features();
-        if node.has_bucket && features.levels(ARCHIVE_VERSION).contains(&1) {
+        if node.has_bucket {
             features = features.with_next_level(HAS_BUCKET);
         }
         let request = proto::RegisterNodeRequest {
@@ -347,14 +345,31 @@ impl ControllerClient {
         &self,
         topics: Vec<TopicSelector>,
     ) -> Result<Answer<Removed>, Error> {
+        self.remove_topics(topics, false).await
+    }
+
+    /// With `now`, the topics do not go into the trash, and are also looked for there.
+    pub async fn remove_topics(
+        &self,
+        topics: Vec<TopicSelector>,
+        now: bool,
+    ) -> Result<Answer<Removed>, Error> {
         let topics = topics.into_iter().map(topic_reference).collect();
-        let request = proto::DeleteTopicsRequest { topics };
+        let request = proto::DeleteTopicsRequest { topics, now };
         let answer = self.client.clone().delete_topics(self.timed(request)).await?.into_inner();
         let items = answer.topics.into_iter().map(|topic| match topic.error {
             Some(error) => Err(Error::from_detail(error)),
             None => Ok(Removed { name: topic.name, topic_id: TopicId(uuid(&topic.topic_id)?) }),
         });
         Ok(Answer { index: LogIndex(answer.index), items: items.collect() })
+    }
+
+    /// Takes a topic out of the trash, and calls it `name`.
+    pub async fn restore_topic(&self, id: TopicId, name: String) -> Result<LogIndex, Error> {
+        let request = proto::RestoreTopicRequest { topic_id: codec::uuid_to_proto(id.0), name };
+        Ok(LogIndex(
+            self.client.clone().restore_topic(self.timed(request)).await?.into_inner().index,
+        ))
     }
 
     pub async fn create_partitions(

@@ -133,7 +133,8 @@ pub(crate) fn list(
         None => true,
     };
     let mut topics: Vec<OngoingTopicReassignment> = Vec::new();
-    for ongoing in image.reassignments().filter(is_wanted) {
+    let listed = image.reassignments().filter(|it| image.topic(it.topic.as_str()).is_some());
+    for ongoing in listed.filter(is_wanted) {
         let name = KafkaString::from(&ongoing.topic);
         let partition = OngoingPartitionReassignment {
             partition_index: ongoing.partition.0,

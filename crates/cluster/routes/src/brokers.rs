@@ -31,6 +31,7 @@ use thalweg_metadata_core::ConfigTarget;
 use thalweg_metadata_core::config::{Entry, describe_all_brokers};
 use thalweg_metadata_feed::Feed;
 use thalweg_proto::admin::v1::ReplicaStatus;
+use thalweg_proto::internal::broker::v1::broker_client::BrokerClient;
 use thalweg_rpc::{Dialer, Error};
 use thalweg_types::{
     IsolationLevel, LeaderEpoch, LogIndex, Marker, NodeId, Offset, PartitionIndex, ProducerEpoch,
@@ -146,6 +147,11 @@ impl RoutedBrokers {
         reader_epoch: LeaderEpoch,
     ) -> Result<Option<EpochEnd>, Error> {
         self.reads.find_epoch_end(at, epoch, reader_epoch).await
+    }
+
+    /// For a call that concerns one broker, whatever it leads. Nothing is retried.
+    pub fn client(&self, broker: NodeId) -> Result<BrokerClient<Channel>, Error> {
+        self.reads.nodes.reads(&self.feed.image(), broker)
     }
 
     /// Moves the log start up to `before`; [`Offset::NONE`] asks for everything that is committed. Returns the log start once every live

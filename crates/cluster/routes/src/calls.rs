@@ -115,6 +115,12 @@ pub enum OffsetQuery {
     MaxTimestamp,
     /// The first record at or after this time.
     Timestamp(Timestamp),
+    /// The first offset on the leader's disk (KIP-405).
+    EarliestLocal,
+    /// The last offset in the archive (KIP-1005).
+    LatestArchived,
+    /// The first offset that waits for its upload (KIP-1023).
+    EarliestUnarchived,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -30,8 +30,7 @@ const PROTOCOL_2_SINCE: i16 = 12;
 /// First version of Fetch whose reader understands zstd (KIP-110).
 const ZSTD_SINCE: i16 = 10;
 
-/// Timestamps that stand for something else. Without tiers the local log is the whole log, so its earliest offset is the earliest of
-/// all (KIP-405), and nothing is in a tier or waits to be (KIP-1005, KIP-1023).
+/// Timestamps that stand for something else.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
@@ -96,9 +95,14 @@ pub fn refused_partition(code: ErrorCode) -> PartitionData {
     PartitionData { error_code: code.code(), high_watermark: -1, ..Default::default() }
 }
 
-/// Decodes the timestamp of a ListOffsets request. `None`: it asks about a storage tier, which yields neither an offset nor an error.
-pub fn offset_query(timestamp: i64) -> Result<Option<OffsetQuery>, ErrorCode> {
+/// Decodes the timestamp of a ListOffsets request. `None` yields neither an offset nor an error.
+///
+/// Until the cluster has archives, the local log is the whole log, and a broker may not know the queries about them.
+pub fn offset_query(timestamp: i64, has_archives: bool) -> Result<Option<OffsetQuery>, ErrorCode> {
     Ok(match timestamp {
+        EARLIEST_LOCAL if has_archives => Some(OffsetQuery::EarliestLocal),
+        LATEST_TIERED if has_archives => Some(OffsetQuery::LatestArchived),
+        EARLIEST_PENDING_UPLOAD if has_archives => Some(OffsetQuery::EarliestUnarchived),
         LATEST => Some(OffsetQuery::Latest),
         EARLIEST | EARLIEST_LOCAL => Some(OffsetQuery::Earliest),
         MAX_TIMESTAMP => Some(OffsetQuery::MaxTimestamp),

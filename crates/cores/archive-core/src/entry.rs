@@ -50,6 +50,18 @@ impl Entry {
         entries.get(at).filter(|entry| entry.start <= offset).copied()
     }
 
+    /// Takes the place of the entries that have its offsets.
+    pub fn replace_in(self, entries: &mut Vec<Self>) {
+        let first = entries.partition_point(|entry| entry.start < self.start);
+        let end = entries.partition_point(|entry| entry.end <= self.end);
+        entries.splice(first..end, [self]);
+    }
+
+    /// By which its age is judged.
+    pub fn newest_timestamp(&self) -> Timestamp {
+        if self.max_timestamp > Timestamp::NONE { self.max_timestamp } else { self.appended_at }
+    }
+
     pub fn footer_positions(&self) -> Range<u64> {
         self.bytes..self.bytes + u64::from(self.index_bytes)
     }

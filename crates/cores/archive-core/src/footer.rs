@@ -26,7 +26,7 @@ use crate::format::{Address, FormatError, Reader, put_list, require, seal};
 const MAGIC: [u8; 4] = *b"TWRF";
 
 /// Far above what is written. It keeps a wrong number from causing a huge read.
-const BLOCK_BYTES_MAX: usize = 4 * BATCH_BYTES_MAX;
+pub(crate) const BLOCK_BYTES_MAX: usize = 4 * BATCH_BYTES_MAX;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Footer {

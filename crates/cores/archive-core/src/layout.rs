@@ -3,6 +3,7 @@
 //! ```text
 //!  CLUSTER-ID/topics/TOPIC-ID/PARTITION/EPOCH-NUMBER-RANDOM.records | .manifest | .page
 //!  CLUSTER-ID/backups/NUMBER-RANDOM
+//!  CLUSTER-ID/floors/NUMBER
 //!  CLUSTER-ID/holds/CLUSTER-ID
 //!  CLUSTER-ID/checks/NODE-ID-RANDOM
 //! ```
@@ -44,6 +45,10 @@ pub fn parse_file_name(file_name: &str) -> Option<(ObjectName, Kind)> {
 
 pub fn backups_folder(cluster: ClusterId) -> String {
     format!("{cluster}/backups")
+}
+
+pub fn floors_folder(cluster: ClusterId) -> String {
+    format!("{cluster}/floors")
 }
 
 pub fn holds_folder(cluster: ClusterId) -> String {

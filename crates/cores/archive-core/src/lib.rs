@@ -1,5 +1,6 @@
 //! The rules and formats of a partition's archive in a bucket.
 
+pub mod compaction;
 pub mod entry;
 pub mod footer;
 pub mod format;

@@ -1,7 +1,7 @@
 //! A `.manifest`: the list of an archive's objects, inside the [envelope](crate::format).
 //!
 //! ```text
-//!  magic "TWMF" | ... | end 8 | end epoch 4 |
+//!  magic "TWMF" | ... | end 8 | end epoch 4 | clean end 8 | first kept tombstone's offset 8, or -1 | its delete horizon 8 |
 //!    pages 4   | entry 80 x pages | the oldest entry 80, if there are pages |
 //!    entries 4 | entry 80 x entries |
 //!    snapshot of the producers at the end, or nothing | CRC-32C
@@ -12,7 +12,8 @@
 
 use bytes::{BufMut, Bytes};
 use thalweg_log_core::ProducerStates;
-use thalweg_types::{Archive, LeaderEpoch, Offset};
+use thalweg_log_core::compaction::Tombstone;
+use thalweg_types::{Archive, LeaderEpoch, Offset, Timestamp};
 
 use crate::entry::{Entry, require_dense};
 use crate::format::{Address, FormatError, Reader, put_list, require, seal};
@@ -26,6 +27,10 @@ pub struct Manifest {
     pub end: Offset,
     /// Of the last batch.
     pub end_epoch: LeaderEpoch,
+    /// Below this offset there is at most one record of each key.
+    pub clean_end: Offset,
+    /// The first tombstone or marker below the clean end.
+    pub tombstone: Option<Tombstone>,
     pub pages: Vec<Entry>,
     /// The first entry that counts in the first page. With it, retention sees that nothing is due without reading that page.
     pub oldest_paged: Option<Entry>,
@@ -40,6 +45,8 @@ impl Manifest {
     pub const EMPTY: Self = Self {
         end: Offset::ZERO,
         end_epoch: LeaderEpoch::NONE,
+        clean_end: Offset::ZERO,
+        tombstone: None,
         pages: Vec::new(),
         oldest_paged: None,
         entries: Vec::new(),
@@ -50,6 +57,9 @@ impl Manifest {
         seal(MAGIC, address, |bytes| {
             bytes.put_i64(self.end.0);
             bytes.put_i32(self.end_epoch.0);
+            bytes.put_i64(self.clean_end.0);
+            bytes.put_i64(self.tombstone.map_or(Offset::NONE, |it| it.offset).0);
+            bytes.put_i64(self.tombstone.map_or(Timestamp::NONE, |it| it.horizon).0);
             put_list(bytes, &self.pages, Entry::put);
             self.oldest_paged.iter().for_each(|oldest| oldest.put(bytes));
             put_list(bytes, &self.entries, Entry::put);
@@ -60,11 +70,15 @@ impl Manifest {
     pub fn decode(address: Address, bytes: &[u8]) -> Result<Self, FormatError> {
         let mut reader = Reader::open(MAGIC, address, bytes)?;
         let (end, end_epoch) = (Offset(reader.i64()?), LeaderEpoch(reader.i32()?));
+        let clean_end = Offset(reader.i64()?);
+        let (offset, horizon) = (Offset(reader.i64()?), Timestamp(reader.i64()?));
+        let tombstone = (offset != Offset::NONE).then_some(Tombstone { offset, horizon });
         let pages = reader.list(Entry::read)?;
         let oldest_paged = pages.first().map(|_| Entry::read(&mut reader)).transpose()?;
         let entries = reader.list(Entry::read)?;
         let snapshot = Bytes::copy_from_slice(reader.rest());
-        let manifest = Self { end, end_epoch, pages, oldest_paged, entries, snapshot };
+        let manifest =
+            Self { end, end_epoch, clean_end, tombstone, pages, oldest_paged, entries, snapshot };
         require_dense(manifest.lines())?;
         let is_reached = manifest.lines().next_back().is_none_or(|last| last.end == end);
         require(is_reached, "its entries do not reach its end")?;
@@ -77,7 +91,8 @@ impl Manifest {
     pub fn check(&self, archive: &Archive) -> Result<(), FormatError> {
         let is_same = (self.end, self.end_epoch) == (archive.end, archive.end_epoch)
             && self.bytes() == archive.bytes
-            && self.start() <= archive.start;
+            && self.start() <= archive.start
+            && self.clean_end <= archive.cleaned_end;
         require(is_same, "it differs from the archive in the metadata")
     }
 
@@ -119,6 +134,20 @@ impl Manifest {
         bytes
     }
 
+    /// Puts a page of `entries`, which will lie at `address`, in the place of the one with the same offsets. Returns the page's bytes.
+    pub fn replace_page(&mut self, address: Address, entries: Vec<Entry>) -> Bytes {
+        let page = Page { entries };
+        let bytes = page.encode(address);
+        let page_bytes = u32::try_from(bytes.len()).expect("a page is small");
+        if let Some(line) = Entry::of_page(address.object, page_bytes, &page.entries) {
+            if self.start() == line.start {
+                self.oldest_paged = page.entries.first().copied();
+            }
+            line.replace_in(&mut self.pages);
+        }
+        bytes
+    }
+
     /// Drops what has expired at the front, as far as that needs no page. Returns the line of the page to go on with.
     pub fn expire(&mut self, expiry: &mut Expiry) -> Option<Entry> {
         self.pages.drain(..expiry.pass_deleted(&self.pages));
@@ -134,12 +163,14 @@ impl Manifest {
     pub fn expire_page(&mut self, entries: &[Entry], expiry: &mut Expiry) -> bool {
         let left = &entries[expiry.pass(entries)..];
         self.oldest_paged = left.first().copied();
-        let line = self.pages.first().and_then(|it| Entry::of_page(it.object, it.index_bytes, left));
+        let line =
+            self.pages.first().and_then(|it| Entry::of_page(it.object, it.index_bytes, left));
         self.pages.splice(..self.pages.len().min(1), line);
         left.is_empty()
     }
 
-    fn lines(&self) -> impl DoubleEndedIterator<Item = &Entry> + Clone {
+    /// The pages and then the entries.
+    pub fn lines(&self) -> impl DoubleEndedIterator<Item = &Entry> + Clone {
         self.pages.iter().chain(&self.entries)
     }
 }

@@ -19,6 +19,13 @@ pub fn visible_start(archive: &Archive, local_start: Offset) -> Offset {
     if archive.has_records() { archive.start } else { archive.start.max(local_start) }
 }
 
+/// O10: from this offset on a replica reads its own log, and below it the archive.
+///
+/// The log is not compacted. It may have a value whose tombstone is gone from the archive by the time that the reader gets there.
+pub fn read_locally_from(archive: &Archive, local_start: Offset) -> Offset {
+    if mutant!(Mutant::M77) { local_start } else { local_start.max(archive.cleaned_end) }
+}
+
 /// O3: an upload ends here at the latest.
 pub fn upload_limit(offsets: &LogOffsets) -> Offset {
     if mutant!(Mutant::M71) { offsets.log_end() } else { offsets.last_stable() }
@@ -77,5 +84,33 @@ impl LocalRetention {
                 && (is_old || self.bytes.is_some_and(|bytes| left >= bytes))
         };
         segments.iter().take_while(is_unwanted).last().map_or(Offset::ZERO, |last| last.next_offset)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn local_retention_drops_whole_uploaded_segments_by_their_append_time_at_the_latest() {
+        let segment = |number: i64| SegmentFacts {
+            next_offset: Offset(10 * number + 10),
+            size_bytes: 100,
+            appended_at: Timestamp(1_000 * number),
+            max_timestamp: Some((Timestamp(i64::MAX), Offset(10 * number))),
+            ..SegmentFacts::empty_at(Offset(10 * number), Timestamp(0))
+        };
+        let segments = [0, 1, 2].map(segment);
+        for (ms, bytes, limit, start) in [
+            (None, None, 30, 0),
+            (Some(1_500), None, 30, 20),
+            (Some(1_500), None, 19, 10),
+            (None, Some(150), 30, 10),
+            (None, Some(0), 30, 30),
+        ] {
+            let found =
+                LocalRetention { ms, bytes }.start(&segments, Offset(limit), Timestamp(3_000));
+            assert_eq!(found, Offset(start), "{ms:?} {bytes:?} {limit}");
+        }
     }
 }

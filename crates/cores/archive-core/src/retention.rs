@@ -25,8 +25,7 @@ pub struct Expiry {
 impl Expiry {
     /// Whether the oldest entry that is left goes.
     pub fn drops(&self, oldest: &Entry) -> bool {
-        let has_timestamp = oldest.max_timestamp > Timestamp::NONE;
-        let newest = if has_timestamp { oldest.max_timestamp } else { oldest.appended_at };
+        let newest = oldest.newest_timestamp();
         let rest_bytes = self.bytes.saturating_sub(oldest.bytes);
         oldest.end <= self.start
             || self.retention.ms.is_some_and(|ms| self.now.ms_since(newest) > ms)

@@ -14,8 +14,8 @@ pub fn is_garbage(name: ObjectName, settled: ObjectName, is_reached: bool) -> bo
     !is_reached && (name < settled || mutant!(Mutant::M73))
 }
 
-/// Whether a sweep may go on. The holds must have been listed after the older backups were deleted: a restore that leaves its hold later
-/// finds only backups that are kept.
+/// Whether a sweep may go on. The holds must have been listed after the floor was raised: a restore that leaves its hold later takes
+/// only a backup that is kept.
 pub fn may_delete(hold_count: usize) -> bool {
     hold_count == 0 || mutant!(Mutant::M74)
 }

@@ -58,7 +58,8 @@ fn times(header: &BatchHeader, batch: &[u8], start: Offset) -> Vec<(Offset, Time
     let all = records(batch, &limits).and_then(|records| {
         records.iter().map(|record| record.map(|it| (it.offset, it.timestamp))).collect()
     });
-    let mut all = all.unwrap_or_else(|_| vec![(header.base_offset.max(start), header.max_timestamp)]);
+    let mut all =
+        all.unwrap_or_else(|_| vec![(header.base_offset.max(start), header.max_timestamp)]);
     all.retain(|(offset, _)| *offset >= start);
     all
 }

@@ -9,7 +9,7 @@ use thalweg_types::{
 };
 
 use crate::entry::Entry;
-use crate::footer::{Aborted, Block, Footer};
+use crate::footer::{Aborted, BLOCK_BYTES_MAX, Block, Footer};
 use crate::format::Address;
 use crate::time;
 
@@ -78,6 +78,10 @@ pub enum UploadError {
 impl Names {
     pub fn new(cluster: ClusterId, epoch: LeaderEpoch, random: u64) -> Self {
         Self { next: ObjectId { cluster, name: ObjectName { epoch, number: 0, random } } }
+    }
+
+    pub fn cluster(&self) -> ClusterId {
+        self.next.cluster
     }
 
     pub fn next_unused(&self) -> ObjectName {
@@ -166,7 +170,8 @@ impl ObjectWriter {
         if let Some(Ok((first, bytes))) = Batches::new(&part).next()
             && first.is_hole()
             && first.base_offset < self.next
-            && let Some(hole) = BatchHeader::hole(self.next..first.next_offset(), first.leader_epoch)
+            && let Some(hole) =
+                BatchHeader::hole(self.next..first.next_offset(), first.leader_epoch)
         {
             self.push_part(&Bytes::copy_from_slice(&hole.to_bytes()), &Aborted::default())?;
             return Ok(part.slice(bytes.len()..));
@@ -185,6 +190,9 @@ impl ObjectWriter {
                 break;
             }
             verify_crc(batch, &header).map_err(damaged)?;
+            if batch.len() > BLOCK_BYTES_MAX {
+                return Err(damaged(BatchError::Full("it is too large for a block")));
+            }
             self.check_place(&header)?;
             self.push_batch(&header, batch);
             self.aborted.extend(aborted.of(&header));

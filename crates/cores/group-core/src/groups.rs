@@ -115,6 +115,10 @@ impl Groups {
         let token = call.token;
         let group = call.request.group().cloned();
         let claimed = call.client.claimed_id();
+        self.offsets.notice_renames(&step);
+        if let Some(group) = &group {
+            self.offsets.follow_renames_in(&mut step, group);
+        }
         self.dispatch(&mut step, call);
         if let Some(group) = group {
             claimed.iter().for_each(|member| self.orphans.note_call(&group, member, &step));
@@ -148,7 +152,7 @@ impl Groups {
         self.alarms.next().into_iter().chain(self.cleanup.next_at()).min()
     }
 
-    /// Topics were created, grown or deleted, or a node's registration has ended.
+    /// Topics were created, grown, deleted or restored, or a node's registration has ended.
     pub fn handle_metadata(&mut self, topics: &dyn Topics, now: Now) -> Effects {
         let config = Arc::clone(&self.config);
         let mut step = Step::new(&config, topics, now);

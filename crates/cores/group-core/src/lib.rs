@@ -62,7 +62,7 @@ pub use response::Response;
 pub use thalweg_client_core::assignor::Assignor;
 pub use thalweg_client_core::{InvalidPattern, Pattern, REGEX_BYTES_MAX};
 pub use thalweg_types::coordination::{Now, Token};
-pub use topics::{OwnTimes, TopicFacts, Topics};
+pub use topics::{OwnTimes, Renamed, TopicFacts, Topics};
 
 /// The result of one input. Its records go into one batch if they fit; records that must be stored together always fit.
 pub type Effects = thalweg_types::coordination::Effects<Record, Response>;

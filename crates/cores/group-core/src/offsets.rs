@@ -12,6 +12,7 @@ mod fetch;
 mod guards;
 mod pending;
 mod purge;
+mod renames;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -30,6 +31,7 @@ pub(crate) use expiry::Expiry;
 pub use guards::Guard;
 use guards::Guards;
 use pending::PendingOffsets;
+use renames::Renames;
 
 /// All offsets of one partition of `__consumer_offsets`.
 #[derive(Debug, Default)]
@@ -41,6 +43,7 @@ pub(crate) struct Offsets {
     pending: PendingOffsets,
     guards: Guards,
     authors: Authors,
+    renames: Renames,
 }
 
 type GroupOffsets = BTreeMap<TopicName, BTreeMap<PartitionIndex, CommittedOffset>>;

@@ -26,6 +26,7 @@ pub(crate) struct FakeTopics {
     topics: BTreeMap<TopicName, TopicFacts>,
     /// Gateways that are gone.
     pub(crate) ended: Vec<Holder>,
+    pub(crate) renamed: crate::Renamed,
 }
 
 impl FakeTopics {
@@ -40,6 +41,19 @@ impl FakeTopics {
     pub(crate) fn set(&mut self, name: &str, id: u128, partitions: i32) {
         let id = TopicId(Uuid::from_bytes(id.to_be_bytes()));
         self.topics.insert(TopicName::new(name).expect("valid"), TopicFacts { id, partitions });
+    }
+
+    pub(crate) fn trash(&mut self, name: &str) {
+        let id = self.topics.remove(name).expect("a topic").id;
+        let alias = format!("alias-{}", u128::from_be_bytes(*id.0.as_bytes()));
+        Arc::make_mut(&mut self.renamed).insert(id, TopicName::new(&alias).expect("valid"));
+    }
+
+    /// With one partition.
+    pub(crate) fn restore(&mut self, id: u128, name: &str) {
+        self.set(name, id, 1);
+        let id = self.topics[name].id;
+        Arc::make_mut(&mut self.renamed).insert(id, TopicName::new(name).expect("valid"));
     }
 
     pub(crate) fn remove(&mut self, name: &str) {
@@ -58,6 +72,15 @@ impl Topics for FakeTopics {
 
     fn for_each_name(&self, visit: &mut dyn FnMut(&TopicName)) {
         self.topics.keys().for_each(visit);
+    }
+
+    fn renamed(&self) -> Option<&crate::Renamed> {
+        Some(&self.renamed)
+    }
+
+    fn aliased(&self, name: &TopicName) -> Option<TopicId> {
+        let id: u128 = name.as_str().strip_prefix("alias-")?.parse().ok()?;
+        Some(TopicId(Uuid::from_bytes(id.to_be_bytes())))
     }
 
     fn has_ended(&self, holder: Holder) -> bool {

@@ -1,6 +1,12 @@
 //! The cluster metadata that the rules need: topics, gateways and per-group settings.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use thalweg_types::{GroupId, Holder, TopicId, TopicName};
+
+/// Topics that are in the trash, with their aliases, and restored ones with their present names.
+pub type Renamed = Arc<BTreeMap<TopicId, TopicName>>;
 
 /// The topics at the time of a call. The shell implements this with its newest image.
 pub trait Topics {
@@ -20,6 +26,15 @@ pub trait Topics {
     /// The same for a share group.
     fn share_times(&self, _group: &GroupId) -> OwnTimes {
         OwnTimes::default()
+    }
+
+    /// `None` if the cluster has no trash.
+    fn renamed(&self) -> Option<&Renamed> {
+        None
+    }
+    /// The topic whose alias in the trash this is or was.
+    fn aliased(&self, _name: &TopicName) -> Option<TopicId> {
+        None
     }
 
     /// Whether this registration has ended. One that is not known yet has not.

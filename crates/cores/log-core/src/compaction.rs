@@ -26,7 +26,9 @@ use thalweg_types::{Offset, Timestamp};
 
 pub use marks::{Adoption, Marks};
 pub use offset_map::MapLimits;
-pub use plan::{Backlog, Occasion, Plan, Urgency, Wait, needs_roll, next_group, plan};
+pub use plan::{
+    Backlog, Cleanable, Occasion, Plan, Urgency, Wait, needs_roll, next_group, plan, plan_for,
+};
 pub use round::{Fate, Mapping, Round, Terms};
 
 /// What a replica stores about its compaction.

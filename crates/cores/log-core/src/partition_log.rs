@@ -293,6 +293,13 @@ impl PartitionLog {
         self.segments = vec![SegmentFacts::empty_at(at, now)];
     }
 
+    /// Like [`Self::restart`], for a log that continues an archive. `producers` are the states at `at`, without open transactions.
+    pub fn restart_with(&mut self, at: Offset, producers: ProducerStates, now: Timestamp) {
+        self.restart(at, now);
+        self.producers = producers;
+        self.follow_high_watermark(at);
+    }
+
     // ---- Configuration and views ----
 
     /// Takes over a changed configuration; it applies from the next decision.

@@ -33,6 +33,7 @@ pub(crate) use group::check_group;
 pub use group::{GroupConfig, describe_group};
 pub(crate) use lags::check_compaction_lags;
 pub use topic::TopicConfig;
+pub use topic::delete_grace_ms;
 pub use unknown::Hint;
 
 /// Set on a broker whose disk is lost for good: one empty disk may join at its address (R13.1).
@@ -68,14 +69,7 @@ pub fn group_config(name: &str) -> Option<&'static Definition> {
 
 /// `value` as a topic stores it.
 pub fn topic_value(name: &str, value: &str) -> Result<String, InvalidConfig> {
-    let value = topic_config(name)
-        .ok_or_else(|| InvalidConfig::unknown_of_topics(name))?
-        .normalize(value)?;
-    // No released build supports `archive.version`.
-    if name == ARCHIVE_CONFIG && value == "true" {
-        return Err(archive::refusal(unknown::NO_TIERS));
-    }
-    Ok(value)
+    topic_config(name).ok_or_else(|| InvalidConfig::unknown_of_topics(name))?.normalize(value)
 }
 
 /// `value` as it is stored for all brokers.

@@ -20,6 +20,7 @@ mod reserved;
 mod restore;
 mod security;
 mod topics;
+mod trash;
 
 pub use alter_partition::AlterPartition;
 pub use archives::ArchiveProposal;

@@ -169,6 +169,22 @@ pub enum Error {
     #[error("node {0} is currently not eligible to be an in-sync replica")]
     IneligibleReplica(NodeId),
 
+    // The trash
+    #[error(
+        "no deleted topic has the id {0}: it was erased or restored. `thalweg topic list --deleted` \
+         shows what can be restored"
+    )]
+    NotInTrash(TopicId),
+    #[error("topic {0} already exists: restore the deleted topic under another name, with --as")]
+    RestoredNameTaken(TopicName),
+    #[error("the name {0} is reserved for the system: choose another")]
+    SystemTopicName(TopicName),
+    #[error(
+        "{count} topics have or had the name {name:?}: choose one with --id. `thalweg topic list` \
+         shows the ids, also with --deleted"
+    )]
+    AmbiguousTopicName { name: String, count: usize },
+
     // Archives and backups
     #[error("revision {given} of the archive does not follow the current revision {current}")]
     StaleArchive { given: u64, current: u64 },
@@ -314,16 +330,17 @@ impl Error {
             Self::LevelTooLow(_) => ErrorCode::UnsupportedVersion,
             Self::IneligibleReplica(_) => ErrorCode::IneligibleReplica,
             Self::ProducerIdsExhausted | Self::TopicIdTaken => ErrorCode::UnknownServerError,
-            Self::InvalidTopicName { .. } | Self::CollidingTopicName { .. } => {
-                ErrorCode::InvalidTopicException
-            }
-            Self::TopicExists(_) => ErrorCode::TopicAlreadyExists,
+            Self::InvalidTopicName { .. }
+            | Self::CollidingTopicName { .. }
+            | Self::SystemTopicName(_) => ErrorCode::InvalidTopicException,
+            Self::TopicExists(_) | Self::RestoredNameTaken(_) => ErrorCode::TopicAlreadyExists,
+            Self::AmbiguousTopicName { .. } => ErrorCode::InvalidRequest,
             Self::DuplicateTopic(_)
             | Self::AssignmentAndCount
             | Self::DuplicateConfigTarget(_)
             | Self::InvalidGroupName { .. } => ErrorCode::InvalidRequest,
             Self::UnknownTopicName(_) => ErrorCode::UnknownTopicOrPartition,
-            Self::UnknownTopicId(_) => ErrorCode::UnknownTopicId,
+            Self::UnknownTopicId(_) | Self::NotInTrash(_) => ErrorCode::UnknownTopicId,
             Self::TopicDeletionDisabled => ErrorCode::TopicDeletionDisabled,
             Self::FixedPartitionCount(_) | Self::ReservedTopic(_) => {
                 ErrorCode::InvalidTopicException

@@ -24,17 +24,8 @@ pub struct Feature {
     pub is_reversible: bool,
 }
 
-/// Archives in a bucket, backups and restores.
+/// Archives in a bucket, backups, and the restoring of clusters and deleted topics.
 pub const ARCHIVE_VERSION: &str = "archive.version";
-
-/// Not among the [`FEATURES`] while its stored formats may change. Only a debug build can claim its first level, for tests.
-const UNRELEASED: Feature = Feature {
-    name: ARCHIVE_VERSION,
-    level_min: 0,
-    level_max: 0,
-    level_default: 0,
-    is_reversible: false,
-};
 
 /// Never a feature of the cluster: a broker that has a bucket says so by supporting level 1.
 pub const HAS_BUCKET: &str = "bucket";
@@ -92,6 +83,13 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 
 /// In order of name.
 pub const FEATURES: &[Feature] = &[
+    Feature {
+        name: ARCHIVE_VERSION,
+        level_min: 0,
+        level_max: 1,
+        level_default: 1,
+        is_reversible: false,
+    },
     Feature {
         name: GROUP_VERSION,
         level_min: 0,
@@ -151,7 +149,7 @@ pub struct RequiredLevel {
 
 impl Feature {
     pub fn find(name: &str) -> Option<&'static Self> {
-        FEATURES.iter().chain([&UNRELEASED]).find(|feature| feature.name == name)
+        FEATURES.iter().find(|feature| feature.name == name)
     }
 }
 
@@ -256,6 +254,11 @@ impl Record {
             | Self::RestorationChanged(_) => {
                 Some(RequiredLevel { feature: ARCHIVE_VERSION, level: 1, subject: "a bucket" })
             }
+            Self::TopicTrashed { .. } | Self::TopicRestored { .. } => Some(RequiredLevel {
+                feature: ARCHIVE_VERSION,
+                level: 1,
+                subject: "restoring deleted topics",
+            }),
             Self::ClusterCreated { .. }
             | Self::NodeIdAllocated { .. }
             | Self::NodeRegistered(_)

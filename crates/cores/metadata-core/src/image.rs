@@ -9,6 +9,7 @@ mod features;
 mod lineage;
 mod parts;
 mod security;
+mod trash;
 mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +28,9 @@ use crate::record::{ConfigResource, Endpoint, LeaderRecovery, NodeRole, Record};
 use crate::sender::Fingerprint;
 use archives::Archives;
 use security::Security;
+pub(crate) use trash::ALIAS_PREFIX;
+use trash::Trash;
+pub use trash::{Trashed, aliased_topic};
 
 /// First node id: 0 is left out, so that a field nobody filled in is no node.
 const FIRST_NODE_ID: NodeId = NodeId(1);
@@ -52,6 +56,7 @@ pub struct Image {
     security: Security,
     lineage: Arc<Lineage>,
     archives: Archives,
+    trash: Trash,
 }
 
 /// Where in the metadata log an image or fact stands.
@@ -156,6 +161,7 @@ impl Default for Image {
             security: Security::default(),
             lineage: Arc::default(),
             archives: Archives::default(),
+            trash: Trash::default(),
         }
     }
 }
@@ -209,6 +215,12 @@ impl Image {
                 let coordinator = Coordinator { node: *node, epoch: *epoch };
                 self.set_coordinator(*topic_id, *partition, coordinator);
             }
+            Record::TopicTrashed { topic_id, name, at } => {
+                self.trash_topic(*topic_id, Trashed { name: name.clone(), at: *at });
+            }
+            Record::TopicRestored { topic_id, name, epochs } => {
+                self.untrash_topic(*topic_id, name, epochs);
+            }
             Record::TopicDeleted { topic_id } => self.remove_topic(*topic_id),
             Record::ConfigSet { resource, name, value } => {
                 let entries = Arc::make_mut(&mut self.configs).entry(resource.clone()).or_default();
@@ -259,12 +271,13 @@ impl Image {
     fn insert_topic(&mut self, id: TopicId, name: &TopicName) {
         let topic = Topic { id, name: name.clone(), partitions: BTreeMap::new() };
         Arc::make_mut(&mut self.topics).insert(id, Arc::new(topic));
-        Arc::make_mut(&mut self.topic_ids).insert(name.clone(), id);
+        self.take_name(id, name);
     }
 
     fn remove_topic(&mut self, id: TopicId) {
         if let Some(topic) = Arc::make_mut(&mut self.topics).remove(&id) {
-            Arc::make_mut(&mut self.topic_ids).remove(&topic.name);
+            self.free_name(id, &topic.name);
+            self.trash.forget(id);
             Arc::make_mut(&mut self.configs).remove(&ConfigResource::Topic(id));
             self.remove_coordinators(&topic);
         }
@@ -329,6 +342,7 @@ impl Image {
             Key::Backup(number) => {
                 self.archives.backups.get(number).copied().map(Record::BackupChanged)
             }
+            Key::Trash(topic_id) => self.trash.record_at(*topic_id),
             Key::Restoration => self.restoration().map(Record::RestorationChanged),
             Key::Coordinator(id) => self.coordinators.get(id).map(|c| c.to_record(*id)),
             Key::ProducerIds => {
@@ -344,6 +358,9 @@ impl Image {
     pub fn keys_changed_by(&self, record: &Record) -> Vec<Key> {
         match record {
             Record::TopicDeleted { topic_id } => self.keys_of_topic(*topic_id),
+            Record::TopicTrashed { topic_id, .. } | Record::TopicRestored { topic_id, .. } => {
+                vec![Key::Topic(*topic_id), record.key()]
+            }
             _ => vec![record.key()],
         }
     }
@@ -368,6 +385,7 @@ impl Image {
             .chain(self.archives().map(|(id, _)| Key::Archive(id)))
             .chain(self.backups().map(|backup| Key::Backup(backup.name.number)))
             .chain([Key::Restoration])
+            .chain(self.renamed_topics().keys().copied().map(Key::Trash))
             .collect()
     }
 
@@ -378,7 +396,8 @@ impl Image {
         let topic = self.topics.get(&topic_id);
         let partitions = topic.into_iter().flat_map(|topic| topic.partition_keys());
         let coordinators = topic.into_iter().flat_map(|topic| self.coordinator_keys(topic));
-        let parts = partitions.chain(coordinators).chain(configs);
+        let trash = self.renamed_topics().contains_key(&topic_id).then_some(Key::Trash(topic_id));
+        let parts = partitions.chain(coordinators).chain(configs).chain(trash);
         [Key::Topic(topic_id)].into_iter().chain(parts).collect()
     }
 
@@ -428,10 +447,10 @@ impl Image {
     }
 
     pub fn topic_count(&self) -> usize {
-        self.topics.len()
+        self.topic_ids.len()
     }
 
-    /// In order of name.
+    /// In order of name. Like the look-ups of a topic, it leaves the trash out: see [`Self::stored_topics`].
     pub fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.topic_ids.values().filter_map(|id| self.topics.get(id))
     }
@@ -441,13 +460,14 @@ impl Image {
     }
 
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
-        self.topics.get(&id)
+        self.topics.get(&id).filter(|topic| !topic.is_trashed())
     }
 
     pub fn partition(&self, topic: &str, partition: PartitionIndex) -> Option<&Partition> {
         self.topic(topic)?.partitions.get(&partition)
     }
 
+    /// Also of a topic in the trash.
     pub fn partition_by_id(&self, id: TopicIdPartition) -> Option<&Partition> {
         self.topics.get(&id.topic_id)?.partitions.get(&id.partition)
     }

@@ -19,6 +19,7 @@
 //! 13 topic_id[16] partition[4]    a partition's archive
 //! 14 number[8]                    a backup
 //! 15                              the backup that the cluster was filled from
+//! 16 topic_id[16]                 that a topic is or was in the trash
 //! ```
 
 use thalweg_types::{DirId, NodeId, TopicId, TopicIdPartition};
@@ -44,6 +45,7 @@ pub enum Key {
     Archive(TopicIdPartition),
     Backup(u64),
     Restoration,
+    Trash(TopicId),
 }
 
 impl Key {
@@ -83,6 +85,10 @@ impl Key {
                 bytes.extend(number.to_be_bytes());
             }
             Self::Restoration => bytes.push(15),
+            Self::Trash(topic_id) => {
+                bytes.push(16);
+                bytes.extend(topic_id.0.as_bytes());
+            }
             Self::Coordinator(id) => {
                 bytes.push(8);
                 push_partition(&mut bytes, id);

@@ -28,6 +28,7 @@
 //! | R15 | reassignment; plans for brokers that come or go | `decide/reassignment.rs`, `placement/moves.rs`, `placement/balance.rs` |
 //! | S5 | who may do what | `access.rs`, `decide/security.rs` |
 //! | O2, O3 | archives, backups, restores | `decide/archives.rs`, `decide/backups.rs`, `decide/restore.rs` |
+//! | | deleted topics that can be restored | `image/trash.rs`, `decide/trash.rs` |
 //! | | whose turn it is to restart | `rolling.rs` |
 //! | | balancing by itself | `decide/balancing.rs` |
 //! | | topic creation | `decide/topics.rs` |
@@ -67,7 +68,7 @@ pub use features::{
     REGISTRY_VERSION, RequiredLevel, SECURITY_VERSION, SHARE_VERSION, STAND_IN_LEVEL,
     SupportedFeatures, THALWEG_VERSION, TRANSACTION_VERSION,
 };
-pub use image::{Coordinator, Image, Node, Partition, Position, Topic};
+pub use image::{Coordinator, Image, Node, Partition, Position, Topic, Trashed, aliased_topic};
 pub use key::Key;
 pub use lineage::{Descent, Lineage, Seen, TENURES_MAX, Tenure};
 pub use placement::{StayReason, Staying};

@@ -39,7 +39,7 @@ impl Placement {
     /// Over the live brokers of `image` that are not cordoned.
     pub(crate) fn new(image: &Image, seed: u64) -> Self {
         let mut loads: BTreeMap<NodeId, (u64, u64)> = BTreeMap::new();
-        for partition in image.topics().flat_map(|topic| topic.partitions.values()) {
+        for partition in image.stored_topics().flat_map(|topic| topic.partitions.values()) {
             if let Some(preferred) = partition.replicas.first() {
                 loads.entry(*preferred).or_default().0 += 1;
             }

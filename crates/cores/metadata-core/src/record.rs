@@ -8,8 +8,8 @@ use std::str::FromStr;
 
 use thalweg_types::{
     Archive, Backup, BackupName, BrokerEpoch, ClusterId, CoordinatorEpoch, DirId, GroupId,
-    IncarnationId, LogIndex, NodeId, PartitionIndex, ProducerId, TopicId, TopicIdPartition,
-    TopicName,
+    IncarnationId, LeaderEpoch, LogIndex, NodeId, PartitionIndex, ProducerId, Timestamp, TopicId,
+    TopicIdPartition, TopicName,
 };
 
 use crate::access::SecurityFact;
@@ -73,6 +73,19 @@ pub enum Record {
         node: Option<NodeId>,
         /// Higher than at every assignment before.
         epoch: CoordinatorEpoch,
+    },
+    /// The topic is gone for clients and its name is free. It keeps its partitions and configs until it is deleted or restored.
+    TopicTrashed {
+        topic_id: TopicId,
+        name: TopicName,
+        at: Timestamp,
+    },
+    /// The topic has left the trash under this name.
+    TopicRestored {
+        topic_id: TopicId,
+        name: TopicName,
+        /// The leader epoch that each partition began with the restore. Leaders abort the open transactions of earlier ones.
+        epochs: Vec<LeaderEpoch>,
     },
     /// Takes the topic's partitions, coordinators and configs with it.
     TopicDeleted {
@@ -222,6 +235,9 @@ impl Record {
             Self::ArchiveChanged { id, .. } | Self::ArchiveRemoved { id } => Key::Archive(*id),
             Self::BackupChanged(backup) => Key::Backup(backup.name.number),
             Self::BackupRemoved { number } => Key::Backup(*number),
+            Self::TopicTrashed { topic_id, .. } | Self::TopicRestored { topic_id, .. } => {
+                Key::Trash(*topic_id)
+            }
             Self::RestorationChanged(_) => Key::Restoration,
         }
     }

@@ -39,7 +39,7 @@ impl Turns {
         now: Moment,
     ) -> Result<(), NotYet> {
         let mut is_counted_on = false;
-        for topic in image.topics() {
+        for topic in image.stored_topics() {
             for (index, partition) in
                 topic.partitions.iter().filter(|(_, it)| it.isr.contains(&broker))
             {
@@ -75,7 +75,7 @@ fn missing_replica(partition: &Partition) -> Option<NodeId> {
 
 impl CatchingUp {
     pub fn new(image: &Image, broker: NodeId) -> Self {
-        let own = image.topics().flat_map(|topic| {
+        let own = image.stored_topics().flat_map(|topic| {
             let own = topic.partitions.iter().filter(|(_, it)| it.replicas.contains(&broker));
             own.map(|(index, _)| TopicIdPartition { topic_id: topic.id, partition: *index })
         });
@@ -87,7 +87,7 @@ impl CatchingUp {
         let (broker, mut count) = (self.broker, 0);
         self.awaited.retain(|id| {
             let partition =
-                image.topic_by_id(id.topic_id).and_then(|it| it.partitions.get(&id.partition));
+                image.stored_topic(id.topic_id).and_then(|it| it.partitions.get(&id.partition));
             let Some(Partition { replicas, adding, isr, leader, .. }) = partition else {
                 return false;
             };

@@ -162,6 +162,14 @@ impl Replica {
         Role::Follower(Box::new(follower))
     }
 
+    /// Ends the present role without taking the next, so that the log can be restarted before a newer leader epoch is applied (O5).
+    pub fn step_aside(&mut self) {
+        if let Role::Leader(_) = self.role {
+            self.actions.push_back(Action::FailWaiting(AckFailure::LeadershipLost));
+        }
+        self.role = Role::Idle { epoch: self.epoch(), partition_epoch: PartitionEpoch::NONE };
+    }
+
     /// The log was appended to or flushed. A leader's log is never cut.
     pub fn handle_local(&mut self, log: LogView<'_>, now: Moment) {
         match &mut self.role {

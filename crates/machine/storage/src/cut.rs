@@ -23,7 +23,7 @@ use std::sync::Arc;
 use thalweg_env::fs::{self, File, Fs, OpenMode, is_out_of_space, remove_file_if_there};
 use thalweg_types::Offset;
 
-use crate::checkpoint::{self, LogCheckpoint};
+use crate::checkpoint::{self, LogCheckpoint, ProducersAt};
 use crate::layout;
 use crate::log::failed_sync;
 use crate::open_files::OpenFiles;
@@ -118,7 +118,10 @@ pub(crate) fn carry_out(place: Place<'_>, to: &LogCheckpoint) -> io::Result<Opti
 
 /// Whether a producer snapshot is of the history that is left.
 pub(crate) fn keeps_snapshot(to: &LogCheckpoint, snapshot: Offset) -> bool {
-    !is_anew(to) && snapshot <= to.active.next_offset
+    match is_anew(to) {
+        true => to.producers == ProducersAt::snapshot_of(snapshot),
+        false => snapshot <= to.active.next_offset,
+    }
 }
 
 fn is_anew(to: &LogCheckpoint) -> bool {

@@ -130,6 +130,7 @@ impl LogObserver for NoObserver {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Suspect {
     pub name: TopicPartition,
+    pub folder: PathBuf,
     /// Unknown when the damage is in `partition.metadata`.
     pub id: Option<TopicIdPartition>,
     pub reason: String,

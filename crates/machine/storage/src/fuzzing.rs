@@ -40,7 +40,8 @@ pub fn epoch_checkpoint(input: &[u8]) {
 pub fn names(input: &[u8]) {
     let Ok(name) = std::str::from_utf8(input) else { return };
     if let Some(folder) = layout::parse_folder(name) {
-        assert_eq!(folder.to_string(), name);
+        let is_apart = name.ends_with(layout::APART_FOLDER_SUFFIX);
+        assert!(folder.to_string() == name || is_apart && name.starts_with(&format!("{folder}.")));
     }
     if let Some(offset) = layout::parse_file_name(name, "log") {
         assert_eq!(layout::file_name(offset, "log"), name);

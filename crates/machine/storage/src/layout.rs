@@ -18,6 +18,7 @@
 //!     suspect                        present once the partition was found damaged, and from-journal/ (ours, see dir/recovery/suspects.rs)
 //!     00000000000000000000.log       segment, named by its base offset; .index .timeindex .snapshot beside it
 //!     00000000000000000000.txnindex  its aborted transactions, if it has any; .txnseal beside it (ours, see segment/seal.rs)
+//!   <topic>-<partition>.<topic id>-apart/      a partition like the above, made while another topic had the plain name
 //!   <topic>-<partition>.<topic id>-new/        a partition in the making; gets its name when it is whole
 //!   <topic>-<partition>.<topic id>-delete/     a deleted partition, on its way out
 //!   <topic>-<partition>.<topic id>-stray/      a partition that the cluster does not know, for an operator to look at
@@ -46,6 +47,7 @@ pub(crate) const CLEANER_CHECKPOINT: &str = "cleaner-offset-checkpoint";
 pub(crate) const SCRUB: &str = "scrub";
 pub(crate) const SUSPECT: &str = "suspect";
 pub(crate) const FROM_JOURNAL_DIR: &str = "from-journal";
+pub(crate) const APART_FOLDER_SUFFIX: &str = "-apart";
 pub(crate) const NEW_FOLDER_SUFFIX: &str = "-new";
 pub(crate) const DELETED_FOLDER_SUFFIX: &str = "-delete";
 pub(crate) const STRAY_FOLDER_SUFFIX: &str = "-stray";
@@ -160,8 +162,12 @@ pub(crate) fn offsets_of(names: &[String], extension: &str) -> Vec<Offset> {
     offsets
 }
 
-/// The partition a folder name like `orders-7` is of.
+/// The partition that a folder was made for, by a name like `orders-7` or `orders-7.ID-apart`. A topic's name may have changed since.
 pub(crate) fn parse_folder(name: &str) -> Option<TopicPartition> {
+    let name = match name.strip_suffix(APART_FOLDER_SUFFIX) {
+        Some(rest) => rest.rsplit_once('.').filter(|(_, id)| id.parse::<TopicId>().is_ok())?.0,
+        None => name,
+    };
     let (topic, index) = name.rsplit_once('-')?;
     let canonical = !index.is_empty()
         && index.bytes().all(|byte| byte.is_ascii_digit())
@@ -170,7 +176,7 @@ pub(crate) fn parse_folder(name: &str) -> Option<TopicPartition> {
     Some(TopicPartition { topic: TopicName::new(topic).ok()?, partition })
 }
 
-/// The name the folder of a partition has that is not served yet or not any more; `suffix` says why.
+/// The name the folder of a partition has that cannot have the plain one; `suffix` says why.
 pub(crate) fn unserved_folder(name: &TopicPartition, id: TopicId, suffix: &str) -> String {
     let suffix = format!("-{}.{id}{suffix}", name.partition);
     let mut folder = name.topic.to_string();

@@ -141,6 +141,11 @@ impl Bucket {
         pages.try_flatten().boxed()
     }
 
+    /// The names of the folders right below this one, in any order. It does not look into them.
+    pub async fn folders(&self, folder: &str) -> Result<Vec<String>, BucketError> {
+        self.call(Operation::List, folder, Call::folders).await
+    }
+
     /// The URL, which has no secrets.
     pub fn describe(&self) -> &str {
         &self.0.url
@@ -226,6 +231,11 @@ impl Call {
 
     async fn delete(self) -> Result<(), Failure> {
         Ok(self.objects.delete(&self.path).await?)
+    }
+
+    async fn folders(self) -> Result<Vec<String>, Failure> {
+        let found = self.objects.list_with_delimiter(Some(&self.path)).await?;
+        Ok(found.common_prefixes.iter().filter_map(Path::filename).map(str::to_owned).collect())
     }
 
     /// The next page, and the listing if it has more.

@@ -11,6 +11,7 @@ use clap_complete::Shell;
 use thalweg_types::{Acks, CompressionType, TopicName};
 
 pub(crate) mod access;
+pub(crate) mod backup;
 pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod connection;
@@ -99,6 +100,12 @@ pub(crate) enum Command {
     /// Inspect nodes, reassign partitions, elect leaders and stop brokers.
     #[command(subcommand)]
     Cluster(cluster::Cluster),
+    /// Test the bucket, release holds, and adopt the source of a restore.
+    #[command(subcommand)]
+    Bucket(backup::Bucket),
+    /// List and take backups in the bucket.
+    #[command(subcommand)]
+    Backup(backup::Backup),
     /// Add, delete and list users, and change their passwords.
     #[command(subcommand)]
     User(access::User),
@@ -184,15 +191,38 @@ pub(crate) enum Topic {
         #[command(flatten)]
         output: Output,
     },
-    /// Permanently delete topics and all their records.
-    #[command(after_help = "Example:
-  thalweg topic delete orders returns")]
+    /// Delete topics and all their records.
+    #[command(after_help = "Examples:
+  thalweg topic delete orders returns
+  thalweg topic delete orders --now")]
     Delete {
-        #[arg(required = true)]
+        #[arg(required_unless_present = "id")]
         names: Vec<TopicName>,
+        /// Erase the topics, so that they cannot be restored; also topics that are deleted already.
+        #[arg(long)]
+        now: bool,
+        /// Erase the topic with this id, where several have or had one name.
+        #[arg(long, requires = "now", conflicts_with = "names", allow_hyphen_values = true)]
+        id: Option<thalweg_types::TopicId>,
         /// Also delete internal topics, and permanently lose the offsets or transactions in them.
         #[arg(long)]
         accept_data_loss: bool,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Bring a deleted topic back, with its records, its configs and its groups' offsets.
+    #[command(after_help = "Examples:
+  thalweg topic restore orders
+  thalweg topic restore orders --as old-orders")]
+    Restore {
+        /// The name that the topic had.
+        name: TopicName,
+        /// The name that it gets [default: the one that it had].
+        #[arg(long = "as", value_name = "NEW")]
+        new_name: Option<TopicName>,
+        /// Which of the deleted topics of that name [default: the one that was deleted last].
+        #[arg(long, allow_hyphen_values = true)]
+        id: Option<thalweg_types::TopicId>,
         #[command(flatten)]
         output: Output,
     },
@@ -223,6 +253,9 @@ pub(crate) enum Topic {
         /// Include internal topics.
         #[arg(long)]
         internal: bool,
+        /// List the deleted topics that can still be restored.
+        #[arg(long, conflicts_with = "internal")]
+        deleted: bool,
         #[command(flatten)]
         output: Output,
     },

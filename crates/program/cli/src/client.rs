@@ -18,6 +18,7 @@ use crate::arguments::values::Bootstrap;
 
 pub(crate) mod acl;
 pub(crate) mod audit;
+pub(crate) mod backup;
 pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod consume;

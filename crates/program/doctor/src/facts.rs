@@ -26,6 +26,8 @@ pub struct Facts {
     pub asked_for_ms: u64,
     /// `None`: the gateway is of a release without transactions.
     pub blocking: Option<Result<proto::ListBlockingTransactionsResponse, String>>,
+    /// Empty while no topic is archived.
+    pub bucket: Result<proto::DescribeBucketResponse, String>,
     /// Moves that were under way at the first look and at the second.
     pub moves: Vec<Watched>,
     pub watched_for: Duration,
@@ -90,6 +92,7 @@ pub async fn gather(
     });
     Ok(Facts {
         moves: moves.collect(),
+        bucket: bucket(admin, &features).await,
         cluster,
         topics: topics(admin).await?,
         quorum: match quorum {
@@ -132,6 +135,19 @@ async fn blocking(
         Ok(listed) => Some(Ok(listed.into_inner())),
         Err(status) if status.code() == tonic::Code::Unimplemented => None,
         Err(status) => Some(Err(thalweg_rpc::Error::from(status).message)),
+    }
+}
+
+async fn bucket(
+    admin: &mut AdminClient<impl Transport>,
+    features: &[proto::FeatureDescription],
+) -> Result<proto::DescribeBucketResponse, String> {
+    if !features.iter().any(|it| it.name == "archive.version" && it.level > 0) {
+        return Ok(proto::DescribeBucketResponse::default());
+    }
+    match admin.describe_bucket(proto::DescribeBucketRequest {}).await {
+        Ok(described) => Ok(described.into_inner()),
+        Err(status) => Err(thalweg_rpc::Error::from(status).message),
     }
 }
 

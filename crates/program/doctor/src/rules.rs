@@ -1,6 +1,7 @@
 //! What is wrong in a cluster, from what it says of itself. No rule asks anything.
 
 mod balance;
+mod bucket;
 mod logs;
 mod nodes;
 mod partitions;
@@ -23,6 +24,7 @@ pub fn judge(facts: &Facts) -> Vec<Finding> {
     partitions::judge(facts, &mut findings);
     logs::judge(facts, &mut findings);
     transactions::judge(facts, &mut findings);
+    bucket::judge(facts, &mut findings);
     balance::judge(facts, &mut findings);
     findings
 }

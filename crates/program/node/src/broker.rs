@@ -187,8 +187,7 @@ pub(super) fn options(
         session_timeout: Duration::from_millis(broker.session_timeout_ms),
         return_timeout: Duration::from_millis(broker.return_timeout_ms),
         retention_check_interval: Duration::from_millis(broker.log.retention_check_interval_ms),
-        bucket,
-        bucket_cache_bytes: settings.bucket.cache_bytes,
+        archives: bucket.map(|bucket| bucket::archives(bucket, settings, &machine.registry)),
         ..BrokerOptions::new(incarnation, endpoints)
     }
 }

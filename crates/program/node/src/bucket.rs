@@ -2,8 +2,10 @@
 
 use std::path::PathBuf;
 
+use thalweg_archive::Archives;
 use thalweg_bucket::{Bucket, BucketOptions, Credentials, OpenError};
 use thalweg_settings::{BucketCredentials, Service, Settings};
+use thalweg_telemetry::Registry;
 
 /// Folder of a standalone node's bucket in its data directory, unless `bucket.url` names another.
 const BUCKET_DIR: &str = "bucket";
@@ -35,4 +37,13 @@ pub(super) fn open(settings: &Settings, service: Service) -> Result<Option<Bucke
         ..BucketOptions::new(url)
     };
     Bucket::open(options).map(Some)
+}
+
+pub(super) fn archives(bucket: Bucket, settings: &Settings, registry: &Registry) -> Archives {
+    let archives = Archives::new(bucket, settings.bucket.cache_bytes);
+    registry.register(|registry| {
+        archives.bucket().register(registry);
+        archives.register(registry);
+    });
+    archives
 }

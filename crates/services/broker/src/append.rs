@@ -154,7 +154,7 @@ impl Broker {
         partition: &Partition,
         batch: BytesMut,
     ) -> Result<Checked, AppendError> {
-        let timeline = self.session.events.trace.begin(partition.name(), batch.len());
+        let timeline = self.session.events.trace.begin(&partition.name(), batch.len());
         let rules = partition.rules();
         let checked = check(rules, batch)?;
         record_errors::check(partition, rules, &checked, self.clock.now())?;

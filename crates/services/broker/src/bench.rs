@@ -145,6 +145,7 @@ fn hub_with(lease: Lease, clock: Arc<dyn Clock>) -> Arc<PartitionHub> {
         clock,
         Arc::default(),
         Default::default(),
+        None,
     ))
 }
 

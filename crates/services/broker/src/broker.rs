@@ -24,6 +24,7 @@ use thalweg_types::{
 };
 
 use crate::admission::Admission;
+use crate::backup::Keeper;
 use crate::error::{AppendError, ConditionError, FetchError, Unknown};
 use crate::fetch::{FetchCall, FetchMemory, fetch};
 use crate::hosting::{Hosted, Place};
@@ -57,6 +58,7 @@ pub struct Broker {
     pub(crate) tasks: Tasks,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) windows: Windows,
+    pub(crate) keeper: Keeper,
     pub(crate) peers: OnceLock<Peers>,
     pub(crate) schemas: Schemas,
 }
@@ -189,7 +191,9 @@ impl Broker {
             Some(reason) if leader == self.node_id => Unknown::Unhosted(reason),
             _ => Unknown::Elsewhere { leader, epoch: state.leader_epoch },
         };
-        Ok((id, self.hosted.get(id).ok_or_else(absent)))
+        // A topic that has just been restored is served once the partition has its name and its new epoch.
+        let hosted = self.hosted.get(id).filter(|it| it.is_named(&found.name));
+        Ok((id, hosted.ok_or_else(absent)))
     }
 
     /// The live brokers in a reader's rack. Empty if this broker is in that rack, or if reading by rack is off.
@@ -271,7 +275,7 @@ impl Broker {
             if let (Ok(partition), Ok(fetched), 2..) =
                 (&asked.target, fetched, asked.wanted.max_bytes)
             {
-                partition.traffic.count_out(&fetched.batches, asked.wanted.offset);
+                partition.traffic.load().count_out(&fetched.batches, asked.wanted.offset);
             }
         }
         fetched

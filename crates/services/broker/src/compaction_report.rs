@@ -3,14 +3,23 @@
 use thalweg_log_core::compaction::{Backlog, Wait};
 use thalweg_metadata_core::{COMPACTION_LEVEL, THALWEG_VERSION};
 use thalweg_proto::admin::v1::{self as proto, CompactionState as State};
-use thalweg_storage::{Activity, CompactionStatus, Log, ReadError, RewriteError};
+use thalweg_storage::{Activity, CompactionStatus, ReadError, RewriteError};
 use thalweg_types::Timestamp;
 
-/// `None` if the log is not compacted.
-pub(crate) fn compaction_report(log: &Log, now: Timestamp) -> Option<proto::CompactionStatus> {
-    let CompactionStatus { backlog, activity, last_round } = log.compaction_status()?;
+use crate::partition::{ArchiveCompaction, Partition};
+
+/// `None` if the topic is not compacted.
+pub(crate) fn compaction_report(
+    partition: &Partition,
+    now: Timestamp,
+) -> Option<proto::CompactionStatus> {
+    let (status, failure) = match partition.archive_compaction() {
+        Some(ArchiveCompaction { status, failure }) => (status, failure),
+        None => (partition.log().compaction_status()?, None),
+    };
+    let CompactionStatus { backlog, activity, last_round } = status;
     let Backlog { dirty_start, clean_bytes, dirty_bytes, oldest_dirty } = backlog;
-    let (state, reason) = explain(&activity);
+    let (state, reason) = failure.map_or_else(|| explain(&activity), |why| (State::Failed, why));
     let age_ms = |time| now.ms_since(time).max(0);
     let share = |part: u64, whole: u64| part as f64 / whole.max(1) as f64;
     Some(proto::CompactionStatus {

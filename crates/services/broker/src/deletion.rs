@@ -86,7 +86,11 @@ async fn everywhere(
     log_start: Offset,
     end: Instant,
 ) -> Result<Offset, DeleteRecordsError> {
-    match timeout_at(end, partition.deleted_everywhere(log_start)).await {
+    let deleted = async {
+        partition.move_archive_start(log_start).await?;
+        partition.deleted_everywhere(log_start).await
+    };
+    match timeout_at(end, deleted).await {
         Ok(Ok(())) => Ok(log_start),
         Ok(Err(not_leading)) => Err(DeleteRecordsError::LeadershipLost(not_leading)),
         Err(_) => Err(DeleteRecordsError::TimedOut),

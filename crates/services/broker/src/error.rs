@@ -180,6 +180,9 @@ pub enum FetchError {
     AheadOfFollower { offset: Offset, end: Offset },
     #[error(transparent)]
     Log(#[from] thalweg_storage::ReadError),
+    /// O8: never out of range, or consumers would skip the records.
+    #[error("cannot read the partition's archive: {0}")]
+    Archive(String),
 }
 
 /// The log start did not move, or did not move on every replica. [`DeleteRecordsError::outcome`] tells these apart.
@@ -382,6 +385,7 @@ impl FetchError {
             Self::NotLeading(error) => error.code(),
             Self::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
             Self::NotCurrent(_) | Self::AheadOfFollower { .. } => ErrorCode::OffsetNotAvailable,
+            Self::Archive(_) => ErrorCode::KafkaStorageError,
             Self::Log(error) => error.code(),
         }
     }

@@ -1,4 +1,4 @@
-//! The read path: fetch with long poll, and offset look-ups.
+//! The read path: fetch with long poll.
 //!
 //! A fetch scans its partitions, and responds if it finds enough bytes or an error. Otherwise it registers with every partition, scans
 //! again so that it misses no change in between, and sleeps until a partition changes or the wait ends. Nothing polls.
@@ -9,20 +9,27 @@
 //! as they came in. Older ones are read from their segment, and their checksums are verified (D2). Reads that find their batches cached happen
 //! inline. Others run on blocking threads, several partitions at a time, so that a slow disk stalls no other request. The empty batches
 //! that compaction leaves are skipped. A `read_committed` reader also gets the aborted transactions of exactly the batches that it is sent.
+//!
+//! Records below the local start come from the archive's cache. A miss starts a load and counts as "nothing yet", so the other partitions
+//! are answered meanwhile.
+
+mod offsets;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use thalweg_record::{surely_has_record_from, without_empty_batches};
-use thalweg_routes::{Bounds, Fetched, ListedOffset, OffsetQuery, Wanted};
+use thalweg_routes::{Bounds, Fetched, Wanted};
 use thalweg_storage::{Chunk, FileRange, Log, ReadError, ReadSlice};
-use thalweg_types::{IsolationLevel, LeaderEpoch, NodeId, Offset, Timestamp};
+use thalweg_types::{IsolationLevel, LeaderEpoch, NodeId, Offset};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use crate::blocking::blocking;
-use crate::error::{FetchError, NotCurrent, Unknown};
+use crate::error::{FetchError, Unknown};
 use crate::partition::{Partition, View};
+pub use offsets::list_offset;
 pub use thalweg_kafka::fetch::FetchMemory;
 use thalweg_kafka::fetch::Lease;
 
@@ -57,9 +64,26 @@ pub struct FetchPartition {
 
 /// The result of scanning one partition. Segment ranges are not read yet.
 enum PartitionScan {
-    Slice { view: View, slice: ReadSlice },
-    Nothing { view: View },
-    Elsewhere { view: View, node: NodeId },
+    Slice {
+        view: View,
+        slice: ReadSlice,
+    },
+    Archived {
+        view: View,
+        slice: thalweg_archive::Slice,
+    },
+    /// The archive's records are being loaded.
+    Loading {
+        view: View,
+        wait: Duration,
+    },
+    Nothing {
+        view: View,
+    },
+    Elsewhere {
+        view: View,
+        node: NodeId,
+    },
 }
 
 /// The result of scanning all partitions of a fetch, in scan order.
@@ -68,6 +92,8 @@ struct Scan {
     bytes: usize,
     /// A partition has an error or a redirect, so the fetch must not wait.
     is_final: bool,
+    /// The least time to wait for an archive, if one is being loaded.
+    archive_wait: Option<Duration>,
 }
 
 /// Keeps a reader registered with its partitions until it is dropped.
@@ -81,48 +107,11 @@ pub async fn fetch(
     call: &FetchCall,
     memory: Option<&FetchMemory>,
 ) -> Vec<Result<Fetched, FetchError>> {
-    let mut scan = scan(call, call.bounds.max_bytes);
+    let mut scan = scan(call, call.bounds.max_bytes, None);
     if !scan.answers(call) {
         scan = wait_for_more(call).await;
     }
     answer(call, memory, scan).await
-}
-
-/// Looks up one offset; `None` when no record matches a timestamp. A look-up by timestamp may read segments, on a blocking thread.
-///
-/// # Errors
-///
-/// The errors of a fetch, except for out of range. Also [`NotCurrent`], while a new leader does not know the high watermark.
-pub async fn list_offset(
-    partition: &Arc<Partition>,
-    query: OffsetQuery,
-    isolation: IsolationLevel,
-    reader_epoch: LeaderEpoch,
-) -> Result<Option<ListedOffset>, FetchError> {
-    let view = partition.view(reader_epoch)?;
-    if !view.is_current && query != OffsetQuery::Earliest {
-        return Err(NotCurrent.into());
-    }
-    let end = readable_end(&view, isolation);
-    let at = |offset: Offset| ListedOffset {
-        offset,
-        timestamp: Timestamp::NONE,
-        leader_epoch: partition.log().epoch_at(offset).unwrap_or(view.epoch),
-    };
-    let log = Arc::clone(partition.log());
-    let search = match query {
-        OffsetQuery::Earliest => return Ok(Some(at(view.offsets.log_start()))),
-        OffsetQuery::Latest => return Ok(Some(at(end))),
-        OffsetQuery::MaxTimestamp => blocking(move || log.max_timestamp()).await,
-        OffsetQuery::Timestamp(timestamp) => {
-            blocking(move || log.offset_for_timestamp(timestamp)).await
-        }
-    };
-    Ok(search?.filter(|found| found.offset < end).map(|found| ListedOffset {
-        offset: found.offset,
-        timestamp: found.timestamp,
-        leader_epoch: found.leader_epoch,
-    }))
 }
 
 /// Returns when the readable end is beyond `end`, or this broker no longer leads.
@@ -140,7 +129,8 @@ pub(crate) async fn await_records(
     }
 }
 
-/// Retries once if compaction overtook the read, because its aborted transactions are then unknown. That is not the reader's error.
+/// Retries once if compaction overtook the read, because its aborted transactions are then unknown, or if the records have just left the disk
+/// for the archive. That is not the reader's error.
 async fn answer(
     call: &FetchCall,
     memory: Option<&FetchMemory>,
@@ -152,7 +142,7 @@ async fn answer(
     }
     drop(first);
     // Boxed, so that the future of every other fetch stays small.
-    Box::pin(load_all(call, memory, scan(call, call.bounds.max_bytes))).await
+    Box::pin(load_all(call, memory, scan(call, call.bounds.max_bytes, None))).await
 }
 
 async fn load_all(
@@ -166,12 +156,24 @@ async fn load_all(
     }
     prefetch_left_out(call, &scan);
     let mut on_disk = Vec::new();
-    let load =
-        |(at, found): (usize, Result<PartitionScan, FetchError>)| load(at, found?, &mut on_disk);
+    let isolation = call.bounds.isolation;
+    let load = |(at, found): (usize, Result<PartitionScan, FetchError>)| {
+        load(at, found?, isolation, &mut on_disk)
+    };
+    let is_archived =
+        |(at, found)| matches!(found, &Ok(PartitionScan::Archived { .. })).then_some(at);
+    let archived: Vec<_> = scan.found.iter().enumerate().filter_map(is_archived).collect();
     let mut answer: Vec<_> = scan.found.into_iter().enumerate().map(load).collect();
     read(call, on_disk, &mut answer).await;
     if call.bounds.isolation == IsolationLevel::ReadCommitted {
-        add_aborted(call, &mut answer).await;
+        add_aborted(call, &archived, &mut answer).await;
+    }
+    for (asked, result) in call.in_order().zip(&mut answer) {
+        if matches!(result, Err(FetchError::Log(ReadError::OutOfRange { .. })))
+            && asked.target.as_ref().is_ok_and(|partition| partition.archive().is_some())
+        {
+            *result = Err(ReadError::Outdated { offset: asked.wanted.offset }.into());
+        }
     }
     let mut last = None;
     for batches in answer.iter_mut().flatten().flat_map(|one| &mut one.batches) {
@@ -212,7 +214,7 @@ fn prefetch_left_out(call: &FetchCall, scan: &Scan) {
 async fn fit_into(memory: &FetchMemory, call: &FetchCall, mut found: Scan) -> (Scan, Lease) {
     let allowance = memory.allowance();
     if found.bytes > allowance {
-        found = scan(call, allowance.min(call.bounds.max_bytes));
+        found = scan(call, allowance.min(call.bounds.max_bytes), None);
     }
     let bytes = found.bytes + first_batch_excess(call, &found).await;
     if let Some(lease) = memory.try_take(bytes) {
@@ -222,7 +224,7 @@ async fn fit_into(memory: &FetchMemory, call: &FetchCall, mut found: Scan) -> (S
     let max_bytes = found.bytes.min(call.bounds.max_bytes);
     drop(found);
     let lease = memory.take(bytes).await;
-    (scan(call, max_bytes), lease)
+    (scan(call, max_bytes, None), lease)
 }
 
 /// The bytes by which the first batch on disk exceeds what was counted for it. That batch is sent whole, whatever the limits.
@@ -249,26 +251,31 @@ async fn first_batch_excess(call: &FetchCall, scan: &Scan) -> usize {
 }
 
 async fn wait_for_more(call: &FetchCall) -> Scan {
-    let deadline = Instant::now() + call.bounds.max_wait;
+    let began = Instant::now();
     let registration = ReaderRegistration::new(&call.partitions);
     loop {
-        let scan = scan(call, call.bounds.max_bytes);
+        let scan = scan(call, call.bounds.max_bytes, Some(&registration.reader));
         if scan.answers(call) {
             return scan;
         }
+        let archive_wait = scan.archive_wait.filter(|_| scan.bytes == 0).unwrap_or_default();
+        let deadline = began + call.bounds.max_wait.max(archive_wait);
         if timeout_at(deadline, registration.reader.notified()).await.is_err() {
             return scan;
         }
     }
 }
 
-fn scan(call: &FetchCall, max_bytes: usize) -> Scan {
-    let mut scan =
-        Scan { found: Vec::with_capacity(call.partitions.len()), bytes: 0, is_final: false };
+/// `reader` is woken when a load from an archive ends.
+fn scan(call: &FetchCall, max_bytes: usize, reader: Option<&Arc<Notify>>) -> Scan {
+    let found = Vec::with_capacity(call.partitions.len());
+    let mut scan = Scan { found, bytes: 0, is_final: false, archive_wait: None };
     for wanted in call.in_order() {
-        let found = scan_partition(wanted, call, max_bytes, scan.bytes);
+        let found = scan_partition(wanted, call, max_bytes, scan.bytes, reader);
         match &found {
             Ok(PartitionScan::Slice { slice, .. }) => scan.bytes += slice.bytes,
+            Ok(PartitionScan::Archived { slice, .. }) => scan.bytes += slice.bytes,
+            Ok(PartitionScan::Loading { wait, .. }) => scan.archive_wait = Some(*wait),
             Ok(PartitionScan::Nothing { .. }) => {}
             Ok(PartitionScan::Elsewhere { .. }) | Err(_) => scan.is_final = true,
         }
@@ -282,6 +289,7 @@ fn scan_partition(
     call: &FetchCall,
     max_bytes: usize,
     bytes_so_far: usize,
+    reader: Option<&Arc<Notify>>,
 ) -> Result<PartitionScan, FetchError> {
     let partition = target.as_ref().map_err(Clone::clone)?;
     let view = if call.replicas.followers_too {
@@ -289,7 +297,7 @@ fn scan_partition(
     } else {
         partition.view(wanted.reader_epoch)?
     };
-    let (start, end) = (view.offsets.log_start(), view.offsets.log_end());
+    let (start, end) = (view.start, view.offsets.log_end());
     if !view.is_leaders && wanted.offset > end {
         return Err(FetchError::AheadOfFollower { offset: wanted.offset, end });
     }
@@ -309,18 +317,73 @@ fn scan_partition(
     if wanted.offset >= readable_end || (room == 0 && !first) {
         return Ok(PartitionScan::Nothing { view });
     }
-    let slice = partition.log().read_records(wanted.offset, readable_end, room, first)?;
+    let mut from = wanted.offset;
+    if from < view.local_from {
+        match scan_archive(partition, view, from, room, first, reader)? {
+            // Compaction has left no record in the rest of the archive.
+            PartitionScan::Archived { slice, .. }
+                if slice.bytes == 0 && slice.next_offset > from =>
+            {
+                from = slice.next_offset;
+            }
+            found => return Ok(found),
+        }
+        if from >= readable_end {
+            return Ok(PartitionScan::Nothing { view });
+        }
+    }
+    let slice = partition.log().read_records(from, readable_end, room, first)?;
     Ok(PartitionScan::Slice { view, slice })
+}
+
+fn scan_archive(
+    partition: &Partition,
+    view: View,
+    offset: Offset,
+    room: usize,
+    at_least_one: bool,
+    reader: Option<&Arc<Notify>>,
+) -> Result<PartitionScan, FetchError> {
+    // The start has moved since the view was taken.
+    let archive = partition.archive().filter(|archive| archive.start <= offset);
+    let archive = archive.ok_or(ReadError::Outdated { offset })?;
+    if offset >= archive.end {
+        let (end, start) = (archive.end, view.offsets.log_start());
+        return Err(FetchError::Archive(format!(
+            "it ends at offset {end}, but the log starts at {start}"
+        )));
+    }
+    let reader = reader.cloned().unwrap_or_default();
+    let read =
+        archives_of(partition)?.read(partition.id(), &archive, offset, room, at_least_one, &reader);
+    Ok(match read.map_err(|error| FetchError::Archive(error.to_string()))? {
+        Some(slice) => PartitionScan::Archived { view, slice },
+        None => PartitionScan::Loading { view, wait: partition.archive_wait() },
+    })
+}
+
+fn archives_of(partition: &Partition) -> Result<&thalweg_archive::Archives, FetchError> {
+    partition.archives().ok_or_else(|| FetchError::Archive(crate::archiving::NO_BUCKET.to_owned()))
 }
 
 /// Takes the batches of the partition at `at` that are in memory or cached, and adds the other ranges to `on_disk`.
 fn load(
     at: usize,
     found: PartitionScan,
+    isolation: IsolationLevel,
     on_disk: &mut Vec<(usize, FileRange)>,
 ) -> Result<Fetched, FetchError> {
+    let mut aborted = Vec::new();
     let (view, chunks, read_at) = match found {
-        PartitionScan::Nothing { view } => (view, Vec::new(), None),
+        PartitionScan::Nothing { view } | PartitionScan::Loading { view, .. } => {
+            (view, Vec::new(), None)
+        }
+        PartitionScan::Archived { view, slice } => {
+            if isolation == IsolationLevel::ReadCommitted {
+                aborted = slice.aborted;
+            }
+            (view, slice.batches.into_iter().map(Chunk::Tail).collect(), None)
+        }
         PartitionScan::Slice { view, slice } => (view, slice.chunks, None),
         PartitionScan::Elsewhere { view, node } => (view, Vec::new(), Some(node)),
     };
@@ -342,9 +405,9 @@ fn load(
     Ok(Fetched {
         high_watermark: view.offsets.high_watermark(),
         last_stable_offset: view.offsets.last_stable(),
-        log_start_offset: view.offsets.log_start(),
+        log_start_offset: view.start,
         batches,
-        aborted: Vec::new(),
+        aborted,
         read_at,
     })
 }
@@ -369,11 +432,19 @@ async fn read(
     }
 }
 
-/// Adds the aborted transactions. A partition for which that fails returns the error and no batches.
-async fn add_aborted(call: &FetchCall, answer: &mut [Result<Fetched, FetchError>]) {
+/// Adds the aborted transactions. A partition for which that fails returns the error and no batches. The results at `archived`
+/// have theirs already.
+async fn add_aborted(
+    call: &FetchCall,
+    archived: &[usize],
+    answer: &mut [Result<Fetched, FetchError>],
+) {
     let mut on_disk = Vec::new();
     for (at, (wanted, result)) in call.in_order().zip(answer.iter_mut()).enumerate() {
         let (Ok(partition), Ok(fetched)) = (&wanted.target, &mut *result) else { continue };
+        if archived.binary_search(&at).is_ok() {
+            continue;
+        }
         match partition.log().aborted_ranges_cached(&fetched.batches) {
             Ok(Some(aborted)) => fetched.aborted = aborted,
             Ok(None) => {
@@ -422,10 +493,9 @@ impl FetchCall {
 impl Scan {
     /// Whether to respond now. As in Kafka, an error or a redirect is returned without waiting.
     fn answers(&self, call: &FetchCall) -> bool {
-        self.is_final
-            || self.bytes >= call.bounds.min_bytes
-            || call.bounds.max_wait.is_zero()
-            || call.partitions.is_empty()
+        let is_enough = self.bytes >= call.bounds.min_bytes || call.bounds.max_wait.is_zero();
+        let has_only_loads = self.bytes == 0 && self.archive_wait.is_some();
+        self.is_final || (is_enough && !has_only_loads) || call.partitions.is_empty()
     }
 }
 

@@ -14,11 +14,11 @@ use thalweg_metadata_core::config::MaintenanceConfig;
 use thalweg_metadata_core::{ConfigResource, Image, Record, StaticConfigs, Topic, TopicConfig};
 use thalweg_replication_core::Metadata;
 use thalweg_storage::{AppendError, LogDir, NewLog, StorageError};
-use thalweg_types::{NodeId, PartitionIndex, TopicId, TopicIdPartition, TopicPartition};
+use thalweg_types::{Archive, NodeId, PartitionIndex, TopicId, TopicIdPartition, TopicPartition};
 
 use crate::error::AckError;
 use crate::partition::{Partition, PartitionHub};
-use configs::{append_rules, cleaner_config, log_config, scrub_config};
+use configs::{append_rules, archive_policy, cleaner_config, log_config, scrub_config};
 pub(crate) use registration::of_image;
 use registration::peers;
 
@@ -127,7 +127,7 @@ impl Reconciler {
     pub(crate) fn follow(&self, image: &Image) {
         self.hosted.backlog.retain(|id| image.partition_by_id(*id).is_some());
         self.configure(image);
-        for topic in image.topics() {
+        for topic in image.stored_topics() {
             self.follow_topic(image, topic);
         }
     }
@@ -135,7 +135,9 @@ impl Reconciler {
     fn configure(&self, image: &Image) {
         self.hub.configure(image, &self.settings);
         let maintenance = MaintenanceConfig::resolve(image, self.node_id, &self.settings);
-        self.log_dir.configure_cleaner(cleaner_config(image, &maintenance));
+        let cleaner = cleaner_config(image, &maintenance);
+        *self.hub.cleaner.lock() = cleaner;
+        self.log_dir.configure_cleaner(cleaner);
         self.log_dir.configure_scrubber(scrub_config(&maintenance));
     }
 
@@ -147,7 +149,7 @@ impl Reconciler {
     /// Retries the topics with a failed partition.
     pub(crate) fn retry(&self, image: &Image) {
         let failed = self.hosted.backlog.failed_topics();
-        for topic in failed.iter().filter_map(|id| image.topic_by_id(*id)) {
+        for topic in failed.iter().filter_map(|id| image.stored_topic(*id)) {
             self.follow_topic(image, topic);
         }
     }
@@ -156,8 +158,13 @@ impl Reconciler {
     /// others.
     pub(crate) fn follow_records(&self, image: &Image, records: &[Record]) {
         for record in records {
-            if let Record::TopicDeleted { topic_id } = record {
-                self.delete_topic(*topic_id);
+            match record {
+                Record::TopicDeleted { topic_id } => self.delete_topic(*topic_id),
+                // An upload must not cost a visit to the whole topic.
+                Record::ArchiveChanged { id, archive } if image.is_archived(id.topic_id) => {
+                    self.hosted.get(*id).inspect(|partition| partition.handle_archive(*archive));
+                }
+                _ => {}
             }
         }
         let is_of_brokers = |record: &Record| {
@@ -177,7 +184,7 @@ impl Reconciler {
         let Some(mut topics) = self.topics_named_by(records) else { return self.follow(image) };
         topics.extend(self.hosted.backlog.failed_topics());
         self.add_topics_shared_with(records, &mut topics, image);
-        for topic in topics.iter().filter_map(|id| image.topic_by_id(*id)) {
+        for topic in topics.iter().filter_map(|id| image.stored_topic(*id)) {
             self.follow_topic(image, topic);
         }
     }
@@ -208,6 +215,8 @@ impl Reconciler {
         for record in records {
             match record {
                 Record::TopicCreated { topic_id, .. }
+                | Record::TopicTrashed { topic_id, .. }
+                | Record::TopicRestored { topic_id, .. }
                 | Record::PartitionRegistered { topic_id, .. }
                 | Record::PartitionChanged { topic_id, .. }
                 | Record::ConfigSet { resource: ConfigResource::Topic(topic_id), .. }
@@ -271,13 +280,14 @@ impl Reconciler {
         let (mut logs, mut wanted, mut configs) = (Vec::new(), Vec::new(), HashMap::new());
         for id in self.hosted.backlog.next_uncreated(CREATED_TOGETHER_MAX) {
             let Some((topic, state)) =
-                image.topic_by_id(id.topic_id).zip(image.partition_by_id(id))
+                image.stored_topic(id.topic_id).zip(image.partition_by_id(id))
             else {
                 self.hosted.backlog.remove(id);
                 continue;
             };
             let config = configs.entry(topic.id).or_insert_with(|| self.topic_config(image, topic));
-            let name = TopicPartition { topic: topic.name.clone(), partition: id.partition };
+            let name = image.trashed(topic.id).map_or(&topic.name, |it| &it.name);
+            let name = TopicPartition { topic: name.clone(), partition: id.partition };
             logs.push(NewLog {
                 name,
                 topic_id: topic.id,
@@ -288,9 +298,12 @@ impl Reconciler {
         if logs.is_empty() {
             return;
         }
-        for ((topic, index, state), created) in
-            wanted.into_iter().zip(self.log_dir.create_all(&logs))
-        {
+        // A topic that is or was in the trash keeps its folders.
+        let created = match image.renamed_topics().is_empty() {
+            true => self.log_dir.create_all(&logs),
+            false => self.log_dir.create_all_apart(&logs),
+        };
+        for ((topic, index, state), created) in wanted.into_iter().zip(created) {
             let host =
                 |_log| self.follow_partition(image, topic, index, state, &configs[&topic.id]);
             if let Err(error) = created.map_err(HostingError::from).and_then(host) {
@@ -398,6 +411,8 @@ impl Reconciler {
                 partition: &registration,
                 peers: &peers,
             };
+            let archive = image.archive(id).copied().unwrap_or(Archive::NONE);
+            partition.handle_archive_policy(archive_policy(config).map(|policy| (policy, archive)));
             partition.handle_metadata(
                 &metadata,
                 self.is_dispensable(state),
@@ -407,13 +422,16 @@ impl Reconciler {
         };
         let hosted = self.hosted.get(id).filter(|known| !self.set_served_aside(known, state));
         if let Some(partition) = hosted {
-            take_over(&partition)?;
+            let taken = take_over(&partition);
+            partition.rename(&topic.name);
+            taken?;
         } else if let Some(log) = self.log_dir.log(&id) {
             let name = TopicPartition { topic: topic.name.clone(), partition: index };
             let partition = Partition::new(name, id, log, rules, Arc::clone(&self.hub));
             self.hosted.insert(&partition, || take_over(&partition))?;
         } else {
             self.set_damaged_aside(id, state)?;
+            self.check_not_unidentified(image, id, state)?;
             self.hosted.backlog.add_uncreated(id);
             return Ok(());
         }
@@ -484,6 +502,19 @@ impl Reconciler {
             );
         }
         Ok(())
+    }
+
+    /// A damaged folder without a topic id keeps a new log out by its name. That of a renamed topic would not.
+    fn check_not_unidentified(
+        &self,
+        image: &Image,
+        id: TopicIdPartition,
+        state: &thalweg_metadata_core::Partition,
+    ) -> Result<(), HostingError> {
+        let mut suspects = self.log_dir.suspects().iter();
+        let may_be_its = image.renamed_topics().contains_key(&id.topic_id)
+            && suspects.any(|it| it.id.is_none() && it.name.partition == id.partition);
+        if may_be_its && !self.is_dispensable(state) { Err(HostingError::Damaged) } else { Ok(()) }
     }
 
     fn topic_config(&self, image: &Image, topic: &Topic) -> TopicConfig {

@@ -20,6 +20,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use thalweg_metadata_core::Endpoint;
+use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_proto::internal::broker::v1::broker_server::BrokerServer;
 use thalweg_routes::wire;
@@ -33,6 +34,7 @@ use tonic::codegen::{Service, http};
 use tonic::server::NamedService;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::backup::respond;
 use crate::broker::{Broker, TopicRef};
 use crate::error::FetchError;
 use crate::fetch::{FetchMemory, list_offset};
@@ -237,6 +239,55 @@ impl proto::broker_server::Broker for InternalCalls {
         let call = wire::maintenance::decode_request(request.into_inner())?;
         let replicas = self.broker.maintain_replicas(call).await;
         Ok(Response::new(proto::MaintainReplicasResponse { replicas }))
+    }
+
+    async fn probe_bucket(
+        &self,
+        request: Request<proto::ProbeBucketRequest>,
+    ) -> Result<Response<admin::BrokerBucket>, Status> {
+        Ok(Response::new(self.broker.backups()?.probe_bucket(request.into_inner()).await))
+    }
+
+    async fn describe_bucket(
+        &self,
+        _: Request<admin::DescribeBucketRequest>,
+    ) -> Result<Response<admin::DescribeBucketResponse>, Status> {
+        Ok(Response::new(self.broker.describe_bucket().await?))
+    }
+
+    async fn list_backups(
+        &self,
+        request: Request<admin::ListBackupsRequest>,
+    ) -> Result<Response<admin::ListBackupsResponse>, Status> {
+        respond(self.broker.backups()?.list_backups(request.into_inner()).await)
+    }
+
+    async fn create_backup(
+        &self,
+        request: Request<admin::CreateBackupRequest>,
+    ) -> Result<Response<admin::CreateBackupResponse>, Status> {
+        respond(self.broker.backups()?.create_backup(request.into_inner()).await)
+    }
+
+    async fn restore_cluster(
+        &self,
+        request: Request<admin::RestoreClusterRequest>,
+    ) -> Result<Response<admin::RestoreClusterResponse>, Status> {
+        respond(self.broker.backups()?.restore_cluster(request.into_inner()).await)
+    }
+
+    async fn release_hold(
+        &self,
+        request: Request<admin::ReleaseHoldRequest>,
+    ) -> Result<Response<admin::ReleaseHoldResponse>, Status> {
+        respond(self.broker.backups()?.release_hold(request.into_inner()).await)
+    }
+
+    async fn adopt_source(
+        &self,
+        request: Request<admin::AdoptSourceRequest>,
+    ) -> Result<Response<admin::AdoptSourceResponse>, Status> {
+        respond(self.broker.backups()?.adopt_source(request.into_inner()).await)
     }
 
     async fn share(

@@ -10,8 +10,10 @@
 //! | `transactions` | verifying transactional batches, writing markers, describing producers |
 //! | [`fetch`] | long poll and offset look-up |
 //! | `share` | what the windows of share groups need from a leader |
+//! | `archiving` | uploads to the bucket, and what replicas then drop |
 //! | `deletion` | deleting records on every replica |
 //! | `maintenance` | operators' requests to compact and scrub |
+//! | `backup` | the keeper of backups, and calls about the bucket |
 //! | `trace` | the stages of slow acknowledgements |
 //! | `hosting` | applying the metadata image |
 //! | `replication` | the streams and tasks between replicas |
@@ -31,6 +33,7 @@
 //! | conditional appends | `partition::condition` |
 //! | driving `replication-core` | `partition::settle` |
 //! | fetching from leaders and followers | `partition::reading` |
+//! | the start of an archived log, restarts at the archive's end | `partition::archived` |
 //! | guards and markers | `partition::transactions` |
 //! | partitions that wait to be created | `hosting::backlog` |
 //! | the replication throttle | `replication::serving::throttle` |
@@ -39,6 +42,8 @@
 
 mod admission;
 mod append;
+mod archiving;
+mod backup;
 #[cfg(test)]
 mod bench;
 mod blocking;

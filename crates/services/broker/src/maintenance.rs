@@ -97,7 +97,7 @@ impl LocalReplicas {
         match (maintenance, &mut status.compaction) {
             (Maintenance::Describe, _) => {}
             (Maintenance::Compact, Some(compaction)) => {
-                compaction.target_offset = Some(partition.log().request_compaction().0);
+                compaction.target_offset = Some(partition.request_compaction().0);
             }
             (Maintenance::Compact, None) => {
                 let message = "the topic's cleanup.policy does not include compact";
@@ -131,7 +131,11 @@ impl LocalReplicas {
         let (name, log) = (partition.name(), partition.log());
         // Progress is read before results, so that finished work is never reported with an earlier size or without its damage.
         let (compaction, unscrubbed_bytes) =
-            (compaction_report(log, self.now), log.unscrubbed_bytes());
+            (compaction_report(partition, self.now), log.unscrubbed_bytes());
+        // What a leader compacts lies in the bucket.
+        let archived = partition.archive_compaction().filter(|_| partition.is_leader());
+        let archived_bytes =
+            archived.map(|it| it.status.backlog).map(|it| it.clean_bytes + it.dirty_bytes);
         let mut damage = self.repairs.report(partition);
         ReplicaStatus {
             topic: name.topic.to_string(),
@@ -139,7 +143,7 @@ impl LocalReplicas {
             node_id: self.node_id.0,
             error: None,
             broker_epoch: self.broker_epoch.0,
-            size_bytes: log.size_bytes(),
+            size_bytes: archived_bytes.unwrap_or_else(|| log.size_bytes()),
             compaction,
             unscrubbed_bytes,
             damage_left_out: truncate(&mut damage, ranges_max),

@@ -1,5 +1,6 @@
 //! The broker's metrics. Every handle is resolved once, here, so the hot path only adds to atomics.
 
+mod archives;
 mod maintenance;
 mod share;
 mod topics;
@@ -16,6 +17,7 @@ use thalweg_types::ErrorCode;
 
 use crate::error::AppendError;
 use crate::partition::{Partition, Pending};
+pub(crate) use archives::{ArchiveMetrics, Waiting};
 use maintenance::MaintenanceMetrics;
 use share::ShareMetrics;
 pub(crate) use topics::{TopicCounters, TopicMetrics};
@@ -40,8 +42,10 @@ pub struct Metrics {
     pub(crate) repaired_ranges: Counter,
     pub(crate) disk_available_bytes: Gauge,
     pub(crate) disk_reserve_bytes: Gauge,
+    pub(crate) archives: ArchiveMetrics,
     pub(crate) maintenance: MaintenanceMetrics,
     pub(crate) share: ShareMetrics,
+    pub(crate) backups: thalweg_backup::Metrics,
     pub(crate) topics: TopicMetrics,
     pub(crate) transactions: TransactionMetrics,
     refused: Family<CodeLabel, Counter>,
@@ -79,8 +83,10 @@ impl Metrics {
             repaired_ranges: Counter::default(),
             disk_available_bytes: Gauge::default(),
             disk_reserve_bytes: Gauge::default(),
+            archives: ArchiveMetrics::default(),
             maintenance: MaintenanceMetrics::default(),
             share: ShareMetrics::default(),
+            backups: thalweg_backup::Metrics::default(),
             topics: TopicMetrics::default(),
             transactions: TransactionMetrics::new(),
             refused: Family::default(),
@@ -91,6 +97,12 @@ impl Metrics {
         registry
             .sub_registry_with_prefix("share")
             .register_collector(Box::new(metrics.share.clone()));
+        registry
+            .sub_registry_with_prefix("archive")
+            .register_collector(Box::new(metrics.archives.clone()));
+        registry
+            .sub_registry_with_prefix("backup")
+            .register_collector(Box::new(metrics.backups.clone()));
         let registry = registry.sub_registry_with_prefix("broker");
         registry.register("batches_in", "Record batches appended", metrics.batches_in.clone());
         registry.register("records_in", "Records appended", metrics.records_in.clone());
@@ -200,7 +212,7 @@ impl Metrics {
                 let records = appended.last_offset.records_since(appended.base_offset) + 1;
                 let records = u64::try_from(records).unwrap_or(0);
                 self.records_in.inc_by(records);
-                partition.traffic.count_in(bytes as u64, records);
+                partition.traffic.load().count_in(bytes as u64, records);
             }
             Err(error) => self.refused(error.code()),
         }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use thalweg_archive::Archives;
 use thalweg_metadata_core::{Endpoint, StaticConfigs};
 use thalweg_types::IncarnationId;
 use tokio::sync::watch;
@@ -40,6 +41,8 @@ pub struct BrokerOptions {
     pub replica_lag_time_max: Duration,
     /// Time between two retention runs (`log.retention.check.interval.ms`).
     pub retention_check_interval: Duration,
+    /// `None` without a bucket.
+    pub archives: Option<Archives>,
 }
 
 impl BrokerOptions {
@@ -79,6 +82,7 @@ impl BrokerOptions {
             return_timeout: Self::RETURN_TIMEOUT,
             replica_lag_time_max: Self::REPLICA_LAG_TIME_MAX,
             retention_check_interval: Self::RETENTION_CHECK_INTERVAL,
+            archives: None,
         }
     }
 }

@@ -11,6 +11,7 @@
 //! [`thalweg_replication_core::Replica`] decides who leads, which replicas are in sync and what is committed, even if there is only one
 //! replica. It lives under the same lock, and [`settle`] executes its actions.
 
+mod archived;
 mod condition;
 mod deleting;
 mod downstream;
@@ -21,6 +22,7 @@ mod lines;
 mod reading;
 mod settle;
 mod transactions;
+mod trash;
 mod waiters;
 
 use std::sync::{Arc, Weak};
@@ -37,11 +39,13 @@ use thalweg_types::{
     Acks, CompressionType, Durability, LeaderEpoch, LogIndex, Moment, NodeId, Offset,
     PartitionEpoch, Timestamp, TopicIdPartition, TopicPartition,
 };
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, oneshot, watch};
 
 use crate::error::{AckError, AppendError, NotLeading};
 use crate::metrics::TopicCounters;
 use crate::trace::{Stage, Timeline};
+use archived::Archived;
+pub(crate) use archived::{ArchiveCompaction, ArchivePolicy, ArchiveView};
 pub(crate) use condition::LogStanding;
 pub use condition::{Condition, CoordinatorCondition};
 use deleting::DeletionWaiters;
@@ -60,14 +64,17 @@ use waiters::{AckPosition, AckVerdict, AckWaiters, Reached};
 /// A partition replica on this broker.
 #[derive(Debug)]
 pub struct Partition {
-    name: TopicPartition,
+    /// Changes when the topic goes into the trash or leaves it.
+    name: ArcSwap<TopicPartition>,
     id: TopicIdPartition,
     log: Arc<Log>,
     rules: ArcSwap<AppendRules>,
     hub: Arc<PartitionHub>,
-    pub(crate) traffic: Arc<TopicCounters>,
+    pub(crate) traffic: ArcSwap<TopicCounters>,
     /// Keeps the order of batches while one waits for the schema registry.
     pub(crate) schema_turn: tokio::sync::Mutex<()>,
+    /// Announces a new fact about the archive, and a replica that waits to restart at its end.
+    pub(crate) archive_changes: watch::Sender<()>,
     this: Weak<Self>,
     /// Held while a follower's log is truncated and while metadata is applied, so that the role cannot change during a truncation. Taken
     /// before `inner`.
@@ -119,6 +126,10 @@ struct PartitionInner {
     to_leader: ToLeader,
     /// As a follower: the pending truncation, and the epoch in which it was ordered.
     cut: Option<(LeaderEpoch, Cut)>,
+    /// `None` if the topic has no archive.
+    archived: Option<Box<Archived>>,
+    /// A task looks after the archive, or is about to.
+    is_tended: bool,
 }
 
 /// An append that took place; its acknowledgement may still be on its way.
@@ -157,13 +168,16 @@ impl Partition {
             links: Vec::new(),
             to_leader: ToLeader::default(),
             cut: None,
+            archived: None,
+            is_tended: false,
         };
         let (rules, inner) = (ArcSwap::from_pointee(rules), Mutex::new(inner));
         let cutting = Mutex::default();
         Arc::new_cyclic(|this| Self {
-            traffic: hub.topics.of(&name.topic),
+            traffic: ArcSwap::new(hub.topics.of(&name.topic)),
             schema_turn: tokio::sync::Mutex::default(),
-            name,
+            archive_changes: watch::Sender::default(),
+            name: ArcSwap::from_pointee(name),
             id,
             log,
             rules,
@@ -174,8 +188,8 @@ impl Partition {
         })
     }
 
-    pub fn name(&self) -> &TopicPartition {
-        &self.name
+    pub fn name(&self) -> TopicPartition {
+        TopicPartition::clone(&self.name.load())
     }
 
     pub fn id(&self) -> TopicIdPartition {
@@ -217,10 +231,11 @@ impl Partition {
             {
                 self.rebuild(&mut entered.inner);
             }
-            let (inner, now) = (&mut *entered.inner, entered.now);
-            self.log.inspect(|core| inner.replica.handle_metadata(metadata, core.into(), now));
+            if !entered.hold_for_archive(metadata) {
+                entered.take_role(metadata);
+            }
             // The leader's registration may be newer than this metadata, which must not weaken its durability.
-            let durability = inner.durability().unwrap_or(config.durability);
+            let durability = entered.inner.durability().unwrap_or(config.durability);
             self.log.configure(LogConfig { durability, ..config });
             entered.settle();
             entered.inner.begin_epoch(&self.log)
@@ -368,8 +383,9 @@ impl Partition {
         let applied = LogIndex(u64::MAX);
         let metadata = replication::Metadata { applied, partition: &nobody, peers: &[] };
         self.enter(|entered| {
-            let (inner, now) = (&mut *entered.inner, entered.now);
-            self.log.inspect(|core| inner.replica.handle_metadata(&metadata, core.into(), now));
+            entered.take_role(&metadata);
+            entered.inner.archived = None;
+            self.archive_changes.send_replace(());
             entered.due.readers(&entered.inner.readers);
         });
     }
@@ -402,10 +418,11 @@ impl Partition {
     fn pending(
         &self,
         inner: &mut PartitionInner,
-        appended: Appended,
+        mut appended: Appended,
         position: Option<AckPosition>,
         timeline: Option<Arc<Timeline>>,
     ) -> Pending {
+        appended.log_start_offset = inner.visible_start(appended.log_start_offset);
         let end = appended.awaited_end;
         let verdict = position
             .filter(|position| inner.reached(self.log.offsets()).by(*position) < end)

@@ -29,6 +29,8 @@ use crate::partition::Partition;
 /// The topic config without which no group may write its dead letters there.
 const TAKES_LETTERS: &str = "errors.deadletterqueue.group.enable";
 const LETTER_TIME_MAX: Duration = Duration::from_secs(10);
+/// Each waits for `remote.fetch.max.wait.ms`.
+const ARCHIVE_READS_MAX: usize = 10;
 
 /// How a broker reaches the other nodes that its windows need.
 pub(crate) struct Peers {
@@ -44,9 +46,11 @@ pub(crate) struct BrokerHost {
 }
 
 impl Broker {
-    /// Share groups are served, and schemas are checked, from now on. In one process the other services need the broker first, so this is not a part of its start.
+    /// Share groups are served, schemas are checked and backups are taken from now on. In one process the other services need the broker first,
+    /// so this is not a part of its start.
     pub fn connect(&self, coordinators: Arc<dyn CoordinatorPort>, brokers: Arc<dyn BrokerPort>) {
         self.connect_schemas(Arc::clone(&brokers));
+        self.connect_backups(Arc::clone(&coordinators), Arc::clone(&brokers));
         self.peers.get_or_init(|| Peers { coordinators, brokers });
     }
 
@@ -85,11 +89,11 @@ impl Host for BrokerHost {
         if !view.is_current {
             return Err(Refusal::new(ErrorCode::LeaderNotAvailable, NotCurrent.to_string()));
         }
-        let topic = partition.name().topic.clone();
+        let topic = partition.name().topic;
         Ok(View {
             topic,
             epoch: view.epoch,
-            start: view.offsets.log_start(),
+            start: view.start,
             end: readable_end(&view, isolation),
         })
     }
@@ -134,8 +138,20 @@ impl Host for BrokerHost {
             },
             replicas: Replicas::default(),
         };
-        let fetched = self.broker()?.fetch(&call).await.swap_remove(0).map_err(refused)?;
-        Ok(Read { from, batches: fetched.batches, hidden: Hidden::new(fetched.aborted) })
+        // Nothing from an archive means "not yet". A dead letter would take it for a record that is gone.
+        for _ in 0..ARCHIVE_READS_MAX {
+            let fetched = self.broker()?.fetch(&call).await.swap_remove(0).map_err(refused)?;
+            if !fetched.batches.is_empty()
+                || from >= self.partition(at)?.log().offsets().log_start()
+            {
+                return Ok(Read {
+                    from,
+                    batches: fetched.batches,
+                    hidden: Hidden::new(fetched.aborted),
+                });
+            }
+        }
+        Err(refused(FetchError::Archive("the bucket is too slow".to_owned())))
     }
 
     async fn await_records(&self, at: TopicIdPartition, end: Offset, isolation: IsolationLevel) {

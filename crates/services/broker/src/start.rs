@@ -158,6 +158,7 @@ impl Broker {
                 feed: feed.clone(),
                 clock: Arc::clone(&clock),
             }),
+            keeper: Default::default(),
             peers: OnceLock::new(),
             schemas: Schemas::default(),
             node_id: registered.node_id,
@@ -196,7 +197,8 @@ fn hub(
         Timing { lag_ms_max: u64::try_from(lag_ms).unwrap_or(u64::MAX), ..Timing::DEFAULT };
     let me = Identity { node, broker_epoch, dir_id: meta.dir_id };
     let lease = Lease::new(options.session_timeout, options.return_timeout);
-    PartitionHub::new(me, timing, lease, clock, Arc::clone(&events.trace), metrics.topics.clone())
+    let (trace, topics) = (Arc::clone(&events.trace), metrics.topics.clone());
+    PartitionHub::new(me, timing, lease, clock, trace, topics, options.archives.clone())
 }
 
 /// Writes the identity to an empty disk, and compares it on any other.

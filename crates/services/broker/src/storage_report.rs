@@ -30,8 +30,7 @@ impl Broker {
                 let served = hosted.all();
                 let served = served.iter();
                 replicas.extend(
-                    served
-                        .map(|partition| (partition.name().clone(), partition.log().size_bytes())),
+                    served.map(|partition| (partition.name(), partition.log().size_bytes())),
                 );
                 replicas.extend(log_dirs::set_aside(&log_dir));
                 replicas.sort_unstable();

@@ -19,6 +19,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
 use crate::admission::Admission;
+use crate::archiving::{self, Archiving};
 use crate::blocking::spawn_blocking;
 use crate::hosting::{Hosted, Reconciler};
 use crate::log_events::LogEvents;
@@ -27,6 +28,7 @@ use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
 use crate::partition::PartitionHub;
 use crate::replication::{self, Repairs};
+use crate::transactions::abort_abandoned;
 pub use voters::remembered_voters;
 
 /// Wait before a failed heartbeat is retried.
@@ -149,12 +151,12 @@ impl Tasks {
             Arc::clone(&log_dir),
             metrics.clone(),
         ));
-        metrics.maintenance.observe(&log_dir, Arc::clone(clock));
+        metrics.maintenance.observe(&log_dir, &hosted, Arc::clone(clock));
         let remembering = voters::remember(session.controller.voters(), Arc::clone(&log_dir));
         let beating = beat(
             session.clone(),
             reconciled.clone(),
-            log_dir,
+            Arc::clone(&log_dir),
             metrics.clone(),
             disk_low(),
             interval,
@@ -166,6 +168,18 @@ impl Tasks {
         let holding = hold::hold_session(session.clone(), registered);
         running.extend([tokio::spawn(following), tokio::spawn(beating), tokio::spawn(retaining)]);
         running.extend([tokio::spawn(holding), tokio::spawn(flushing), tokio::spawn(remembering)]);
+        let tending = archiving::tend_all(Archiving {
+            hub: Arc::clone(&session.hub),
+            feed: session.feed.clone(),
+            clock: Arc::clone(clock),
+            log_dir: log_dir.path().to_owned(),
+            disk_low: disk_low(),
+            retention_interval: options.retention_check_interval,
+            random: u128::from_be_bytes(*options.incarnation.0.as_bytes()) as u64,
+            metrics: metrics.archives.clone(),
+        });
+        let proposing = archiving::propose(Arc::clone(&session.hub), session.controller.clone());
+        running.extend([tokio::spawn(tending), tokio::spawn(proposing)]);
         running.push(tokio::spawn(Arc::clone(&repairs).run()));
         running.push(tokio::spawn(Arc::clone(&session.events.trace).log_forever()));
         Self { reconciled, repairs, running: Mutex::new(running) }
@@ -221,6 +235,7 @@ fn replicate(
             controller.clone(),
         )),
         tokio::spawn(replication::make_cuts(Arc::clone(hub))),
+        tokio::spawn(abort_abandoned(Arc::clone(hosted), session.feed.clone())),
         tokio::spawn(replication::watch_deadlines(Arc::clone(hub), Arc::clone(hosted))),
     ]
 }

@@ -12,6 +12,7 @@
 //! line up behind it, and all others pass. [`Broker::submit`] returns as soon as a batch has its place, so callers never hold anything that
 //! others need while a coordinator is slow.
 
+mod abandoned;
 mod markers;
 mod producers;
 mod verification;
@@ -29,6 +30,7 @@ use crate::append::Submitted;
 use crate::broker::Broker;
 use crate::error::{AckError, AppendError, NotLeading, ProduceError, TransactionError};
 use crate::partition::{Condition, Offered, Partition, Pending, TransactionalBatch};
+pub(crate) use abandoned::abort_abandoned;
 
 /// The longest string in Kafka's protocol. A longer id could not be sent to its coordinator.
 const ID_BYTES_MAX: usize = i16::MAX as usize;

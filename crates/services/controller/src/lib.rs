@@ -29,6 +29,7 @@ mod server;
 mod service;
 mod task;
 mod transport;
+mod trash;
 
 pub use balancing::Balancing;
 #[cfg(feature = "fuzzing")]

@@ -13,6 +13,7 @@ mod replicas;
 mod roll_call;
 mod security;
 mod translate;
+mod trash;
 mod unclean;
 mod watch;
 
@@ -262,6 +263,9 @@ impl Controller for Server {
                 brokers.lock().remove(&node_id);
             }
         }
+        if request.disk_full {
+            trash::make_room(self, node_id).await;
+        }
         Ok(Response::new(proto::HeartbeatResponse {
             fenced: answer.fenced,
             may_shut_down: answer.may_shut_down,
@@ -407,16 +411,27 @@ impl Controller for Server {
         &self,
         request: Request<proto::DeleteTopicsRequest>,
     ) -> Result<Response<proto::DeleteTopicsResponse>, Status> {
-        let asked = translate::topic_references(request.into_inner().topics)?;
-        let (topics, policy) = (asked.clone(), Arc::clone(&self.policy));
-        let decided =
-            self.calls.decide(move |image| Ok(image.decide_delete_topics(&topics, &policy))).await;
+        let proto::DeleteTopicsRequest { topics, now } = request.into_inner();
+        let asked = translate::topic_references(topics)?;
+        let (topics, policy, at) = (asked.clone(), Arc::clone(&self.policy), self.clock.now());
+        let decided = self.calls.decide(move |image| match now {
+            true => Ok(image.decide_erase_topics(&topics, &policy)),
+            false => Ok(image.decide_trash_topics(&topics, at, &policy)),
+        });
+        let decided = decided.await;
         let (index, results) = decided.map_err(|error| self.status(error))?;
         for topic in results.iter().flatten() {
             tracing::info!(topic = %topic.name, "topic deleted");
         }
         let topics = asked.into_iter().zip(results).map(translate::deleted).collect();
         Ok(Response::new(proto::DeleteTopicsResponse { topics, index: index.0 }))
+    }
+
+    async fn restore_topic(
+        &self,
+        request: Request<proto::RestoreTopicRequest>,
+    ) -> Result<Response<proto::RestoreTopicResponse>, Status> {
+        trash::restore_topic(self, request.into_inner()).await.map(Response::new)
     }
 
     async fn create_partitions(

@@ -26,6 +26,7 @@ use crate::machine::MetadataMachine;
 use crate::server::{Server, ServerEnv};
 use crate::task::{DecisionQueue, DecisionTask};
 use crate::transport::{GrpcTransport, MESSAGE_BYTES_MAX};
+use crate::trash;
 
 /// How long a shutdown waits for the decision in progress.
 const LAST_DECISION_TIME_MAX: Duration = Duration::from_secs(2);
@@ -236,6 +237,14 @@ impl Controller {
             let (policy, stop) = (Arc::clone(&policy), stop.clone());
             tokio::spawn(balancing::run(balancing, calls, random, policy, stop));
         }
+        let (feed, clock) = (state.feed.clone(), Arc::clone(&options.clock));
+        tokio::spawn(trash::erase_expired(
+            calls.clone(),
+            feed,
+            clock,
+            Arc::clone(&policy),
+            stop.clone(),
+        ));
         let env =
             ServerEnv { random: options.random, clock: options.clock, dialer: options.dialer };
         let server = Server::new(calls, quorum_of_server, state, env, policy, in_touch, stop);

@@ -11,7 +11,7 @@ use thalweg_group_core as core;
 use thalweg_group_core::{Client, GroupCall, Groups, OwnTimes, TopicFacts, Topics, share};
 use thalweg_metadata_core::access::Mode;
 use thalweg_metadata_core::config::GroupConfig;
-use thalweg_metadata_core::{Image, Record as Fact};
+use thalweg_metadata_core::{Image, Record as Fact, aliased_topic};
 use thalweg_metadata_feed::{Change, Feed};
 use thalweg_routes::ClientRef;
 use thalweg_types::access::Operation::Describe;
@@ -89,6 +89,8 @@ fn concerns_groups(change: &Change) -> bool {
                 Fact::TopicCreated { .. }
                     | Fact::PartitionRegistered { .. }
                     | Fact::TopicDeleted { .. }
+                    | Fact::TopicTrashed { .. }
+                    | Fact::TopicRestored { .. }
                     | Fact::Security(_)
                     | Fact::NodeRegistered(_)
                     | Fact::NodeUnregistered { .. }
@@ -253,6 +255,14 @@ impl Topics for ImageTopics<'_> {
         for topic in self.image.topics().filter(|topic| self.is_visible(&topic.name)) {
             visit(&topic.name);
         }
+    }
+
+    fn renamed(&self) -> Option<&core::Renamed> {
+        self.image.has_archives().then(|| self.image.renamed_topics())
+    }
+
+    fn aliased(&self, name: &TopicName) -> Option<TopicId> {
+        aliased_topic(name.as_str()).filter(|_| self.image.topic(name.as_str()).is_none())
     }
 
     fn is_filtered(&self) -> bool {

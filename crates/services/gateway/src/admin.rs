@@ -1,5 +1,6 @@
 //! The Admin service: changes go to the controller, questions are answered from the image.
 
+mod backups;
 mod changes;
 mod clients;
 mod cluster;
@@ -15,6 +16,7 @@ mod records;
 mod recovery;
 mod storage;
 mod transactions;
+mod trash;
 mod unclean;
 
 use std::sync::Arc;
@@ -52,6 +54,8 @@ macro_rules! methods {
 methods! {
     create_topics(CreateTopicsRequest) -> CreateTopicsResponse = changes::create_topics;
     delete_topics(DeleteTopicsRequest) -> DeleteTopicsResponse = changes::delete_topics;
+    list_deleted_topics(ListDeletedTopicsRequest) -> ListDeletedTopicsResponse = trash::list;
+    restore_topic(RestoreTopicRequest) -> RestoreTopicResponse = trash::restore;
     create_partitions(CreatePartitionsRequest) -> CreatePartitionsResponse = changes::create_partitions;
     list_topics(ListTopicsRequest) -> ListTopicsResponse = describe::list_topics;
     describe_topics(DescribeTopicsRequest) -> DescribeTopicsResponse = describe::describe_topics;
@@ -92,4 +96,11 @@ methods! {
     list_blocking_transactions(ListBlockingTransactionsRequest) -> ListBlockingTransactionsResponse = transactions::list_blocking;
     abort_transaction(AbortTransactionRequest) -> AbortTransactionResponse = transactions::abort;
     abort_hanging_transaction(AbortHangingTransactionRequest) -> AbortHangingTransactionResponse = transactions::abort_hanging;
+    check_bucket(CheckBucketRequest) -> CheckBucketResponse = backups::check;
+    describe_bucket(DescribeBucketRequest) -> DescribeBucketResponse = backups::describe;
+    list_backups(ListBackupsRequest) -> ListBackupsResponse = backups::list;
+    create_backup(CreateBackupRequest) -> CreateBackupResponse = backups::create;
+    restore_cluster(RestoreClusterRequest) -> RestoreClusterResponse = backups::restore;
+    release_hold(ReleaseHoldRequest) -> ReleaseHoldResponse = backups::release;
+    adopt_source(AdoptSourceRequest) -> AdoptSourceResponse = backups::adopt;
 }

@@ -19,7 +19,7 @@ use crate::metrics::Metrics;
 use crate::registry::Registry;
 
 /// Longest wait for this node to see a change it has made itself. The change stands in any case.
-const OWN_CHANGE_WAIT_MAX: Duration = Duration::from_secs(5);
+pub(crate) const OWN_CHANGE_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The parts a gateway is made of.
 pub struct Parts {
@@ -46,6 +46,7 @@ pub(crate) struct Shared {
     pub(crate) authorizer: Authorizer,
     /// Reports changes to the audit log.
     pub(crate) controller: ControllerClient,
+    pub(crate) audit: Recorder,
     pub(crate) session: Option<Arc<NodeSession>>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: Arc<Metrics>,
@@ -73,6 +74,7 @@ impl Shared {
             coordinators: parts.coordinators,
             feed: parts.feed,
             authorizer: parts.authorizer,
+            audit: parts.audit.clone(),
             controller: ControllerClient::new(parts.controller).observed_by(Arc::new(parts.audit)),
             session: parts.session,
             clock: parts.clock,

@@ -11,6 +11,7 @@ use std::process::ExitCode;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use thalweg_types::CompressionType;
 
+mod archive;
 mod bare;
 mod batches;
 mod client;
@@ -81,6 +82,8 @@ enum Command {
     Search(search::Search),
     /// Time the schema registry beside plain requests, its check beside a produce without it, and a start with many schemas.
     Schemas(schemas::Schemas),
+    /// Time writing, reading, moving and restoring with a bucket, for the program that THALWEG_BIN names.
+    Archive(archive::Archive),
     /// Kill a server under load and print how long it takes to acknowledge again.
     Recover(recover::Recover),
     /// Measure failover and many partitions on a cluster of the program that THALWEG_BIN names.
@@ -232,6 +235,7 @@ fn main() -> ExitCode {
         Command::Console(arguments) => ("console", console::run(&arguments)),
         Command::Search(arguments) => ("search", search::run(&arguments)),
         Command::Schemas(arguments) => ("schemas", schemas::run(&arguments)),
+        Command::Archive(arguments) => ("archive", archive::run(&arguments)),
         Command::Recover(arguments) => ("recover", recover::run(&arguments)),
         Command::Cluster(measure) => ("cluster", cluster::run(&measure)),
         Command::Groups(measure) => ("groups", groups::run(&measure)),

@@ -1,5 +1,6 @@
 //! The table of targets, and what several of them need.
 
+mod archives;
 mod files;
 mod frames;
 mod grpc;
@@ -72,6 +73,8 @@ pub const TARGETS: &[Target] = &[
     Target { name: "log_dir_journal", run: log_dir::journal, seeds: log_dir::journal_seeds },
     // Calls instead of bytes.
     Target { name: "log_calls", run: log::calls, seeds: log::seeds },
+    // Footers, manifests and pages in a bucket.
+    Target { name: "archive_object", run: archives::object, seeds: archives::object_seeds },
     // The quorum.
     Target { name: "raft_record", run: raft::record, seeds: raft::record_seeds },
     Target { name: "raft_log", run: raft::log_file, seeds: raft::log_file_seeds },

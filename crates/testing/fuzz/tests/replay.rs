@@ -36,7 +36,7 @@ replayed! {
     storage_meta, partition_metadata, epoch_checkpoint, file_names, checkpoint, producer_snapshot,
     journal_entry, frames,
     log_dir_index, log_dir_time_index, log_dir_segment, log_dir_snapshot, log_dir_epochs,
-    log_dir_checkpoint, log_dir_journal, log_calls,
+    log_dir_checkpoint, log_dir_journal, log_calls, archive_object,
     raft_record, raft_log, raft_snapshot, raft_answer, metadata_fact,
     grpc_message, grpc_produce, grpc_fetch, grpc_records, grpc_controller,
     sasl, token, proxy_header,

@@ -6,7 +6,7 @@
 
 use std::fmt;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::admin_client::AdminClient;
@@ -15,6 +15,7 @@ use crate::checker::{Verdict, check};
 use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::dice::Dice;
+use crate::history::{History, Outcome};
 use crate::load::crowd::{Crowd, Target};
 use crate::network::{Fault, Party};
 use crate::process::finish;
@@ -95,6 +96,9 @@ pub struct Report {
     pub verdict: Verdict,
     /// Clients that gave up, or that were given different records.
     pub complaints: Vec<String>,
+    history: History,
+    /// No earlier than the zero of the history's clock.
+    begun: SystemTime,
 }
 
 /// Breaks the cluster for about `plan.time`, then kills everything and starts it again. The cluster has a gateway and two brokers at least.
@@ -110,8 +114,9 @@ pub fn cluster_loop(cluster: &mut Cluster, client: Client, plan: Plan) -> Report
     create_topic(cluster, replicas);
     let target = Target { client, kafka, grpc: cluster.grpc(1) };
     let mut breaker = Breaker { cluster, random: Dice::new(seed), troubles: Vec::new() };
-    let begun = Instant::now();
-    let (history, complaints) = Crowd::new(TOPIC).under(&target, |crowd| {
+    let crowd = Crowd::new(TOPIC);
+    let (begun, begun_at) = (Instant::now(), SystemTime::now());
+    let (history, complaints) = crowd.under(&target, |crowd| {
         crowd.wait_for_all();
         for trouble in Trouble::ROTATION.into_iter().cycle() {
             if begun.elapsed() >= time {
@@ -122,7 +127,7 @@ pub fn cluster_loop(cluster: &mut Cluster, client: Client, plan: Plan) -> Report
         breaker.round(Trouble::KillAll, crowd);
     });
     let troubles = breaker.troubles;
-    Report { seed, troubles, verdict: check(&history), complaints }
+    Report { seed, troubles, verdict: check(&history), complaints, history, begun: begun_at }
 }
 
 /// Takes `steps` while all kinds of clients write and read a topic of three replicas. The steps get a function that waits until every producer
@@ -293,6 +298,19 @@ impl Cluster {
 }
 
 impl Report {
+    /// Judges what a cluster holds that was restored from this run's. It may lack what was acknowledged after `recovery_point`.
+    pub fn restored(&self, cluster: &Cluster, client: Client, recovery_point: SystemTime) -> Self {
+        let target = Target { client, kafka: cluster.bootstrap(), grpc: cluster.grpc(1) };
+        let (mut history, complaints) = Crowd::new(TOPIC).drain(&target);
+        history.sends.clone_from(&self.history.sends);
+        for send in history.sends.iter_mut().filter(|it| self.begun + it.ended >= recovery_point) {
+            if matches!(send.outcome, Outcome::Acknowledged(_)) {
+                send.outcome = Outcome::Unknown;
+            }
+        }
+        Self { troubles: Vec::new(), verdict: check(&history), complaints, history, ..*self }
+    }
+
     /// # Panics
     /// When anything was broken, or a client gave up.
     pub fn expect_sound(&self) {

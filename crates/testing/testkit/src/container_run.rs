@@ -1,6 +1,7 @@
 //! What is promised of the cluster in containers, tried from outside: brought up, loaded over both protocols through the one address, broken,
 //! scaled, restarted service by service, taken down and brought up again; and the judgement of what the clients were told and saw.
 
+mod bucket;
 mod clients;
 mod failover;
 mod figures;
@@ -24,6 +25,7 @@ use crate::load::crowd::{Crowd, NOT_IDEMPOTENT, Target};
 use crate::load::unary::is_oversize;
 use crate::process::finish;
 
+pub use bucket::bucket;
 pub use clients::clients;
 pub use failover::failover;
 pub use figures::{Figures, figures};

@@ -65,17 +65,16 @@ impl Containers {
         begun.elapsed()
     }
 
-    /// The same as `make up SECURE=1`. Later starts remember it.
+    /// Starts with a flag such as `THALWEG_SECURE`, as `make up SECURE=1` does. Later starts remember it.
     ///
     /// # Panics
     /// When it does not come up.
-    pub fn up_secured(&self) {
+    pub fn up_with(&self, flag: &str) {
         let mut command = self.script("cluster");
-        finish_within(command.arg("up").env("THALWEG_SECURE", "1"), b"", SCRIPT_PATIENCE)
-            .expect_success();
+        finish_within(command.arg("up").env(flag, "1"), b"", SCRIPT_PATIENCE).expect_success();
     }
 
-    /// A file that [`Self::up_secured`] has made.
+    /// A file that the start of a secured project has made.
     pub fn secret(&self, name: &str) -> PathBuf {
         self.secrets.path().join("secrets").join(name)
     }

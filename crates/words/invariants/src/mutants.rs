@@ -134,6 +134,7 @@ catalogue! {
     M74 "A sweep ignores a hold.",
     M75 "A replica leads although its log is not the archive's history.",
     M76 "A log that restarts at an archive's end keeps its open transactions.",
+    M77 "A replica reads its own log below the archive's cleaned end.",
     M78 "A backup reads the groups' offsets after the high watermarks.",
 }
 

@@ -33,6 +33,10 @@ pub struct Archive {
     pub end: Offset,
     /// The leader epoch of that batch.
     pub end_epoch: LeaderEpoch,
+    /// Below this offset the archive is compacted, and no local log is read (O10). Never above `end`.
+    pub cleaned_end: Offset,
+    /// How often compaction has replaced objects. Records that were cached before are stale.
+    pub rewrite_count: u64,
     /// Of the batches in the objects that the manifest lists.
     pub bytes: u64,
     /// `None` before the first upload, and after the archive was switched off.
@@ -89,6 +93,8 @@ impl Archive {
         start: Offset::ZERO,
         end: Offset::ZERO,
         end_epoch: LeaderEpoch::NONE,
+        cleaned_end: Offset::ZERO,
+        rewrite_count: 0,
         bytes: 0,
         manifest: None,
         settled: ObjectName::first_of(LeaderEpoch(0)),

@@ -23,9 +23,9 @@ const INDEX_BONUS_MS: u64 = 600_000;
 /// What the maps need for one item.
 const SLOT_BYTES: usize = 400;
 
-/// The manifests of one leadership. They all have the same records at an offset, so a run outlives the manifest that led to it.
+/// The manifests of one leadership between two rewrites. They all have the same records at an offset, so a run outlives the manifest that led to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct History(TopicIdPartition, ClusterId, LeaderEpoch, u64);
+pub(crate) struct History(TopicIdPartition, ClusterId, LeaderEpoch, u64, u64);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Key {
@@ -80,8 +80,8 @@ pub(crate) struct Placed {
 }
 
 impl History {
-    pub(crate) fn new(id: TopicIdPartition, manifest: ObjectId) -> Self {
-        Self(id, manifest.cluster, manifest.name.epoch, manifest.name.random)
+    pub(crate) fn new(id: TopicIdPartition, manifest: ObjectId, rewrite_count: u64) -> Self {
+        Self(id, manifest.cluster, manifest.name.epoch, manifest.name.random, rewrite_count)
     }
 }
 

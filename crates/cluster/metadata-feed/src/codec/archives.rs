@@ -34,6 +34,8 @@ pub(super) fn archive_to_proto(id: TopicIdPartition, archive: &Archive) -> proto
         start: archive.start.0,
         end: archive.end.0,
         end_epoch: archive.end_epoch.0,
+        cleaned_end: archive.cleaned_end.0,
+        rewrite_count: archive.rewrite_count,
         bytes: archive.bytes,
         manifest: archive.manifest.map(|it| name(it.name)),
         manifest_cluster_id: archive
@@ -60,6 +62,8 @@ pub(super) fn archive_from_proto(
         start: offset("start", fact.start)?,
         end: offset("end", fact.end)?,
         end_epoch: LeaderEpoch(fact.end_epoch),
+        cleaned_end: offset("cleaned_end", fact.cleaned_end)?,
+        rewrite_count: fact.rewrite_count,
         bytes: fact.bytes,
         manifest: fact.manifest.map(manifest).transpose()?,
         settled: name(required("settled", fact.settled)?),

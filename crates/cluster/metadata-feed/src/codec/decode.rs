@@ -7,7 +7,7 @@ use thalweg_metadata_core::{
 use thalweg_proto::internal::metadata::v1::{self as proto, record::Fact};
 use thalweg_types::{
     BrokerEpoch, ClusterId, CoordinatorEpoch, DirId, Durability, IncarnationId, LeaderEpoch,
-    LogIndex, NodeId, PartitionEpoch, PartitionIndex, ProducerId, TopicId, TopicName,
+    LogIndex, NodeId, PartitionEpoch, PartitionIndex, ProducerId, Timestamp, TopicId, TopicName,
 };
 
 use super::{DecodeError, archives, lineage_from_proto, security, uuid_from_proto};
@@ -29,7 +29,7 @@ pub fn record_from_proto(record: proto::Record) -> Result<Record, DecodeError> {
         Fact::NodeUnregistered(fact) => Record::NodeUnregistered { node_id: NodeId(fact.node_id) },
         Fact::TopicCreated(fact) => Record::TopicCreated {
             topic_id: topic_id(&fact.topic_id)?,
-            name: TopicName::new(&fact.name).map_err(|_| invalid("name", &fact.name))?,
+            name: topic_name(&fact.name)?,
         },
         Fact::PartitionRegistered(fact) => Record::PartitionRegistered {
             topic_id: topic_id(&fact.topic_id)?,
@@ -46,6 +46,16 @@ pub fn record_from_proto(record: proto::Record) -> Result<Record, DecodeError> {
             partition: partition_index(fact.partition)?,
             node: fact.node_id.map(NodeId),
             epoch: CoordinatorEpoch(fact.coordinator_epoch),
+        },
+        Fact::TopicTrashed(fact) => Record::TopicTrashed {
+            topic_id: topic_id(&fact.topic_id)?,
+            name: topic_name(&fact.name)?,
+            at: Timestamp(fact.at),
+        },
+        Fact::TopicRestored(fact) => Record::TopicRestored {
+            topic_id: topic_id(&fact.topic_id)?,
+            name: topic_name(&fact.name)?,
+            epochs: fact.epochs.into_iter().map(LeaderEpoch).collect(),
         },
         Fact::TopicDeleted(fact) => Record::TopicDeleted { topic_id: topic_id(&fact.topic_id)? },
         Fact::ConfigSet(fact) => Record::ConfigSet {
@@ -179,6 +189,10 @@ fn config_resource(resource: Option<proto::ConfigResource>) -> Result<ConfigReso
 
 pub(super) fn topic_id(bytes: &[u8]) -> Result<TopicId, DecodeError> {
     uuid_from_proto("topic_id", bytes).map(TopicId)
+}
+
+fn topic_name(name: &str) -> Result<TopicName, DecodeError> {
+    TopicName::new(name).map_err(|_| invalid("name", name))
 }
 
 pub(super) fn partition_index(index: i32) -> Result<PartitionIndex, DecodeError> {

@@ -57,6 +57,18 @@ pub fn record_to_proto(record: &Record) -> proto::Record {
                 coordinator_epoch: epoch.0,
             })
         }
+        Record::TopicTrashed { topic_id, name, at } => Fact::TopicTrashed(proto::TopicTrashed {
+            topic_id: uuid_to_proto(topic_id.0),
+            name: name.to_string(),
+            at: at.0,
+        }),
+        Record::TopicRestored { topic_id, name, epochs } => {
+            Fact::TopicRestored(proto::TopicRestored {
+                topic_id: uuid_to_proto(topic_id.0),
+                name: name.to_string(),
+                epochs: epochs.iter().map(|epoch| epoch.0).collect(),
+            })
+        }
         Record::TopicDeleted { topic_id } => {
             Fact::TopicDeleted(proto::TopicDeleted { topic_id: uuid_to_proto(topic_id.0) })
         }

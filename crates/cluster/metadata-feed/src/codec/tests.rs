@@ -1,12 +1,13 @@
 //! Every fact survives the way through bytes; bytes that are no fact are refused.
 
 use thalweg_metadata_core::{
-    ConfigResource, Endpoint, LeaderRecovery, Lineage, NodeRole, Partition, Registration, Seen,
-    SupportedFeatures, Tenure,
+    ConfigResource, Endpoint, LeaderRecovery, Lineage, NodeRole, Partition, Registration,
+    Restoration, Seen, SupportedFeatures, Tenure,
 };
 use thalweg_types::{
-    BrokerEpoch, ClusterId, CoordinatorEpoch, DirId, Durability, IncarnationId, LeaderEpoch,
-    LogIndex, NodeId, PartitionEpoch, PartitionIndex, ProducerId, TopicId, TopicName,
+    Archive, Backup, BackupName, BackupStage, BrokerEpoch, ClusterId, CoordinatorEpoch, DirId,
+    Durability, IncarnationId, LeaderEpoch, LogIndex, NodeId, ObjectId, ObjectName, Offset,
+    PartitionEpoch, PartitionIndex, ProducerId, Timestamp, TopicId, TopicIdPartition, TopicName,
 };
 
 use super::*;
@@ -65,6 +66,25 @@ fn one_of_each() -> Vec<Record> {
         shutting_down_at: Some(LogIndex(8)),
         ..registration()
     };
+    let (id, cluster) =
+        (TopicIdPartition { topic_id, partition: PartitionIndex(2) }, ClusterId(uuid(8)));
+    let archive = Archive {
+        revision: 1,
+        start: Offset(2),
+        end: Offset(3),
+        end_epoch: LeaderEpoch(4),
+        cleaned_end: Offset(1),
+        rewrite_count: 9,
+        bytes: 5,
+        manifest: Some(ObjectId {
+            cluster,
+            name: ObjectName { epoch: LeaderEpoch(6), number: 7, random: 8 },
+        }),
+        settled: ObjectName::MAX,
+    };
+    let backup_name = BackupName { number: 1, random: 2 };
+    let backup =
+        |stage| Record::BackupChanged(Backup { name: backup_name, began_at: Timestamp(3), stage });
     let leaderless = Partition { leader: None, unclean_epoch: None, ..partition() };
     [
         Record::ClusterCreated { cluster_id: ClusterId(uuid(9)) },
@@ -102,7 +122,30 @@ fn one_of_each() -> Vec<Record> {
             value: String::new(),
         },
         Record::ConfigRemoved { resource: ConfigResource::Broker(NodeId(0)), name },
+        Record::ArchiveChanged { id, archive: Archive::NONE },
+        Record::ArchiveChanged { id, archive },
+        Record::ArchiveRemoved { id },
+        backup(BackupStage::Begun),
+        backup(BackupStage::Uploading),
+        backup(BackupStage::Stored { at: Timestamp(0), is_complete: true }),
+        Record::BackupRemoved { number: 0 },
+        Record::RestorationChanged(Restoration {
+            source: cluster,
+            backup: backup_name,
+            is_finished: true,
+            is_adopted: false,
+        }),
         Record::VoterRetired { voter_id: 3 },
+        Record::TopicTrashed {
+            topic_id,
+            name: "old".parse().unwrap(),
+            at: thalweg_types::Timestamp(7),
+        },
+        Record::TopicRestored {
+            topic_id,
+            name: "new".parse().unwrap(),
+            epochs: vec![LeaderEpoch(3), LeaderEpoch(1)],
+        },
         Record::LineageSet(Lineage {
             tenures: vec![
                 Tenure { id: Uuid::from_bytes([1; 16]), first: Some(LogIndex(4)) },

@@ -60,6 +60,9 @@ fn offset_query(request: &proto::FindOffsetRequest) -> Result<OffsetQuery, Error
         Ok(proto::OffsetPlace::Earliest) => Ok(OffsetQuery::Earliest),
         Ok(proto::OffsetPlace::Latest) => Ok(OffsetQuery::Latest),
         Ok(proto::OffsetPlace::MaxTimestamp) => Ok(OffsetQuery::MaxTimestamp),
+        Ok(proto::OffsetPlace::EarliestLocal) => Ok(OffsetQuery::EarliestLocal),
+        Ok(proto::OffsetPlace::LatestArchived) => Ok(OffsetQuery::LatestArchived),
+        Ok(proto::OffsetPlace::EarliestUnarchived) => Ok(OffsetQuery::EarliestUnarchived),
         Ok(proto::OffsetPlace::Timestamp) if request.timestamp_ms >= 0 => {
             Ok(OffsetQuery::Timestamp(Timestamp(request.timestamp_ms)))
         }
@@ -78,6 +81,9 @@ fn offset_place(query: OffsetQuery) -> (proto::OffsetPlace, Timestamp) {
         OffsetQuery::Earliest => (proto::OffsetPlace::Earliest, Timestamp(0)),
         OffsetQuery::Latest => (proto::OffsetPlace::Latest, Timestamp(0)),
         OffsetQuery::MaxTimestamp => (proto::OffsetPlace::MaxTimestamp, Timestamp(0)),
+        OffsetQuery::EarliestLocal => (proto::OffsetPlace::EarliestLocal, Timestamp(0)),
+        OffsetQuery::LatestArchived => (proto::OffsetPlace::LatestArchived, Timestamp(0)),
+        OffsetQuery::EarliestUnarchived => (proto::OffsetPlace::EarliestUnarchived, Timestamp(0)),
         OffsetQuery::Timestamp(timestamp) => (proto::OffsetPlace::Timestamp, timestamp),
     }
 }

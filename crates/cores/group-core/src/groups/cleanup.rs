@@ -39,6 +39,7 @@ impl Groups {
         if self.cleanup.next_at.is_none_or(|at| at > step.now.moment) {
             return;
         }
+        self.offsets.notice_renames(step);
         if self.offsets.has_topics_to_purge() {
             return self.purge(step);
         }

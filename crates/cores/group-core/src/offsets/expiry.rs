@@ -45,7 +45,7 @@ impl Offsets {
         let mut expired = Vec::new();
         for (topic, partitions) in topics {
             offsets += partitions.len();
-            if is_subscribed(topic) {
+            if is_subscribed(topic) || step.topics.aliased(topic).is_some() {
                 continue;
             }
             for (partition, offset) in partitions {

@@ -109,10 +109,11 @@ fn mark_unstable(topics: &mut Vec<FetchedTopic>, name: &TopicName, partition: Pa
     }
 }
 
-/// False for an offset of an earlier topic with the same name. If either id is unknown, the name decides.
+/// False for an offset of a topic in the trash, or of an earlier topic with the same name. If either id is unknown, the name decides.
 fn is_of_this_topic(found: &CommittedOffset, name: &TopicName, topics: &dyn Topics) -> bool {
     let current = topics.topic(name.as_str()).map_or(TopicId::ZERO, |facts| facts.id);
-    found.topic_id.is_zero() || current.is_zero() || found.topic_id == current
+    let is_same = found.topic_id.is_zero() || current.is_zero() || found.topic_id == current;
+    is_same && topics.aliased(name).is_none()
 }
 
 fn some(partition: PartitionIndex, found: &CommittedOffset) -> FetchedOffset {

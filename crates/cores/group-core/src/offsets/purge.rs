@@ -13,6 +13,7 @@ use crate::step::Step;
 impl Offsets {
     /// Finds the topics deleted since the last call. Their pending offsets are removed at once, before a marker can commit them.
     pub(crate) fn find_deleted_topics(&mut self, step: &mut Step<'_>) {
+        self.notice_renames(step);
         self.pending.purge(step);
         for (name, used) in &mut self.topics {
             let current = step.topics.topic(name.as_str()).map(|facts| facts.id);
@@ -24,12 +25,16 @@ impl Offsets {
     }
 
     pub(crate) fn has_topics_to_purge(&self) -> bool {
-        !self.to_purge.is_empty()
+        !self.to_purge.is_empty() || !self.renames.unvisited.is_empty()
     }
 
     /// Removes offsets of deleted topics, group by group. Stops once the offsets removed and the groups visited reach `offsets_max`.
     pub(crate) fn purge(&mut self, step: &mut Step<'_>, offsets_max: usize) {
-        let mut left = offsets_max;
+        // First, or the offsets of a topic in the trash would pass for those of a deleted one.
+        let mut left = self.follow_renames(step, offsets_max);
+        if left == 0 {
+            return;
+        }
         while let Some((topic, mut cursor)) = self.to_purge.pop_first() {
             // The topic may have been created again, even since the last part. The new topic's offsets stay.
             let current = step.topics.topic(topic.as_str()).map(|facts| facts.id);

@@ -128,3 +128,14 @@ fn the_windows_of_a_deleted_topic_go() {
     world.pass(2 * world.config.offsets_check_interval_ms);
     assert_eq!(world.last_record(), Some(Record::Share(GROUP.into(), ShareRecord::Head(AT, None))));
 }
+
+#[test]
+fn the_windows_of_a_topic_in_the_trash_return_with_it() {
+    let mut world = World::new(&[("t", 1)]);
+    world.share(Request::AlterOffsets(vec![(AT, Offset(7))])).unwrap();
+    world.change_topics(|topics| topics.trash("t"));
+    assert!(world.starts().is_empty());
+    world.pass(3 * world.config.offsets_check_interval_ms);
+    world.change_topics(|topics| topics.restore(1, "u"));
+    assert_eq!(world.starts(), [7]);
+}

@@ -53,7 +53,8 @@ impl Group {
     pub(crate) fn purge_windows(&mut self, step: &mut Step<'_>) -> usize {
         let topics = step.topics;
         self.remove_windows(step, |at, window| {
-            let is_missing = topics.name_of(at.topic_id).is_none();
+            let may_return = topics.renamed().is_some_and(|it| it.contains_key(&at.topic_id));
+            let is_missing = topics.name_of(at.topic_id).is_none() && !may_return;
             std::mem::replace(&mut window.was_missed, is_missing) && is_missing
         })
     }

@@ -5,7 +5,8 @@ use std::ops::Range;
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::{Offset, Timestamp};
 
-use crate::config::LogConfig;
+use super::Tombstone;
+use crate::config::{CompactionConfig, LogConfig};
 use crate::partition_log::PartitionLog;
 use crate::segment::SegmentFacts;
 
@@ -70,6 +71,19 @@ pub struct Backlog {
     pub oldest_dirty: Option<Timestamp>,
 }
 
+/// What a round could work on now.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Cleanable {
+    pub end: Offset,
+    /// Why it ends there.
+    pub obstacle: Wait,
+    /// Of the dirty batches below `end`.
+    pub dirty_bytes: u64,
+    pub tombstone: Option<Tombstone>,
+    /// Tombstones from here on stay even when they have expired.
+    pub last_record: Offset,
+}
+
 impl Backlog {
     pub fn of(log: &PartitionLog) -> Self {
         let dirty_start = log.compaction().clean_end.max(log.offsets().log_start());
@@ -86,15 +100,32 @@ impl Backlog {
 
 /// The next round of a compacted log. The caller makes its offsets durable in ended segments before it begins (K3).
 pub fn plan(log: &PartitionLog, occasion: &Occasion) -> Result<Plan, Wait> {
-    let (config, backlog, now) = (log.config().compaction, Backlog::of(log), occasion.now);
     if is_start_undecided(log) {
         return Err(Wait::Uncommitted);
     }
-    let (end, obstacle) = cleanable_end(log, backlog.dirty_start, now);
-    let dirty = backlog.dirty_start..end;
-    let ppm = ppm(bytes_in(log, dirty.clone()), backlog.clean_bytes);
+    let backlog = Backlog::of(log);
+    let (end, obstacle) = cleanable_end(log, backlog.dirty_start, occasion.now);
+    let cleanable = Cleanable {
+        end,
+        obstacle,
+        dirty_bytes: bytes_in(log, backlog.dirty_start..end),
+        tombstone: log.compaction().tombstone,
+        last_record: last_record(log),
+    };
+    plan_for(&log.config().compaction, &backlog, &cleanable, occasion)
+}
+
+/// The next round of any sequence of batches, such as an archive.
+pub fn plan_for(
+    config: &CompactionConfig,
+    backlog: &Backlog,
+    cleanable: &Cleanable,
+    occasion: &Occasion,
+) -> Result<Plan, Wait> {
+    let (dirty, now) = (backlog.dirty_start..cleanable.end, occasion.now);
+    let ppm = ppm(cleanable.dirty_bytes, backlog.clean_bytes);
     let urgency = if dirty.is_empty() {
-        Err(obstacle)
+        Err(cleanable.obstacle)
     } else if dirty.start < occasion.requested_to {
         Ok(Urgency::Requested)
     } else if backlog.oldest_dirty.is_some_and(|oldest| now.ms_since(oldest) > config.lag_ms_max) {
@@ -104,7 +135,8 @@ pub fn plan(log: &PartitionLog, occasion: &Occasion) -> Result<Plan, Wait> {
     } else {
         Err(Wait::DirtyRatio)
     };
-    let urgency = urgency.or_else(|wait| tombstone_urgency(log, occasion).unwrap_or(Err(wait)))?;
+    let urgency = urgency
+        .or_else(|wait| tombstone_urgency(config, cleanable, occasion).unwrap_or(Err(wait)))?;
     Ok(Plan { dirty, urgency })
 }
 
@@ -147,15 +179,19 @@ pub(super) fn last_record(log: &PartitionLog) -> Offset {
 }
 
 /// `None` if no tombstone needs a round.
-fn tombstone_urgency(log: &PartitionLog, occasion: &Occasion) -> Option<Result<Urgency, Wait>> {
-    let (tombstone, erase_below) = log.compaction().tombstone.zip(occasion.erase_below)?;
-    let retention_ms = log.config().compaction.delete_retention_ms;
+fn tombstone_urgency(
+    config: &CompactionConfig,
+    cleanable: &Cleanable,
+    occasion: &Occasion,
+) -> Option<Result<Urgency, Wait>> {
+    let (tombstone, erase_below) = cleanable.tombstone.zip(occasion.erase_below)?;
+    let retention_ms = config.delete_retention_ms;
     // A horizon is too late if the retention was lowered after it was set.
     let is_too_late = tombstone.horizon > occasion.now.saturating_add_ms(retention_ms);
     if tombstone.horizon == Timestamp::NONE || is_too_late {
         return Some(Ok(Urgency::Tombstones));
     }
-    let has_expired = tombstone.horizon <= occasion.now && tombstone.offset < last_record(log);
+    let has_expired = tombstone.horizon <= occasion.now && tombstone.offset < cleanable.last_record;
     let is_replicated = tombstone.offset < erase_below;
     has_expired.then_some(if is_replicated { Ok(Urgency::Tombstones) } else { Err(Wait::Replica) })
 }

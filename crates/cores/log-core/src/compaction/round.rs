@@ -21,7 +21,7 @@ use thalweg_types::{Offset, Timestamp};
 
 use super::offset_map::{KeyHash, MapLimits, OffsetMap};
 use super::plan::last_record;
-use super::{State, Tombstone};
+use super::{Marks, State, Tombstone};
 use crate::epochs::EpochEnd;
 use crate::partition_log::PartitionLog;
 use crate::producers::ProducerStates;
@@ -171,14 +171,29 @@ impl Mapping {
         };
         let retention_ms = log.config().compaction.delete_retention_ms;
         Round {
-            survivors: self.map.sorted_offsets(),
             producer_batches: batches.collect(),
-            log_start,
             cleaned: log.epochs().ending_at(cleaned_end),
+            ..self.into_sole_round(now, log_start, retention_ms, last_record(log))
+        }
+    }
+
+    /// A round over the only copy of the batches, which no replica continues and no producer's state is rebuilt from.
+    pub fn into_sole_round(
+        self,
+        now: Timestamp,
+        log_start: Offset,
+        delete_retention_ms: i64,
+        last_record: Offset,
+    ) -> Round {
+        Round {
+            survivors: self.map.sorted_offsets(),
+            producer_batches: BTreeSet::new(),
+            log_start,
+            cleaned: Marks::NONE.cleaned,
             tombstones: Tombstones {
                 now,
-                horizon: now.saturating_add_ms(retention_ms).min(HORIZON_MAX),
-                last_record: last_record(log),
+                horizon: now.saturating_add_ms(delete_retention_ms).min(HORIZON_MAX),
+                last_record,
                 erase_below: None,
                 erased_to: Offset::ZERO,
                 first_kept: None,

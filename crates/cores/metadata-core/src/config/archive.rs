@@ -4,7 +4,6 @@ use thalweg_types::TopicId;
 
 use super::describe::Resolver;
 use super::topic::Values;
-use super::unknown::NO_TIERS;
 use super::{InvalidConfig, StaticConfigs};
 use crate::features::HAS_BUCKET;
 use crate::image::Image;
@@ -74,7 +73,7 @@ pub(crate) fn is_archived_by_default(
     image.has_archives()
         && of_brokers.text("thalweg.remote.storage.default") == "true"
         && !values.0.is_configured(values.definition(ARCHIVE_CONFIG))
-        && unfit_for_archive(&values).is_none()
+        && !is_internal(image, topic)
 }
 
 /// Checks a topic's configs as `altered` has them.
@@ -85,7 +84,14 @@ pub(crate) fn check_archive(
     settings: &StaticConfigs,
 ) -> Result<(), InvalidConfig> {
     let values = Values(Resolver { image: altered, topic: Some(topic), broker: None, settings });
-    let Some(config) = ArchiveConfig::of(&values) else {
+    let config = ArchiveConfig::of(&values);
+    let is_stopped = config.map_or(was_archived, |config| !config.is_copying);
+    if is_stopped && values.text("cleanup.policy").contains("compact") {
+        return Err(refusal(
+            "a compacted topic is compacted in its archive, so neither that nor its copying can be switched off",
+        ));
+    }
+    let Some(config) = config else {
         if was_archived && values.text("remote.log.delete.on.disable") == "false" {
             return Err(refusal(
                 "switching it off deletes the records that only the bucket has. To accept that, set \
@@ -97,8 +103,8 @@ pub(crate) fn check_archive(
     if !was_archived {
         check_buckets(altered)?;
     }
-    if let Some(reason) = unfit_for_archive(&values) {
-        return Err(refusal(reason));
+    if is_internal(altered, topic) {
+        return Err(refusal("the system's own topics have no archive"));
     }
     RETENTIONS.into_iter().try_for_each(|[name, other]| {
         let (local, total) = (values.number(name), values.number(other));
@@ -117,7 +123,7 @@ pub(crate) fn check_archive(
 /// Any broker may come to lead or follow an archived partition.
 pub(crate) fn check_buckets(image: &Image) -> Result<(), InvalidConfig> {
     if !image.has_archives() {
-        return Err(refusal(NO_TIERS));
+        return Err(refusal("archives are off until you run `thalweg cluster features --latest`"));
     }
     let mut brokers = image.nodes().filter(|node| node.role == NodeRole::Broker);
     match brokers.find(|broker| !broker.features.levels(HAS_BUCKET).contains(&1)) {
@@ -128,19 +134,10 @@ pub(crate) fn check_buckets(image: &Image) -> Result<(), InvalidConfig> {
     }
 }
 
-fn unfit_for_archive(values: &Values<'_>) -> Option<&'static str> {
-    let Resolver { image, topic, .. } = values.0;
-    let topic = topic.and_then(|id| image.topic_by_id(id));
-    if topic.is_some_and(|topic| image.is_internal_topic(&topic.name)) {
-        Some("the system's own topics have no archive")
-    } else {
-        values
-            .text("cleanup.policy")
-            .contains("compact")
-            .then_some("a compacted topic has no archive")
-    }
+fn is_internal(image: &Image, topic: TopicId) -> bool {
+    image.topic_by_id(topic).is_some_and(|topic| image.is_internal_topic(&topic.name))
 }
 
-pub(super) fn refusal(reason: &str) -> InvalidConfig {
+fn refusal(reason: &str) -> InvalidConfig {
     InvalidConfig::Archive(reason.to_owned())
 }

@@ -124,7 +124,7 @@ pub(super) const TOPIC: &[Definition] = configs! {
     "remote.log.delete.on.disable" Boolean Some("false"), Allowed::Any, [], Dynamic,
         "Allows switching the archive off, which deletes it.";
     "remote.storage.enable" Boolean Some("false"), Allowed::Any, [], Dynamic,
-        "Keeps the topic's records in an archive in the bucket. Refused without the feature archive.version.";
+        "Keeps the topic's records in an archive in the bucket. Every broker needs the setting bucket.url.";
     "retention.bytes" Long Some("-1"), Allowed::Any, ["log.retention.bytes"], Dynamic,
         "Size per partition above which old segments are deleted, in bytes; -1 sets no limit.";
     "retention.ms" Long Some("604800000"), Allowed::Range(-1, LONG_MAX),
@@ -397,6 +397,8 @@ pub(super) const BROKER: &[Definition] = configs! {
         "Time between two backups of a cluster with archives, in milliseconds.";
     "thalweg.backup.keep.ms" Long Some("86400000"), Allowed::Range(0, LONG_MAX), [], AllBrokers,
         "How long backups are kept, in milliseconds. The newest complete one is always kept.";
+    "thalweg.delete.grace.ms" Long Some("86400000"), Allowed::Range(0, LONG_MAX), [], AllBrokers,
+        "How long a deleted topic can be restored, in milliseconds. Needs the feature archive.version.";
     "thalweg.durability" String Some("fsync"), Allowed::OneOf(DURABILITIES), [], AllBrokers,
         "Default of the topic config of the same name.";
     "thalweg.log.dir.lost" Boolean Some("false"), Allowed::Any, [], Dynamic,

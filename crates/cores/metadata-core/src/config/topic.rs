@@ -58,12 +58,12 @@ impl TopicConfig {
         let policy = values.text("cleanup.policy");
         let checked = values.text(super::SCHEMA_CHECK_CONFIG);
         let compression_type = values.text("compression.type").parse().ok();
-        let archive = ArchiveConfig::of(&values);
+        // A topic in the trash loses no record.
+        let is_kept = image.trashed(topic).is_some();
         Self {
-            archive,
-            cleanup_delete: list(&policy).any(|item| item == "delete"),
-            // The default of all brokers may say `compact` after the topic got its archive.
-            cleanup_compact: archive.is_none() && list(&policy).any(|item| item == "compact"),
+            archive: ArchiveConfig::of(&values),
+            cleanup_delete: !is_kept && list(&policy).any(|item| item == "delete"),
+            cleanup_compact: !is_kept && list(&policy).any(|item| item == "compact"),
             checks_schemas: ["key", "value"].map(|part| list(&checked).any(|item| item == part)),
             compression_type,
             compression_level: values.compression_level(compression_type),
@@ -89,8 +89,8 @@ impl TopicConfig {
                 .configured_number("min.insync.replicas")
                 .map(|minimum| minimum.try_into().unwrap_or(1)),
             producer_id_expiration_ms: of_broker.number("producer.id.expiration.ms"),
-            retention_bytes: values.size("retention.bytes"),
-            retention_ms: Some(values.number("retention.ms")).filter(|ms| *ms >= 0),
+            retention_bytes: values.size("retention.bytes").filter(|_| !is_kept),
+            retention_ms: Some(values.number("retention.ms")).filter(|ms| *ms >= 0 && !is_kept),
             segment_bytes: values.size("segment.bytes").unwrap_or(1 << 30),
             segment_index_bytes: values.size("segment.index.bytes").unwrap_or(10 << 20),
             segment_jitter_ms: values.number("segment.jitter.ms"),
@@ -100,6 +100,12 @@ impl TopicConfig {
             timestamp_type: values.text("message.timestamp.type").parse().unwrap_or_default(),
         }
     }
+}
+
+/// How long a topic stays in the trash.
+pub fn delete_grace_ms(image: &Image, settings: &StaticConfigs) -> i64 {
+    Values(Resolver { image, topic: None, broker: None, settings })
+        .number("thalweg.delete.grace.ms")
 }
 
 /// Values by name. Only valid ones are ever committed; should another be met all the same (a newer version's), the config's default

@@ -5,8 +5,6 @@ use std::fmt;
 use super::definition::{Definition, InvalidConfig, SHOWN_CHARS_MAX};
 use super::{broker_configs, group_configs, topic_config, topic_configs};
 
-pub(super) const NO_TIERS: &str = "Thalweg has no tiered storage";
-
 /// Kafka's configs that would mislead if they were accepted, by how their names begin.
 const UNSUPPORTED: &[(&[&str], &str)] = &[
     (
@@ -25,7 +23,10 @@ const UNSUPPORTED: &[(&[&str], &str)] = &[
         &[crate::access::ALLOW_EVERYONE],
         "an admin sets it with `thalweg acl mode --allow-everyone-if-no-acl-found true`",
     ),
-    (&["remote.", "follower.fetch.last.tiered."], NO_TIERS),
+    (
+        &["remote.", "follower.fetch.last.tiered."],
+        "tiered storage needs no plugin: give the brokers a bucket with the setting bucket.url",
+    ),
     (&["transaction.two.phase."], "Thalweg has no two-phase commit (KIP-939)"),
     (
         &["transaction.state.log.segment.bytes"],

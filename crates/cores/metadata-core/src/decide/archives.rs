@@ -7,7 +7,7 @@ use thalweg_types::{Archive, BrokerEpoch, LeaderEpoch, NodeId, TopicIdPartition}
 
 use super::{Decision, ItemResult};
 use crate::error::Error;
-use crate::image::Image;
+use crate::image::{Image, Partition};
 use crate::record::Record;
 
 /// A leader's next revision of its partition's archive.
@@ -30,6 +30,9 @@ impl ArchiveProposal {
         }
         if next.start < current.start || next.end < current.end || next.settled < current.settled {
             return Err(Error::InvalidArchive("its start, end or settled name moves back"));
+        }
+        if !(current.cleaned_end..=next.end).contains(&next.cleaned_end) {
+            return Err(Error::InvalidArchive("its cleaned end moves back, or past its end"));
         }
         let is_fresh = |name| (current.settled..next.settled).contains(&name);
         if next.manifest != current.manifest && next.manifest.is_some_and(|it| !is_fresh(it.name)) {
@@ -69,8 +72,23 @@ impl Image {
         Ok(Decision { records, response })
     }
 
-    /// Empties the archives of topics that have been switched off, which leaves their objects to the sweep.
-    pub(super) fn archives_switched_off(&self, before: &Self) -> Vec<Record> {
+    /// What follows from the archives that were switched on or off since `before`.
+    pub(super) fn archives_switched(&self, before: &Self) -> Vec<Record> {
+        let is_on = |id| !before.is_archived(id) && self.is_archived(id);
+        // O10: a replica gets no further record until it has seen the config, and has stopped its cleaner.
+        let next_epoch = |_, old: &Partition| {
+            let mut next = old.clone();
+            next.begin_epoch();
+            Some(next)
+        };
+        let switched_on = self.topics().filter(|topic| is_on(topic.id));
+        let mut records: Vec<_> = switched_on.flat_map(|topic| topic.changes(next_epoch)).collect();
+        records.extend(self.archives_switched_off(before));
+        records
+    }
+
+    /// Empties them, which leaves their objects to the sweep.
+    fn archives_switched_off(&self, before: &Self) -> Vec<Record> {
         let is_off = |id: &TopicIdPartition| {
             before.is_archived(id.topic_id) && !self.is_archived(id.topic_id)
         };

@@ -78,7 +78,7 @@ impl Image {
         let restoration = self.restoration().ok_or(Error::NotRestored);
         let records = match change {
             BackupChange::ForgetArchives(ids) => {
-                let deleted = ids.iter().filter(|id| self.topic_by_id(id.topic_id).is_none());
+                let deleted = ids.iter().filter(|id| self.stored_topic(id.topic_id).is_none());
                 deleted.map(|id| Record::ArchiveRemoved { id: *id }).collect()
             }
             BackupChange::FinishRestore => {

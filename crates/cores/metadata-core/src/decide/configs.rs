@@ -93,9 +93,11 @@ impl Image {
         if request.validate_only {
             records.clear();
         } else {
-            let altered = self.with(&records);
-            records.extend(altered.partitions_following(&records, policy));
-            records.extend(altered.archives_switched_off(self));
+            let mut altered = self.with(&records);
+            let following = altered.partitions_following(&records, policy);
+            altered.take_in(&following);
+            records.extend(following);
+            records.extend(altered.archives_switched(self));
         }
         Decision { records, response }
     }
@@ -197,7 +199,7 @@ impl Image {
     /// Brings what partition records carry of the configs (effective `min.insync.replicas`, durability) in line with the configs: R10
     /// and R19.
     pub(super) fn partitions_following_configs(&self, policy: &Policy) -> Vec<Record> {
-        self.topics().flat_map(|topic| self.topic_following_configs(topic, policy)).collect()
+        self.stored_topics().flat_map(|topic| self.topic_following_configs(topic, policy)).collect()
     }
 
     /// The same after the configs of `altered` changed: a topic's concern that topic, one broker's none, those of all brokers every

@@ -75,7 +75,7 @@ impl Image {
         &self,
         change: impl Fn(TopicId, PartitionIndex, &Partition) -> Option<Partition>,
     ) -> Vec<Record> {
-        self.topics()
+        self.stored_topics()
             .flat_map(|topic| topic.changes(|index, partition| change(topic.id, index, partition)))
             .collect()
     }

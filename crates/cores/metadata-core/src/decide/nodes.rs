@@ -151,7 +151,7 @@ impl Image {
                 endpoint.listener != Endpoint::INTERNAL && request.endpoints.contains(endpoint)
             };
             let endpoint = node.endpoints.iter().find(is_there)?;
-            let replicas = self.topics().flat_map(|topic| topic.partitions.values());
+            let replicas = self.stored_topics().flat_map(|topic| topic.partitions.values());
             let replicas = replicas.filter(|state| state.replicas.contains(&node.id)).count();
             let address = format!("{}:{}", endpoint.host, endpoint.port);
             (replicas > 0).then_some(LostDisk { node_id: node.id, address, replicas })

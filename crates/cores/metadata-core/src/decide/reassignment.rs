@@ -87,21 +87,23 @@ impl Image {
         Ok(state.map(|state| Record::PartitionChanged { topic_id, partition, state }))
     }
 
-    /// A topic's partition by name.
+    /// A topic's partition by name. Replicas in the trash must leave a broker too, and go by their alias.
     pub(super) fn topic_partition(
         &self,
         topic: &str,
         partition: PartitionIndex,
     ) -> ItemResult<(&Topic, &Partition)> {
-        let found = self.topic(topic).ok_or_else(|| Error::UnknownTopicName(topic.to_owned()))?;
+        let found = self
+            .stored_topic_named(topic)
+            .ok_or_else(|| Error::UnknownTopicName(topic.to_owned()))?;
         let state = found.partitions.get(&partition);
         let unknown = || Error::UnknownPartition { topic: found.name.clone(), partition };
         Ok((found, state.ok_or_else(unknown)?))
     }
 
-    /// Reassignments under way, in order of topic name and partition.
+    /// Reassignments under way, in the order of [`Self::stored_topics`].
     pub fn reassignments(&self) -> impl Iterator<Item = OngoingReassignment> {
-        self.topics().flat_map(|topic| {
+        self.stored_topics().flat_map(|topic| {
             let moving = topic.partitions.iter().filter(|(_, state)| state.is_reassigning());
             moving.map(|(partition, state)| OngoingReassignment {
                 topic: topic.name.clone(),

@@ -65,9 +65,9 @@ pub struct Recovery {
     /// The broker whose copy of the metadata is taken.
     pub source: NodeId,
     pub brokers: Vec<NodeId>,
-    /// Topics that the controllers did not know.
+    /// Topics that the controllers did not know, or had in the trash.
     pub topics_restored: Vec<TopicName>,
-    /// Topics that the source does not know. No log is deleted with them.
+    /// Topics that the source does not know, or has in the trash. No log is deleted with them.
     pub topics_removed: Vec<TopicName>,
     /// Configs, feature levels, users, rules and quotas that are set or removed.
     pub settings_changed: usize,
@@ -184,7 +184,7 @@ impl Image {
         without: &BTreeSet<NodeId>,
     ) -> Result<(), Error> {
         let is_away = |id: &NodeId| !inventory.stocks.contains_key(id);
-        let topics = inventory.source.topics().chain(self.topics());
+        let topics = inventory.source.stored_topics().chain(self.stored_topics());
         let partitions = topics.flat_map(|topic| topic.partitions.values());
         let assigned = partitions.flat_map(|state| state.replicas.iter().copied());
         let needed = assigned.filter(|id| !without.contains(id));

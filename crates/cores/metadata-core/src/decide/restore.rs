@@ -25,7 +25,7 @@ pub struct Restore {
 }
 
 impl Image {
-    /// Nodes, their configs and the system's own topics are passed over. `seed` turns the order of equally loaded brokers.
+    /// Nodes, their configs, the system's own topics and the backup's trash are passed over. `seed` turns the order of equally loaded brokers.
     pub fn decide_restore(
         &self,
         request: &Restore,
@@ -77,7 +77,7 @@ impl Image {
     fn lacks(&self, topic: &Topic) -> bool {
         let id = |&partition| TopicIdPartition { topic_id: topic.id, partition };
         !self.is_internal_topic(&topic.name)
-            && self.topic_by_id(topic.id).is_none()
+            && self.stored_topic(topic.id).is_none()
             && topic.partitions.keys().all(|index| self.archive(id(index)).is_none())
     }
 

@@ -14,6 +14,7 @@ use crate::{
 };
 
 mod alter_partition;
+mod archives;
 mod balancing;
 mod configs;
 mod coordinators;
@@ -26,6 +27,7 @@ mod reassignment;
 mod recovery;
 mod security;
 mod topics;
+mod trash;
 
 fn uuid(number: u32) -> Uuid {
     Uuid::from_bytes((u128::from(number) + (1 << 100)).to_be_bytes())

@@ -16,7 +16,7 @@ use thalweg_types::{NodeId, PartitionIndex, TopicId, TopicName};
 use super::{Decision, ItemResult, Policy};
 use crate::config::{Entry, broker_config};
 use crate::error::Error;
-use crate::image::{Image, Topic};
+use crate::image::{ALIAS_PREFIX, Image, Topic};
 use crate::record::Record;
 
 /// Partitions one topic may have: more would make its registration, and every image, too large to handle at once.
@@ -109,13 +109,20 @@ impl Image {
         Decision { records, response }
     }
 
-    /// Deletes topics. The answers are in the order of the request.
+    /// Deletes topics for good. The answers are in the order of the request.
     pub fn decide_delete_topics(
         &self,
         topics: &[TopicReference],
         policy: &Policy,
     ) -> Decision<Vec<ItemResult<RemovedTopic>>> {
-        let found: Vec<_> = topics.iter().map(|reference| self.find(reference)).collect();
+        self.delete_found(topics.iter().map(|reference| self.find(reference)).collect(), policy)
+    }
+
+    pub(super) fn delete_found(
+        &self,
+        found: Vec<ItemResult<&Topic>>,
+        policy: &Policy,
+    ) -> Decision<Vec<ItemResult<RemovedTopic>>> {
         let ids = counted(found.iter().flatten().map(|topic| topic.id));
         let disabled = static_value(policy, "delete.topic.enable") == Some("false");
         let mut records = Vec::new();
@@ -133,7 +140,8 @@ impl Image {
                     return Err(Error::DuplicateTopic(topic.name.to_string()));
                 }
                 records.push(Record::TopicDeleted { topic_id: topic.id });
-                Ok(RemovedTopic { name: topic.name.clone(), topic_id: topic.id })
+                let name = self.trashed(topic.id).map_or(&topic.name, |it| &it.name);
+                Ok(RemovedTopic { name: name.clone(), topic_id: topic.id })
             })
             .collect();
         Decision { records, response }
@@ -169,6 +177,18 @@ impl Image {
             TopicReference::Id(id) => self.topic_by_id(*id).ok_or(Error::UnknownTopicId(*id)),
         };
         topic.map(|topic| &**topic)
+    }
+}
+
+/// A name that a topic may be given.
+pub(super) fn valid_name(image: &Image, given: &str) -> ItemResult<TopicName> {
+    let name = TopicName::new(given).map_err(|reason| Error::InvalidTopicName {
+        name: given.chars().take(thalweg_types::TOPIC_NAME_BYTES_MAX + 1).collect(),
+        reason,
+    })?;
+    match given.starts_with(ALIAS_PREFIX) && image.has_archives() {
+        true => Err(Error::SystemTopicName(name)),
+        false => Ok(name),
     }
 }
 

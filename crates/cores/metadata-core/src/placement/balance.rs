@@ -32,7 +32,7 @@ impl Image {
         let mut loads = Loads::new(self, &Default::default(), seed);
         let mut partitions: Vec<_> = self
             .settled_partitions()
-            .filter(|(_, _, partition)| partition.leader.is_some())
+            .filter(|(topic, _, partition)| partition.leader.is_some() && !topic.is_trashed())
             .map(|(topic, index, old)| Planned { topic, index, old, target: old.replicas.clone() })
             .collect();
         for gap in halvings(loads.spread()) {

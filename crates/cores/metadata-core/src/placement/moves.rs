@@ -46,7 +46,7 @@ impl Image {
             .map(|step| ((step.topic.as_str(), step.partition), step.target.as_deref()))
             .collect();
         let mut staying = Vec::new();
-        for topic in self.topics() {
+        for topic in self.stored_topics() {
             for (partition, state) in &topic.partitions {
                 let target = targets.get(&(topic.name.as_str(), *partition)).copied().flatten();
                 let stays = |id: &&NodeId| leaving.contains(id) && !state.removing.contains(id);
@@ -84,7 +84,7 @@ impl Image {
     pub(super) fn settled_partitions(
         &self,
     ) -> impl Iterator<Item = (&Topic, PartitionIndex, &Partition)> {
-        let all = self.topics().flat_map(|topic| {
+        let all = self.stored_topics().flat_map(|topic| {
             topic.partitions.iter().map(|(index, partition)| (&**topic, *index, partition))
         });
         all.filter(|(_, _, partition)| !partition.is_reassigning())
@@ -99,7 +99,7 @@ impl Loads {
             racks: image.nodes().map(|node| (node.id, node.rack.clone())).collect(),
             seed,
         };
-        for partition in image.topics().flat_map(|topic| topic.partitions.values()) {
+        for partition in image.stored_topics().flat_map(|topic| topic.partitions.values()) {
             // What is about to be removed is as good as gone.
             let staying = partition.replicas.iter().filter(|id| !partition.removing.contains(id));
             for (at, id) in staying.enumerate() {

@@ -3,7 +3,7 @@
 //! A folder is filled under a provisional name, made durable, and only then gets its own: one that has its name and no sound
 //! `partition.metadata` was damaged, not cut short.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -28,6 +28,12 @@ pub struct NewLog {
     pub config: LogConfig,
 }
 
+/// A log to create, and the folder that it gets.
+struct Placed<'a> {
+    log: &'a NewLog,
+    folder: PathBuf,
+}
+
 type Outcome<T> = Result<T, StorageError>;
 
 impl NewLog {
@@ -49,23 +55,47 @@ impl LogDir {
 
     /// The same for many different ones, each with its own outcome, in their order.
     pub fn create_all(&self, logs: &[NewLog]) -> Vec<Outcome<Arc<Log>>> {
-        let shared = &self.inner.shared;
         let _folders = self.inner.folders.lock();
+        let placed = logs.iter().map(|log| Placed { log, folder: self.plain_folder(log) });
+        self.create_placed(&placed.collect::<Vec<_>>())
+    }
+
+    /// Like [`Self::create_all`], but where another topic has a folder's name, the new one is named apart. Release 0.2.0 would not
+    /// open it.
+    pub fn create_all_apart(&self, logs: &[NewLog]) -> Vec<Outcome<Arc<Log>>> {
+        let _folders = self.inner.folders.lock();
+        let (open, suspects) = (self.logs(), self.suspects());
+        let mut taken: HashSet<_> = open.iter().map(|log| log.folder().to_owned()).collect();
+        let place = |log: &'_ NewLog| {
+            let plain = self.plain_folder(log);
+            let apart = self.folder_with(log, layout::APART_FOLDER_SUFFIX);
+            // A damaged folder that may be this very log's must stay in the way, or an empty log would take its place.
+            let is_apart = suspects.iter().any(|it| {
+                it.folder == apart || it.folder == plain && it.id.is_some_and(|id| id != log.id())
+            });
+            if is_apart || !taken.insert(plain.clone()) { apart } else { plain }
+        };
+        let placed = logs.iter().zip(logs.iter().map(place));
+        self.create_placed(&placed.map(|(log, folder)| Placed { log, folder }).collect::<Vec<_>>())
+    }
+
+    fn create_placed(&self, logs: &[Placed<'_>]) -> Vec<Outcome<Arc<Log>>> {
+        let shared = &self.inner.shared;
         let position = shared.journal().position();
         let filled = logs.iter().zip(self.fill_folders(logs, position));
-        let name = |new| {
+        let name = |new: &Placed<'_>| {
             shared
                 .fs
-                .rename(&self.provisional(new), &self.folder(new))
+                .rename(&self.provisional(new), &new.folder)
                 .map_err(|error| self.give_up(new, &error))
         };
         let named: Vec<_> = filled.map(|(new, filled)| filled.and_then(|()| name(new))).collect();
         let synced = shared.fs.sync_dir(&shared.path);
-        let open = |(new, named): (&NewLog, Outcome<()>)| {
+        let open = |(new, named): (&Placed<'_>, Outcome<()>)| {
             named?;
             if let Err(error) = &synced {
                 // Under its own name it would be in the way of the next attempt.
-                let _ = shared.fs.rename(&self.folder(new), &self.provisional(new));
+                let _ = shared.fs.rename(&new.folder, &self.provisional(new));
                 return Err(self.io_error(new, error));
             }
             Ok(self.add_log(new, position))
@@ -74,7 +104,7 @@ impl LogDir {
     }
 
     /// Makes the provisional folders, whole and durable.
-    fn fill_folders(&self, logs: &[NewLog], position: u64) -> Vec<Outcome<()>> {
+    fn fill_folders(&self, logs: &[Placed<'_>], position: u64) -> Vec<Outcome<()>> {
         let shared = &self.inner.shared;
         // Not the segment writer's handle: each is told of a failure only once.
         if logs.len() >= FEW_LOGS
@@ -90,14 +120,14 @@ impl LogDir {
             .unwrap_or_else(|error| logs.iter().map(|new| Err(self.give_up(new, &error))).collect())
     }
 
-    fn fill_folder(&self, new: &NewLog, position: u64, syncs: bool) -> Outcome<()> {
+    fn fill_folder(&self, new: &Placed<'_>, position: u64, syncs: bool) -> Outcome<()> {
         let fs = &*self.inner.shared.fs;
         self.inner.shared.check_health()?;
-        if self.log(&new.id()).is_some() {
-            return Err(StorageError::Exists(new.id()));
+        if self.log(&new.log.id()).is_some() {
+            return Err(StorageError::Exists(new.log.id()));
         }
-        if fs.kind(&self.folder(new)).map_err(|error| self.io_error(new, &error))?.is_some() {
-            return Err(StorageError::FolderTaken(new.name.clone()));
+        if fs.kind(&new.folder).map_err(|error| self.io_error(new, &error))?.is_some() {
+            return Err(StorageError::FolderTaken(new.log.name.clone()));
         }
         let folder = self.provisional(new);
         let fill = || {
@@ -107,20 +137,26 @@ impl LogDir {
             fs.create_dir(&folder)?;
             let file =
                 fs.open(&folder.join(layout::PARTITION_METADATA), OpenMode::CreateOrTruncate)?;
-            file.write_all_at(layout::partition_metadata(new.topic_id, position).as_bytes(), 0)?;
+            file.write_all_at(
+                layout::partition_metadata(new.log.topic_id, position).as_bytes(),
+                0,
+            )?;
             if syncs { file.sync_all().and_then(|()| fs.sync_dir(&folder)) } else { Ok(()) }
         };
         fill().map_err(|error| self.give_up(new, &error))
     }
 
-    fn add_log(&self, new: &NewLog, position: u64) -> Arc<Log> {
-        let (id, shared) = (new.id(), &self.inner.shared);
-        let core =
-            PartitionLog::new(new.config.clone(), recovery::jitter_seed(id), shared.clock.now());
+    fn add_log(&self, new: &Placed<'_>, position: u64) -> Arc<Log> {
+        let (id, shared) = (new.log.id(), &self.inner.shared);
+        let core = PartitionLog::new(
+            new.log.config.clone(),
+            recovery::jitter_seed(id),
+            shared.clock.now(),
+        );
         let parts = LogParts {
             id,
-            name: new.name.clone(),
-            folder: self.folder(new),
+            name: new.log.name.clone(),
+            folder: new.folder.clone(),
             checkpoint: checkpoint_of(id, &core, position, ProducersAt::Empty),
             core,
             segments: BTreeMap::new(),
@@ -135,28 +171,28 @@ impl LogDir {
     }
 
     /// Removes what was begun; if that fails too, the next attempt or start does it.
-    fn give_up(&self, new: &NewLog, error: &io::Error) -> StorageError {
+    fn give_up(&self, new: &Placed<'_>, error: &io::Error) -> StorageError {
         let _ = fs::remove_dir_all(&*self.inner.shared.fs, &self.provisional(new));
         self.io_error(new, error)
     }
 
-    fn io_error(&self, new: &NewLog, error: &io::Error) -> StorageError {
+    fn io_error(&self, new: &Placed<'_>, error: &io::Error) -> StorageError {
         if fs::is_out_of_space(error) {
             return StorageError::NoSpace;
         }
         let source = io::Error::new(error.kind(), error.to_string());
-        StorageError::Io { path: self.folder(new), operation: "create a log", source }
+        StorageError::Io { path: new.folder.clone(), operation: "create a log", source }
     }
 
-    fn folder(&self, new: &NewLog) -> PathBuf {
+    fn plain_folder(&self, new: &NewLog) -> PathBuf {
         self.path().join(new.name.to_string())
     }
 
-    fn provisional(&self, new: &NewLog) -> PathBuf {
-        self.path().join(layout::unserved_folder(
-            &new.name,
-            new.topic_id,
-            layout::NEW_FOLDER_SUFFIX,
-        ))
+    fn provisional(&self, new: &Placed<'_>) -> PathBuf {
+        self.folder_with(new.log, layout::NEW_FOLDER_SUFFIX)
+    }
+
+    fn folder_with(&self, new: &NewLog, suffix: &str) -> PathBuf {
+        self.path().join(layout::unserved_folder(&new.name, new.topic_id, suffix))
     }
 }

@@ -298,8 +298,8 @@ impl Replay {
             self.shared.ballast.spend_on(open)?
         };
         let opened = in_parallel(&folders, self.shared.workers, open)?;
-        for ((name, _), opened) in folders.into_iter().zip(opened) {
-            self.take_folder(name, opened)?;
+        for ((name, path), opened) in folders.into_iter().zip(opened) {
+            self.take_folder(name, path, opened)?;
         }
         Ok(trash)
     }
@@ -307,6 +307,7 @@ impl Replay {
     fn take_folder(
         &mut self,
         name: TopicPartition,
+        path: PathBuf,
         opened: Result<folder::Opened, folder::FolderError>,
     ) -> io::Result<()> {
         match opened {
@@ -318,18 +319,26 @@ impl Replay {
                 }
                 Some(other) => {
                     let reason = format!("{} has the same topic id", other.topic_partition());
-                    self.set_aside(name, Some(log.id()), reason);
+                    self.set_aside(name, path, Some(log.id()), reason);
                 }
             },
-            Err(folder::FolderError::Damaged { id, reason }) => self.set_aside(name, id, reason),
+            Err(folder::FolderError::Damaged { id, reason }) => {
+                self.set_aside(name, path, id, reason)
+            }
             Err(folder::FolderError::Io(error)) => return Err(error),
         }
         Ok(())
     }
 
-    fn set_aside(&mut self, name: TopicPartition, id: Option<TopicIdPartition>, reason: String) {
+    fn set_aside(
+        &mut self,
+        name: TopicPartition,
+        folder: PathBuf,
+        id: Option<TopicIdPartition>,
+        reason: String,
+    ) {
         tracing::error!(partition = %name, %reason, "partition is damaged and will not be served");
-        self.suspects.push(Suspect { name, id, reason });
+        self.suspects.push(Suspect { name, folder, id, reason });
     }
 
     /// Applies a journal entry to its log, unless the log's folder has it.
@@ -353,7 +362,12 @@ impl Replay {
             && let Some(log) = self.logs.remove(&id)
         {
             log.forget();
-            self.set_aside(log.topic_partition().clone(), Some(id), reason);
+            self.set_aside(
+                log.topic_partition().clone(),
+                log.folder().to_owned(),
+                Some(id),
+                reason,
+            );
         }
     }
 
@@ -375,7 +389,12 @@ impl Replay {
             let reason = format!(
                 "the log begins at {log_start}, but the first segment is {first}: the one before it is missing"
             );
-            self.set_aside(log.topic_partition().clone(), Some(id), reason);
+            self.set_aside(
+                log.topic_partition().clone(),
+                log.folder().to_owned(),
+                Some(id),
+                reason,
+            );
         }
     }
 }

@@ -78,7 +78,11 @@ impl LogDir {
         let _folders = inner.folders.lock();
         let suspect = inner.suspects.iter().find(|suspect| suspect.id == Some(*id));
         let Some(suspect) = suspect.filter(|_| self.log(id).is_none()) else { return Ok(None) };
-        let folder = shared.path.join(suspect.name.to_string());
+        let folder = suspect.folder.clone();
+        // Once it was set aside, another topic's log may have got its name.
+        if self.logs().iter().any(|log| log.folder() == folder) {
+            return Ok(None);
+        }
         let aside = self.free_path(&suspect.name, id.topic_id, layout::STRAY_FOLDER_SUFFIX)?;
         let moved = match shared.fs.kind(&folder) {
             Ok(None) => return Ok(None),

@@ -31,6 +31,7 @@ mod keyed;
 mod maintenance;
 mod many;
 mod memory;
+mod namesakes;
 mod reads;
 mod reclaiming;
 mod scrubbing;

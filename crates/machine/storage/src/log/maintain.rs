@@ -94,7 +94,7 @@ impl Log {
     }
 
     /// Ends the active segment, unless it is empty. Waits for the disk.
-    pub(crate) fn roll(&self) -> Result<(), StorageError> {
+    pub fn roll(&self) -> Result<(), StorageError> {
         let mut files = self.files.lock();
         self.usable()?;
         let ending = {

@@ -71,6 +71,11 @@ impl Log {
     /// batch: begin where the batch begins, append it, and move the log start. What was committed is not asked about. Errors and
     /// waiting as for [`Log::truncate`].
     pub fn restart(&self, at: Offset) -> Result<(), StorageError> {
+        self.restart_with(at, ProducerStates::default())
+    }
+
+    /// Like [`Log::restart`], at the end of an archive. The log remembers `producers` as if it had their batches (P3).
+    pub fn restart_with(&self, at: Offset, producers: ProducerStates) -> Result<(), StorageError> {
         check!(TRUNCATION, at >= Offset::ZERO, "a log beginning at {at}");
         self.usable()?;
         let _cutting = self.begin_cut();
@@ -80,7 +85,11 @@ impl Log {
         self.store_compaction(&mut files, |state| state.restarted())?;
         let mut state = self.state.lock();
         let mut core = state.core.clone();
-        core.restart(at, self.shared.clock.now());
+        core.restart_with(at, producers, self.shared.clock.now());
+        if !core.producers().is_empty() {
+            let states = core.producers().snapshot(at);
+            self.write_snapshot(at, &states).map_err(|error| self.classify(error))?;
+        }
         self.cut(&mut files, &mut state, core)
     }
 

@@ -39,6 +39,7 @@ const ROWS: &[(&str, &[Role])] = &[
     ("controller.v1.Controller/AllocateProducerIds", &[Broker, Coordinator]),
     ("controller.v1.Controller/CreateTopics", SERVING),
     ("controller.v1.Controller/DeleteTopics", SERVING),
+    ("controller.v1.Controller/RestoreTopic", &[Gateway]),
     ("controller.v1.Controller/CreatePartitions", SERVING),
     ("controller.v1.Controller/AlterConfigs", SERVING),
     ("controller.v1.Controller/AlterSecurity", SERVING),
@@ -76,6 +77,13 @@ const ROWS: &[(&str, &[Role])] = &[
     ("broker.v1.Broker/DescribeStorage", &[Gateway]),
     ("broker.v1.Broker/MaintainReplicas", &[Gateway]),
     ("broker.v1.Broker/AwaitMetadata", &[Gateway]),
+    ("broker.v1.Broker/ProbeBucket", &[Gateway]),
+    ("broker.v1.Broker/DescribeBucket", &[Gateway]),
+    ("broker.v1.Broker/ListBackups", &[Gateway]),
+    ("broker.v1.Broker/CreateBackup", &[Gateway]),
+    ("broker.v1.Broker/RestoreCluster", &[Gateway]),
+    ("broker.v1.Broker/ReleaseHold", &[Gateway]),
+    ("broker.v1.Broker/AdoptSource", &[Gateway]),
     // Before an unclean election.
     ("broker.v1.Broker/DescribeReplicas", &[Controller]),
     // Other coordinators verify transactions.

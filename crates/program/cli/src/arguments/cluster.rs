@@ -85,6 +85,8 @@ The id can never be used again.")]
     },
     /// Show or execute the recovery after controllers were restored from older copies.
     Recover(Recover),
+    /// Show or execute the restore of another cluster's backup into this new one.
+    Restore(super::backup::Restore),
     /// Show or execute a plan that balances replicas and leaders across brokers.
     Rebalance(Rebalance),
     /// Move partitions to other brokers.

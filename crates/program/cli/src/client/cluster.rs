@@ -10,6 +10,7 @@ mod reassign;
 mod rebalance;
 mod recover;
 mod replace;
+mod restore;
 mod stop;
 mod unclean;
 mod voters;
@@ -46,6 +47,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Cluster) -> Result<(), F
             voters::remove(&server, controller_id, output.format).await
         }
         Cluster::Recover(arguments) => recover::run(&server, arguments).await,
+        Cluster::Restore(arguments) => restore::run(&server, arguments).await,
         Cluster::Rebalance(arguments) => rebalance::run(&server, arguments).await,
         Cluster::Reassign(arguments) => reassign::run(&server, arguments).await,
         Cluster::Reassignments { output } => reassign::list(&server, output.format).await,

@@ -1,9 +1,10 @@
-//! `thalweg topic`: create, delete, list, describe, add partitions, delete records, compact, scrub.
+//! `thalweg topic`: create, delete, restore, list, describe, add partitions, delete records, compact, scrub.
 
 mod compact;
 mod describe;
 mod job;
 mod scrub;
+pub(super) mod trash;
 
 use serde::Serialize;
 use serde_json::json;
@@ -27,11 +28,27 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Topic) -> Result<(), Fai
             let topic = new_topic(&name, partitions, replication_factor, configs);
             create(&server, topic, if_not_exists, output.format).await
         }
-        Topic::Delete { names, accept_data_loss, output } => {
+        Topic::Delete { names, now, id, accept_data_loss, output } => {
             if !accept_data_loss {
                 refuse_internal(&names)?;
             }
-            delete(&server, &names, output.format).await
+            let request = proto::DeleteTopicsRequest {
+                names: names.iter().map(ToString::to_string).collect(),
+                topic_ids: id.iter().map(ToString::to_string).collect(),
+                now,
+            };
+            if !accept_data_loss && id.is_some() {
+                refuse_internal(&trash::names_of(&server, &request.topic_ids).await?)?;
+            }
+            delete(&server, request, output.format).await
+        }
+        Topic::Restore { name, new_name, id, output } => {
+            let request = proto::RestoreTopicRequest {
+                name: name.to_string(),
+                topic_id: id.map(|id| id.to_string()).unwrap_or_default(),
+                new_name: new_name.map(|name| name.to_string()).unwrap_or_default(),
+            };
+            trash::restore(&server, request, output.format).await
         }
         Topic::DeleteRecords { name, partition, before, all, output } => {
             let records = Some(before.map_or(Records::All(all), Records::BeforeOffset));
@@ -39,7 +56,8 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Topic) -> Result<(), Fai
                 proto::DeleteRecordsRequest { topic: name.to_string(), partition, records };
             delete_records(&server, request, output.format).await
         }
-        Topic::List { internal, output } => list(&server, internal, output.format).await,
+        Topic::List { deleted: true, output, .. } => trash::list(&server, output.format).await,
+        Topic::List { internal, output, .. } => list(&server, internal, output.format).await,
         Topic::Describe { names, output } => describe::run(&server, &names, output.format).await,
         Topic::Compact(arguments) => compact::run(&server, &arguments).await,
         Topic::Scrub(arguments) => scrub::run(&server, &arguments).await,
@@ -137,18 +155,21 @@ fn refuse_internal(names: &[TopicName]) -> Result<(), Failure> {
     )))
 }
 
-async fn delete(server: &Server, names: &[TopicName], format: OutputFormat) -> Result<(), Failure> {
-    let request = proto::DeleteTopicsRequest {
-        names: names.iter().map(ToString::to_string).collect(),
-        topic_ids: Vec::new(),
-    };
+async fn delete(
+    server: &Server,
+    request: proto::DeleteTopicsRequest,
+    format: OutputFormat,
+) -> Result<(), Failure> {
     let response =
         server.admin().delete_topics(request).await.map_err(|status| server.failed(status))?;
     let answers: Vec<Answer> = response
         .into_inner()
         .topics
         .into_iter()
-        .map(|topic| Answer::new(topic.name, "deleted", topic.error))
+        .map(|topic| {
+            let name = if topic.name.is_empty() { topic.topic_id } else { topic.name };
+            Answer::new(name, "deleted", topic.error)
+        })
         .collect();
     write_answers(format, &answers)
 }

@@ -78,6 +78,7 @@ fn well() -> Facts {
         now_ms: 10_050,
         asked_for_ms: 60,
         blocking: Some(Ok(Default::default())),
+        bucket: Ok(Default::default()),
         moves: Vec::new(),
         watched_for: Duration::from_secs(3),
     }
@@ -325,4 +326,41 @@ fn a_transaction_is_named_once_it_blocks_beyond_its_timeout_or_hangs() {
     let unsure = with(vec![open(1, 90_000, proto::TransactionOwner::Unspecified)]);
     assert_eq!(found(&unsure).unwrap().severity, Severity::Note);
     assert_eq!(found(&Facts { blocking: None, ..well() }), None);
+}
+
+#[test]
+fn the_bucket_and_the_backups_are_judged_once_a_topic_is_archived() {
+    let with = |problem: &str, change: fn(&mut proto::BackupStatus)| {
+        let (age, interval_ms) = (Some(900_000), 300_000);
+        let mut status =
+            proto::BackupStatus { recovery_point_age_ms: age, interval_ms, ..Default::default() };
+        change(&mut status);
+        let broker =
+            proto::BrokerBucket { node_id: 2, problem: problem.into(), url: "s3://b".into() };
+        let described =
+            proto::DescribeBucketResponse { brokers: vec![broker], backups: Some(status) };
+        let mut facts = Facts { bucket: Ok(described), ..well() };
+        facts.cluster.cluster_id = "own".to_owned();
+        facts
+    };
+    assert!(judge(&well()).iter().all(|it| !["bucket", "backups"].contains(&it.check)));
+    assert_eq!(troubles(&with("", |_| {})), []);
+    assert_eq!(troubles(&with("", |it| it.recovery_point_age_ms = None)), []);
+    assert_eq!(troubles(&with("cannot read", |_| {})), [(ERROR, "bucket")]);
+    assert_eq!(troubles(&with("", |it| it.missing.push("a".into()))), [(ERROR, "objects")]);
+    assert_eq!(
+        troubles(&with("", |it| it.sweep_problems.push("a".into()))),
+        [(WARNING, "objects")]
+    );
+    assert_eq!(troubles(&with("", |it| it.holds.push("other".into()))), [(WARNING, "holds")]);
+    assert_eq!(troubles(&with("", |it| it.holds.push("own".into()))), [(ERROR, "holds")]);
+
+    let old = with("", |it| {
+        it.recovery_point_age_ms = Some(901_000);
+        it.gaps.push("the newest records of orders-1: no leader".into());
+    });
+    let found = judge(&old).into_iter().find(|it| it.severity == WARNING).unwrap();
+    let expected = "the newest complete backup began 15m 1s ago; the last attempt: the newest \
+                    records of orders-1: no leader";
+    assert_eq!(found.what, expected);
 }

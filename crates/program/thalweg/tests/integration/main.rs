@@ -14,4 +14,5 @@ mod scrub_command;
 mod search;
 mod shell;
 mod standalone;
+mod topic_restore;
 mod txn_command;

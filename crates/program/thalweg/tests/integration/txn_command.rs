@@ -1,6 +1,6 @@
 //! Transactions against a real server: gRPC producers, `thalweg txn`, and the commands that read around transactions.
 
-mod producer;
+pub(crate) mod producer;
 mod streams;
 
 use std::process::{Command, Stdio};

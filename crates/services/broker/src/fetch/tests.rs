@@ -13,6 +13,8 @@ use thalweg_types::{
 
 use super::*;
 use crate::bench::{Bench, batch, checked};
+use thalweg_routes::OffsetQuery;
+use thalweg_types::Timestamp;
 
 fn produce(partition: &Partition, records: usize) {
     let batch = batch(records);
@@ -294,7 +296,7 @@ async fn a_committed_read_that_compaction_overtakes_is_made_again() {
     bench.log_dir.step_flush().unwrap();
     let mut call = call(&partition, 0);
     call.bounds.isolation = IsolationLevel::ReadCommitted;
-    let [found, found_too] = [(); 2].map(|()| scan(&call, call.bounds.max_bytes));
+    let [found, found_too] = [(); 2].map(|()| scan(&call, call.bounds.max_bytes, None));
 
     log.request_compaction();
     for _ in 0..5 {

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use thalweg_archive::Retention;
+use thalweg_archive_core::replica::LocalRetention;
 use thalweg_log_core::compaction::MapLimits;
 use thalweg_log_core::{CleanupPolicy, CompactionConfig, LogConfig, TimestampLimits};
 use thalweg_metadata_core::config::MaintenanceConfig;
@@ -11,7 +13,7 @@ use thalweg_metadata_core::{
 use thalweg_storage::{CleanerConfig, CleanerScope, ScrubConfig};
 use thalweg_types::TimestampType;
 
-use crate::partition::{AppendRules, Compression};
+use crate::partition::{AppendRules, ArchivePolicy, Compression};
 
 /// A coordinator that is loading must see every tombstone, whatever is configured (K4).
 const INTERNAL_DELETE_RETENTION_MS_MIN: i64 = 3_600_000;
@@ -37,6 +39,24 @@ pub(super) fn append_rules(config: &TopicConfig) -> AppendRules {
     }
 }
 
+pub(super) fn archive_policy(config: &TopicConfig) -> Option<ArchivePolicy> {
+    let archive = config.archive?;
+    let deletes = config.cleanup_delete;
+    Some(ArchivePolicy {
+        is_copying: archive.is_copying,
+        compaction: config.cleanup_compact.then(|| compaction_config(config, false)),
+        span_ms_max: deletes.then_some(config.segment_ms),
+        retention: Retention {
+            ms: config.retention_ms.filter(|_| deletes),
+            bytes: config.retention_bytes.filter(|_| deletes),
+        },
+        local: LocalRetention {
+            ms: archive.local_retention_ms,
+            bytes: archive.local_retention_bytes,
+        },
+    })
+}
+
 /// The config of a partition's log. Durability comes from the partition's registration, not from the topic's config.
 pub(super) fn log_config(
     topic: &Topic,
@@ -49,8 +69,9 @@ pub(super) fn log_config(
         segment_jitter_ms: config.segment_jitter_ms,
         index_interval_bytes: config.index_interval_bytes,
         segment_index_bytes: config.segment_index_bytes,
-        retention_ms: config.retention_ms,
-        retention_bytes: config.retention_bytes,
+        // O4: the log of an archived topic only loses what its partition drops.
+        retention_ms: config.retention_ms.filter(|_| config.archive.is_none()),
+        retention_bytes: config.retention_bytes.filter(|_| config.archive.is_none()),
         max_message_bytes: config.max_message_bytes,
         timestamp_type: config.timestamp_type,
         timestamp_before_max_ms: config.timestamp_before_max_ms,
@@ -59,7 +80,8 @@ pub(super) fn log_config(
         durability: state.durability,
         cleanup_policy: CleanupPolicy {
             delete: config.cleanup_delete,
-            compact: config.cleanup_compact,
+            // O10: an archived topic is compacted in its archive only.
+            compact: config.cleanup_compact && config.archive.is_none(),
         },
         compaction: compaction_config(config, topic.name.is_internal()),
         min_in_sync_replicas: state.min_isr,

@@ -32,7 +32,7 @@ fn a_partition_unknown_to_the_cluster_is_set_aside_and_its_name_is_free_again() 
     let segment = folder.join("00000000000000000000.log");
     assert!(std::fs::metadata(segment).unwrap().len() > 0, "nothing was lost");
     let other = TopicId(thalweg_types::Uuid::from_bytes([8; 16]));
-    let name = partition.name().clone();
+    let name = partition.name();
     bench.log_dir.create(name, other, LogConfig::default()).unwrap();
 }
 
@@ -151,4 +151,65 @@ fn awaited_partitions_and_small_topics_do_not_wait_for_a_large_one() {
     reconciler.delete_topic(topic_id);
     assert!(!backlog.has_uncreated() && !backlog.has_line(awaited));
     assert_eq!(bench.log_dir.logs().len(), 1);
+}
+
+#[test]
+fn a_topic_in_the_trash_keeps_its_log_beside_a_namesake_and_loses_only_its_open_transaction() {
+    use thalweg_record::BatchBuilder;
+    use thalweg_types::{
+        CompressionType, LeaderEpoch, ProducerEpoch, ProducerId, Sequence, Timestamp,
+        TransactionProtocol, Uuid,
+    };
+
+    let bench = Bench::stepped();
+    let reconciler = reconciler(&bench);
+    let mut image = crate::bench::image(&[("orders", 1)]);
+    let (name, index) = (TopicName::new("orders").unwrap(), PartitionIndex(0));
+    let (old, new) = (image.topic("orders").unwrap().id, TopicId(Uuid::from_bytes([8; 16])));
+    // A marker needs enough replicas in sync.
+    let mut state = image.partition("orders", index).unwrap().clone();
+    (state.min_isr, state.elr) = (1, Vec::new());
+    let alone = Record::PartitionChanged { topic_id: old, partition: index, state: state.clone() };
+    image.apply(Position::START, &alone);
+    reconciler.follow(&image);
+    reconciler.create_next(&image);
+    let hosted = |topic_id| reconciler.hosted.get(TopicIdPartition { topic_id, partition: index });
+    let partition = hosted(old).unwrap();
+    let open = |producer, epoch| {
+        let builder = BatchBuilder::new(CompressionType::None).transactional();
+        let mut builder = builder.producer(ProducerId(producer), ProducerEpoch(0), Sequence(0));
+        builder.push(Timestamp(1_000), None, Some(b"value"), &[]).unwrap();
+        let (batch, protocol) = (builder.finish().unwrap(), TransactionProtocol::V2);
+        let produced = crate::bench::checked(&batch);
+        partition.log().append_in_transaction(batch, &produced, epoch, protocol, true).unwrap();
+    };
+    open(1, state.leader_epoch);
+    let mut commit = |decide: &dyn Fn(&Image) -> Vec<Record>| {
+        let records = decide(&image);
+        records.iter().for_each(|record| image.apply(image.position(), record));
+        reconciler.follow_records(&image, &records);
+        reconciler.create_next(&image);
+        reconciler.set_strays_aside(&image);
+    };
+
+    commit(&|_| {
+        vec![
+            Record::TopicTrashed { topic_id: old, name: name.clone(), at: Timestamp(0) },
+            Record::TopicCreated { topic_id: new, name: name.clone() },
+            Record::PartitionRegistered { topic_id: new, partition: index, state: state.clone() },
+        ]
+    });
+    assert_eq!(partition.name().to_string(), format!("__deleted-{old}-0"));
+    assert!(hosted(new).is_some());
+    assert!(bench.log_dir.path().join(format!("orders-0.{new}-apart")).is_dir());
+
+    commit(&|image| image.decide_restore_topic(old, "old").unwrap().records);
+    assert_eq!(partition.name().to_string(), "old-0");
+    let restored = LeaderEpoch(state.leader_epoch.0 + 1);
+    open(2, restored);
+    assert_eq!(partition.abort_transactions(restored).unwrap(), 1);
+    let still_open = partition
+        .log()
+        .inspect(|core| core.producers().open_transactions().map(|(id, _)| id).collect::<Vec<_>>());
+    assert_eq!(still_open, [ProducerId(2)]);
 }

@@ -37,7 +37,9 @@ async fn find(
     isolation: Option<IsolationLevel>,
 ) -> Result<Option<ListedOffset>, ErrorCode> {
     let isolation = isolation.ok_or(ErrorCode::InvalidRequest)?;
-    let Some(query) = offset_query(wanted.timestamp)? else { return Ok(None) };
+    let Some(query) = offset_query(wanted.timestamp, broker.image().has_archives())? else {
+        return Ok(None);
+    };
     let index = PartitionIndex(wanted.partition_index);
     let partition = broker.partition(&topic, index).map_err(|unknown| unknown.code())?;
     let reader_epoch = LeaderEpoch(wanted.current_leader_epoch);

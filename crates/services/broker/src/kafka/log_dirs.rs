@@ -12,6 +12,7 @@ use thalweg_kafka::messages::describe_log_dirs::{
     DescribableLogDirTopic, DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use thalweg_kafka::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use thalweg_metadata_core::aliased_topic;
 use thalweg_storage::LogDir;
 use thalweg_types::{ErrorCode, TopicName, TopicPartition};
 
@@ -77,9 +78,8 @@ pub(crate) fn absolute(path: &Path) -> String {
 /// Partitions that were found damaged, with the bytes of their segments.
 pub(crate) fn set_aside(log_dir: &LogDir) -> Vec<(TopicPartition, u64)> {
     let folders = log_dir.suspects().iter().map(|suspect| {
-        let folder = log_dir.path().join(suspect.name.to_string());
         // A folder that was removed by hand in the meantime has size 0.
-        (suspect.name.clone(), segment_bytes(&folder).unwrap_or(0))
+        (suspect.name.clone(), segment_bytes(&suspect.folder).unwrap_or(0))
     });
     folders.collect()
 }
@@ -103,13 +103,13 @@ fn sizes(
 ) -> Vec<DescribeLogDirsTopic> {
     let mut topics: BTreeMap<TopicName, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     let served = hosted.iter().map(|partition| (partition.name(), partition.log().size_bytes()));
-    let damaged = set_aside.iter().map(|(name, bytes)| (name, *bytes));
+    let damaged = set_aside.iter().map(|(name, bytes)| (name.clone(), *bytes));
     for (TopicPartition { topic, partition: index }, bytes) in served.chain(damaged) {
         let is_wanted = wanted.as_ref().is_none_or(|wanted| {
             wanted.get(topic.as_str()).is_some_and(|indexes| indexes.contains(&index.0))
         });
-        if is_wanted {
-            topics.entry(topic.clone()).or_default().push(DescribeLogDirsPartition {
+        if is_wanted && aliased_topic(topic.as_str()).is_none() {
+            topics.entry(topic).or_default().push(DescribeLogDirsPartition {
                 partition_index: index.0,
                 partition_size: i64::try_from(bytes).unwrap_or(i64::MAX),
                 ..Default::default()

@@ -16,6 +16,7 @@ use thalweg_storage::{LogDir, ScrubStatus};
 use thalweg_types::TopicPartition;
 
 use crate::compaction_report::compaction_report;
+use crate::hosting::Hosted;
 
 /// Partitions with series of their own. Each has up to eight.
 const PARTITIONS_MAX: usize = 100;
@@ -51,23 +52,36 @@ pub(crate) struct MaintenanceMetrics(Arc<Mutex<Option<Observed>>>);
 struct Observed {
     /// The registry outlives the broker, and must not keep the dir open.
     log_dir: Weak<LogDir>,
+    hosted: Weak<Hosted>,
     clock: Arc<dyn Clock>,
 }
 
 impl MaintenanceMetrics {
-    pub(crate) fn observe(&self, log_dir: &Arc<LogDir>, clock: Arc<dyn Clock>) {
-        *self.0.lock() = Some(Observed { log_dir: Arc::downgrade(log_dir), clock });
+    pub(crate) fn observe(
+        &self,
+        log_dir: &Arc<LogDir>,
+        hosted: &Arc<Hosted>,
+        clock: Arc<dyn Clock>,
+    ) {
+        let (log_dir, hosted) = (Arc::downgrade(log_dir), Arc::downgrade(hosted));
+        *self.0.lock() = Some(Observed { log_dir, hosted, clock });
     }
 }
 
 impl Collector for MaintenanceMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let Some(Observed { log_dir, clock }) = self.0.lock().clone() else { return Ok(()) };
-        let Some(log_dir) = log_dir.upgrade() else { return Ok(()) };
+        let Some(Observed { log_dir, hosted, clock }) = self.0.lock().clone() else {
+            return Ok(());
+        };
+        let Some((log_dir, hosted)) = log_dir.upgrade().zip(hosted.upgrade()) else {
+            return Ok(());
+        };
         let now = clock.now();
-        let logs = log_dir.logs().into_iter();
-        let mut logs: Vec<_> = logs
-            .filter_map(|log| Some((log.topic_partition().clone(), compaction_report(&log, now)?)))
+        // A log does not know that its topic was restored under another name.
+        let mut logs: Vec<_> = hosted
+            .all()
+            .iter()
+            .filter_map(|it| Some((it.name(), compaction_report(it, now)?)))
             .collect();
         encode_counts(&mut encoder, &logs)?;
         logs.sort_by_key(|(_, it)| Reverse((has_failed(it.state()), it.dirty_bytes)));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tokio::sync::{Notify, oneshot};
 
 use thalweg_replication_core::Leader;
+use thalweg_storage::StorageError;
 use thalweg_types::{LeaderEpoch, Offset};
 
 use super::Partition;
@@ -30,14 +31,14 @@ impl Drop for Reader<'_> {
 
 impl Partition {
     /// Moves the log start up to `to`, which must be committed; [`Offset::NONE`] means the high watermark. Returns the log start. May wait
-    /// for the disk.
+    /// for the disk. With an archive it only checks `to`, and [`Self::move_archive_start`] makes the move.
     pub(crate) fn delete_records(&self, to: Offset) -> Result<Offset, DeleteRecordsError> {
         let view = self.view(LeaderEpoch::NONE)?;
         if !view.is_current {
             return Err(NotCurrent.into());
         }
-        if self.name.topic.is_internal() {
-            return Err(DeleteRecordsError::InternalTopic(self.name.topic.to_string()));
+        if self.name().topic.is_internal() {
+            return Err(DeleteRecordsError::InternalTopic(self.name().topic.to_string()));
         }
         let policy = self.log.config().cleanup_policy;
         if policy.compact && !policy.delete {
@@ -47,6 +48,10 @@ impl Partition {
         let to = if to == Offset::NONE { high_watermark } else { to };
         if stable < to && to <= high_watermark {
             return Err(DeleteRecordsError::Unstable { to, stable });
+        }
+        if self.archive().is_some() {
+            self.log.inspect(|log| log.decide_log_start(to)).map_err(StorageError::from)?;
+            return Ok(to.max(view.start));
         }
         let log_start = self.log.delete_records(to)?;
         // This pushes the new log start to the followers.

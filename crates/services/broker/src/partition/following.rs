@@ -189,6 +189,10 @@ impl Partition {
     pub(crate) fn make_cut(&self) -> Result<(), StorageError> {
         let _cutting = self.cutting.lock();
         let Some((epoch, cut)) = self.inner.lock().due_cut() else { return Ok(()) };
+        if matches!(cut, Cut::Restart { .. }) && self.inner.lock().restarts_at_archive() {
+            self.archive_changes.send_replace(());
+            return Ok(());
+        }
         match cut {
             Cut::Adopt(Adoption::Extend(_)) => {}
             Cut::Adopt(Adoption::Restart { at, .. }) => tracing::info!(
@@ -259,7 +263,7 @@ fn followed(replica: &Replica) -> Option<NodeId> {
 
 impl PartitionInner {
     /// The pending cut. One from an earlier epoch is dropped, because the handshake with the current leader describes the uncut log.
-    fn due_cut(&mut self) -> Option<(LeaderEpoch, Cut)> {
+    pub(super) fn due_cut(&mut self) -> Option<(LeaderEpoch, Cut)> {
         let follows = matches!(self.replica.role(), Role::Follower(_));
         let epoch = self.replica.epoch();
         self.cut = self.cut.filter(|(of, _)| follows && *of == epoch);
@@ -279,7 +283,7 @@ impl PartitionInner {
 
 impl Entered<'_> {
     /// The log was truncated or reset.
-    fn handle_cut(&mut self) {
+    pub(super) fn handle_cut(&mut self) {
         let (replica, now) = (&mut self.inner.replica, self.now);
         self.partition.log.inspect(|core| replica.handle_cut(core.into(), now));
     }

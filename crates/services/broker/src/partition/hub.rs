@@ -9,15 +9,20 @@ mod mailbox;
 mod upstreams;
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+use thalweg_archive::Archives;
 use thalweg_env::Clock;
 use thalweg_metadata_core::config::BrokerConfig;
-use thalweg_metadata_core::{Image, StaticConfigs};
+use thalweg_metadata_core::{ArchiveProposal, Image, StaticConfigs};
 use thalweg_replication_core::{Fitness, Identity, Proposal, Replica, Timing};
+use thalweg_rpc::Error;
+use thalweg_storage::CleanerConfig;
 use thalweg_types::{Moment, NodeId, TopicIdPartition};
+use tokio::sync::oneshot;
 
 use super::Partition;
 use crate::metrics::TopicMetrics;
@@ -50,6 +55,14 @@ pub(crate) struct PartitionHub {
     pub(crate) cuts: Mailbox<Arc<Partition>>,
     /// Followers whose log start offset has moved.
     pub(crate) log_starts: Mailbox<Arc<Partition>>,
+    /// `None` without a bucket.
+    pub(crate) archives: Option<Archives>,
+    /// For the compaction of archives.
+    pub(crate) cleaner: Mutex<CleanerConfig>,
+    /// Partitions that have got an archive, and need a task for it.
+    pub(crate) untended: Mailbox<Weak<Partition>>,
+    /// For the controller: the next revisions of archives, each with the way back for its outcome.
+    pub(crate) archive_proposals: Mailbox<(ArchiveProposal, oneshot::Sender<Result<(), Error>>)>,
     pub(crate) upstreams: Upstreams,
     pub(crate) topics: TopicMetrics,
 }
@@ -70,6 +83,7 @@ impl PartitionHub {
         clock: Arc<dyn Clock>,
         trace: Arc<SlowTrace>,
         topics: TopicMetrics,
+        archives: Option<Archives>,
     ) -> Self {
         Self {
             me,
@@ -84,6 +98,10 @@ impl PartitionHub {
             unfit: Mailbox::default(),
             cuts: Mailbox::default(),
             log_starts: Mailbox::default(),
+            archives,
+            cleaner: Mutex::default(),
+            untended: Mailbox::default(),
+            archive_proposals: Mailbox::default(),
             upstreams: Upstreams::default(),
             topics,
         }
@@ -102,6 +120,9 @@ impl PartitionHub {
     pub(crate) fn configure(&self, image: &Image, settings: &StaticConfigs) {
         let own = BrokerConfig::resolve(image, self.me.node, settings);
         self.trace.configure(own.trace_slow_ms);
+        if let Some(archives) = &self.archives {
+            archives.set_rates(own.upload_rate, own.download_rate);
+        }
         let defaults = StaticConfigs::default();
         let rate = |id| BrokerConfig::resolve(image, id, &defaults).follower_catch_up_rate;
         let followers = image.nodes().map(|node| (node.id, rate(node.id))).collect();

@@ -92,10 +92,11 @@ impl Partition {
             let (node, now) = (stream.node(), entered.now);
             entered.unlink(node);
             let replica = &mut entered.inner.replica;
-            let answer = self
+            let mut answer = self
                 .log
                 .inspect(|core| replica.handle_handshake(node, handshake, core.into(), now));
-            if let Verdict::Accepted { session, .. } = answer.verdict {
+            if let Verdict::Accepted { session, ref mut log_start, .. } = answer.verdict {
+                *log_start = (*log_start).min(entered.inner.shared_start_max());
                 let (epoch, stream) = (handshake.leader_epoch, Arc::clone(stream));
                 let link = Link {
                     node,
@@ -189,6 +190,7 @@ impl Partition {
         else {
             return NextPush::Nothing;
         };
+        let start_max = inner.shared_start_max();
         let PartitionInner { replica, links, acks, .. } = &mut *inner;
         let link = &mut links[at];
         link.is_listed = false;
@@ -213,7 +215,7 @@ impl Partition {
                 }
             }
         }
-        let push = OwnedPush::new(cursor, batches);
+        let push = OwnedPush::new(cursor, start_max, batches);
         replica.pushed(link.node, &cursor, push.end());
         acks.trace(Stage::Sent(link.node), || push.end());
         let more = replica.next_push(link.node).is_some();
@@ -240,8 +242,7 @@ impl Partition {
     /// As the leader: the replicas that are not in sync.
     pub(crate) fn lacking(&self, now: Moment) -> Vec<OutOfSyncReplica> {
         let inner = self.inner.lock();
-        let lacking =
-            |(node, why)| OutOfSyncReplica { id: self.id, name: self.name.clone(), node, why };
+        let lacking = |(node, why)| OutOfSyncReplica { id: self.id, name: self.name(), node, why };
         let leader = inner.replica.as_leader();
         leader.map_or_else(Vec::new, |leader| leader.out_of_sync(now).map(lacking).collect())
     }
@@ -255,12 +256,13 @@ impl Partition {
         batches: Vec<Bytes>,
     ) -> Option<(OwnedPush, bool)> {
         let mut inner = self.inner.lock();
+        let start_max = inner.shared_start_max();
         let PartitionInner { replica, links, acks, .. } = &mut *inner;
         // Another epoch may have begun while it was read.
         let is_it = |link: &&mut Link| link.is_on(stream) && link.is_of(&cursor);
         let link = links.iter_mut().find(is_it)?;
         link.is_reading = false;
-        let push = OwnedPush::new(cursor, batches);
+        let push = OwnedPush::new(cursor, start_max, batches);
         replica.pushed(link.node, &cursor, push.end());
         acks.trace(Stage::Sent(link.node), || push.end());
         link.is_listed = replica.next_push(link.node).is_some();
@@ -353,7 +355,8 @@ impl Link {
 }
 
 impl OwnedPush {
-    fn new(cursor: PushCursor, mut batches: Vec<Bytes>) -> Self {
+    fn new(mut cursor: PushCursor, start_max: Offset, mut batches: Vec<Bytes>) -> Self {
+        cursor.log_start = cursor.log_start.min(start_max);
         // The follower's log can end inside a hole, but never inside another batch.
         if let Some(first) = batches.first_mut() {
             start_hole_at(first, cursor.from);

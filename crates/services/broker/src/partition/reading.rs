@@ -20,6 +20,10 @@ use crate::error::NotLeading;
 pub(crate) struct View {
     pub(crate) epoch: LeaderEpoch,
     pub(crate) offsets: LogOffsets,
+    /// The log start that clients see.
+    pub(crate) start: Offset,
+    /// Records below this offset are read from the archive.
+    pub(crate) local_from: Offset,
     /// The high watermark is at least as high as any that an earlier leader has reported (R3).
     pub(crate) is_current: bool,
     /// False for a follower's view, which may be behind the leader's.
@@ -54,7 +58,10 @@ impl Partition {
         if !is_leaders {
             self.hub.note_follower_read();
         }
-        Ok(View { epoch, offsets: self.log.offsets(), is_current, is_leaders })
+        let offsets = self.log.offsets();
+        let start = inner.visible_start(offsets.log_start());
+        let local_from = inner.read_locally_from(offsets.log_start());
+        Ok(View { epoch, offsets, start, local_from, is_current, is_leaders })
     }
 
     /// As the leader: the replica among `nodes` to which a reader at `offset` is redirected. It is the in-sync one with the longest log, if

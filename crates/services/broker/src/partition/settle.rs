@@ -5,7 +5,7 @@
 
 use parking_lot::MutexGuard;
 use thalweg_invariants::{ACK_DURABILITY, check};
-use thalweg_replication_core::{AckFailure, Action, Halt};
+use thalweg_replication_core::{AckFailure, Action, Halt, Metadata};
 use thalweg_types::{Moment, Offset};
 
 use super::following::Cut;
@@ -47,6 +47,11 @@ impl Partition {
 }
 
 impl Entered<'_> {
+    pub(super) fn take_role(&mut self, metadata: &Metadata<'_>) {
+        let (replica, now) = (&mut self.inner.replica, self.now);
+        self.partition.log.inspect(|core| replica.handle_metadata(metadata, core.into(), now));
+    }
+
     /// The log was appended to or flushed, or its start has moved.
     pub(super) fn handle_local(&mut self) {
         let (replica, now) = (&mut self.inner.replica, self.now);

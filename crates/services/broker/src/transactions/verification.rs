@@ -43,7 +43,7 @@ struct PendingVerification {
 pub(super) fn start(broker: &Broker, partition: &Partition, question: VerificationRequest) {
     let task = LineTask {
         partition: partition.downgrade(),
-        at: partition.name().clone(),
+        at: partition.name(),
         producer: question.producer_id,
         admission: Arc::downgrade(&broker.admission),
         verifier: Arc::clone(&broker.verifier),

@@ -217,7 +217,7 @@ async fn a_feed_follows_every_change_of_topics() {
     let names = ["a", "missing"].map(|name| proto::TopicReference {
         reference: Some(proto::topic_reference::Reference::Name(name.to_owned())),
     });
-    let request = proto::DeleteTopicsRequest { topics: names.into() };
+    let request = proto::DeleteTopicsRequest { topics: names.into(), now: false };
     let deleted = life.client.delete_topics(request).await.unwrap().into_inner();
     assert!(deleted.topics[0].error.is_none());
     let refused = Error::from_detail(deleted.topics[1].error.clone().unwrap());

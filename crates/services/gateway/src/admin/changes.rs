@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use thalweg_access::{NamedTopic, Rights};
 use thalweg_controller_client::{Created, NewPartitions, NewTopic, TopicSelector};
+use thalweg_metadata_core::Image;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::access::Operation::{Alter, Delete};
 use thalweg_types::{NodeId, PartitionIndex, TopicId};
 
-use super::TOPICS_MAX;
+use super::{TOPICS_MAX, trash};
 use crate::rights::Refused;
 use crate::shared::Shared;
 use crate::throttle::Changing;
@@ -84,7 +85,8 @@ pub(super) async fn delete_topics(
     words::some_but_at_most("names and topic_ids", count, TOPICS_MAX)?;
     let ids = request.topic_ids.iter().map(|text| words::topic_id(text));
     let (mut names, mut ids) = (request.names, ids.collect::<Result<Vec<_>, _>>()?);
-    let refused = take_undeletable(shared.rights(context)?, &mut names, &mut ids);
+    let refused =
+        take_undeletable(&shared.feed.image(), shared.rights(context)?, &mut names, &mut ids);
     let named = names.iter().map(|name| NamedTopic::Name(name));
     let named = named.chain(ids.iter().copied().map(NamedTopic::Id));
     let changing = Changing::begin(shared.authorizer.meters(), context, named)?;
@@ -94,7 +96,7 @@ pub(super) async fn delete_topics(
         return Ok(proto::DeleteTopicsResponse { topics: refused.among([]) });
     }
     let controller = shared.controller_for(context, CHANGE_TIME_MAX);
-    let answer = controller.delete_topics(topics.clone()).await?;
+    let answer = controller.remove_topics(topics.clone(), request.now).await?;
     shared.see(answer.index, context.deadline).await;
     changing.finish();
     let topics = topics.into_iter().zip(answer.items).map(|(asked, result)| {
@@ -109,6 +111,7 @@ pub(super) async fn delete_topics(
 }
 
 fn take_undeletable(
+    image: &Image,
     rights: Rights<'_>,
     names: &mut Vec<String>,
     ids: &mut Vec<TopicId>,
@@ -125,7 +128,7 @@ fn take_undeletable(
     );
     by_name.followed_by(Refused::take(
         ids,
-        |id| rights.check_topic_id(Delete, *id),
+        |id| trash::check_deletion(image, rights, *id),
         |id, error| answer(String::new(), id.to_string(), error),
     ))
 }

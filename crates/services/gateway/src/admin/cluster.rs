@@ -123,7 +123,8 @@ pub(super) async fn list_reassignments(
     });
     let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
     let ongoing = ongoing.map(|ongoing| {
-        let state = image.partition(ongoing.topic.as_str(), ongoing.partition);
+        let topic = image.stored_topic_named(ongoing.topic.as_str());
+        let state = topic.and_then(|topic| topic.partitions.get(&ongoing.partition));
         proto::OngoingReassignment {
             partition: Some(proto::TopicPartition {
                 topic: ongoing.topic.to_string(),

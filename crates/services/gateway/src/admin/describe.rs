@@ -8,7 +8,7 @@ use thalweg_metadata_core::{ConfigResource, Image, Node, NodeRole, Partition, To
 use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::access::Operation::{Describe, DescribeConfigs};
-use thalweg_types::{ErrorCode, NodeId, PartitionIndex};
+use thalweg_types::{Archive, ErrorCode, NodeId, PartitionIndex, TopicIdPartition};
 
 use super::TOPICS_MAX;
 use super::changes::active_controller;
@@ -100,7 +100,7 @@ pub(super) async fn describe_cluster(
     })
 }
 
-/// Counts the partitions of all topics, in all and for each node.
+/// Counts the partitions of all topics, in all and for each node. Those in the trash count only for their nodes.
 pub(crate) fn count_partitions(
     image: &Image,
 ) -> (proto::PartitionHealth, BTreeMap<NodeId, Shares>) {
@@ -115,6 +115,8 @@ pub(crate) fn count_partitions(
         health.reassigning += u32::from(partition.is_reassigning());
         let preferred = partition.replicas.first().copied();
         health.not_led_by_preferred += u32::from(partition.leader != preferred);
+    }
+    for partition in image.stored_topics().flat_map(|topic| topic.partitions.values()) {
         if let Some(leader) = partition.leader {
             shares.entry(leader).or_default().leaders += 1;
         }
@@ -163,6 +165,10 @@ fn description(image: &Image, rights: Rights<'_>, topic: &Topic) -> proto::Topic
     let resource = ConfigResource::Topic(topic.id);
     let has_configs = rights.allows(DescribeConfigs.on_topic(topic.name.as_str()));
     let configs = image.configs(&resource).filter(|_| has_configs);
+    let archive = |partition| {
+        let archive = image.archive(TopicIdPartition { topic_id: topic.id, partition });
+        image.is_archived(topic.id).then(|| *archive.unwrap_or(&Archive::NONE))
+    };
     proto::TopicDescription {
         name: topic.name.to_string(),
         topic_id: topic.id.to_string(),
@@ -170,7 +176,7 @@ fn description(image: &Image, rights: Rights<'_>, topic: &Topic) -> proto::Topic
         partitions: topic
             .partitions
             .iter()
-            .map(|(index, partition)| described_partition(*index, partition))
+            .map(|(index, partition)| described_partition(*index, partition, archive(*index)))
             .collect(),
         configs: configs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
         error: None,
@@ -180,6 +186,7 @@ fn description(image: &Image, rights: Rights<'_>, topic: &Topic) -> proto::Topic
 fn described_partition(
     index: PartitionIndex,
     partition: &Partition,
+    archive: Option<Archive>,
 ) -> proto::PartitionDescription {
     let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
     proto::PartitionDescription {
@@ -190,6 +197,8 @@ fn described_partition(
         replicas: ids(&partition.replicas),
         in_sync_replicas: ids(&partition.isr),
         eligible_leader_replicas: ids(&partition.elr),
+        archive: archive
+            .map(|it| proto::ArchiveDescription { end_offset: it.end.0, size_bytes: it.bytes }),
     }
 }
 

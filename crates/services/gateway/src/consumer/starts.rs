@@ -59,8 +59,8 @@ async fn find(
     let list = |query| shared.broker.list_offset(topic.clone(), *partition, query, isolation);
     // The end is asked for first, so that a record which arrives in between is not passed over.
     let end = match query {
-        OffsetQuery::Earliest | OffsetQuery::Latest => None,
         OffsetQuery::MaxTimestamp | OffsetQuery::Timestamp(_) => list(OffsetQuery::Latest).await?,
+        _ => None,
     };
     let found = list(query).await?.or(end).ok_or(ErrorCode::OffsetNotAvailable)?;
     Ok(found.offset)

@@ -67,7 +67,10 @@ async fn listed(
     until: Instant,
 ) -> Result<Option<ListedOffset>, ErrorCode> {
     let isolation = isolation.ok_or(ErrorCode::InvalidRequest)?;
-    let Some(query) = offset_query(wanted.timestamp)? else { return Ok(None) };
+    let Some(query) = offset_query(wanted.timestamp, backend.parts.feed.image().has_archives())?
+    else {
+        return Ok(None);
+    };
     let at = find(backend, topic, wanted.partition_index)?;
     let reader_epoch = LeaderEpoch(wanted.current_leader_epoch);
     let found = backend.parts.brokers.find_offset(at, query, isolation, reader_epoch);

@@ -200,7 +200,7 @@ async fn commit<T>(
                     let has_rules =
                         shared.feed.with_image(|image| image.access().mode() != Mode::Off);
                     let detail = format!("{doubt}{}", (change.describe)(&result));
-                    registry.audit.record_schema_change(
+                    registry.audit.record_change_if_secured(
                         &context.caller,
                         has_rules,
                         change.action,

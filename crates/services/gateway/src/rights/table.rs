@@ -67,6 +67,8 @@ const REGISTRY: &[(&str, Row)] = &[
 const ADMIN: &[(&str, Row)] = &[
     ("CreateTopics", Named),
     ("DeleteTopics", Named),
+    ("ListDeletedTopics", Named),
+    ("RestoreTopic", Named),
     ("CreatePartitions", Named),
     ("ListTopics", Named),
     ("DescribeTopics", Named),
@@ -107,6 +109,13 @@ const ADMIN: &[(&str, Row)] = &[
     ("UpdateFeatures", ALTER_CLUSTER),
     ("UnregisterBroker", ALTER_CLUSTER),
     ("AbortHangingTransaction", ALTER_CLUSTER),
+    ("CheckBucket", ALTER_CLUSTER),
+    ("DescribeBucket", DESCRIBE_CLUSTER),
+    ("ListBackups", DESCRIBE_CLUSTER),
+    ("CreateBackup", ALTER_CLUSTER),
+    ("RestoreCluster", ALTER_CLUSTER),
+    ("ReleaseHold", ALTER_CLUSTER),
+    ("AdoptSource", ALTER_CLUSTER),
 ];
 
 const SECURITY: &[(&str, Row)] = &[

@@ -220,7 +220,8 @@ fn controller_requests() -> Vec<(u8, Vec<u8>)> {
     let by_id = controller::TopicReference {
         reference: Some(Reference::TopicId(Bytes::from_static(&[4; 16]))),
     };
-    let deletion = controller::DeleteTopicsRequest { topics: vec![by_name("orders"), by_id] };
+    let deletion =
+        controller::DeleteTopicsRequest { topics: vec![by_name("orders"), by_id], now: false };
     let growth = controller::TopicGrowth {
         name: "orders".to_owned(),
         partition_count: 5,

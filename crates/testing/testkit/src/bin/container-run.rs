@@ -8,6 +8,7 @@
 //!   misfortunes   what goes wrong around a container, which says so and recovers
 //!   quick-start   the commands of docs/guides/quickstart.md
 //!   secure        `make up SECURE=1`: users get in, strangers do not, and the scripts still work
+//!   bucket        `make up BUCKET=1`: every other volume is lost, and the cluster is restored
 //!   load          under load, containers are killed, paused, disconnected, scaled, restarted and made anew
 //!   figures       how long it takes; not among those that are run without a word
 //!   roll          the same load during `scripts/rolling-restart` alone; not among them either
@@ -28,7 +29,8 @@ use thalweg_testkit::containers::Containers;
 use thalweg_testkit::{Client, Library, Step, container_run};
 
 /// Of about the same length.
-const LANES: [&[&str]; 2] = [&["load", "secure"], &["misfortunes", "clients", "quick-start"]];
+const LANES: [&[&str]; 2] =
+    [&["load", "secure"], &["misfortunes", "clients", "quick-start", "bucket"]];
 
 fn main() -> ExitCode {
     let image = env::var("THALWEG_IMAGE").unwrap_or_else(|_| "thalweg:latest".to_owned());
@@ -87,6 +89,10 @@ fn run(part: &str, image: &str) -> bool {
         }
         "secure" => {
             container_run::secure(&containers());
+            true
+        }
+        "bucket" => {
+            container_run::bucket(&containers());
             true
         }
         "load" => {

@@ -73,6 +73,11 @@ impl Crowd {
             }
             ordeal(&self);
         });
+        self.drain(target)
+    }
+
+    /// Only reads everything.
+    pub(crate) fn drain(self, target: &Target) -> (History, Vec<String>) {
         for place in &self.places {
             drain::drain(&self.run, place, target.client, &target.kafka, target.grpc);
         }

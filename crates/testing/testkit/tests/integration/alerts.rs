@@ -126,22 +126,28 @@ fn settings(files: &Files) -> Vec<(&'static str, String)> {
     let mut settings = files.settings();
     settings.retain(|(key, _)| !["gateway.grpc.protocol", "security.first_user"].contains(key));
     settings.push(("gateway.group_lag_interval_ms", "200".to_owned()));
+    settings.push(("bucket.url", files.path("bucket")));
     settings.push(("sasl.token.keys", files.write("keys.json", &Issuer(1).keys())));
     settings.extend(Issuer::SETTINGS.map(|(key, value)| (key, value.to_owned())));
     settings
 }
 
-/// Scrapes once the series of a group and of a compacted topic are there.
+/// Scrapes once the series of a group, a compacted topic and a backup are there.
 fn scrape_in_use(operator: &impl Operator, scrape: impl Fn() -> Scrapes) -> Scrapes {
     operator.ok("topic create orders --config cleanup.policy=compact");
     finish(&mut operator.command_of("produce orders --key-separator ="), b"a=b\n").expect_success();
+    operator.ok("topic create archived --config remote.storage.enable=true");
     operator.ok("group reset billing --topic orders --to earliest");
     let mut scrapes = Scrapes::new();
     wait_until("the series of the group and the topic are exported", || {
         scrapes = scrape();
-        ["\nthalweg_gateway_group_lag_seconds{", "\nthalweg_broker_compaction_state{"]
-            .iter()
-            .all(|name| scrapes.values().any(|metrics| metrics.contains(name)))
+        [
+            "\nthalweg_gateway_group_lag_seconds{",
+            "\nthalweg_backup_recovery_point_age_seconds ",
+            "\nthalweg_broker_compaction_state{",
+        ]
+        .iter()
+        .all(|name| scrapes.values().any(|metrics| metrics.contains(name)))
     });
     scrapes
 }

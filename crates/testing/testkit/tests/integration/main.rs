@@ -10,6 +10,7 @@ macro_rules! with {
 }
 
 mod alerts;
+mod archives;
 mod chart;
 mod clients;
 mod cluster;

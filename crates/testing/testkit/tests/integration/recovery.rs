@@ -56,7 +56,7 @@ fn follow_in(
     finish(&mut shell, b"")
 }
 
-fn follow(
+pub(crate) fn follow(
     operator: &impl Operator,
     tag: &str,
     variables: &[(&str, &dyn AsRef<OsStr>)],

@@ -150,6 +150,8 @@ pub(super) const NEVER_REACHED: &[(&str, &[Never])] = &[
     ("share", &[Crate("proto"), Crate("group-core"), Crate("metadata-core"), Crate("storage")]),
     ("routes", &[Crate("group-core"), Crate("txn-core"), Crate("storage"), Crate("raft")]),
     ("registry-feed", &[Crate("schema"), Crate("storage"), Crate("raft")]),
+    ("archive", &[Crate("metadata-core"), Crate("proto"), Crate("storage")]),
+    ("backup", &[Crate("group-core"), Crate("txn-core"), Crate("storage"), Crate("raft")]),
     ("audit", &[Crate("group-core"), Crate("txn-core"), Crate("storage"), Crate("raft")]),
     ("rpc", &[Any(Floor::Cores), Crate("storage"), Crate("raft"), External(&["openraft"])]),
     (

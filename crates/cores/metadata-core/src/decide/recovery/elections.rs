@@ -44,7 +44,7 @@ impl Image {
     /// `self` has the topics already, and `before` is the controllers' own image.
     pub(super) fn elections(&self, before: &Self, inventory: &Inventory<'_>) -> Elections {
         let mut elections = Elections::default();
-        for topic in self.topics() {
+        for topic in self.stored_topics() {
             for (index, own) in &topic.partitions {
                 let id = TopicIdPartition { topic_id: topic.id, partition: *index };
                 let (state, outcome) = elect(id, (&topic.name, own), before, inventory);

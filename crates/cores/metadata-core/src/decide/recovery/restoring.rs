@@ -38,7 +38,7 @@ impl Image {
     /// Configs, archives and backups. Those of the topics that only this image has stay as they are.
     pub(super) fn configs_as_in(&self, source: &Self) -> Vec<Record> {
         let is_meant = |key: &Key| match key {
-            Key::Config(ConfigResource::Topic(id), _) => source.topic_by_id(*id).is_some(),
+            Key::Config(ConfigResource::Topic(id), _) => source.stored_topic(*id).is_some(),
             key => {
                 matches!(key, Key::Config(..) | Key::Archive(_) | Key::Backup(_) | Key::Restoration)
             }
@@ -79,19 +79,24 @@ impl Image {
         let logs = inventory.stocks.values().flat_map(|stock| stock.logs.keys());
         let held: BTreeSet<_> = logs.map(|id| id.topic_id).collect();
         let mut topics = Topics::default();
-        for topic in self.topics().filter(|topic| source.topic_by_id(topic.id).is_none()) {
+        for topic in self.stored_topics().filter(|topic| source.stored_topic(topic.id).is_none()) {
             if !held.contains(&topic.id) || source.topic(topic.name.as_str()).is_some() {
                 topics.records.push(Record::TopicDeleted { topic_id: topic.id });
-                topics.removed.push(topic.name.clone());
+                topics.removed.extend((!topic.is_trashed()).then(|| topic.name.clone()));
             }
         }
-        for topic in source.topics() {
+        for topic in source.stored_topics() {
             let Topic { id: topic_id, name, partitions } = Topic::clone(topic);
-            let known = self.topic_by_id(topic_id);
+            let known = self.stored_topic(topic_id);
             if known.is_none() {
                 topics.records.push(Record::TopicCreated { topic_id, name: name.clone() });
-                topics.restored.push(name);
             }
+            match (known.filter(|own| !own.is_trashed()), topic.is_trashed()) {
+                (None, false) => topics.restored.push(name),
+                (Some(own), true) => topics.removed.push(own.name.clone()),
+                _ => {}
+            }
+            topics.records.extend(self.named_as_in(source, topic));
             let added = partitions.into_iter().skip(known.map_or(0, |it| it.partitions.len()));
             topics.records.extend(added.map(|(partition, state)| Record::PartitionRegistered {
                 topic_id,
@@ -100,6 +105,18 @@ impl Image {
             }));
         }
         topics
+    }
+
+    /// The fact that moves a topic of `source` into the trash or out of it.
+    fn named_as_in(&self, source: &Self, topic: &Topic) -> Option<Record> {
+        let key = Key::Trash(topic.id);
+        let never_trashed = || {
+            self.stored_topic(topic.id).filter(|own| own.name != topic.name)?;
+            let (topic_id, name) = (topic.id, topic.name.clone());
+            Some(Record::TopicRestored { topic_id, name, epochs: Vec::new() })
+        };
+        let fact = source.record_at(&key).or_else(never_trashed);
+        fact.filter(|it| self.record_at(&key).as_ref() != Some(it))
     }
 
     /// Nodes without data whose id the source has for a broker.

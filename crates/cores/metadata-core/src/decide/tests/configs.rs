@@ -4,7 +4,7 @@ use super::*;
 use crate::StaticConfigs;
 use crate::config::GroupConfig;
 
-fn alter(target: ConfigTarget, changes: &[(&str, Option<&str>)]) -> AlterConfigs {
+pub(super) fn alter(target: ConfigTarget, changes: &[(&str, Option<&str>)]) -> AlterConfigs {
     let changes = changes
         .iter()
         .map(|(name, value)| match value {
@@ -35,7 +35,7 @@ fn topic(name: &str) -> ConfigTarget {
 }
 
 impl Cluster {
-    fn alter(&mut self, request: &AlterConfigs) -> Vec<ItemResult<AlteredResource>> {
+    pub(super) fn alter(&mut self, request: &AlterConfigs) -> Vec<ItemResult<AlteredResource>> {
         let decision = self.image.decide_alter_configs(request, &self.policy);
         self.commit(&decision.records);
         decision.response

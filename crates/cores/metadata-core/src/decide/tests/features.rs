@@ -29,6 +29,7 @@ impl Cluster {
         let off = |name: &str| Record::FeatureSet { name: name.to_owned(), level: 0 };
         cluster.commit(
             &[
+                crate::ARCHIVE_VERSION,
                 crate::REGISTRY_VERSION,
                 SECURITY_VERSION,
                 SHARE_VERSION,

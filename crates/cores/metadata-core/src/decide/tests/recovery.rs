@@ -15,7 +15,7 @@ impl Cluster {
     }
 
     /// Three brokers with the topic `t`, in a tenure.
-    fn serving() -> Self {
+    pub(super) fn serving() -> Self {
         let mut cluster = Self::of_brokers(3);
         cluster.begin_tenure(0);
         cluster.create_on("t", &[1, 2, 3], &[]);
@@ -23,7 +23,7 @@ impl Cluster {
     }
 
     /// Controllers that were copied in the state of `self`, and have elected one of them.
-    fn restored(&self) -> Self {
+    pub(super) fn restored(&self) -> Self {
         let mut restored = self.clone();
         restored.registrations += 100;
         restored.topic_count += 100;
@@ -40,7 +40,7 @@ impl Cluster {
     }
 
     /// With logs as `(topic, last epoch, end)`, all of them committed.
-    fn stock(&self, disk: u32, logs: &[(&str, i32, i64)]) -> Stock {
+    pub(super) fn stock(&self, disk: u32, logs: &[(&str, i32, i64)]) -> Stock {
         let log = |(topic, epoch, end): &(&str, i32, i64)| {
             let (last_epoch, end) = (LeaderEpoch(*epoch), Offset(*end));
             (self.id(topic), LogHolding { last_epoch, durable_end: end, high_watermark: end })
@@ -49,7 +49,11 @@ impl Cluster {
         Stock { registration: self.disk(disk), image: self.image.clone(), logs }
     }
 
-    fn recover(&mut self, terms: Recover, stocks: &[Stock]) -> Result<Option<Recovery>, Error> {
+    pub(super) fn recover(
+        &mut self,
+        terms: Recover,
+        stocks: &[Stock],
+    ) -> Result<Option<Recovery>, Error> {
         let stocks: Vec<_> = stocks.iter().collect();
         let request = Recover { execute: true, ..terms };
         let decision = self.image.decide_recover(&request, &stocks, &self.policy)?;

@@ -95,10 +95,7 @@ impl<'a> Creation<'a> {
     }
 
     fn check_name(&mut self, given: &str) -> ItemResult<TopicName> {
-        let name = TopicName::new(given).map_err(|reason| Error::InvalidTopicName {
-            name: given.chars().take(thalweg_types::TOPIC_NAME_BYTES_MAX + 1).collect(),
-            reason,
-        })?;
+        let name = super::valid_name(&self.image, given)?;
         if self.image.topic(given).is_some() {
             return Err(Error::TopicExists(name));
         }
@@ -116,7 +113,7 @@ impl<'a> Creation<'a> {
 
     fn check_id(&self, request: &CreateTopic) -> ItemResult<()> {
         let id = request.new_topic_id;
-        if id.is_zero() || self.image.topic_by_id(id).is_some() {
+        if id.is_zero() || self.image.stored_topic(id).is_some() {
             return Err(Error::TopicIdTaken);
         }
         Ok(())

@@ -45,7 +45,7 @@ impl Replay {
         let mut new = Vec::new();
         let mut rescued = BTreeMap::new();
         for suspect in &self.suspects {
-            let folder = self.shared.path.join(suspect.name.to_string());
+            let folder = suspect.folder.clone();
             let at = |source| io_error(&folder, source);
             if fs.kind(&folder.join(layout::SUSPECT)).map_err(at)?.is_some() {
                 continue;

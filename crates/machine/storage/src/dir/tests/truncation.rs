@@ -404,3 +404,34 @@ fn producers_whose_records_retention_took_are_known_after_a_truncation() {
     let repeated = append(&log, batch(&[b"deleted"], 1, Some((7, 0, 0)))).unwrap();
     assert!(repeated.duplicate && repeated.base_offset == Offset(0));
 }
+
+#[test]
+fn a_log_that_continues_an_archive_remembers_its_producers_after_a_power_cut() {
+    for is_written in [false, true] {
+        let bench = Bench::new(11);
+        let dir = bench.open();
+        let (archived, log) = (follower(&dir, 0), follower(&dir, 1));
+        follow(&archived, 0, 60, 0);
+        follow(&log, 0, 20, 0);
+        let last_sequence = |log: &Log| {
+            log.inspect(|core| {
+                Vec::from_iter(core.producers().iter().map(|it| it.1.last_sequence().0))
+            })
+        };
+
+        log.restart_with(Offset(60), archived.inspect(|core| core.producers().clone())).unwrap();
+        if is_written {
+            dir.write_all_behind().unwrap();
+        }
+        drop((dir, log, archived));
+        bench.fs.restart_after_power_cut();
+
+        let dir = bench.open();
+        let log = dir.log(&id(1)).unwrap();
+        assert_eq!((log.offsets().log_start(), last_sequence(&log)), (Offset(60), vec![59]));
+        follow(&log, 60, 70, 1);
+        log.truncate(Offset(62), false).unwrap();
+        assert_eq!(log.inspect(|core| core.producers().iter().next().unwrap().1.batches.len()), 5);
+        assert_eq!(last_sequence(&log), [61]);
+    }
+}

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{POLL_INTERVAL, configure, describe, leaderless, reassign, stop};
 use crate::arguments::cluster::Decommission;
+use crate::client::topic::trash;
 use crate::client::{Failure, Server, output};
 
 /// Config that keeps new replicas off a broker (KIP-1066).
@@ -102,7 +103,7 @@ async fn until_stuck(server: &Server, leaving: &BTreeSet<i32>) -> Result<Failure
             return Ok(Failure::Incomplete(format!(
                 "{} cannot move, because no live broker is known to have all records: {}{more}. \
                  Start a broker that has them; or give the missing records up with `thalweg \
-                 cluster elect --unclean --all`; or delete the topics. Then run this command again",
+                 cluster elect --unclean --all`; or delete the topics with --now. Then run this command again",
                 output::counted(stuck.len() as u64, "partition"),
                 stuck[..stuck.len().min(NAMED_MAX)].join(", ")
             )));
@@ -131,6 +132,15 @@ async fn check(server: &Server, leaving: &BTreeSet<i32>) -> Result<(), Failure> 
     let listed =
         server.admin().list_topics(request).await.map_err(|status| server.failed(status))?;
     let topics = listed.into_inner().topics;
+    // A server of an earlier release has no such call, and no such topics.
+    let deleted = trash::listed(server).await.unwrap_or_default();
+    if let Some(topic) = deleted.iter().find(|topic| topic.replication_factor as usize > staying) {
+        return Err(Failure::Usage(format!(
+            "{staying} brokers would be left, but the deleted topic {} has replication factor {}: \
+             erase it with `thalweg topic delete --now --id {}`; nothing was changed",
+            topic.name, topic.replication_factor, topic.topic_id
+        )));
+    }
     let widest = topics.iter().max_by_key(|topic| topic.replication_factor);
     match widest {
         Some(topic) if topic.replication_factor as usize > staying => Err(Failure::Usage(format!(

@@ -87,7 +87,7 @@ async fn call(server: &Server, step: &Step, validate_only: bool) -> Result<(), F
         }
         Step::DeleteTopic(name) => {
             let (names, topic_ids) = (vec![name.to_string()], Vec::new());
-            let request = admin::DeleteTopicsRequest { names, topic_ids };
+            let request = admin::DeleteTopicsRequest { names, topic_ids, now: false };
             only(server.answer(admin.delete_topics(request).await)?.topics, |it| it.error)
         }
     }

@@ -100,6 +100,8 @@ fn description_facts(topic: &proto::TopicDescription, logs: &Logs) -> serde_json
                 "start_offset": logs.starts.get(&name),
                 "end_offset": logs.ends.get(&name),
                 "size_bytes": logs.sizes.get(&name),
+                "archive_end_offset": partition.archive.map(|it| it.end_offset),
+                "archive_size_bytes": partition.archive.map(|it| it.size_bytes),
             })
         })
         .collect();
@@ -135,12 +137,17 @@ fn description_rows(topic: &proto::TopicDescription, logs: Option<&Logs>) -> Vec
                 ids(&partition.in_sync_replicas),
             ];
             if let Some(logs) = logs {
+                let size = |bytes| output::bytes(bytes).replace(' ', "");
+                let mut sizes = output::known(logs.sizes.get(&name).copied().map(size));
+                sizes.extend(
+                    partition.archive.map(|it| {
+                        format!(", archived {} to {}", size(it.size_bytes), it.end_offset)
+                    }),
+                );
                 cells.extend([
                     output::known(logs.starts.get(&name)),
                     output::known(logs.ends.get(&name)),
-                    output::known(
-                        logs.sizes.get(&name).map(|size| output::bytes(*size).replace(' ', "")),
-                    ),
+                    sizes,
                 ]);
             }
             cells.push(if row == 0 { configs.join(" ") } else { String::new() });

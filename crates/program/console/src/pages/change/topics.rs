@@ -123,7 +123,7 @@ pub(super) async fn delete(visit: &Visit) -> Result<Plan<'_>, Problem> {
         next: Route::Topics.address(),
         apply: Box::pin(async move {
             let (names, topic_ids) = (vec![name.to_owned()], Vec::new());
-            let request = proto::DeleteTopicsRequest { names, topic_ids };
+            let request = proto::DeleteTopicsRequest { names, topic_ids, now: false };
             let deleted = visit.gateway.admin().delete_topics(request).await;
             let deleted = deleted.map_err(Problem::of_change)?.into_inner().topics;
             Problem::check_change(Problem::first(deleted)?.error)

@@ -9,7 +9,7 @@ use thalweg_rpc::Error;
 use tokio::runtime::Runtime;
 use tonic::transport::Channel;
 
-pub(super) struct Producer {
+pub(crate) struct Producer {
     runtime: Runtime,
     client: ProducerClient<Channel>,
     /// For the next batch of the topic `t`, which has one partition.
@@ -17,7 +17,7 @@ pub(super) struct Producer {
 }
 
 impl Producer {
-    pub(super) fn start(address: SocketAddr, id: &str, timeout_ms: u32) -> Self {
+    pub(crate) fn start(address: SocketAddr, id: &str, timeout_ms: u32) -> Self {
         let runtime = Runtime::new().expect("a runtime");
         let request = proto::InitProducerRequest {
             transactional_id: id.to_owned(),
@@ -39,7 +39,7 @@ impl Producer {
         Self { runtime, client, next }
     }
 
-    pub(super) fn send(&mut self, value: &'static str) -> Result<(), Error> {
+    pub(crate) fn send(&mut self, value: &'static str) -> Result<(), Error> {
         let records = vec![proto::Record { value: Some(value.into()), ..Default::default() }];
         let request = proto::ProduceRequest {
             topic: "t".to_owned(),
@@ -67,7 +67,7 @@ impl Producer {
         Ok(())
     }
 
-    pub(super) fn end(&mut self, result: proto::TransactionResult) -> Result<(), Error> {
+    pub(crate) fn end(&mut self, result: proto::TransactionResult) -> Result<(), Error> {
         let request = proto::EndTransactionRequest {
             transactional_id: self.next.transactional_id.clone(),
             producer_id: self.next.producer_id,

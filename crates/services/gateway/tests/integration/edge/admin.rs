@@ -47,6 +47,7 @@ async fn a_topic_is_created_described_grown_and_deleted() {
     let request = proto::DeleteTopicsRequest {
         names: vec!["nowhere".to_owned()],
         topic_ids: vec![created.topic_id.clone()],
+        now: false,
     };
     let deleted = rig.admin().delete_topics(request).await.unwrap().into_inner().topics;
     assert_eq!(deleted[0].error.as_ref().unwrap().name, "UNKNOWN_TOPIC_OR_PARTITION");

@@ -107,7 +107,7 @@ impl Cluster {
     /// Deletes a topic; the gateway is not told.
     pub(crate) async fn delete(&self, topic: &str) {
         let request =
-            admin::DeleteTopicsRequest { names: vec![topic.to_owned()], topic_ids: vec![] };
+            admin::DeleteTopicsRequest { names: vec![topic.to_owned()], ..Default::default() };
         self.real.admin().delete_topics(request).await.unwrap();
         self.real.nodes.served().await;
     }

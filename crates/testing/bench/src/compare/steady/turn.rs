@@ -186,6 +186,13 @@ impl<'a> Turn<'a> {
     /// Deletes the topics, and waits until that is no burden on the next turn.
     pub(super) fn end(self) -> Result<(), Error> {
         let site = &self.contender.site;
+        // Apache Kafka and earlier releases keep no deleted topics, so their answer does not matter.
+        let _ = kafka::set_config(
+            self.address(),
+            kafka::Resource::Cluster,
+            "thalweg.delete.grace.ms",
+            "0",
+        );
         self.topics.iter().try_for_each(|topic| kafka::delete_topic(self.address(), topic))?;
         wait_until("the removal of deleted topics", || {
             self.topics.iter().all(|topic| site.directories_of(topic).is_empty())

@@ -56,7 +56,7 @@ pub fn kubernetes_figures() {
                 at(&clusters[turn], command);
                 rates[way][turn] = MEGABYTES / begun.elapsed().as_secs_f64();
             }
-            at(&clusters[turn], "thalweg topic delete rate");
+            at(&clusters[turn], "thalweg topic delete rate --now");
         }
         println!(
             "MB/s in pods and in plain processes: write {:.0?}, read {:.0?}",

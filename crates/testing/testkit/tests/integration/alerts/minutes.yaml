@@ -381,6 +381,32 @@ tests:
             exp_annotations: { summary: "broker b1 cannot write dead letters" }
       - { alertname: ThalwegDeadLettersStuck, eval_time: 10m, exp_alerts: [] }
 
+  - name: the bucket fails, backups stop, and a sweep misses objects
+    interval: 1m
+    input_series:
+      - { series: 'thalweg_archive_failing_partitions{job="broker",instance="b1"}', values: '0+0x2 3+0x6 0+0x60' }
+      - { series: 'thalweg_backup_recovery_point_age_seconds{job="broker",instance="b1"}', values: '0+60x70' }
+      - { series: 'thalweg_backup_missing_objects{job="broker",instance="b1"}', values: '0+0x2 2+0x66' }
+    alert_rule_test:
+      - { alertname: ThalwegArchiveFails, eval_time: 7m, exp_alerts: [] }
+      - alertname: ThalwegArchiveFails
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: broker, instance: b1 }
+            exp_annotations: { summary: "broker b1 cannot work on the archives of 3 partitions" }
+      - { alertname: ThalwegRecoveryPointOld, eval_time: 65m, exp_alerts: [] }
+      - alertname: ThalwegRecoveryPointOld
+        eval_time: 66m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: broker }
+            exp_annotations: { summary: "the newest complete backup began 1h 6m 0s ago" }
+      - { alertname: ThalwegObjectsMissing, eval_time: 2m, exp_alerts: [] }
+      - alertname: ThalwegObjectsMissing
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: broker, instance: b1 }
+            exp_annotations: { summary: "2 objects are missing from the bucket" }
+
   - name: a transactional id is evicted once
     interval: 1m
     input_series:

@@ -181,6 +181,7 @@ fn use_it(cluster: &Cluster, grpcurl: &Grpcurl, client: &Client) {
     call("thalweg.consumer.v1.Consumer/Commit", json!({ "groupId": "g", "offsets": [offset] }));
     call("thalweg.admin.v1.Admin/CompactTopic", json!({ "topic": "__consumer_offsets" }));
     client.produce(cluster.gateway_kafka(1), "seen", 0, "none", &sample(5));
+    thalweg_testkit::Operator::ok(cluster, "config set topic seen remote.storage.enable=true");
 }
 
 #[test]
@@ -188,7 +189,9 @@ fn every_metric_is_described_and_what_is_described_exists() {
     let _alone = crate::cluster::alone();
     let test = "metrics of the reference";
     let Some(client) = Client::find(Library::Librdkafka, test) else { return };
-    let Some(cluster) = Cluster::start(test, &shape()) else { return };
+    let bucket = tempfile::tempdir().unwrap();
+    let shape = shape().with("bucket.url", &bucket.path().display().to_string());
+    let Some(cluster) = Cluster::start(test, &shape) else { return };
     let Some(grpcurl) = Grpcurl::find(cluster.grpc(1), test) else { return };
     let edge = Edge::start(&cluster);
     use_it(&cluster, &grpcurl, &client);
@@ -202,6 +205,7 @@ fn every_metric_is_described_and_what_is_described_exists() {
         if told.contains("\nthalweg_gateway_group_lag_seconds{")
             && told.contains("\nthalweg_broker_compaction_last_round_seconds{")
             && told.contains("\nthalweg_edge_connections_unreachable_total{")
+            && told.contains("\nthalweg_backup_recovery_point_age_seconds ")
         {
             break told;
         }

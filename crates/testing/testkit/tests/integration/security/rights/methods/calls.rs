@@ -244,6 +244,11 @@ fn topics() -> Vec<Call> {
         admin("DeleteRecords", &delete, &maintain),
         admin("DescribeProducers", &[Read.on_topic(TOPIC)], &maintain),
         admin("DeleteTopics", &[Delete.on_topic(SECRET)], &deleted),
+        admin(
+            "RestoreTopic",
+            &[Read.on_topic(SECRET), Delete.on_topic(SECRET), Create.on_topic("new")],
+            &with!(admin::RestoreTopicRequest { name: SECRET.into(), new_name: "new".into() }),
+        ),
     ]
 }
 
@@ -311,10 +316,11 @@ fn cluster() -> Vec<Call> {
     let (describe, alter) = (Describe.on_cluster(), Alter.on_cluster());
     let rows = [
         ("Admin", describe, "DescribeStorage DescribeQuorum ListReassignments PlanReassignment"),
-        ("Admin", describe, "ListClients"),
+        ("Admin", describe, "ListClients DescribeBucket ListBackups"),
         ("Security", describe, "ListUsers ListRules ListRoles DescribeAuthorization"),
         ("Admin", alter, "AddVoter RemoveVoter Reassign ElectPreferredLeaders UpdateFeatures"),
         ("Admin", alter, "ElectUncleanLeaders Recover AbortHangingTransaction"),
+        ("Admin", alter, "CheckBucket CreateBackup RestoreCluster ReleaseHold AdoptSource"),
         ("Security", alter, "SetPassword DeleteUser AddRules RemoveRules AlterRole"),
         ("Security", alter, "SetAuthorization"),
         ("Security", DescribeConfigs.on_cluster(), "DescribeQuotas"),

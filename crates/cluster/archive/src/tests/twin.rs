@@ -1,0 +1,114 @@
+//! Whatever befalls the bucket and the leader, the archive reads like the log that it was made from.
+
+use thalweg_record::{Batches, DecompressLimits, records};
+
+use super::*;
+
+#[tokio::test(start_paused = true)]
+async fn an_archive_reads_like_its_twin() {
+    for seed in seeds() {
+        let mut leader = Leader::new(seed);
+        for _ in 0..60 {
+            leader.draw_fault();
+            leader.append(6);
+            match leader.random.random_range(0..12) {
+                0 => leader.fail_over(),
+                1 => leader.sweep().await,
+                2 => {
+                    leader.archive.start =
+                        leader.log.last_stable().min(Offset(leader.archive.start.0 + 9))
+                }
+                3 => leader.retention.bytes = leader.random.random_bool(0.5).then_some(15_000),
+                4..8 => check_one_fetch(&mut leader).await,
+                // A pass that fails leaves only garbage.
+                _ => drop(leader.upload().await),
+            }
+        }
+        leader.upload_all().await;
+        leader.sweep().await;
+        let Archive { start, end, .. } = leader.archive;
+        let expected = leader.log.read(start..end);
+        assert!(expected.len() > 100, "seed {seed}");
+        for bytes_max in [1, 500, 1 << 20] {
+            assert_eq!(leader.read(start, bytes_max).await, expected, "seed {seed}");
+        }
+        check_times(&leader, seed).await;
+    }
+}
+
+/// O8: it may fail, but neither skips nor gives other records.
+async fn check_one_fetch(leader: &mut Leader) {
+    if leader.archive.has_records() {
+        let from = Offset(leader.random.random_range(leader.archive.start.0..leader.archive.end.0));
+        if let Ok(slice) = leader.fetch(from, 400).await {
+            let found = log::committed(&slice.batches, &slice.aborted, from);
+            assert_eq!(found, leader.log.read(from..slice.next_offset));
+        }
+    }
+}
+
+/// Markers and aborted records count too, as in Kafka.
+async fn check_times(leader: &Leader, seed: u64) {
+    let (archives, archive, mut times) = (&leader.archives, &leader.archive, Vec::new());
+    for (_, batch) in leader.log.batches.iter().flat_map(|it| Batches::new(it)).flatten() {
+        let all = records(batch, &DecompressLimits::default()).unwrap();
+        times.extend(all.iter().flatten().map(|it| (it.offset, it.timestamp)));
+    }
+    times.retain(|(offset, _)| *offset >= archive.start);
+    let largest = times.iter().map(|(_, time)| *time).max().unwrap();
+    let first_from = |at| times.iter().copied().find(|(_, time)| *time >= at);
+    for at in (0..largest.0 + 40).step_by(37).map(Timestamp) {
+        let found = archives.offset_for_timestamp(ID, archive, at).await.unwrap();
+        assert_eq!(found.map(|it| (it.offset, it.timestamp)), first_from(at), "seed {seed}");
+    }
+    let found = archives.max_timestamp(ID, archive).await.unwrap();
+    assert_eq!(found.map(|it| (it.offset, it.timestamp)), first_from(largest), "seed {seed}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_damaged_byte_of_every_object_is_an_error() {
+    use futures_util::TryStreamExt as _;
+    let mut leader = Leader::new(1);
+    for _ in 0..4 {
+        leader.append(1);
+        leader.upload_all().await;
+    }
+    leader.sweep().await;
+    let bucket = leader.archives.bucket().clone();
+    let objects: Vec<_> = bucket.list("").try_collect().await.unwrap();
+    assert_eq!(objects.len(), 4 + 1 + 1, "records, a page and the manifest");
+    for path in objects.into_iter().map(|it| it.name) {
+        let whole = bucket.get(&path).await.unwrap();
+        for position in 0..whole.len() {
+            let mut damaged = whole.to_vec();
+            damaged[position] ^= 0x10;
+            bucket.put(&path, vec![damaged.into()]).await.unwrap();
+            leader.fail_over();
+            let mut from = Offset::ZERO;
+            let error = loop {
+                match leader.fetch(from, 1).await {
+                    Ok(slice) => from = slice.next_offset,
+                    Err(error) => break error.to_string(),
+                }
+            };
+            assert!(error.contains(&path), "{path} at {position}: {error}");
+        }
+        bucket.put(&path, vec![whole]).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_cluster_that_wrote_them_takes_over_producers() {
+    let mut leader = Leader::new(1);
+    leader.append(20);
+    leader.upload_all().await;
+    let heir = ClusterId(Uuid::from_bytes([3; 16]));
+    let count = async |leader: &Leader, cluster| {
+        leader.archives.producers(cluster, ID, &leader.archive).await.unwrap().iter().count()
+    };
+    assert_eq!((count(&leader, CLUSTER).await, count(&leader, heir).await), (2, 0));
+    leader.names = Names::new(heir, LeaderEpoch(1), 7);
+    leader.log.write(0, None);
+    leader.upload_all().await;
+    assert_eq!(count(&leader, heir).await, 0);
+}

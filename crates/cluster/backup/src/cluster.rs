@@ -1,0 +1,173 @@
+//! What backups need from the other nodes.
+
+mod groups;
+mod schemas;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use thalweg_controller_client::ControllerClient;
+use thalweg_env::Clock;
+use thalweg_metadata_core::{BackupChange, Image, Record};
+use thalweg_metadata_feed::Feed;
+use thalweg_routes::{BrokerPort, CoordinatorPort, OffsetQuery};
+use thalweg_rpc::Error;
+use thalweg_types::{
+    BackupName, ClusterId, ErrorCode, IsolationLevel, LogIndex, Offset, TopicPartition,
+};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+/// For the controllers to commit a change, and then for this node to see it.
+const CHANGE_TIME_MAX: Duration = Duration::from_secs(30);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// The controllers, coordinators and partition leaders of a cluster. Each call is one attempt.
+#[async_trait]
+pub trait Cluster: Send + Sync + 'static {
+    /// Returns metadata that is at least as new as the change.
+    async fn change(&self, change: BackupChange) -> Result<Arc<Image>, Error>;
+
+    /// Returns when this node's metadata has the facts.
+    async fn restore(
+        &self,
+        source: ClusterId,
+        backup: BackupName,
+        records: &[Record],
+    ) -> Result<(), Error>;
+
+    /// All groups, or an error: never only some.
+    async fn groups(&self) -> Result<Vec<Group>, Error>;
+
+    /// Empty for a group that does not exist.
+    async fn offsets(&self, group: &Group) -> Result<Vec<GroupOffset<TopicPartition>>, Error>;
+
+    /// Fails if the group has members.
+    async fn commit(
+        &self,
+        group: &Group,
+        offsets: &[GroupOffset<TopicPartition>],
+    ) -> Result<(), Error>;
+
+    async fn high_watermark(&self, at: &TopicPartition) -> Result<Offset, Error>;
+
+    /// The schemas, and the end of the log that they were read from.
+    async fn schemas(&self) -> Result<(Schemas, Offset), Error>;
+
+    /// Appends all or none, if the log still ends at `end`.
+    async fn append_schemas(&self, records: &[(Bytes, Bytes)], end: Offset) -> Result<(), Error>;
+
+    /// Metadata with every change that was committed before the call. A change without effect has the controller say how far that is.
+    async fn latest(&self) -> Result<Arc<Image>, Error> {
+        self.change(BackupChange::Forget { below: 0 }).await
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Group {
+    pub id: String,
+    pub is_share_group: bool,
+}
+
+/// A committed offset, or the oldest unfinished one of a share group. Coordinators know partitions by name, and backups by id.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GroupOffset<Partition> {
+    pub at: Partition,
+    pub offset: Offset,
+    pub metadata: String,
+}
+
+/// The last value of each key in `__schemas`. They are not decoded, so those of a later release are kept too.
+pub type Schemas = BTreeMap<Bytes, Bytes>;
+
+/// The real cluster, as a broker reaches it.
+pub struct Routed {
+    pub feed: Feed,
+    pub controller: ControllerClient,
+    pub brokers: Arc<dyn BrokerPort>,
+    pub coordinators: Arc<dyn CoordinatorPort>,
+    pub clock: Arc<dyn Clock>,
+}
+
+impl Routed {
+    fn controller(&self) -> ControllerClient {
+        self.controller.within(CHANGE_TIME_MAX)
+    }
+
+    async fn see(&self, index: LogIndex) -> Result<Arc<Image>, Error> {
+        let seen = timeout(CHANGE_TIME_MAX, self.feed.wait_for(index)).await;
+        seen.map_err(|_| Error::timed_out(CHANGE_TIME_MAX))?
+            .map_err(|stopped| Error::new(ErrorCode::BrokerNotAvailable, stopped.to_string()))
+    }
+}
+
+#[async_trait]
+impl Cluster for Routed {
+    async fn change(&self, change: BackupChange) -> Result<Arc<Image>, Error> {
+        self.see(self.controller().change_backups(&change).await?).await
+    }
+
+    async fn restore(
+        &self,
+        source: ClusterId,
+        backup: BackupName,
+        records: &[Record],
+    ) -> Result<(), Error> {
+        self.see(self.controller().restore(source, backup, records).await?).await.map(drop)
+    }
+
+    async fn groups(&self) -> Result<Vec<Group>, Error> {
+        groups::list(self).await
+    }
+
+    async fn offsets(&self, group: &Group) -> Result<Vec<GroupOffset<TopicPartition>>, Error> {
+        match group.is_share_group {
+            true => groups::starts(self, &group.id).await,
+            false => groups::committed(self, &group.id).await,
+        }
+    }
+
+    async fn commit(
+        &self,
+        group: &Group,
+        offsets: &[GroupOffset<TopicPartition>],
+    ) -> Result<(), Error> {
+        match group.is_share_group {
+            true => groups::set_starts(self, &group.id, offsets).await,
+            false => groups::commit(self, &group.id, offsets).await,
+        }
+    }
+
+    /// A new leader refuses this until it knows how far its predecessors had committed (R3).
+    async fn high_watermark(&self, at: &TopicPartition) -> Result<Offset, Error> {
+        let (latest, isolation) = (OffsetQuery::Latest, IsolationLevel::ReadUncommitted);
+        let listed = self.brokers.list_offset(at.topic.clone(), at.partition, latest, isolation);
+        Ok(listed.await?.ok_or(ErrorCode::OffsetNotAvailable)?.offset)
+    }
+
+    async fn schemas(&self) -> Result<(Schemas, Offset), Error> {
+        schemas::read(self).await
+    }
+
+    async fn append_schemas(&self, records: &[(Bytes, Bytes)], end: Offset) -> Result<(), Error> {
+        schemas::append(self, records, end).await
+    }
+}
+
+/// Repeats a call until it succeeds or `end` has come, and then returns its last error. A refusal that waiting cannot end is returned at once.
+pub(crate) async fn patiently<T, F: Future<Output = Result<T, Error>>>(
+    end: Instant,
+    call: impl Fn() -> F,
+) -> Result<T, Error> {
+    let mut last = Error::timed_out(end.saturating_duration_since(Instant::now()));
+    while let Ok(result) = timeout_at(end, call()).await {
+        last = match result {
+            Err(error) if error.retriable && Instant::now() + RETRY_PAUSE < end => error,
+            result => return result,
+        };
+        sleep(RETRY_PAUSE).await;
+    }
+    Err(last)
+}

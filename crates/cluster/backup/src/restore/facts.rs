@@ -1,0 +1,65 @@
+//! Which facts of a backup are committed, and in which order.
+//!
+//! Rules come before topics, so that no record is ever readable without them. That cannot lock the operator out: a user who exists here keeps
+//! the password, no admin is removed, and the mode of authorization stays as it is.
+
+use std::collections::BTreeMap;
+
+use thalweg_metadata_core::access::SecurityFact;
+use thalweg_metadata_core::{ConfigResource, Image, Record, Topic};
+use thalweg_types::TopicId;
+
+use super::packed;
+
+/// Keeps an entry of the metadata log small. A larger topic has a call of its own.
+const FACTS_PER_CALL: usize = 2_000;
+
+/// Facts that are committed together, in the order of their calls.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Unit {
+    /// With its place in the backup.
+    Setting(usize),
+    /// A repeated restore would not add the rest of a user's credentials.
+    User(String),
+    Topic(TopicId),
+}
+
+/// At least one call, which begins the restore.
+pub(super) fn calls(backup: &Image, here: &Image) -> Vec<Vec<Record>> {
+    let mut units = BTreeMap::<_, Vec<_>>::new();
+    for (index, record) in backup.to_records().into_iter().enumerate() {
+        let unit = match &record {
+            Record::TopicCreated { topic_id, .. }
+            | Record::PartitionRegistered { topic_id, .. }
+            | Record::ConfigSet { resource: ConfigResource::Topic(topic_id), .. } => {
+                Unit::Topic(*topic_id)
+            }
+            Record::ArchiveChanged { id, .. } => Unit::Topic(id.topic_id),
+            Record::Security(SecurityFact::CredentialSet { user, .. }) => Unit::User(user.clone()),
+            Record::Security(SecurityFact::ModeSet(_))
+            | Record::ConfigSet { resource: ConfigResource::Broker(_), .. } => continue,
+            Record::Security(_)
+            | Record::ConfigSet { .. }
+            | Record::ProducerIdsAllocated { .. } => Unit::Setting(index),
+            _ => continue,
+        };
+        units.entry(unit).or_default().push(record);
+    }
+    units.retain(|unit, _| match unit {
+        Unit::Setting(_) => true,
+        Unit::User(user) => !here.has_user(user),
+        Unit::Topic(id) => backup.topic_by_id(*id).is_some_and(|it| is_of_users(backup, it)),
+    });
+    let calls = packed(units.into_values().collect(), FACTS_PER_CALL, Vec::len);
+    let calls: Vec<_> = calls.into_iter().map(|units| units.concat()).collect();
+    if calls.is_empty() { vec![Vec::new()] } else { calls }
+}
+
+/// Those that the system does not write itself.
+pub(super) fn topics(image: &Image) -> impl Iterator<Item = &Topic> {
+    image.topics().map(|topic| &**topic).filter(|topic| is_of_users(image, topic))
+}
+
+fn is_of_users(image: &Image, topic: &Topic) -> bool {
+    !image.is_internal_topic(&topic.name)
+}

@@ -1,0 +1,178 @@
+//! One backup. Whatever cannot be read in time becomes a *gap*, and a backup with a gap is incomplete (O9).
+
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use thalweg_bucket::READ_BYTES_MAX;
+use thalweg_invariants::{Mutant, mutant};
+use thalweg_metadata_core::{BackupChange, ConfigResource, Image};
+use thalweg_proto::admin::v1 as proto;
+use thalweg_types::{Archive, BackupName, Offset, TopicId, TopicIdPartition, TopicPartition};
+use tokio::time::{Instant, timeout_at};
+
+use crate::cluster::{Group, GroupOffset, patiently};
+use crate::format::{self, Body, Head};
+use crate::{Backups, Error, NAMED_MAX, shelf};
+
+/// Each step gets this long even if the interval is shorter, or if the steps before it have used it up.
+const STEP_TIME_MIN: Duration = Duration::from_secs(10);
+/// Calls to coordinators or leaders that are under way.
+const CALLS_AT_ONCE: usize = 64;
+
+/// Where an archive must get to.
+struct Target {
+    id: TopicIdPartition,
+    name: TopicPartition,
+    high_watermark: Offset,
+}
+
+impl Backups {
+    /// Waits for the archives until `patience` has passed.
+    pub(crate) async fn take(
+        &self,
+        patience: Duration,
+    ) -> Result<proto::CreateBackupResponse, Error> {
+        let (cluster, start) = (&self.parts.cluster, Instant::now());
+        let step_end = || Instant::now() + STEP_TIME_MIN.max(patience / 4);
+        let (random, began_at) = (self.parts.random.next_u64(), self.parts.clock.now());
+        let begun = cluster.change(BackupChange::Begin { random, at: began_at }).await?;
+        let name = newest(&begun).filter(|name| name.random == random).ok_or(Error::Overtaken)?;
+
+        let mut gaps = Vec::new();
+        if begun.restoration().is_some_and(|it| !it.is_finished) {
+            gaps.push("the restore of this cluster is not finished".to_owned());
+        }
+        let (groups, targets) = if mutant!(Mutant::M78) {
+            let targets = self.read_targets(step_end(), &mut gaps).await;
+            (self.read_groups(&begun, step_end(), &mut gaps).await, targets)
+        } else {
+            let groups = self.read_groups(&begun, step_end(), &mut gaps).await;
+            (groups, self.read_targets(step_end(), &mut gaps).await)
+        };
+
+        cluster.change(BackupChange::Upload(name)).await?;
+        let mut left = targets.as_slice();
+        let reached = self.until(|image| {
+            // Archives only grow, so each change of the metadata costs a look at one of them.
+            left = &left[left.iter().take_while(|it| it.gap(image).is_none()).count()..];
+            left.is_empty() || newest(image) != Some(name)
+        });
+        let end = (start + patience).max(Instant::now() + STEP_TIME_MIN);
+        // What is still behind is named below.
+        let _ = timeout_at(end, reached).await;
+        let image = self.image();
+        if newest(&image) != Some(name) {
+            return Err(Error::Overtaken);
+        }
+        gaps.extend(targets.iter().filter_map(|target| target.gap(&image)));
+
+        let schemas = patiently(step_end(), || cluster.schemas()).await;
+        let schemas = schemas.inspect_err(|error| gaps.push(format!("the schemas: {error}")));
+        let schemas = schemas.unwrap_or_default().0;
+        let body = Body { image: Image::clone(&image), groups, schemas, gaps: shortened(gaps) };
+        let (finished_at, is_complete) = (self.parts.clock.now(), body.gaps.is_empty());
+        let head = Head { cluster: self.own_id(), name, began_at, finished_at, is_complete };
+        self.store(head, body).await
+    }
+
+    async fn store(&self, head: Head, body: Body) -> Result<proto::CreateBackupResponse, Error> {
+        let parts = format::encode(&head, &body);
+        let size: usize = parts.iter().map(|part| part.len()).sum();
+        if size as u64 > READ_BYTES_MAX {
+            return Err(Error::TooLarge(size));
+        }
+        let Head { cluster, name, finished_at: at, is_complete, .. } = head;
+        self.bucket().put(&shelf::path(cluster, name), parts).await?;
+        self.parts.cluster.change(BackupChange::Store { name, at, is_complete }).await?;
+        let backup = Some(shelf::described(&head, size as u64));
+        Ok(proto::CreateBackupResponse { backup, gaps: body.gaps })
+    }
+
+    /// Topics get their ids from `begun`, which is older than the offsets. So no offset is taken for one of a later topic with the same name.
+    async fn read_groups(
+        &self,
+        begun: &Image,
+        end: Instant,
+        gaps: &mut Vec<String>,
+    ) -> Vec<(Group, Vec<GroupOffset<TopicIdPartition>>)> {
+        let cluster = &self.parts.cluster;
+        let listed = patiently(end, || cluster.groups()).await;
+        let listed = listed.inspect_err(|error| gaps.push(format!("all groups' offsets: {error}")));
+        let read = stream::iter(listed.unwrap_or_default())
+            .map(|group| async move { (patiently(end, || cluster.offsets(&group)).await, group) });
+        let by_id = |GroupOffset { at, offset, metadata }: GroupOffset<TopicPartition>| {
+            let topic_id = begun.topic(at.topic.as_str())?.id;
+            let at = TopicIdPartition { topic_id, partition: at.partition };
+            Some(GroupOffset { at, offset, metadata })
+        };
+        let (mut read, mut groups) = (read.buffered(CALLS_AT_ONCE), Vec::new());
+        while let Some((offsets, group)) = read.next().await {
+            match offsets {
+                Ok(offsets) => {
+                    groups.push((group, offsets.into_iter().filter_map(by_id).collect()))
+                }
+                Err(error) => gaps.push(format!("the offsets of group {:?}: {error}", group.id)),
+            }
+        }
+        groups
+    }
+
+    async fn read_targets(&self, end: Instant, gaps: &mut Vec<String>) -> Vec<Target> {
+        let read = stream::iter(uploading(&self.image())).map(|(id, name)| async move {
+            let found = patiently(end, || async {
+                match uploads(&self.image(), id.topic_id) {
+                    true => self.parts.cluster.high_watermark(&name).await,
+                    false => Ok(Offset::ZERO),
+                }
+            });
+            (found.await, id, name)
+        });
+        let (mut read, mut targets) = (read.buffer_unordered(CALLS_AT_ONCE), Vec::new());
+        while let Some((found, id, name)) = read.next().await {
+            match found {
+                Ok(high_watermark) => targets.push(Target { id, name, high_watermark }),
+                Err(error) => gaps.push(format!("the newest records of {name}: {error}")),
+            }
+        }
+        targets
+    }
+}
+
+impl Target {
+    fn gap(&self, image: &Image) -> Option<String> {
+        let Self { id, name, high_watermark } = self;
+        let next = image.archive(*id).unwrap_or(&Archive::NONE).next_offset();
+        (next < *high_watermark && uploads(image, id.topic_id)).then(|| {
+            let last = high_watermark.0 - 1;
+            format!("offsets {next} to {last} of {name}: they were not uploaded in time")
+        })
+    }
+}
+
+fn uploading(image: &Image) -> Vec<(TopicIdPartition, TopicPartition)> {
+    let topics = image.topics().filter(|topic| uploads(image, topic.id));
+    let partitions = topics.flat_map(|topic| {
+        topic.partitions.keys().map(|&partition| {
+            let name = TopicPartition { topic: topic.name.clone(), partition };
+            (TopicIdPartition { topic_id: topic.id, partition }, name)
+        })
+    });
+    partitions.collect()
+}
+
+/// A topic whose copying is switched off would make every backup incomplete. It counts with what it has uploaded.
+fn uploads(image: &Image, topic: TopicId) -> bool {
+    image.is_archived(topic)
+        && image.config(&ConfigResource::Topic(topic), "remote.log.copy.disable") != Some("true")
+}
+
+fn newest(image: &Image) -> Option<BackupName> {
+    image.backups().next_back().map(|backup| backup.name)
+}
+
+fn shortened(mut gaps: Vec<String>) -> Vec<String> {
+    let more = gaps.len().saturating_sub(NAMED_MAX);
+    gaps.truncate(NAMED_MAX);
+    gaps.extend((more > 0).then(|| format!("and {more} more")));
+    gaps
+}

@@ -1,0 +1,240 @@
+//! The work on archives: a task for each archived partition, and one that sends their proposals to the controller.
+//!
+//! Each step plans from the fact and the log alone, so no failure leaves a state to get stuck in. A step that fails is repeated.
+
+mod compacting;
+mod leading;
+mod source;
+mod stall;
+
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use thalweg_archive::Archives;
+use thalweg_archive_core::replica::LocalRetention;
+use thalweg_controller_client::ControllerClient;
+use thalweg_env::Clock;
+use thalweg_log_core::ProducerStates;
+use thalweg_metadata_feed::Feed;
+use thalweg_rpc::Error;
+use thalweg_types::{ClusterId, ErrorCode, LeaderEpoch};
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use crate::blocking::blocking;
+use crate::kafka::log_dirs::room;
+use crate::metrics::ArchiveMetrics;
+use crate::partition::{ArchiveView, Partition, PartitionHub};
+use compacting::ROUNDS_MAX;
+use leading::Leadership;
+pub(crate) use stall::{Stall, Stalls};
+
+pub(crate) const NO_BUCKET: &str = "this broker has no bucket: set bucket.url";
+
+/// Time between two looks at a partition whose archive has not changed.
+const STEP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Partitions that use the bucket at a time, apart from their readers. A backup makes all of them upload at once.
+const AT_WORK_MAX: usize = 64;
+
+/// Most proposals in one call.
+const CALL_PROPOSALS_MAX: usize = 5_000;
+const CALL_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// What the tasks of one broker share.
+#[derive(Debug)]
+pub(crate) struct Archiving {
+    pub(crate) hub: Arc<PartitionHub>,
+    pub(crate) feed: Feed,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) log_dir: PathBuf,
+    pub(crate) disk_low: watch::Receiver<bool>,
+    pub(crate) retention_interval: Duration,
+    /// The random part of this process's object names.
+    pub(crate) random: u64,
+    pub(crate) metrics: ArchiveMetrics,
+}
+
+/// One partition's task.
+struct Tending {
+    broker: Arc<Archiving>,
+    turns: Arc<Semaphore>,
+    rounds: Arc<Semaphore>,
+    leadership: Option<Leadership>,
+    /// When the active segment of a compacted topic was last ended.
+    rolled_at: Option<Instant>,
+}
+
+/// Why a step failed, for the log.
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+/// Starts a task for each partition that gets an archive. They end with this one.
+pub(crate) async fn tend_all(broker: Archiving) {
+    let (broker, turns) = (Arc::new(broker), Arc::new(Semaphore::new(AT_WORK_MAX)));
+    let (rounds, mut tasks) = (Arc::new(Semaphore::new(ROUNDS_MAX)), JoinSet::new());
+    loop {
+        for partition in broker.hub.untended.take().await {
+            let (broker, turns) = (Arc::clone(&broker), Arc::clone(&turns));
+            let rounds = Arc::clone(&rounds);
+            let tending = Tending { broker, turns, rounds, leadership: None, rolled_at: None };
+            tasks.spawn(tending.run(partition));
+        }
+        while tasks.try_join_next().is_some() {}
+    }
+}
+
+/// Sends the waiting proposals in one call, and gives each its outcome.
+pub(crate) async fn propose(hub: Arc<PartitionHub>, controller: ControllerClient) {
+    let me = hub.me();
+    loop {
+        let mut waiting = hub.archive_proposals.take().await;
+        while !waiting.is_empty() {
+            let (proposals, answers): (Vec<_>, Vec<_>) =
+                waiting.drain(..waiting.len().min(CALL_PROPOSALS_MAX)).unzip();
+            let call = controller.change_archives(me.node, me.broker_epoch, &proposals);
+            let silence =
+                |_| Err(Error::new(ErrorCode::RequestTimedOut, "the controller did not answer"));
+            let outcomes =
+                match tokio::time::timeout(CALL_TIME_MAX, call).await.unwrap_or_else(silence) {
+                    Ok(answer) => answer.items,
+                    Err(error) => vec![Err(error); answers.len()],
+                };
+            for (answer, outcome) in answers.into_iter().zip(outcomes) {
+                // DeleteRecords may have given up.
+                let _ = answer.send(outcome);
+            }
+        }
+    }
+}
+
+impl Tending {
+    async fn run(mut self, partition: Weak<Partition>) {
+        let Some(partition) = partition.upgrade() else { return };
+        let mut changes = partition.archive_changes.subscribe();
+        let (mut stall, id) = (None, partition.id());
+        while let Some(view) = partition.archive_to_tend() {
+            let outcome = self.step(&partition, &view).await;
+            stall = self.follow_stall(&partition, stall, outcome).await;
+            self.broker.metrics.note_stall(id, stall.clone());
+            if stall.is_some() {
+                tokio::time::sleep(STEP_INTERVAL).await;
+            } else {
+                let _ = tokio::time::timeout(STEP_INTERVAL, changes.changed()).await;
+            }
+        }
+        self.broker.metrics.forget(id);
+    }
+
+    /// Logs when steps begin to fail, and when they work again.
+    async fn follow_stall(
+        &self,
+        partition: &Partition,
+        stall: Option<Stall>,
+        outcome: Result<(), Failure>,
+    ) -> Option<Stall> {
+        let name = partition.name();
+        let Err(error) = outcome else {
+            stall.inspect(|_| tracing::info!(partition = %name, "work on the archive goes on"));
+            return None;
+        };
+        let cause = format!("{name}: {error}");
+        if let Some(stall) = stall {
+            return Some(Stall { cause, ..stall });
+        }
+        tracing::warn!(partition = %name, %error, "work on the archive failed; will retry");
+        let usable_bytes = usable_bytes(self.broker.log_dir.clone()).await;
+        Some(Stall { since: self.broker.clock.now(), usable_bytes, cause })
+    }
+
+    async fn step(
+        &mut self,
+        partition: &Arc<Partition>,
+        view: &ArchiveView,
+    ) -> Result<(), Failure> {
+        let leader = partition.view(LeaderEpoch::NONE).ok().filter(|leader| leader.is_current);
+        if leader.is_none() {
+            // A round that has lost its leader must give its memory back.
+            self.leadership.iter_mut().for_each(Leadership::rest);
+            self.broker.metrics.note_waiting(partition.id(), None);
+            partition.handle_archive_compaction(None);
+        }
+        if view.awaits_restart {
+            return self.restart(partition, view).await;
+        }
+        // All are tried: with a full disk, any may be what makes room.
+        let local = self.roll(partition, view).await.and(self.drop_archived(partition, view).await);
+        match leader {
+            Some(leader) => self.lead(partition, view, &leader).await.and(local),
+            None => local,
+        }
+    }
+
+    /// O5, and the start of a new replica.
+    async fn restart(&self, partition: &Arc<Partition>, view: &ArchiveView) -> Result<(), Failure> {
+        let archive = view.archive;
+        let producers = match archive.has_records() {
+            true => {
+                let (archives, _turn) = turn(&self.broker, &self.turns).await?;
+                archives.producers(self.broker.cluster_id()?, partition.id(), &archive).await?
+            }
+            false => ProducerStates::default(),
+        };
+        let partition = Arc::clone(partition);
+        Ok(blocking(move || partition.restart_at_archive(&archive, producers)).await?)
+    }
+
+    /// Applies local retention, on every replica. What the archive has compacted goes too.
+    async fn drop_archived(
+        &self,
+        partition: &Arc<Partition>,
+        view: &ArchiveView,
+    ) -> Result<(), Failure> {
+        let (archive, log, now) = (&view.archive, partition.log(), self.broker.clock.now());
+        let limit = if archive.has_records() { archive.end } else { archive.start };
+        let retained =
+            log.inspect(|log| self.local_retention(view).start(log.segments(), limit, now));
+        let wanted = retained.max(archive.cleaned_end);
+        if wanted > log.offsets().log_start().max(archive.start).max(view.read_end) {
+            let (archives, _turn) = turn(&self.broker, &self.turns).await?;
+            archives.confirm(partition.id(), archive).await?;
+            partition.handle_manifest_read(archive.end);
+        }
+        let before = log.offsets().log_start();
+        if wanted.max(archive.start) > before {
+            partition.drop_archived(wanted.max(archive.start));
+        }
+        if log.offsets().log_start() > before {
+            let partition = Arc::clone(partition);
+            blocking(move || partition.apply_retention(now)).await?;
+        }
+        Ok(())
+    }
+
+    /// A disk that runs low keeps nothing that the bucket can have.
+    fn local_retention(&self, view: &ArchiveView) -> LocalRetention {
+        match *self.broker.disk_low.borrow() {
+            true => LocalRetention { ms: None, bytes: Some(0) },
+            false => view.policy.local,
+        }
+    }
+}
+
+impl Archiving {
+    fn cluster_id(&self) -> Result<ClusterId, Failure> {
+        Ok(self.feed.image().cluster_id().ok_or("the cluster has no id yet")?)
+    }
+}
+
+/// Waits for a turn at the bucket.
+async fn turn<'a>(
+    broker: &'a Archiving,
+    turns: &'a Semaphore,
+) -> Result<(&'a Archives, SemaphorePermit<'a>), Failure> {
+    Ok((broker.hub.archives.as_ref().ok_or(NO_BUCKET)?, turns.acquire().await?))
+}
+
+pub(crate) async fn usable_bytes(log_dir: PathBuf) -> Option<i64> {
+    blocking(move || room(&log_dir)).await.map(|(_, usable)| usable)
+}

@@ -1,0 +1,203 @@
+//! A leader's step: it uploads when an object is full, when local retention wants a segment, or when a backup asks. It also applies retention.
+
+use std::sync::Arc;
+
+use thalweg_archive::{Names, Pass, Retention};
+use thalweg_archive_core::replica::upload_limit;
+use thalweg_log_core::compaction::Marks;
+use thalweg_log_core::{LogConfig, PartitionLog, retention};
+use thalweg_metadata_core::Image;
+use thalweg_types::{Archive, BackupStage, ClusterId, LeaderEpoch, Offset, Timestamp};
+use tokio::time::Instant;
+
+use super::compacting::Compacting;
+use super::source::LogSource;
+use super::{Failure, Tending, turn};
+use crate::metrics::Waiting;
+use crate::partition::{ArchiveView, Partition, View};
+
+/// The size of a full object.
+const OBJECT_BYTES: u64 = 32 << 20;
+
+/// What a leader remembers during one epoch.
+pub(super) struct Leadership {
+    pub(super) epoch: LeaderEpoch,
+    pub(super) names: Names,
+    pub(super) compacting: Compacting,
+    /// The newest backup that has asked for uploads, and the high watermark then.
+    backup: (u64, Offset),
+    retained_at: Option<Instant>,
+    /// The estimate at which an object should be full. It rises after a pass has found too little.
+    full_at_bytes: u64,
+    /// The archive's end, and since when records have waited there.
+    waiting_since: Option<(Offset, Timestamp)>,
+}
+
+impl Tending {
+    pub(super) async fn lead(
+        &mut self,
+        partition: &Arc<Partition>,
+        view: &ArchiveView,
+        leader: &View,
+    ) -> Result<(), Failure> {
+        let (archive, known) = (view.archive, self.leadership.take());
+        let mut leadership = match known.filter(|known| known.epoch == leader.epoch) {
+            Some(known) => known,
+            None => Leadership::new(self.broker.cluster_id()?, leader.epoch, self.broker.random),
+        };
+        let outcome = match self.moved_start(partition, view) {
+            Some(start) => {
+                let moved = Archive { revision: archive.revision + 1, start, ..archive };
+                partition.commit_archive(leader.epoch, moved).await.map_err(Failure::from)
+            }
+            None => {
+                let uploaded = self.upload(&mut leadership, partition, view, leader).await;
+                self.compact(&mut leadership, partition, view, uploaded).await
+            }
+        };
+        self.leadership = Some(leadership);
+        outcome
+    }
+
+    /// The start to commit for an archive without records. The first fact comes before any object, so that a sweep knows the folder.
+    fn moved_start(&self, partition: &Partition, view: &ArchiveView) -> Option<Offset> {
+        let (archive, now) =
+            (Some(view.archive).filter(|it| !it.has_records())?, self.broker.clock.now());
+        let start = partition.log().inspect(|log| retained_start(log, view.policy.retention, now));
+        (archive.revision == 0 || start > archive.start).then_some(start.max(archive.start))
+    }
+
+    async fn upload(
+        &self,
+        leadership: &mut Leadership,
+        partition: &Arc<Partition>,
+        view: &ArchiveView,
+        leader: &View,
+    ) -> Result<(), Failure> {
+        let (ArchiveView { archive, policy, .. }, broker) = (*view, &self.broker);
+        let (log, now) = (partition.log(), broker.clock.now());
+        let (from, limit) = (archive.next_offset(), upload_limit(&leader.offsets));
+        let (ready_bytes, unuploaded_bytes, unwanted_to, marks) = log.inspect(|log| {
+            let unwanted_to = self.local_retention(view).start(log.segments(), limit, now);
+            // Ended segments are compacted as soon as the archive has them.
+            let ended_to =
+                policy.compaction.map_or(Offset::ZERO, |_| log.active_segment().base_offset);
+            let (ready, all) =
+                (bytes_between(log, from, limit), bytes_between(log, from, Offset::MAX));
+            (ready, all, unwanted_to.max(ended_to), log.compaction().marks)
+        });
+        let since = leadership.note_waiting(from, unuploaded_bytes, now);
+        let waiting = Waiting { bytes: unuploaded_bytes, since, archived_bytes: archive.bytes };
+        broker.metrics.note_waiting(partition.id(), Some(waiting));
+
+        // O10: each replica has compacted its log in its own way, so one of them must upload all of that part.
+        let is_whole =
+            archive.manifest.is_none() && (policy.compaction.is_some() || marks != Marks::NONE);
+        let backup_end = leadership.backup_end(&broker.feed.image(), leader);
+        let is_urgent =
+            from < if is_whole { limit } else { unwanted_to.max(backup_end).min(limit) };
+        let is_full = ready_bytes >= leadership.full_at_bytes;
+        let local_start = leader.offsets.log_start();
+        let uploads = policy.is_copying && from >= local_start && (is_urgent || is_full);
+        let retains = archive.manifest.is_some()
+            && leadership.retained_at.is_none_or(|at| at.elapsed() >= broker.retention_interval);
+        if uploads || retains {
+            let (archives, turn) = turn(broker, &self.turns).await?;
+            let next = archives.advance(Pass {
+                id: partition.id(),
+                archive,
+                names: &mut leadership.names,
+                source: Arc::new(LogSource(Arc::clone(log))),
+                upload_to: if uploads { limit } else { from },
+                is_urgent,
+                is_whole,
+                retention: policy.retention,
+                unuploaded_bytes,
+                now,
+            });
+            let next = next.await?;
+            drop(turn);
+            if is_whole && log.compaction().marks != marks {
+                return Err(
+                    "a last round of compaction has changed the log during its upload".into()
+                );
+            }
+            let was_too_little = uploads && next.is_none_or(|next| next.end == archive.end);
+            leadership.full_at_bytes =
+                if was_too_little { ready_bytes + OBJECT_BYTES / 4 } else { OBJECT_BYTES };
+            if let Some(next) = next {
+                partition.commit_after(leader.epoch, &archive, next).await?;
+            }
+            leadership.retained_at = Some(Instant::now());
+        }
+        if from < local_start {
+            let name = partition.name();
+            return Err(format!(
+                "the archive ends at offset {from}, but the log starts at {local_start}. To give up the older \
+                 records, run `thalweg topic delete-records {} --partition {} --before {local_start}`",
+                name.topic, name.partition
+            )
+            .into());
+        }
+        Ok(())
+    }
+}
+
+impl Leadership {
+    fn new(cluster: ClusterId, epoch: LeaderEpoch, random: u64) -> Self {
+        Self {
+            epoch,
+            names: Names::new(cluster, epoch, random),
+            compacting: Compacting::default(),
+            backup: (0, Offset::ZERO),
+            retained_at: None,
+            full_at_bytes: OBJECT_BYTES,
+            waiting_since: None,
+        }
+    }
+
+    /// The broker cannot act as the leader now. The names stay, because it may do so again in the same epoch (O2).
+    pub(super) fn rest(&mut self) {
+        self.compacting = Compacting::default();
+    }
+
+    /// The offset that the archive must reach for the newest backup. The keeper read the high watermarks before it asked.
+    fn backup_end(&mut self, image: &Image, leader: &View) -> Offset {
+        let newest = image.backups().next_back().filter(|it| it.stage == BackupStage::Uploading);
+        if let Some(backup) = newest.filter(|it| it.name.number != self.backup.0) {
+            self.backup = (backup.name.number, leader.offsets.high_watermark());
+        }
+        self.backup.1
+    }
+
+    /// Since when records have waited at `from` without an upload.
+    fn note_waiting(&mut self, from: Offset, bytes: u64, now: Timestamp) -> Option<Timestamp> {
+        self.waiting_since = self.waiting_since.filter(|(at, _)| *at == from).or(Some((from, now)));
+        self.waiting_since = self.waiting_since.filter(|_| bytes > 0);
+        self.waiting_since.map(|(_, since)| since)
+    }
+}
+
+/// The start that retention leaves of a log whose archive has no records.
+fn retained_start(
+    log: &PartitionLog,
+    Retention { ms, bytes }: Retention,
+    now: Timestamp,
+) -> Offset {
+    let config = LogConfig { retention_ms: ms, retention_bytes: bytes, ..log.config().clone() };
+    let plan = retention::plan(log.segments(), &log.offsets(), &config, Offset::ZERO, now);
+    let expired = log.segments()[..plan.delete.len()].last();
+    expired.map_or(Offset::ZERO, |last| last.next_offset).max(log.offsets().log_start())
+}
+
+/// Estimates the bytes of these offsets, as if the records of a segment were of one size.
+pub(super) fn bytes_between(log: &PartitionLog, from: Offset, to: Offset) -> u64 {
+    let later = log.segments().iter().rev().take_while(|segment| segment.next_offset > from);
+    let shares = later.map(|segment| {
+        let (base, next) = (segment.base_offset, segment.next_offset);
+        let count = (next.min(to).0 - base.max(from).0).max(0).unsigned_abs();
+        u128::from(segment.size_bytes) * u128::from(count)
+            / u128::from(next.0.abs_diff(base.0).max(1))
+    });
+    u64::try_from(shares.sum::<u128>()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,90 @@
+//! The broker's part in backups: it runs the keeper, and answers the calls about the bucket that gateways pass on.
+
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use thalweg_backup::{Backups, Parts, Routed};
+use thalweg_env::OsRandom;
+use thalweg_proto::admin::v1::DescribeBucketResponse;
+use thalweg_routes::{BrokerPort, CoordinatorPort};
+use thalweg_rpc::Error;
+use thalweg_types::ErrorCode;
+use tokio::task::AbortHandle;
+use tonic::{Response, Status};
+
+use crate::archiving::usable_bytes;
+use crate::broker::Broker;
+
+/// Empty until the broker has its peers, and for ever without a bucket.
+#[derive(Default)]
+pub(crate) struct Keeper(OnceLock<(Arc<Backups>, AbortHandle)>);
+
+impl Broker {
+    pub(crate) fn connect_backups(
+        &self,
+        coordinators: Arc<dyn CoordinatorPort>,
+        brokers: Arc<dyn BrokerPort>,
+    ) {
+        let Some(archives) = self.options.archives.clone() else { return };
+        self.keeper.0.get_or_init(|| {
+            let (feed, controller) = (self.feed.clone(), self.controller.clone());
+            let clock = Arc::clone(&self.clock);
+            let backups = Arc::new(Backups::new(Parts {
+                node_id: self.node_id,
+                feed: self.feed.clone(),
+                settings: self.options.static_configs.clone(),
+                archives,
+                cluster: Box::new(Routed { feed, controller, brokers, coordinators, clock }),
+                clock: Arc::clone(&self.clock),
+                random: Arc::new(OsRandom),
+            }));
+            self.metrics.backups.observe(&backups);
+            let kept = Arc::clone(&backups);
+            (backups, tokio::spawn(async move { kept.keep().await }).abort_handle())
+        });
+    }
+
+    /// Keys that can read may still be unable to write, which only the uploads show.
+    pub(crate) async fn describe_bucket(&self) -> Result<DescribeBucketResponse, Error> {
+        let mut described = self.backups()?.describe_bucket().await;
+        let usable_bytes = usable_bytes(self.log_dir.path().to_owned()).await;
+        let stalls = self.metrics.archives.stalls();
+        let stalled = stalls.and_then(|it| it.describe(self.clock.now(), usable_bytes));
+        if let Some((broker, stalled)) = described.brokers.first_mut().zip(stalled) {
+            let joint = if broker.problem.is_empty() { "" } else { "; it " };
+            broker.problem = format!("{}{joint}{stalled}", broker.problem);
+        }
+        Ok(described)
+    }
+
+    pub(crate) fn backups(&self) -> Result<&Backups, Error> {
+        let (code, why) = match (self.keeper.0.get(), &self.options.archives) {
+            (Some((backups, _)), _) => return Ok(backups),
+            (None, Some(_)) => (ErrorCode::BrokerNotAvailable, "is still starting"),
+            (None, None) => (ErrorCode::PolicyViolation, "has no bucket: set bucket.url"),
+        };
+        Err(Error::new(code, format!("broker {} {why}", self.node_id)).not_applied())
+    }
+}
+
+impl Keeper {
+    pub(crate) fn stop(&self) {
+        self.0.get().inspect(|(_, task)| task.abort());
+    }
+}
+
+impl Drop for Keeper {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+impl fmt::Debug for Keeper {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Keeper").finish_non_exhaustive()
+    }
+}
+
+pub(crate) fn respond<T>(result: Result<T, thalweg_backup::Error>) -> Result<Response<T>, Status> {
+    Ok(Response::new(result.map_err(Error::from)?))
+}

@@ -1,0 +1,94 @@
+//! Deleted topics that can still be restored. Rights go by the name that a topic had.
+
+use thalweg_access::{NamedTopic, Refusal, Rights};
+use thalweg_metadata_core::{Image, Topic, Trashed};
+use thalweg_proto::admin::v1 as proto;
+use thalweg_rpc::{CallContext, Error};
+use thalweg_types::access::Operation::{Delete, Describe, Read};
+use thalweg_types::{ErrorCode, TopicId};
+
+use super::changes::CHANGE_TIME_MAX;
+use super::page::Page;
+use crate::shared::Shared;
+use crate::throttle::Changing;
+use crate::words;
+
+pub(super) async fn list(
+    shared: &Shared,
+    request: proto::ListDeletedTopicsRequest,
+    context: &CallContext,
+) -> Result<proto::ListDeletedTopicsResponse, Error> {
+    let (image, rights) = (shared.feed.image(), shared.rights(context)?);
+    let page = Page::new(request.page_size, request.page_token)?;
+    let visible =
+        image.trash().filter(|(_, it)| rights.allows(Describe.on_topic(it.name.as_str())));
+    let mut all: Vec<_> = visible.map(|(topic, trashed)| listing(topic, trashed)).collect();
+    // The text of ids has another order than their bytes.
+    all.sort_unstable_by(|one, other| one.topic_id.cmp(&other.topic_id));
+    let (topics, next_page_token) = page.cut(all.into_iter(), |topic| &topic.topic_id);
+    Ok(proto::ListDeletedTopicsResponse { topics, next_page_token })
+}
+
+fn listing(topic: &Topic, trashed: &Trashed) -> proto::RestorableTopic {
+    proto::RestorableTopic {
+        name: trashed.name.to_string(),
+        topic_id: topic.id.to_string(),
+        partition_count: topic.partition_count().unsigned_abs(),
+        replication_factor: topic.replication_factor().unsigned_abs().into(),
+        deleted_at_ms: trashed.at.0,
+    }
+}
+
+pub(super) async fn restore(
+    shared: &Shared,
+    request: proto::RestoreTopicRequest,
+    context: &CallContext,
+) -> Result<proto::RestoreTopicResponse, Error> {
+    let proto::RestoreTopicRequest { name: old, topic_id, new_name } = request;
+    let name = if new_name.is_empty() { old.clone() } else { new_name };
+    words::topic_name(&old)?;
+    words::topic_name(&name)?;
+    let wanted = (!topic_id.is_empty()).then(|| words::topic_id(&topic_id)).transpose()?;
+    let rights = shared.rights(context)?;
+    // Under a new name, other rules apply to its records. So the caller must have been able to read them.
+    rights.check(Read.on_topic(&old))?;
+    rights.check(Delete.on_topic(&old))?;
+    rights.check_creation(&name)?;
+    let id = shared.feed.with_image(|image| find(image, &old, wanted))?;
+    let named = std::iter::once(NamedTopic::Name(&name));
+    let changing = Changing::begin(shared.authorizer.meters(), context, named)?;
+    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
+    let index = controller.restore_topic(id, name.clone()).await?;
+    shared.see(index, context.deadline).await;
+    changing.finish();
+    Ok(proto::RestoreTopicResponse { name, topic_id: id.to_string() })
+}
+
+fn find(image: &Image, name: &str, wanted: Option<TopicId>) -> Result<TopicId, Error> {
+    let found = image.trashed_as(name).into_iter().find(|id| wanted.is_none_or(|it| it == *id));
+    found.ok_or_else(|| {
+        let with_id = wanted.map(|id| format!(" with the id {id}")).unwrap_or_default();
+        let why = match image.has_archives() {
+            true => {
+                "a deleted topic is erased after thalweg.delete.grace.ms, or when a disk runs low. \
+                 `thalweg topic list --deleted` shows what can be restored"
+            }
+            false => "without the feature archive.version, a deleted topic is erased at once",
+        };
+        let message = format!("there is no deleted topic {name}{with_id}: {why}");
+        Error::new(ErrorCode::UnknownTopicOrPartition, message).not_applied()
+    })
+}
+
+/// Delete on a topic that may be in the trash. To a caller who may not describe it, its id is unknown there.
+pub(super) fn check_deletion(
+    image: &Image,
+    rights: Rights<'_>,
+    id: TopicId,
+) -> Result<(), Refusal> {
+    let name = image.trashed(id).map(|trashed| trashed.name.as_str());
+    match name.filter(|name| rights.allows(Describe.on_topic(name))) {
+        Some(name) => rights.check(Delete.on_topic(name)),
+        None => rights.check_topic_id(Delete, id),
+    }
+}
