@@ -46,8 +46,8 @@ bench: ## Measure throughput, latency and CPU beside Apache Kafka.
 doc: ## Build the API documentation.
 	cargo doc --workspace --no-deps
 
-soak: ## Run the simulators for SECONDS=600, then the slow tests.
-	scripts/soak $(SECONDS)
+soak: ## Run the simulators for SECONDS=600, then the slow tests. PARTS=name runs only some.
+	scripts/soak $(or $(SECONDS),600) $(PARTS)
 
 image: ## Build the container image thalweg:latest.
 	scripts/cluster image
