@@ -6,6 +6,7 @@ use std::io;
 use std::num::NonZero;
 use std::sync::OnceLock;
 
+use rustix::process::setpriority_process;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::AbortHandle;
 
@@ -13,6 +14,9 @@ use crate::error::Failure;
 
 /// For a directory's files and for looking up names. This many are lost if a network file system hangs.
 const BLOCKING_THREADS_MAX: usize = 16;
+
+/// O1: on a busy machine, producers come first. Beside one busy thread, the bucket still gets about a tenth of a core.
+const NICE: i32 = 10;
 
 #[derive(Debug, Default)]
 pub(crate) struct Threads(OnceLock<Runtime>);
@@ -39,6 +43,8 @@ impl Threads {
             .thread_name("bucket")
             .worker_threads(cores.clamp(2, 4))
             .max_blocking_threads(BLOCKING_THREADS_MAX)
+            // Linux applies it to one thread. It fails only if the process has a lower priority already.
+            .on_thread_start(|| _ = setpriority_process(None, NICE))
             .enable_all()
             .build()?;
         if let Err(second) = self.0.set(runtime) {

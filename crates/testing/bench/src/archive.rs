@@ -3,12 +3,14 @@
 
 mod moves;
 
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use rustix::process::setpriority_process;
 use thalweg_bucket::{Bucket, BucketOptions, Credentials};
 use thalweg_testkit::network::Party;
 use thalweg_testkit::s3::{BUCKET, Keys, S3, Trouble};
@@ -25,6 +27,10 @@ const LAG: Trouble = Trouble::Lag(Duration::from_millis(30));
 const ARCHIVED: &str = "--config remote.storage.enable=true";
 /// Records leave the disk soon after their upload.
 const COLD: &str = "--config local.retention.bytes=0 --config segment.bytes=134217728";
+
+/// The S3 server and the cold reader stand for other machines. So they get what is left of the processors, and none of the disk.
+const LOWEST_PRIORITY: i32 = 19;
+const MEMORY: &str = "/dev/shm";
 
 /// Four times the broker's cache.
 const RUN_BYTES: u64 = 1 << 30;
@@ -54,7 +60,7 @@ pub(crate) fn run(Archive { rounds, moves }: &Archive) -> Result<(), Error> {
     if let Some(gibibytes) = moves {
         return moves::run(*gibibytes << 30);
     }
-    let (bucket, rounds) = (start_bucket()?, *rounds as usize);
+    let (bucket, rounds) = (start_bucket(Path::new(MEMORY))?, *rounds as usize);
     let cluster = Cluster::start("archive", &shape(1, &bucket)).ok_or(Error::NoProgram)?;
     cluster.ok(&format!("topic create cold {ARCHIVED} {COLD}"));
     produce::run(&Produce::at_full_speed(place(&cluster, "cold"), RUN_BYTES))?;
@@ -89,9 +95,12 @@ pub(crate) fn run(Archive { rounds, moves }: &Archive) -> Result<(), Error> {
     Ok(())
 }
 
-fn start_bucket() -> Result<S3, Error> {
+fn start_bucket(folder: &Path) -> Result<S3, Error> {
     let missing = || Error::Failed("the S3 server".into(), "run scripts/install-seaweedfs".into());
-    let bucket = S3::start().ok_or_else(missing)?;
+    // The server and the threads of its proxy inherit the priority.
+    let start = || setpriority_process(None, LOWEST_PRIORITY).map(|()| S3::start_in(folder));
+    let started = thread::scope(|scope| scope.spawn(start).join().expect("SeaweedFS starts"));
+    let bucket = started.map_err(std::io::Error::from)?.ok_or_else(missing)?;
     bucket.set(Some(LAG));
     Ok(bucket)
 }
@@ -122,6 +131,13 @@ fn write(
 ) -> Result<Figures, Error> {
     cluster.ok(&format!("topic create load {}", if is_archived { ARCHIVED } else { "" }));
     let figures = produce::run(&load(place(cluster, "load")));
+    if is_archived {
+        // Uploads give way to producers, so a good rate must not hide that they fell behind.
+        let partition = cluster.partition("load", 0);
+        let offset = |name: &str| partition[name].as_f64().unwrap_or_default();
+        let share = offset("archive_end_offset") / offset("end_offset");
+        eprintln!("{:.0} % were uploaded when the producer ended", share * 100.0);
+    }
     cluster.ok("topic delete load --now");
     figures
 }
@@ -135,6 +151,7 @@ fn write_steadily(
     let cold = fetch_of(place(cluster, "cold"));
     thread::scope(|scope| {
         let reading = scope.spawn(|| {
+            setpriority_process(None, LOWEST_PRIORITY).map_err(std::io::Error::from)?;
             while has_reader && !is_over.load(Ordering::Relaxed) {
                 fetch::run(&cold)?;
             }

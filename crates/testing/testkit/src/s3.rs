@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -60,13 +60,21 @@ impl S3 {
     /// # Panics
     /// If it does not become ready.
     pub fn start() -> Option<Self> {
+        Self::start_in(&std::env::temp_dir())
+    }
+
+    /// The same, with its objects below `folder`.
+    ///
+    /// # Panics
+    /// If it does not become ready.
+    pub fn start_in(folder: &Path) -> Option<Self> {
         let program = clients_directory().join("seaweedfs/bin/weed");
         if !program.exists() {
             let thread = std::thread::current();
             skip(thread.name().unwrap_or("S3"), "no SeaweedFS: run scripts/install-seaweedfs");
             return None;
         }
-        let directory = TempDir::new().expect("a temporary directory");
+        let directory = TempDir::new_in(folder).expect("a temporary directory");
         write_keys(&directory);
         let mut command = Command::new(program);
         // It would read settings from the environment and the home directory, and listen on the machine's outer address.

@@ -18,7 +18,7 @@ pub(super) fn run(bytes: u64) -> Result<(), Error> {
         "| topic | a second broker starts and takes half, s | restore and first record, s |\n|---|---|---|"
     );
     for (bytes, is_archived) in [(SMALL_BYTES, true), (bytes, true), (bytes, false)] {
-        let bucket = start_bucket()?;
+        let bucket = start_bucket(&std::env::temp_dir())?;
         let mut cluster = Cluster::prepare("moves", &shape(2, &bucket)).ok_or(Error::NoProgram)?;
         let first: Vec<_> = cluster.parties().into_iter().filter(|it| *it != NEW_BROKER).collect();
         first.iter().for_each(|party| cluster.spawn(*party));
