@@ -78,7 +78,8 @@ impl Sim {
         let ids = self.partitions();
         let is_restored = |host: &Host| {
             let broker = &self.brokers[*host];
-            broker.is_up
+            // Until it registers, the in-sync sets speak of the process before the damage.
+            (broker.is_up && broker.session().is_some())
                 && ids.iter().all(|id| {
                     let Some(state) = self.quorum.image.partition_by_id(*id) else { return true };
                     let is_gone = |node: &NodeId| self.host_with_disk(*node).is_none();
