@@ -42,6 +42,9 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
         ("Records read", text::known(reads.map(|rates| text::record_rate(rates.records)))),
         ("Bytes read", text::known(reads.map(|rates| text::byte_rate(rates.bytes)))),
     ];
+    let archives = topic.partitions.iter().filter_map(|partition| partition.archive);
+    let archived = archives.map(|archive| archive.size_bytes).reduce(u64::saturating_add);
+    let archived = archived.map(|bytes| ("In the bucket", cell(amounts::bytes(bytes))));
     let partitions = partitions(visit, &topic, snapshot).await?;
     let actions = [
         (Action::AddPartitions, "Add partitions"),
@@ -53,7 +56,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
             p { @for (action, label) in actions { (change::link(&action.address().with("topic", &topic.name), label)) } }
         }
         div #topic data-live {
-            (widgets::figures(figures))
+            (widgets::figures(figures.into_iter().chain(archived)))
             section { h2 { "Read by" } (reader_table(visit, snapshot, &topic.name)) }
             section { h2 { "Partitions" } (partitions) }
         }

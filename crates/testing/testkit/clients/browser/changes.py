@@ -64,6 +64,7 @@ def a_topic_lives_and_dies(person: Visitor) -> None:
     assert person.run("thalweg consume orders") == ""
     person.run("thalweg group reset readers --topic orders --to latest")
     person.follow("Delete")
+    person.sees("thalweg topic restore")
     deleting = confirm(person, "orders")
     person.sees("There is no topic")
     person.run("\n".join(commands))

@@ -100,7 +100,7 @@ pub(super) async fn add_partitions(visit: &Visit) -> Result<Plan<'_>, Problem> {
 pub(super) async fn empty(visit: &Visit) -> Result<Plan<'_>, Problem> {
     let name = visit.required("topic")?;
     Ok(Plan {
-        effect: html! { (loss(visit).await?) p { "The topic keeps its configs, and its offsets count on." } },
+        effect: html! { (loss(visit).await?) p { "This cannot be undone. The topic keeps its configs, and its offsets count on." } },
         confirmation: Confirmation::Name(name.to_owned()),
         command: Command::new("topic delete-records").operand(name).flag("--all"),
         next: Route::Topic.of_topic(name),
@@ -117,7 +117,11 @@ pub(super) async fn empty(visit: &Visit) -> Result<Plan<'_>, Problem> {
 pub(super) async fn delete(visit: &Visit) -> Result<Plan<'_>, Problem> {
     let name = visit.required("topic")?;
     Ok(Plan {
-        effect: html! { (loss(visit).await?) p { "The topic's configs and the offsets of its groups go too." } },
+        effect: html! {
+            (loss(visit).await?)
+            p { "The topic's configs and the offsets of its groups go too." }
+            p { "Until the brokers erase it, " code { "thalweg topic restore" } " brings all of it back." }
+        },
         confirmation: Confirmation::Name(name.to_owned()),
         command: Command::new("topic delete").operand(name),
         next: Route::Topics.address(),
@@ -148,7 +152,7 @@ async fn loss(visit: &Visit) -> Result<Markup, Problem> {
     let readers = topic::readers(visit, report.snapshot.as_deref(), &topic.name);
     Ok(html! {
         p {
-            "Every record of " strong { (text::name(&topic.name)) } " is lost for good"
+            "Every record of " strong { (text::name(&topic.name)) } " is deleted"
             @if let Ok(count) = count { ": up to " (text::counted(count, "record")) } "."
         }
         @if let Some((group, lag)) = readers.first().filter(|(_, lag)| *lag > 0) {

@@ -72,6 +72,10 @@ fn an_archived_topic_reads_like_its_twin() {
         )
     };
     assert_eq!(by_kcat("tiered"), by_kcat("twin"));
+    let page = |path: &str| thalweg_testkit::cluster::get(server.http(), path).unwrap();
+    assert!(page("/topic/record?topic=tiered&partition=0&offset=119").contains("0-119"));
+    let shows_archive = |topic| page(&format!("/topic?topic={topic}")).contains("In the bucket");
+    assert_eq!(["tiered", "twin"].map(shows_archive), [true, false]);
     server.ok("config set group workers share.auto.offset.reset=earliest");
     assert_eq!(server.ok("consume tiered --queue workers --count 2"), "0-0\n0-1\n");
 }
