@@ -70,7 +70,8 @@ fn find(image: &Image, name: &str, wanted: Option<TopicId>) -> Result<TopicId, E
         let with_id = wanted.map(|id| format!(" with the id {id}")).unwrap_or_default();
         let why = match image.has_archives() {
             true => {
-                "a deleted topic is erased after thalweg.delete.grace.ms, or when a disk runs low. \
+                "a deleted topic is erased after thalweg.delete.grace.ms, when a disk runs low, \
+                 or when the deleted topics have too many partitions. \
                  `thalweg topic list --deleted` shows what can be restored"
             }
             false => "without the feature archive.version, a deleted topic is erased at once",
