@@ -45,7 +45,7 @@ fn hundreds_of_seeds_lose_nothing() {
 
 #[test]
 fn brokers_that_are_restored_from_copies_lose_nothing() {
-    for seed in 1..=40 {
+    for seed in (1..=40).chain([1_798_442_412_371]) {
         let violation = run_restored_seed(seed, false).violation;
         assert_eq!(violation, None, "thalweg-sim replay {seed} --restored --trace");
     }
