@@ -11,7 +11,7 @@ from typing import NamedTuple
 from wire import NO_TAGS, Connection, Failure, Reader, Row, compact, only, string, varint
 
 GROUP, TRANSACTION = 0, 1
-EARLIEST, LATEST = -2, -1
+EARLIEST_LOCAL, EARLIEST, LATEST = -4, -2, -1
 NULL, EMPTY = varint(0), varint(1)
 
 

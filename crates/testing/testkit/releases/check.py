@@ -38,6 +38,8 @@ def read(archive: Path, folder: Path, program: Path, port: int, expected: list[s
         found += [trials.answer(clients, question) for question in questions(*trials.TRIALS.keys() - {"duplicate"})]
         clients.produce("orders", ["written by a later release"])
         nodes.stop_in_order()
+        for question in questions("restore-cluster"):
+            found.append(question + trials.ANSWERED + trials.restore_cluster(nodes, *question.split()[1:]))
     return found
 
 

@@ -16,14 +16,17 @@ from confluent_kafka import Producer
 import check
 import files
 import fill
+import fill_bucket
 import fill_compaction
+import fill_queues
+import fill_schemas
 import fill_security
 import fill_transactions
 import state
 import trials
 from clients import Clients, run
 from fill import Filler
-from nodes import DEFAULT_PORT, Nodes
+from nodes import DEFAULT_PORT, FIRST_USER, Nodes
 from wire import Failure
 
 ARCHIVES = ("standalone-clean", "standalone-killed", "cluster-secured")
@@ -33,6 +36,19 @@ YEAR = 2200
 # Certificates are valid from 2000 for so long.
 CERTIFICATE_DAYS = 365_000
 ACKNOWLEDGED_BEFORE_KILL = 3000
+STEPS = (
+    fill.topics,
+    fill.groups,
+    fill_security.rights,
+    fill_transactions.ended,
+    fill_compaction.prices,
+    fill_queues.jobs,
+    fill_schemas.schemas,
+    fill_bucket.archives,
+    fill_bucket.deleted,
+    fill_bucket.backup,
+    fill_compaction.internal,
+)
 
 SETTINGS = """\
 [broker]
@@ -47,6 +63,8 @@ max_message_bytes = 262144
 [broker.journal]
 file_bytes = 1048576
 space_bytes_max = 4194304
+[bucket]
+url = "./bucket"
 [controller]
 snapshot_after_entries = {snapshot_after}
 [coordinator.groups]
@@ -152,7 +170,7 @@ def live(nodes: Nodes, has_snapshot: bool, is_killed: bool) -> tuple[list[str], 
     filler = start()
     if nodes.is_cluster:
         filler.trial("without-key broker-2", "refused")
-    for step in (fill.topics, fill.groups, fill_security.rights, fill_transactions.ended, fill_compaction.prices, fill_compaction.internal):
+    for step in STEPS:
         step(filler)
     if has_snapshot:
         fill_security.snapshot(filler)
@@ -180,9 +198,7 @@ def make(program: Path, archive: Path, release: str, folder: Path, copy: Path) -
     settings = SETTINGS.format(replicas=3 if is_cluster else 1, snapshot_after=100 if has_snapshot else 5000)
     (folder / "thalweg.toml").write_text(settings + (CLUSTER if is_cluster else STANDALONE))
     make_secrets(program, folder / "secrets", is_cluster)
-    # Not in the settings file, where it would bring back an admin that a later build has lost.
-    variables = {**future_clock(), "THALWEG__SECURITY__FIRST_USER": "file:secrets/first-user"}
-    with Nodes(program, folder, name, DEFAULT_PORT, variables) as nodes:
+    with Nodes(program, folder, name, DEFAULT_PORT, future_clock() | FIRST_USER) as nodes:
         facts, planned = live(nodes, has_snapshot, is_killed)
     confirmed = list(files.confirm(folder, has_snapshot, is_killed))
     content = sorted(entry.name for entry in folder.iterdir() if entry.suffix != ".log")

@@ -18,6 +18,8 @@ DEFAULT_PORT = 25900
 CONTROLLERS = {1: "127.0.0.1:25191", 2: "127.0.0.1:25192", 3: "127.0.0.1:25193"}
 PATIENCE_S = 60
 POLL_S = 0.05
+# Not in the settings file, where it would bring back an admin that a later build has lost.
+FIRST_USER = {"THALWEG__SECURITY__FIRST_USER": "file:secrets/first-user"}
 
 
 def environment() -> dict[str, str]:

@@ -8,8 +8,8 @@ from collections.abc import Callable
 from functools import partial
 
 from calls import LATEST, Producer, Refused, Server
-from clients import Clients, summary
-from nodes import Nodes
+from clients import Clients, summary, until
+from nodes import FIRST_USER, Nodes
 from wire import Failure, Login, LoginRefused, batch
 
 ANSWERED = " answered "
@@ -102,6 +102,42 @@ def restart(clients: Clients, name: str) -> str:
     return f"{clients.await_end_of_transaction(name)} producer {producer_id}"
 
 
+def prints(clients: Clients, *arguments: str) -> str:
+    """Runs the command line."""
+    return " ".join(clients.thalweg(*arguments).split())
+
+
+def subject(clients: Clients, name: str) -> str:
+    """Gives the compatibility level and the mode."""
+    found = clients.thalweg_json("schema", "level", name)[0]
+    return f"{found['level']} {found['mode']}"
+
+
+def restore_topic(clients: Clients, topic: str, group: str) -> str:
+    """Restores a deleted topic. Gives the group's offset, and the records."""
+    clients.thalweg("topic", "restore", topic)
+    return restored(clients, topic, group)
+
+
+def restore_cluster(nodes: Nodes, cluster: str, backup: str, topic: str, group: str) -> str:
+    """Restores that backup on a server with an empty disk, after all other trials."""
+    nodes.variables |= FIRST_USER
+    nodes.launch("standalone", {"data-dir": "empty"})
+    if not nodes.comes_up("standalone"):
+        raise Failure("a server with an empty disk does not start")
+    clients = Clients(nodes)
+    clients.thalweg("cluster", "restore", f"--from={cluster}", f"--backup={backup}", "--execute")
+    return restored(clients, topic, group)
+
+
+def restored(clients: Clients, topic: str, group: str) -> str:
+    def offset() -> int:
+        return int(clients.at_group(group, partial(Server.committed, group=group, stable=(topic, 0)))[0][2])
+
+    until(f"{group} has an offset in {topic}", lambda: offset() >= 0)
+    return f"offset {offset()} {summary(clients.records(topic, 0))}"
+
+
 def without_key(nodes: Nodes, name: str) -> str:
     """Starts a copy of that broker with a new node key, before the broker itself. The controllers know its old key."""
     nodes.start(nodes.named("controller"))
@@ -125,4 +161,7 @@ TRIALS: dict[str, Callable[..., str]] = {
     "stable-offset": stable_offset,
     "resume": resume,
     "restart": restart,
+    "prints": prints,
+    "subject": subject,
+    "restore-topic": restore_topic,
 }

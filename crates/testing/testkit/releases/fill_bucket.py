@@ -1,0 +1,50 @@
+"""Fills a server with topics whose records are only in the bucket, a deleted topic, and a backup."""
+
+from calls import EARLIEST_LOCAL, LATEST
+from clients import until
+from fill import Filler
+from fill_compaction import THOUSAND_YEARS_MS
+from fill_transactions import librdkafka
+
+TIERED, TIERED_TABLE = "tiered", "tiered-table"
+
+
+def archives(filler: Filler) -> None:
+    clients = filler.clients
+    filler.create(TIERED, 1, retention_ms=-1, remote_storage_enable="true", local_retention_bytes=0)
+    filler.create(TIERED_TABLE, 1, cleanup_policy="compact", delete_retention_ms=THOUSAND_YEARS_MS, remote_storage_enable="true")
+    for turn in range(3):
+        clients.produce(TIERED, [f"tiered {turn} {n}" for n in range(20)], "-z", "zstd")
+        librdkafka(filler, "tiering", TIERED, [(True, [("kept", "committed")]), (False, [("dropped", "aborted")])])
+        clients.produce(TIERED_TABLE, [f"key-{n}:{'' if n == 9 else turn}" for n in range(turn, 10)], "-K:", "-Z")
+        clients.thalweg("backup", "now")
+    clients.thalweg("topic", "compact", TIERED_TABLE)
+    clients.thalweg("topic", "delete-records", TIERED, "--partition=0", "--before=5")
+    for topic in (TIERED, TIERED_TABLE):
+        await_dropped(filler, topic)
+
+    # The last records stay on the disks, and no later round may change what a reader finds.
+    filler.alter("topic", TIERED, local_retention_bytes=None)
+    filler.alter("topic", TIERED_TABLE, min_compaction_lag_ms=THOUSAND_YEARS_MS)
+    clients.produce(TIERED, ["local"])
+    filler.commit("by-hand", TIERED, 0, 30)
+    filler.trial(f"read-committed {TIERED} 0", "records 59 ")
+
+
+def await_dropped(filler: Filler, topic: str) -> None:
+    end = filler.clients.offset(topic, 0, LATEST)
+    until(f"only the bucket has {topic}", lambda: filler.clients.offset(topic, 0, EARLIEST_LOCAL) == end)
+
+
+def deleted(filler: Filler) -> None:
+    filler.create("withdrawn", 1, retention_ms=-1)
+    filler.clients.produce("withdrawn", [f"withdrawn {n}" for n in range(12)])
+    filler.commit("by-hand", "withdrawn", 0, 7)
+    filler.delete("withdrawn")
+    filler.trial("restore-topic withdrawn by-hand", "offset 7 records 12 ")
+
+
+def backup(filler: Filler) -> None:
+    if not filler.clients.nodes.is_cluster:
+        taken = filler.clients.thalweg_json("backup", "now")["backup"]
+        filler.trial(f"restore-cluster {taken['cluster_id']} {taken['number']} {TIERED} by-hand", "offset 30 records 62 ")
