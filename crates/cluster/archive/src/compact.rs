@@ -14,6 +14,7 @@ use thalweg_archive_core::manifest::Manifest;
 use thalweg_archive_core::upload::{Names, UploadError};
 use thalweg_log_core::compaction::{Mapping, Round, State};
 use thalweg_types::{Archive, Offset, Timestamp, TopicIdPartition};
+use tokio::task::spawn_blocking;
 
 use crate::cache::Need;
 use crate::upload::continued;
@@ -250,8 +251,10 @@ async fn compute<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, UploadError> + Send + 'static,
 ) -> Result<T, ArchiveError> {
     let failed = |cause: String| ArchiveError::Compaction { id, cause };
-    let done =
-        tokio::task::spawn_blocking(work).await.map_err(|error| failed(error.to_string()))?;
+    let done = match thalweg_env::simulation::is_on() {
+        true => work(),
+        false => spawn_blocking(work).await.map_err(|error| failed(error.to_string()))?,
+    };
     done.map_err(|error| failed(error.to_string()))
 }
 

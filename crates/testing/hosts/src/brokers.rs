@@ -6,17 +6,19 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use thalweg_archive::Archives;
 use thalweg_broker::{
     Broker, BrokerOptions, InternalService, InternalStreams, KafkaBackend, LogEvents, Metrics,
     Parts, StartError,
 };
+use thalweg_bucket::Bucket;
 use thalweg_controller_client::ControllerClient;
 use thalweg_env::fs::SimFs;
 use thalweg_env::{Random, SeededRandom, simulation};
 use thalweg_kafka::listener::ListenerHandle;
 use thalweg_metadata_core::Endpoint;
 use thalweg_metadata_feed::{Feed, FeedOptions, controllers};
-use thalweg_routes::{RoutedCoordinators, RoutedVerifier};
+use thalweg_routes::{RoutedBrokers, RoutedCoordinators, RoutedOptions, RoutedVerifier};
 use thalweg_rpc::{Routes, Server, ServerHandle, ServerOptions};
 use thalweg_storage::{LogDir, OpenError};
 use thalweg_telemetry::Registry;
@@ -40,6 +42,9 @@ pub(crate) const SESSION_TIMEOUT: Duration = Duration::from_millis(3_000);
 pub(crate) const RETURN_TIMEOUT: Duration = Duration::from_millis(600);
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(600);
 const REPLICA_LAG_TIME_MAX: Duration = Duration::from_secs(4);
+
+/// Less than a run writes, so that objects are read again.
+const ARCHIVE_CACHE_BYTES: usize = 64 << 10;
 
 /// How long after its end a process is started again.
 pub(crate) const RESTART_WAIT: Duration = Duration::from_millis(500);
@@ -67,14 +72,13 @@ pub(crate) struct Seen {
 }
 
 impl Seen {
-    /// Damaged ranges that brokers have repaired.
-    pub(crate) fn repaired_count(&self) -> u64 {
+    /// Of the metric whose name ends like this, over all lives of all brokers.
+    pub(crate) fn sum_of(&self, metric: &str) -> u64 {
         let count = |registry: &Registry| {
             let text = registry.encode().ok()?;
-            text.lines()
-                .find_map(|line| line.split_once("repaired_ranges_total ")?.1.parse::<u64>().ok())
+            text.lines().find_map(|line| line.split_once(metric)?.1.trim().parse::<f64>().ok())
         };
-        self.registries.lock().iter().filter_map(count).sum()
+        self.registries.lock().iter().filter_map(count).sum::<f64>() as u64
     }
 }
 
@@ -101,10 +105,16 @@ pub(crate) fn name(id: u64) -> String {
 }
 
 /// The processes of a broker's host, one after the other. It ends when the host crashes.
-pub(crate) async fn live(id: u64, fs: SimFs, stop: Arc<AtomicBool>, seen: Seen) -> turmoil::Result {
+pub(crate) async fn live(
+    id: u64,
+    fs: SimFs,
+    bucket: Option<Bucket>,
+    stop: Arc<AtomicBool>,
+    seen: Seen,
+) -> turmoil::Result {
     let (name, trace) = (name(id), seen.trace.clone());
     loop {
-        match start(&name, fs.clone(), &seen).await {
+        match start(&name, fs.clone(), bucket.clone(), &seen).await {
             Ok(life) => {
                 trace.note(format_args!("{name} serves as node {}", life.broker.node_id()));
                 while !life.events.log_dir_failed() && !stop.load(Ordering::Relaxed) {
@@ -125,7 +135,7 @@ pub(crate) async fn live(id: u64, fs: SimFs, stop: Arc<AtomicBool>, seen: Seen) 
     }
 }
 
-async fn start(name: &str, fs: SimFs, seen: &Seen) -> Result<Life, Ended> {
+async fn start(name: &str, fs: SimFs, bucket: Option<Bucket>, seen: &Seen) -> Result<Life, Ended> {
     let other = |error: &dyn std::fmt::Display| Ended::Other(error.to_string());
     let events = LogEvents::new();
     let channel = controllers(endpoints()).map_err(|error| other(&error))?;
@@ -137,8 +147,11 @@ async fn start(name: &str, fs: SimFs, seen: &Seen) -> Result<Life, Ended> {
     seen.registries.lock().push(registry);
     let controller = ControllerClient::new(channel);
     let coordinators = Arc::new(RoutedCoordinators::new(feed.clone(), controller.clone()));
+    let peers =
+        bucket.is_some().then(|| RoutedBrokers::new(feed.clone(), RoutedOptions::default()));
+    let archives = bucket.map(|bucket| Archives::new(bucket, ARCHIVE_CACHE_BYTES));
     let started = Broker::start(Parts {
-        options: options(name),
+        options: BrokerOptions { archives, ..options(name) },
         log_dir: Arc::clone(&disk.dir),
         events: Arc::clone(&events),
         feed,
@@ -154,6 +167,9 @@ async fn start(name: &str, fs: SimFs, seen: &Seen) -> Result<Life, Ended> {
             return Err(Ended::NotStarted(error));
         }
     };
+    if let Some(peers) = peers {
+        broker.connect(Arc::clone(&coordinators) as _, Arc::new(peers));
+    }
     let logs = (broker.node_id(), Arc::downgrade(&disk.dir));
     seen.logs.lock().insert(name.to_owned(), logs);
     let (service, streams) = InternalService::new(Arc::clone(&broker));

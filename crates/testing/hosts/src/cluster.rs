@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use thalweg_bucket::Bucket;
 use thalweg_env::fs::SimFs;
 use thalweg_env::simulation::Simulation;
 use thalweg_invariants::{Mutant, Plant};
@@ -20,6 +21,7 @@ use crate::controllers::{self, CONTROLLERS, Timing};
 use crate::coordinators::{self, COORDINATORS};
 use crate::kafka::Bootstrap;
 use crate::nemesis::{Machine, Nemesis};
+use crate::outages::Outages;
 use crate::pace::WORK_TIME;
 use crate::panics::{self, Panics};
 use crate::replicas::Compared;
@@ -40,8 +42,24 @@ fn client(number: u32) -> String {
     format!("client-{number}")
 }
 
-/// Runs a seed, with a bug planted or without. If it `restores` a broker from a copy, no bits flip, which the copy would bring back.
-pub fn run_cluster(seed: u64, bug: Option<Mutant>, restores: bool) -> Report {
+#[derive(Debug, Clone, Copy)]
+pub struct Variant {
+    /// A broker is restored from a copy. Then no bits flip, which the copy would bring back.
+    pub restores: bool,
+    /// The clients' topics have archives, and backups and sweeps follow each other.
+    pub archives: bool,
+}
+
+/// What goes wrong until the work ends.
+struct Misfortunes {
+    nemesis: Nemesis,
+    rot: Rot,
+    restore: Option<Restore>,
+    outages: Option<Outages>,
+}
+
+/// Runs a seed, with a bug planted or without.
+pub fn run_cluster(seed: u64, bug: Option<Mutant>, variant: Variant) -> Report {
     let _plant = bug.map(Plant::new);
     let _simulation = Simulation::begin(seed);
     let _network = Network::begin(network::dial());
@@ -50,16 +68,21 @@ pub fn run_cluster(seed: u64, bug: Option<Mutant>, restores: bool) -> Report {
     let record = Record::new(seen.trace.clone());
     let offsets = groups::History::default();
     let mut sim = simulation(seed);
-    let machines = add_machines(&mut sim, seed, &seen);
+    let (bucket, outages) = variant.archives.then(|| Outages::new(seed)).unzip();
+    let machines = add_machines(&mut sim, seed, bucket.as_ref(), &seen);
     for number in 1..=CLIENTS {
-        sim.client(client(number), work(number, restores, record.clone(), offsets.clone()));
+        sim.client(client(number), work(number, variant, record.clone(), offsets.clone()));
     }
     sim.client(LAST, read_all(record.clone(), offsets.clone()));
     let clients = (1..=CLIENTS).map(client).collect();
-    let mut rot = Rot::new(seed, &machines);
-    let mut nemesis = Nemesis::new(seed, machines, clients, seen.trace.clone());
-    let mut restore = restores.then(|| Restore::new(seed));
-    let driven = drive(&mut sim, &mut nemesis, (&mut rot, restore.as_mut()), &seen);
+    let mut misfortunes = Misfortunes {
+        rot: Rot::new(seed, &machines),
+        nemesis: Nemesis::new(seed, machines, clients, seen.trace.clone()),
+        restore: variant.restores.then(|| Restore::new(seed)),
+        outages,
+    };
+    let driven = drive(&mut sim, &mut misfortunes, &seen);
+    let Misfortunes { nemesis, rot, restore, outages } = misfortunes;
     let restored = u8::from(restore.is_some_and(|it| it.is_done()));
     let simulated = sim.elapsed();
     drop(sim);
@@ -77,10 +100,15 @@ pub fn run_cluster(seed: u64, bug: Option<Mutant>, restores: bool) -> Report {
         panics::first().or(broken).or(wrong).or(failed).or_else(|| offsets.check().err());
     let trace = seen.trace.lines();
     let faults = nemesis.faults;
-    let (flipped, repaired) = (rot.flip_count, seen.repaired_count());
+    let (flipped, repaired) = (rot.flip_count, seen.sum_of("repaired_ranges_total"));
     let figures = figures(&verdict, compared, &record, &offsets);
-    Ended { seed, trace, faults, simulated, violation }
-        .with(format!("{figures}, {flipped} flipped, {repaired} repaired, {restored} restored"))
+    let cleaned = compared.cleaned_in_bucket;
+    let requests = outages
+        .map(|it| format!(", {cleaned} cleaned in the bucket, {}", it.figures()))
+        .unwrap_or_default();
+    Ended { seed, trace, faults, simulated, violation }.with(format!(
+        "{figures}, {flipped} flipped, {repaired} repaired, {restored} restored{requests}"
+    ))
 }
 
 fn figures(
@@ -91,7 +119,7 @@ fn figures(
 ) -> String {
     let (by_kafka, commits) = (record.kafka_acknowledged_count(), offsets.acknowledged_count());
     let Verdict { acknowledged, failed, unknown, unknown_applied, drained, .. } = verdict;
-    let Compared { records, removed, removed_commits, erasing } = compared;
+    let Compared { records, removed, removed_commits, erasing, .. } = compared;
     format!(
         "{acknowledged} acknowledged, {failed} refused, {unknown} unknown of which {unknown_applied} written, {drained} drained, \
          {records} compared, {by_kafka} Kafka records, {commits} commits, {removed} compacted, \
@@ -99,7 +127,12 @@ fn figures(
     )
 }
 
-fn add_machines(sim: &mut Sim<'_>, seed: u64, seen: &Seen) -> Vec<Machine> {
+fn add_machines(
+    sim: &mut Sim<'_>,
+    seed: u64,
+    bucket: Option<&Bucket>,
+    seen: &Seen,
+) -> Vec<Machine> {
     let mut machines = Vec::new();
     let mut disk = |name: String, stop: Option<Arc<AtomicBool>>| {
         let disk = SimFs::new(seed.wrapping_mul(31).wrapping_add(machines.len() as u64));
@@ -121,9 +154,10 @@ fn add_machines(sim: &mut Sim<'_>, seed: u64, seen: &Seen) -> Vec<Machine> {
     for id in 1..=BROKERS {
         let stop = Arc::new(AtomicBool::new(false));
         let disk = disk(brokers::name(id), Some(Arc::clone(&stop)));
-        let seen = seen.clone();
+        let (bucket, seen) = (bucket.cloned(), seen.clone());
         sim.host(brokers::name(id), move || {
-            let life = brokers::live(id, disk.clone(), Arc::clone(&stop), seen.clone());
+            let life =
+                brokers::live(id, disk.clone(), bucket.clone(), Arc::clone(&stop), seen.clone());
             unless_powerless(disk.clone(), life)
         });
     }
@@ -142,12 +176,12 @@ fn bootstrap() -> Bootstrap {
 
 async fn work(
     number: u32,
-    restores: bool,
+    variant: Variant,
     record: Record,
     offsets: groups::History,
 ) -> turmoil::Result {
     if number == 1 {
-        tokio::try_join!(topics::create(&record.trace, restores), topics::configure_scrubbers())?;
+        tokio::try_join!(topics::create(&record.trace, variant), topics::configure_brokers())?;
     }
     topics::await_created().await?;
     let bootstrap = bootstrap();
@@ -175,8 +209,7 @@ async fn read_all(record: Record, offsets: groups::History) -> turmoil::Result {
 /// Until everything has healed and everybody has the same.
 fn drive(
     sim: &mut Sim<'_>,
-    nemesis: &mut Nemesis,
-    (rot, mut restore): (&mut Rot, Option<&mut Restore>),
+    Misfortunes { nemesis, rot, restore, outages }: &mut Misfortunes,
     seen: &Seen,
 ) -> Result<Compared, String> {
     let mut noted = Duration::ZERO;
@@ -190,13 +223,15 @@ fn drive(
         }
         if now < WORK_TIME {
             nemesis.act(sim);
-            match &mut restore {
+            outages.iter_mut().for_each(|it| it.act(now, &seen.trace));
+            match restore {
                 Some(restore) => restore.act(sim, nemesis, seen).map_err(|it| it.to_string())?,
                 None => rot.act(now, seen),
             }
         } else if !has_healed {
             has_healed = true;
             nemesis.heal(sim);
+            outages.iter().for_each(Outages::heal);
         }
         if now >= noted + NOTE_EVERY {
             noted = now;
@@ -210,7 +245,10 @@ fn drive(
                 unsettled = newest.and_then(|image| replicas::unsettled(image, &seen.logs));
                 unsettled = unsettled.or_else(|| rot.unrepaired(seen));
                 if let Some(image) = newest.filter(|_| unsettled.is_none()) {
-                    return replicas::compare(image, &seen.logs);
+                    return match seen.sum_of("missing_objects") {
+                        0 => replicas::compare(image, &seen.logs),
+                        count => Err(format!("O6: the last sweep misses {count} objects")),
+                    };
                 }
             }
         }

@@ -6,13 +6,14 @@
 //!
 //! [`run_cluster`] has three controllers, three brokers and two coordinators. Its clients produce and fetch over gRPC and the Kafka protocol
 //! (`traffic`) and take part in groups (`groups`). Brokers compact one of their topics (`table`) and the offsets topic, and repair
-//! flipped bits (`rot`), or one of them is restored from a copy (`restore`). [`run_quorum`] has the controllers alone, with a node and a client that creates topics.
+//! flipped bits (`rot`), or one of them is restored from a copy (`restore`). The topics may have archives in a bucket that fails (`outages`).
+//! [`run_quorum`] has the controllers alone, with a node and a client that creates topics.
 //!
 //! The same seed is the same run, in a process of its own: libraries draw chance from the operating system, and count through a process's
 //! life, so the program below has its own `getrandom` and runs one seed. [`Report::trace`] has every outcome, every fault and how far every
 //! host had got when; a test holds two runs against each other. Real time is still seen by the HTTP/2 library, which forgets reset streams by it.
 //!
-//! Not here: the gateways' listeners, the coordinators' gRPC service, and snapshots of the quorum's log, which are written on other threads.
+//! Not here: the gateways' listeners, and snapshots of the quorum's log, which are written on other threads.
 
 mod brokers;
 mod checks;
@@ -26,6 +27,7 @@ mod groups;
 mod kafka;
 mod nemesis;
 mod network;
+mod outages;
 mod pace;
 mod panics;
 mod replicas;
@@ -38,6 +40,6 @@ mod topics;
 mod trace;
 mod traffic;
 
-pub use cluster::run_cluster;
+pub use cluster::{Variant, run_cluster};
 pub use report::Report;
 pub use run::run_quorum;

@@ -12,7 +12,7 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use clap::Parser;
-use thalweg_hosts::{run_cluster, run_quorum};
+use thalweg_hosts::{Variant, run_cluster, run_quorum};
 use thalweg_invariants::Mutant;
 
 /// Whole services on simulated hosts, with faults, from one seed: three controllers, three brokers, two coordinators and their clients.
@@ -28,15 +28,19 @@ struct Arguments {
     /// A broker's disk is copied, and put back later.
     #[arg(long, conflicts_with = "quorum")]
     restore: bool,
+    /// The topics have archives, and keep nothing on the disks that is uploaded.
+    #[arg(long, conflicts_with = "quorum")]
+    archive: bool,
     /// Everything that happens.
     #[arg(long)]
     trace: bool,
 }
 
 fn main() -> ExitCode {
-    let Arguments { seed, quorum, bug, restore, trace } = Arguments::parse();
+    let Arguments { seed, quorum, bug, restore, archive, trace } = Arguments::parse();
     CHANCE.store(seed, Ordering::Relaxed);
-    let report = if quorum { run_quorum(seed) } else { run_cluster(seed, bug, restore) };
+    let variant = Variant { restores: restore, archives: archive };
+    let report = if quorum { run_quorum(seed) } else { run_cluster(seed, bug, variant) };
     if trace {
         report.trace.iter().for_each(|line| println!("{line}"));
     }

@@ -25,6 +25,8 @@ pub(crate) struct Compared {
     pub(crate) removed_commits: i64,
     /// Replicas that lack tombstones.
     pub(crate) erasing: u64,
+    /// Offsets that are compacted in archives.
+    pub(crate) cleaned_in_bucket: i64,
 }
 
 /// What the replicas of a compacted log have in common, however far each is cleaned.
@@ -60,7 +62,8 @@ pub(crate) fn ends(logs: &Logs) -> String {
     ends.collect::<Vec<_>>().join(", ")
 }
 
-/// The first partition that is not as it should be when nobody writes any more: led, every replica in sync and at the same end.
+/// The first partition that is not as it should be when nobody writes any more: led, every replica in sync and at the same end,
+/// and its archive too.
 pub(crate) fn unsettled(image: &Image, logs: &Logs) -> Option<String> {
     let dirs = dirs(logs);
     for (name, id, partition) in partitions(image) {
@@ -78,6 +81,10 @@ pub(crate) fn unsettled(image: &Image, logs: &Logs) -> Option<String> {
         if !is_settled {
             return Some(format!("{name}: {positions:?}"));
         }
+        let archived = image.archive(id).map(|archive| archive.end);
+        if image.is_archived(id.topic_id) && archived != positions[0].map(|(end, _)| end) {
+            return Some(format!("{name}: {positions:?}, archived to {archived:?}"));
+        }
     }
     None
 }
@@ -85,25 +92,30 @@ pub(crate) fn unsettled(image: &Image, logs: &Logs) -> Option<String> {
 /// I2: below the high watermark all replicas have the same bytes, or the same [`Summary`] if they are compacted.
 pub(crate) fn compare(image: &Image, logs: &Logs) -> Result<Compared, String> {
     let dirs = dirs(logs);
-    let mut compared = Compared::default();
+    let cleaned_in_bucket = image.archives().map(|(_, archive)| archive.cleaned_end.0.max(0)).sum();
+    let mut compared = Compared { cleaned_in_bucket, ..Compared::default() };
     for (name, id, partition) in partitions(image) {
         let replicas = partition.replicas.iter();
         let logs: Vec<_> = replicas.filter_map(|node| dirs.get(node)?.log(&id)).collect();
         let Some((first, others)) = logs.split_first() else { continue };
-        if first.config().cleanup_policy.compact {
+        // Each replica drops by itself what is archived, so the readers judge those records.
+        let starts = logs.iter().map(|log| log.offsets().log_start());
+        let is_archived = image.is_archived(id.topic_id);
+        let from = starts.max().filter(|_| is_archived).unwrap_or(Offset::ZERO);
+        if first.config().cleanup_policy.compact && !is_archived {
             compare_compacted(&name, &logs, &mut compared)?;
             continue;
         }
-        let expected = batches(first)?;
+        let expected = batches(first, from)?;
         for other in others {
-            let found = batches(other)?;
+            let found = batches(other, from)?;
             let parted = expected.iter().zip(&found).find(|(one, other)| one != other);
             if parted.is_some() || expected.len() != found.len() {
                 let at = parted.map(|((at, _), _)| at);
                 return Err(format!("I2: replicas of {name} differ at {at:?}"));
             }
         }
-        let records = first.offsets().high_watermark().records_since(first.offsets().log_start());
+        let records = first.offsets().high_watermark().records_since(from);
         compared.records += u64::try_from(records).unwrap_or(0);
     }
     Ok(compared)
@@ -113,7 +125,7 @@ fn compare_compacted(name: &str, logs: &[Arc<Log>], compared: &mut Compared) -> 
     let mut summaries = Vec::new();
     for log in logs {
         let (mut summary, mut removed) = (Summary::default(), 0);
-        for (at, batch) in batches(log)? {
+        for (at, batch) in batches(log, log.offsets().log_start())? {
             removed += summary.add(&batch).map_err(|error| format!("{name} at {at}: {error}"))?;
         }
         match log.topic_partition().topic.is_internal() {
@@ -146,9 +158,9 @@ impl Summary {
     }
 }
 
-/// What is below the high watermark: every batch with the offset it begins at.
-fn batches(log: &Log) -> Result<Vec<(Offset, Vec<u8>)>, String> {
-    let (mut next, end) = (log.offsets().log_start(), log.offsets().high_watermark());
+/// Every batch from `from` to the high watermark, with the offset it begins at.
+fn batches(log: &Log, from: Offset) -> Result<Vec<(Offset, Vec<u8>)>, String> {
+    let (mut next, end) = (from, log.offsets().high_watermark());
     let mut found = Vec::new();
     while next < end {
         let before = next;

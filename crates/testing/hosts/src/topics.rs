@@ -10,6 +10,7 @@ use thalweg_testkit::history::Place;
 use thalweg_types::ErrorCode;
 use tokio::time::sleep;
 
+use crate::cluster::Variant;
 use crate::controllers::endpoints;
 use crate::trace::Trace;
 
@@ -23,8 +24,19 @@ const COMPACTED_CONFIGS: &[(&str, &str)] = &[
     ("min.cleanable.dirty.ratio", "0.1"),
 ];
 
-/// Long enough that readers and cleaners often meet damage first.
-const SCRUB_INTERVAL_MS: &str = "4000";
+/// The records' timestamps are of 1970.
+const ARCHIVED_CONFIGS: &[(&str, &str)] =
+    &[("remote.storage.enable", "true"), ("retention.ms", "-1")];
+/// A compacted topic drops what is compacted instead.
+const COLD_CONFIGS: &[(&str, &str)] = &[("local.retention.bytes", "0")];
+
+const BROKER_CONFIGS: &[(&str, &str)] = &[
+    // Long enough that readers and cleaners often meet damage first.
+    ("thalweg.scrub.interval.ms", "4000"),
+    ("thalweg.backup.interval.ms", "1000"),
+    ("thalweg.backup.keep.ms", "0"),
+    ("thalweg.sweep.interval.ms", "1000"),
+];
 
 #[derive(Debug)]
 pub(crate) struct Topic {
@@ -69,9 +81,17 @@ impl Topic {
         [STATE.name, OFFSETS.name].contains(&self.name)
     }
 
-    fn wanted(&self, replicas_min: i32) -> proto::NewTopic {
-        let configs =
-            CONFIGS.iter().chain(if self.is_compacted() { COMPACTED_CONFIGS } else { &[] });
+    /// A run that restores a broker has no lone replicas, which would lose records.
+    fn wanted(&self, Variant { restores, archives }: Variant) -> proto::NewTopic {
+        let (replicas_min, is_archived) =
+            (if restores { 3 } else { 1 }, archives && self.name != OFFSETS.name);
+        let groups = [
+            (true, CONFIGS),
+            (self.is_compacted(), COMPACTED_CONFIGS),
+            (is_archived, ARCHIVED_CONFIGS),
+            (is_archived && !self.is_compacted(), COLD_CONFIGS),
+        ];
+        let configs = groups.into_iter().filter(|(applies, _)| *applies).flat_map(|(_, all)| all);
         let entry = |&(name, value): &(&str, &str)| proto::ConfigEntry {
             name: name.to_owned(),
             value: Some(value.to_owned()),
@@ -86,14 +106,13 @@ impl Topic {
     }
 }
 
-/// Creates them, as soon as there are brokers enough. A run that `restores` a broker has no lone replicas, which would lose records.
-pub(crate) async fn create(trace: &Trace, restores: bool) -> turmoil::Result {
-    let replicas_min = if restores { 3 } else { 1 };
+/// Creates them, as soon as there are brokers enough.
+pub(crate) async fn create(trace: &Trace, variant: Variant) -> turmoil::Result {
     let mut client = ControllerClient::new(controllers(endpoints())?);
     for topic in every() {
         loop {
             let request = proto::CreateTopicsRequest {
-                topics: vec![topic.wanted(replicas_min)],
+                topics: vec![topic.wanted(variant)],
                 validate_only: false,
             };
             let error = match client.create_topics(request).await {
@@ -119,17 +138,18 @@ pub(crate) async fn create(trace: &Trace, restores: bool) -> turmoil::Result {
     Ok(())
 }
 
-/// Has every broker scrub its segments several times in a run.
-pub(crate) async fn configure_scrubbers() -> turmoil::Result {
+/// Has the brokers scrub their segments, back up and sweep several times in a run.
+pub(crate) async fn configure_brokers() -> turmoil::Result {
     let mut client = ControllerClient::new(controllers(endpoints())?);
     let cluster = proto::config_target::Target::Cluster(proto::config_target::Cluster {});
-    let change = proto::ConfigChange {
-        name: "thalweg.scrub.interval.ms".to_owned(),
-        value: Some(SCRUB_INTERVAL_MS.to_owned()),
+    let change = |&(name, value): &(&str, &str)| proto::ConfigChange {
+        name: name.to_owned(),
+        value: Some(value.to_owned()),
         ..Default::default()
     };
+    let changes = BROKER_CONFIGS.iter().map(change).collect();
     let target = Some(proto::ConfigTarget { target: Some(cluster) });
-    let resources = vec![proto::ConfigAlteration { target, changes: vec![change], replace: false }];
+    let resources = vec![proto::ConfigAlteration { target, changes, replace: false }];
     let request = proto::AlterConfigsRequest { resources, validate_only: false };
     loop {
         let answer = client.alter_configs(request.clone()).await;

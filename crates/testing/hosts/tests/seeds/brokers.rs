@@ -16,15 +16,21 @@ fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 
-#[test]
-fn what_all_in_sync_replicas_acknowledged_outlives_crashes_power_cuts_and_partitions() {
+/// Runs `count` seeds, unless the variables say otherwise.
+fn run_soundly(count: u64, arguments: &[&str]) -> Vec<Ran> {
     let first = number("THALWEG_HOSTS_SEED").unwrap_or(1);
     let (seeds, time) = match number("THALWEG_HOSTS_SECONDS") {
         Some(seconds) => (first..=u64::MAX, Duration::from_secs(seconds)),
-        None => (first..=first + SEEDS - 1, Duration::MAX),
+        None => (first..=first + count - 1, Duration::MAX),
     };
-    let all = running::run_all(seeds, time, &[]);
+    let all = running::run_all(seeds, time, arguments);
     all.iter().for_each(Ran::expect_sound);
+    all
+}
+
+#[test]
+fn what_all_in_sync_replicas_acknowledged_outlives_crashes_power_cuts_and_partitions() {
+    let all = run_soundly(SEEDS, &[]);
     let sum = |word| all.iter().map(|ran| ran.figure(word)).sum::<u64>();
     let count = all.len() as u64;
     println!(
@@ -52,6 +58,16 @@ fn what_all_in_sync_replicas_acknowledged_outlives_crashes_power_cuts_and_partit
     assert!(records > 50 * count && commits > 50 * count, "hardly anything was compacted");
     assert!(sum("replicas") > count, "hardly any replica erased tombstones");
     assert!(repaired > count, "hardly any damage was repaired");
+}
+
+#[test]
+fn what_all_replicas_have_dropped_is_read_from_a_bucket_that_fails() {
+    let all = run_soundly(1, &["--archive"]);
+    for word in ["drained", "cleaned", "gets", "deletes"] {
+        let sum: u64 = all.iter().map(|ran| ran.figure(word)).sum();
+        println!("{} seeds: {sum} {word}", all.len());
+        assert!(sum > 20 * all.len() as u64, "hardly anything: {sum} {word}");
+    }
 }
 
 #[test]
