@@ -29,10 +29,9 @@ pub fn bucket(containers: &Containers) {
     }
     containers.up(&[]);
     assert!(!ok("topic list").contains("orders"));
-    let backups = ok("backup list --all-clusters --json");
-    let backup: Value = serde_json::from_str(backups.lines().next().unwrap_or_default())
-        .expect("a backup is listed");
-    let source = backup["cluster_id"].as_str().expect("it names its cluster");
+    let backups = ok("backup list --all-clusters --output json");
+    let backups: Value = serde_json::from_str(&backups).expect("the output is JSON");
+    let source = backups[0]["cluster_id"].as_str().expect("a backup is listed");
     ok(&format!("cluster restore --from {source} --execute"));
     assert_eq!(ok("consume orders --from earliest"), records);
     eprintln!("restored from the bucket alone");
