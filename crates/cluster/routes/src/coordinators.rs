@@ -123,6 +123,7 @@ impl RoutedCoordinators {
                     None
                 }
                 Ok((Verdict::Loading, _)) if sent_away.is_some() => None,
+                Ok((Verdict::Unchanged, answer)) => return Ok(sent_away.unwrap_or(answer)),
                 Ok((_, answer)) => return Ok(answer),
                 Err(error) => Some(error),
             };

@@ -7,6 +7,8 @@ use thalweg_types::ErrorCode;
 pub(super) enum Verdict {
     /// It goes to the caller.
     Final,
+    /// It goes to the caller, and says that a change of offsets or groups was not made.
+    Unchanged,
     /// The node does not coordinate the key, or no longer.
     Elsewhere,
     /// The node is loading the key's partition and has done nothing.
@@ -14,71 +16,101 @@ pub(super) enum Verdict {
 }
 
 pub(super) fn verdict(response: &Response) -> Verdict {
-    if has_code(response, ErrorCode::NotCoordinator) {
+    let has = |wanted: ErrorCode| has_code(response, |code| code == wanted.code());
+    if has(ErrorCode::NotCoordinator) {
         Verdict::Elsewhere
-    } else if has_code(response, ErrorCode::CoordinatorLoadInProgress) {
+    } else if has(ErrorCode::CoordinatorLoadInProgress) {
         Verdict::Loading
+    } else if is_of_change(response) && has_code(response, |code| code != 0) {
+        Verdict::Unchanged
     } else {
         Verdict::Final
     }
 }
 
-fn has_code(response: &Response, code: ErrorCode) -> bool {
-    let code = code.code();
+fn is_of_change(response: &Response) -> bool {
+    matches!(
+        response,
+        Response::OffsetCommit(_)
+            | Response::TxnOffsetCommit(_)
+            | Response::OffsetDelete(_)
+            | Response::DeleteGroups(_)
+            | Response::AlterShareGroupOffsets(_)
+            | Response::DeleteShareGroupOffsets(_)
+    )
+}
+
+fn has_code(response: &Response, is: impl Fn(i16) -> bool) -> bool {
     match response {
-        Response::JoinGroup(answer) => answer.error_code == code,
-        Response::SyncGroup(answer) => answer.error_code == code,
-        Response::Heartbeat(answer) => answer.error_code == code,
-        Response::LeaveGroup(answer) => answer.error_code == code,
-        Response::ConsumerGroupHeartbeat(answer) => answer.error_code == code,
-        Response::OffsetDelete(answer) => answer.error_code == code,
+        Response::JoinGroup(answer) => is(answer.error_code),
+        Response::SyncGroup(answer) => is(answer.error_code),
+        Response::Heartbeat(answer) => is(answer.error_code),
+        Response::LeaveGroup(answer) => is(answer.error_code),
+        Response::ConsumerGroupHeartbeat(answer) => is(answer.error_code),
+        Response::OffsetDelete(answer) => is(answer.error_code),
         Response::OffsetCommit(answer) => {
             let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-            partitions.any(|partition| partition.error_code == code)
+            partitions.any(|partition| is(partition.error_code))
         }
         Response::OffsetFetch(answer) => {
             let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-            answer.error_code == code
-                || answer.groups.iter().any(|group| group.error_code == code)
-                || partitions.any(|partition| partition.error_code == code)
+            is(answer.error_code)
+                || answer.groups.iter().any(|group| is(group.error_code))
+                || partitions.any(|partition| is(partition.error_code))
         }
-        Response::DescribeGroups(answer) => {
-            answer.groups.iter().any(|group| group.error_code == code)
-        }
+        Response::DescribeGroups(answer) => answer.groups.iter().any(|group| is(group.error_code)),
         Response::ConsumerGroupDescribe(answer) => {
-            answer.groups.iter().any(|group| group.error_code == code)
+            answer.groups.iter().any(|group| is(group.error_code))
         }
-        Response::DeleteGroups(answer) => {
-            answer.results.iter().any(|group| group.error_code == code)
-        }
-        Response::ShareGroupHeartbeat(answer) => answer.error_code == code,
+        Response::DeleteGroups(answer) => answer.results.iter().any(|group| is(group.error_code)),
+        Response::ShareGroupHeartbeat(answer) => is(answer.error_code),
         Response::ShareGroupDescribe(answer) => {
-            answer.groups.iter().any(|group| group.error_code == code)
+            answer.groups.iter().any(|group| is(group.error_code))
         }
         Response::DescribeShareGroupOffsets(answer) => {
-            answer.groups.iter().any(|group| group.error_code == code)
+            answer.groups.iter().any(|group| is(group.error_code))
         }
-        Response::AlterShareGroupOffsets(answer) => answer.error_code == code,
-        Response::DeleteShareGroupOffsets(answer) => answer.error_code == code,
-        Response::LoadWindow(answer) => answer.error_code == code,
-        Response::StoreWindows(answer) => answer.error_code == code,
-        Response::InitProducerId(answer) => answer.error_code == code,
-        Response::AddOffsetsToTxn(answer) => answer.error_code == code,
+        Response::AlterShareGroupOffsets(answer) => is(answer.error_code),
+        Response::DeleteShareGroupOffsets(answer) => is(answer.error_code),
+        Response::LoadWindow(answer) => is(answer.error_code),
+        Response::StoreWindows(answer) => is(answer.error_code),
+        Response::InitProducerId(answer) => is(answer.error_code),
+        Response::AddOffsetsToTxn(answer) => is(answer.error_code),
         Response::AddPartitionsToTxn(answer) => {
             let of_nodes = answer.results_by_transaction.iter().flat_map(|one| &one.topic_results);
             let topics = of_nodes.chain(&answer.results_by_topic_v3_and_below);
             let mut partitions = topics.flat_map(|topic| &topic.results_by_partition);
-            partitions.any(|partition| partition.partition_error_code == code)
+            partitions.any(|partition| is(partition.partition_error_code))
         }
         Response::TxnOffsetCommit(answer) => {
             let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-            partitions.any(|partition| partition.error_code == code)
+            partitions.any(|partition| is(partition.error_code))
         }
         Response::DescribeTransactions(answer) => {
-            answer.transaction_states.iter().any(|state| state.error_code == code)
+            answer.transaction_states.iter().any(|state| is(state.error_code))
         }
         // EndTxn is never resent here. The first attempt may have committed the transaction, and a second one may find the producer fenced:
         // its caller would take that for a definite failure.
         _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use thalweg_kafka::messages::{AlterShareGroupOffsetsResponse, HeartbeatResponse};
+
+    use super::*;
+
+    #[test]
+    fn only_a_refused_change_says_that_nothing_was_changed() {
+        let change =
+            |error_code| AlterShareGroupOffsetsResponse { error_code, ..Default::default() };
+        let error_code = ErrorCode::UnknownMemberId.code();
+        let heartbeat = HeartbeatResponse { error_code, ..Default::default() };
+        let answers = [change(error_code).into(), change(0).into(), heartbeat.into()];
+        assert_eq!(
+            answers.each_ref().map(verdict),
+            [Verdict::Unchanged, Verdict::Final, Verdict::Final]
+        );
     }
 }
