@@ -29,9 +29,11 @@ impl Backups {
         loop {
             self.until(has_work).await;
             tokio::select! {
+                // The change that ends its turn also wakes the work, which must not begin.
+                biased;
+                () = self.until(|image| !has_work(image)) => *self.found.lock() = Found::default(),
                 never = self.back_up_regularly() => return never,
                 never = self.sweep_regularly() => return never,
-                () = self.until(|image| !has_work(image)) => *self.found.lock() = Found::default(),
             }
         }
     }
