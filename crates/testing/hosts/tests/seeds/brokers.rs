@@ -72,7 +72,7 @@ fn what_all_replicas_have_dropped_is_read_from_a_bucket_that_fails() {
 
 #[test]
 fn a_broker_that_is_restored_from_a_copy_loses_nothing() {
-    let mut all = running::run_all(1..=1, Duration::MAX, &["--restore"]);
+    let mut all = running::run_all(1..=2, Duration::MAX, &["--restore"]);
     // Here a coordinator stores a commit and loses its partition, and the next one does not know the member (G4).
     all.push(running::run(19, &["--restore", "--archive"]));
     all.iter().for_each(Ran::expect_sound);
