@@ -47,7 +47,10 @@ fn has_code(response: &Response, is: impl Fn(i16) -> bool) -> bool {
         Response::Heartbeat(answer) => is(answer.error_code),
         Response::LeaveGroup(answer) => is(answer.error_code),
         Response::ConsumerGroupHeartbeat(answer) => is(answer.error_code),
-        Response::OffsetDelete(answer) => is(answer.error_code),
+        Response::OffsetDelete(answer) => {
+            let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+            is(answer.error_code) || partitions.any(|partition| is(partition.error_code))
+        }
         Response::OffsetCommit(answer) => {
             let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
             partitions.any(|partition| is(partition.error_code))
@@ -70,8 +73,13 @@ fn has_code(response: &Response, is: impl Fn(i16) -> bool) -> bool {
         Response::DescribeShareGroupOffsets(answer) => {
             answer.groups.iter().any(|group| is(group.error_code))
         }
-        Response::AlterShareGroupOffsets(answer) => is(answer.error_code),
-        Response::DeleteShareGroupOffsets(answer) => is(answer.error_code),
+        Response::AlterShareGroupOffsets(answer) => {
+            let mut partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+            is(answer.error_code) || partitions.any(|partition| is(partition.error_code))
+        }
+        Response::DeleteShareGroupOffsets(answer) => {
+            is(answer.error_code) || answer.responses.iter().any(|topic| is(topic.error_code))
+        }
         Response::LoadWindow(answer) => is(answer.error_code),
         Response::StoreWindows(answer) => is(answer.error_code),
         Response::InitProducerId(answer) => is(answer.error_code),
@@ -97,7 +105,10 @@ fn has_code(response: &Response, is: impl Fn(i16) -> bool) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use thalweg_kafka::messages::{AlterShareGroupOffsetsResponse, HeartbeatResponse};
+    use thalweg_kafka::messages::delete_share_group_offsets::DeletedTopic;
+    use thalweg_kafka::messages::{
+        AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsResponse, HeartbeatResponse,
+    };
 
     use super::*;
 
@@ -112,5 +123,13 @@ mod tests {
             answers.each_ref().map(verdict),
             [Verdict::Unchanged, Verdict::Final, Verdict::Final]
         );
+    }
+
+    #[test]
+    fn a_change_is_also_refused_by_one_of_its_parts() {
+        let error_code = ErrorCode::UnknownTopicOrPartition.code();
+        let responses = vec![DeletedTopic { error_code, ..Default::default() }];
+        let answer = DeleteShareGroupOffsetsResponse { responses, ..Default::default() };
+        assert_eq!(verdict(&answer.into()), Verdict::Unchanged);
     }
 }
