@@ -5,6 +5,7 @@
 //! and proposes changes of the in-sync replicas ([`membership`]). It never truncates its log.
 
 mod admission;
+mod drain;
 mod durable;
 mod handshake;
 mod high_watermark;
@@ -19,6 +20,7 @@ use thalweg_invariants::{OFFSETS, check};
 use thalweg_types::{LeaderEpoch, Moment, NodeId, Offset};
 
 pub use admission::AppendRefusal;
+use drain::Drain;
 use durable::DurableRule;
 pub(crate) use handshake::check_epoch;
 pub use handshake::{HandshakeRefusal, ReportRefusal};
@@ -49,6 +51,7 @@ pub struct Leader {
     sessions: u32,
     lease: Lease,
     is_stopping: bool,
+    drain: Option<Drain>,
 }
 
 impl Leader {
@@ -79,6 +82,7 @@ impl Leader {
             sessions: 0,
             lease: Lease::Sure,
             is_stopping: false,
+            drain: None,
         };
         leader.update_followers(peers, now);
         leader
@@ -179,6 +183,7 @@ impl Leader {
     }
 
     pub(crate) fn handle_deadline(&mut self, now: Moment, actions: &mut VecDeque<Action>) {
+        self.end_overdue_drain(now);
         self.advance(now, actions);
         self.propose_changes(now, actions);
     }
@@ -187,7 +192,7 @@ impl Leader {
 
     pub(crate) fn next_deadline(&self, now: Moment) -> Option<Moment> {
         let proposal = self.isr.next_deadline().filter(|at| *at > now || self.isr.is_pending());
-        [proposal, self.lag_deadline(now)].into_iter().flatten().min()
+        [proposal, self.lag_deadline(now), self.drain_deadline()].into_iter().flatten().min()
     }
 
     /// See [`crate::Replica::next_push`].

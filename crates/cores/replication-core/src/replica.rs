@@ -227,6 +227,17 @@ impl Replica {
         }
     }
 
+    /// The controller is about to end the leader epoch `ending`, so appends are refused for a short time (R15.1). Returns whether the change
+    /// need not wait any longer. Call it again until then.
+    pub fn handle_drain(&mut self, ending: LeaderEpoch, now: Moment) -> bool {
+        let current = self.epoch();
+        match &mut self.role {
+            Role::Leader(leader) if current == ending => leader.handle_drain(now),
+            // An epoch that has not begun here yet would accept appends as soon as it does.
+            _ => current >= ending,
+        }
+    }
+
     pub fn handle_deadline(&mut self, now: Moment) {
         match &mut self.role {
             Role::Leader(leader) => leader.handle_deadline(now, &mut self.actions),

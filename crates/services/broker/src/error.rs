@@ -24,6 +24,8 @@ pub enum NotLeading {
     SelfFenced,
     #[error("this broker is shutting down")]
     ShuttingDown,
+    #[error("the partition is about to change its leader or its replicas")]
+    Draining,
 }
 
 /// A new leader does not know yet how far earlier leaders had committed (R3). The end offset that it would report may be lower than theirs.
@@ -218,7 +220,7 @@ pub enum DeleteRecordsError {
 impl NotLeading {
     pub fn code(&self) -> ErrorCode {
         match self {
-            Self::NotLeader { .. } | Self::SelfFenced | Self::ShuttingDown => {
+            Self::NotLeader { .. } | Self::SelfFenced | Self::ShuttingDown | Self::Draining => {
                 ErrorCode::NotLeaderOrFollower
             }
             Self::FencedEpoch { .. } => ErrorCode::FencedLeaderEpoch,
@@ -235,6 +237,7 @@ impl From<AppendRefusal> for AppendError {
             }
             AppendRefusal::SelfFenced => NotLeading::SelfFenced.into(),
             AppendRefusal::ShuttingDown => NotLeading::ShuttingDown.into(),
+            AppendRefusal::Draining => NotLeading::Draining.into(),
             AppendRefusal::NotEnoughReplicas { in_sync, required } => {
                 let required = usize::try_from(required).unwrap_or(usize::MAX);
                 Self::NotEnoughReplicas { in_sync, required }

@@ -6,6 +6,7 @@
 mod append;
 mod configs;
 mod convert;
+mod drain;
 mod fetch;
 mod markers;
 mod records;
@@ -222,6 +223,13 @@ impl proto::broker_server::Broker for InternalCalls {
         request: Request<proto::DescribeReplicasRequest>,
     ) -> Result<Response<proto::DescribeReplicasResponse>, Status> {
         Ok(Response::new(replicas::describe(&self.broker, request.into_inner()).await?))
+    }
+
+    async fn drain_leaders(
+        &self,
+        request: Request<proto::DrainLeadersRequest>,
+    ) -> Result<Response<proto::DrainLeadersResponse>, Status> {
+        Ok(Response::new(drain::drain(&self.broker, request.into_inner()).await?))
     }
 
     async fn describe_storage(

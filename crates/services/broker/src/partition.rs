@@ -350,6 +350,11 @@ impl Partition {
         self.enter(|entered| entered.inner.replica.handle_shutdown());
     }
 
+    /// See [`Replica::handle_drain`].
+    pub(crate) fn drain(&self, ending: LeaderEpoch) -> bool {
+        self.enter(|entered| entered.inner.replica.handle_drain(ending, entered.now))
+    }
+
     /// Whether a producer waits for an acknowledgement.
     pub(crate) fn has_waiters(&self) -> bool {
         !self.inner.lock().acks.is_empty()

@@ -18,7 +18,7 @@ use crate::broker::Broker;
 use crate::error::AckError;
 
 /// How often to check whether producers still wait for an acknowledgement.
-const DRAIN_INTERVAL: Duration = Duration::from_millis(2);
+pub(crate) const DRAIN_INTERVAL: Duration = Duration::from_millis(2);
 
 /// How long to wait for appended records to be committed. After that the leaderships move anyway.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(2);

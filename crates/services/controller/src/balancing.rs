@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_env::Random;
-use thalweg_metadata_core::{BalanceLimits, Balanced, Policy};
+use thalweg_metadata_core::{BalanceLimits, Balanced, Image, Policy};
 use tokio::sync::watch;
 
+use crate::brokers::Brokers;
+use crate::drain;
 use crate::task::DecisionQueue;
 
 /// Settings of automatic balancing.
@@ -23,6 +25,7 @@ pub struct Balancing {
 pub(crate) async fn run(
     balancing: Balancing,
     calls: DecisionQueue,
+    brokers: Brokers,
     random: Arc<dyn Random>,
     policy: Arc<Policy>,
     mut stop: watch::Receiver<bool>,
@@ -34,21 +37,13 @@ pub(crate) async fn run(
             () = tokio::time::sleep(balancing.interval) => {}
         }
         let (seed, policy) = (random.next_u64(), Arc::clone(&policy));
-        let decide = move |image: &_| Ok(decide(image, &balancing.limits, seed, &policy));
+        let decide =
+            move |image: &Image| Ok(image.decide_balance(&balancing.limits, seed, &policy));
         // This controller may not be the active one. Try again after the next interval.
-        let Ok((_, now)) = calls.decide(decide).await else { continue };
+        let Ok((_, now)) = drain::decide(&calls, &brokers, decide).await else { continue };
         log_step(&last, &now);
         last = now;
     }
-}
-
-fn decide(
-    image: &thalweg_metadata_core::Image,
-    limits: &BalanceLimits,
-    seed: u64,
-    policy: &Policy,
-) -> thalweg_metadata_core::Decision<Balanced> {
-    image.decide_balance(limits, seed, policy)
 }
 
 /// Logs every step taken, but a pause or a balanced cluster only when that state begins.

@@ -17,10 +17,13 @@
 //! | Raft over gRPC | `transport` |
 //! | the metadata stream | `server::watch` |
 //! | noticing that a node has died | `server::hold` |
+//! | letting writes finish before partitions move | `drain` |
 //! | unclean elections | `server::unclean` |
 
 mod balancing;
+mod brokers;
 mod contact;
+mod drain;
 mod error;
 mod fingerprints;
 mod history;

@@ -18,8 +18,8 @@ mod unclean;
 mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use thalweg_env::{Clock, Random};
@@ -42,6 +42,7 @@ use thalweg_types::{
 use tokio::sync::watch as stop;
 use tonic::{Request, Response, Status};
 
+use crate::brokers::Brokers;
 use crate::error::{CallError, unreadable};
 use crate::machine::AppliedState;
 use crate::task::DecisionQueue;
@@ -60,8 +61,7 @@ pub struct Server {
     random: Arc<dyn Random>,
     clock: Arc<dyn Clock>,
     dialer: Dialer,
-    /// The channel to a standalone node's broker, which has no internal listener.
-    pub(crate) own_broker: Arc<OnceLock<tonic::transport::Channel>>,
+    pub(crate) brokers: Brokers,
     policy: Arc<Policy>,
     /// Brokers whose last heartbeat reported a full disk. Kept only in memory, because every heartbeat repeats it.
     full: Arc<Mutex<BTreeSet<NodeId>>>,
@@ -89,6 +89,7 @@ pub(crate) struct ServerEnv {
     pub(crate) random: Arc<dyn Random>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) dialer: Dialer,
+    pub(crate) brokers: Brokers,
 }
 
 impl Server {
@@ -101,7 +102,7 @@ impl Server {
         in_touch: stop::Receiver<bool>,
         stop: stop::Receiver<bool>,
     ) -> Self {
-        let ServerEnv { random, clock, dialer } = env;
+        let ServerEnv { random, clock, dialer, brokers } = env;
         Self {
             calls,
             quorum,
@@ -109,7 +110,7 @@ impl Server {
             random,
             clock,
             dialer,
-            own_broker: Arc::default(),
+            brokers,
             policy,
             full: Arc::default(),
             failed: Arc::default(),

@@ -19,6 +19,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::balancing::{self, Balancing};
+use crate::brokers::Brokers;
 use crate::contact;
 use crate::error::CallError;
 use crate::fingerprints;
@@ -232,11 +233,6 @@ impl Controller {
             tokio::spawn(fingerprints::learn(Arc::downgrade(&quorum)));
         }
         let quorum_of_server = Arc::clone(&quorum);
-        if let Some(balancing) = options.balancing {
-            let (calls, random) = (calls.clone(), Arc::clone(&options.random));
-            let (policy, stop) = (Arc::clone(&policy), stop.clone());
-            tokio::spawn(balancing::run(balancing, calls, random, policy, stop));
-        }
         let (feed, clock) = (state.feed.clone(), Arc::clone(&options.clock));
         tokio::spawn(trash::erase_expired(
             calls.clone(),
@@ -245,8 +241,14 @@ impl Controller {
             Arc::clone(&policy),
             stop.clone(),
         ));
-        let env =
-            ServerEnv { random: options.random, clock: options.clock, dialer: options.dialer };
+        let brokers = Brokers::new(options.dialer.clone());
+        if let Some(balancing) = options.balancing {
+            let (calls, random) = (calls.clone(), Arc::clone(&options.random));
+            let (policy, stop) = (Arc::clone(&policy), stop.clone());
+            tokio::spawn(balancing::run(balancing, calls, brokers.clone(), random, policy, stop));
+        }
+        let ControllerOptions { random, clock, dialer, .. } = options;
+        let env = ServerEnv { random, clock, dialer, brokers };
         let server = Server::new(calls, quorum_of_server, state, env, policy, in_touch, stop);
         Ok(Handle { server, quorum, voters: options.voters, stopping, task })
     }
@@ -264,9 +266,9 @@ async fn become_active(calls: &DecisionQueue) -> Result<(), CallError> {
 }
 
 impl Handle {
-    /// Tells a standalone node's controller how to ask its broker before an unclean election.
+    /// Tells a standalone node's controller how to call its broker.
     pub fn connect_own_broker(&self, channel: tonic::transport::Channel) {
-        self.server.own_broker.get_or_init(|| channel);
+        self.server.brokers.connect_own(channel);
     }
 
     /// The gRPC service `thalweg.internal.controller.v1.Controller`.

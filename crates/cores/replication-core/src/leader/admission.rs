@@ -14,6 +14,8 @@ pub enum AppendRefusal {
     SelfFenced,
     #[error("this broker is shutting down")]
     ShuttingDown,
+    #[error("the partition is about to change its leader or its replicas")]
+    Draining,
     #[error("not enough in-sync replicas: {in_sync} in sync, {required} required")]
     NotEnoughReplicas { in_sync: usize, required: u32 },
 }
@@ -21,7 +23,7 @@ pub enum AppendRefusal {
 impl AppendRefusal {
     pub fn code(&self) -> ErrorCode {
         match self {
-            Self::NotLeader { .. } | Self::SelfFenced | Self::ShuttingDown => {
+            Self::NotLeader { .. } | Self::SelfFenced | Self::ShuttingDown | Self::Draining => {
                 ErrorCode::NotLeaderOrFollower
             }
             Self::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
@@ -42,6 +44,10 @@ impl Leader {
         }
         if self.lease == Lease::Ended {
             return Err(AppendRefusal::SelfFenced);
+        }
+        // With `acks=0` nobody waits, and nobody would send a refused batch again.
+        if acks != Acks::None && self.drain_deadline().is_some() {
+            return Err(AppendRefusal::Draining);
         }
         if acks == Acks::All && !self.partition.has_enough_in_sync() {
             let in_sync = self.partition.isr.len();

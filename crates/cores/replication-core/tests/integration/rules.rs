@@ -3,6 +3,7 @@
 mod bench;
 
 mod compaction;
+mod drain;
 mod follower;
 mod handshake;
 mod high_watermark;

@@ -84,8 +84,9 @@ const ROWS: &[(&str, &[Role])] = &[
     ("broker.v1.Broker/RestoreCluster", &[Gateway]),
     ("broker.v1.Broker/ReleaseHold", &[Gateway]),
     ("broker.v1.Broker/AdoptSource", &[Gateway]),
-    // Before an unclean election.
+    // Before an unclean election, and before a planned change of leader or replicas.
     ("broker.v1.Broker/DescribeReplicas", &[Controller]),
+    ("broker.v1.Broker/DrainLeaders", &[Controller]),
     // Other coordinators verify transactions.
     ("coordinator.v1.Coordinator/Call", SERVING),
     ("coordinator.v1.Coordinator/WriteMarker", &[Coordinator]),

@@ -7,6 +7,7 @@
 
 mod coordinators;
 mod deletions;
+mod moves;
 mod peers;
 mod repairs;
 mod rig;

@@ -210,6 +210,20 @@ impl Rig {
         }
     }
 
+    /// Moves the partition to these brokers and makes the first of them its leader.
+    pub(crate) async fn move_to(&self, topic: &str, replicas: &[usize]) {
+        let wanted: Vec<_> = replicas.iter().map(|number| node_id(self, *number)).collect();
+        let target = Some(proto::NodeList { node_ids: wanted.iter().map(|id| id.0).collect() });
+        let moves = vec![proto::Move { topic: topic.to_owned(), partition: 0, target }];
+        let answer = self.controller_client().reassign(proto::ReassignRequest { moves }).await;
+        assert_eq!(answer.unwrap().into_inner().partitions[0].error, None);
+        self.until("moved", || self.state(topic).replicas == wanted).await;
+        self.in_sync(topic, wanted.len()).await;
+        let request = proto::ElectPreferredLeadersRequest { partitions: Vec::new(), all: true };
+        self.controller_client().elect_preferred_leaders(request).await.unwrap();
+        assert_eq!(self.leader(topic), Some(replicas[0]));
+    }
+
     /// Runs an unclean election.
     pub(crate) async fn elect_unclean(
         &self,
@@ -364,9 +378,9 @@ impl Rig {
         loop {
             if let Some(leader) = self.leader(topic) {
                 let broker = Arc::clone(&self.nodes[&leader].broker);
-                let partition =
-                    broker.partition(&TopicRef::Name(topic), PartitionIndex(0)).unwrap();
-                if let Ok(pending) = broker.append(&partition, batch(value), Acks::All).await {
+                if let Ok(partition) = broker.partition(&TopicRef::Name(topic), PartitionIndex(0))
+                    && let Ok(pending) = broker.append(&partition, batch(value), Acks::All).await
+                {
                     let acknowledged = broker.acknowledged(pending, PATIENCE).await.unwrap();
                     return acknowledged.base_offset;
                 }

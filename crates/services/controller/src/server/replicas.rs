@@ -15,6 +15,7 @@ use tonic::Status;
 
 use super::Server;
 use super::translate::{ToDetail as _, check_count, missing, node_ids};
+use crate::drain;
 use crate::error::unreadable;
 
 /// Most moves in one plan: as many as one call can start.
@@ -33,13 +34,12 @@ pub(super) async fn alter_partitions(
     let leader = NodeId(request.node_id);
     let proposals = read_proposals(request)?;
     let policy = server.policy.clone();
-    let decided = server
-        .calls
-        .decide(move |image| {
-            image.check_certificate(leader, sender)?;
-            Ok(image.decide_alter_partitions(&proposals, &policy))
-        })
-        .await;
+    // A proposal may complete a reassignment.
+    let decided = drain::decide(&server.calls, &server.brokers, move |image| {
+        image.check_certificate(leader, sender)?;
+        Ok(image.decide_alter_partitions(&proposals, &policy))
+    })
+    .await;
     let (index, results) = decided.map_err(|error| server.status(error))?;
     let partitions = results.into_iter().map(altered).collect();
     Ok(proto::AlterPartitionsResponse { partitions, index: index.0 })
@@ -127,8 +127,8 @@ pub(super) async fn reassign(
 ) -> Result<proto::ReassignResponse, Status> {
     let moves = read_moves(request)?;
     let policy = server.policy.clone();
-    let decided =
-        server.calls.decide(move |image| Ok(image.decide_reassign(&moves, &policy))).await;
+    let decide = move |image: &Image| Ok(image.decide_reassign(&moves, &policy));
+    let decided = drain::decide(&server.calls, &server.brokers, decide).await;
     let (index, results) = decided.map_err(|error| server.status(error))?;
     let partitions = results
         .into_iter()
@@ -202,15 +202,13 @@ pub(super) async fn elect_preferred(
     request: proto::ElectPreferredLeadersRequest,
 ) -> Result<proto::ElectPreferredLeadersResponse, Status> {
     let wanted = read_elections(request)?;
-    let decided = server
-        .calls
-        .decide(move |image| {
-            Ok(match wanted {
-                Some(partitions) => elect_named(image, partitions),
-                None => elect_all(image),
-            })
+    let decided = drain::decide(&server.calls, &server.brokers, move |image| {
+        Ok(match &wanted {
+            Some(partitions) => elect_named(image, partitions),
+            None => elect_all(image),
         })
-        .await;
+    })
+    .await;
     let (index, elected) = decided.map_err(|error| server.status(error))?;
     let partitions = elected
         .into_iter()
@@ -235,9 +233,9 @@ pub(super) fn read_elections(
     }
 }
 
-fn elect_named(image: &Image, partitions: Vec<PartitionReference>) -> Decision<Elected> {
-    let Decision { records, response } = image.decide_elect_preferred(&partitions);
-    Decision { records, response: partitions.into_iter().zip(response).collect() }
+fn elect_named(image: &Image, partitions: &[PartitionReference]) -> Decision<Elected> {
+    let Decision { records, response } = image.decide_elect_preferred(partitions);
+    Decision { records, response: partitions.iter().cloned().zip(response).collect() }
 }
 
 fn elect_all(image: &Image) -> Decision<Elected> {

@@ -12,14 +12,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use thalweg_metadata_core::{
-    Candidate, Decision, ElectUnclean, ElectedUnclean, Endpoint, Error as Refusal, Image,
-    ItemResult, PartitionReference,
+    Candidate, Decision, ElectUnclean, ElectedUnclean, Error as Refusal, Image, ItemResult,
+    PartitionReference,
 };
-use thalweg_metadata_feed::codec::uuid_to_proto;
 use thalweg_proto::internal::broker::v1 as broker;
 use thalweg_proto::internal::broker::v1::broker_client::BrokerClient;
 use thalweg_proto::internal::controller::v1 as proto;
-use thalweg_rpc::{Error as RpcError, Role};
+use thalweg_rpc::Error as RpcError;
 use thalweg_types::{
     BrokerEpoch, ErrorCode, LeaderEpoch, LogIndex, NodeId, Offset, PartitionEpoch, TopicIdPartition,
 };
@@ -29,6 +28,7 @@ use tonic::{Request, Status};
 use super::Server;
 use super::replicas::reference;
 use super::translate::missing;
+use crate::brokers::{Address, address, replica_name, unreachable};
 use crate::error::refused;
 
 /// Most partitions in one call. An operator reviews each, and a broker answers for all of them at once.
@@ -47,8 +47,8 @@ struct Leaderless {
 struct Survey {
     /// In the order of the request. `None`: the partition is unknown or has a leader, so it is refused without asking.
     partitions: Vec<Option<Leaderless>>,
-    /// For each broker with a replica: its internal address, if it has one, or why it cannot be asked.
-    brokers: BTreeMap<NodeId, Result<Option<String>, RpcError>>,
+    /// Each broker with a replica.
+    brokers: BTreeMap<NodeId, Address>,
     /// The metadata index at which the partitions had no leader.
     index: LogIndex,
 }
@@ -127,26 +127,14 @@ fn survey(image: &Image, references: &[PartitionReference]) -> Survey {
     Survey { partitions, brokers, index: image.position().index }
 }
 
-fn address(image: &Image, id: NodeId) -> Result<Option<String>, RpcError> {
-    let node = image.node(id).ok_or_else(|| unreachable("the broker is not registered"))?;
-    if !node.is_live() {
-        return Err(unreachable("the broker is not live"));
-    }
-    Ok(node.endpoint(Endpoint::INTERNAL).map(Endpoint::address))
-}
-
-fn unreachable(why: &str) -> RpcError {
-    RpcError::new(ErrorCode::BrokerNotAvailable, why).not_applied()
-}
-
 // ---- Asking ---------------------------------------------------------------------------------------------------------------------
 
 async fn ask(server: &Server, survey: &Survey) -> Replies {
     let each = survey.brokers.iter().map(|(node, address)| async move {
         let here = survey.partitions.iter().flatten().filter(|it| it.replicas.contains(node));
         let ids: Vec<_> = here.map(|leaderless| leaderless.id).collect();
-        let answer = match address.clone().and_then(|it| channel(server, it.as_deref())) {
-            Ok(channel) => ask_one(channel, *node, &ids, survey.index).await,
+        let answer = match server.brokers.client(address.clone()) {
+            Ok(client) => ask_one(client, *node, &ids, survey.index).await,
             Err(error) => Err(error),
         };
         let found = answer.unwrap_or_else(|error| vec![Err(error); ids.len()]);
@@ -155,31 +143,18 @@ async fn ask(server: &Server, survey: &Survey) -> Replies {
     join_all(each).await.into_iter().flatten().collect()
 }
 
-fn channel(server: &Server, address: Option<&str>) -> Result<Channel, RpcError> {
-    let Some(address) = address else {
-        let own = server.own_broker.get().cloned();
-        return own.ok_or_else(|| unreachable("the broker has no internal listener"));
-    };
-    server.dialer.channel(address, Role::Broker).map_err(|error| unreachable(&error.to_string()))
-}
-
 async fn ask_one(
-    channel: Channel,
+    mut client: BrokerClient<Channel>,
     node: NodeId,
     ids: &[TopicIdPartition],
     index: LogIndex,
 ) -> Result<Vec<Result<ReplicaReport, RpcError>>, RpcError> {
-    let name = |id: &TopicIdPartition| broker::ReplicaName {
-        topic_id: uuid_to_proto(id.topic_id.0),
-        partition: id.partition.0,
-    };
     let message = broker::DescribeReplicasRequest {
-        replicas: ids.iter().map(name).collect(),
+        replicas: ids.iter().copied().map(replica_name).collect(),
         index: index.0,
     };
     let mut request = Request::new(message);
     request.set_timeout(ANSWER_TIME_MAX);
-    let mut client = BrokerClient::new(channel);
     let answered = tokio::time::timeout(ANSWER_TIME_MAX, client.describe_replicas(request)).await;
     // The call only reads, so it has changed nothing, however it failed.
     let answer = answered
