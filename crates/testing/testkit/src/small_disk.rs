@@ -34,9 +34,10 @@ impl SmallDisk {
         file.set_len(bytes).expect("the temporary directory is writable");
         let disk = Self { place };
         std::fs::create_dir(disk.path()).expect("the temporary directory is writable");
-        let (mkfs, options) = match kind {
-            FileSystem::Ext4 => ("mkfs.ext4", ["-q", "-F", "-m", "0"]),
-            FileSystem::Btrfs => ("mkfs.btrfs", ["-q", "-f", "-m", "single"]),
+        let (mkfs, options): (_, &[_]) = match kind {
+            FileSystem::Ext4 => ("mkfs.ext4", &["-q", "-F", "-m", "0"]),
+            // Else so small a disk, once full, has no block group left for metadata, and refuses every new file however much is deleted.
+            FileSystem::Btrfs => ("mkfs.btrfs", &["-q", "-f", "--mixed"]),
         };
         let made = run(Command::new(mkfs).args(options).arg(&image));
         let mounted =

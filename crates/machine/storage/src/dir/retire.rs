@@ -1,8 +1,10 @@
 //! Taking logs out of service: their folders get names that say why, and are removed later or kept for an operator.
 
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use thalweg_env::fs::{self, EntryKind};
 use thalweg_types::{TopicId, TopicIdPartition, TopicPartition};
 
 use super::LogDir;
@@ -10,8 +12,11 @@ use crate::error::StorageError;
 use crate::layout;
 use crate::segment::Segment;
 
-/// The new path of a log's folder, and the segments in it.
-type Retired = (PathBuf, Vec<Arc<Segment>>);
+/// A log that is out of service.
+struct Retired {
+    folder: PathBuf,
+    segments: Vec<Arc<Segment>>,
+}
 
 impl LogDir {
     /// Deletes a log: nothing is appended to it any more, its folder gets another name, durably, and is removed later. Readers keep what
@@ -22,15 +27,20 @@ impl LogDir {
 
     /// The same for many, with one sync. An error is the first one; the other logs are deleted all the same.
     pub fn delete_all(&self, ids: &[TopicIdPartition]) -> Result<(), StorageError> {
-        let retired = self.retire(ids, layout::DELETED_FOLDER_SUFFIX)?;
-        let mut first_error = None;
-        for one in retired {
-            match one {
-                Ok((folder, segments)) => self.inner.reclaim_folder(folder, segments),
-                Err(error) => first_error = first_error.or(Some(error)),
+        let mut renamed = Vec::new();
+        let deleted = self.retire(ids, layout::DELETED_FOLDER_SUFFIX, |log, target| {
+            match self.rename_folder(&log.folder, &target) {
+                Ok(()) => renamed.push(Retired { folder: target, ..log }),
+                Err(error) if fs::is_out_of_space(&error) => self.remove_in_place(&log.folder)?,
+                Err(error) => return Err(error),
             }
+            Ok(())
+        });
+        // Also if the sync failed: it may have lacked the very space that these hold.
+        for Retired { folder, segments } in renamed {
+            self.inner.reclaim_folder(folder, segments);
         }
-        first_error.map_or(Ok(()), Err)
+        deleted?.into_iter().collect()
     }
 
     /// Sets a log aside of which the cluster does not know: as [`LogDir::delete`], but its folder, brought up to date, stays, under a
@@ -38,7 +48,10 @@ impl LogDir {
     pub fn set_aside(&self, id: &TopicIdPartition) -> Result<PathBuf, StorageError> {
         // What only the journal has would be lost with the log's place in it.
         self.inner.write_all_behind()?;
-        self.retire(&[*id], layout::STRAY_FOLDER_SUFFIX)?.remove(0).map(|(folder, _)| folder)
+        let rename = |log: Retired, target: PathBuf| {
+            self.rename_folder(&log.folder, &target).map(|()| target)
+        };
+        self.retire(&[*id], layout::STRAY_FOLDER_SUFFIX, rename)?.remove(0)
     }
 
     /// An unused path with this suffix. A partition may be damaged more than once, or deleted again before its first folder is gone.
@@ -97,18 +110,33 @@ impl LogDir {
         Ok(Some(aside))
     }
 
-    /// Takes logs out of service and gives their folders names that say why, durably; returns the new paths.
-    fn retire(
+    /// Takes logs out of service, and has `vacate` free their folders' names, durably. It gets an unused path with `suffix`.
+    fn retire<T>(
         &self,
         ids: &[TopicIdPartition],
         suffix: &str,
-    ) -> Result<Vec<Result<Retired, StorageError>>, StorageError> {
+        mut vacate: impl FnMut(Retired, PathBuf) -> io::Result<T>,
+    ) -> Result<Vec<Result<T, StorageError>>, StorageError> {
         let shared = &self.inner.shared;
         let _hurry = shared.hurry();
         let _folders = self.inner.folders.lock();
         // Nobody else renames or removes files of these logs meanwhile, nor later: a folder's name may be taken by another one.
         let _writing = self.inner.writing.lock();
-        let retired = ids.iter().map(|id| self.rename_retired(id, suffix)).collect();
+        let retire = |id: &TopicIdPartition| {
+            let log = self.log(id).ok_or(StorageError::Unknown(*id))?;
+            let target = self.free_path(log.topic_partition(), id.topic_id, suffix)?;
+            let segments = log.delete()?;
+            shared.doomed.lock().retain(|(doomed, _)| doomed != id);
+            self.inner.logs.write().remove(id);
+            shared.open_files.damages.forget_folder(log.folder());
+            vacate(Retired { folder: log.folder().to_owned(), segments }, target).map_err(
+                |source| {
+                    let operation = "rename or remove a log's directory";
+                    StorageError::Io { path: log.folder().to_owned(), operation, source }
+                },
+            )
+        };
+        let retired = ids.iter().map(retire).collect();
         shared.fs.sync_dir(&shared.path).map_err(|source| StorageError::Io {
             path: shared.path.clone(),
             operation: "flush the directory after renaming logs",
@@ -117,20 +145,21 @@ impl LogDir {
         Ok(retired)
     }
 
-    fn rename_retired(&self, id: &TopicIdPartition, suffix: &str) -> Result<Retired, StorageError> {
+    fn rename_folder(&self, folder: &Path, target: &Path) -> io::Result<()> {
         let shared = &self.inner.shared;
-        let log = self.log(id).ok_or(StorageError::Unknown(*id))?;
-        let target = self.free_path(log.topic_partition(), id.topic_id, suffix)?;
-        let segments = log.delete()?;
-        shared.doomed.lock().retain(|(doomed, _)| doomed != id);
-        self.inner.logs.write().remove(id);
-        shared.open_files.damages.forget_folder(log.folder());
-        let renamed = shared.ballast.spend_on(|| shared.fs.rename(log.folder(), &target));
-        renamed.map_err(|source| StorageError::Io {
-            path: log.folder().to_owned(),
-            operation: "rename a log's directory",
-            source,
-        })?;
-        Ok((target, segments))
+        shared.ballast.spend_on(|| shared.fs.rename(folder, target))
+    }
+
+    /// For a disk that has no room even for a new name, but still removes files. A crash meanwhile leaves a folder that is found damaged,
+    /// because no checkpoint is written until it is gone. The topic id goes last, so that the folder is not taken for another topic's.
+    fn remove_in_place(&self, folder: &Path) -> io::Result<()> {
+        let fs = &*self.inner.shared.fs;
+        for entry in fs.list(folder)? {
+            if entry.kind == EntryKind::File && entry.name != layout::PARTITION_METADATA {
+                fs.remove_file(&folder.join(&entry.name))?;
+            }
+        }
+        fs.sync_dir(folder)?;
+        fs::remove_dir_all(fs, folder)
     }
 }

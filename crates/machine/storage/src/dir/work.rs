@@ -293,18 +293,21 @@ impl Inner {
         Ok(())
     }
 
-    /// Removes the folders of deleted partitions. What cannot be removed is tried again at the next start.
-    fn empty_trash(&self) -> bool {
-        let trash = std::mem::take(&mut *self.trash.lock());
-        for folder in &trash {
-            if let Err(error) = fs::remove_dir_all(&*self.shared.fs, folder) {
-                tracing::error!(
+    /// Removes the folders of deleted partitions. If that needs space that is missing, the next step tries again; after other errors, the
+    /// next start.
+    pub(super) fn empty_trash(&self) -> bool {
+        let (trash, mut done) = (std::mem::take(&mut *self.trash.lock()), false);
+        for folder in trash {
+            match self.shared.ballast.spend_on(|| fs::remove_dir_all(&*self.shared.fs, &folder)) {
+                Ok(()) => done = true,
+                Err(error) if fs::is_out_of_space(&error) => self.trash.lock().push(folder),
+                Err(error) => tracing::error!(
                     path = %folder.display(), %error,
                     "cannot remove the files of a deleted log"
-                );
+                ),
             }
         }
-        !trash.is_empty()
+        done
     }
 
     /// Releases the written batches that no reader is likely to want, or that exceed the budget.

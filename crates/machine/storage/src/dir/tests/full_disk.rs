@@ -1,6 +1,6 @@
 //! Disks that run full, and have room again.
 
-use thalweg_env::fs::Fs as _;
+use thalweg_env::fs::{Fault, Fs as _};
 use thalweg_log_core::CleanupPolicy;
 use thalweg_types::{Durability, ErrorCode};
 
@@ -228,5 +228,60 @@ fn the_ballast_lets_a_dir_open_on_a_disk_that_others_keep_full() {
         bench.fs.restart_after_kill();
         bench.fs.set_capacity_bytes(used_bytes(&bench));
         assert_eq!(read_all(&bench.open().log(&id(0)).unwrap(), Offset(0)).len(), 1);
+    }
+}
+
+/// A dir with a log of several segments beside a small one, all written out.
+fn with_a_log_to_delete(bench: &Bench) -> LogDir {
+    let dir = bench.open();
+    let (large, kept) = (new_log(&dir, 0), new_log(&dir, 1));
+    large.configure(small_segments());
+    for _ in 0..30 {
+        append(&large, batch(&[&[7; 400]], 1, None)).unwrap();
+        dir.step_flush().unwrap();
+        dir.step_write_behind().unwrap();
+    }
+    append(&kept, batch(&[b"kept"], 1, None)).unwrap();
+    dir.step_flush().unwrap();
+    dir.inner.write_all_behind().unwrap();
+    dir
+}
+
+#[test]
+fn a_deletion_frees_its_space_whichever_of_its_steps_finds_none() {
+    for step in 0.. {
+        let bench = Bench::new(step);
+        let dir = with_a_log_to_delete(&bench);
+        let (before, began) = (used_bytes(&bench), bench.fs.operations());
+        bench.fs.inject(began + step, Fault::NoSpace);
+        let deleted = dir.delete(&id(0));
+        dir.inner.empty_trash();
+        if bench.fs.operations() <= began + step {
+            assert!(step > 10, "only {step} steps");
+            break;
+        }
+        dir.inner.empty_trash();
+        assert!(used_bytes(&bench) < before - 30 * 400, "step {step}: {deleted:?}");
+        new_log(&dir, 0);
+    }
+}
+
+#[test]
+fn a_deletion_without_a_rename_that_is_cut_short_leaves_no_partial_log_in_service() {
+    for (step, seed) in (1..24).flat_map(|step| (0..8).map(move |seed| (step, seed))) {
+        let bench = Bench::new(seed);
+        let dir = with_a_log_to_delete(&bench);
+        let whole = read_all(&dir.log(&id(0)).unwrap(), Offset(0));
+        let began = bench.fs.operations();
+        bench.fs.inject(began, Fault::NoSpace);
+        bench.fs.inject(began + step, Fault::PowerCut);
+        let _ = dir.delete(&id(0));
+        drop(dir);
+        bench.fs.restart_after_power_cut();
+        let dir = bench.open();
+        assert_eq!(read_all(&dir.log(&id(1)).unwrap(), Offset(0)).len(), 1);
+        if let Some(log) = dir.log(&id(0)) {
+            assert_eq!(read_all(&log, Offset(0)), whole, "step {step}, seed {seed}");
+        }
     }
 }

@@ -209,12 +209,19 @@ fn starts_on_a_full(kind: FileSystem) {
         bench.server.restart();
         bench.check("kept", &kept);
     }
+    if matches!(kind, FileSystem::Btrfs) {
+        // There, a start leaves more room than it found.
+        disk.fill(&foreign);
+        bench.fill("kept", &mut kept);
+    }
     bench.wait_for_full(true);
     assert!(bench.server.whole_log().contains("the disk is full"));
     disk.fill(&foreign);
     bench.topic(&["delete", "large"]).expect("deletions go on");
     bench.wait_for_full(false);
-    kept.push_str(&bench.produce("kept").expect("there is room again"));
+    for _ in 0..3 {
+        kept.push_str(&bench.produce("kept").expect("there is room again"));
+    }
 
     bench.server.kill();
     bench.server.restart();
