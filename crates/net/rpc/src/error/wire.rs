@@ -78,11 +78,14 @@ pub(super) fn from_status(status: &Status) -> Error {
     }
 }
 
-/// There was no connection, so nobody has seen the call.
+/// There was no connection, or the server had announced its end (GOAWAY), so nobody has seen the call. Over HTTP/2, hyper cancels only
+/// requests that it has not begun to send.
 fn was_never_sent(status: &Status) -> bool {
     let mut source = std::error::Error::source(status);
     while let Some(error) = source {
-        if error.is::<tonic::ConnectError>() {
+        if error.is::<tonic::ConnectError>()
+            || error.downcast_ref().is_some_and(hyper::Error::is_canceled)
+        {
             return true;
         }
         source = error.source();

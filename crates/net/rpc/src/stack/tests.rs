@@ -383,6 +383,28 @@ async fn a_shutdown_finishes_calls_and_breaks_off_streams_that_do_not_end() {
 }
 
 #[tokio::test]
+async fn a_call_that_a_shutdown_keeps_from_being_sent_is_not_applied() {
+    let live = live(ServerOptions::default());
+    let mut client = live.client();
+    // It keeps the connection open after the server's GOAWAY.
+    let (_requests, outgoing) = tokio::sync::mpsc::channel(1);
+    let _stream = client.produce_stream(ReceiverStream::new(outgoing)).await.unwrap();
+    tokio::spawn(live.server.shutdown());
+
+    let mut answered = 0;
+    let status = loop {
+        match client.produce(producer::ProduceRequest::default()).await {
+            Ok(_) => answered += 1,
+            Err(status) => break status,
+        }
+    };
+    assert_eq!(status.code(), Code::Cancelled, "{status:?}");
+    let error = Error::from(status);
+    assert_eq!((error.code, error.outcome), (ErrorCode::NetworkException, Outcome::NotApplied));
+    assert_eq!(live.probe.callers.lock().unwrap().len(), answered);
+}
+
+#[tokio::test]
 async fn a_server_in_memory_answers_like_one_on_the_network() {
     let routes = Routes::new().with(ProducerServer::new(Probe::default()));
     let (server, connector) = Server::new(ServerOptions::default()).serve_in_memory(routes);

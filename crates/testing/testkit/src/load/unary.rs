@@ -6,9 +6,12 @@ use std::time::Duration;
 
 use thalweg_proto::producer::v1::produce_request::Payload;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
+use thalweg_proto::producer::v1::{ProduceRequest, ProduceResponse};
 use thalweg_rpc::Error;
 use thalweg_types::Outcome as Applied;
 use tokio::time::{sleep, timeout};
+use tonic::transport::Channel;
+use tonic::{Code, Response, Status};
 
 use super::{PACE, Producer, Run, stream};
 use crate::history::Outcome;
@@ -38,7 +41,7 @@ pub(crate) async fn produce(run: &Run, producer: &Producer, grpc: SocketAddr) {
         {
             records.records[0].key = Some(vec![0; KEY_BYTES].into());
         }
-        let call = client.produce(request);
+        let call = call(&mut client, request);
         let outcome = match timeout(ANSWER_TIME_MAX, call).await {
             Err(_) => Outcome::Unknown,
             Ok(Ok(answer)) => match answer.into_inner().partitions.pop() {
@@ -57,6 +60,22 @@ pub(crate) async fn produce(run: &Run, producer: &Producer, grpc: SocketAddr) {
             _ => sleep(PAUSE).await,
         }
     }
+}
+
+/// A call that meets a stopping gateway's GOAWAY never leaves this process. gRPC's own libraries then send it on a new connection, which
+/// tonic leaves to its caller.
+async fn call(
+    client: &mut ProducerClient<Channel>,
+    request: ProduceRequest,
+) -> Result<Response<ProduceResponse>, Status> {
+    match client.produce(request.clone()).await {
+        Err(status) if met_goaway(&status) => client.produce(request).await,
+        answer => answer,
+    }
+}
+
+fn met_goaway(status: &Status) -> bool {
+    status.code() == Code::Cancelled && Error::from(status.clone()).outcome == Applied::NotApplied
 }
 
 /// Whether the record with this number is in a call that is meant to be refused.
