@@ -159,12 +159,10 @@ pub(crate) struct LogParts {
 }
 
 impl State {
-    /// A segment begins at the log end.
-    fn note_beginning(&mut self) {
-        let log_end = self.core.offsets().log_end();
-        if !self.core.producers().is_empty() {
-            self.begun_with.push((log_end, self.core.producers().snapshot(log_end)));
-        }
+    /// The producer states for a segment that begins at the log end, if there are any.
+    fn beginning(&self) -> Option<(Offset, Vec<u8>)> {
+        let (states, log_end) = (self.core.producers(), self.core.offsets().log_end());
+        (!states.is_empty()).then(|| (log_end, states.snapshot(log_end)))
     }
 
     /// The rules and the tail take a batch. See [`Shared::arrival`].
@@ -177,7 +175,7 @@ impl State {
         now: Timestamp,
     ) {
         if roll.is_some() {
-            self.note_beginning();
+            self.begun_with.extend(self.beginning());
         }
         let (placement, aborted) = self.core.apply_append_with(header, control, roll, now);
         let note = Note::of(header, aborted, self.core.producers());

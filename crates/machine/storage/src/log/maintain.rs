@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use thalweg_env::fs::{check_present, is_out_of_space, remove_file_if_there};
 use thalweg_types::{Offset, Timestamp};
 
-use super::{Log, State};
+use super::{Files, Log, State};
 use crate::error::{AppendError, StorageError, WriteError};
 use crate::journal::EntryKind;
 use crate::layout;
@@ -36,7 +36,7 @@ impl Log {
             }
         }
         // Files are deleted and begun at the end of what is written, so that should be everything.
-        let is_full = match self.write_behind_holding(&mut files) {
+        let mut is_full = match self.write_behind_holding(&mut files) {
             Ok(()) => false,
             Err(WriteError::NoSpace) => true,
             Err(WriteError::Failed(failed)) => return Err(failed.into()),
@@ -51,17 +51,20 @@ impl Log {
         }
         let mut state = self.state.lock();
         let mut plan = state.core.plan_retention(verified_end, now);
-        if is_full {
-            // What is in files may go all the same: that is what makes space.
-            plan.delete.retain(|expired| expired.base_offset < files.durable_active_base);
-            plan.roll_active = false;
-        }
-        if plan.roll_active {
+        if plan.roll_active && !is_full {
             if state.tail.unwritten().next().is_some() {
                 // Somebody appended in between: not so old after all, or next time.
                 return Ok(done);
             }
-            self.begin_empty_segment(&mut state)?;
+            match self.begin_empty_segment(&mut files, &mut state) {
+                Err(StorageError::NoSpace) => is_full = true,
+                begun => begun?,
+            }
+        }
+        if is_full {
+            // What is in files may go all the same: that is what makes space.
+            plan.delete.retain(|expired| expired.base_offset < files.durable_active_base);
+            plan.roll_active = false;
         }
         let Some(last) = plan.delete.last() else {
             state.core.apply_retention(&plan, now);
@@ -112,7 +115,7 @@ impl Log {
             .map_err(|error| self.classify(error))?;
         let mut state = self.state.lock();
         if is_active(&state) {
-            self.begin_empty_segment(&mut state)?;
+            self.begin_empty_segment(&mut files, &mut state)?;
             state.core.roll_active(self.shared.clock.now());
         }
         Ok(())
@@ -155,7 +158,14 @@ impl Log {
     }
 
     /// A file for the segment that begins at the log end, durable before the ones before it go: its name remembers the log end.
-    fn begin_empty_segment(&self, state: &mut State) -> Result<(), StorageError> {
+    fn begin_empty_segment(
+        &self,
+        files: &mut Files,
+        state: &mut State,
+    ) -> Result<(), StorageError> {
+        // A start that finds the segment does not begin it again, so its producer states must be there first.
+        self.write_beginnings(state.beginning().as_slice(), files)
+            .map_err(|error| self.classify(error))?;
         let base_offset = state.core.offsets().log_end();
         let segment = self.new_segment(base_offset);
         let created = segment.create_log().and_then(|()| self.shared.fs.sync_dir(&self.folder));
@@ -174,7 +184,6 @@ impl Log {
             return Err(StorageError::NoSpace);
         }
         state.segments.insert(base_offset, Arc::new(segment));
-        state.note_beginning();
         Ok(())
     }
 

@@ -342,7 +342,7 @@ impl Log {
     }
 
     /// Producer states where segments begin are there before the segments are.
-    fn write_beginnings(
+    pub(super) fn write_beginnings(
         &self,
         begun_with: &[(Offset, Vec<u8>)],
         files: &mut Files,
@@ -355,11 +355,14 @@ impl Log {
         if begun_with.is_empty() { Ok(()) } else { self.shared.fs.sync_dir(&self.folder) }
     }
 
+    /// Durable once the folder is synced. Never in place: a file of this name may be the only record of the producers before a segment.
     pub(super) fn write_snapshot(&self, offset: Offset, states: &[u8]) -> io::Result<()> {
-        let path = self.folder.join(layout::file_name(offset, "snapshot"));
-        let file = self.shared.fs.open(&path, OpenMode::CreateOrTruncate)?;
+        let fs = &self.shared.fs;
+        let temporary = self.folder.join("snapshot.tmp");
+        let file = fs.open(&temporary, OpenMode::CreateOrTruncate)?;
         file.write_all_at(&with_checksum(states), 0)?;
-        file.sync_all().map_err(failed_sync)
+        file.sync_all().map_err(failed_sync)?;
+        fs.rename(&temporary, &self.folder.join(layout::file_name(offset, "snapshot")))
     }
 
     /// Removes the snapshots before the one that the durable checkpoint names, but for the last of them and those where segments begin.

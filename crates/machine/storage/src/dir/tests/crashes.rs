@@ -8,12 +8,14 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use thalweg_env::fs::Fault;
+use thalweg_env::fs::{Fault, Fs as _};
 use thalweg_log_core::{ProducerBatch, ProducerStates};
 use thalweg_record::BatchHeader;
 use thalweg_types::Durability;
 
 use super::*;
+use crate::layout;
+use crate::log::read_snapshot;
 
 /// What one partition was told and has promised.
 #[derive(Debug, Default, Clone)]
@@ -111,9 +113,14 @@ impl Model {
     }
 
     fn producers(&self) -> BTreeMap<i64, (i16, Vec<ProducerBatch>)> {
+        self.producers_at(self.end())
+    }
+
+    fn producers_at(&self, offset: Offset) -> BTreeMap<i64, (i16, Vec<ProducerBatch>)> {
         let mut states = ProducerStates::default();
-        for batch in &self.batches {
-            states.apply(&Self::header(batch), Timestamp(0));
+        let headers = self.batches.iter().map(|batch| Self::header(batch));
+        for header in headers.take_while(|header| header.base_offset < offset) {
+            states.apply(&header, Timestamp(0));
         }
         summary(&states)
     }
@@ -367,6 +374,7 @@ impl World {
                     let durability = self.promise.durability(partition);
                     log.configure(config);
                     verify_log(model, &log, crash, durability);
+                    check_beginnings(model, &log, &self.bench.fs);
                     log.advance_high_watermark(log.offsets().log_end());
                     model.committed_end = model.end();
                 }
@@ -402,6 +410,18 @@ fn check_batches(model: &Model, log: &Log) {
     for (base_offset, batch) in &expected {
         let epoch = Model::header(batch).leader_epoch;
         assert_eq!(log.epoch_at((*base_offset).max(start)), Some(epoch));
+    }
+}
+
+/// Each segment's file has the producer states where it begins. Only a truncation after the earlier segments are gone would miss them,
+/// and random steps rarely get that far.
+fn check_beginnings(model: &Model, log: &Log, fs: &SimFs) {
+    let names: Vec<_> = fs.list(log.folder()).unwrap().into_iter().map(|it| it.name).collect();
+    let bases = layout::offsets_of(&names, "log");
+    let first = bases.partition_point(|base| *base <= model.log_start).saturating_sub(1);
+    for base in &bases[first..] {
+        let found = read_snapshot(fs, log.folder(), *base).unwrap_or_default();
+        assert_eq!(summary(&found), model.producers_at(*base), "where segment {base} begins");
     }
 }
 
@@ -633,6 +653,25 @@ fn crowded_script(world: &mut World, dir: &LogDir) -> Result<(), ()> {
     Ok(())
 }
 
+/// A script of segments that begin without a batch: on request, by a truncation to their base, and because all before them expires.
+fn rolling_script(world: &mut World, dir: &LogDir) -> Result<(), ()> {
+    world.create(dir, 0)?;
+    let log = dir.log(&id(0)).ok_or(())?;
+    for _ in 0..6 {
+        (0..3).try_for_each(|_| world.append(dir, &log, 0))?;
+        log.roll().map_err(drop)?;
+        let base = log.offsets().log_end();
+        world.append(dir, &log, 0)?;
+        world.truncate(&log, 0, base)?;
+    }
+    world.append(dir, &log, 0)?;
+    world.flush(dir)?;
+    world.models.get_mut(&0).unwrap().log_start = log.offsets().log_end();
+    log.delete_records(Offset::NONE).map_err(drop)?;
+    world.retain(&log, 0)?;
+    dir.write_all_behind().map_err(drop)
+}
+
 /// A script of sweeps, with flushed and unflushed appends between their steps.
 fn sweeping_script(world: &mut World, dir: &LogDir) -> Result<(), ()> {
     world.create(dir, 0)?;
@@ -681,6 +720,11 @@ fn bypassing_script(world: &mut World, dir: &LogDir) -> Result<(), ()> {
 #[test]
 fn power_may_go_at_every_single_operation_of_logs_that_bypass_the_journal() {
     cut_everywhere(bypassing_script, Promise::Bypassing, 300, 1);
+}
+
+#[test]
+fn power_may_go_at_every_single_operation_of_segments_that_begin_empty() {
+    cut_everywhere(rolling_script, Promise::Fsync, 150, 1);
 }
 
 #[test]

@@ -285,3 +285,20 @@ fn a_deletion_without_a_rename_that_is_cut_short_leaves_no_partial_log_in_servic
         }
     }
 }
+
+#[test]
+fn retention_frees_the_closed_segments_when_it_has_no_room_to_end_the_active_one() {
+    let bench = Bench::new(1);
+    let dir = with_a_log_to_delete(&bench);
+    let log = dir.log(&id(0)).unwrap();
+    append(&log, batch(&[b"with a producer"], 1, Some((7, 0, 0)))).unwrap();
+    dir.step_flush().unwrap();
+    log.advance_high_watermark(log.offsets().log_end());
+    log.delete_records(Offset::NONE).unwrap();
+    dir.inner.write_all_behind().unwrap();
+    let closed_count = log.inspect(|core| core.segments().len()) - 1;
+    bench.fs.set_capacity_bytes(used_bytes(&bench));
+    assert_eq!(log.apply_retention(Timestamp(1)).unwrap().segments_deleted, closed_count);
+    bench.idle(&dir, 2);
+    assert_eq!(log.apply_retention(Timestamp(1)).unwrap().segments_deleted, 1);
+}

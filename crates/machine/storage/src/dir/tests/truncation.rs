@@ -1,6 +1,6 @@
 //! A follower's log: batches as the leader has them, its end taken back, its beginning moved.
 
-use thalweg_env::fs::{Fs as _, read_whole};
+use thalweg_env::fs::{Fault, Fs as _, read_whole};
 use thalweg_log_core::{SegmentFacts, TruncateError};
 use thalweg_record::{BatchError, BatchHeader};
 
@@ -433,5 +433,36 @@ fn a_log_that_continues_an_archive_remembers_its_producers_after_a_power_cut() {
         log.truncate(Offset(62), false).unwrap();
         assert_eq!(log.inspect(|core| core.producers().iter().next().unwrap().1.batches.len()), 5);
         assert_eq!(last_sequence(&log), [61]);
+    }
+}
+
+#[test]
+fn a_retry_is_recognised_after_its_segment_is_gone_whichever_write_failed_before() {
+    let (sent, plain) = (|| batch(&[b"once"], 1, Some((7, 0, 0))), || batch(&[b"plain"], 1, None));
+    for step in 0.. {
+        let bench = Bench::new(1);
+        let dir = bench.open();
+        let log = new_log(&dir, 0);
+        append(&log, sent()).unwrap();
+        log.roll().unwrap();
+        append(&log, plain()).unwrap();
+        let fault_at = bench.fs.operations() + step;
+        bench.fs.inject(fault_at, Fault::Io);
+        let _ = log.truncate(Offset(1), false);
+        if bench.fs.operations() <= fault_at {
+            assert!(step > 10, "only {step} steps");
+            break;
+        }
+        drop((dir, log));
+        bench.fs.restart_after_kill();
+
+        let dir = bench.open();
+        let log = dir.log(&id(0)).unwrap();
+        log.move_log_start(Offset(1)).unwrap();
+        assert_eq!(log.apply_retention(Timestamp(1)).unwrap().segments_deleted, 1);
+        append(&log, plain()).unwrap();
+        let lost = append(&log, batch(&[b"lost"], 1, Some((8, 0, 0)))).unwrap();
+        log.truncate(lost.base_offset, false).unwrap();
+        assert!(append(&log, sent()).unwrap().duplicate, "step {step}");
     }
 }
