@@ -5,7 +5,8 @@
 use std::fmt::{self, Write};
 use std::io::Read;
 
-use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
+use serde::Deserialize;
+use serde_json::Deserializer;
 use serde_json::value::RawValue;
 
 use crate::limits::DEPTH_MAX;
@@ -29,36 +30,42 @@ impl Json {
         json_comments::StripComments::new(text.as_bytes())
             .read_to_string(&mut bare)
             .map_err(|_| "it is not JSON: a string or a comment does not end".to_owned())?;
-        Self::from_raw(read(&bare)?, 0)
+        let whole: &RawValue = serde_json::from_str(&bare).map_err(not_json)?;
+        Self::take(&mut whole.get(), 0)
     }
 
-    fn from_raw(raw: &RawValue, depth: usize) -> Result<Self, String> {
-        let text = raw.get();
-        Ok(match text.as_bytes().first() {
-            Some(b'[' | b'{') if depth == DEPTH_MAX => {
-                return Err(format!("it is nested more than {DEPTH_MAX} deep"));
+    /// Takes a value from the front of text whose syntax has been checked. `serde_json` keeps a spelling only in a raw value, and raw
+    /// containers would be read again at each level.
+    fn take(rest: &mut &str, depth: usize) -> Result<Self, String> {
+        let is_array = take_bracket(rest, '[');
+        if !is_array && !take_bracket(rest, '{') {
+            return Ok(match take_scalar(rest)? {
+                "null" => Self::Null,
+                text @ ("true" | "false") => Self::Bool(text == "true"),
+                text if text.starts_with('"') => Self::String(unquote(text)?),
+                text => Self::Number(text.to_owned()),
+            });
+        }
+        if depth == DEPTH_MAX {
+            return Err(format!("it is nested more than {DEPTH_MAX} deep"));
+        }
+        if is_array {
+            let mut items = Vec::new();
+            while !take_bracket(rest, ']') {
+                items.push(Self::take(rest, depth + 1)?);
             }
-            Some(b'[') => {
-                let items = read::<Vec<&RawValue>>(text)?.into_iter();
-                Self::Array(
-                    items.map(|it| Self::from_raw(it, depth + 1)).collect::<Result<_, _>>()?,
-                )
-            }
-            Some(b'{') => {
-                let Members(members) = read(text)?;
-                let mut names: Vec<&String> = members.iter().map(|(name, _)| name).collect();
-                names.sort_unstable();
-                if let Some(pair) = names.windows(2).find(|pair| pair[0] == pair[1]) {
-                    return Err(format!("an object has the member {:?} twice", pair[0]));
-                }
-                let member = |(name, raw)| Ok((name, Self::from_raw(raw, depth + 1)?));
-                Self::Object(members.into_iter().map(member).collect::<Result<_, String>>()?)
-            }
-            Some(b'"') => Self::String(read(text)?),
-            Some(b't' | b'f') => Self::Bool(text == "true"),
-            Some(b'n') => Self::Null,
-            _ => Self::Number(text.to_owned()),
-        })
+            return Ok(Self::Array(items));
+        }
+        let mut members = Vec::new();
+        while !take_bracket(rest, '}') {
+            members.push((unquote(take_scalar(rest)?)?, Self::take(rest, depth + 1)?));
+        }
+        let mut names: Vec<&String> = members.iter().map(|(name, _)| name).collect();
+        names.sort_unstable();
+        match names.windows(2).find(|pair| pair[0] == pair[1]) {
+            Some(pair) => Err(format!("an object has the member {:?} twice", pair[0])),
+            None => Ok(Self::Object(members)),
+        }
     }
 
     /// A member of an object, found by a linear search.
@@ -129,8 +136,25 @@ pub(crate) fn quote(text: &str) -> String {
     serde_json::to_string(text).unwrap_or_default()
 }
 
-fn read<'a, T: Deserialize<'a>>(text: &'a str) -> Result<T, String> {
-    serde_json::from_str(text).map_err(|error| format!("it is not JSON: {error}"))
+fn unquote(text: &str) -> Result<String, String> {
+    serde_json::from_str(text).map_err(not_json)
+}
+
+/// Skips blanks and separators, and then `bracket` if it is next.
+fn take_bracket(rest: &mut &str, bracket: char) -> bool {
+    *rest = rest.trim_start_matches([' ', '\t', '\r', '\n', ',', ':']);
+    rest.strip_prefix(bracket).inspect(|after| *rest = after).is_some()
+}
+
+/// `rest` begins with the scalar itself, as [`take_bracket`] leaves it.
+fn take_scalar<'a>(rest: &mut &'a str) -> Result<&'a str, String> {
+    let text = <&RawValue>::deserialize(&mut Deserializer::from_str(rest)).map_err(not_json)?.get();
+    *rest = &rest[text.len()..];
+    Ok(text)
+}
+
+fn not_json(error: impl fmt::Display) -> String {
+    format!("it is not JSON: {error}")
 }
 
 impl fmt::Display for Json {
@@ -139,25 +163,42 @@ impl fmt::Display for Json {
     }
 }
 
-struct Members<'a>(Vec<(String, &'a RawValue)>);
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
 
-impl<'a> Deserialize<'a> for Members<'a> {
-    fn deserialize<D: Deserializer<'a>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(Members(Vec::new()))
-    }
-}
+    use super::*;
 
-impl<'a> Visitor<'a> for Members<'a> {
-    type Value = Self;
-
-    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'a>>(mut self, mut map: A) -> Result<Self, A::Error> {
-        while let Some(member) = map.next_entry()? {
-            self.0.push(member);
+    #[test]
+    fn order_and_spelling_are_kept_whatever_stands_between_the_values() {
+        let text = r#"{|"z,:"|:|[|1.50|,|-0|,|1E+400|,|[|]|,|{|}|]|,|""|:|"]}\"é"|,|"a"|:|[|true|,|false|,|null|]|}"#;
+        for blank in ["", " ", "\r\n\t", "/* ] */"] {
+            let json = Json::parse(&format!("|{text}|").replace('|', blank)).unwrap();
+            assert_eq!(json.to_string(), text.replace('|', ""));
         }
-        Ok(self)
+    }
+
+    #[test]
+    fn what_is_not_json_is_refused() {
+        for text in ["", "[1,,2]", "[1:2]", "[1 2]", "[1,]", "[1}", "{1:2}", "1 2", r#"["\ud800"]"#]
+        {
+            assert!(Json::parse(text).unwrap_err().contains("not JSON"), "{text}");
+        }
+        assert!(Json::parse(r#"[{"a":1,"\u0061":2}]"#).unwrap_err().contains("twice"));
+    }
+
+    #[test]
+    fn depth_does_not_multiply_the_cost() {
+        let cost = |depth: usize| {
+            let text = "[".repeat(depth) + &" ".repeat(20_000) + &"]".repeat(depth);
+            let began = Instant::now();
+            assert_eq!(Json::parse(&text).is_ok(), depth <= DEPTH_MAX);
+            began.elapsed()
+        };
+        for depth in [DEPTH_MAX, DEPTH_MAX + 1] {
+            let (flat, deep): (Vec<_>, Vec<_>) = (0..20).map(|_| (cost(1), cost(depth))).unzip();
+            let (flat, deep) = (flat.into_iter().min().unwrap(), deep.into_iter().min().unwrap());
+            assert!(deep < flat * 5, "{deep:?} at depth {depth}, {flat:?} at depth 1");
+        }
     }
 }
