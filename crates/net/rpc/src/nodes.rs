@@ -76,14 +76,24 @@ impl NodeTls {
     }
 
     pub(crate) async fn connect(&self, address: &str, role: Role) -> Result<Box<dyn Io>, BoxError> {
-        match (self.node.connect(role, plain(address).await?).await, &self.plain) {
-            (Ok(stream), _) => Ok(Box::new(stream)),
-            (Err(ConnectError::NotTls | ConnectError::Closed), Some(count)) => {
-                Ok(Box::new(Counted::new(plain(address).await?, count)))
+        let mut handshake = self.node.connect(role, plain(address).await?).await;
+        if let Some(count) = &self.plain
+            && handshake.as_ref().is_err_and(may_lack_tls)
+        {
+            // A node with TLS also closes a handshake that is late, and a node without may have been replaced meanwhile. A plain connection
+            // stays for good, so it is kept only if a handshake that began after it fails too.
+            let fallback = plain(address).await?;
+            handshake = self.node.connect(role, plain(address).await?).await;
+            if handshake.as_ref().is_err_and(may_lack_tls) {
+                return Ok(Box::new(Counted::new(fallback, count)));
             }
-            (Err(error), _) => Err(error.into()),
         }
+        Ok(Box::new(handshake?))
     }
+}
+
+fn may_lack_tls(error: &ConnectError) -> bool {
+    matches!(error, ConnectError::NotTls | ConnectError::Closed)
 }
 
 impl Acceptor {

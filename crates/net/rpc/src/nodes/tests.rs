@@ -10,6 +10,8 @@ use prost::Message;
 use tempfile::TempDir;
 use thalweg_tls::{Authority, NodeFiles, labelled_root};
 use thalweg_types::{ErrorCode, Outcome};
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
 use crate::slices::{self, Slices};
@@ -133,6 +135,27 @@ async fn a_wrong_server_is_no_reason_to_dial_plain_and_the_error_says_why() {
         let (_server, address) = serve(Some(NodeTls::migrating(server)));
         let error = call(&dialer.channel(&address, Role::Controller).unwrap(), WATCH).await;
         assert!(error.message.contains(reason) && error.outcome == Outcome::NotApplied, "{error}");
+    }
+}
+
+#[tokio::test]
+async fn one_failed_handshake_leaves_no_plain_connection_to_a_node_with_tls() {
+    let roots = Roots::new();
+    let migrating = || Some(NodeTls::migrating(roots.node(Role::Broker)));
+    let ((_new, new), (_old, old)) = (serve(migrating()), serve(None));
+    // The first connection is closed, or reaches the node before its restart.
+    for mut target in [None, Some(old)] {
+        let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (address, new) = (proxy.local_addr().unwrap().to_string(), new.clone());
+        tokio::spawn(async move {
+            while let Ok((mut near, _)) = proxy.accept().await {
+                let Some(target) = target.replace(new.clone()) else { continue };
+                let mut far = TcpStream::connect(target).await.unwrap();
+                tokio::spawn(async move { copy_bidirectional(&mut near, &mut far).await });
+            }
+        });
+        let echoed = echo(&Dialer::new(migrating()), &address, &Bytes::new()).await.unwrap();
+        assert_eq!(echoed[0], "broker");
     }
 }
 
