@@ -50,7 +50,7 @@ pub use grpcurl::Grpcurl;
 pub use kafka_tools::KafkaTools;
 pub use kill_loop::{Report, kill_loop};
 pub use operator::Operator;
-pub use process::{Finished, Running, finish};
+pub use process::{Finished, Running, finish, finish_within};
 pub use record_line::{RecordLine, incompressible, sample};
 pub use server::Server;
 pub use skip::skip;

@@ -67,7 +67,7 @@ pub fn finish(command: &mut Command, input: &[u8]) -> Finished {
 ///
 /// # Panics
 /// When it cannot be started or does not end in time.
-pub(crate) fn finish_within(command: &mut Command, input: &[u8], patience: Duration) -> Finished {
+pub fn finish_within(command: &mut Command, input: &[u8], patience: Duration) -> Finished {
     let mut child = command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())

@@ -4,11 +4,15 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use serde_json::json;
 use thalweg_testkit::network::Party;
 use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, Files, Issuer, SecureServer};
-use thalweg_testkit::{Cluster, Server, Shape, browser, finish};
+use thalweg_testkit::{Cluster, Server, Shape, browser, finish_within};
+
+/// A visit has hundreds of steps, and each wait for a page has its own deadline. Their sum depends on what else the machine runs.
+const VISIT_TIME_MAX: Duration = Duration::from_secs(600);
 
 fn run(mut script: Command, program: &Command, arguments: &[String]) {
     let scratch = tempfile::tempdir().expect("a temporary directory");
@@ -17,7 +21,7 @@ fn run(mut script: Command, program: &Command, arguments: &[String]) {
         None => scratch.path().to_owned(),
     };
     script.arg("--program").arg(program.get_program()).arg("--pictures").arg(pictures);
-    print!("{}", finish(script.args(arguments), &[]).expect_success());
+    print!("{}", finish_within(script.args(arguments), &[], VISIT_TIME_MAX).expect_success());
 }
 
 #[test]
