@@ -55,10 +55,14 @@ impl Log {
         };
         let log_start = state.core.offsets().log_start();
         if place.offset <= log_start {
-            // Below it when the log start lies in a batch. Nothing that can be read is left.
-            let mut core = state.core.clone();
-            core.restart(log_start, self.shared.clock.now());
-            self.cut(&mut files, &mut state, core)?;
+            // Nothing that can be read is left, but a batch below the log start may still be retried (P1).
+            let mut producers = match place.offset == log_start {
+                true => self.producers_at(&state, &files, &place)?.0,
+                // The log start lies in a batch, where there are no producer states.
+                false => ProducerStates::default(),
+            };
+            producers.forget_open_transactions();
+            self.begin_anew(&mut files, &mut state, log_start, producers)?;
             return Ok(log_start);
         }
         let core = self.core_after(&state, &mut files, &place, unclean)?;
@@ -83,14 +87,7 @@ impl Log {
         let mut files = self.files.lock();
         // First, so that no crash leaves the old clean end with the new log.
         self.store_compaction(&mut files, |state| state.restarted())?;
-        let mut state = self.state.lock();
-        let mut core = state.core.clone();
-        core.restart_with(at, producers, self.shared.clock.now());
-        if !core.producers().is_empty() {
-            let states = core.producers().snapshot(at);
-            self.write_snapshot(at, &states).map_err(|error| self.classify(error))?;
-        }
-        self.cut(&mut files, &mut state, core)
+        self.begin_anew(&mut files, &mut self.state.lock(), at, producers)
     }
 
     /// The leader's log begins at `to`: so does this one, as far as it reaches. Everything below is committed, or the leader could not
@@ -280,6 +277,23 @@ pub(super) fn replay_floor(state: &State, files: &Files) -> Offset {
 // ---- Cutting ----
 
 impl Log {
+    /// Leaves an empty log at `at` that remembers `producers`.
+    fn begin_anew(
+        &self,
+        files: &mut Files,
+        state: &mut State,
+        at: Offset,
+        producers: ProducerStates,
+    ) -> Result<(), StorageError> {
+        let mut core = state.core.clone();
+        core.restart_with(at, producers, self.shared.clock.now());
+        if !core.producers().is_empty() {
+            let states = core.producers().snapshot(at);
+            self.write_snapshot(at, &states).map_err(|error| self.classify(error))?;
+        }
+        self.cut(files, state, core)
+    }
+
     /// Makes the log what `core` says, on disk and then in memory.
     fn cut(
         &self,

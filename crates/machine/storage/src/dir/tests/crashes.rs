@@ -90,7 +90,7 @@ impl Model {
     fn truncated(&self, to: Offset) -> Self {
         let kept = self.batches.iter().take_while(|batch| Self::header(batch).next_offset() <= to);
         let mut cut = Self { batches: kept.cloned().collect(), ..self.clone() };
-        if cut.end() <= cut.log_start {
+        if cut.end() < cut.log_start {
             return self.anew(cut.log_start);
         }
         cut.settle();

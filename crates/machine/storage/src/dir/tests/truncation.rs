@@ -437,6 +437,36 @@ fn a_log_that_continues_an_archive_remembers_its_producers_after_a_power_cut() {
 }
 
 #[test]
+fn a_retry_is_recognised_after_a_truncation_to_the_log_start() {
+    let sent = || batch(&[b"once"], 1, Some((7, 0, 0)));
+    let ways_to_start_after_it: [fn(&Log); 3] = [
+        |log| assert_eq!(log.move_log_start(Offset(1)).unwrap(), Offset(1)),
+        |log| {
+            log.move_log_start(Offset(1)).unwrap();
+            assert_eq!(log.apply_retention(Timestamp(1)).unwrap().segments_deleted, 1);
+        },
+        |log| log.restart_with(Offset(1), log.inspect(|core| core.producers().clone())).unwrap(),
+    ];
+    for (way, start_after_it) in ways_to_start_after_it.into_iter().enumerate() {
+        let bench = Bench::new(1);
+        let dir = bench.open();
+        let log = new_log(&dir, 0);
+        append(&log, sent()).unwrap();
+        start_after_it(&log);
+        append(&log, batch(&[b"lost"], 1, Some((7, 0, 1)))).unwrap();
+        assert_eq!(log.truncate(Offset(1), false).unwrap(), Offset(1));
+        assert!(append(&log, sent()).unwrap().duplicate, "way {way}");
+        drop((dir, log));
+        bench.fs.restart_after_power_cut();
+
+        let dir = bench.open();
+        let log = dir.log(&id(0)).unwrap();
+        assert!(append(&log, sent()).unwrap().duplicate, "way {way}");
+        assert!(!append(&log, batch(&[b"lost"], 1, Some((7, 0, 1)))).unwrap().duplicate);
+    }
+}
+
+#[test]
 fn a_retry_is_recognised_after_its_segment_is_gone_whichever_write_failed_before() {
     let (sent, plain) = (|| batch(&[b"once"], 1, Some((7, 0, 0))), || batch(&[b"plain"], 1, None));
     for step in 0.. {
