@@ -288,8 +288,10 @@ impl Log {
         let mut core = state.core.clone();
         core.restart_with(at, producers, self.shared.clock.now());
         if !core.producers().is_empty() {
-            let states = core.producers().snapshot(at);
-            self.write_snapshot(at, &states).map_err(|error| self.classify(error))?;
+            // Durable before the cut is decided: afterwards no batch is left to rebuild the states from.
+            self.write_snapshot(at, &core.producers().snapshot(at))
+                .and_then(|()| self.shared.fs.sync_dir(&self.folder))
+                .map_err(|error| self.classify(error))?;
         }
         self.cut(files, state, core)
     }

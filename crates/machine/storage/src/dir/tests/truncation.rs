@@ -467,6 +467,35 @@ fn a_retry_is_recognised_after_a_truncation_to_the_log_start() {
 }
 
 #[test]
+fn no_power_cut_leaves_a_log_that_continues_an_archive_without_its_producers() {
+    let sent = || batch(&[b"once"], 1, Some((7, 0, 0)));
+    // The seed decides which of the changes that are not synced outlast the power cut.
+    for seed in 0..8 {
+        for step in 0.. {
+            let bench = Bench::new(seed);
+            let dir = bench.open();
+            let (archived, log) = (new_log(&dir, 0), new_log(&dir, 1));
+            append(&archived, sent()).unwrap();
+            dir.write_all_behind().unwrap();
+            let producers = archived.inspect(|core| core.producers().clone());
+            bench.fs.inject(bench.fs.operations() + step, Fault::PowerCut);
+            if log.restart_with(Offset(1), producers).is_ok() {
+                assert!(step > 8, "only {step} steps");
+                break;
+            }
+            drop((dir, log, archived));
+            bench.fs.restart_after_power_cut();
+
+            let dir = bench.open();
+            let log = dir.log(&id(1)).unwrap();
+            let has_restarted = log.offsets().log_start() == Offset(1);
+            let is_recognised = append(&log, sent()).unwrap().duplicate;
+            assert_eq!(is_recognised, has_restarted, "seed {seed}, step {step}");
+        }
+    }
+}
+
+#[test]
 fn a_retry_is_recognised_after_its_segment_is_gone_whichever_write_failed_before() {
     let (sent, plain) = (|| batch(&[b"once"], 1, Some((7, 0, 0))), || batch(&[b"plain"], 1, None));
     for step in 0.. {
