@@ -124,12 +124,12 @@ fn nodes_follow_the_quorum_through_the_replacement_of_all_its_voters() {
     });
 }
 
-/// Two of three disks are lost after a topic was made. Their copies go back, and all nodes are down.
-fn lose_a_majority(cluster: &mut Cluster) {
+/// Two of three disks are lost after a topic was made, and `stop` ends all nodes. Then the disks' copies go back.
+fn lose_a_majority(cluster: &mut Cluster, stop: fn(&mut Cluster)) {
     CONTROLLERS[1..].iter().for_each(|controller| back_up(cluster, *controller));
     cluster.ok("topic create late --partitions 1 --replication-factor 3");
     write(cluster, "late", "late");
-    kill_all(cluster);
+    stop(cluster);
     for lost in &CONTROLLERS[1..] {
         lose_disk(cluster, *lost);
         restore(cluster, *lost);
@@ -141,7 +141,7 @@ fn lose_a_majority(cluster: &mut Cluster) {
 fn a_survivor_that_starts_with_one_restored_controller_loses_nothing() {
     let Some((mut cluster, client, _turn)) = start("a lost majority", 3) else { return };
     under_load(&mut cluster, client, |cluster, served| {
-        lose_a_majority(cluster);
+        lose_a_majority(cluster, kill_all);
         start_together(cluster, &CONTROLLERS[..2]);
         start_together(cluster, &[&CONTROLLERS[2..], &BROKERS, &[COORDINATOR, GATEWAY]].concat());
         served();
@@ -160,7 +160,11 @@ fn a_survivor_that_starts_with_one_restored_controller_loses_nothing() {
 fn a_survivor_that_starts_last_stops_and_is_replaced() {
     let Some((mut cluster, client, _turn)) = start("a survivor starts last", 3) else { return };
     under_load(&mut cluster, client, |cluster, _| {
-        lose_a_majority(cluster);
+        lose_a_majority(cluster, |cluster| {
+            // Only a clean end is sure to store what it has applied. The next test has the other case.
+            assert!(cluster.terminate(CONTROLLERS[0]).success());
+            kill_all(cluster);
+        });
         start_together(cluster, &[&CONTROLLERS[1..], &[COORDINATOR, GATEWAY]].concat());
         cluster.spawn(CONTROLLERS[0]);
         assert!(!cluster.wait_end(CONTROLLERS[0]).success());
@@ -169,6 +173,27 @@ fn a_survivor_that_starts_last_stops_and_is_replaced() {
         replace_voter(cluster, 1);
         start_waiting(cluster, &BROKERS);
         recover(cluster);
+    });
+    assert_eq!(read(&cluster, "late").len(), 30);
+}
+
+/// A crash takes the last moments from the stored state. The survivor then cannot tell the lost entries from ones that were never committed.
+#[test]
+#[ignore = "takes half a minute"]
+fn a_survivor_that_forgot_applying_the_lost_changes_follows_and_the_brokers_bring_them_back() {
+    let Some((mut cluster, client, _turn)) = start("a survivor forgets", 3) else { return };
+    under_load(&mut cluster, client, |cluster, _| {
+        lose_a_majority(cluster, kill_all);
+        let state = cluster.data_directory(CONTROLLERS[0]).join("metadata/state");
+        std::fs::remove_dir_all(state).expect("our own folder");
+        start_together(cluster, &[&CONTROLLERS[1..], &[COORDINATOR, GATEWAY]].concat());
+        cluster.restart(CONTROLLERS[0]);
+        start_waiting(cluster, &BROKERS);
+        assert!(recover(cluster).contains("late"));
+        // From here on, no change is committed without the survivor.
+        cluster.kill(CONTROLLERS[1]);
+        cluster.wait_active_controller(Some(2));
+        cluster.ok("topic create after --partitions 1");
     });
     assert_eq!(read(&cluster, "late").len(), 30);
 }
