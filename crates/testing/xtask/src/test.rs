@@ -15,7 +15,7 @@ use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 mod outcome;
 mod plan;
@@ -39,9 +39,11 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<String, Vec<String>
         Some(at) => (&arguments[..at], &arguments[at + 1..]),
         None => (arguments, &[][..]),
     };
+    let minutes_max = std::env::var(run::MINUTES_MAX).ok();
+    let wall_max = run::wall_max(minutes_max.as_deref()).map_err(|error| vec![error])?;
     let runs = plan::build(root, packages, for_programs).map_err(|error| vec![error])?;
     let began = Instant::now();
-    let mut outcomes = run_all(runs);
+    let mut outcomes = run_all(runs, wall_max);
     // Programs without tests are no news.
     outcomes.retain(|outcome| outcome.passed + outcome.failed.len() + outcome.ignored > 0);
     if outcomes.is_empty() {
@@ -51,7 +53,7 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<String, Vec<String>
     println!("\n{}", outcome::table(&outcomes));
     println!("{:.0} s for all of them\n", began.elapsed().as_secs_f64());
 
-    let late = repeat(&mut outcomes);
+    let late = repeat(&mut outcomes, wall_max);
     for test in &late {
         println!("failed once, and passed when it was repeated: {test}");
     }
@@ -70,7 +72,7 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<String, Vec<String>
 }
 
 /// Runs all of them, the computing ones at low priority beside the others.
-fn run_all(runs: Vec<Run>) -> Vec<Outcome> {
+fn run_all(runs: Vec<Run>, wall_max: Duration) -> Vec<Outcome> {
     let cores = thread::available_parallelism().map_or(2, usize::from);
     let (behind, front): (VecDeque<_>, VecDeque<_>) =
         runs.into_iter().partition(|run| run.pace == Pace::Computes);
@@ -84,7 +86,7 @@ fn run_all(runs: Vec<Run>) -> Vec<Outcome> {
     let work = |queues: &[&Mutex<VecDeque<Run>>]| {
         let mut outcomes = Vec::new();
         while let Some(run) = next(queues) {
-            let outcome = run::run(&run);
+            let outcome = run::run(&run, wall_max);
             if outcome.passed > 0 || !outcome.failed.is_empty() {
                 println!("{}", outcome.line());
             }
@@ -106,7 +108,7 @@ fn run_all(runs: Vec<Run>) -> Vec<Outcome> {
 }
 
 /// Runs failed tests once more, one at a time. Those that pass are taken from the failed ones and returned.
-fn repeat(outcomes: &mut [Outcome]) -> Vec<String> {
+fn repeat(outcomes: &mut [Outcome], wall_max: Duration) -> Vec<String> {
     let failed: usize = outcomes.iter().map(|outcome| outcome.failed.len()).sum();
     let is_decided = || outcomes.iter().any(|outcome| outcome.output().contains(BROKEN_PROMISE));
     if failed == 0 || failed > REPEATED_MAX || is_decided() {
@@ -117,7 +119,7 @@ fn repeat(outcomes: &mut [Outcome]) -> Vec<String> {
         outcome.failed.retain(|test| {
             let name = format!("{} {test}", outcome.run.name);
             println!("once more: {name}");
-            let again = run::run(&outcome.run.again(test));
+            let again = run::run(&outcome.run.again(test), wall_max);
             if again.failed.is_empty() && again.passed > 0 {
                 passed.push(name);
                 return false;

@@ -10,18 +10,29 @@ use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 use super::outcome::{Outcome, Results};
 use super::plan::{Pace, Run};
 
-/// A program that is not done by then hangs: nothing in `make test` may take a tenth of it.
-const WALL_MAX: Duration = Duration::from_secs(30 * 60);
+/// The variable that sets the minutes after which a program counts as hanging. `make soak` needs more than the default.
+pub(super) const MINUTES_MAX: &str = "THALWEG_TEST_MINUTES_MAX";
+
+/// Nothing in `make test` may take a tenth of it.
+const MINUTES_MAX_DEFAULT: u32 = 30;
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Clock ticks of `/proc` a second: the same on every Linux that Rust runs on.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Runs it to its end. Whatever goes wrong is a failure in the outcome.
-pub(super) fn run(run: &Run) -> Outcome {
+/// How long a program may take, given the value of [`MINUTES_MAX`].
+pub(super) fn wall_max(minutes: Option<&str>) -> Result<Duration, String> {
+    let minutes = minutes.map_or(Ok(MINUTES_MAX_DEFAULT), |text| {
+        text.parse().map_err(|_| format!("{MINUTES_MAX} is '{text}', not a number of minutes"))
+    })?;
+    Ok(Duration::from_secs(60) * minutes)
+}
+
+/// Runs it to its end, or for `wall_max`. Whatever goes wrong is a failure in the outcome.
+pub(super) fn run(run: &Run, wall_max: Duration) -> Outcome {
     let began = Instant::now();
-    let (results, cpu) = match start(run).and_then(|child| finish(child, began)) {
+    let (results, cpu) = match start(run).and_then(|child| finish(child, wall_max)) {
         Ok((status, cpu)) => {
             let output = std::fs::read(&run.log).unwrap_or_default();
             (Results::read(&String::from_utf8_lossy(&output), status.success()), cpu)
@@ -52,16 +63,17 @@ fn start(run: &Run) -> std::io::Result<Child> {
 }
 
 /// How it ended, and the processor time of it and of the processes it has waited for.
-fn finish(mut child: Child, began: Instant) -> std::io::Result<(ExitStatus, Duration)> {
+fn finish(mut child: Child, wall_max: Duration) -> std::io::Result<(ExitStatus, Duration)> {
+    let began = Instant::now();
     let id = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
     let id = id.ok_or_else(|| std::io::Error::other("a process without an id"))?;
     // Not reaped yet: only then does the kernel still tell what it has cost.
     let look = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
     while waitid(WaitId::Pid(id), look)?.is_none() {
-        if began.elapsed() > WALL_MAX {
+        if began.elapsed() > wall_max {
             child.kill()?;
             child.wait()?;
-            let error = format!("hangs: it was ended after {} minutes", WALL_MAX.as_secs() / 60);
+            let error = format!("hangs: it was ended after {} minutes", wall_max.as_secs() / 60);
             return Err(std::io::Error::other(error));
         }
         thread::sleep(LOOK_INTERVAL);
