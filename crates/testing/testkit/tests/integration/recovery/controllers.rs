@@ -14,6 +14,14 @@ fn start_waiting(cluster: &mut Cluster, brokers: &[Party]) {
     }
 }
 
+/// Starts all nodes but the brokers, in the page's order for controllers whose disks differ in age.
+fn start_newest_first(cluster: &mut Cluster, oldest_first: &[Party]) {
+    let (older, majority) = oldest_first.split_at((oldest_first.len() - 1) / 2);
+    start_together(cluster, &[majority, &[GATEWAY]].concat());
+    wait_until("a controller is active", || cluster.ok("cluster quorum").contains("active"));
+    start_together(cluster, &[older, &[COORDINATOR]].concat());
+}
+
 /// The page's steps, for brokers that wait.
 fn recover(cluster: &mut Cluster) -> String {
     wait_for_advice(cluster, CURE);
@@ -56,7 +64,7 @@ fn restore_controllers(test: &str, count: usize, order: [Party; 3]) {
         served();
         kill_all(cluster);
         controllers.iter().for_each(|controller| restore(cluster, *controller));
-        start_together(cluster, &[controllers, &[COORDINATOR, GATEWAY]].concat());
+        start_newest_first(cluster, controllers);
         start_waiting(cluster, &order[..2]);
 
         let away = follow(cluster, "recovery", &[]).expect_failure();
@@ -142,8 +150,8 @@ fn a_survivor_that_starts_with_one_restored_controller_loses_nothing() {
     let Some((mut cluster, client, _turn)) = start("a lost majority", 3) else { return };
     under_load(&mut cluster, client, |cluster, served| {
         lose_a_majority(cluster, kill_all);
-        start_together(cluster, &CONTROLLERS[..2]);
-        start_together(cluster, &[&CONTROLLERS[2..], &BROKERS, &[COORDINATOR, GATEWAY]].concat());
+        start_newest_first(cluster, &[CONTROLLERS[2], CONTROLLERS[1], CONTROLLERS[0]]);
+        start_together(cluster, &BROKERS);
         served();
         // A minority needs no care, even while its leader remembers what it had.
         let follower = cluster.wait_active_controller(None) % 2 + 2;
@@ -234,7 +242,7 @@ fn a_cluster_comes_back_from_copies_made_one_node_at_a_time() {
         lose_disk(&mut cluster, node);
         restore(&cluster, node);
     }
-    start_together(&mut cluster, &[&CONTROLLERS[..], &[COORDINATOR, GATEWAY]].concat());
+    start_newest_first(&mut cluster, &CONTROLLERS);
     start_waiting(&mut cluster, &BROKERS);
 
     assert!(recover(&mut cluster).contains("may lack records"));
