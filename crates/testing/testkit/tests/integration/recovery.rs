@@ -89,10 +89,8 @@ fn lose_disk(cluster: &mut Cluster, party: Party) {
 }
 
 fn kill_all(cluster: &mut Cluster) {
-    let mut running = cluster.parties();
-    running.retain(|party| cluster.is_running(*party));
-    running.iter().for_each(|party| cluster.pause(*party));
-    running.iter().for_each(|party| cluster.kill(*party));
+    cluster.parties().into_iter().for_each(|party| cluster.pause(party));
+    cluster.parties().into_iter().for_each(|party| cluster.kill(party));
 }
 
 fn stop_all(cluster: &mut Cluster) {

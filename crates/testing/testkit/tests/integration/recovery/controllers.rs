@@ -168,11 +168,8 @@ fn a_survivor_that_starts_with_one_restored_controller_loses_nothing() {
 fn a_survivor_that_starts_last_stops_and_is_replaced() {
     let Some((mut cluster, client, _turn)) = start("a survivor starts last", 3) else { return };
     under_load(&mut cluster, client, |cluster, _| {
-        lose_a_majority(cluster, |cluster| {
-            // Only a clean end is sure to store what it has applied. The next test has the other case.
-            assert!(cluster.terminate(CONTROLLERS[0]).success());
-            kill_all(cluster);
-        });
+        // Only a clean end is sure to store what the survivor has applied. The next test has the other case.
+        lose_a_majority(cluster, stop_all);
         start_together(cluster, &[&CONTROLLERS[1..], &[COORDINATOR, GATEWAY]].concat());
         cluster.spawn(CONTROLLERS[0]);
         assert!(!cluster.wait_end(CONTROLLERS[0]).success());
