@@ -74,7 +74,7 @@ def main(other: str, *command: str) -> None:
         gateway = start()
         # The browser can reach nothing but this machine.
         flags = ["--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
-        page = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=flags).new_page()
+        page = playwright.chromium.launch(executable_path=shutil.which("chromium-headless-shell"), args=flags).new_page()
         while not is_ready(address):
             assert gateway.poll() is None
             time.sleep(0.05)

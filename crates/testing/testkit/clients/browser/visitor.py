@@ -150,7 +150,7 @@ def visit(*more_options: str) -> Iterator[Visitor]:
     with sync_playwright() as playwright, ExitStack() as processes:
         # The browser can reach nothing but this machine.
         flags = ["--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
-        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=flags)
+        browser = playwright.chromium.launch(executable_path=shutil.which("chromium-headless-shell"), args=flags)
         visitor = Visitor(browser.new_context(ignore_https_errors=True).new_page(), arguments, processes)
         visitor.resize(WIDE)
         yield visitor
