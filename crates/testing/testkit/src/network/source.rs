@@ -3,6 +3,8 @@
 //! `/proc/net/tcp` has a line for each socket with both addresses and its inode; `/proc/<pid>/fd` has the inodes a process holds.
 
 use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
 use std::path::Path;
 
@@ -14,8 +16,7 @@ pub(super) fn owner(
     remote: SocketAddr,
     processes: &BTreeMap<Party, u32>,
 ) -> Option<Party> {
-    let table = std::fs::read_to_string("/proc/net/tcp").ok()?;
-    let inode = inode_of(&table, local, remote)?;
+    let inode = inode_of(local, remote)?;
     let wanted = format!("socket:[{inode}]");
     let holds = |process: u32| {
         let Ok(files) = std::fs::read_dir(format!("/proc/{process}/fd")) else { return false };
@@ -27,13 +28,14 @@ pub(super) fn owner(
 }
 
 /// `  sl  local_address rem_address   st tx_queue:rx_queue tr:when retrnsmt uid timeout inode ...`
-fn inode_of(table: &str, local: SocketAddr, remote: SocketAddr) -> Option<u64> {
-    let (local, remote) = (as_printed(local)?, as_printed(remote)?);
-    table.lines().skip(1).find_map(|line| {
-        let mut words = line.split_whitespace().skip(1);
-        let is_it = words.next()? == local && words.next()? == remote;
+fn inode_of(local: SocketAddr, remote: SocketAddr) -> Option<u64> {
+    let addresses = format!("{} {}", as_printed(local)?, as_printed(remote)?);
+    // The kernel prints the table as it is read, which is slow, so nothing is read behind the line.
+    let table = BufReader::new(File::open("/proc/net/tcp").ok()?);
+    table.lines().map_while(Result::ok).find_map(|line| {
+        let rest = line.split_once(": ")?.1.strip_prefix(&addresses)?;
         // Behind the addresses: state, queues, timer, retransmissions, user, timeout.
-        is_it.then(|| words.nth(6)).flatten()?.parse().ok()
+        rest.split_whitespace().nth(6)?.parse().ok()
     })
 }
 
