@@ -19,6 +19,7 @@ use crate::history::{History, Outcome};
 use crate::load::crowd::{Crowd, Target};
 use crate::network::{Fault, Party};
 use crate::process::finish;
+use crate::rate::Rate;
 
 pub(crate) const TOPIC: &str = "broken";
 
@@ -79,6 +80,8 @@ impl Trouble {
 #[derive(Debug, Clone, Copy)]
 pub struct Plan {
     pub time: Duration,
+    /// So many are done even if the time is over before, as it is on a slow machine.
+    pub troubles_min: usize,
     /// The moments follow from it, as far as clocks do.
     pub seed: u64,
     /// Of each partition.
@@ -106,7 +109,7 @@ pub struct Report {
 /// # Panics
 /// When a process does not come back, or a producer is not served any more.
 pub fn cluster_loop(cluster: &mut Cluster, client: Client, plan: Plan) -> Report {
-    let Plan { time, seed, replicas, through_gateways } = plan;
+    let Plan { time, troubles_min, seed, replicas, through_gateways } = plan;
     let kafka = match through_gateways {
         true => cluster.gateway_bootstrap(),
         false => cluster.bootstrap(),
@@ -114,12 +117,12 @@ pub fn cluster_loop(cluster: &mut Cluster, client: Client, plan: Plan) -> Report
     create_topic(cluster, replicas);
     let target = Target { client, kafka, grpc: cluster.grpc(1) };
     let mut breaker = Breaker { cluster, random: Dice::new(seed), troubles: Vec::new() };
-    let crowd = Crowd::new(TOPIC);
+    let crowd = Crowd::new(TOPIC, Rate::for_program());
     let (begun, begun_at) = (Instant::now(), SystemTime::now());
     let (history, complaints) = crowd.under(&target, |crowd| {
         crowd.wait_for_all();
         for trouble in Trouble::ROTATION.into_iter().cycle() {
-            if begun.elapsed() >= time {
+            if begun.elapsed() >= time && breaker.troubles.len() >= troubles_min {
                 break;
             }
             breaker.round(trouble, crowd);
@@ -142,7 +145,7 @@ pub fn under_load(
 ) {
     create_topic(cluster, 3);
     let target = Target { client, kafka: cluster.bootstrap(), grpc: cluster.grpc(1) };
-    let (history, complaints) = Crowd::new(TOPIC).under(&target, |crowd| {
+    let (history, complaints) = Crowd::new(TOPIC, Rate::for_program()).under(&target, |crowd| {
         crowd.wait_for_all();
         steps(cluster, &|| crowd.wait_for_all());
         crowd.wait_for_all();
@@ -301,7 +304,7 @@ impl Report {
     /// Judges what a cluster holds that was restored from this run's. It may lack what was acknowledged after `recovery_point`.
     pub fn restored(&self, cluster: &Cluster, client: Client, recovery_point: SystemTime) -> Self {
         let target = Target { client, kafka: cluster.bootstrap(), grpc: cluster.grpc(1) };
-        let (mut history, complaints) = Crowd::new(TOPIC).drain(&target);
+        let (mut history, complaints) = Crowd::new(TOPIC, Rate::for_program()).drain(&target);
         history.sends.clone_from(&self.history.sends);
         for send in history.sends.iter_mut().filter(|it| self.begun + it.ended >= recovery_point) {
             if matches!(send.outcome, Outcome::Acknowledged(_)) {

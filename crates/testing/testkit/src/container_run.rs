@@ -24,6 +24,7 @@ use crate::history::{History, Outcome};
 use crate::load::crowd::{Crowd, NOT_IDEMPOTENT, Target};
 use crate::load::unary::is_oversize;
 use crate::process::finish;
+use crate::rate::Rate;
 
 pub use bucket::bucket;
 pub use clients::clients;
@@ -129,7 +130,7 @@ fn under_load(
     steps: impl Iterator<Item = (String, impl FnOnce())>,
 ) -> Report {
     let mut times = Vec::new();
-    let (history, complaints) = Crowd::new(TOPIC).under(target, |crowd| {
+    let (history, complaints) = Crowd::new(TOPIC, Rate::Full).under(target, |crowd| {
         crowd.wait_for_all();
         for (step, take) in steps {
             let begun = crowd.now();

@@ -12,7 +12,11 @@ use parking_lot::Mutex;
 use crate::checker::BROKEN_PROMISE;
 use crate::client::Client;
 use crate::members::{Member, What, now};
+use crate::rate::Rate;
 use crate::wait::wait_until;
+
+/// Between two records at the full rate.
+const PAUSE: Duration = Duration::from_millis(2);
 
 /// A librdkafka producer with default settings: the verb `trickle` of `clients/README.md`. Killed when it is dropped.
 #[derive(Debug)]
@@ -33,8 +37,9 @@ struct Reports {
 impl Trickle {
     /// # Panics
     /// When the program does not start.
-    pub fn start(librdkafka: &Client, kafka: impl ToString, topic: &str) -> Self {
-        let mut command = librdkafka.command(kafka, "trickle", &[topic]);
+    pub fn start(librdkafka: &Client, kafka: impl ToString, topic: &str, rate: Rate) -> Self {
+        let pause_ms = rate.pause(PAUSE).as_millis().to_string();
+        let mut command = librdkafka.command(kafka, "trickle", &[topic, &pause_ms]);
         let mut process = command.stdout(Stdio::piped()).spawn().expect("the client starts");
         let lines = BufReader::new(process.stdout.take().expect("its output is piped")).lines();
         let reports = Arc::new(Mutex::new(Reports::default()));

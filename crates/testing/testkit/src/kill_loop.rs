@@ -8,6 +8,7 @@ use crate::checker::{Verdict, check};
 use crate::client::Client;
 use crate::dice::Dice;
 use crate::load::crowd::{Crowd, Target};
+use crate::rate::Rate;
 use crate::server::Server;
 
 /// Once every producer is served again, the kill comes within this time.
@@ -46,7 +47,7 @@ pub fn kill_loop(server: &mut Server, client: Client, rounds: usize, seed: u64) 
         kills_while_starting: 0,
         recoveries: Vec::new(),
     };
-    let (history, complaints) = Crowd::new(TOPIC).under(&target, |crowd| {
+    let (history, complaints) = Crowd::new(TOPIC, Rate::for_program()).under(&target, |crowd| {
         for _ in 0..rounds {
             crowd.wait_for_all();
             killer.round(server);

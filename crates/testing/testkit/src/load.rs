@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use thalweg_tls::{Application, ClientFiles, Connector};
 
 use crate::history::{Clock, End, History, Outcome, Place, Reading, Send, Value};
+use crate::rate::Rate;
 
 pub(crate) mod crowd;
 pub(crate) mod drain;
@@ -38,8 +39,8 @@ fn channel(grpc: SocketAddr) -> tonic::transport::Channel {
     channel.expect("an address of a listener")
 }
 
-/// How often a producer sends, so that a run of minutes stays readable in the end.
-pub(crate) const PACE: Duration = Duration::from_millis(15);
+/// How often a producer sends at the full rate, so that a run of minutes stays readable in the end.
+const PACE: Duration = Duration::from_millis(15);
 
 /// Records of one send.
 pub(crate) const GROUP: u64 = 12;
@@ -51,6 +52,8 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(crate) struct Run {
     pub(crate) clock: Clock,
+    /// How often a producer sends.
+    pace: Duration,
     stopped: AtomicBool,
     history: Mutex<History>,
     /// What clients had to give up on, which none of them should.
@@ -66,9 +69,10 @@ pub(crate) struct Producer {
 }
 
 impl Run {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(rate: Rate) -> Self {
         Self {
             clock: Clock::new(),
+            pace: rate.pause(PACE),
             stopped: AtomicBool::new(false),
             history: Mutex::default(),
             complaints: Mutex::default(),

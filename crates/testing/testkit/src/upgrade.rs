@@ -18,6 +18,7 @@ use crate::members::{Member, What};
 use crate::network::Party;
 use crate::node::{PATIENCE, program};
 use crate::process::{Finished, finish};
+use crate::rate::Rate;
 use crate::wait::wait_until;
 use securing::{Round, Securing};
 
@@ -68,7 +69,7 @@ pub fn rolling_upgrade(
     cluster.start_all();
     create_topic(cluster, 3);
     let target = Target { client, kafka: cluster.bootstrap(), grpc: cluster.grpc(1) };
-    let (history, complaints) = Crowd::new(TOPIC).under(&target, |crowd| {
+    let (history, complaints) = Crowd::new(TOPIC, Rate::for_program()).under(&target, |crowd| {
         let between = RefCell::new(between);
         let join = |protocol| Member::join(&client, &target.kafka, TOPIC, protocol, protocol);
         let members = RefCell::new(Vec::from(["range", "consumer"].map(join)));

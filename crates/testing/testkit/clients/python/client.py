@@ -91,7 +91,7 @@ def produce(bootstrap, topic, partition, codec):
         raise KafkaException(failures[0] if failures else KafkaError(KafkaError._MSG_TIMED_OUT))
 
 
-def trickle(bootstrap: str, topic: str) -> None:
+def trickle(bootstrap: str, topic: str, pause_ms: str) -> None:
     """No setting is changed: this is the producer that a user gets by default."""
     producer = Producer({"bootstrap.servers": bootstrap})
     is_done = threading.Event()
@@ -106,7 +106,7 @@ def trickle(bootstrap: str, topic: str) -> None:
     for number in itertools.count():
         producer.produce(topic, key=str(number), value=str(number), on_delivery=on_delivery)
         producer.poll(0)
-        if is_done.wait(0.002):
+        if is_done.wait(int(pause_ms) / 1000):
             break
     if producer.flush(PATIENCE):
         raise KafkaException(KafkaError(KafkaError._MSG_TIMED_OUT))

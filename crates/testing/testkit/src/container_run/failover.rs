@@ -7,6 +7,7 @@ use crate::client::{Client, Library};
 use crate::containers::{Containers, docker};
 use crate::failover::Trickle;
 use crate::members::Member;
+use crate::rate::Rate;
 
 const PARTITIONS: usize = 6;
 const PAUSE_MAX: Duration = Duration::from_secs(2);
@@ -22,7 +23,7 @@ pub fn failover(containers: &Containers) {
     containers.thalweg(&create).expect_success();
     let join = |name| vec![Member::join(&grpc, containers.grpc(), "orders", name, name)];
     let groups = ["consumer", "consumer+new", "consumer+static", "range"].map(join);
-    let producer = Trickle::start(&librdkafka, containers.kafka(), "orders");
+    let producer = Trickle::start(&librdkafka, containers.kafka(), "orders", Rate::Full);
     let through = |what: &str, fault: &dyn Fn()| {
         let (producer, groups) = producer.through(PARTITIONS, &groups, fault);
         println!("{what}: the producer waited {producer:.2?}, the subscribers {groups:.2?}");

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use super::{Producer, Run, block_on, drain, kafka, stream, tail, unary};
 use crate::client::Client;
 use crate::history::{History, Place};
+use crate::rate::Rate;
 
 /// Longest wait until every producer is acknowledged again.
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -38,10 +39,10 @@ pub(crate) struct Crowd {
 }
 
 impl Crowd {
-    pub(crate) fn new(topic: &str) -> Self {
+    pub(crate) fn new(topic: &str, rate: Rate) -> Self {
         let place = |partition| Place { topic: topic.to_owned(), partition };
         Self {
-            run: Run::new(),
+            run: Run::new(rate),
             by_kafka: vec![Producer::new(1, place(0)), Producer::new(2, place(2))],
             by_stream: vec![Producer::new(3, place(1)), Producer::new(4, place(2))],
             by_unary: vec![Producer::new(NOT_IDEMPOTENT, place(1))],

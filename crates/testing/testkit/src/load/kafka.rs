@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::{GROUP, PACE, Producer, Run};
+use super::{GROUP, Producer, Run};
 use crate::client::{Client, parse_ack};
 use crate::history::Outcome;
 use crate::record_line::{RecordLine, first_timestamp_ms};
@@ -65,7 +65,7 @@ fn feed(
 ) {
     let mut next = 0;
     while !run.is_stopped() {
-        thread::sleep(PACE);
+        thread::sleep(run.pace);
         if next - answered.load(Ordering::Relaxed) > UNANSWERED_MAX {
             continue;
         }

@@ -12,7 +12,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use tonic::transport::Channel;
 
-use super::{GROUP, PACE, PATIENCE, Producer, Run};
+use super::{GROUP, PATIENCE, Producer, Run};
 use crate::history::Outcome;
 use proto::produce_request::Payload;
 use proto::produce_stream_response::Result as Answer;
@@ -107,7 +107,7 @@ impl Work<'_> {
                     return Ok(());
                 }
             } else {
-                sleep(PACE).await;
+                sleep(self.run.pace).await;
                 while self.unanswered.len() < UNANSWERED_MAX {
                     let group = Group { first: self.next, begun: self.run.clock.now() };
                     self.next += GROUP;

@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
-use super::{PACE, Producer, Run, stream};
+use super::{Producer, Run, stream};
 use crate::history::Outcome;
 
 /// Records of one call.
@@ -56,7 +56,7 @@ pub(crate) async fn produce(run: &Run, producer: &Producer, grpc: SocketAddr) {
         run.sent(producer, (next, COUNT), begun, outcome);
         next += COUNT;
         match outcome {
-            Outcome::Acknowledged(_) => sleep(PACE / 4).await,
+            Outcome::Acknowledged(_) => sleep(run.pace / 4).await,
             _ => sleep(PAUSE).await,
         }
     }

@@ -75,6 +75,7 @@ fn nothing_is_lost_under_faults_and_a_restore_has_all_up_to_its_recovery_point()
     ];
     let plan = Plan {
         time,
+        troubles_min: 1,
         seed: number("THALWEG_CLUSTER_SEED", 14),
         replicas: 3,
         through_gateways: false,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use thalweg_testkit::failover::Trickle;
 use thalweg_testkit::members::{Member, What, wait_until_shared};
 use thalweg_testkit::network::{Fault, Party};
-use thalweg_testkit::{Client, Cluster, Library, Server, Shape, finish, wait_until};
+use thalweg_testkit::{Client, Cluster, Library, Rate, Server, Shape, finish, wait_until};
 
 const PARTITIONS: usize = 3;
 const CREATE: [&str; 5] = ["topic", "create", "orders", "--partitions", "3"];
@@ -49,7 +49,8 @@ fn no_record_fails_and_subscribers_read_on_when_a_broker_and_a_gateway_die() {
     let Some((librdkafka, grpc)) = clients(test) else { return };
     let Some(mut cluster) = cluster(test, 3) else { return };
     let groups = groups(&grpc, &format!("{},{}", cluster.grpc(1), cluster.grpc(2)));
-    let producer = Trickle::start(&librdkafka, cluster.gateway_bootstrap(), "orders");
+    let producer =
+        Trickle::start(&librdkafka, cluster.gateway_bootstrap(), "orders", Rate::for_program());
 
     let waits = producer.through(PARTITIONS, &groups, || {
         // It stands still first, so that appends are surely under way when it dies.
@@ -70,7 +71,8 @@ fn a_gateway_that_is_cut_off_stops_sending_before_another_member_begins() {
     let Some(cluster) = cluster(test, 1) else { return };
     let join = |gateway| Member::join(&grpc, cluster.grpc(gateway), "orders", "both", "consumer");
     let groups = [vec![join(1), join(2)]];
-    let producer = Trickle::start(&librdkafka, cluster.gateway_kafka(2), "orders");
+    let producer =
+        Trickle::start(&librdkafka, cluster.gateway_kafka(2), "orders", Rate::for_program());
     wait_until_shared(&groups[0]);
     wait_until("all partitions are owned", || {
         groups[0].iter().map(|member| member.owned().len()).sum::<usize>() == PARTITIONS
@@ -108,7 +110,7 @@ fn subscribers_read_on_when_their_server_is_killed_and_started_again() {
     let mut groups = groups(&grpc, &server.grpc().to_string());
     let consume = ["consume", "orders", "--group", "cli", "--output", "json"];
     groups.push(vec![Member::subscribe(server.command(&consume))]);
-    let producer = Trickle::start(&librdkafka, server.kafka(), "orders");
+    let producer = Trickle::start(&librdkafka, server.kafka(), "orders", Rate::for_program());
 
     let waits = producer.through(PARTITIONS, &groups, || {
         server.kill();

@@ -11,7 +11,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use thalweg_kafka::messages::ApiVersionsRequest;
-use thalweg_testkit::Server;
+use thalweg_testkit::{Rate, Server};
 
 use crate::hostile::wire::{Arrival, Connection, PATIENCE, frame};
 use crate::hostile::witness::{VICTIM, Witness};
@@ -35,8 +35,6 @@ const WINDOW: Duration = Duration::from_secs(3);
 
 /// Clients of one crowd.
 const CROWD: usize = 100;
-
-const PIPELINED: usize = 1_000_000;
 
 /// The witness's median may be this many times what it is without a crowd, or this long, whichever is more: the crowds' clients run on
 /// the same processors, and so may anything else.
@@ -72,7 +70,7 @@ fn crowds_keep_to_the_servers_limits_and_leave_room_for_a_well_behaved_client() 
     let crowds: [(String, Begin); 4] = [
         (format!("{CROWD} clients that ask for 100 MB each and do not read"), slow_readers),
         (format!("{CROWD} clients that send half of a 16 MiB request each"), half_requests),
-        (format!("a client that pipelines {PIPELINED} requests"), pipelined),
+        (format!("a client that pipelines {} requests", pipelined_count()), pipelined),
         ("connections opened as fast as they are closed".to_owned(), connection_flood),
     ];
     for (name, begin) in crowds {
@@ -219,15 +217,22 @@ fn half_requests(address: SocketAddr) -> Crowd {
     Crowd::standing((0..CROWD).map(sender).collect())
 }
 
+fn pipelined_count() -> usize {
+    match Rate::for_program() {
+        Rate::Full => 1_000_000,
+        Rate::Tenth => 100_000,
+    }
+}
+
 fn pipelined(address: SocketAddr) -> Crowd {
     Crowd::working("answers", move |_, count| {
         let mut connection = Connection::open_from(2, address).expect("accepted");
         let mut writer = connection.socket().try_clone().expect("a second handle");
         let sending = std::thread::spawn(move || {
             let thousand = frame(ApiVersionsRequest::default(), 0).repeat(1000);
-            (0..PIPELINED / 1000).try_for_each(|_| writer.write_all(&thousand))
+            (0..pipelined_count() / 1000).try_for_each(|_| writer.write_all(&thousand))
         });
-        for _ in 0..PIPELINED {
+        for _ in 0..pipelined_count() {
             assert!(matches!(connection.receive(PATIENCE), Arrival::Frame(_)));
             count.fetch_add(1, Ordering::Relaxed);
         }
