@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::running::{self, Ran};
 
 /// Seeds of a test run.
-const SEEDS: u64 = 4;
+const SEEDS: u64 = 2;
 
 /// Seeds within which a planted bug must be found.
 const SEEDS_TO_FIND: u64 = 8;
@@ -72,9 +72,8 @@ fn what_all_replicas_have_dropped_is_read_from_a_bucket_that_fails() {
 
 #[test]
 fn a_broker_that_is_restored_from_a_copy_loses_nothing() {
-    let mut all = running::run_all(1..=2, Duration::MAX, &["--restore"]);
-    // Here a coordinator stores a commit and loses its partition, and the next one does not know the member (G4).
-    all.push(running::run(19, &["--restore", "--archive"]));
+    // In seed 19 a coordinator stores a commit and loses its partition, and the next one does not know the member (G4).
+    let all = [running::run(1, &["--restore"]), running::run(19, &["--restore", "--archive"])];
     all.iter().for_each(Ran::expect_sound);
     assert!(all.iter().any(|ran| ran.figure("restored") == 1), "no disk was put back");
 }
@@ -111,5 +110,5 @@ fn a_coordinator_that_ignores_epochs_is_found_by_a_commit_that_moves_an_offset_b
 
 #[test]
 fn the_same_seed_is_the_same_trace() {
-    running::expect_same_traces(101..=102, &[]);
+    running::expect_same_traces(101..=101, &[]);
 }

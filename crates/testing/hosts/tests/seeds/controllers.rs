@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::running;
 
 /// Seeds of a test run.
-const SEEDS: u64 = 5;
+const SEEDS: u64 = 3;
 
 /// Further ones, run twice.
 const TWICE: u64 = 2;

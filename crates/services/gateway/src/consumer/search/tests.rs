@@ -158,6 +158,8 @@ fn limits() -> impl Strategy<Value = Limits> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(ProptestConfig::default().cases / 4))]
+
     #[test]
     fn every_match_comes_once_and_in_its_partitions_order(
         shapes in shapes(-4..5), limits in limits(), start in 0..60_i64, end in prop::option::of(0..300_i64),

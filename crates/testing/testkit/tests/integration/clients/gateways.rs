@@ -11,21 +11,34 @@ fn cluster(test: &str) -> Option<Cluster> {
     Cluster::start(test, &Shape::new(1, 2, 2).with("broker.num_partitions", "1"))
 }
 
+fn does_through_a_gateway_what_it_does_with_a_broker(library: Library) {
+    let test = format!("{library:?} through gateways");
+    let Some(client) = Client::find(library, &test) else { return };
+    let Some(cluster) = cluster(&test) else { return };
+    round_trips(&client, cluster.gateway_kafka(1));
+    administers(&client, cluster.gateway_kafka(2));
+}
+
 #[test]
-fn every_client_does_through_a_gateway_what_it_does_with_a_broker() {
-    let test = "clients of gateways";
+fn librdkafka_does_through_a_gateway_what_it_does_with_a_broker() {
+    does_through_a_gateway_what_it_does_with_a_broker(Library::Librdkafka);
+}
+
+#[test]
+#[ignore = "starts many Java processes; part of make soak"]
+fn the_java_client_does_through_a_gateway_what_it_does_with_a_broker() {
+    does_through_a_gateway_what_it_does_with_a_broker(Library::Java);
+}
+
+#[test]
+fn franz_go_does_through_a_gateway_what_it_does_with_a_broker() {
+    does_through_a_gateway_what_it_does_with_a_broker(Library::FranzGo);
+}
+
+#[test]
+fn a_file_comes_back_through_a_gateway() {
+    let test = "kcat through a gateway";
     let Some(cluster) = cluster(test) else { return };
-    for library in Library::ALL {
-        let Some(client) = Client::find(library, test) else { continue };
-        // Topics of the one before are in the way of the next.
-        for codec in crate::clients::CODECS {
-            let topic = format!("round-trip-{codec}");
-            let _ = client.run(cluster.gateway_kafka(1), "delete", &[&topic]);
-        }
-        round_trips(&client, cluster.gateway_kafka(1));
-        let _ = client.run(cluster.gateway_kafka(1), "delete", &["orders"]);
-        administers(&client, cluster.gateway_kafka(2));
-    }
     a_file_comes_back(test, cluster.gateway_kafka(2));
 }
 

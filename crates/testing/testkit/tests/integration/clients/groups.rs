@@ -91,16 +91,19 @@ fn a_group_of_librdkafka_of_the_consumer_protocol_grows_and_shrinks() {
 }
 
 #[test]
+#[ignore = "starts many Java processes; part of make soak"]
 fn a_group_of_java_with_range_grows_and_shrinks() {
     one_client(Library::Java, "range");
 }
 
 #[test]
+#[ignore = "starts many Java processes; part of make soak"]
 fn a_group_of_java_with_roundrobin_grows_and_shrinks() {
     one_client(Library::Java, "roundrobin");
 }
 
 #[test]
+#[ignore = "starts many Java processes; part of make soak"]
 fn a_group_of_java_with_cooperative_sticky_grows_and_shrinks() {
     one_client(Library::Java, "cooperative-sticky");
 }

@@ -27,6 +27,7 @@ fn librdkafka_administers_topics() {
 }
 
 #[test]
+#[ignore = "starts many Java processes; part of make soak"]
 fn the_java_client_administers_topics() {
     administers_topics(Library::Java);
 }

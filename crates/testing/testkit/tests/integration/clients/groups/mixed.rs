@@ -74,11 +74,13 @@ fn changes_its_protocol_and_back(library: Library, classic: &str) {
 }
 
 #[test]
+#[ignore = "starts many Java processes; part of make soak"]
 fn a_group_of_java_changes_its_protocol_and_back() {
     changes_its_protocol_and_back(Library::Java, "cooperative-sticky");
 }
 
 #[test]
+#[ignore = "starts many Java processes; part of make soak"]
 fn a_group_of_java_that_revokes_everything_changes_its_protocol_and_back() {
     changes_its_protocol_and_back(Library::Java, "range");
 }
