@@ -105,8 +105,10 @@ pub fn rolling_upgrade(
             }
         }
         let needs_security_2 = ["acl", "mode", "--allow-everyone-if-no-acl-found", "false"];
-        let refusal = run(cluster, &needs_security_2).expect_failure();
-        assert!(refusal.contains("security.version=2"), "{refusal}");
+        if old.lacks_levels {
+            let refusal = run(cluster, &needs_security_2).expect_failure();
+            assert!(refusal.contains("security.version=2"), "{refusal}");
+        }
         finish_levels(cluster, LEVEL);
         run(cluster, &needs_security_2).expect_success();
         run(cluster, &needs_level_1).expect_success();

@@ -1,15 +1,19 @@
-//! The examples of release 0.2.0, unchanged: a program written against that client and test broker still compiles and works.
+//! The examples of earlier releases, unchanged: a program written against that client and test broker still compiles and works.
+
+use std::fs;
+use std::path::Path;
 
 use thalweg_client::Offset;
-use thalweg_test_broker::TestBroker;
+use thalweg_test_broker::{Call, TestBroker};
 
 #[rustfmt::skip]
 #[allow(warnings, clippy::all, reason = "released files are never changed, whatever later compilers think of them")]
-#[path = "../../../../testing/testkit/releases/0.2.0/client-examples"]
+#[path = "../../../../testing/testkit/releases/0.3.0/client-examples"]
 mod examples {
     pub(super) mod consume;
     pub(super) mod key_order;
     pub(super) mod produce;
+    pub(super) mod queue_worker;
     pub(super) mod sqlite;
     mod test_broker;
     pub(super) mod transaction;
@@ -17,7 +21,7 @@ mod examples {
 }
 
 #[tokio::test]
-async fn the_examples_of_0_2_0_do_what_they_did() {
+async fn the_examples_of_0_3_0_do_what_they_did() {
     let broker = TestBroker::start().await;
     let address = broker.address();
     examples::produce::run(&address).await.unwrap();
@@ -30,4 +34,22 @@ async fn the_examples_of_0_2_0_do_what_they_did() {
     examples::key_order::run(&address).await.unwrap();
     assert_eq!(broker.committed("bank", "steps", 0), Some(Offset(24)));
     assert_eq!(examples::sqlite::run(&address).await.unwrap(), 1_000);
+
+    broker.create_topic("jobs", 1);
+    broker.set_group_config("resizers", "share.auto.offset.reset", "earliest");
+    broker.append("jobs", 0, None, Some(b"a.png"));
+    let acknowledged =
+        crate::consumer::until("work has ended", || broker.calls(Call::ShareAcknowledge) > 0);
+    assert_eq!(examples::queue_worker::run(&address, acknowledged).await.unwrap(), 1);
+}
+
+/// So the test above holds for them too, and they need not be compiled a second time.
+#[test]
+fn the_examples_of_0_2_0_are_among_those_of_0_3_0() {
+    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testing/testkit/releases");
+    for old in fs::read_dir(releases.join("0.2.0/client-examples")).unwrap() {
+        let old = old.unwrap();
+        let new = releases.join("0.3.0/client-examples").join(old.file_name());
+        assert_eq!(fs::read_to_string(old.path()).unwrap(), fs::read_to_string(new).unwrap());
+    }
 }

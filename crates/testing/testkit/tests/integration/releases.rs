@@ -10,13 +10,14 @@ use std::process::Command;
 use thalweg_testkit::members::{Member, assert_commits_never_go_back, wait_until_read};
 use thalweg_testkit::network::Party;
 use thalweg_testkit::{
-    Client, Cluster, Extent, Folder, Library, Release, Server, Shape, finish, rolling_upgrade, skip,
+    Client, Cluster, Extent, Folder, Library, Operator as _, Release, Server, Shape, finish,
+    rolling_upgrade, skip,
 };
 
 use crate::offsets_topic::OFFSETS;
 use crate::offsets_topic::commits::Commits;
 
-const RELEASES: &[&str] = &["0.1.0", "0.2.0"];
+const RELEASES: &[&str] = &["0.1.0", "0.2.0", "0.3.0"];
 
 fn kept(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("releases").join(name)
@@ -81,6 +82,12 @@ fn what_earlier_releases_offered_is_still_offered() {
 
 #[test]
 fn a_cluster_of_the_last_release_is_upgraded_under_load_and_loses_nothing() {
+    upgrade_under_load("0.3.0", Extent::ThisBuild);
+}
+
+#[test]
+#[ignore = "only the last release is upgraded for every change; part of make soak"]
+fn a_cluster_of_the_second_release_is_upgraded_under_load_and_loses_nothing() {
     upgrade_under_load("0.2.0", Extent::ThisBuild);
 }
 
@@ -94,7 +101,8 @@ fn upgrade_under_load(release: &str, extent: Extent) {
     let test = "a rolling upgrade";
     let place = tempfile::tempdir().expect("a folder");
     let Some(program) = unpack_program(release, place.path()) else { return };
-    let old = Release { program: &program, lacks_levels: true, is_first: release == "0.1.0" };
+    let (lacks_levels, is_first) = (release != "0.3.0", release == "0.1.0");
+    let old = Release { program: &program, lacks_levels, is_first };
     let Some(client) = Client::find(Library::Librdkafka, test) else { return };
     let Some(grpc) = Client::find(Library::PythonGrpc, test) else { return };
     let shape = Shape::new(3, 3, 2)
@@ -128,6 +136,10 @@ fn upgrade_under_load(release: &str, extent: Extent) {
     println!("{verdict}");
     verdict.expect_sound();
     assert!(verdict.acknowledged > 200, "{verdict}");
+    let described = cluster.json("config describe broker --all");
+    let configs = described[0]["configs"].as_array().expect("a list");
+    let leaders_return = configs.iter().find(|it| it["name"] == "auto.leader.rebalance.enable");
+    assert_eq!(leaders_return.expect("it is listed")["value"], "false", "the old defaults stay");
     group[0].leave();
     assert_commits_never_go_back(&group);
     commits.expect("there was a stage").assert_kept(cluster.kafka(1));
