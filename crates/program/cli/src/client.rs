@@ -40,7 +40,7 @@ mod failure;
 mod link;
 mod wrong_port;
 
-use authorization::{Authorization, Channel};
+use authorization::Channel;
 pub(crate) use failure::Failure;
 
 /// How long a topic just made may be without leaders before a command gives up on it.
@@ -120,7 +120,7 @@ impl Server {
             }
         };
         let channel = channel.map_err(|error| Failure::Usage(error.to_string()))?;
-        let channel = Channel::new(channel, Authorization::of(login.as_ref())?);
+        let channel = Channel::new(channel, login.as_ref())?;
         Ok(Self {
             uri: uri.clone(),
             channel,

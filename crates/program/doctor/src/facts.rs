@@ -2,13 +2,10 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use bytes::Bytes;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::admin_client::AdminClient;
+use thalweg_proto::stubs::Transport;
 use tonic::Status;
-use tonic::body::Body;
-use tonic::client::GrpcService;
-use tonic::codegen::StdError;
 
 /// Topics described in one call.
 const TOPICS_PER_CALL: usize = 1_000;
@@ -41,27 +38,6 @@ pub struct Watched {
     /// What the replicas that are being added hold, together; absent: not known.
     pub first_bytes: Option<u64>,
     pub second_bytes: Option<u64>,
-}
-
-/// What carries gRPC calls to a gateway: a connection, or the gateway's own services.
-pub trait Transport:
-    GrpcService<
-        Body,
-        Error: Into<StdError>,
-        ResponseBody: http_body::Body<Data = Bytes, Error: Into<StdError> + Send> + Send + 'static,
-    >
-{
-}
-
-impl<T> Transport for T where
-    T: GrpcService<
-            Body,
-            Error: Into<StdError>,
-            ResponseBody: http_body::Body<Data = Bytes, Error: Into<StdError> + Send>
-                              + Send
-                              + 'static,
-        >
-{
 }
 
 /// Asks the cluster, and changes nothing. If replicas are moving, it looks again after `watch`.

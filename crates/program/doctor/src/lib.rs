@@ -13,6 +13,6 @@ mod finding;
 pub mod limits;
 mod rules;
 
-pub use facts::{Facts, Transport, Watched, gather, topics};
+pub use facts::{Facts, Watched, gather, topics};
 pub use finding::{Finding, Severity};
 pub use rules::judge;

@@ -3,6 +3,8 @@
 //! A new file is picked up by being there: its package becomes the module of the same name in this crate. The descriptors of
 //! everything go to `OUT_DIR/thalweg.descriptors.bin`, for server reflection.
 
+mod stubs;
+
 use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
@@ -24,16 +26,15 @@ fn main() -> Result<(), Box<dyn Error>> {
     let out_dir = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out_dir.join("thalweg.descriptors.bin"), descriptors.encode_to_vec())?;
 
-    tonic_prost_build::configure()
+    prost_build::Config::new()
         // Payload fields are slices of the received frame, not copies of it.
-        .bytes(".")
+        .bytes(["."])
         // `src/lib.rs` gives each a `Debug` that hides the secret (S8).
         .skip_debug([
             ".thalweg.security.v1.SetPasswordRequest",
             ".thalweg.internal.metadata.v1.Secret",
         ])
-        .build_client(env::var_os("CARGO_FEATURE_CLIENT").is_some())
-        .build_server(env::var_os("CARGO_FEATURE_SERVER").is_some())
+        .service_generator(Box::new(stubs::Stubs::default()))
         .include_file("thalweg.modules.rs")
         .compile_fds(descriptors)?;
     Ok(())

@@ -4,12 +4,14 @@
 //! [`internal::controller::v1`], and so on for every file under `proto/thalweg`. `bytes` fields are [`bytes::Bytes`]: a payload
 //! taken out of a message is a slice of the frame it came in.
 //!
-//! Features: `client` and `server` (both on by default) generate the stubs of the respective side.
+//! Each service has a client and a server, such as [`producer::v1::producer_client`] and [`producer::v1::producer_server`]. They
+//! are thin layers over [`stubs`].
 //!
 //! What this crate does not do: validate. A message that decodes may still hold a negative partition or an unknown enum value;
 //! the service that receives it checks.
 
 pub mod compaction;
+pub mod stubs;
 
 /// Everything generated, nested by package.
 #[allow(

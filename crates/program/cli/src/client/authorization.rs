@@ -1,25 +1,33 @@
 //! The header with which every call of a client command logs in.
 
+use std::task::{Context, Poll};
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use thalweg_rpc::HEADER_LIST_BYTES_MAX;
-use tonic::metadata::AsciiMetadataValue;
-use tonic::service::Interceptor;
-use tonic::service::interceptor::InterceptedService;
-use tonic::{Request, Status};
+use tonic::body::Body;
+use tonic::codegen::Service;
+use tonic::codegen::http::header::AUTHORIZATION;
+use tonic::codegen::http::{HeaderValue, Request};
+use tonic::transport;
 
 use super::Failure;
 use crate::arguments::connection::Login;
 
-pub(crate) type Channel = InterceptedService<tonic::transport::Channel, Authorization>;
-
+/// A connection that adds the header to each call.
 #[derive(Debug, Clone)]
-pub(crate) struct Authorization(Option<AsciiMetadataValue>);
+pub(crate) struct Channel {
+    connection: transport::Channel,
+    authorization: Option<HeaderValue>,
+}
 
-impl Authorization {
-    pub(super) fn of(login: Option<&Login>) -> Result<Self, Failure> {
+impl Channel {
+    pub(super) fn new(
+        connection: transport::Channel,
+        login: Option<&Login>,
+    ) -> Result<Self, Failure> {
         let text = match login {
-            None => return Ok(Self(None)),
+            None => return Ok(Self { connection, authorization: None }),
             Some(Login::Password { user, password }) => {
                 format!("Basic {}", STANDARD.encode(format!("{user}:{}", password.expose())))
             }
@@ -33,19 +41,27 @@ impl Authorization {
             }
             Some(Login::Token(token)) => format!("Bearer {}", token.expose()),
         };
-        let mut value = AsciiMetadataValue::try_from(text)
+        let mut value = HeaderValue::try_from(text)
             .map_err(|_| Failure::Usage("the token has characters that no token has".to_owned()))?;
         // Keeps it out of `Debug` texts and of HTTP/2's table of headers.
         value.set_sensitive(true);
-        Ok(Self(Some(value)))
+        Ok(Self { connection, authorization: Some(value) })
     }
 }
 
-impl Interceptor for Authorization {
-    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(value) = &self.0 {
-            request.metadata_mut().insert("authorization", value.clone());
+impl Service<Request<Body>> for Channel {
+    type Response = <transport::Channel as Service<Request<Body>>>::Response;
+    type Error = transport::Error;
+    type Future = transport::channel::ResponseFuture;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        self.connection.poll_ready(cx)
+    }
+
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        if let Some(value) = &self.authorization {
+            request.headers_mut().insert(AUTHORIZATION, value.clone());
         }
-        Ok(request)
+        self.connection.call(request)
     }
 }
