@@ -39,6 +39,7 @@ pub(crate) enum Measure {
 
 pub(crate) fn run(measure: &Measure) -> Result<(), Error> {
     let shape = Shape::new(3, NEW_BROKER, 1)
+        .short_sessions()
         .with("broker.session_timeout_ms", "9000")
         .with("broker.heartbeat_interval_ms", "2000");
     // Only a node that is killed needs the fixed address of a proxy.

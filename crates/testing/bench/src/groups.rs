@@ -55,6 +55,7 @@ pub(crate) enum Measure {
 pub(crate) fn run(measure: &Measure) -> Result<(), Error> {
     let coordinators = if matches!(measure, Measure::Takeover { .. }) { 2 } else { 1 };
     let shape = Shape::new(1, 1, 1)
+        .short_sessions()
         .coordinators(coordinators)
         .with("coordinator.groups.initial_rebalance_delay_ms", "300")
         .with("coordinator.session_timeout_ms", "9000")

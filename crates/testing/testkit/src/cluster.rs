@@ -74,26 +74,33 @@ impl Member {
 }
 
 impl Shape {
-    /// Brokers that are missed after three seconds; tests have no time for more, and busy machines none for less.
+    /// A cluster in which nothing happens unless the test causes it. Sessions outlast a machine that stands still for seconds, and
+    /// leaders stay where they are. A process that ends is still missed at once, because its connection closes.
     pub fn new(controllers: usize, brokers: usize, gateways: usize) -> Self {
-        let settings = [
-            ("broker.session_timeout_ms", "3000"),
-            ("broker.heartbeat_interval_ms", "500"),
-            ("coordinator.session_timeout_ms", "3000"),
-            ("coordinator.heartbeat_interval_ms", "500"),
-            ("gateway.session_timeout_ms", "3000"),
-            ("gateway.heartbeat_interval_ms", "500"),
-        ];
-        let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        Self {
+        let shape = Self {
             controllers,
             brokers,
             gateways,
             coordinators: 0,
-            settings: settings.into(),
+            settings: Vec::new(),
             own_settings: Vec::new(),
             is_direct: false,
-        }
+        };
+        shape
+            .for_all_nodes("session_timeout_ms", "20000")
+            .for_all_nodes("heartbeat_interval_ms", "500")
+            .with("controller.balance.interval_ms", "3600000")
+    }
+
+    /// For a test that silences a node, or waits for a session to end: the node is missed after three seconds.
+    #[must_use]
+    pub fn short_sessions(self) -> Self {
+        self.for_all_nodes("session_timeout_ms", "3000")
+    }
+
+    fn for_all_nodes(self, key: &str, value: &str) -> Self {
+        let roles = ["broker", "coordinator", "gateway"];
+        roles.iter().fold(self, |shape, role| shape.with(&format!("{role}.{key}"), value))
     }
 
     /// For figures: what brokers say to each other takes no way through a proxy. Nothing can be cut between them.

@@ -128,6 +128,7 @@ impl Run {
         let clients = TELLERS.map(|(_, library, _)| Client::find(library, test));
         let [Some(java), Some(go), Some(_)] = clients else { return None };
         let shape = Shape::new(1, 3, 1)
+            .short_sessions()
             .coordinators(2)
             .with("coordinator.groups.initial_rebalance_delay_ms", "0")
             .with("broker.default_replication_factor", "3")

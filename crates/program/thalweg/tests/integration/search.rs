@@ -99,7 +99,7 @@ fn a_search_pays_for_what_it_reads() {
 
 #[test]
 fn a_cluster_tells_who_is_connected_and_a_filter_follows_through_a_new_leader() {
-    let shape = Shape::new(1, 2, 2).direct();
+    let shape = Shape::new(1, 2, 2).short_sessions().direct();
     let Some(mut cluster) = Cluster::start("search::cluster", &shape) else { return };
     let (first, second) = (Shell(cluster.grpc(1)), Shell(cluster.grpc(2)));
     first.ok("topic create orders -p 2 -r 2 -c min.insync.replicas=1");

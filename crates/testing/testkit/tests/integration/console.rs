@@ -29,6 +29,7 @@ fn a_person_goes_through_every_page_of_a_cluster() {
     let test = "console::tour";
     let Some(script) = browser("tour.py", test) else { return };
     let shape = Shape::new(1, 3, 1)
+        .short_sessions()
         .coordinators(1)
         .direct()
         .with("broker.offsets_topic_partitions", "1")

@@ -33,7 +33,7 @@ fn start(test: &str, controllers: usize) -> Option<(Cluster, Client, MutexGuard<
     static TURN: Mutex<()> = Mutex::new(());
     let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     let client = Client::find(Library::Librdkafka, test)?;
-    let shape = Shape::new(controllers, 3, 1).coordinators(1);
+    let shape = Shape::new(controllers, 3, 1).short_sessions().coordinators(1);
     let shape = SMALL_DISKS.iter().fold(shape, |shape, (key, value)| shape.with(key, value));
     Some((Cluster::start(test, &shape)?, client, turn))
 }

@@ -29,6 +29,7 @@ impl Trial {
     fn start(test: &str) -> Option<Self> {
         let client = Client::find(Library::Librdkafka, test)?;
         let shape = Shape::new(1, 1, 0)
+            .short_sessions()
             .coordinators(2)
             // The default, which is longer than the members' sessions.
             .with("broker.session_timeout_ms", "9000")

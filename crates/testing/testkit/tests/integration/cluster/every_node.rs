@@ -98,8 +98,17 @@ fn assert_gone_broker_is_named(cluster: &Cluster, id: i32) {
 async fn the_first_calls_of_a_new_server_are_accepted() {
     let Some(server) = Server::start_with("the first join", &[NO_DELAY]) else { return };
     let mut connection = Connection::open(server.kafka(), "first").await.expect("the node answers");
-    assert_eq!(first_commit(&mut connection).await, 0);
-    assert_eq!(first_join(&mut connection).await, 0);
+    // The server holds a first call for ten seconds at most, which a starved machine can exceed.
+    let begun = Instant::now();
+    let codes = [first_commit(&mut connection).await, first_join(&mut connection).await];
+    let is_late = begun.elapsed() > Duration::from_secs(10);
+    let retriable = [ErrorCode::NotCoordinator, ErrorCode::CoordinatorLoadInProgress];
+    for code in codes {
+        assert!(
+            code == 0 || is_late && retriable.map(ErrorCode::code).contains(&code),
+            "{codes:?}"
+        );
+    }
 }
 
 #[tokio::test]

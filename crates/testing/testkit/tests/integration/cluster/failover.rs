@@ -34,6 +34,7 @@ fn assert_short(what: &str, (producer, groups): (Duration, Vec<Duration>)) {
 
 fn cluster(test: &str, brokers: usize) -> Option<Cluster> {
     let shape = Shape::new(1, brokers, 2)
+        .short_sessions()
         .coordinators(1)
         .with("coordinator.groups.initial_rebalance_delay_ms", "0")
         .with("broker.offsets_topic_partitions", "1")

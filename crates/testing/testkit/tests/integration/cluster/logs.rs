@@ -15,7 +15,9 @@ fn wait_for_line(cluster: &Cluster, party: Party, text: &str) {
 
 #[test]
 fn an_outage_is_logged_when_it_begins_and_when_it_ends() {
-    let Some(mut cluster) = Cluster::start("logs of an outage", &Shape::new(3, 1, 1)) else {
+    let Some(mut cluster) =
+        Cluster::start("logs of an outage", &Shape::new(3, 1, 1).short_sessions())
+    else {
         return;
     };
     let dead = cluster.wait_active_controller(None);

@@ -17,7 +17,9 @@ fn a_cluster_outlives_its_controllers_one_by_one_and_all_together() {
     let _alone = alone();
     let test = "a cluster and its controllers";
     let Some(client) = Client::find(Library::Librdkafka, test) else { return };
-    let Some(mut cluster) = Cluster::start(test, &Shape::new(3, 2, 1)) else { return };
+    let Some(mut cluster) = Cluster::start(test, &Shape::new(3, 2, 1).short_sessions()) else {
+        return;
+    };
     let create = |cluster: &Cluster, broker, topic: &str| {
         // A broker may still be asking a controller that is gone: then it does not know whether the topic was made, and says so.
         let created = client.run(cluster.kafka(broker), "create", &[topic, "2"]);

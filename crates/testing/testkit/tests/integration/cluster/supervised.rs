@@ -32,6 +32,7 @@ fn brokers(cluster: &Cluster) -> Vec<(String, u32)> {
 fn a_broker_stops_in_its_turn_and_is_ready_when_it_has_caught_up() {
     let _alone = alone();
     let shape = Shape::new(1, 3, 1)
+        .short_sessions()
         .with("broker.turn_wait_ms", "300000")
         .with("gateway.stop_delay_ms", "300000");
     let Some(mut cluster) = Cluster::start("turns", &shape) else { return };

@@ -86,7 +86,7 @@ async fn heartbeat(connection: &mut Connection) -> ErrorCode {
 async fn every_kind_of_node_checks_its_clients_and_a_gateway_alone_serves_nobody() {
     let test = "security-rights-nodes";
     let Some(files) = Files::new(test) else { return };
-    let shape = Shape::new(1, 1, 1).coordinators(1);
+    let shape = Shape::new(1, 1, 1).short_sessions().coordinators(1);
     let shape = files.settings().iter().fold(shape, |shape, (key, value)| shape.with(key, value));
     let Some(cluster) = Cluster::start(test, &shape) else { return };
     let mut add = cluster.command(&["user", "add", "alice", "--user", ADMIN]);

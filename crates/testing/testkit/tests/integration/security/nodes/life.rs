@@ -20,7 +20,7 @@ const EXPIRY: &str = "thalweg_node_certificate_expiry_time_seconds";
 /// Of each kind of node that calls its own kind, there are two.
 fn shape(secrets: &Secrets, controllers: usize) -> Shape {
     secrets
-        .requiring(Shape::new(controllers, 2, 1))
+        .requiring(Shape::new(controllers, 2, 1).short_sessions())
         .with("broker.default_replication_factor", "2")
         .with("broker.offsets_topic_partitions", "2")
         .with("broker.transactions_topic_partitions", "2")
