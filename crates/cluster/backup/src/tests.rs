@@ -17,8 +17,8 @@ use thalweg_bucket::{Bucket, Faults};
 use thalweg_env::{Clock as _, SeededRandom, SimClock};
 use thalweg_metadata_core::access::{CredentialPolicy, SaltSecret};
 use thalweg_metadata_core::{
-    BackupChange, CreateTopic, FEATURES, HAS_BUCKET, Image, NodeRole, Policy, Record, Registration,
-    Restore, SupportedFeatures,
+    BackupChange, CreateTopic, Defaults, FEATURES, HAS_BUCKET, Image, NodeRole, Policy, Record,
+    Registration, Restore, SupportedFeatures,
 };
 use thalweg_metadata_feed::{Feed, Publisher};
 use thalweg_proto::admin::v1 as proto;
@@ -113,7 +113,7 @@ impl World {
             fenced: false,
             shutting_down_at: None,
         });
-        let created = Record::ClusterCreated { cluster_id: id };
+        let created = Record::ClusterCreated { cluster_id: id, defaults: Defaults::Replicated };
         nodes.apply(vec![created, Record::NodeIdAllocated { dir_id, node_id }, broker]);
         nodes.apply(levels.collect());
         let backups = Arc::new(Backups::new(Parts {

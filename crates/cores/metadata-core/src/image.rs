@@ -5,6 +5,7 @@
 
 mod archives;
 mod coordinators;
+mod defaults;
 mod features;
 mod lineage;
 mod parts;
@@ -27,6 +28,8 @@ use crate::lineage::Lineage;
 use crate::record::{ConfigResource, Endpoint, LeaderRecovery, NodeRole, Record};
 use crate::sender::Fingerprint;
 use archives::Archives;
+pub use defaults::Defaults;
+pub(crate) use defaults::REPLICATION_FACTOR;
 use security::Security;
 pub(crate) use trash::ALIAS_PREFIX;
 use trash::Trash;
@@ -40,6 +43,7 @@ const FIRST_NODE_ID: NodeId = NodeId(1);
 pub struct Image {
     position: Position,
     cluster_id: Option<ClusterId>,
+    defaults: Defaults,
     next_node_id: NodeId,
     next_producer_id: ProducerId,
     node_ids: Arc<BTreeMap<DirId, NodeId>>,
@@ -148,6 +152,7 @@ impl Default for Image {
         Self {
             position: Position::START,
             cluster_id: None,
+            defaults: Defaults::default(),
             next_node_id: FIRST_NODE_ID,
             next_producer_id: ProducerId(0),
             node_ids: Arc::default(),
@@ -184,7 +189,9 @@ impl Image {
     pub fn apply(&mut self, position: Position, record: &Record) {
         let before = std::mem::replace(&mut self.position, position);
         match record {
-            Record::ClusterCreated { cluster_id } => self.cluster_id = Some(*cluster_id),
+            Record::ClusterCreated { cluster_id, defaults } => {
+                (self.cluster_id, self.defaults) = (Some(*cluster_id), *defaults);
+            }
             Record::NodeIdAllocated { dir_id, node_id } => {
                 Arc::make_mut(&mut self.node_ids).insert(*dir_id, *node_id);
                 let following = NodeId(node_id.0.saturating_add(1));
@@ -303,7 +310,9 @@ impl Image {
     /// The fact that alone says how the entity stands, or `None` when it does not exist: the value to store under the key.
     pub fn record_at(&self, key: &Key) -> Option<Record> {
         match key {
-            Key::Cluster => self.cluster_id.map(|cluster_id| Record::ClusterCreated { cluster_id }),
+            Key::Cluster => self
+                .cluster_id
+                .map(|cluster_id| Record::ClusterCreated { cluster_id, defaults: self.defaults }),
             Key::NodeId(dir_id) => self
                 .node_ids
                 .get(dir_id)

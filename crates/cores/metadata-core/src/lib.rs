@@ -68,7 +68,9 @@ pub use features::{
     REGISTRY_VERSION, RequiredLevel, SECURITY_VERSION, SHARE_VERSION, STAND_IN_LEVEL,
     SupportedFeatures, THALWEG_VERSION, TRANSACTION_VERSION,
 };
-pub use image::{Coordinator, Image, Node, Partition, Position, Topic, Trashed, aliased_topic};
+pub use image::{
+    Coordinator, Defaults, Image, Node, Partition, Position, Topic, Trashed, aliased_topic,
+};
 pub use key::Key;
 pub use lineage::{Descent, Lineage, Seen, TENURES_MAX, Tenure};
 pub use placement::{StayReason, Staying};

@@ -14,7 +14,7 @@ use thalweg_types::{
 
 use crate::access::SecurityFact;
 use crate::features::SupportedFeatures;
-use crate::image::Partition;
+use crate::image::{Defaults, Partition};
 use crate::key::Key;
 use crate::lineage::Lineage;
 use crate::sender::Fingerprint;
@@ -25,6 +25,7 @@ pub enum Record {
     /// The first fact of every cluster.
     ClusterCreated {
         cluster_id: ClusterId,
+        defaults: Defaults,
     },
     /// The disk has this node id for ever, even after the node is gone: an id is never given to another disk.
     NodeIdAllocated {

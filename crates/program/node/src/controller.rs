@@ -102,11 +102,11 @@ pub(super) fn options(
 ) -> Result<ControllerOptions, StartError> {
     let mut options =
         ControllerOptions::new(metadata, Arc::clone(&machine.fs), Arc::clone(&machine.random));
+    options.balancing = Some(balancing(&settings.controller.balance, &configs));
     options.configs = configs;
     options.clock = Arc::clone(&machine.clock);
     options.session_timeout = Duration::from_millis(settings.broker.session_timeout_ms);
     options.return_timeout = Duration::from_millis(settings.broker.return_timeout_ms);
-    options.balancing = balancing(&settings.controller.balance);
     options.quorum.ballast_bytes = Ballast::USUAL_BYTES;
     options.quorum.snapshot_after_entries = settings.controller.snapshot_after_entries;
     let source = settings.security.first_user.as_ref();
@@ -125,11 +125,12 @@ fn first_user(source: &SecretSource) -> Result<FirstUser, SecretError> {
     Ok(FirstUser { name, credentials: credentials.into() })
 }
 
-fn balancing(settings: &thalweg_settings::Balance) -> Option<Balancing> {
+fn balancing(settings: &thalweg_settings::Balance, configs: &StaticConfigs) -> Balancing {
     let &thalweg_settings::Balance { leaders, replicas, moves_max, interval_ms } = settings;
+    // The configs hold only what the operator has set.
+    let leaders = configs.get("auto.leader.rebalance.enable").map(|_| leaders);
     let limits = BalanceLimits { leaders, replicas, moves_max };
-    let interval = Duration::from_millis(interval_ms);
-    (leaders || replicas).then_some(Balancing { interval, limits })
+    Balancing { interval: Duration::from_millis(interval_ms), limits }
 }
 
 fn one_of_the_voters(settings: &Settings, options: ControllerOptions) -> ControllerOptions {

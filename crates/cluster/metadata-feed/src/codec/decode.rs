@@ -1,7 +1,7 @@
 //! From messages to facts.
 
 use thalweg_metadata_core::{
-    ConfigResource, Endpoint, Fingerprint, LeaderRecovery, NodeRole, Partition, Record,
+    ConfigResource, Defaults, Endpoint, Fingerprint, LeaderRecovery, NodeRole, Partition, Record,
     Registration, SupportedFeatures,
 };
 use thalweg_proto::internal::metadata::v1::{self as proto, record::Fact};
@@ -17,6 +17,7 @@ pub fn record_from_proto(record: proto::Record) -> Result<Record, DecodeError> {
     Ok(match fact {
         Fact::ClusterCreated(fact) => Record::ClusterCreated {
             cluster_id: ClusterId(uuid_from_proto("cluster_id", &fact.cluster_id)?),
+            defaults: if fact.replicated { Defaults::Replicated } else { Defaults::Unreplicated },
         },
         Fact::NodeIdAllocated(fact) => Record::NodeIdAllocated {
             dir_id: DirId(uuid_from_proto("dir_id", &fact.dir_id)?),

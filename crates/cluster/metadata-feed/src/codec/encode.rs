@@ -1,7 +1,7 @@
 //! From facts to messages.
 
 use thalweg_metadata_core::{
-    ConfigResource, Endpoint, LeaderRecovery, NodeRole, Partition, Record, Registration,
+    ConfigResource, Defaults, Endpoint, LeaderRecovery, NodeRole, Partition, Record, Registration,
     SupportedFeatures,
 };
 use thalweg_proto::internal::metadata::v1::{self as proto, record::Fact};
@@ -11,8 +11,11 @@ use super::{archives, lineage_to_proto, security, uuid_to_proto};
 
 pub fn record_to_proto(record: &Record) -> proto::Record {
     let fact = match record {
-        Record::ClusterCreated { cluster_id } => {
-            Fact::ClusterCreated(proto::ClusterCreated { cluster_id: uuid_to_proto(cluster_id.0) })
+        Record::ClusterCreated { cluster_id, defaults } => {
+            Fact::ClusterCreated(proto::ClusterCreated {
+                cluster_id: uuid_to_proto(cluster_id.0),
+                replicated: *defaults == Defaults::Replicated,
+            })
         }
         Record::NodeIdAllocated { dir_id, node_id } => {
             let dir_id = uuid_to_proto(dir_id.0);

@@ -1,7 +1,7 @@
 //! Every fact survives the way through bytes; bytes that are no fact are refused.
 
 use thalweg_metadata_core::{
-    ConfigResource, Endpoint, LeaderRecovery, Lineage, NodeRole, Partition, Registration,
+    ConfigResource, Defaults, Endpoint, LeaderRecovery, Lineage, NodeRole, Partition, Registration,
     Restoration, Seen, SupportedFeatures, Tenure,
 };
 use thalweg_types::{
@@ -87,7 +87,8 @@ fn one_of_each() -> Vec<Record> {
         |stage| Record::BackupChanged(Backup { name: backup_name, began_at: Timestamp(3), stage });
     let leaderless = Partition { leader: None, unclean_epoch: None, ..partition() };
     [
-        Record::ClusterCreated { cluster_id: ClusterId(uuid(9)) },
+        Record::ClusterCreated { cluster_id: ClusterId(uuid(9)), defaults: Defaults::Unreplicated },
+        Record::ClusterCreated { cluster_id: ClusterId(uuid(9)), defaults: Defaults::Replicated },
         Record::NodeIdAllocated { dir_id: DirId(uuid(1)), node_id: NodeId(7) },
         Record::NodeRegistered(registration()),
         Record::NodeRegistered(registered_before),
@@ -189,6 +190,7 @@ fn an_identity_of_another_length_is_refused() {
     let message = proto::Record {
         fact: Some(proto::record::Fact::ClusterCreated(proto::ClusterCreated {
             cluster_id: Bytes::from_static(&[1; 15]),
+            replicated: true,
         })),
     };
     let refused = DecodeError::Invalid { field: "cluster_id", value: "15 bytes".to_owned() };

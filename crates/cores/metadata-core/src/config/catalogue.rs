@@ -220,7 +220,7 @@ pub(super) const BROKER: &[Definition] = configs! {
     "cordoned.log.dirs" List None, Allowed::Among(&["*"]), [], Dynamic,
         "With *, the broker gets no new partitions but keeps its existing ones (KIP-1066).";
     "default.replication.factor" Int Some("1"), Allowed::Range(1, 32_767), [], ReadOnly,
-        "Default replication factor of new topics.";
+        "Default replication factor of new topics. Unless it is set, it depends on the number of brokers.";
     "delete.topic.enable" Boolean Some("true"), Allowed::Any, [], ReadOnly,
         "Whether topics can be deleted.";
     "fetch.max.bytes" Int Some("57671680"), Allowed::Range(1024, INT_MAX), [], ReadOnly,

@@ -232,12 +232,24 @@ impl Resolver<'_> {
             push(name, self.settings.get(name), Source::StaticBroker);
         }
         for Synonym { name, .. } in names {
-            let of_topic = self.topic.filter(|_| *name == MIN_IN_SYNC_REPLICAS);
-            let minimum = of_topic.map(|topic| self.default_min_in_sync(topic).to_string());
             let default = broker_config(name).and_then(|broker| broker.default);
-            push(name, minimum.as_deref().or(default), Source::Default);
+            push(name, self.varying_default(name).as_deref().or(default), Source::Default);
         }
         chain
+    }
+
+    /// The default of a config for which the catalogue cannot know it.
+    fn varying_default(&self, name: &str) -> Option<String> {
+        match name {
+            MIN_IN_SYNC_REPLICAS => Some(self.default_min_in_sync(self.topic?).to_string()),
+            "default.replication.factor" => {
+                Some(self.image.default_replication_factor().to_string())
+            }
+            "auto.leader.rebalance.enable" => {
+                Some(self.image.returns_leaders_by_default().to_string())
+            }
+            _ => None,
+        }
     }
 
     /// A topic's is that of its first partition; while it is moved, what it shall have in the end.

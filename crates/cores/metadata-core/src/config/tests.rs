@@ -9,7 +9,10 @@ const TOPIC: TopicId = TopicId(Uuid::from_bytes([7; 16]));
 
 fn image_with(configs: &[(ConfigResource, &str, &str)]) -> Image {
     let mut records = vec![
-        Record::ClusterCreated { cluster_id: ClusterId(Uuid::from_bytes([1; 16])) },
+        Record::ClusterCreated {
+            cluster_id: ClusterId(Uuid::from_bytes([1; 16])),
+            defaults: crate::Defaults::Replicated,
+        },
         Record::TopicCreated { topic_id: TOPIC, name: TopicName::new("t").unwrap() },
     ];
     records.extend(configs.iter().map(|(resource, name, value)| Record::ConfigSet {

@@ -16,8 +16,8 @@ const ELECTIONS_MAX: usize = 500;
 /// What is balanced, and how much of it at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BalanceLimits {
-    /// Leadership goes back to the preferred leaders.
-    pub leaders: bool,
+    /// Leadership goes back to the preferred leaders. `None` leaves it to the cluster's [`Defaults`](crate::Defaults).
+    pub leaders: Option<bool>,
     /// Replicas are moved from brokers that have more to brokers that have less.
     pub replicas: bool,
     /// Moves under way at a time, whoever has begun them.
@@ -56,10 +56,14 @@ impl Image {
         policy: &Policy,
     ) -> Decision<Balanced> {
         let done = |response| Decision { records: Vec::new(), response };
+        let leaders = limits.leaders.unwrap_or_else(|| self.returns_leaders_by_default());
+        if !leaders && !limits.replicas {
+            return done(Balanced::Even);
+        }
         if let Some(pause) = self.trouble() {
             return done(Balanced::Paused(pause));
         }
-        if limits.leaders {
+        if leaders {
             let mut records = self.decide_elect_all_preferred().records;
             records.truncate(ELECTIONS_MAX);
             if !records.is_empty() {

@@ -12,7 +12,7 @@ use super::{Decision, Policy};
 use crate::config::DISK_LOST_CONFIG;
 use crate::error::Error;
 use crate::features::{LINEAGE_LEVEL, SupportedFeatures, THALWEG_VERSION};
-use crate::image::{Image, Node};
+use crate::image::{Defaults, Image, Node};
 use crate::lineage::{Descent, Seen};
 use crate::record::{ConfigResource, Endpoint, NodeRole, Record, Registration};
 use crate::sender::Sender;
@@ -131,7 +131,9 @@ impl Image {
                 Decision { records, response: cluster_id }
             }
             None => {
-                let mut records = vec![Record::ClusterCreated { cluster_id: new_cluster_id }];
+                let defaults = Defaults::Replicated;
+                let mut records =
+                    vec![Record::ClusterCreated { cluster_id: new_cluster_id, defaults }];
                 records.extend(Self::first_features());
                 records.extend(self.security_after(&records, policy));
                 Decision { records, response: new_cluster_id }

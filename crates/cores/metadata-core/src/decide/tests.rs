@@ -10,7 +10,8 @@ use thalweg_types::{
 use super::*;
 use crate::features::SupportedFeatures;
 use crate::{
-    ConfigResource, Endpoint, Key, NodeRole, Partition, Position, RegisterNode, StaticConfigs,
+    ConfigResource, Defaults, Endpoint, Key, NodeRole, Partition, Position, RegisterNode,
+    StaticConfigs,
 };
 
 mod alter_partition;
@@ -62,6 +63,11 @@ impl Cluster {
 
     fn with_settings(mut self, settings: &[(&str, &str)]) -> Self {
         self.policy.settings = StaticConfigs::new(settings.iter().copied()).unwrap();
+        self
+    }
+
+    fn created_with(mut self, defaults: Defaults) -> Self {
+        self.commit(&[Record::ClusterCreated { cluster_id: ClusterId(uuid(0)), defaults }]);
         self
     }
 

@@ -306,9 +306,10 @@ pub const KEYS: &[Key] = &[
     Key::new(
         "controller.balance.leaders",
         Kind::Boolean,
-        Default::Boolean(false),
+        Default::Boolean(true),
         "Whether the active controller automatically moves leadership back to the preferred \
-         leaders.",
+         leaders, while all replicas are in sync. A cluster that was created by release 0.3.0 or \
+         earlier does so only if this is set.",
     )
     .sets("auto.leader.rebalance.enable"),
     Key::new(
@@ -332,7 +333,7 @@ pub const KEYS: &[Key] = &[
         30 * SECOND_MS,
         100,
         HOUR_MS,
-        "How often the active controller checks the balance, if automatic balancing is enabled.",
+        "How often the active controller checks the balance.",
     ),
     Key::new(
         "broker.data_dir",
@@ -415,10 +416,11 @@ pub const KEYS: &[Key] = &[
     .sets("num.partitions"),
     Key::integer(
         "broker.default_replication_factor",
-        1,
-        1,
+        0,
+        0,
         32_767,
-        "Default replication factor for new topics.",
+        "Default replication factor for new topics. With 0 it is 3, or the number of brokers if \
+         there are fewer; in a cluster that was created by release 0.3.0 or earlier it is 1.",
     )
     .sets("default.replication.factor"),
     Key::integer(
@@ -435,7 +437,7 @@ pub const KEYS: &[Key] = &[
         3,
         1,
         32_767,
-        "Replication factor of `__consumer_offsets`. Reduced if fewer brokers are live when the \
+        "Replication factor of `__consumer_offsets`. Reduced if there are fewer brokers when the \
          topic is created.",
     )
     .sets("offsets.topic.replication.factor"),
@@ -453,7 +455,7 @@ pub const KEYS: &[Key] = &[
         3,
         1,
         32_767,
-        "Replication factor of `__transaction_state`. Reduced if fewer brokers are live when the \
+        "Replication factor of `__transaction_state`. Reduced if there are fewer brokers when the \
          topic is created.",
     )
     .sets("transaction.state.log.replication.factor"),

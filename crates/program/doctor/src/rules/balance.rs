@@ -21,8 +21,8 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
         findings.push(Finding::warning(
             "leaders",
             format!("{elsewhere} of {total} partitions are not led by their preferred leader"),
-            "run `thalweg cluster elect`, or enable controller.balance.leaders to elect them \
-             automatically",
+            "run `thalweg cluster elect`; with controller.balance.leaders, which is on in a new \
+             cluster, they return by themselves once all replicas are in sync",
         ));
     }
     let brokers = facts.cluster.nodes.iter();

@@ -1,6 +1,8 @@
 //! The quorum's state machine: records are applied to stored keys, and the image is restored from those.
 
-use thalweg_metadata_core::{ConfigResource, Endpoint, NodeRole, Registration, SupportedFeatures};
+use thalweg_metadata_core::{
+    ConfigResource, Defaults, Endpoint, NodeRole, Registration, SupportedFeatures,
+};
 use thalweg_types::{
     BrokerEpoch, ClusterId, DirId, IncarnationId, NodeId, TopicId, TopicName, Uuid,
 };
@@ -70,7 +72,13 @@ fn what_is_stored_rebuilds_the_image_position_and_broker_epochs_included() {
         name: "retention.ms".to_owned(),
         value: "1".to_owned(),
     };
-    first.apply(2, &[Record::ClusterCreated { cluster_id: ClusterId(uuid(1)) }]);
+    first.apply(
+        2,
+        &[Record::ClusterCreated {
+            cluster_id: ClusterId(uuid(1)),
+            defaults: Defaults::Replicated,
+        }],
+    );
     first.apply(7, &[registered()]);
     first.apply(8, &[Record::NodeUnfenced { node_id: NodeId(1) }]);
     first.apply(9, &[Record::TopicCreated { topic_id, name }, config]);

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use thalweg_metadata_core::{
-    ConfigResource, Endpoint, LeaderRecovery, NodeRole, Partition, Record, Registration,
+    ConfigResource, Defaults, Endpoint, LeaderRecovery, NodeRole, Partition, Record, Registration,
     SupportedFeatures,
 };
 use thalweg_metadata_feed::codec::{decode_record, encode_record};
@@ -59,7 +59,7 @@ pub(super) fn fact_seeds() -> Seeds {
     let name = "retention.ms".to_owned();
     let topic = ConfigResource::Topic(topic_id);
     let facts = [
-        Record::ClusterCreated { cluster_id: ClusterId(uuid(9)) },
+        Record::ClusterCreated { cluster_id: ClusterId(uuid(9)), defaults: Defaults::Replicated },
         Record::NodeIdAllocated { dir_id: DirId(uuid(1)), node_id: NodeId(7) },
         Record::NodeRegistered(registration),
         Record::NodeUnfenced { node_id: NodeId(7) },

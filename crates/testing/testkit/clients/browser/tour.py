@@ -31,7 +31,7 @@ def first_minute(person: Visitor) -> None:
     reading = person.command().replace("my-group", "shipping")
     person.start(*reading.split())
     person.run("thalweg group reset billing --topic orders --to 20")
-    person.run("thalweg topic create payments --partitions 6; thalweg topic create archive --replication-factor 1")
+    person.run("thalweg topic create payments --partitions 6 -r 1; thalweg topic create archive -r 1")
     payer = person.start(
         "kcat",
         "-P",

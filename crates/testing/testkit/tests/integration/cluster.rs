@@ -2,6 +2,7 @@
 
 mod coordinators;
 mod decommission;
+mod defaults;
 mod doctor;
 mod documents;
 mod every_node;

@@ -50,7 +50,7 @@ impl Drawn {
     }
 
     fn limits(&self) -> BalanceLimits {
-        BalanceLimits { leaders: true, replicas: true, moves_max: self.moves_max }
+        BalanceLimits { leaders: Some(true), replicas: true, moves_max: self.moves_max }
     }
 }
 
@@ -182,7 +182,7 @@ proptest! {
 }
 
 fn limits() -> BalanceLimits {
-    BalanceLimits { leaders: true, replicas: true, moves_max: 2 }
+    BalanceLimits { leaders: Some(true), replicas: true, moves_max: 2 }
 }
 
 fn balance(cluster: &mut Cluster, limits: &BalanceLimits) -> Balanced {
@@ -231,12 +231,31 @@ fn nothing_is_moved_while_a_broker_is_away_and_leaders_go_back_when_it_returns()
     assert_eq!(balance(&mut cluster, &limits()), Balanced::Elected(3));
     let leaders_only = BalanceLimits { replicas: false, ..limits() };
     assert_eq!(balance(&mut cluster, &leaders_only), Balanced::Even);
-    let replicas_only = BalanceLimits { leaders: false, ..limits() };
+    let replicas_only = BalanceLimits { leaders: Some(false), ..limits() };
     assert_eq!(balance(&mut cluster, &replicas_only), Balanced::Begun(2));
     // Two of three lead nothing that is not their own, and the third dies: what it led alone has no leader.
     cluster.create_on("alone", &[3], &[]);
     cluster.fence(NodeId(3));
     assert!(matches!(balance(&mut cluster, &limits()), Balanced::Paused(Pause::NoLeader { .. })));
+}
+
+#[test]
+fn leaders_return_unasked_only_in_a_cluster_that_was_created_so() {
+    for (defaults, leaders, expected) in [
+        (Defaults::Replicated, None, Balanced::Elected(1)),
+        (Defaults::Replicated, Some(false), Balanced::Even),
+        (Defaults::Unreplicated, None, Balanced::Even),
+        (Defaults::Unreplicated, Some(true), Balanced::Elected(1)),
+    ] {
+        let mut cluster = Cluster::of_brokers(2).created_with(defaults);
+        cluster.create_on("orders", &[1, 2], &[]);
+        cluster.fence(NodeId(1));
+        cluster.unfence(NodeId(1));
+        let proposal = cluster.proposal("orders", &[2, 1]);
+        cluster.alter_partition(&proposal).unwrap();
+        let limits = BalanceLimits { leaders, replicas: false, ..limits() };
+        assert_eq!(balance(&mut cluster, &limits), expected, "{defaults:?} {leaders:?}");
+    }
 }
 
 #[test]

@@ -26,6 +26,43 @@ fn a_topic_is_created_with_the_defaults_of_the_settings() {
     }
 }
 
+/// The replicas of a topic that asks for no number, and the default that a broker describes.
+fn default_replicas(cluster: &mut Cluster, name: &str) -> (i16, String) {
+    let request = cluster.topic(name);
+    let created = cluster.create_one(request).unwrap();
+    let configs = crate::config::describe_broker(&cluster.image, None, &cluster.policy.settings);
+    let described = configs.into_iter().find(|it| it.name == "default.replication.factor");
+    (created.replication_factor, described.unwrap().value.unwrap())
+}
+
+#[test]
+fn a_new_cluster_gives_a_topic_three_replicas_or_one_on_each_broker() {
+    for (brokers, factor) in [(1, 1), (2, 2), (3, 3), (5, 3)] {
+        let mut cluster = Cluster::of_brokers(brokers);
+        assert_eq!(default_replicas(&mut cluster, "orders"), (factor, factor.to_string()));
+    }
+}
+
+#[test]
+fn a_topic_that_is_created_while_a_broker_is_down_gets_all_its_replicas() {
+    let mut cluster = Cluster::of_brokers(3);
+    cluster.fence(NodeId(2));
+    for name in ["orders", "__consumer_offsets", "__transaction_state"] {
+        assert_eq!(default_replicas(&mut cluster, name).0, 3, "{name}");
+        assert_eq!(cluster.partition(name).isr.len(), 2, "{name}");
+    }
+}
+
+#[test]
+fn a_cluster_of_an_earlier_release_keeps_its_defaults() {
+    let mut cluster = Cluster::of_brokers(3).created_with(Defaults::Unreplicated);
+    cluster.activate();
+    cluster.image = Image::restore(cluster.image.position(), &cluster.image.to_records());
+    assert_eq!(default_replicas(&mut cluster, "orders"), (1, "1".to_owned()));
+    cluster.fence(NodeId(2));
+    assert_eq!(default_replicas(&mut cluster, "__consumer_offsets").0, 2);
+}
+
 #[test]
 fn each_topic_of_a_request_is_decided_by_itself() {
     let mut cluster = Cluster::of_brokers(1);

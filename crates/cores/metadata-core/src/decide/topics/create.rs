@@ -159,7 +159,8 @@ impl<'a> Creation<'a> {
 
     fn partition_count(&self, given: i32) -> ItemResult<usize> {
         let max = PARTITIONS_PER_TOPIC_MAX;
-        let count = if given == -1 { self.default("num.partitions") } else { Some(given) };
+        let default = || static_value(self.policy, "num.partitions")?.trim().parse().ok();
+        let count = if given == -1 { default() } else { Some(given) };
         count
             .filter(|count| (1..=max).contains(count))
             .and_then(|count| usize::try_from(count).ok())
@@ -167,13 +168,12 @@ impl<'a> Creation<'a> {
     }
 
     fn replication_factor(&self, given: i16) -> ItemResult<i16> {
-        let factor =
-            if given == -1 { self.default("default.replication.factor") } else { Some(given) };
+        let factor = match (given, self.policy.settings.get("default.replication.factor")) {
+            (-1, None) => Some(self.image.default_replication_factor()),
+            (-1, Some(setting)) => setting.parse().ok(),
+            _ => Some(given),
+        };
         factor.filter(|factor| *factor >= 1).ok_or(Error::InvalidReplicationFactor(given))
-    }
-
-    fn default<T: std::str::FromStr>(&self, name: &str) -> Option<T> {
-        static_value(self.policy, name)?.trim().parse().ok()
     }
 
     fn reserve(&mut self, partition_count: usize) -> ItemResult<()> {

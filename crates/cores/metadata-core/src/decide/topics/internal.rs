@@ -9,11 +9,10 @@ use thalweg_types::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 
 use super::{CreateTopic, static_value};
 use crate::decide::{Policy, reserved};
-use crate::image::Image;
+use crate::image::{Image, REPLICATION_FACTOR};
 
 /// As Kafka's, for topics that have no setting of their own.
 const PARTITION_COUNT: i32 = 50;
-const REPLICATION_FACTOR: i16 = 3;
 
 /// The last record of every key is what counts, and acknowledged means on disk. Segments are small, so that loading passes over as little
 /// as possible that has been replaced since.
@@ -42,7 +41,7 @@ pub(super) fn completed<'a>(
             request.partition_count = partition_count;
         }
         if request.replication_factor == -1 {
-            request.replication_factor = within_live_brokers(image, replication_factor);
+            request.replication_factor = image.within_brokers(replication_factor);
         }
     }
     for (name, value) in CONFIGS {
@@ -58,7 +57,7 @@ fn reserved_topic(image: &Image, request: &CreateTopic) -> CreateTopic {
     CreateTopic {
         name: request.name.clone(),
         partition_count: 1,
-        replication_factor: within_live_brokers(image, REPLICATION_FACTOR),
+        replication_factor: image.within_brokers(REPLICATION_FACTOR),
         assignments: BTreeMap::new(),
         configs: reserved::configs(&request.name)
             .iter()
@@ -66,11 +65,6 @@ fn reserved_topic(image: &Image, request: &CreateTopic) -> CreateTopic {
             .collect(),
         new_topic_id: request.new_topic_id,
     }
-}
-
-fn within_live_brokers(image: &Image, replication_factor: i16) -> i16 {
-    let live = i16::try_from(image.placeable_brokers().count()).unwrap_or(i16::MAX);
-    replication_factor.min(live).max(1)
 }
 
 /// `None`: not an internal topic.

@@ -126,7 +126,6 @@ fn a_cluster_left_to_itself_fills_a_new_broker_and_gives_leadership_back() {
     let _alone = alone();
     let shape = Shape::new(1, 3, 1)
         .with("controller.balance.replicas", "true")
-        .with("controller.balance.leaders", "true")
         .with("controller.balance.interval_ms", "300")
         .with("controller.balance.moves_max", "4");
     let Some(mut cluster) = Cluster::prepare("balancing by itself", &shape) else { return };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use thalweg_controller::VoterIdentity;
 use thalweg_doctor::Severity;
 use thalweg_metadata_core::{
-    Endpoint, Image, NodeRole, Position, Record, Registration, SupportedFeatures,
+    Defaults, Endpoint, Image, NodeRole, Position, Record, Registration, SupportedFeatures,
 };
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_settings::{HostPort, Service};
@@ -178,7 +178,7 @@ fn cluster(fenced: bool) -> Arc<Image> {
         shutting_down_at: None,
     };
     let records = [
-        Record::ClusterCreated { cluster_id: ClusterId(uuid(1)) },
+        Record::ClusterCreated { cluster_id: ClusterId(uuid(1)), defaults: Defaults::Replicated },
         Record::NodeIdAllocated { dir_id, node_id },
         Record::NodeRegistered(registration),
     ];

@@ -1,0 +1,44 @@
+//! The defaults that depend on when a cluster was created. An upgrade changes none of them (ADR 38).
+
+use super::Image;
+use crate::record::NodeRole;
+
+/// With three replicas, a partition takes writes while one broker is down, and has each record on two disks even then.
+pub(crate) const REPLICATION_FACTOR: i16 = 3;
+
+/// What a cluster does where no setting says otherwise.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Defaults {
+    /// A topic has one replica, and leaders stay where a failover has put them. Releases up to 0.3.0 created such clusters.
+    #[default]
+    Unreplicated,
+    /// A topic has up to three replicas, and leadership returns to the preferred leaders.
+    Replicated,
+}
+
+impl Image {
+    /// The default of `default.replication.factor`.
+    pub(crate) fn default_replication_factor(&self) -> i16 {
+        match self.defaults {
+            Defaults::Unreplicated => 1,
+            Defaults::Replicated => self.within_brokers(REPLICATION_FACTOR),
+        }
+    }
+
+    /// The default of `auto.leader.rebalance.enable`.
+    pub(crate) fn returns_leaders_by_default(&self) -> bool {
+        self.defaults == Defaults::Replicated
+    }
+
+    /// Lowers a replication factor that nobody has asked for to the number of brokers that can take a replica.
+    ///
+    /// A replicated cluster counts a broker that is down. Otherwise a topic that is created during a restart would lack a replica for good.
+    pub(crate) fn within_brokers(&self, replication_factor: i16) -> i16 {
+        let brokers = self.nodes().filter(|node| {
+            node.role == NodeRole::Broker
+                && !self.is_cordoned(node.id)
+                && (node.is_live() || self.defaults == Defaults::Replicated)
+        });
+        replication_factor.min(i16::try_from(brokers.count()).unwrap_or(i16::MAX)).max(1)
+    }
+}
