@@ -1,9 +1,10 @@
 //! One subject: a version's schema, how it differs from another, and the list of versions.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use maud::{Markup, html};
-use similar::{ChangeTag, TextDiff};
+use similar::algorithms::{Capture, Compact, Replace, myers};
+use similar::{ChangeTag, DiffOp, group_diff_ops};
 use thalweg_proto::registry::v1 as proto;
 use thalweg_schema::Format;
 
@@ -144,14 +145,14 @@ fn lines(version: &proto::SubjectVersion) -> String {
 }
 
 fn differences(old: &str, new: &str) -> Markup {
-    let diff = TextDiff::configure().timeout(DIFF_TIME_MAX).diff_lines(old, new);
-    let groups = diff.grouped_ops(CONTEXT_LINES);
+    let [old, new] = [old, new].map(|text| text.split_inclusive('\n').collect::<Vec<_>>());
+    let groups = group_diff_ops(edits(&old, &new), CONTEXT_LINES);
     html! {
         @if groups.is_empty() { p { "They are equal." } } @else {
             pre.lines aria-label="Changes" {
                 @for (index, group) in groups.iter().enumerate() {
                     @if index > 0 { span.quiet { "…\n" } }
-                    @for change in group.iter().flat_map(|op| diff.iter_changes(op)) {
+                    @for change in group.iter().flat_map(|op| op.iter_changes(&old, &new)) {
                         @match change.tag() {
                             ChangeTag::Equal => { "  " (line(change.value())) }
                             ChangeTag::Delete => del.bad { "- " (line(change.value())) },
@@ -162,6 +163,14 @@ fn differences(old: &str, new: &str) -> Markup {
             }
         }
     }
+}
+
+/// Names the algorithm. The library's `TextDiff` chooses among several at run time, so all of them would be compiled into the program.
+fn edits(old: &[&str], new: &[&str]) -> Vec<DiffOp> {
+    let mut edits = Compact::new(Replace::new(Capture::new()), old, new);
+    let deadline = Some(Instant::now() + DIFF_TIME_MAX);
+    let Ok(()) = myers::diff_deadline(&mut edits, old, 0..old.len(), new, 0..new.len(), deadline);
+    edits.into_inner().into_inner().into_ops()
 }
 
 fn line(text: &str) -> Markup {
