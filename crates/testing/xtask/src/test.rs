@@ -7,9 +7,12 @@
 //!
 //! A package says in its manifest which it is, `[package.metadata.tests] pace = "waits" | "computes"`; see [`plan::Pace`].
 //!
-//! A machine that stands still for seconds can make a test of real processes late. A test that failed is therefore run once more, alone.
+//! A starved machine can make tests of real processes late, and many of them at once. A test that failed is therefore run again, alone.
 //! If it passes then, it does not decide, but it is named at the end: it is a fault whose cause is to be found. A history that shows
 //! a broken promise decides at once.
+//!
+//! Each program has a budget of CPU time, corrected for the machine's [`speed`]. A run of all tests fails if a program exceeds its budget
+//! twice. A run of some packages only shows the cost, because it is often given more cases than the budget is meant for.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -20,14 +23,15 @@ use std::time::{Duration, Instant};
 mod outcome;
 mod plan;
 mod run;
+mod speed;
 #[cfg(test)]
 mod tests;
 
 use outcome::Outcome;
 use plan::{Pace, Run};
 
-/// More tests than these have not failed by chance.
-const REPEATED_MAX: usize = 3;
+/// How often a test that has failed is run again.
+const REPETITIONS_MAX: usize = 2;
 
 /// What the checker of `crates/testing/testkit` says.
 const BROKEN_PROMISE: &str = "a promise was broken";
@@ -55,8 +59,9 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<String, Vec<String>
 
     let late = repeat(&mut outcomes, wall_max);
     for test in &late {
-        println!("failed once, and passed when it was repeated: {test}");
+        println!("failed, and passed when it was repeated: {test}");
     }
+    let excesses = if arguments.is_empty() { over_budget(&outcomes, wall_max) } else { Vec::new() };
     let sum = |count: fn(&Outcome) -> usize| outcomes.iter().map(count).sum::<usize>();
     let failed = sum(|outcome| outcome.failed.len());
     let counts = format!(
@@ -64,11 +69,11 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<String, Vec<String>
         sum(|outcome| outcome.passed) + late.len(),
         sum(|outcome| outcome.ignored),
     );
-    if failed == 0 {
+    if failed == 0 && excesses.is_empty() {
         return Ok(counts);
     }
     let failures = outcomes.iter().flat_map(Outcome::failures);
-    Err(failures.chain([counts]).collect())
+    Err(failures.chain(excesses).chain([counts]).collect())
 }
 
 /// Runs all of them, the computing ones at low priority beside the others.
@@ -98,7 +103,8 @@ fn run_all(runs: Vec<Run>, wall_max: Duration) -> Vec<Outcome> {
         outcomes
     };
     thread::scope(|scope| {
-        let workers: Vec<_> = (0..cores)
+        // Programs in front wait for much of their time, so it takes one more than there are cores to use them.
+        let workers: Vec<_> = (0..=cores)
             .map(|_| scope.spawn(|| work(&[&front, &behind])))
             .chain([scope.spawn(|| work(&[&behind]))])
             .collect();
@@ -107,26 +113,49 @@ fn run_all(runs: Vec<Run>, wall_max: Duration) -> Vec<Outcome> {
     })
 }
 
-/// Runs failed tests once more, one at a time. Those that pass are taken from the failed ones and returned.
+/// Runs failed tests again, one at a time. Those that pass are taken from the failed ones and returned.
+///
+/// It stops at the first test that never passes, because the result is then decided.
 fn repeat(outcomes: &mut [Outcome], wall_max: Duration) -> Vec<String> {
-    let failed: usize = outcomes.iter().map(|outcome| outcome.failed.len()).sum();
-    let is_decided = || outcomes.iter().any(|outcome| outcome.output().contains(BROKEN_PROMISE));
-    if failed == 0 || failed > REPEATED_MAX || is_decided() {
-        return Vec::new();
-    }
     let mut passed = Vec::new();
+    if outcomes.iter().any(|outcome| outcome.output().contains(BROKEN_PROMISE)) {
+        return passed;
+    }
     for outcome in outcomes {
-        outcome.failed.retain(|test| {
+        while let Some(test) = outcome.failed.last() {
             let name = format!("{} {test}", outcome.run.name);
-            println!("once more: {name}");
-            let again = run::run(&outcome.run.again(test), wall_max);
-            if again.failed.is_empty() && again.passed > 0 {
-                passed.push(name);
-                return false;
+            if !passes(&outcome.run.again(test), &name, wall_max) {
+                return passed;
             }
-            println!("{}", again.output());
-            true
-        });
+            passed.push(name);
+            outcome.failed.pop();
+        }
     }
     passed
+}
+
+fn passes(run: &Run, name: &str, wall_max: Duration) -> bool {
+    for _ in 0..REPETITIONS_MAX {
+        println!("once more: {name}");
+        let again = run::run(run, wall_max);
+        if again.failed.is_empty() && again.passed > 0 {
+            return true;
+        }
+        let output = again.output();
+        println!("{output}");
+        if output.contains(BROKEN_PROMISE) {
+            break;
+        }
+    }
+    false
+}
+
+/// Names the programs that exceed their budget also when they run alone. A starved test waits longer, and its servers work meanwhile.
+fn over_budget(outcomes: &[Outcome], wall_max: Duration) -> Vec<String> {
+    let excess_alone = |outcome: &Outcome| {
+        outcome.excess()?;
+        println!("once more, for its cost: {}", outcome.run.name);
+        run::run(&outcome.run.again(plan::WHOLE), wall_max).excess()
+    };
+    outcomes.iter().filter_map(excess_alone).collect()
 }

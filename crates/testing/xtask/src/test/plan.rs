@@ -1,14 +1,21 @@
 //! Which test programs there are, and in which pieces they run.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use cargo_metadata::{Message, Metadata, MetadataCommand, Package, Target};
 
-/// What is built, whichever packages are tested: exactly what scripts/build-all builds, so that it is there already.
-const EVERYTHING: &[&str] = &["--workspace", "--all-targets", "--no-default-features"];
+use crate::tidy;
+
+/// What is built, whichever packages are tested. scripts/build-all has built the same, so it is there already.
+const EVERYTHING: &[&str] = &["--workspace", "--tests", "--no-default-features"];
+
+/// The budget of a program for which its package's manifest names none.
+const BUDGET_DEFAULT: Duration = Duration::from_secs(20);
 
 /// The name under which a program fails that does not come to its end.
 pub(super) const WHOLE: &str = "(the program itself)";
@@ -35,6 +42,8 @@ pub(super) struct Run {
     pub(super) directory: PathBuf,
     pub(super) log: PathBuf,
     pub(super) pace: Pace,
+    /// The CPU time that it may take on the reference machine, with all the processes that it starts.
+    pub(super) budget: Duration,
 }
 
 impl Run {
@@ -62,6 +71,7 @@ pub(super) fn build(
     if let Some(unknown) = packages.iter().find(is_unknown) {
         return Err(format!("there is no package {unknown} in the workspace"));
     }
+    members.iter().try_for_each(|package| check_unit_tests_run(package))?;
     let is_wanted =
         |package: &Package| packages.is_empty() || packages.contains(&package.name.as_str());
     let logs = metadata.target_directory.as_std_path().join("test/logs");
@@ -83,8 +93,12 @@ pub(super) fn build(
             arguments: for_programs.iter().map(|it| (*it).to_owned()).collect(),
             directory: directory.to_owned(),
             pace: pace(package)?,
+            budget: BUDGET_DEFAULT,
         };
-        if whole.pace == Pace::Waits && target.is_test() && for_programs.is_empty() {
+        if whole.pace == Pace::Waits
+            && target.is_test()
+            && for_programs.iter().all(|it| only_selects(it))
+        {
             runs.extend(by_module(&whole)?);
         } else {
             runs.push(whole);
@@ -93,9 +107,46 @@ pub(super) fn build(
     if for_programs.is_empty() {
         let documented = documented(&metadata).filter(|package| is_wanted(package));
         runs.extend(documented.map(|package| examples(root, package, &logs)));
+        for package in members.iter().filter(|package| is_wanted(package)) {
+            give_budgets(package, &mut runs)?;
+        }
     }
-    runs.sort_by_key(|run| run.pace);
+    // The longest first, so that none is left to run alone at the end.
+    runs.sort_by_key(|run| (run.pace, Reverse(run.budget)));
     Ok(runs)
+}
+
+/// Reads `[package.metadata.tests.budgets]`, whose keys are the names of the package's runs without the package.
+fn give_budgets(package: &Package, runs: &mut [Run]) -> Result<(), String> {
+    for (key, seconds) in package.metadata["tests"]["budgets"].as_object().into_iter().flatten() {
+        let refuse = |reason| format!("{}: the budget \"{key}\" {reason}", package.manifest_path);
+        let name = format!("{} {key}", package.name);
+        let run = runs.iter_mut().find(|run| run.name == name);
+        let seconds = seconds.as_u64().ok_or_else(|| refuse("is no whole number of seconds"))?;
+        run.ok_or_else(|| refuse("names no test program"))?.budget = Duration::from_secs(seconds);
+    }
+    Ok(())
+}
+
+/// A package without unit tests says `test = false`, which saves a compilation. A test that is added later would then never run.
+fn check_unit_tests_run(package: &Package) -> Result<(), String> {
+    if package.targets.iter().any(|target| target.test && !target.is_test()) {
+        return Ok(());
+    }
+    let source = package.manifest_path.with_file_name("src");
+    let mut files = Vec::new();
+    tidy::list(source.as_std_path(), &mut files).map_err(|error| format!("{source}: {error}"))?;
+    let has_test = |file: &&PathBuf| {
+        std::fs::read_to_string(file)
+            .is_ok_and(|text| text.contains("test]\n") || text.contains("#[cfg(test)]"))
+    };
+    files.iter().find(has_test).map_or(Ok(()), |file| {
+        Err(format!(
+            "{} has a test, but {} says `test = false`",
+            file.display(),
+            package.manifest_path
+        ))
+    })
 }
 
 /// Libraries whose documentation has examples to run.
@@ -114,6 +165,7 @@ fn examples(root: &Path, package: &Package, logs: &Path) -> Run {
         directory: root.to_owned(),
         log: logs.join(format!("{}-documentation.log", package.name)),
         pace: Pace::Mixed,
+        budget: BUDGET_DEFAULT,
     }
 }
 
@@ -169,9 +221,15 @@ fn pace(package: &Package) -> Result<Pace, String> {
     }
 }
 
-/// A run for each module at the top of a program.
+/// Whether an argument of a test program does nothing but choose tests.
+fn only_selects(argument: &str) -> bool {
+    !argument.starts_with('-') || argument.ends_with("-ignored")
+}
+
+/// A run for each module at the top of a program, with those of its tests that the arguments choose.
 fn by_module(whole: &Run) -> Result<Vec<Run>, String> {
-    let output = Command::new(&whole.program).args(["--list", "--format=terse"]).output();
+    let mut list = Command::new(&whole.program);
+    let output = list.args(["--list", "--format=terse"]).args(&whole.arguments).output();
     let output = output.map_err(|error| format!("{}: {error}", whole.program.display()))?;
     let mut modules: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for line in String::from_utf8_lossy(&output.stdout).lines() {
@@ -179,9 +237,10 @@ fn by_module(whole: &Run) -> Result<Vec<Run>, String> {
         let module = test.split_once("::").map_or("", |(module, _)| module);
         modules.entry(module.to_owned()).or_default().push(test.to_owned());
     }
+    let flags = whole.arguments.iter().filter(|it| it.starts_with('-')).cloned();
     let run = |(module, tests): (String, Vec<String>)| Run {
         name: format!("{} {module}", whole.name),
-        arguments: std::iter::once("--exact".to_owned()).chain(tests).collect(),
+        arguments: flags.clone().chain(["--exact".to_owned()]).chain(tests).collect(),
         log: whole.log.with_extension(format!("{module}.log")),
         ..whole.clone()
     };

@@ -9,6 +9,7 @@ use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 
 use super::outcome::{Outcome, Results};
 use super::plan::{Pace, Run};
+use super::speed::Speed;
 
 /// The variable that sets the minutes after which a program counts as hanging. `make soak` needs more than the default.
 pub(super) const MINUTES_MAX: &str = "THALWEG_TEST_MINUTES_MAX";
@@ -32,7 +33,8 @@ pub(super) fn wall_max(minutes: Option<&str>) -> Result<Duration, String> {
 /// Runs it to its end, or for `wall_max`. Whatever goes wrong is a failure in the outcome.
 pub(super) fn run(run: &Run, wall_max: Duration) -> Outcome {
     let began = Instant::now();
-    let (results, cpu) = match start(run).and_then(|child| finish(child, wall_max)) {
+    let mut speed = Speed::default();
+    let (results, cpu) = match start(run).and_then(|child| finish(child, wall_max, &mut speed)) {
         Ok((status, cpu)) => {
             let output = std::fs::read(&run.log).unwrap_or_default();
             (Results::read(&String::from_utf8_lossy(&output), status.success()), cpu)
@@ -40,7 +42,15 @@ pub(super) fn run(run: &Run, wall_max: Duration) -> Outcome {
         Err(error) => (Results::broken(&error.to_string()), Duration::ZERO),
     };
     let Results { passed, failed, ignored } = results;
-    Outcome { run: run.clone(), wall: began.elapsed(), cpu, passed, failed, ignored }
+    Outcome {
+        run: run.clone(),
+        wall: began.elapsed(),
+        cpu,
+        cost: speed.cost(cpu),
+        passed,
+        failed,
+        ignored,
+    }
 }
 
 fn start(run: &Run) -> std::io::Result<Child> {
@@ -63,7 +73,11 @@ fn start(run: &Run) -> std::io::Result<Child> {
 }
 
 /// How it ended, and the processor time of it and of the processes it has waited for.
-fn finish(mut child: Child, wall_max: Duration) -> std::io::Result<(ExitStatus, Duration)> {
+fn finish(
+    mut child: Child,
+    wall_max: Duration,
+    speed: &mut Speed,
+) -> std::io::Result<(ExitStatus, Duration)> {
     let began = Instant::now();
     let id = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
     let id = id.ok_or_else(|| std::io::Error::other("a process without an id"))?;
@@ -76,6 +90,7 @@ fn finish(mut child: Child, wall_max: Duration) -> std::io::Result<(ExitStatus, 
             let error = format!("hangs: it was ended after {} minutes", wall_max.as_secs() / 60);
             return Err(std::io::Error::other(error));
         }
+        speed.sample();
         thread::sleep(LOOK_INTERVAL);
     }
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", child.id())).unwrap_or_default();
