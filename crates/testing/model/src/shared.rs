@@ -2,7 +2,7 @@
 //!
 //! A step changes one or two parts of a state. The others are the same memory, and are not hashed again.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{BuildHasher as _, Hash, Hasher};
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
@@ -35,11 +35,7 @@ impl<T> Deref for Shared<T> {
 
 impl<T: Hash> Shared<T> {
     fn digest(&self) -> u64 {
-        *self.digest.get_or_init(|| {
-            let mut hasher = DefaultHasher::new();
-            self.part.hash(&mut hasher);
-            hasher.finish()
-        })
+        *self.digest.get_or_init(|| foldhash::quality::FixedState::default().hash_one(&self.part))
     }
 }
 

@@ -97,13 +97,11 @@ fn changed_bytes_never_panic_nor_take_memory() {
 fn counts_that_the_frame_can_just_hold_are_bounded_in_memory() {
     /// Every position of a small message in turn becomes a count, followed by zeros: the densest elements there are.
     fn check_counts<M: Message + Sample>(version: i16) {
-        const TAIL_BYTES: usize = 96 * 1024;
+        const ZEROS: &[u8] = &[0; 96 * 1024];
         let whole = encode::<M>(version, 1);
         for position in 0..whole.len().min(48) {
             for count in [&16_000_i32.to_be_bytes()[..], &[0x81, 0x7d], &[0x81, 0xf4, 0x03]] {
-                let mut input = whole[..position].to_vec();
-                input.extend_from_slice(count);
-                input.resize(position + TAIL_BYTES, 0);
+                let input = [&whole[..position], count, &ZEROS[count.len()..]].concat();
                 let _ = decode::<M>(version, &input);
             }
         }
