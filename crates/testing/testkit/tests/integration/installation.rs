@@ -50,14 +50,16 @@ fn the_cluster_of_processes_stores_and_returns_records() {
     assert!(printed.contains("\n1000\n"), "{printed}");
 }
 
+/// `THALWEG_INSTALL_TARGET_DIR` names a target directory that has the third-party crates already.
 #[test]
-#[ignore = "compiles the last commit from nothing, optimised; part of make soak"]
+#[ignore = "compiles the last commit, optimised; part of make soak"]
 fn cargo_installs_a_program_that_serves() {
     let Some(shell) = Shell::open("cargo install") else { return };
     let shell = shell.with_patience(Duration::from_secs(2 * 3600));
     let url = format!("file://{}", repository().canonicalize().unwrap().display());
     let prepare = r#"
         unset RUSTC_WORKSPACE_WRAPPER CARGO_TARGET_DIR
+        [ -z "${THALWEG_INSTALL_TARGET_DIR:-}" ] || export CARGO_TARGET_DIR="$THALWEG_INSTALL_TARGET_DIR"
         export CARGO_INSTALL_ROOT="$PWD" PATH="$PWD/bin:$PATH"
     "#;
 
