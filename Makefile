@@ -43,17 +43,17 @@ fuzz: ## Fuzz TARGET=name (or all) for SECONDS=60.
 bench: ## Measure throughput, latency and CPU beside Apache Kafka.
 	scripts/bench
 
-doc: ## Build the API documentation.
-	cargo doc --workspace --no-deps
+doc: ## Build the API documentation, and check its links.
+	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps
 
 soak: ## Run the simulators for SECONDS=600, then the slow tests. PARTS=name runs only some.
 	scripts/soak $(or $(SECONDS),600) $(PARTS)
 
-image: ## Build the container image thalweg:latest.
-	scripts/cluster image
+image: ## Build the container image thalweg:latest, with the release build.
+	THALWEG_RELEASE=1 scripts/cluster image
 
-up: ## Start a cluster in containers, with Kafka on port 9092. SECURE=1 adds TLS and logins, BUCKET=1 a bucket.
-	$(if $(SECURE),THALWEG_SECURE=$(SECURE) )$(if $(BUCKET),THALWEG_BUCKET=$(BUCKET) )scripts/cluster up
+up: ## Start a cluster in containers, with Kafka on port 9092. SECURE=1 adds TLS and logins, BUCKET=1 a bucket. RELEASE=1 runs the release build.
+	$(if $(RELEASE),THALWEG_RELEASE=$(RELEASE) )$(if $(SECURE),THALWEG_SECURE=$(SECURE) )$(if $(BUCKET),THALWEG_BUCKET=$(BUCKET) )scripts/cluster up
 
 down: ## Stop that cluster and keep its data.
 	scripts/cluster down

@@ -1,6 +1,7 @@
 # The one image: every service and the command line in one binary, on a base without a shell.
 #
 #   docker build -f deploy/Dockerfile -t thalweg .
+#   docker build -f deploy/Dockerfile -t thalweg:quick --build-arg PROFILE=quick .      optimises only the path of records
 #
 # Three stages build the binary, so that third-party crates are compiled again only when a manifest changes, not with every line of our own.
 # scripts/test-dockerfile runs all stages without the compiler.
@@ -11,7 +12,7 @@ ARG RUNTIME_IMAGE=gcr.io/distroless/cc-debian12:nonroot
 
 # ---- What runs, but for the binary -------------------------------------------------------------------------------------------------
 FROM ${RUNTIME_IMAGE} AS runtime
-ARG VERSION=0.3.0
+ARG VERSION=0.4.0
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="Thalweg" \
       org.opencontainers.image.description="A durable, replicated, partitioned commit log that speaks Kafka's protocol and gRPC" \
@@ -59,7 +60,10 @@ FROM ${RUST_IMAGE} AS dependencies
 WORKDIR /src
 RUN apt-get update -q && apt-get install -y -q --no-install-recommends gcc libc6-dev make && rm -rf /var/lib/apt/lists/*
 COPY --from=manifests /skeleton .
-RUN cargo build --release --locked --package thalweg
+COPY .cargo .cargo
+ARG PROFILE=release
+ENV CARGO_PROFILE=${PROFILE}
+RUN cargo build --profile "$CARGO_PROFILE" --locked --package thalweg
 
 # ---- The binary --------------------------------------------------------------------------------------------------------------------
 FROM dependencies AS build
@@ -67,9 +71,9 @@ COPY Cargo.toml Cargo.lock ./
 COPY crates crates
 COPY proto proto
 # Cargo goes by times of change, and the sources may be older than the stand-ins just built.
-RUN rm -rf target/release/.fingerprint/thalweg-* target/release/.fingerprint/thalweg \
-    && cargo build --release --locked --package thalweg \
-    && mkdir -p /out/data && cp target/release/thalweg /out/
+RUN rm -rf "target/$CARGO_PROFILE"/.fingerprint/thalweg-* \
+    && cargo build --profile "$CARGO_PROFILE" --locked --package thalweg \
+    && mkdir -p /out/data && strip -o /out/thalweg "target/$CARGO_PROFILE/thalweg"
 
 # ---- The image ---------------------------------------------------------------------------------------------------------------------
 FROM runtime

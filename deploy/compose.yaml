@@ -1,9 +1,12 @@
 # A whole cluster on one machine: three controllers, three brokers, two coordinators, two gateways, and the edge, which gives the gateways one address.
 #
-#   make up          builds the image, starts everything, waits until it serves
-#   make up SECURE=1 the same with TLS and logins (deploy/secure.yaml)
-#   make up BUCKET=1 the same with a bucket for archives and backups (deploy/bucket.yaml)
-#   make down        stops everything; keeps the data
+#   make up           builds the image, starts everything, waits until it serves
+#   make up SECURE=1  the same with TLS and logins (deploy/secure.yaml)
+#   make up BUCKET=1  the same with a bucket for archives and backups (deploy/bucket.yaml)
+#   make up RELEASE=1 the same with the release build, which takes longer to compile than the quick one
+#   make down         stops everything; keeps the data
+#
+# `docker compose -f deploy/compose.yaml up` builds and starts the same cluster, as the project `deploy`.
 #
 # scripts/compose is docker compose with this file, in whichever generation is installed. Only the edge publishes ports: Kafka on
 # 9092, gRPC on 50051, the gateways' metrics and health on 8080. There is no authentication, so they are open to this machine only, unless
@@ -15,10 +18,7 @@
 # Brokers share one volume. Each takes a directory in it that is not in use, so a recreated container finds its data under any host name.
 
 x-service: &service
-  image: ${THALWEG_IMAGE:-thalweg:latest}
-  build: &build
-    context: ..
-    dockerfile: deploy/Dockerfile
+  image: ${THALWEG_IMAGE:-thalweg:quick}
   restart: unless-stopped
   # Longer than a service takes to hand over what it has (operations.shutdown_timeout_ms).
   stop_grace_period: 40s
@@ -46,6 +46,12 @@ x-controllers: &controllers
 services:
   controller-1:
     <<: *service
+    # All services share the image. If each built it, Compose would compile it for all of them at once.
+    build:
+      context: ..
+      dockerfile: deploy/Dockerfile
+      args:
+        PROFILE: ${THALWEG_IMAGE_PROFILE:-quick}
     command: [controller, --node-id, "1"]
     environment: *voters
     volumes: [controller-1:/var/lib/thalweg]

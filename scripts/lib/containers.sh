@@ -13,6 +13,22 @@ is_secured() { [ -e "$THALWEG_SECRETS/nodes.pem" ]; }
 has_bucket() { [ "${THALWEG_BUCKET:-}" = 1 ] || docker volume inspect "${project}_bucket" >/dev/null 2>&1; }
 is_observed() { [ "${THALWEG_OBSERVABILITY:-}" = 1 ]; }
 
+# image_to_run: the one that THALWEG_IMAGE names, else the release build if it is wanted or is there already, else the quick build. So
+# a cluster that runs the release build never falls back to the quick one.
+image_to_run() {
+    if [ -n "${THALWEG_IMAGE:-}" ]; then
+        echo "$THALWEG_IMAGE"
+    elif [ "${THALWEG_RELEASE:-}" = 1 ] || docker image inspect thalweg:latest >/dev/null 2>&1; then
+        echo thalweg:latest
+    else
+        echo thalweg:quick
+    fi
+}
+THALWEG_IMAGE="$(image_to_run)"
+# The Cargo profile that the image is built with goes by its tag.
+if [[ "$THALWEG_IMAGE" == *:quick ]]; then THALWEG_IMAGE_PROFILE=quick; else THALWEG_IMAGE_PROFILE=release; fi
+export THALWEG_IMAGE THALWEG_IMAGE_PROFILE
+
 say() { printf '%s: %s\n' "$(basename "$0")" "$*"; }
 
 # containers_of SERVICE: ids of its running containers, in the order of their numbers.

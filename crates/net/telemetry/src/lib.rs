@@ -19,3 +19,6 @@ pub use levels::{LevelError, log_levels, set_log_levels};
 pub use logs::{InitLogsError, LogFormat, init_logs};
 pub use readiness::{Check, Readiness};
 pub use registry::Registry;
+
+/// The version that this program reports. It ends in `+quick` if only the path of records is optimised, as in the image of `make up`.
+pub const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), env!("THALWEG_BUILD"));

@@ -33,7 +33,7 @@ use values::{Bootstrap, Config, Delimiter, Header, Span, StartAt, TopicPattern};
 
 /// Thalweg: a durable commit log that speaks Kafka's protocol and gRPC.
 #[derive(Debug, Parser)]
-#[command(name = "thalweg", version, propagate_version = true, arg_required_else_help = true)]
+#[command(name = "thalweg", version = thalweg_telemetry::VERSION, propagate_version = true, arg_required_else_help = true)]
 #[command(max_term_width = 80)]
 #[command(after_help = "Examples:
   thalweg standalone --data-dir /var/lib/thalweg

@@ -54,7 +54,7 @@ impl Broker {
                 usable_bytes,
                 replicas,
                 topics,
-                version: env!("CARGO_PKG_VERSION").to_owned(),
+                version: thalweg_telemetry::VERSION.to_owned(),
                 now,
                 open_files_max: getrlimit(Resource::Nofile).current,
             }

@@ -32,7 +32,7 @@ pub use failover::failover;
 pub use figures::{Figures, figures};
 pub use kubernetes::{kubernetes, kubernetes_figures};
 pub use misfortunes::misfortunes;
-pub use quick_start::quick_start;
+pub use quick_start::{compose_alone, quick_start};
 pub use secure::secure;
 
 const TOPIC: &str = "contained";

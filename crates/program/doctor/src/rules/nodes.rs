@@ -16,6 +16,9 @@ use crate::limits::{
 /// As DescribeCluster names them. All other listeners speak the Kafka protocol.
 const GRPC_LISTENERS: [&str; 2] = ["internal", "public"];
 
+/// The end of the version of a program that was built with the profile `quick`.
+const QUICK: &str = "+quick";
+
 pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     presence(facts, findings);
     listeners(facts, findings);
@@ -193,7 +196,17 @@ fn versions(facts: &Facts, findings: &mut Vec<Finding>) {
     let told = facts.storage.brokers.iter().filter(|broker| broker.error.is_none());
     let mut versions: BTreeSet<&str> = told.map(|broker| &*broker.version).collect();
     versions.insert(&facts.storage.version);
-    let all: Vec<_> = versions.into_iter().filter(|version| !version.is_empty()).collect();
+    if versions.iter().any(|version| version.ends_with(QUICK)) {
+        findings.push(Finding::note(
+            "build",
+            "this cluster runs a quick build, in which only the path of records is optimised",
+            "for real work and for measurements, use the release build: `make up RELEASE=1`",
+        ));
+    }
+    // The two builds of one version work together.
+    let mut all: Vec<_> = versions.iter().map(|version| version.trim_end_matches(QUICK)).collect();
+    all.retain(|version| !version.is_empty());
+    all.dedup();
     findings.push(match &all[..] {
         [] => return,
         [version] => Finding::ok("versions", format!("all checked nodes run {version}")),

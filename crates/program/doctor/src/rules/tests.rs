@@ -364,3 +364,13 @@ fn the_bucket_and_the_backups_are_judged_once_a_topic_is_archived() {
                     records of orders-1: no leader";
     assert_eq!(found.what, expected);
 }
+
+#[test]
+fn a_quick_build_is_noted_and_is_no_other_version() {
+    let is_noted = |facts: &Facts| judge(facts).iter().any(|finding| finding.check == "build");
+    let mut facts = well();
+    assert!(!is_noted(&facts));
+    facts.storage.brokers[1].version = "1.0.0+quick".to_owned();
+    assert!(is_noted(&facts));
+    assert_eq!(troubles(&facts), []);
+}

@@ -31,7 +31,7 @@ pub(super) async fn describe(
         }
     });
     let brokers = stream::iter(asked).buffered(ASKED_AT_ONCE).collect().await;
-    let version = env!("CARGO_PKG_VERSION").to_owned();
+    let version = thalweg_telemetry::VERSION.to_owned();
     Ok(proto::DescribeStorageResponse { brokers, version, now_ms: shared.clock.now().0 })
 }
 

@@ -7,6 +7,7 @@
 //!   failover      a broker and a gateway are killed under default clients, which must go on within two seconds
 //!   misfortunes   what goes wrong around a container, which says so and recovers
 //!   quick-start   the commands of docs/guides/quickstart.md
+//!   compose       the same cluster, started by Compose alone
 //!   secure        `make up SECURE=1`: users get in, strangers do not, and the scripts still work
 //!   bucket        `make up BUCKET=1`: every other volume is lost, and the cluster is restored
 //!   load          under load, containers are killed, paused, disconnected, scaled, restarted and made anew
@@ -30,7 +31,7 @@ use thalweg_testkit::{Client, Library, Step, container_run};
 
 /// Of about the same length.
 const LANES: [&[&str]; 2] =
-    [&["load", "secure"], &["misfortunes", "clients", "quick-start", "bucket"]];
+    [&["load", "secure"], &["misfortunes", "clients", "quick-start", "compose", "bucket"]];
 
 fn main() -> ExitCode {
     let image = env::var("THALWEG_IMAGE").unwrap_or_else(|_| "thalweg:latest".to_owned());
@@ -85,6 +86,10 @@ fn run(part: &str, image: &str) -> bool {
         }
         "quick-start" => {
             container_run::quick_start(image);
+            true
+        }
+        "compose" => {
+            container_run::compose_alone(image);
             true
         }
         "secure" => {

@@ -6,15 +6,25 @@ use std::net::TcpStream;
 use std::process::Command;
 use std::time::Duration;
 
+use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::client::clients_directory;
 use crate::containers::docker;
-use crate::documents::{Block, blocks, read, repository};
+use crate::documents::{Block, blocks, read, repository, script};
 use crate::process::finish_within;
+use crate::wait::wait_until;
 
 /// Of everybody who would otherwise lose what their own cluster has stored.
 const PROJECT: &str = "thalweg-quickstart";
+
+const PAGE: &str = "docs/guides/quickstart.md";
+
+/// The tag of the page's block that starts the cluster a second way.
+const WITHOUT_MAKE: &str = "without-make";
+
+/// The checks of `doctor` that may speak up in a new cluster: about this machine's limits, and about the quick build.
+const EXPECTED_FINDINGS: [&str; 3] = ["disk", "open files", "build"];
 
 /// Under which a cluster is reached that was brought up without a word about ports.
 const PORTS: [u16; 3] = [9092, 50051, 8080];
@@ -48,12 +58,13 @@ pub fn quick_start(image: &str) {
     let directory = TempDir::new().expect("a temporary directory");
     fs::write(directory.path().join("compose.dev.yaml"), read("deploy/compose.dev.yaml"))
         .expect("it is writable");
-    let readme = blocks(&read("README.md")).into_iter().filter(|block| block.has("compose"));
-    let printed: String = readme.map(|block| run(&block, image, &directory)).collect();
-    for record in [r#""value":"hello""#, r#""value": "aGVsbG8=""#] {
-        assert!(printed.contains(record), "README.md: {record} did not come back:\n{printed}");
-    }
-    let blocks = blocks(&read("docs/guides/quickstart.md"));
+    let shell = |text: &str| run(text, image, &directory);
+    let (up, greetings) = readme();
+    shell(&up);
+    assert_greeted(&shell(&greetings), 1);
+    assert_doctor_is_content(&shell("scripts/thalweg doctor --output json"));
+    greet_without_the_leader(&greetings, shell);
+    let blocks = blocks(&read(PAGE));
     for (words, _) in SHOWN {
         let is_run = |block: &Block| block.file.is_none() && block.text.contains(words);
         assert!(blocks.iter().any(is_run), "nothing runs {words}");
@@ -63,8 +74,8 @@ pub fn quick_start(image: &str) {
             Some(file) => {
                 fs::write(directory.path().join(file), &block.text).expect("it is writable");
             }
-            None if block.language() == "sh" => {
-                assert_shown(&block, &run(&block, image, &directory));
+            None if block.language() == "sh" && !block.has(WITHOUT_MAKE) => {
+                assert_shown(&block, &shell(&block.text));
             }
             None => {}
         }
@@ -79,14 +90,76 @@ pub fn quick_start(image: &str) {
     }
 }
 
-fn run(block: &Block, image: &str, directory: &TempDir) -> String {
-    let is_of_the_clone = block.text.contains("make ") || block.text.contains("scripts/");
+/// Starts the cluster with Compose alone, which builds `image` if it is missing.
+///
+/// # Panics
+/// When a command fails, or the README's records do not come back.
+pub fn compose_alone(image: &str) {
+    let _gone_at_the_end = Leftovers { image };
+    let directory = TempDir::new().expect("a temporary directory");
+    let shell = |text: &str| run(text, image, &directory);
+    shell(&script(PAGE, WITHOUT_MAKE));
+    assert_greeted(&shell(&readme().1), 1);
+}
+
+/// The README's command that starts the cluster, and those that write and read greetings.
+fn readme() -> (String, String) {
+    let blocks = blocks(&read("README.md")).into_iter().filter(|block| block.has("compose"));
+    let mut commands = blocks.map(|block| block.text);
+    (commands.next().expect("the README starts a cluster"), commands.collect())
+}
+
+/// Each round writes a greeting by HTTP and reads all, and then does the same by gRPC.
+fn assert_greeted(printed: &str, rounds: usize) {
+    let counts =
+        [r#""value":"hello""#, r#""value": "aGVsbG8=""#].map(|it| printed.matches(it).count());
+    assert_eq!(
+        counts,
+        [2 * rounds - 1, 2 * rounds],
+        "README.md: greetings are missing:\n{printed}"
+    );
+}
+
+fn assert_doctor_is_content(report: &str) {
+    let report: Value = serde_json::from_str(report).expect("the report is JSON");
+    for finding in report["findings"].as_array().expect("it has findings") {
+        let is_expected = EXPECTED_FINDINGS.iter().any(|check| finding["check"] == *check);
+        assert!(finding["severity"] == "ok" || is_expected, "in a new cluster: {finding}");
+    }
+}
+
+/// Kills the broker whose loss would hurt most, and brings it back afterwards.
+fn greet_without_the_leader(greetings: &str, shell: impl Fn(&str) -> String) {
+    let partition = || {
+        let described = shell("scripts/thalweg topic describe greetings --output json");
+        let described: Value = serde_json::from_str(&described).expect("it is JSON");
+        described["partitions"][0].clone()
+    };
+    let first = partition();
+    assert_eq!(first["replicas"].as_array().map(Vec::len), Some(3), "{first}");
+    // A broker is reached by its container's host name, which is the container's id.
+    let nodes = shell("scripts/thalweg cluster nodes");
+    let row = nodes
+        .lines()
+        .find(|row| row.split_whitespace().next() == Some(&first["leader"].to_string()));
+    let container = row.and_then(|row| row.split_once("://")?.1.split(':').next());
+    let container = container.unwrap_or_else(|| panic!("the leader is not listed:\n{nodes}"));
+
+    docker(&["kill", container]);
+    assert_greeted(&shell(greetings), 2);
+    docker(&["start", container]);
+    wait_until("the broker is in sync again", || {
+        partition()["in_sync_replicas"].as_array().map(Vec::len) == Some(3)
+    });
+}
+
+fn run(text: &str, image: &str, directory: &TempDir) -> String {
+    let is_of_the_clone = ["make ", "scripts/", "deploy/"].iter().any(|words| text.contains(words));
     let root = repository();
     let place = if is_of_the_clone { root.as_path() } else { directory.path() };
     let path =
         format!("{}:{}", clients_directory().display(), env::var("PATH").unwrap_or_default());
-    let text = block
-        .text
+    let text = text
         .replace("thalweg:latest", image)
         .replace("thalweg-single", PROJECT)
         .replace("docker compose", compose());
