@@ -133,7 +133,7 @@ fn greet_without_the_leader(greetings: &str, shell: impl Fn(&str) -> String) {
     let partition = || {
         let described = shell("scripts/thalweg topic describe greetings --output json");
         let described: Value = serde_json::from_str(&described).expect("it is JSON");
-        described["partitions"][0].clone()
+        described[0]["partitions"][0].clone()
     };
     let first = partition();
     assert_eq!(first["replicas"].as_array().map(Vec::len), Some(3), "{first}");
