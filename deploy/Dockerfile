@@ -51,7 +51,7 @@ RUN cargo metadata --no-deps --offline --format-version 1 > /metadata.json \
     && mkdir /skeleton \
     && cp --parents Cargo.toml Cargo.lock $(find crates -name Cargo.toml) /skeleton \
     && for file in $(grep -o '"src_path":"/src/[^"]*' /metadata.json | cut -d / -f 3-); do \
-        mkdir -p "/skeleton/${file%/*}" && echo 'fn main() {}' > "/skeleton/$file"; \
+        mkdir -p "/skeleton/${file%/*}" && echo 'pub fn main() {}' > "/skeleton/$file"; \
     done \
     && cp --parents --recursive "$(find crates -type d -name base2histogram)" /skeleton
 
