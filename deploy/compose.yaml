@@ -6,7 +6,8 @@
 #   make up RELEASE=1 the same with the release build, which takes longer to compile than the quick one
 #   make down         stops everything; keeps the data
 #
-# `docker compose -f deploy/compose.yaml up` builds and starts the same cluster, as the project `deploy`.
+# `docker compose -f deploy/compose.yaml up` builds and starts the same cluster, as the project `deploy`. For the release build, set
+# THALWEG_IMAGE=thalweg:latest and THALWEG_IMAGE_PROFILE=release.
 #
 # scripts/compose is docker compose with this file, in whichever generation is installed. Only the edge publishes ports: Kafka on
 # 9092, gRPC on 50051, the gateways' metrics and health on 8080. There is no authentication, so they are open to this machine only, unless
