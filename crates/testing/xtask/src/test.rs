@@ -155,7 +155,9 @@ fn over_budget(outcomes: &[Outcome], wall_max: Duration) -> Vec<String> {
     let excess_alone = |outcome: &Outcome| {
         outcome.excess()?;
         println!("once more, for its cost: {}", outcome.run.name);
-        run::run(&outcome.run.again(plan::WHOLE), wall_max).excess()
+        let again = run::run(&outcome.run.again(plan::WHOLE), wall_max);
+        // A run that fails may end early, so its cost proves nothing.
+        again.failures().next().or_else(|| again.excess())
     };
     outcomes.iter().filter_map(excess_alone).collect()
 }

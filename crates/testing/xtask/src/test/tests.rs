@@ -93,6 +93,8 @@ fn a_program_fails_only_if_it_exceeds_its_budget_twice() {
     let tight = Duration::from_millis(30);
     assert!(excesses(work, tight)[0].starts_with("over budget: scripted"));
     assert_eq!(excesses(work, MINUTE), [""; 0]);
+    let fails_later = format!("[ -e ran ] && exit 1; {work}; : >ran");
+    assert_eq!(excesses(&fails_later, tight), ["failed: scripted (the program itself)"]);
     assert_eq!(excesses(&format!("[ -e ran ] || {{ {work}; }}; : >ran"), tight), [""; 0]);
 }
 
