@@ -124,8 +124,14 @@ impl Oracle {
         self.given_up += given_up;
         self.kept_ends.extend((given_up > 0).then_some((id, agreed)));
         let restored = agreed.max(log.log_start())..log.high_watermark();
+        let first = log.disk.batches_from(log.log_start()).next().map(|it| it.header.leader_epoch);
         let values = &mut self.truths.entry(id).or_default().values;
         values.resize(restored.start.0 as usize, GONE);
+        // What a later leader wrote below this log's start was never in it, so the election gives that up too.
+        let below = values.iter_mut().take(log.log_start().0 as usize);
+        below
+            .filter(|(_, epoch)| first.is_some_and(|first| *epoch > first))
+            .for_each(|it| *it = GONE);
         let records = batches.iter().flat_map(Batch::written);
         values.extend(records.filter(|(at, _)| restored.contains(at)).map(|(_, value)| value));
     }

@@ -140,7 +140,8 @@ impl Sim {
             3..6 => {
                 // SIGSTOP and SIGCONT: it goes on as if nothing had been.
                 self.env.fault(|| format!("coordinator {host} stands still"));
-                self.env.paused[host] = self.env.now + long;
+                // If an earlier pause were shortened, later messages would overtake those that it holds.
+                self.env.paused[host] = self.env.paused[host].max(self.env.now + long);
             }
             6..8 => {
                 self.coordinators[at].leave();
