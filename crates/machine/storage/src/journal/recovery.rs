@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::path::Path;
 
-use thalweg_env::fs::{Fs, OpenMode};
+use thalweg_env::fs::{File, Fs, OpenMode, is_out_of_space};
 
 use super::entry::{self, Entry, FILE_HEADER, FREE_FILE, FileHeader, MARK};
 use super::{FILE_HEADER_BYTES, FileSlot, Generation, HEADER_COPY_BYTES, Remains};
@@ -158,11 +158,26 @@ fn read_headers(fs: &dyn Fs, dir: &Path) -> io::Result<Files> {
         file.sync_and_forget()?;
         let mut start = [0; FILE_HEADER_BYTES as usize];
         file.read_exact_at(&mut start, 0)?;
-        let (first, second) = start.split_at(HEADER_COPY_BYTES);
-        let contents = read_header(first).or_else(|| read_header(second));
+        let contents = settle_header(&*file, &start)?;
         files.add(FileSlot { number, file, bytes, remains: Remains::unknown(bytes) }, contents);
     }
     Ok(files)
+}
+
+/// Reads the first whole copy of a header, and makes the other one the same. If a power cut has left them different, the next one
+/// could damage the copy that counts, and the file would seem to be what it was two generations ago.
+fn settle_header(file: &dyn File, header: &[u8]) -> io::Result<Option<HeaderCopy>> {
+    let (first, second) = header.split_at(HEADER_COPY_BYTES);
+    let whole = |(copy, other_at)| Some((read_header(copy)?, copy, other_at));
+    let found = [(first, HEADER_COPY_BYTES as u64), (second, 0)].into_iter().find_map(whole);
+    if let Some((_, copy, other_at)) = found.filter(|_| first != second) {
+        match file.write_all_at(copy, other_at).and_then(|()| file.sync_data()) {
+            // A node must start on a full disk, even if its file system needs space to overwrite.
+            Err(error) if is_out_of_space(&error) => {}
+            written => written?,
+        }
+    }
+    Ok(found.map(|(contents, ..)| contents))
 }
 
 /// What one copy of a header says.

@@ -522,6 +522,11 @@ fn continue_after_failed_open(world: &mut World, _crash: Crash) {
     world.bench.fs.restart_after_kill();
 }
 
+#[test]
+fn two_power_cuts_in_one_header_of_the_journal_do_not_stop_the_start() {
+    run(11_159_805_759_791_035_023, Promise::Mixed, 5, false);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 96, ..ProptestConfig::default() })]
 
