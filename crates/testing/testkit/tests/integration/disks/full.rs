@@ -220,7 +220,16 @@ fn starts_on_a_full(kind: FileSystem) {
     bench.topic(&["delete", "large"]).expect("deletions go on");
     bench.wait_for_full(false);
     for _ in 0..3 {
-        kept.push_str(&bench.produce("kept").expect("there is room again"));
+        let mut produced = bench.produce("kept");
+        // Now and then btrfs accepts a write and refuses its flush. The manual then says to restart.
+        let is_flush_refused = bench.server.whole_log().contains("sync: No space left on device");
+        if produced.is_err() && is_flush_refused && matches!(kind, FileSystem::Btrfs) {
+            fs::remove_file(&foreign).expect("this happens once");
+            bench.server.kill();
+            bench.server.restart();
+            produced = bench.produce("kept");
+        }
+        kept.push_str(&produced.expect("there is room again"));
     }
 
     bench.server.kill();
