@@ -5,8 +5,8 @@ use std::io::ErrorKind;
 use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,9 +23,9 @@ use crate::faults::Faults;
 use crate::location::Location;
 use crate::metrics::{Metrics, Operation};
 use crate::options::{BucketOptions, DEADLINE};
-use crate::store::Store;
+use crate::rotation::Rotating;
+use crate::store::{self, Store};
 use crate::threads::Threads;
-use crate::{cloud, transport};
 
 /// The most that one call reads, whatever size an object claims.
 pub const READ_BYTES_MAX: u64 = 256 << 20;
@@ -46,6 +46,7 @@ struct Shared {
     runner: Runner,
     deadline: Duration,
     metrics: Metrics,
+    keeps_versions: AtomicBool,
 }
 
 enum Runner {
@@ -74,20 +75,18 @@ impl Bucket {
     /// Reads the keys and the trusted roots, but neither calls the bucket nor starts a thread.
     pub fn open(options: BucketOptions) -> Result<Self, OpenError> {
         let location = Location::parse(&options.url)?;
-        let url = location.to_string();
+        let (url, deadline) = (location.to_string(), options.deadline);
         let store = match location {
             Location::Directory(_) if options.endpoint.is_some() => {
                 let problem = format!("{url} is a directory. Did you mean s3://BUCKET/PREFIX?");
                 return Err(OpenError::new("bucket.endpoint", problem));
             }
             Location::Directory(path) => Store::Directory(path),
-            Location::Cloud(remote) => {
-                Store::Objects(cloud::open(&remote, &options, transport::network)?)
-            }
+            Location::Cloud(remote) => Store::Cloud(Arc::new(Rotating::open(remote, options)?)),
         };
         let runner = Runner::Own(Threads::default());
-        let (deadline, metrics) = (options.deadline, Metrics::new());
-        Ok(Self(Arc::new(Shared { url, store, runner, deadline, metrics })))
+        let (metrics, keeps_versions) = (Metrics::new(), false.into());
+        Ok(Self(Arc::new(Shared { url, store, runner, deadline, metrics, keeps_versions })))
     }
 
     /// For tests. It runs on the caller's runtime, so paused time works.
@@ -96,10 +95,11 @@ impl Bucket {
         let faults = Faults::new(metrics.clone());
         let shared = Shared {
             url: "memory://".to_owned(),
-            store: Store::Objects(Arc::new(InMemory::new())),
+            store: Store::Memory(Arc::new(InMemory::new())),
             runner: Runner::Caller(faults.clone()),
             deadline: DEADLINE,
             metrics,
+            keeps_versions: false.into(),
         };
         (Self(Arc::new(shared)), faults)
     }
@@ -107,7 +107,16 @@ impl Bucket {
     /// Stores the parts as one object, which appears whole or not at all, and replaces one of the same name.
     pub async fn put(&self, path: &str, parts: Vec<Bytes>) -> Result<(), BucketError> {
         let payload = PutPayload::from_iter(parts);
-        self.call(Operation::Put, path, |call| call.put(payload)).await
+        let version = self.call(Operation::Put, path, |call| call.put(payload)).await?;
+        // Google numbers its objects whether or not it keeps the old ones.
+        let is_kept = version.is_some_and(|it| it != "null") && !self.0.url.starts_with("gs:");
+        self.0.keeps_versions.store(is_kept, Relaxed);
+        Ok(())
+    }
+
+    /// Whether the answer to the last put showed that deleted objects stay as old versions.
+    pub fn keeps_versions(&self) -> bool {
+        self.0.keeps_versions.load(Relaxed)
     }
 
     pub async fn get(&self, path: &str) -> Result<Bytes, BucketError> {
@@ -120,12 +129,32 @@ impl Bucket {
     }
 
     pub async fn exists(&self, path: &str) -> Result<bool, BucketError> {
-        is_found(self.call(Operation::Exists, path, Call::find).await)
+        Ok(self.size(path).await?.is_some())
+    }
+
+    /// `None` if there is no such object.
+    pub async fn size(&self, path: &str) -> Result<Option<u64>, BucketError> {
+        if_found(self.call(Operation::Exists, path, Call::find).await)
     }
 
     /// A missing object is success. A missing bucket is not.
     pub async fn delete(&self, path: &str) -> Result<(), BucketError> {
-        is_found(self.call(Operation::Delete, path, Call::delete).await).map(drop)
+        if_found(self.call(Operation::Delete, path, Call::delete).await).map(drop)
+    }
+
+    /// Deletes what interrupted puts have left below the folder, if their object's own name `goes`. Only a directory has such remains.
+    pub async fn delete_unfinished(
+        &self,
+        folder: &str,
+        goes: impl Fn(&str) -> bool + Send + 'static,
+    ) -> Result<(), BucketError> {
+        let Store::Directory(root) = &self.0.store else { return Ok(()) };
+        let place = root.join(folder);
+        let deletion = move || store::delete_unfinished(&place, &goes);
+        self.call(Operation::List, folder, |_| async {
+            Ok(tokio::task::spawn_blocking(deletion).await.map_err(std::io::Error::from)??)
+        })
+        .await
     }
 
     /// Every object below the folder, however deep, in any order. `""` is the whole bucket. An error ends the stream.
@@ -173,7 +202,7 @@ impl Bucket {
         T: Send + 'static,
         F: Future<Output = Result<T, Failure>> + Send + 'static,
     {
-        let Shared { url, store, runner, deadline, metrics } = &*self.0;
+        let Shared { url, store, runner, deadline, metrics, .. } = &*self.0;
         let path = parse_path(name, operation).map_err(|failure| failure.at(url, name))?;
         let moved = Arc::new(AtomicU64::new(0));
         let (store, bytes) = (store.clone(), moved.clone());
@@ -194,16 +223,20 @@ impl Bucket {
 }
 
 impl Call {
-    async fn put(self, payload: PutPayload) -> Result<(), Failure> {
+    /// Returns the version that the store gave the object.
+    async fn put(self, payload: PutPayload) -> Result<Option<String>, Failure> {
         self.bytes.store(payload.content_length() as u64, Relaxed);
         let mut retries = 0..3;
-        while let Err(error) = self.objects.put(&self.path, payload.clone()).await {
+        loop {
+            let error = match self.objects.put(&self.path, payload.clone()).await {
+                Ok(stored) => return Ok(stored.version),
+                Err(error) => error,
+            };
             // In a directory, a delete removes the folders that it leaves empty, also one that this put has just made.
             if !has_io_cause(&error, ErrorKind::NotFound) || retries.next().is_none() {
                 return Err(error.into());
             }
         }
-        Ok(())
     }
 
     async fn get(self, range: Option<Range<u64>>) -> Result<Bytes, Failure> {
@@ -221,11 +254,11 @@ impl Call {
         Ok(found.bytes().await?)
     }
 
-    async fn find(self) -> Result<(), Failure> {
+    async fn find(self) -> Result<u64, Failure> {
         match self.objects.head(&self.path).await.map_err(Failure::from) {
             // The answer to HEAD has no body, so only a GET tells a missing object from a missing bucket.
-            Err(Failure::NotFound) => Ok(self.objects.get(&self.path).await.map(drop)?),
-            other => other.map(drop),
+            Err(Failure::NotFound) => Ok(self.objects.get(&self.path).await?.meta.size),
+            other => other.map(|meta| meta.size),
         }
     }
 
@@ -271,10 +304,10 @@ fn parse_path(name: &str, operation: Operation) -> Result<Path, Failure> {
         .ok_or_else(|| Failure::Other("this is not a valid path".to_owned()))
 }
 
-fn is_found(result: Result<(), BucketError>) -> Result<bool, BucketError> {
+fn if_found<T>(result: Result<T, BucketError>) -> Result<Option<T>, BucketError> {
     match result {
-        Err(BucketError::NotFound { .. }) => Ok(false),
-        other => other.map(|()| true),
+        Err(BucketError::NotFound { .. }) => Ok(None),
+        other => other.map(Some),
     }
 }
 

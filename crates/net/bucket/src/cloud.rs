@@ -142,11 +142,8 @@ fn azure(parts: Parts<'_>) -> Result<MicrosoftAzure, OpenError> {
         .with_container_name(bucket)
         .with_retry(retry)
         .with_http_connector(transport);
-    if let Some(endpoint) = endpoint {
-        builder = builder.with_endpoint(endpoint);
-    }
     let keys = if let Some(keys) = given_keys(options)? {
-        builder = match (keys.get(KEY)?, keys.get(TOKEN)?) {
+        builder = match (keys.get(KEY)?, keys.get(TOKEN)?.or(keys.get("SharedAccessSignature")?)) {
             (Some(key), _) => builder.with_access_key(key),
             (None, Some(token)) => builder.with_config(AzureConfigKey::SasKey, token),
             (None, None) => return Err(keys.problem(&format!("has neither {KEY} nor {TOKEN}"))),
@@ -159,9 +156,19 @@ fn azure(parts: Parts<'_>) -> Result<MicrosoftAzure, OpenError> {
         }
         Keys::Environment(options)
     };
-    let account = keys.require(ACCOUNT)?;
+    let given = keys.get("BlobEndpoint")?;
+    // A connection string with a signature names its account only as the beginning of that host.
+    let of_host = || Some(given.as_deref()?.split_once("://")?.1.split_once('.')?.0.to_owned());
+    let account = keys.get(ACCOUNT)?.or_else(of_host).map_or_else(|| keys.require(ACCOUNT), Ok)?;
     if !is_name(&account) {
         return Err(keys.problem(&format!("has an {ACCOUNT} that is not a name")));
+    }
+    let scheme = keys.get("DefaultEndpointsProtocol")?.unwrap_or_else(|| "https".to_owned());
+    let of_suffix = keys.get("EndpointSuffix")?.map(|it| format!("{scheme}://{account}.blob.{it}"));
+    let malformed = |_| keys.problem("has a malformed BlobEndpoint or EndpointSuffix");
+    let of_keys = given.or(of_suffix).map(|it| parse_endpoint(&it).map_err(malformed));
+    if let Some(endpoint) = endpoint.map(Ok).or(of_keys) {
+        builder = builder.with_endpoint(endpoint?);
     }
     let built = builder.with_account(account).build();
     built.map_err(|_| keys.problem(&format!("has a malformed {KEY} or {TOKEN}")))

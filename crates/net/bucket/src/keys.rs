@@ -95,7 +95,9 @@ fn parse(text: &str) -> Result<Values, String> {
             profile = name.trim().to_ascii_lowercase();
             continue;
         }
-        let is_connection_string = line.to_ascii_lowercase().contains("accountname=");
+        let is_connection_string = ["accountname=", "blobendpoint="]
+            .into_iter()
+            .any(|name| line.to_ascii_lowercase().contains(name));
         for pair in line.split(|c| c == ';' && is_connection_string).filter(|it| !it.is_empty()) {
             let (name, value) = pair
                 .split_once('=')

@@ -11,6 +11,7 @@ mod keys;
 mod location;
 mod metrics;
 mod options;
+mod rotation;
 mod store;
 mod threads;
 mod transport;

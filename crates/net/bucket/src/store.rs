@@ -12,11 +12,13 @@ use object_store::memory::InMemory;
 
 use crate::error::Failure;
 use crate::metrics::Operation;
+use crate::rotation::Rotating;
 
 /// Not `Debug`, because a cloud's client would print its keys.
 #[derive(Clone)]
 pub(crate) enum Store {
-    Objects(Arc<dyn ObjectStore>),
+    Memory(Arc<InMemory>),
+    Cloud(Arc<Rotating>),
     /// An absolute path. It is looked up for each call, since it may be created or mounted at any time.
     Directory(PathBuf),
 }
@@ -24,7 +26,8 @@ pub(crate) enum Store {
 impl Store {
     pub(crate) async fn reach(self, operation: Operation) -> Result<Arc<dyn ObjectStore>, Failure> {
         match self {
-            Self::Objects(objects) => Ok(objects),
+            Self::Memory(objects) => Ok(objects),
+            Self::Cloud(cloud) => Ok(cloud.objects().await),
             Self::Directory(path) => {
                 let reaching = move || reach_directory(&path, operation);
                 tokio::task::spawn_blocking(reaching).await.map_err(io::Error::from)?
@@ -52,4 +55,30 @@ fn reach_directory(path: &Path, operation: Operation) -> Result<Arc<dyn ObjectSt
     }
     let files = LocalFileSystem::new_with_prefix(path)?;
     Ok(Arc::new(files.with_fsync(true).with_automatic_cleanup(true)))
+}
+
+/// A put writes `NAME#NUMBER` and then renames it. `object_store` neither lists nor deletes such a file.
+pub(crate) fn delete_unfinished(folder: &Path, goes: &dyn Fn(&str) -> bool) -> io::Result<()> {
+    let entries = match fs::read_dir(folder) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        entries => entries?,
+    };
+    let mut was_touched = false;
+    for entry in entries {
+        let entry = entry?;
+        let file_name = entry.file_name();
+        let parts = file_name.to_str().and_then(|name| name.rsplit_once('#'));
+        if entry.file_type()?.is_dir() {
+            delete_unfinished(&entry.path(), goes)?;
+            was_touched |= !entry.path().exists();
+        } else if parts.is_some_and(|(name, number)| number.parse::<u64>().is_ok() && goes(name)) {
+            fs::remove_file(entry.path())?;
+            was_touched = true;
+        }
+    }
+    if was_touched {
+        // This fails, as it should, unless the folder is empty now.
+        let _ = fs::remove_dir(folder);
+    }
+    Ok(())
 }

@@ -2,6 +2,8 @@
 //!
 //! It follows no redirect and uses no proxy, so a request goes where its URL says. It also reads refusals itself. `object_store`
 //! takes every 404 for a missing object, and would copy the whole body into its error, where S3 repeats the session token.
+//!
+//! Each upload is checked by its MD5, the one checksum that all stores know. A bucket with Object Lock takes no upload without it.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -10,12 +12,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures_util::StreamExt as _;
-use http::{Method, StatusCode, Uri};
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::{HeaderValue, Method, StatusCode, Uri};
+use http_body_util::BodyExt as _;
+use md5::{Digest as _, Md5};
 use object_store::ClientOptions;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
-    HttpResponseBody, HttpService,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
+    HttpResponse, HttpResponseBody, HttpService,
 };
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
@@ -31,6 +37,11 @@ const SYSTEM_ROOTS: [&str; 4] = [
     "/etc/ssl/ca-bundle.pem",
     "/etc/ssl/cert.pem",
 ];
+
+const CONTENT_MD5: &str = "content-md5";
+
+const COLD_STORAGE: &str = "the object is in a storage class that cannot be read at once; move it \
+                            back, and remove the rule of the bucket that put it there";
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -68,16 +79,26 @@ impl HttpConnector for Transport {
 
 #[async_trait]
 impl HttpService for Transport {
-    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         if self.is_loopback_only && !is_loopback(request.uri()) {
             let host = request.uri().host().unwrap_or_default();
             let problem = format!("{host} is not a loopback address, and tests reach no other");
             return Err(HttpError::new_boxed(HttpErrorKind::InvalidRequest, problem.into()));
         }
+        if let Some(deletion) = lone_deletion(&request) {
+            let response = self.call(deletion).await?;
+            return Ok(if response.status().is_success() { deleted_in_batch() } else { response });
+        }
         let is_head = request.method() == Method::HEAD;
         let token = request.headers().get("x-amz-security-token").cloned();
+        let checksum = add_checksum(&mut request).await;
         let response = self.network.execute(request).await?;
         let status = response.status();
+        let stored = response.headers().get(CONTENT_MD5).filter(|_| status.is_success());
+        if checksum.as_ref().zip(stored).is_some_and(|(sent, stored)| sent != stored) {
+            let problem = "the upload was damaged on its way";
+            return Err(HttpError::new_boxed(HttpErrorKind::Interrupted, problem.into()));
+        }
         if status.is_success() || (is_head && status == StatusCode::NOT_FOUND) {
             return Ok(response);
         }
@@ -88,11 +109,15 @@ impl HttpService for Transport {
             body = body.replace(token, "(the token)");
         }
         let region = head.headers.get("x-amz-bucket-region").and_then(|it| it.to_str().ok());
+        let code = element(&body, "Code");
         let message = match region {
             Some(region) if status.is_redirection() => Some(format!("set bucket.region={region}")),
+            _ if matches!(code.as_deref(), Some("InvalidObjectState" | "BlobArchived")) => {
+                Some(COLD_STORAGE.to_owned())
+            }
             _ => element(&body, "Message"),
         };
-        let refusal = Refusal { status, code: element(&body, "Code"), message };
+        let refusal = Refusal { status, code, message };
         if refusal.may_pass() {
             // `object_store` tries again when it sees such a status.
             return Ok(HttpResponse::from_parts(head, refusal.code.unwrap_or_default().into()));
@@ -157,6 +182,42 @@ pub(crate) fn network(options: &BucketOptions, needs_roots: bool) -> Result<Http
         .connect_timeout(CONNECT_TIMEOUT)
         .pool_idle_timeout(IDLE_TIMEOUT);
     Ok(HttpClient::new(client.build().map_err(|error| invalid(error.to_string()))?))
+}
+
+/// Returns the checksum of an upload. Azure's signature with an account key covers the header, so it cannot be added there, but Azure
+/// answers with the checksum of what it has stored.
+async fn add_checksum(request: &mut HttpRequest) -> Option<HeaderValue> {
+    let mut body = (request.method() == Method::PUT).then(|| request.body().clone())?;
+    let mut digest = Md5::new();
+    while let Some(Ok(frame)) = body.frame().await {
+        frame.data_ref().inspect(|part| digest.update(part));
+    }
+    let checksum = HeaderValue::try_from(BASE64_STANDARD.encode(digest.finalize())).ok()?;
+    let signature = request.headers().get(AUTHORIZATION);
+    if !signature.is_some_and(|it| it.as_bytes().starts_with(b"SharedKey ")) {
+        request.headers_mut().insert(CONTENT_MD5, checksum.clone());
+    }
+    Some(checksum)
+}
+
+/// `object_store` deletes on Azure only in batches, which not every shared access signature and not every server allows. The request
+/// within such a batch carries the signature in its URL, so it can be sent by itself.
+fn lone_deletion(batch: &HttpRequest) -> Option<HttpRequest> {
+    batch.uri().query().filter(|query| query.contains("comp=batch") && query.contains("sig="))?;
+    let body = std::str::from_utf8(batch.body().as_bytes()?).ok()?;
+    let mut targets = body.lines().filter_map(|it| it.strip_prefix("DELETE ")?.split(' ').next());
+    let (Some(target), None) = (targets.next(), targets.next()) else { return None };
+    let mut uri = batch.uri().clone().into_parts();
+    uri.path_and_query = Some(target.parse().ok()?);
+    http::Request::delete(Uri::from_parts(uri).ok()?).body(HttpRequestBody::empty()).ok()
+}
+
+fn deleted_in_batch() -> HttpResponse {
+    let body = "--b\r\nContent-ID: 0\r\n\r\nHTTP/1.1 202 Accepted\r\n\r\n\r\n--b--\r\n";
+    let mut response = HttpResponse::new(body.to_owned().into());
+    let kind = HeaderValue::from_static("multipart/mixed; boundary=b");
+    response.headers_mut().insert(CONTENT_TYPE, kind);
+    response
 }
 
 /// No name counts, not even `localhost`: looking it up could ask another machine.

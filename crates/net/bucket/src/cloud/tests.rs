@@ -134,6 +134,11 @@ async fn a_refusal_names_its_cause_but_no_secret() {
         ((404, "<Code>NoSuchKey</Code>"), "the bucket has no object a"),
         ((404, "<Code>ContainerNotFound</Code>"), "the bucket B does not exist"),
         ((404, "<html>some other server</html>"), "the bucket failed for a: 404 Not Found"),
+        (
+            (403, "<Code>InvalidObjectState</Code>"),
+            "the bucket denies access to a: 403 Forbidden: InvalidObjectState: the object is in a storage \
+             class that cannot be read at once; move it back, and remove the rule of the bucket that put it there",
+        ),
         ((301, ""), "the bucket failed for a: 301 Moved Permanently: set bucket.region=eu-west-3"),
         (
             (400, "<Code>Old</Code><Message>T0KEN ended</Message><Token-0>T0KEN</Token-0>"),
@@ -146,4 +151,72 @@ async fn a_refusal_names_its_cause_but_no_secret() {
     let (error, asked) = get(&options, (503, "<Code>SlowDown</Code>T0KEN")).await.unwrap();
     assert!(error.ends_with("503 Service Unavailable: SlowDown"), "{error}");
     assert_eq!(asked.len(), 6);
+}
+
+#[tokio::test]
+async fn azures_connection_string_gives_its_endpoint_and_its_account() {
+    for (keys, expected) in [
+        (
+            "BlobEndpoint=http://127.0.0.1:3/;SharedAccessSignature=sv=1&sig=s",
+            "127.0.0.1:3/b/a?sv=1&sig=s",
+        ),
+        (
+            "AccountName=me;AccountKey=aHVudGVyMg==;EndpointSuffix=example.invalid",
+            "me.blob.example.invalid is",
+        ),
+    ] {
+        let keys = file(keys);
+        let options = BucketOptions { endpoint: None, ..options("az://b", in_file(&keys)) };
+        let (error, asked) = get(&options, (403, "")).await.unwrap();
+        assert!((error.clone() + &asked.concat()).contains(expected), "{error} {asked:?}");
+    }
+}
+
+#[tokio::test]
+async fn azure_with_a_signature_deletes_without_a_batch() {
+    let keys =
+        file("AccountName=me;BlobEndpoint=http://127.0.0.1:3/me;SharedAccessSignature=sig=s");
+    let options = BucketOptions { endpoint: None, ..options("az://b", in_file(&keys)) };
+    let Ok(Location::Cloud(remote)) = Location::parse(&options.url) else { panic!("no cloud") };
+    for (status, body) in [(202, ""), (404, "<Code>BlobNotFound</Code>")] {
+        let network = StandIn { status, body, asked: Arc::default() };
+        let store = open(&remote, &options, |_, _| Ok(HttpClient::new(network.clone()))).unwrap();
+        let deleted = store.delete(&"a".into()).await.map_err(Failure::from);
+        assert!(matches!((status, deleted), (202, Ok(())) | (404, Err(Failure::NotFound))));
+        assert_eq!(*network.asked.lock().unwrap(), ["DELETE http://127.0.0.1:3/me/b/a?sig=s"]);
+    }
+}
+
+/// Answers like a store that has received these bytes, and notes the checksum that it was sent.
+#[derive(Debug, Clone)]
+struct Storing(&'static str, Arc<Mutex<Vec<Option<String>>>>);
+
+#[async_trait]
+impl HttpService for Storing {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let sent = request.headers().get("content-md5").map(|it| it.to_str().unwrap().to_owned());
+        self.1.lock().unwrap().push(sent);
+        let answer = http::Response::builder().header("etag", "1").header("content-md5", self.0);
+        Ok(answer.body(String::new().into()).unwrap())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upload_is_checked_by_the_store_or_by_its_answer() {
+    const OF_ABC: &str = "kAFQmDzST7DWlj99KOF/cg==";
+    let azure = "AccountName=me;AccountKey=aHVudGVyMg==";
+    for (url, keys, stored, is_sent) in [
+        ("s3://b", AWS_KEYS, OF_ABC, true),
+        ("az://b", azure, OF_ABC, false),
+        ("az://b", azure, "other", false),
+    ] {
+        let (keys, network) = (file(keys), Storing(stored, Arc::default()));
+        let Ok(Location::Cloud(remote)) = Location::parse(url) else { panic!("no cloud") };
+        let store = open(&remote, &options(url, in_file(&keys)), |_, _| {
+            Ok(HttpClient::new(network.clone()))
+        });
+        let parts = ["a", "bc"].into_iter().map(bytes::Bytes::from).collect();
+        assert_eq!(store.unwrap().put(&"a".into(), parts).await.is_ok(), stored == OF_ABC);
+        assert_eq!(network.1.lock().unwrap()[0].as_deref(), is_sent.then_some(OF_ABC));
+    }
 }

@@ -46,9 +46,25 @@ async fn it_conforms_and_names_what_is_wrong() {
 
     let deadline = Duration::from_millis(300);
     let hasty = open(BucketOptions { deadline, ..options(&server, &place, Keys::ReadWrite) });
+    new_keys_are_read(&server, &place).await;
     troubles_end_in_errors(&server, &hasty).await;
     a_lost_answer_is_asked_for_again(&server, &bucket).await;
     lag_does_not_grow_with_the_size(&server, &bucket).await;
+}
+
+async fn new_keys_are_read(server: &S3, place: &str) {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let keys = |keys| std::fs::read(server.keys_file(keys)).expect("it is readable");
+    std::fs::write(&file, keys(Keys::Wrong)).expect("it is writable");
+    let credentials = Credentials::File(Some(file.path().to_owned()));
+    let bucket = open(BucketOptions { credentials, ..options(server, place, Keys::Wrong) });
+    assert!(bucket.put("rotated", text("1")).await.is_err());
+    // A file that is half written leaves the last good keys in use.
+    for content in [keys(Keys::ReadWrite), b"aws_access".to_vec()] {
+        std::fs::write(&file, content).expect("it is writable");
+        tokio::time::sleep(Duration::from_millis(1_100)).await;
+        assert_eq!(bucket.put("rotated", text("1")).await, Ok(()));
+    }
 }
 
 async fn troubles_end_in_errors(server: &S3, hasty: &Bucket) {
