@@ -36,6 +36,7 @@ mod work;
 
 pub(crate) use background::Throttle;
 pub use create::NewLog;
+pub use erasure::Erasure;
 pub use notes::Note;
 pub(crate) use shared::Shared;
 pub use space::{DiskSpace, Reserve};

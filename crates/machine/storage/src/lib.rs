@@ -63,8 +63,8 @@ pub use chunk::{Chunk, FileRange, FileSlice, ReadSlice};
 pub use clean::{Activity, CleanerConfig, CleanerScope, CompactionStatus, RoundReport};
 pub use damage::{Damage, DamagedRange};
 pub use dir::{
-    DiskSpace, LogDir, LogDirOptions, LogObserver, NewLog, NoObserver, Note, Reserve, Suspect,
-    TimedFlush,
+    DiskSpace, Erasure, LogDir, LogDirOptions, LogObserver, NewLog, NoObserver, Note, Reserve,
+    Suspect, TimedFlush,
 };
 pub use error::{
     AppendError, DirFailed, OpenError, ReadError, RewriteError, StorageError, WriteError,

@@ -5,14 +5,16 @@
 //! most. A dir begins with a sweep, because it does not know what was erased before its start.
 
 use std::io;
-use std::sync::atomic::Ordering;
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use thalweg_env::fs::is_out_of_space;
 
-use super::Inner;
 use super::pace::Hurry;
+use super::{Inner, LogDir};
 use crate::error::DirFailed;
 use crate::journal::Erasing;
+use crate::layout::{DELETED_FILE_SUFFIX, DELETED_FOLDER_SUFFIX, STRAY_FOLDER_SUFFIX};
 
 /// How long a sweep waits. A busy dir reuses its files in this time, and so does not write their bytes a third time.
 const WAIT_NS: u64 = 15_000_000_000;
@@ -30,22 +32,88 @@ pub(super) struct Sweep {
     pub(super) begun_ns: u64,
 }
 
+/// The sweeps since the start.
+#[derive(Debug)]
+pub(super) struct SweepCounts {
+    begun: AtomicU64,
+    ended: AtomicU64,
+    /// Somebody waits for so many to have ended, so they do not wait for appends.
+    awaited: AtomicU64,
+}
+
+impl Default for SweepCounts {
+    /// A dir begins with a sweep.
+    fn default() -> Self {
+        Self { begun: 1.into(), ended: 0.into(), awaited: 0.into() }
+    }
+}
+
+/// A request that no file keep what the logs have given up so far.
+#[derive(Debug, Clone, Copy)]
+pub struct Erasure {
+    sweep_count: u64,
+}
+
+impl LogDir {
+    /// Has the journal's copies of erased records overwritten now, and not within the minute.
+    pub fn begin_erasure(&self) -> Erasure {
+        let shared = &self.inner.shared;
+        let sweep_count = shared.sweeps.begun.load(Ordering::SeqCst) + 1;
+        shared.sweeps.awaited.fetch_max(sweep_count, Ordering::SeqCst);
+        shared.wake_writer();
+        Erasure { sweep_count }
+    }
+
+    /// Whether the journal is overwritten, and the files of deleted segments and logs are gone. Waits for the disk.
+    pub fn has_erased(&self, erasure: Erasure) -> io::Result<bool> {
+        let shared = &self.inner.shared;
+        if shared.sweeps.ended.load(Ordering::SeqCst) < erasure.sweep_count
+            || !shared.doomed.lock().is_empty()
+        {
+            shared.wake_writer();
+            return Ok(false);
+        }
+        for log in self.logs() {
+            if !self.names_in(log.folder(), DELETED_FILE_SUFFIX)?.is_empty() {
+                return Ok(false);
+            }
+        }
+        Ok(self.names_in(&shared.path, DELETED_FOLDER_SUFFIX)?.is_empty())
+    }
+
+    /// The directories of logs that were moved aside. Only an operator removes them. Waits for the disk.
+    pub fn stray_folders(&self) -> io::Result<Vec<String>> {
+        self.names_in(&self.inner.shared.path, STRAY_FOLDER_SUFFIX)
+    }
+
+    fn names_in(&self, folder: &Path, suffix: &str) -> io::Result<Vec<String>> {
+        let names = self.inner.shared.fs.list(folder)?.into_iter().map(|entry| entry.name);
+        Ok(names.filter(|name| name.ends_with(suffix)).collect())
+    }
+}
+
 impl Inner {
     /// Begins, advances or ends a sweep, and says whether there is more to do at once. The caller holds `writing`.
     pub(super) fn step_sweep(&self, sweep: &mut Option<Sweep>) -> Result<bool, DirFailed> {
-        let shared = &self.shared;
-        if self.is_as_old(*sweep, WAIT_NS) {
+        let (shared, counts) = (&self.shared, &self.shared.sweeps);
+        let is_awaited =
+            || counts.awaited.load(Ordering::SeqCst) > counts.ended.load(Ordering::SeqCst);
+        if self.is_as_old(*sweep, if is_awaited() { 0 } else { WAIT_NS }) {
             shared.check_health()?;
             match self.erase_for_a_turn() {
                 Ok(Erasing::Zeroed | Erasing::Switched) => return Ok(true),
                 Ok(Erasing::Waiting) => {}
-                Ok(Erasing::Done) => *sweep = None,
+                Ok(Erasing::Done) => {
+                    *sweep = None;
+                    counts.ended.fetch_add(1, Ordering::SeqCst);
+                }
                 // A copy-on-write file system needs space even to overwrite. The next step tries again.
                 Err(error) if is_out_of_space(&error) => {}
                 Err(error) => return Err(shared.fail("erase old journal entries", error)),
             }
         }
-        if sweep.is_none() && shared.has_erased.swap(false, Ordering::AcqRel) {
+        if sweep.is_none() && (shared.has_erased.swap(false, Ordering::AcqRel) || is_awaited()) {
+            counts.begun.fetch_add(1, Ordering::SeqCst);
             shared.journal().mark_stale();
             *sweep = Some(Sweep { begun_ns: shared.clock.monotonic_ns() });
         }

@@ -170,6 +170,7 @@ fn shared(options: &LogDirOptions, volume: Option<Box<dyn fs::Volume>>) -> Share
         doomed: Mutex::new(Vec::new()),
         high_watermark_moved: AtomicBool::new(false),
         has_erased: AtomicBool::new(false),
+        sweeps: Default::default(),
         flush_wanted: AtomicBool::new(false),
         write_wanted: AtomicBool::new(false),
         waiting: Waiting::default(),

@@ -13,6 +13,7 @@ use thalweg_types::TopicIdPartition;
 
 use super::LogObserver;
 use super::background::Background;
+use super::erasure::SweepCounts;
 use super::pace::{Hurry, Pace, Pacer, Waiting};
 use super::space::{DiskSpace, Room};
 use crate::clean::CleanerConfig;
@@ -65,6 +66,7 @@ pub(crate) struct Shared {
     pub(super) high_watermark_moved: AtomicBool,
     /// A log has erased records since the last sweep of the journal began.
     pub(super) has_erased: AtomicBool,
+    pub(super) sweeps: SweepCounts,
     pub(super) flush_wanted: AtomicBool,
     pub(super) write_wanted: AtomicBool,
     /// Who waits for the segment writer to let go of something.
