@@ -10,8 +10,7 @@ use std::process::Command;
 use thalweg_testkit::members::{Member, assert_commits_never_go_back, wait_until_read};
 use thalweg_testkit::network::Party;
 use thalweg_testkit::{
-    Client, Cluster, Extent, Folder, Library, Operator as _, Release, Server, Shape, finish,
-    rolling_upgrade, skip,
+    Client, Cluster, Extent, Folder, Library, Release, Server, Shape, finish, rolling_upgrade, skip,
 };
 
 use crate::offsets_topic::OFFSETS;
@@ -114,7 +113,7 @@ fn upgrade_under_load(release: &str, extent: Extent) {
 
     // Beside the load, a group of each door reads one more record at every stage.
     let (mut group, mut subscribers, mut stages) = (Vec::new(), Vec::new(), 0);
-    let mut commits = None;
+    let (mut commits, mut configs) = (None, Vec::new());
     let verdict = rolling_upgrade(&mut cluster, client, old, extent, |cluster| {
         if group.is_empty() {
             finish(&mut cluster.command(&["topic", "create", "stages"]), b"").expect_success();
@@ -128,6 +127,9 @@ fn upgrade_under_load(release: &str, extent: Extent) {
         if old.is_first {
             assert_offsets_are_cleaned_once_no_broker_is_old(cluster, stages);
         }
+        let mut describe =
+            cluster.command(&["config", "describe", "broker", "--all", "--output", "json"]);
+        configs = finish(&mut describe, b"").stdout;
         stages += 1;
         wait_until_read(&group, 1, stages);
         wait_until_read(&subscribers, 1, stages);
@@ -136,7 +138,7 @@ fn upgrade_under_load(release: &str, extent: Extent) {
     println!("{verdict}");
     verdict.expect_sound();
     assert!(verdict.acknowledged > 200, "{verdict}");
-    let described = cluster.json("config describe broker --all");
+    let described: serde_json::Value = serde_json::from_slice(&configs).expect("it is JSON");
     let configs = described[0]["configs"].as_array().expect("a list");
     let leaders_return = configs.iter().find(|it| it["name"] == "auto.leader.rebalance.enable");
     assert_eq!(leaders_return.expect("it is listed")["value"], "false", "the old defaults stay");
