@@ -181,7 +181,7 @@ groups:
       - alert: ThalwegObjectsMissing
         expr: thalweg_backup_missing_objects > 0
         labels: { severity: critical }
-        annotations: { summary: "{{ $value }} objects are missing from the bucket" }
+        annotations: { summary: "{{ $value }} objects in the bucket are missing or damaged" }
 
       - alert: ThalwegTransactionBlocksReaders
         expr: thalweg_broker_oldest_open_transaction_seconds > 300

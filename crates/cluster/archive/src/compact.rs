@@ -5,6 +5,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use thalweg_archive_core::compaction::{self as rules, Loaded};
 use thalweg_archive_core::entry::Entry;
@@ -21,7 +22,7 @@ use crate::upload::continued;
 use crate::{ArchiveError, Archives};
 
 /// Objects of a group that are downloaded side by side.
-const DOWNLOADS_MAX: usize = 8;
+pub(crate) const DOWNLOADS_MAX: usize = 16;
 
 /// A round in progress.
 #[derive(Debug)]
@@ -192,7 +193,7 @@ impl Archives {
     }
 
     /// Lists `entry` in the place of its group.
-    async fn replace(
+    pub(crate) async fn replace(
         &self,
         id: TopicIdPartition,
         entry: Entry,
@@ -226,27 +227,29 @@ impl Archives {
         Ok(Group { entries: entries.to_vec(), page })
     }
 
-    /// Past the cache, which is for readers.
     async fn load(
         &self,
         id: TopicIdPartition,
         entries: &[Entry],
     ) -> Result<Vec<Loaded>, ArchiveError> {
-        let loads = stream::iter(entries.to_vec()).map(|entry| async move {
-            let (address, end) =
-                (Address { id, object: entry.object }, entry.footer_positions().end);
-            self.0.fetch_pace.admit(usize::try_from(end).unwrap_or(usize::MAX)).await;
-            let path = object_path(id, entry.object, Kind::Records);
-            let bytes = self.0.bucket.get_range(&path, 0..end).await?;
-            let checked = compute(id, move || Ok(Loaded::new(id, entry, bytes))).await?;
-            checked.map_err(ArchiveError::unusable(address, Kind::Records))
+        self.loads(id, entries).try_collect().await
+    }
+
+    /// The whole objects, in their order.
+    pub(crate) fn loads(
+        &self,
+        id: TopicIdPartition,
+        entries: &[Entry],
+    ) -> BoxStream<'_, Result<Loaded, ArchiveError>> {
+        let loads = stream::iter(entries.to_vec()).map(move |entry| async move {
+            self.noting(Address { id, object: entry.object }, self.fetch_whole(id, entry).await)
         });
-        loads.buffered(DOWNLOADS_MAX).try_collect().await
+        loads.buffered(DOWNLOADS_MAX).boxed()
     }
 }
 
 /// On a blocking thread: a group takes up to a second of processor time.
-async fn compute<T: Send + 'static>(
+pub(crate) async fn compute<T: Send + 'static>(
     id: TopicIdPartition,
     work: impl FnOnce() -> Result<T, UploadError> + Send + 'static,
 ) -> Result<T, ArchiveError> {

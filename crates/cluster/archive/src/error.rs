@@ -1,5 +1,6 @@
 //! Why an archive could not be read or written.
 
+use thalweg_archive_core::broken::Broken;
 use thalweg_archive_core::format::{Address, FormatError};
 use thalweg_archive_core::layout::{Kind, object_path};
 use thalweg_archive_core::upload::UploadError;
@@ -21,6 +22,8 @@ pub enum ArchiveError {
     Upload { id: TopicIdPartition, cause: UploadError },
     #[error("cannot compact the archive of {id}: {cause}")]
     Compaction { id: TopicIdPartition, cause: String },
+    #[error("object {} is missing or damaged; run `thalweg backup verify`", .0.path())]
+    Broken(Box<Broken>),
     #[error("too many reads wait for the bucket")]
     Busy,
 }
@@ -29,6 +32,15 @@ impl ArchiveError {
     /// Whether an object is missing. A newer fact may no longer lead to it.
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Bucket(error) if error.is_not_found())
+    }
+
+    /// Whether the bucket has answered, and an object is missing or damaged. A later release's format is no damage.
+    pub fn is_broken(&self) -> bool {
+        match self {
+            Self::Unusable { cause, .. } => !matches!(cause, FormatError::Version(2..256)),
+            Self::Bucket(error) => error.is_not_found(),
+            other => matches!(other, Self::Broken(_)),
+        }
     }
 
     pub(crate) fn unusable(address: Address, kind: Kind) -> impl Fn(FormatError) -> Self {

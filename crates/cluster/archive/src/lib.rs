@@ -5,6 +5,9 @@
 //! ```text
 //!  upload.rs    a leader's pass: retention, objects, the manifest, the fact to propose
 //!  compact.rs   a round of compaction, one group of objects at a time
+//!  rewrite.rs   a leader merges small objects, copies those of other clusters, and cuts off deleted records
+//!  survey.rs    all that a fact leads to, also through a manifest or a page that is lost
+//!  mend.rs      finding broken objects, uploading them again, and going on without them
 //!  read.rs      reads that never wait, and the loads behind them
 //!  time.rs      offsets by time
 //!  objects.rs   manifest -> page -> footer -> blocks, each checked on arrival
@@ -16,9 +19,12 @@
 mod cache;
 mod compact;
 mod error;
+mod mend;
 mod objects;
 mod pace;
 mod read;
+mod rewrite;
+mod survey;
 #[cfg(test)]
 mod tests;
 mod time;
@@ -28,6 +34,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use prometheus_client::registry::Registry;
+pub use thalweg_archive_core::broken::Broken;
+pub use thalweg_archive_core::merge::{Merging, Terms};
 pub use thalweg_archive_core::retention::Retention;
 pub use thalweg_archive_core::run::Slice;
 pub use thalweg_archive_core::time::Timed;
@@ -39,11 +47,18 @@ use tokio::sync::Semaphore;
 use cache::Cache;
 pub use compact::{Compacted, Compaction, CompactionTerms};
 pub use error::ArchiveError;
+use mend::Suspects;
+pub use mend::{Local, Salvage};
 use pace::Pace;
+pub use rewrite::Tidying;
+pub use survey::{File, Survey};
 pub use upload::{Pass, Source, SourceRead};
 
 /// The uploads of a broker hold the memory of this many full objects: 256 MiB.
 const UPLOAD_OBJECTS_MAX: usize = 8;
+
+/// The same for objects that are only read to be checked.
+const EXAMINED_OBJECTS_MAX: usize = 2;
 
 /// One broker's access to all archives. Clones share the cache and the limits.
 #[derive(Debug, Clone)]
@@ -56,6 +71,8 @@ struct Shared {
     cache: Arc<Cache>,
     /// In bytes.
     upload_memory: Arc<Semaphore>,
+    examine_memory: Semaphore,
+    suspects: Suspects,
     copy_pace: Pace,
     fetch_pace: Pace,
     producer_expiration_ms: AtomicI64,
@@ -73,6 +90,8 @@ impl Archives {
             sizes,
             cache: Arc::new(Cache::new(cache_bytes)),
             upload_memory: Arc::new(Semaphore::new(UPLOAD_OBJECTS_MAX * sizes.object_bytes)),
+            examine_memory: Semaphore::new(EXAMINED_OBJECTS_MAX * sizes.object_bytes),
+            suspects: Suspects::default(),
             copy_pace: Pace::new(),
             fetch_pace: Pace::new(),
             producer_expiration_ms: LogConfig::default().producer_id_expiration_ms.into(),

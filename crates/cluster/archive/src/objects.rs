@@ -1,8 +1,10 @@
 //! From a fact to its manifest, pages, footers and blocks. Each is checked against what led to it.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use thalweg_archive_core::compaction::Loaded;
 use thalweg_archive_core::entry::Entry;
 use thalweg_archive_core::footer::{Block, Footer};
 use thalweg_archive_core::format::{Address, FormatError};
@@ -13,6 +15,7 @@ use thalweg_log_core::ProducerStates;
 use thalweg_types::{Archive, ClusterId, ObjectId, Offset, TopicIdPartition};
 
 use crate::cache::{Key, Need};
+use crate::compact::compute;
 use crate::{ArchiveError, Archives};
 
 /// A `.records` object whose footer is known.
@@ -38,36 +41,19 @@ impl Archives {
         }
     }
 
-    /// O4: reads the manifest from this broker's bucket, never from the cache, and checks it against the fact.
-    pub async fn confirm(
+    /// The objects with any of these offsets.
+    pub(crate) async fn entries_in(
         &self,
         id: TopicIdPartition,
-        archive: &Archive,
-    ) -> Result<(), ArchiveError> {
-        let Some(object) = archive.manifest else { return Ok(()) };
-        let manifest = self.fetch_manifest(Address { id, object }).await?;
-        manifest.check(archive).map_err(unusable_manifest(id, object))
-    }
-
-    /// Everything that a manifest leads to, itself included. Nothing comes from the cache.
-    pub async fn reached(
-        &self,
-        id: TopicIdPartition,
-        manifest: ObjectId,
-    ) -> Result<Vec<(ObjectId, Kind)>, ArchiveError> {
-        let mut reached = vec![(manifest, Kind::Manifest)];
-        let manifest = self.fetch_manifest(Address { id, object: manifest }).await?;
-        let records = |entry: &Entry| (entry.object, Kind::Records);
-        for line in &manifest.pages {
-            let address = Address { id, object: line.object };
-            let page = self.fetch_page(address).await?;
-            let entries =
-                page.entries_of(line).map_err(ArchiveError::unusable(address, Kind::Page));
-            reached.push((line.object, Kind::Page));
-            reached.extend(entries?.iter().map(records));
+        manifest: &Manifest,
+        offsets: &Range<Offset>,
+    ) -> Result<Vec<Entry>, ArchiveError> {
+        let mut entries = Vec::new();
+        for line in Entry::overlapping(&manifest.pages, offsets) {
+            entries.extend(Entry::overlapping(&self.page(id, line, Need::Now).await?, offsets));
         }
-        reached.extend(manifest.entries.iter().map(records));
-        Ok(reached)
+        entries.extend(Entry::overlapping(&manifest.entries, offsets));
+        Ok(entries)
     }
 
     /// From the cache, if it is there.
@@ -89,7 +75,7 @@ impl Archives {
         let Some(object) = archive.manifest else { return Ok(Arc::new(Manifest::EMPTY)) };
         let address = Address { id, object };
         let fetch = async {
-            let manifest = self.fetch_manifest(address).await?;
+            let manifest = self.noting(address, self.fetch_manifest(address).await)?;
             let bytes = manifest.memory_bytes();
             Ok((manifest, bytes))
         };
@@ -109,7 +95,7 @@ impl Archives {
     ) -> Result<Vec<Entry>, ArchiveError> {
         let address = Address { id, object: line.object };
         let fetch = async {
-            let page = self.fetch_page(address).await?;
+            let page = self.noting(address, self.fetch_page(address).await)?;
             let bytes = size_of_val(page.entries.as_slice());
             Ok((page, bytes))
         };
@@ -136,8 +122,8 @@ impl Archives {
             let bytes = footer.memory_bytes();
             Ok((footer, bytes))
         };
-        let footer = self.0.cache.load(Key::Footer(address), room_for(entry), need, fetch).await?;
-        Ok(Located { address, footer })
+        let footer = self.0.cache.load(Key::Footer(address), room_for(entry), need, fetch).await;
+        Ok(Located { address, footer: self.noting(address, footer)? })
     }
 
     /// The object that holds `offset`.
@@ -171,13 +157,26 @@ impl Archives {
         Ok(self.0.bucket.get_range(&path, first.position..last.positions().end).await?)
     }
 
-    async fn fetch_manifest(&self, address: Address) -> Result<Manifest, ArchiveError> {
+    /// A whole object, checked. It goes past the cache, which is for readers.
+    pub(crate) async fn fetch_whole(
+        &self,
+        id: TopicIdPartition,
+        entry: Entry,
+    ) -> Result<Loaded, ArchiveError> {
+        self.0.fetch_pace.admit(usize::try_from(entry.bytes).unwrap_or(usize::MAX)).await;
+        let path = object_path(id, entry.object, Kind::Records);
+        let bytes = self.0.bucket.get(&path).await?;
+        let checked = compute(id, move || Ok(Loaded::new(id, entry, bytes))).await?;
+        checked.map_err(|cause| ArchiveError::Unusable { path, cause })
+    }
+
+    pub(crate) async fn fetch_manifest(&self, address: Address) -> Result<Manifest, ArchiveError> {
         let path = object_path(address.id, address.object, Kind::Manifest);
         let bytes = self.0.bucket.get(&path).await?;
         Manifest::decode(address, &bytes).map_err(|cause| ArchiveError::Unusable { path, cause })
     }
 
-    async fn fetch_page(&self, address: Address) -> Result<Page, ArchiveError> {
+    pub(crate) async fn fetch_page(&self, address: Address) -> Result<Page, ArchiveError> {
         let path = object_path(address.id, address.object, Kind::Page);
         let bytes = self.0.bucket.get(&path).await?;
         Page::decode(address, &bytes).map_err(|cause| ArchiveError::Unusable { path, cause })

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use thalweg_archive_core::entry::Entry;
 use thalweg_archive_core::footer::Block;
 use thalweg_archive_core::layout::Kind;
 use thalweg_archive_core::run::{Run, Slice};
@@ -14,6 +15,9 @@ use tokio::sync::Notify;
 use crate::cache::{Claim, Class, Found, History, Key, Need, State, downcast};
 use crate::objects::Located;
 use crate::{ArchiveError, Archives};
+
+/// So many small objects count as one range that is read ahead.
+const OBJECTS_PER_RANGE: usize = 8;
 
 /// One archive, as a reader's fact describes it.
 #[derive(Clone)]
@@ -164,12 +168,16 @@ impl Reading {
     /// Starts the loads that are missing, side by side. Ends at the first that has no room.
     async fn read_ahead(self, mut ahead: Ahead) -> Result<(), ArchiveError> {
         let cache = &self.archives.0.cache;
-        while ahead.range_count > 0 && ahead.from < self.archive.end {
+        let (mut shares, mut has_footers) = (ahead.range_count * OBJECTS_PER_RANGE, false);
+        while shares > 0 && ahead.from < self.archive.end {
             let from = ahead.from;
             let (end, bytes) = match cache.with(|it, _| it.contents.run_at(self.history, from)) {
                 Some(run) => (run.offsets.end, run.bytes),
                 None if ahead.bytes_max < ahead.range_bytes => break,
                 None => {
+                    if !std::mem::replace(&mut has_footers, true) {
+                        self.load_footers(from, shares, ahead.range_bytes).await?;
+                    }
                     let located = self.locate(from, Need::Ahead).await?;
                     let first = located.footer.blocks_from(from).first();
                     if first.is_none_or(|first| first.bytes > ahead.bytes_max) {
@@ -183,8 +191,32 @@ impl Reading {
                 }
             };
             ahead.from = end;
-            ahead.range_count -= 1;
+            shares = shares.saturating_sub(shares_of(bytes as u64, ahead.range_bytes));
             ahead.bytes_max = ahead.bytes_max.saturating_sub(bytes);
+        }
+        Ok(())
+    }
+
+    /// Starts the loads of the next objects' footers side by side. One after the other, each small object would cost a round trip.
+    async fn load_footers(
+        &self,
+        from: Offset,
+        mut shares: usize,
+        range_bytes: usize,
+    ) -> Result<(), ArchiveError> {
+        let manifest = self.archives.manifest(self.id, &self.archive, Need::Ahead).await?;
+        let page = match Entry::holding(&manifest.pages, from) {
+            Some(line) => Some(self.archives.page(self.id, &line, Need::Ahead).await?),
+            None => None,
+        };
+        let list = page.as_ref().unwrap_or(&manifest.entries);
+        for &entry in Entry::overlapping(list, &(from..Offset::MAX)) {
+            let (archives, id) = (self.archives.clone(), self.id);
+            tokio::spawn(async move { archives.footer(id, &entry, Need::Ahead).await.map(drop) });
+            shares = shares.saturating_sub(shares_of(entry.bytes, range_bytes));
+            if shares == 0 {
+                break;
+            }
         }
         Ok(())
     }
@@ -245,10 +277,18 @@ impl Reading {
     }
 
     async fn fetch(&self, located: &Located, blocks: &[Block]) -> Result<Run, ArchiveError> {
-        let bytes = self.archives.fetch_blocks(located.address, blocks).await?;
-        Run::new(blocks, &located.footer.aborted, bytes)
-            .map_err(ArchiveError::unusable(located.address, Kind::Records))
+        let run = self.archives.fetch_blocks(located.address, blocks).await.and_then(|bytes| {
+            Run::new(blocks, &located.footer.aborted, bytes)
+                .map_err(ArchiveError::unusable(located.address, Kind::Records))
+        });
+        self.archives.noting(located.address, run)
     }
+}
+
+/// What so many bytes take of a reader's depth. A whole range takes [`OBJECTS_PER_RANGE`].
+fn shares_of(bytes: u64, range_bytes: usize) -> usize {
+    let shares = bytes.saturating_mul(OBJECTS_PER_RANGE as u64).div_ceil(range_bytes as u64);
+    usize::try_from(shares).unwrap_or(usize::MAX).max(1)
 }
 
 fn bytes_of(blocks: &[Block]) -> usize {

@@ -3,6 +3,7 @@
 mod bounds;
 mod compaction;
 mod log;
+mod merging;
 mod twin;
 
 use std::sync::Arc;
@@ -19,8 +20,8 @@ use thalweg_types::{
 use tokio::sync::Notify;
 
 use crate::{
-    ArchiveError, Archives, Compacted, Compaction, CompactionTerms, Names, Pass, Retention, Sizes,
-    Slice,
+    ArchiveError, Archives, Compacted, Compaction, CompactionTerms, Merging, Names, Pass,
+    Retention, Sizes, Slice, Terms, Tidying,
 };
 use log::{Log, Read};
 
@@ -70,8 +71,9 @@ impl Leader {
     /// Another broker leads, with an empty cache.
     fn fail_over(&mut self) {
         self.log.epoch.0 += 1;
-        self.names = Names::new(CLUSTER, self.log.epoch, 7);
-        self.archives = Archives::with_sizes(self.archives.bucket().clone(), CACHE_BYTES, SIZES);
+        self.names = Names::new(self.names.cluster(), self.log.epoch, 7);
+        let (bucket, shared) = (self.archives.bucket().clone(), &self.archives.0);
+        self.archives = Archives::with_sizes(bucket, shared.cache.bytes_max, shared.sizes);
         self.round = None;
     }
 
@@ -104,6 +106,21 @@ impl Leader {
         while self.archive.next_offset() < self.log.last_stable() {
             self.upload().await.unwrap();
         }
+    }
+
+    /// Merges, and copies what other clusters wrote, until all is done.
+    async fn tidy(&mut self) -> Result<(), ArchiveError> {
+        let merging = Some(Merging { retention: self.retention, span_ms_max: i64::MAX });
+        let terms = Terms { restored: Some(self.names.cluster()), merging };
+        let mut tidying = Tidying::default();
+        while tidying.is_due(&self.archive) {
+            let (place, allowed) =
+                ((ID, &self.archive), std::future::ready(Ok::<_, ArchiveError>(())));
+            let next =
+                self.archives.tidy(place, &mut self.names, terms, &mut tidying, allowed).await?;
+            self.commit(next);
+        }
+        Ok(())
     }
 
     /// One step of a round, which begins if none runs.
@@ -148,10 +165,10 @@ impl Leader {
     /// Deletes every object that the fact does not lead to.
     async fn sweep(&self) {
         use futures_util::TryStreamExt as _;
-        let Some(manifest) = self.archive.manifest else { return };
-        let Ok(reached) = self.archives.reached(ID, manifest).await else { return };
+        let survey = self.archives.survey(ID, &self.archive).await.ok();
+        let Some(survey) = survey.filter(|it| it.broken.is_empty()) else { return };
         let reached: Vec<_> =
-            reached.into_iter().map(|(it, kind)| object_path(ID, it, kind)).collect();
+            survey.reached().map(|(it, kind)| object_path(ID, it, kind)).collect();
         let listed: Vec<_> =
             self.archives.bucket().list("").try_collect().await.unwrap_or_default();
         for garbage in listed.iter().filter(|it| !reached.contains(&it.name)) {

@@ -147,13 +147,7 @@ impl Archives {
     ) -> Result<Option<Object>, ArchiveError> {
         let id = pass.id;
         let mut writer = ObjectWriter::new(self.0.sizes, floor, from, pass.upload_to);
-        while let Some((offset, bytes)) = writer.wanted() {
-            let read = pass.source.read(offset, pass.upload_to, bytes.min(READ_BYTES_MAX)).await;
-            let read = read.map_err(|cause| ArchiveError::Source { id, offset, cause })?;
-            let pushed = writer.push(read.batches, read.aborted, read.appended_at);
-            pushed.map_err(|cause| ArchiveError::Upload { id, cause })?;
-            tokio::task::yield_now().await;
-        }
+        fill(&mut writer, id, &*pass.source, pass.upload_to).await?;
         if !writer.is_full() && !pass.is_urgent {
             return Ok(None);
         }
@@ -222,8 +216,25 @@ impl Archives {
         }
         // The next passes then fail before they upload anything.
         self.0.cache.with(|state, _| state.contents.evict(Key::Manifest(address)));
-        Err(BucketError::NotFound { path }.into())
+        self.noting(address, Err(BucketError::NotFound { path }.into()))
     }
+}
+
+/// Gives the writer the log's batches below `end` until it wants no more.
+pub(crate) async fn fill(
+    writer: &mut ObjectWriter,
+    id: TopicIdPartition,
+    source: &dyn Source,
+    end: Offset,
+) -> Result<(), ArchiveError> {
+    while let Some((offset, bytes)) = writer.wanted() {
+        let read = source.read(offset, end, bytes.min(READ_BYTES_MAX)).await;
+        let read = read.map_err(|cause| ArchiveError::Source { id, offset, cause })?;
+        let pushed = writer.push(read.batches, read.aborted, read.appended_at);
+        pushed.map_err(|cause| ArchiveError::Upload { id, cause })?;
+        tokio::task::yield_now().await;
+    }
+    Ok(())
 }
 
 /// The manifest to build the next one from.

@@ -5,13 +5,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use futures_util::{TryFutureExt as _, TryStreamExt as _};
+use thalweg_archive::Broken;
 use thalweg_archive_core::layout::checks_folder;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::broker::v1::{ProbeBucketRequest, ProbeStep};
 use tokio::time::timeout;
 
 use crate::keeper::stored;
-use crate::{Backups, shelf};
+use crate::marks::losses;
+use crate::{Backups, Error, NAMED_MAX, shelf};
 
 /// A person waits for the result, so a bucket that hangs is given up sooner than for an upload.
 const STEP_TIME_MAX: Duration = Duration::from_secs(10);
@@ -68,7 +70,9 @@ impl Backups {
             let is_there = self.bucket().exists(&shelf::path(self.own_id(), name)).await;
             is_there.map(|is_there| (holds, is_there)).map_err(|error| error.to_string())
         });
-        let (holds, result) = match looked.await {
+        let looked = looked.await;
+        let is_reachable = looked.is_ok();
+        let (holds, result) = match looked {
             Ok((holds, true)) => (holds, Ok(())),
             Ok((holds, false)) => {
                 let problem = "does not find the newest backup in its bucket";
@@ -76,19 +80,46 @@ impl Backups {
             }
             Err(problem) => (Vec::new(), Err(problem)),
         };
-        let backups = self.is_keeper(&image).then(|| {
-            let found = self.found.lock();
-            proto::BackupStatus {
-                recovery_point_age_ms: self.recovery_point_age_ms(),
-                interval_ms: self.config().interval_ms,
-                gaps: found.gaps.clone(),
-                holds,
-                missing_count: found.swept.missing_count,
-                missing: found.swept.missing.clone(),
-                sweep_problems: found.swept.problems.clone(),
-            }
-        });
-        proto::DescribeBucketResponse { brokers: vec![self.verdict(result)], backups }
+        let backups = match self.is_keeper(&image) {
+            true => Some(self.backup_status(holds, is_reachable).await),
+            false => None,
+        };
+        let broker = proto::BrokerBucket { mended: self.mended_lately(), ..self.verdict(result) };
+        proto::DescribeBucketResponse { brokers: vec![broker], backups }
+    }
+
+    async fn backup_status(&self, holds: Vec<String>, is_reachable: bool) -> proto::BackupStatus {
+        let mut status = proto::BackupStatus {
+            recovery_point_age_ms: self.recovery_point_age_ms(),
+            interval_ms: self.config().interval_ms,
+            holds,
+            ..Default::default()
+        };
+        if is_reachable && let Err(problem) = promptly("read", self.look_up(&mut status)).await {
+            status.sweep_problems.push(problem);
+        }
+        let found = self.found.lock();
+        status.sweep_problems.extend(found.problems.iter().cloned());
+        proto::BackupStatus {
+            gaps: found.gaps.clone(),
+            missing_count: found.broken_count as u64,
+            ..status
+        }
+    }
+
+    /// What the bucket itself says about losses and about the source.
+    async fn look_up(&self, status: &mut proto::BackupStatus) -> Result<(), Error> {
+        let (image, marks, needed) = self.standing().await?;
+        status.missing = needed.iter().take(NAMED_MAX).map(Broken::path).collect();
+        status.losses = losses(&image, &needed);
+        status.older_broken_count = marks.count_beyond(&needed);
+        if let Some(source) = image.restoration().map(|it| it.source)
+            && self.clusters().await?.contains(&source)
+        {
+            status.source_cluster_id = source.to_string();
+            status.holds_source = self.has_hold(source, self.own_id()).await?;
+        }
+        Ok(())
     }
 
     fn verdict(&self, result: Result<(), String>) -> proto::BrokerBucket {
@@ -96,6 +127,7 @@ impl Backups {
             node_id: self.parts.node_id.0,
             url: self.bucket().describe().to_owned(),
             problem: result.err().unwrap_or_default(),
+            mended: Vec::new(),
         }
     }
 }

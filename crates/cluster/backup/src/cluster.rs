@@ -13,15 +13,18 @@ use thalweg_controller_client::ControllerClient;
 use thalweg_env::Clock;
 use thalweg_metadata_core::{BackupChange, Image, Record};
 use thalweg_metadata_feed::Feed;
+use thalweg_proto::internal::broker::v1::{MendArchivesRequest, ProbeBucketRequest};
 use thalweg_routes::{BrokerPort, CoordinatorPort, OffsetQuery};
 use thalweg_rpc::Error;
 use thalweg_types::{
-    BackupName, ClusterId, ErrorCode, IsolationLevel, LogIndex, Offset, TopicPartition,
+    BackupName, ClusterId, ErrorCode, IsolationLevel, LogIndex, NodeId, Offset, TopicPartition,
 };
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 /// For the controllers to commit a change, and then for this node to see it.
 const CHANGE_TIME_MAX: Duration = Duration::from_secs(30);
+/// What a broker has mended by then stays mended, and the next round goes on.
+const MEND_TIME_MAX: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// The controllers, coordinators and partition leaders of a cluster. Each call is one attempt.
@@ -58,6 +61,16 @@ pub trait Cluster: Send + Sync + 'static {
 
     /// Appends all or none, if the log still ends at `end`.
     async fn append_schemas(&self, records: &[(Bytes, Bytes)], end: Offset) -> Result<(), Error>;
+
+    /// One step of a test of another broker's bucket. Returns its problem, or nothing.
+    async fn probe_bucket(
+        &self,
+        broker: NodeId,
+        request: ProbeBucketRequest,
+    ) -> Result<String, Error>;
+
+    /// Has a broker mend the marked objects. Returns its problems.
+    async fn mend(&self, broker: NodeId, accept_data_loss: bool) -> Result<Vec<String>, Error>;
 
     /// Metadata with every change that was committed before the call. A change without effect has the controller say how far that is.
     async fn latest(&self) -> Result<Arc<Image>, Error> {
@@ -153,6 +166,23 @@ impl Cluster for Routed {
 
     async fn append_schemas(&self, records: &[(Bytes, Bytes)], end: Offset) -> Result<(), Error> {
         schemas::append(self, records, end).await
+    }
+
+    async fn probe_bucket(
+        &self,
+        broker: NodeId,
+        request: ProbeBucketRequest,
+    ) -> Result<String, Error> {
+        let mut client = self.brokers.routed().client(broker)?;
+        let probed = timeout(CHANGE_TIME_MAX, client.probe_bucket(request)).await;
+        Ok(probed.map_err(|_| Error::timed_out(CHANGE_TIME_MAX))??.into_inner().problem)
+    }
+
+    async fn mend(&self, broker: NodeId, accept_data_loss: bool) -> Result<Vec<String>, Error> {
+        let mut client = self.brokers.routed().client(broker)?;
+        let mending = client.mend_archives(MendArchivesRequest { accept_data_loss });
+        let mended = timeout(MEND_TIME_MAX, mending).await;
+        Ok(mended.map_err(|_| Error::timed_out(MEND_TIME_MAX))??.into_inner().problems)
     }
 }
 

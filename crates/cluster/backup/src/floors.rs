@@ -16,7 +16,9 @@ impl Backups {
 
     /// No backup with a lower number may be restored.
     pub(crate) async fn floor(&self, cluster: ClusterId) -> Result<u64, Error> {
-        Ok(self.floors(cluster).await?.into_iter().max().unwrap_or(0))
+        // Release 0.3.0 left this one in an adopted folder, after it had deleted all backups there. It says nothing about later ones.
+        let floors = self.floors(cluster).await?.into_iter().filter(|number| *number != u64::MAX);
+        Ok(floors.max().unwrap_or(0))
     }
 
     /// Only after the holds were listed. A listing that began earlier could miss both these and the new floor.

@@ -1,4 +1,4 @@
-//! When to back up and to sweep. Two brokers may both take themselves for the keeper for a moment, which does no harm: the controllers store
+//! When to back up, to sweep and to verify. Two brokers may both take themselves for the keeper for a moment, which does no harm: the controllers store
 //! only the newest backup, and garbage stays garbage (O6).
 
 use std::convert::Infallible;
@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use thalweg_metadata_core::Image;
 use thalweg_proto::admin::v1 as proto;
-use thalweg_types::{Backup, BackupStage};
+use thalweg_types::{Archive, Backup, BackupStage};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::{Backups, Error, Found};
+use crate::verify::Reading;
+use crate::{Backups, Error, Found, shortened};
 
 /// Before another attempt after a failed backup, unless the interval is shorter.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
@@ -18,14 +19,24 @@ const RETRY_PAUSE: Duration = Duration::from_secs(30);
 const FIRST_SWEEP_AFTER: Duration = Duration::from_secs(600);
 /// Of an operator's backup. It ends well within the longest gRPC call.
 const OPERATOR_PATIENCE: Duration = Duration::from_secs(120);
+/// How long a restored cluster puts its first backup off while it copies, and how often it looks at least.
+const COPIES_WAIT_MAX: Duration = Duration::from_secs(300);
+const COPIES_PAUSE_MIN: Duration = Duration::from_millis(200);
+/// What a verification reads whole, for each second since the last: 1 GiB in six hours.
+const SAMPLE_BYTES_PER_SECOND: u64 = (1 << 30) / 21_600;
+const SAMPLE_BYTES_MIN: u64 = 32 << 20;
 
 impl Backups {
-    /// Does the keeper's work whenever this broker is the keeper. Runs until it is dropped.
+    /// Looks after what this broker cannot read, and does the keeper's work whenever it is the keeper. Runs until it is dropped.
     pub async fn keep(&self) -> Infallible {
-        let has_work = |image: &Image| {
-            let is_in_use = image.archives().next().is_some() || image.backups().next().is_some();
-            image.has_archives() && is_in_use && self.is_keeper(image)
-        };
+        tokio::select! {
+            never = Box::pin(self.watch()) => never,
+            never = Box::pin(self.keep_in_turns()) => never,
+        }
+    }
+
+    async fn keep_in_turns(&self) -> Infallible {
+        let has_work = |image: &Image| image.uses_bucket() && self.is_keeper(image);
         loop {
             self.until(has_work).await;
             tokio::select! {
@@ -53,7 +64,28 @@ impl Backups {
         image.live_brokers().map(|node| node.id).min() == Some(self.parts.node_id)
     }
 
+    /// A first backup that needs no other folder lets a restored cluster give its holds up at once, and not after a day.
+    async fn await_copies(&self) {
+        let (since, own) = (Instant::now(), self.own_id());
+        let copied = async {
+            let is_own = |(_, it): (_, &Archive)| it.manifest.is_none_or(|it| it.cluster == own);
+            let is_finished = |image: &Image| image.restoration().is_some_and(|it| it.is_finished);
+            self.until(|image| is_finished(image) && image.archives().all(is_own)).await;
+            while !self.foreign_folders(&self.image()).await.is_ok_and(|it| it.is_empty()) {
+                sleep(since.elapsed().max(COPIES_PAUSE_MIN)).await;
+            }
+        };
+        let wait_max = || millis(self.config().interval_ms).min(COPIES_WAIT_MAX);
+        tokio::select! {
+            () = copied => {}
+            () = self.wait(|| wait_max().saturating_sub(since.elapsed())) => {}
+        }
+    }
+
     async fn back_up_regularly(&self) -> Infallible {
+        if self.image().restoration().is_some() && stored(&self.image()).next().is_none() {
+            self.await_copies().await;
+        }
         loop {
             self.wait(|| self.backup_due_in()).await;
             let wanted = pin!(self.wanted.notified());
@@ -91,6 +123,10 @@ impl Backups {
             (Ok(_), None) => {}
         }
         self.found.lock().gaps = gaps;
+        let image = self.image();
+        if image.restoration().is_some() && stored(&image).count() == 1 {
+            self.sweep_wanted.notify_one();
+        }
         // Sweeps are hours apart, and the metric should show a hold sooner.
         if taken.is_ok()
             && let Err(error) = self.own_holds().await
@@ -105,17 +141,34 @@ impl Backups {
         loop {
             let since = Instant::now();
             let pause = || millis(self.config().sweep_interval_ms).min(pause_max);
-            self.wait(|| pause().saturating_sub(since.elapsed())).await;
-            let swept = self.sweep().await;
-            if let Some(problem) = swept.problems.first() {
-                tracing::warn!(problem, "the sweep of the bucket left something out");
+            tokio::select! {
+                () = self.wait(|| pause().saturating_sub(since.elapsed())) => {}
+                () = self.sweep_wanted.notified() => {}
             }
-            if let Some(path) = swept.missing.first() {
-                tracing::error!(count = swept.missing_count, path, "objects are missing");
+            let problems = self.sweep_and_verify().await;
+            if let Some(problem) = problems.first() {
+                tracing::warn!(problem, "the sweep or the check of the bucket left something out");
             }
-            self.found.lock().swept = swept;
+            self.found.lock().problems = problems;
             pause_max = Duration::MAX;
         }
+    }
+
+    /// Returns what went wrong, in words.
+    pub(crate) async fn sweep_and_verify(&self) -> Vec<String> {
+        let mut problems = self.sweep(0).await;
+        let seconds = self.config().sweep_interval_ms.unsigned_abs() / 1_000;
+        let bytes = seconds.saturating_mul(SAMPLE_BYTES_PER_SECOND).max(SAMPLE_BYTES_MIN);
+        let verified = async {
+            let verified = self.verify(Reading::Sample { bytes }, None).await?;
+            self.tend_holds(&verified).await?;
+            let unmended = self.mend(false).await?;
+            self.standing().await?;
+            Ok::<_, Error>([verified.problems, unmended].concat())
+        };
+        problems.extend(verified.await.unwrap_or_else(|error| vec![error.to_string()]));
+        problems.dedup();
+        shortened(problems)
     }
 
     /// Waits until no time is `left`. That depends on configs, so it is asked again at each change of the metadata.

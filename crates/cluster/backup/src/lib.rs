@@ -10,32 +10,47 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `keeper` | when to back up and to sweep |
+//! | `keeper` | when to back up, to sweep and to verify |
+//! | `proof` | whether this broker has the cluster's bucket (O11) |
 //! | `take` | one backup |
 //! | `sweep` | deleting old backups and garbage (O6) |
+//! | `verify` | whether the backups would restore (O12) |
+//! | `marks` | what is known to be broken |
+//! | `mend` | having replicas upload it again |
 //! | `holds` | what stops a sweep (O7) |
 //! | `floors` | what stops the restore of a backup that was swept (O7) |
+//! | `clones` | two copies of one cluster that write to the same folder |
 //! | `restore` | filling a new cluster |
+//! | `removal` | deleting another cluster's folder |
+//! | `erase` | deleting at once what only older backups have |
 //! | `shelf` | listing and reading the backups in the bucket |
 //! | `format` | the bytes of a backup |
 //! | `check` | testing the bucket, and the state of the backups |
 //! | `cluster` | the calls to controllers, coordinators and leaders |
 
 mod check;
+mod clones;
 mod cluster;
+mod erase;
 mod error;
 mod floors;
 mod format;
 mod holds;
 mod keeper;
+mod marks;
+mod mend;
 mod metrics;
+mod proof;
+mod removal;
 mod restore;
 mod shelf;
 mod sweep;
 mod take;
 #[cfg(test)]
 mod tests;
+mod verify;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
@@ -46,11 +61,13 @@ use thalweg_env::{Clock, Random};
 use thalweg_metadata_core::config::BackupConfig;
 use thalweg_metadata_core::{Image, StaticConfigs};
 use thalweg_metadata_feed::Feed;
-use thalweg_types::{ClusterId, NodeId};
+use thalweg_types::{ClusterId, NodeId, Timestamp};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 pub use cluster::{Cluster, Group, GroupOffset, Routed, Schemas};
 pub use error::Error;
+pub use mend::{Replica, Replicas};
 pub use metrics::Metrics;
 
 /// Requests to the bucket that one job has under way.
@@ -65,6 +82,16 @@ pub struct Backups {
     turn: tokio::sync::Mutex<()>,
     /// An operator wants a backup, so the regular one gives way.
     wanted: Notify,
+    /// Held while this broker deletes in its folder, or looks for what is missing there.
+    sweeping: tokio::sync::Mutex<()>,
+    sweep_wanted: Notify,
+    mend_wanted: Notify,
+    /// The last attempt to prove the bucket, and when it began.
+    proof: tokio::sync::Mutex<Option<(Instant, Result<(), Error>)>>,
+    /// The last listing of this cluster's marks, and when it began.
+    marks: tokio::sync::Mutex<Option<(Instant, Arc<marks::Marks>)>>,
+    /// The paths of the objects that this broker has mended last.
+    mended: Mutex<VecDeque<(Timestamp, String)>>,
     found: Mutex<Found>,
     garbage_bytes: AtomicU64,
 }
@@ -85,7 +112,10 @@ struct Found {
     /// Why the last backup failed or is incomplete.
     gaps: Vec<String>,
     hold_count: usize,
-    swept: sweep::Swept,
+    /// Broken objects that the topics need.
+    broken_count: usize,
+    /// Of the last sweep and the last verification.
+    problems: Vec<String>,
 }
 
 impl Backups {
@@ -95,6 +125,12 @@ impl Backups {
             parts,
             turn: tokio::sync::Mutex::default(),
             wanted: Notify::new(),
+            sweeping: tokio::sync::Mutex::default(),
+            sweep_wanted: Notify::new(),
+            mend_wanted: Notify::new(),
+            proof: tokio::sync::Mutex::default(),
+            marks: tokio::sync::Mutex::default(),
+            mended: Mutex::default(),
             found: Mutex::default(),
             garbage_bytes: AtomicU64::new(0),
         }
@@ -116,6 +152,15 @@ impl Backups {
         self.image().cluster_id().expect("a broker starts only in a cluster")
     }
 
+    /// Such as "5 min ago".
+    fn ago(&self, time: Timestamp) -> String {
+        match self.parts.clock.now().ms_since(time).max(0) / 1_000 {
+            seconds @ ..120 => format!("{seconds} s ago"),
+            seconds @ ..7_200 => format!("{} min ago", seconds / 60),
+            seconds => format!("{} h ago", seconds / 3_600),
+        }
+    }
+
     fn require_feature(&self) -> Result<(), Error> {
         if self.image().has_archives() { Ok(()) } else { Err(Error::FeatureOff) }
     }
@@ -123,4 +168,12 @@ impl Backups {
 
 fn parse_cluster_id(text: &str) -> Result<ClusterId, Error> {
     text.parse().map_err(|_| Error::InvalidClusterId)
+}
+
+/// At most [`NAMED_MAX`] lines, and one that counts the others.
+fn shortened(mut lines: Vec<String>) -> Vec<String> {
+    let more = lines.len().saturating_sub(NAMED_MAX);
+    lines.truncate(NAMED_MAX);
+    lines.extend((more > 0).then(|| format!("and {more} more")));
+    lines
 }

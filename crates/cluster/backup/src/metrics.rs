@@ -34,8 +34,8 @@ impl Collector for Metrics {
             ),
             (
                 "missing_objects",
-                "Objects that the last sweep did not find",
-                Some(count(|it| it.found.lock().swept.missing_count) as f64),
+                "Objects that the topics need, and that are missing or damaged",
+                Some(count(|it| it.found.lock().broken_count as u64) as f64),
             ),
             (
                 "holds",

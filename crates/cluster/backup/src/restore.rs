@@ -1,9 +1,10 @@
 //! Fills a new cluster from another one's backup. Each step passes over what is there already, so a restore can be repeated.
 //!
 //! ```text
-//!  plan ─► hold ─► floor ─► manifests ─► users, rules, configs ─► topics ─► schemas ─► offsets ─► FinishRestore
+//!  choose ─► look for the objects ─► holds ─► floor ─► users, rules, configs ─► topics ─► schemas ─► offsets ─► FinishRestore
 //! ```
 
+mod choice;
 mod facts;
 
 use std::collections::BTreeSet;
@@ -11,17 +12,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use thalweg_archive::{Broken, Names, Salvage};
+use thalweg_invariants::{Mutant, mutant};
 use thalweg_metadata_core::access::Mode;
-use thalweg_metadata_core::{BackupChange, Image, SCHEMAS_TOPIC, Topic};
+use thalweg_metadata_core::{BackupChange, Image, Record, SCHEMAS_TOPIC, Topic};
 use thalweg_proto::admin::v1 as proto;
-use thalweg_proto::admin::v1::restore_cluster_request::Choice;
-use thalweg_types::{Archive, ClusterId, Offset, Timestamp, TopicIdPartition, TopicPartition};
+use thalweg_types::{Archive, ClusterId, Offset, TopicIdPartition, TopicPartition};
 use tokio::time::Instant;
 
 use crate::cluster::{Group, GroupOffset, Schemas, patiently};
 use crate::format::Body;
+use crate::marks::{in_words, losses};
 use crate::shelf::{self, Shelved};
-use crate::{Backups, Error, REQUESTS_AT_ONCE, parse_cluster_id};
+use crate::{Backups, Error, REQUESTS_AT_ONCE, parse_cluster_id, shortened};
 
 /// For a leader or a coordinator of a topic that has just been created.
 const CALL_PATIENCE: Duration = Duration::from_secs(30);
@@ -36,82 +39,113 @@ impl Backups {
         let source = parse_cluster_id(&request.cluster_id)?;
         self.require_feature()?;
         if source == self.own_id() {
-            return Err(Error::RestoreOfItself);
+            return Err(thalweg_metadata_core::Error::RestoreOfItself.into());
         }
         let here = self.parts.cluster.latest().await?;
-        let chosen = self.choose(source, request.choice, &here).await?;
+        let (chosen, warnings) = self.choose(source, request.choice, &here).await?;
         let begun = here.restoration().filter(|it| (it.source, it.backup) == (source, chosen.name));
-        if let Some(topic) = facts::topics(&here).next().filter(|_| begun.is_none()) {
-            return Err(Error::HasTopics(topic.name.clone()));
+        if begun.is_none() {
+            here.check_restorable(source)?;
         }
         let (head, body) = self.read(source, chosen.name).await?;
-        let mut plan = plan(&body, &here);
-        plan.backup = Some(shelf::described(&head, chosen.bytes));
-        plan.finished = begun.is_some_and(|it| it.is_finished);
-        if plan.finished {
-            return Ok(plan);
+        let backup = Some(shelf::described(&head, chosen.bytes, false));
+        let mut plan = proto::RestoreClusterResponse { backup, warnings, ..plan(&body, &here) };
+        let is_finished = begun.is_some_and(|it| it.is_finished);
+        let deleted = facts::deleted_here(&body.image, &here, is_finished);
+        if is_finished && !deleted.is_empty() {
+            return Err(Error::DeletedSince(shortened(deleted).join(", ")));
+        } else if is_finished {
+            return Ok(proto::RestoreClusterResponse { finished: true, ..plan });
         }
+        let left_out =
+            |topic| format!("The topic {topic} was deleted here meanwhile, and is left out.");
+        plan.warnings
+            .extend(shortened(deleted.iter().filter(|_| begun.is_some()).map(left_out).collect()));
         if !body.schemas.is_empty() && !here.is_reserved_topic(SCHEMAS_TOPIC) {
             return Err(Error::RegistryOff);
         }
-        // Refused before the hold, which would stop the source's sweeps for nothing.
+        // All is refused before the hold, which would stop the source's sweeps for nothing.
         self.lacking_schemas(&body.schemas, begun.is_some()).await?;
-        if request.execute {
-            self.leave_hold(source).await?;
+        self.require_kept(chosen).await?;
+        let (broken, folders) = self.look_for_objects(source, &body.image).await?;
+        plan.losses = losses(&body.image, &broken);
+        plan.backup = Some(shelf::described(&head, chosen.bytes, !plan.losses.is_empty()));
+        if !request.execute {
+            return Ok(plan);
         }
-        // O7: a sweep that began before the hold has raised the floor by now.
-        if chosen.name.number < self.floor(source).await? {
-            return Err(Error::Swept(chosen.name.number));
+        if !plan.losses.is_empty() && !request.accept_data_loss {
+            let lost = shortened(plan.losses.iter().map(in_words).collect());
+            return Err(Error::RestoreLoses(lost.join(", ")));
         }
-        self.confirm_manifests(&body.image).await?;
-        if request.execute {
-            self.execute(chosen, &body, &here).await?;
-            plan.finished = true;
-        }
-        Ok(plan)
-    }
-
-    /// A backup that cannot be read is an error. Passing over it would lose records without a word.
-    async fn choose(
-        &self,
-        source: ClusterId,
-        choice: Option<Choice>,
-        here: &Image,
-    ) -> Result<Shelved, Error> {
-        let begun = here.restoration().filter(|it| it.source == source).map(|it| it.backup);
-        for shelved in self.shelved(source).await?.into_iter().rev() {
-            let finished_by = match (choice, begun) {
-                (Some(Choice::Number(number)), _) if shelved.name.number == number => None,
-                (None, Some(name)) if shelved.name == name => None,
-                (Some(Choice::Number(_)), _) | (None, Some(_)) => continue,
-                (Some(Choice::AtMs(ms)), _) => Some(Timestamp(ms)),
-                (None, None) => Some(Timestamp(i64::MAX)),
-            };
-            let head = self.read_head(shelved).await?;
-            if finished_by.is_none_or(|time| head.is_complete && head.finished_at <= time) {
-                return Ok(shelved);
+        self.prove_bucket().await?;
+        for folder in folders {
+            if folder == source || !mutant!(Mutant::M81) {
+                self.leave_hold(folder).await?;
             }
         }
-        let wanted = match (choice, begun) {
-            (Some(Choice::Number(number)), _) => format!("backup {number}"),
-            (None, Some(name)) => format!("backup {}", name.number),
-            (Some(Choice::AtMs(_)), _) => "complete backup that old".to_owned(),
-            (None, None) => "complete backup".to_owned(),
-        };
-        Err(Error::NoBackup { cluster: source, wanted })
+        // O7: a sweep that began before the hold has raised the floor by now. As long as the source keeps the backup, it holds the other folders.
+        self.require_kept(chosen).await?;
+        let salvaged = self.salvaged(&body.image, &broken).await?;
+        self.execute(chosen, &body, &salvaged, &here).await?;
+        Ok(proto::RestoreClusterResponse { finished: true, ..plan })
     }
 
-    async fn confirm_manifests(&self, backup: &Image) -> Result<(), Error> {
-        let archives = facts::topics(backup).flat_map(|topic| archives(backup, topic));
-        let archives: Vec<_> = archives.filter(|(_, it)| it.manifest.is_some()).collect();
-        let confirmed = stream::iter(archives)
-            .map(|(id, archive)| async move { self.parts.archives.confirm(id, &archive).await });
-        Ok(confirmed.buffer_unordered(REQUESTS_AT_ONCE).try_collect().await?)
+    async fn require_kept(&self, Shelved { cluster, name, .. }: Shelved) -> Result<(), Error> {
+        // With its own hold a cluster sweeps nothing, and the floor may be another copy's.
+        let is_swept =
+            name.number < self.floor(cluster).await? && !self.has_hold(cluster, cluster).await?;
+        match is_swept || !self.bucket().exists(&shelf::path(cluster, name)).await? {
+            true => Err(Error::Swept(name.number)),
+            false => Ok(()),
+        }
     }
 
-    async fn execute(&self, chosen: Shelved, body: &Body, here: &Image) -> Result<(), Error> {
+    /// The broken objects in their order, and the folders to hold.
+    async fn look_for_objects(
+        &self,
+        source: ClusterId,
+        backup: &Image,
+    ) -> Result<(Vec<Broken>, BTreeSet<ClusterId>), Error> {
+        let marks = self.marks_of(source).await?;
+        let all = Vec::from_iter(facts::topics(backup).flat_map(|topic| archives(backup, topic)));
+        let looks = stream::iter(all).map(|(id, it)| self.inventory(id, vec![it], &marks));
+        let mut looks = looks.buffer_unordered(REQUESTS_AT_ONCE);
+        let (mut broken, mut folders) = (BTreeSet::new(), BTreeSet::from([source]));
+        while let Some(inventory) = looks.try_next().await? {
+            broken.extend(inventory.broken);
+            folders.extend(inventory.folders);
+        }
+        Ok((broken.into_iter().collect(), folders))
+    }
+
+    /// The backup's metadata, with new manifests in this cluster's folder that lead around the broken objects.
+    async fn salvaged(&self, backup: &Image, broken: &[Broken]) -> Result<Image, Error> {
+        let mut facts = Vec::new();
+        for broken in Vec::from_iter(broken.chunk_by(|one, other| one.id == other.id)) {
+            let (id, now) = (broken[0].id, self.parts.clock.now());
+            let Some((archive, state)) = archive(backup, id).zip(backup.partition_by_id(id)) else {
+                continue;
+            };
+            // The restored partition's epoch is far higher, so its leader uses none of these names (O2).
+            let names =
+                &mut Names::new(self.own_id(), state.leader_epoch, self.parts.random.next_u64());
+            let salvage =
+                Salvage { id, archive, names, broken, accepts_loss: true, local: None, now };
+            let salvaged = self.parts.archives.salvage(salvage).await?;
+            facts.extend(salvaged.map(|archive| Record::ArchiveChanged { id, archive }));
+        }
+        Ok(backup.with(&facts))
+    }
+
+    async fn execute(
+        &self,
+        chosen: Shelved,
+        body: &Body,
+        backup: &Image,
+        here: &Image,
+    ) -> Result<(), Error> {
         let cluster = &self.parts.cluster;
-        for records in facts::calls(&body.image, here) {
+        for records in facts::calls(backup, here) {
             cluster.restore(chosen.cluster, chosen.name, &records).await?;
         }
         self.restore_schemas(&body.schemas).await?;
@@ -126,9 +160,25 @@ impl Backups {
         if let Some((group, cause)) = failures.next() {
             return Err(Error::GroupsLeft { count: 1 + failures.count(), group, cause });
         }
+        self.await_leaders().await;
         cluster.change(BackupChange::FinishRestore).await?;
+        // A backup in between has said that the restore is not finished.
+        self.found.lock().gaps.clear();
         tracing::info!(source = %chosen.cluster, backup = chosen.name.number, "cluster restored");
         Ok(())
+    }
+
+    /// Clients start when the restore returns. A partition whose leader is not ready even then is like any other without one.
+    async fn await_leaders(&self) {
+        let (image, end) = (self.image(), Instant::now() + CALL_PATIENCE);
+        let partitions = facts::topics(&image).flat_map(|topic| {
+            let at = |&partition| TopicPartition { topic: topic.name.clone(), partition };
+            topic.partitions.keys().map(at)
+        });
+        let waits = stream::iter(Vec::from_iter(partitions)).map(|at| async move {
+            drop(patiently(end, || self.parts.cluster.high_watermark(&at)).await);
+        });
+        waits.buffer_unordered(REQUESTS_AT_ONCE).collect::<()>().await;
     }
 
     /// The records to append, and where the log ends. Settings that were made here stay. Once a restore has begun, so do schemas that
@@ -205,7 +255,6 @@ fn plan(body: &Body, here: &Image) -> proto::RestoreClusterResponse {
     let is_kept =
         |user: &&str| here.has_user(user) && here.credentials(user).ne(backup.credentials(user));
     proto::RestoreClusterResponse {
-        backup: None,
         gaps: body.gaps.clone(),
         topics: facts::topics(backup).map(topic).collect(),
         group_count: body.groups.iter().filter(|(_, its)| has_offsets(its)).count() as u64,
@@ -214,7 +263,7 @@ fn plan(body: &Body, here: &Image) -> proto::RestoreClusterResponse {
         rule_count: backup.access().rule_count() as u64,
         kept_users: backup.users().filter(is_kept).map(str::to_owned).collect(),
         rules_unenforced: backup.access().mode() == Mode::On && here.access().mode() != Mode::On,
-        finished: false,
+        ..Default::default()
     }
 }
 

@@ -1,12 +1,16 @@
 //! The backups that lie in the bucket, of any cluster. After a disaster there is no metadata to ask.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use futures_util::future::ready;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use thalweg_archive_core::layout::backups_folder;
+use thalweg_invariants::{Mutant, mutant};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_types::{BackupName, ClusterId};
 
 use crate::format::{self, Body, Damage, HEAD_BYTES, Head};
+use crate::marks::{Marks, losses};
 use crate::{Backups, Error, REQUESTS_AT_ONCE, parse_cluster_id};
 
 /// Each costs a request.
@@ -31,8 +35,12 @@ impl Backups {
             (false, other) => self.shelved(parse_cluster_id(other)?).await?,
         };
         let newest = all.split_off(all.len().saturating_sub(LISTED_MAX));
-        let rows = stream::iter(newest).map(|it| self.row(it)).buffered(REQUESTS_AT_ONCE);
-        let mut backups: Vec<_> = rows.try_collect().await?;
+        let mut marks = BTreeMap::new();
+        for cluster in BTreeSet::from_iter(newest.iter().map(|it| it.cluster)) {
+            marks.insert(cluster, self.marks_of(cluster).await?);
+        }
+        let rows = stream::iter(newest).map(|it| self.row(it, &marks[&it.cluster]));
+        let mut backups: Vec<_> = rows.buffered(REQUESTS_AT_ONCE).try_collect().await?;
         if request.all_clusters {
             backups.sort_by_key(|it| it.began_ms);
         }
@@ -41,16 +49,29 @@ impl Backups {
 
     async fn newest_of_each_cluster(&self) -> Result<Vec<Shelved>, Error> {
         let mut newest = Vec::new();
-        let folders = self.bucket().folders("").await?;
-        for cluster in folders.into_iter().filter_map(|name| name.parse().ok()) {
+        for cluster in self.clusters().await? {
             newest.extend(self.shelved(cluster).await?.pop());
         }
         Ok(newest)
     }
 
-    async fn row(&self, it: Shelved) -> Result<proto::Backup, Error> {
-        match self.read_head(it).await {
-            Ok(head) => Ok(described(&head, it.bytes)),
+    /// Those that have a folder in the bucket.
+    pub(crate) async fn clusters(&self) -> Result<BTreeSet<ClusterId>, Error> {
+        Ok(self.bucket().folders("").await?.iter().filter_map(|name| name.parse().ok()).collect())
+    }
+
+    /// The head says enough, unless the cluster has marks.
+    pub(crate) async fn row(&self, it: Shelved, marks: &Marks) -> Result<proto::Backup, Error> {
+        let read = async {
+            if marks.is_empty() || mutant!(Mutant::M87) {
+                return Ok(described(&self.read_head(it).await?, it.bytes, false));
+            }
+            let (head, Body { image, .. }) = self.read(it.cluster, it.name).await?;
+            let is_damaged = !losses(&image, &self.needed(&image, marks).await?).is_empty();
+            Ok(described(&head, it.bytes, is_damaged))
+        };
+        match read.await {
+            Ok(row) => Ok(row),
             Err(Error::Damaged { damage, .. }) => Ok(unreadable(it, damage.to_string())),
             Err(Error::Bucket(error)) if error.is_not_found() => {
                 Ok(unreadable(it, "it has just been deleted".to_owned()))
@@ -100,19 +121,33 @@ pub(crate) fn path(cluster: ClusterId, name: BackupName) -> String {
     format!("{}/{name}", backups_folder(cluster))
 }
 
-pub(crate) fn described(head: &Head, size_bytes: u64) -> proto::Backup {
+/// As people type it.
+pub(crate) fn id(name: BackupName) -> String {
+    format!("{}-{:08x}", name.number, name.random >> 32)
+}
+
+pub(crate) fn described(head: &Head, size_bytes: u64, damaged: bool) -> proto::Backup {
     proto::Backup {
         cluster_id: head.cluster.to_string(),
         number: head.name.number,
         began_ms: head.began_at.0,
         finished_ms: head.finished_at.0,
-        complete: head.is_complete,
+        complete: head.is_complete && !damaged,
         size_bytes,
         problem: String::new(),
+        id: id(head.name),
+        damaged,
     }
 }
 
 fn unreadable(it: Shelved, problem: String) -> proto::Backup {
     let (cluster_id, number) = (it.cluster.to_string(), it.name.number);
-    proto::Backup { cluster_id, number, size_bytes: it.bytes, problem, ..Default::default() }
+    proto::Backup {
+        cluster_id,
+        number,
+        id: id(it.name),
+        size_bytes: it.bytes,
+        problem,
+        ..Default::default()
+    }
 }

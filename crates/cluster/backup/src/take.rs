@@ -12,7 +12,8 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::cluster::{Group, GroupOffset, patiently};
 use crate::format::{self, Body, Head};
-use crate::{Backups, Error, NAMED_MAX, shelf};
+use crate::marks::{in_words, losses};
+use crate::{Backups, Error, shelf, shortened};
 
 /// Each step gets this long even if the interval is shorter, or if the steps before it have used it up.
 const STEP_TIME_MIN: Duration = Duration::from_secs(10);
@@ -34,6 +35,8 @@ impl Backups {
     ) -> Result<proto::CreateBackupResponse, Error> {
         let (cluster, start) = (&self.parts.cluster, Instant::now());
         let step_end = || Instant::now() + STEP_TIME_MIN.max(patience / 4);
+        self.prove_bucket().await?;
+        self.look_for_clone().await?;
         let (random, began_at) = (self.parts.random.next_u64(), self.parts.clock.now());
         let begun = cluster.change(BackupChange::Begin { random, at: began_at }).await?;
         let name = newest(&begun).filter(|name| name.random == random).ok_or(Error::Overtaken)?;
@@ -82,10 +85,20 @@ impl Backups {
             return Err(Error::TooLarge(size));
         }
         let Head { cluster, name, finished_at: at, is_complete, .. } = head;
+        self.prove_bucket().await?;
         self.bucket().put(&shelf::path(cluster, name), parts).await?;
         self.parts.cluster.change(BackupChange::Store { name, at, is_complete }).await?;
-        let backup = Some(shelf::described(&head, size as u64));
-        Ok(proto::CreateBackupResponse { backup, gaps: body.gaps })
+
+        // The head does not say this. A loss may be mended later, and older backups share it.
+        let needed = self.needed(&body.image, &*self.own_marks(Duration::ZERO).await?).await?;
+        self.found.lock().broken_count = needed.len();
+        if !needed.is_empty() {
+            self.mend_wanted.notify_one();
+        }
+        let lost = |it| format!("{}: the bucket has lost them", in_words(it));
+        let lost = shortened(losses(&body.image, &needed).iter().map(lost).collect());
+        let backup = Some(shelf::described(&head, size as u64, !lost.is_empty()));
+        Ok(proto::CreateBackupResponse { backup, gaps: [body.gaps, lost].concat() })
     }
 
     /// Topics get their ids from `begun`, which is older than the offsets. So no offset is taken for one of a later topic with the same name.
@@ -168,11 +181,4 @@ fn uploads(image: &Image, topic: TopicId) -> bool {
 
 fn newest(image: &Image) -> Option<BackupName> {
     image.backups().next_back().map(|backup| backup.name)
-}
-
-fn shortened(mut gaps: Vec<String>) -> Vec<String> {
-    let more = gaps.len().saturating_sub(NAMED_MAX);
-    gaps.truncate(NAMED_MAX);
-    gaps.extend((more > 0).then(|| format!("and {more} more")));
-    gaps
 }

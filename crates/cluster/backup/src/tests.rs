@@ -1,20 +1,24 @@
 //! Clusters in memory that share a bucket. The controller's own code decides their changes, and the archives are real.
 
 mod backups;
+mod broker;
+mod losses;
+mod operator;
 mod restores;
 mod sweeps;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use parking_lot::Mutex;
-use thalweg_archive::{Archives, Names, Pass, Retention, Source, SourceRead};
+use thalweg_archive::{Archives, Names, Sizes};
 use thalweg_bucket::{Bucket, Faults};
-use thalweg_env::{Clock as _, SeededRandom, SimClock};
+use thalweg_env::{Clock as _, Random as _, SeededRandom, SimClock};
 use thalweg_metadata_core::access::{CredentialPolicy, SaltSecret};
 use thalweg_metadata_core::{
     BackupChange, CreateTopic, Defaults, FEATURES, HAS_BUCKET, Image, NodeRole, Policy, Record,
@@ -22,14 +26,16 @@ use thalweg_metadata_core::{
 };
 use thalweg_metadata_feed::{Feed, Publisher};
 use thalweg_proto::admin::v1 as proto;
-use thalweg_record::{BatchBuilder, stamp};
+use thalweg_proto::admin::v1::restore_cluster_request::Choice;
+use thalweg_proto::internal::broker::v1::{MendArchivesRequest, ProbeBucketRequest};
 use thalweg_rpc::Error as RpcError;
 use thalweg_types::{
-    Archive, BackupName, ClusterId, CompressionType, DirId, ErrorCode, IncarnationId, LeaderEpoch,
-    NodeId, Offset, PartitionIndex, Timestamp, TopicId, TopicIdPartition, TopicPartition, Uuid,
+    Archive, BackupName, ClusterId, DirId, ErrorCode, IncarnationId, LeaderEpoch, NodeId, Offset,
+    PartitionIndex, Timestamp, TopicId, TopicIdPartition, TopicPartition, Uuid,
 };
 
-use crate::{Backups, Cluster, Group, GroupOffset, Parts, Schemas};
+use crate::{Backups, Cluster, Error, Group, GroupOffset, Parts, Schemas};
+use broker::Log;
 
 const DAY_MS: u32 = 86_400_000;
 const PATIENCE: Duration = Duration::from_secs(300);
@@ -39,6 +45,9 @@ struct World {
     bucket: Bucket,
     faults: Faults,
     clock: Arc<SimClock>,
+    sizes: Sizes,
+    /// Each process has other random numbers.
+    process_count: AtomicU64,
 }
 
 /// A cluster with one broker, whose topics have one partition.
@@ -46,18 +55,27 @@ struct Site {
     id: ClusterId,
     backups: Arc<Backups>,
     nodes: Arc<Nodes>,
-    names: BTreeMap<TopicId, Names>,
+}
+
+/// What a cluster's disks hold.
+#[derive(Clone)]
+struct Disks {
+    image: Arc<Image>,
+    logs: BTreeMap<TopicId, Log>,
 }
 
 struct Nodes {
     publisher: Publisher,
     state: Mutex<State>,
+    backups: Weak<Backups>,
+    names: tokio::sync::Mutex<BTreeMap<(TopicId, LeaderEpoch), Names>>,
 }
 
 #[derive(Default)]
 struct State {
     offsets: BTreeMap<(Group, TopicPartition), i64>,
     high_watermarks: BTreeMap<String, i64>,
+    logs: BTreeMap<TopicId, Log>,
     schemas: Schemas,
     /// The calls that fail, by name.
     down: BTreeSet<&'static str>,
@@ -66,9 +84,6 @@ struct State {
     /// Happens once, after the next read of offsets or of a high watermark.
     meanwhile: Option<fn(&mut State)>,
 }
-
-/// A log with one record in each batch.
-struct Log(LeaderEpoch);
 
 fn uuid(number: u128) -> Uuid {
     Uuid::from_bytes((number + (1 << 100)).to_be_bytes())
@@ -90,13 +105,12 @@ fn policy() -> Policy {
 impl World {
     fn new() -> Self {
         let (bucket, faults) = Bucket::in_memory();
-        Self { bucket, faults, clock: Arc::new(SimClock::new(Timestamp(1_000_000))) }
+        let clock = Arc::new(SimClock::new(Timestamp(1_000_000)));
+        Self { bucket, faults, clock, sizes: Sizes::default(), process_count: 0.into() }
     }
 
     fn site(&self, number: u128) -> Site {
         let (id, node_id, dir_id) = (ClusterId(uuid(number)), NodeId(1), DirId(uuid(0)));
-        let (feed, publisher) = Feed::manual(Image::default());
-        let nodes = Arc::new(Nodes { publisher, state: Mutex::default() });
         let levels = FEATURES
             .iter()
             .map(|it| Record::FeatureSet { name: it.name.into(), level: it.level_max });
@@ -114,23 +128,48 @@ impl World {
             shutting_down_at: None,
         });
         let created = Record::ClusterCreated { cluster_id: id, defaults: Defaults::Replicated };
-        nodes.apply(vec![created, Record::NodeIdAllocated { dir_id, node_id }, broker]);
-        nodes.apply(levels.collect());
-        let backups = Arc::new(Backups::new(Parts {
-            node_id,
-            feed,
-            settings: Default::default(),
-            archives: Archives::new(self.bucket.clone(), 64 << 20),
-            cluster: Box::new(Arc::clone(&nodes)),
-            clock: Arc::clone(&self.clock) as _,
-            random: Arc::new(SeededRandom::new(self.clock.now().0.unsigned_abs())),
-        }));
-        Site { id, backups, nodes, names: BTreeMap::new() }
+        let first = [created, Record::NodeIdAllocated { dir_id, node_id }, broker];
+        let image =
+            Arc::new(Image::default().with(&Vec::from_iter(first.into_iter().chain(levels))));
+        self.start(Disks { image, logs: BTreeMap::new() }, &self.bucket)
+    }
+
+    /// Its partitions get new leader epochs, as at any start.
+    fn start(&self, Disks { image, logs }: Disks, bucket: &Bucket) -> Site {
+        let (feed, publisher) = Feed::manual(Image::clone(&image));
+        let random = SeededRandom::new(self.process_count.fetch_add(1, Ordering::Relaxed));
+        let mut made = None;
+        let backups = Arc::new_cyclic(|backups| {
+            let state = Mutex::new(State { logs, ..State::default() });
+            let nodes =
+                Nodes { publisher, state, backups: backups.clone(), names: Default::default() };
+            Backups::new(Parts {
+                node_id: NodeId(1),
+                feed,
+                settings: Default::default(),
+                archives: Archives::with_sizes(bucket.clone(), 64 << 20, self.sizes),
+                cluster: Box::new(Arc::clone(made.insert(Arc::new(nodes)))),
+                clock: Arc::clone(&self.clock) as _,
+                random: Arc::new(random),
+            })
+        });
+        let site = Site { id: image.cluster_id().unwrap(), backups, nodes: made.unwrap() };
+        for topic in image.topics() {
+            let (partition, mut state) =
+                (PartitionIndex(0), topic.partitions[&PartitionIndex(0)].clone());
+            state.leader_epoch.0 += 1;
+            site.nodes.apply(vec![Record::PartitionChanged {
+                topic_id: topic.id,
+                partition,
+                state,
+            }]);
+        }
+        site
     }
 
     /// Cluster 1, whose topic `orders` has ten archived records.
     async fn source(&self) -> Site {
-        let mut site = self.site(1);
+        let site = self.site(1);
         site.create("orders", true);
         site.upload("orders", 10).await;
         site
@@ -153,6 +192,10 @@ impl Site {
         self.nodes.publisher.image()
     }
 
+    fn disks(&self) -> Disks {
+        Disks { image: self.image(), logs: self.state().logs.clone() }
+    }
+
     fn create(&self, name: &str, is_archived: bool) {
         let topic = CreateTopic {
             name: name.to_owned(),
@@ -160,7 +203,7 @@ impl Site {
             replication_factor: 1,
             assignments: BTreeMap::new(),
             configs: vec![("remote.storage.enable".into(), Some(is_archived.to_string()))],
-            new_topic_id: TopicId(uuid(100 + u128::from(self.image().position().index.0))),
+            new_topic_id: TopicId(uuid(self.backups.parts.random.next_u64().into())),
         };
         let mut decision = self.image().decide_create_topics(&[topic], false, 7, &policy());
         decision.response.remove(0).unwrap();
@@ -170,32 +213,6 @@ impl Site {
     fn partition_id(&self, topic: &str) -> TopicIdPartition {
         let topic_id = self.image().topic(topic).unwrap().id;
         TopicIdPartition { topic_id, partition: PartitionIndex(0) }
-    }
-
-    /// A pass of the leader, which is not committed yet.
-    async fn prepare(&mut self, topic: &str, to: i64) -> Record {
-        let (image, id) = (self.image(), self.partition_id(topic));
-        let epoch = image.partition_by_id(id).unwrap().leader_epoch;
-        let pass = Pass {
-            id,
-            archive: image.archive(id).copied().unwrap_or(Archive::NONE),
-            names: self.names.entry(id.topic_id).or_insert_with(|| Names::new(self.id, epoch, 7)),
-            source: Arc::new(Log(epoch)),
-            upload_to: Offset(to),
-            is_urgent: true,
-            is_whole: false,
-            retention: Retention { ms: None, bytes: None },
-            unuploaded_bytes: 0,
-            now: Timestamp(0),
-        };
-        let archive = self.backups.parts.archives.advance(pass).await.unwrap().unwrap();
-        Record::ArchiveChanged { id, archive }
-    }
-
-    async fn upload(&mut self, topic: &str, to: i64) {
-        let fact = self.prepare(topic, to).await;
-        self.nodes.apply(vec![fact]);
-        self.state().high_watermarks.insert(topic.to_owned(), to);
     }
 
     async fn back_up(&self) -> proto::CreateBackupResponse {
@@ -208,10 +225,52 @@ impl Site {
         listed.backups.iter().map(|it| it.number).collect()
     }
 
-    async fn restore(&self, source: &Site) -> Result<proto::RestoreClusterResponse, crate::Error> {
-        let cluster_id = source.id.to_string();
-        let request = proto::RestoreClusterRequest { cluster_id, choice: None, execute: true };
+    async fn restore(&self, source: &Site) -> Result<proto::RestoreClusterResponse, Error> {
+        self.restore_with(source.id, None, false).await
+    }
+
+    async fn restore_with(
+        &self,
+        source: ClusterId,
+        choice: Option<Choice>,
+        accept_data_loss: bool,
+    ) -> Result<proto::RestoreClusterResponse, Error> {
+        let cluster_id = source.to_string();
+        let request =
+            proto::RestoreClusterRequest { cluster_id, choice, execute: true, accept_data_loss };
         self.backups.restore_cluster(request).await
+    }
+
+    async fn release(&self, holder: ClusterId, accept_data_loss: bool) -> Result<(), Error> {
+        let request =
+            proto::ReleaseHoldRequest { cluster_id: holder.to_string(), accept_data_loss };
+        self.backups.release_hold(request).await.map(drop)
+    }
+
+    async fn remove(
+        &self,
+        cluster: ClusterId,
+        accept_data_loss: bool,
+    ) -> Result<proto::RemoveFolderResponse, Error> {
+        let request =
+            proto::RemoveFolderRequest { cluster_id: cluster.to_string(), accept_data_loss };
+        self.backups.remove_folder(request).await
+    }
+
+    async fn verify(&self, accept_data_loss: bool) -> Result<proto::VerifyBackupsResponse, Error> {
+        let request = proto::VerifyBackupsRequest { accept_data_loss, ..Default::default() };
+        self.backups.verify_backups(request).await
+    }
+
+    /// Those of any cluster.
+    async fn listed(&self, cluster: ClusterId) -> Vec<proto::Backup> {
+        let request =
+            proto::ListBackupsRequest { cluster_id: cluster.to_string(), all_clusters: false };
+        self.backups.list_backups(request).await.unwrap().backups
+    }
+
+    async fn status(&self) -> proto::BackupStatus {
+        self.backups.describe_bucket().await.backups.unwrap()
     }
 }
 
@@ -318,22 +377,15 @@ impl Cluster for Arc<Nodes> {
         self.state.lock().schemas.extend(records.to_vec());
         self.answer()
     }
-}
 
-#[async_trait]
-impl Source for Log {
-    async fn read(&self, from: Offset, end: Offset, _: usize) -> Result<SourceRead, String> {
-        let batches = (from.0..end.0).map(|offset| {
-            let mut builder = BatchBuilder::new(CompressionType::None);
-            builder.push(Timestamp(offset), None, Some(b"value"), &[]).unwrap();
-            let mut batch = builder.finish().unwrap();
-            stamp(&mut batch, Offset(offset), self.0);
-            batch.freeze()
-        });
-        Ok(SourceRead {
-            batches: batches.collect(),
-            aborted: Vec::new(),
-            appended_at: Timestamp(0),
-        })
+    /// Every other broker has a bucket of its own.
+    async fn probe_bucket(&self, _: NodeId, _: ProbeBucketRequest) -> Result<String, RpcError> {
+        Ok("does not share its bucket with broker 1".to_owned())
+    }
+
+    async fn mend(&self, _: NodeId, accept_data_loss: bool) -> Result<Vec<String>, RpcError> {
+        let (backups, request) =
+            (self.backups.upgrade().unwrap(), MendArchivesRequest { accept_data_loss });
+        Ok(backups.mend_replicas(&**self, request).await?.problems)
     }
 }

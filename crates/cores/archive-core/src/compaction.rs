@@ -24,16 +24,16 @@ const GROUP_OBJECTS_MAX: usize = 64;
 /// A whole `.records` object in memory, checked.
 #[derive(Debug)]
 pub struct Loaded {
-    entry: Entry,
-    batches: Bytes,
-    aborted: Aborted,
+    pub entry: Entry,
+    pub(crate) batches: Bytes,
+    pub(crate) aborted: Aborted,
 }
 
 /// Joins what a round leaves of a group into one object.
-struct Remains {
-    writer: ObjectWriter,
+pub(crate) struct Remains {
+    pub(crate) writer: ObjectWriter,
     /// It may grow by the next batch.
-    hole: Option<BatchHeader>,
+    pub(crate) hole: Option<BatchHeader>,
 }
 
 // ---- Planning ----
@@ -85,8 +85,7 @@ pub fn next_group(
     bytes_max: u64,
     span_ms_max: Option<i64>,
 ) -> &[Entry] {
-    let within = &entries[entries.partition_point(|entry| entry.end <= offsets.start)..];
-    let within = &within[..within.partition_point(|entry| entry.start < offsets.end)];
+    let within = Entry::overlapping(entries, &offsets);
     let Some(first) = within.first().filter(|_| !offsets.is_empty()) else { return &[] };
     let mut bytes = 0;
     let fits = |entry: &&Entry| {
@@ -124,7 +123,7 @@ impl Loaded {
     }
 
     /// Each with whether it is aborted.
-    fn batches(&self) -> impl Iterator<Item = (BatchHeader, &[u8], bool)> {
+    pub(crate) fn batches(&self) -> impl Iterator<Item = (BatchHeader, &[u8], bool)> {
         let batches = Batches::new(&self.batches).flatten();
         batches.map(|(header, batch)| (header, batch, self.aborted.of(&header).is_some()))
     }
@@ -191,7 +190,7 @@ pub fn rewrite(
 }
 
 impl Remains {
-    fn push_hole(&mut self, hole: BatchHeader, kept: &mut BytesMut) {
+    pub(crate) fn push_hole(&mut self, hole: BatchHeader, kept: &mut BytesMut) {
         let joined = self.hole.and_then(|before| before.joined(&hole));
         if joined.is_none() {
             self.push(&[], kept);
@@ -199,13 +198,15 @@ impl Remains {
         self.hole = joined.or(Some(hole));
     }
 
-    fn push(&mut self, batch: &[u8], kept: &mut BytesMut) {
+    pub(crate) fn push(&mut self, batch: &[u8], kept: &mut BytesMut) {
         kept.extend(self.hole.take().into_iter().flat_map(|hole| hole.to_bytes()));
         kept.extend_from_slice(batch);
     }
 }
 
-fn damaged(header: &BatchHeader) -> impl FnOnce(thalweg_record::BatchError) -> UploadError + use<> {
+pub(crate) fn damaged(
+    header: &BatchHeader,
+) -> impl FnOnce(thalweg_record::BatchError) -> UploadError + use<> {
     let offset = header.base_offset;
     move |cause| UploadError::Damaged { offset, cause }
 }

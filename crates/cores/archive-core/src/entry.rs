@@ -50,6 +50,12 @@ impl Entry {
         entries.get(at).filter(|entry| entry.start <= offset).copied()
     }
 
+    /// The entries with any of these offsets.
+    pub fn overlapping<'a>(entries: &'a [Self], offsets: &Range<Offset>) -> &'a [Self] {
+        let later = &entries[entries.partition_point(|entry| entry.end <= offsets.start)..];
+        &later[..later.partition_point(|entry| entry.start < offsets.end)]
+    }
+
     /// Takes the place of the entries that have its offsets.
     pub fn replace_in(self, entries: &mut Vec<Self>) {
         let first = entries.partition_point(|entry| entry.start < self.start);

@@ -65,7 +65,36 @@ impl Footer {
 
     /// Also checks that the blocks are exactly those of `entry`.
     pub fn decode(id: TopicIdPartition, entry: &Entry, bytes: &[u8]) -> Result<Self, FormatError> {
-        let mut reader = Reader::open(MAGIC, Address { id, object: entry.object }, bytes)?;
+        let footer = Self::read(Address { id, object: entry.object }, bytes)?;
+        let reached = footer.blocks.iter().try_fold((entry.start, 0), |next, block| {
+            (next == (block.start, block.position)).then(|| (block.end, block.positions().end))
+        });
+        require(reached == Some((entry.end, entry.bytes)), "its blocks differ from its entry")?;
+        Ok(footer)
+    }
+
+    /// The entry of an object that no list leads to any more, from its last bytes. Only the list knew when it was appended.
+    pub fn find_entry(address: Address, tail: &[u8]) -> Option<Entry> {
+        let beginnings = (0..tail.len()).rev().map(|at| &tail[at..]);
+        // The records may have the magic too, but the footer comes after them.
+        let mut tries = beginnings.filter(|rest| rest.starts_with(&MAGIC)).take(16);
+        let (footer, bytes) = tries.find_map(|it| Some((Self::read(address, it).ok()?, it)))?;
+        let (first, last) = footer.blocks.first().zip(footer.blocks.last())?;
+        let max_timestamp = footer.blocks.iter().map(|block| block.max_timestamp).max()?;
+        Some(Entry {
+            object: address.object,
+            start: first.start,
+            end: last.end,
+            bytes: last.positions().end,
+            index_bytes: u32::try_from(bytes.len()).ok()?,
+            max_timestamp,
+            appended_at: max_timestamp,
+        })
+        .filter(|entry| Self::decode(address.id, entry, bytes).is_ok())
+    }
+
+    fn read(address: Address, bytes: &[u8]) -> Result<Self, FormatError> {
+        let mut reader = Reader::open(MAGIC, address, bytes)?;
         let blocks = reader.list(Block::read)?;
         let aborted = reader.list(|reader| {
             let producer_id = ProducerId(reader.i64()?);
@@ -74,10 +103,6 @@ impl Footer {
             Ok(AbortedRange { producer_id, first_offset, last_offset })
         })?;
         reader.end()?;
-        let reached = blocks.iter().try_fold((entry.start, 0), |next, block| {
-            (next == (block.start, block.position)).then(|| (block.end, block.positions().end))
-        });
-        require(reached == Some((entry.end, entry.bytes)), "its blocks differ from its entry")?;
         Ok(Self { blocks, aborted: Aborted::new(aborted) })
     }
 

@@ -3,6 +3,9 @@
 //! ```text
 //!  CLUSTER-ID/topics/TOPIC-ID/PARTITION/EPOCH-NUMBER-RANDOM.records | .manifest | .page
 //!  CLUSTER-ID/backups/NUMBER-RANDOM
+//!  CLUSTER-ID/broken/TOPIC-ID/PARTITION/START/END/CLUSTER-ID/EPOCH-NUMBER-RANDOM.records | .manifest | .page
+//!  CLUSTER-ID/broken/backups/NUMBER-RANDOM
+//!  CLUSTER-ID/claimed
 //!  CLUSTER-ID/floors/NUMBER
 //!  CLUSTER-ID/holds/CLUSTER-ID
 //!  CLUSTER-ID/checks/NODE-ID-RANDOM
@@ -19,7 +22,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    fn extension(self) -> &'static str {
+    pub(crate) fn extension(self) -> &'static str {
         match self {
             Self::Records => "records",
             Self::Manifest => "manifest",
@@ -28,8 +31,12 @@ impl Kind {
     }
 }
 
+pub fn topics_folder(cluster: ClusterId) -> String {
+    format!("{cluster}/topics")
+}
+
 pub fn partition_folder(cluster: ClusterId, id: TopicIdPartition) -> String {
-    format!("{cluster}/topics/{}/{}", id.topic_id, id.partition)
+    format!("{}/{}/{}", topics_folder(cluster), id.topic_id, id.partition)
 }
 
 pub fn object_path(id: TopicIdPartition, object: ObjectId, kind: Kind) -> String {
@@ -45,6 +52,14 @@ pub fn parse_file_name(file_name: &str) -> Option<(ObjectName, Kind)> {
 
 pub fn backups_folder(cluster: ClusterId) -> String {
     format!("{cluster}/backups")
+}
+
+pub fn broken_folder(cluster: ClusterId) -> String {
+    format!("{cluster}/broken")
+}
+
+pub fn claim_path(cluster: ClusterId) -> String {
+    format!("{cluster}/claimed")
 }
 
 pub fn floors_folder(cluster: ClusterId) -> String {

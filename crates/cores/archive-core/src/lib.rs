@@ -1,12 +1,15 @@
 //! The rules and formats of a partition's archive in a bucket.
 
+pub mod broken;
 pub mod compaction;
 pub mod entry;
 pub mod footer;
 pub mod format;
 pub mod layout;
 pub mod manifest;
+pub mod merge;
 pub mod page;
+pub mod rebuild;
 pub mod replica;
 pub mod retention;
 pub mod run;

@@ -70,7 +70,8 @@ pub struct Policy {
 
 impl Image {
     /// This image with facts taken in that are decided but not yet committed: to decide on what follows from them.
-    fn with(&self, records: &[Record]) -> Self {
+    #[must_use]
+    pub fn with(&self, records: &[Record]) -> Self {
         let mut image = self.clone();
         image.take_in(records);
         image

@@ -198,7 +198,15 @@ pub enum Error {
         "a cluster cannot be restored from its own backup: start a new cluster with the same bucket"
     )]
     RestoreOfItself,
-    #[error("only a cluster without topics can be restored, and this one has the topic {0}")]
+    #[error(
+        "this cluster was restored before, from backup {backup} of cluster {cluster}; for another \
+         try, start a new cluster with empty disks"
+    )]
+    RestoredBefore { cluster: ClusterId, backup: u64 },
+    #[error(
+        "only a cluster without topics can be restored, and this one has the topic {0}; start a \
+         new cluster with empty disks"
+    )]
     RestoreOverTopics(TopicName),
     #[error("the backup has passwords, which only a cluster with TLS between its nodes may store")]
     RestoreOfPasswords,
@@ -307,6 +315,7 @@ impl Error {
             Self::InvalidArchive(_) => ErrorCode::InvalidRequest,
             Self::NotRestored
             | Self::RestoreOfItself
+            | Self::RestoredBefore { .. }
             | Self::RestoreOverTopics(_)
             | Self::RestoreOfPasswords => ErrorCode::PolicyViolation,
             Self::UnknownNode(_) => ErrorCode::BrokerIdNotRegistered,

@@ -139,7 +139,7 @@ pub struct Restoration {
     pub source: ClusterId,
     pub backup: BackupName,
     pub is_finished: bool,
-    /// An operator has declared the source dead, so this cluster sweeps its folder too.
+    /// An operator has declared the source dead, so this cluster may release the holds on it.
     pub is_adopted: bool,
 }
 

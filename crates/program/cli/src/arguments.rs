@@ -100,12 +100,14 @@ pub(crate) enum Command {
     /// Inspect nodes, reassign partitions, elect leaders and stop brokers.
     #[command(subcommand)]
     Cluster(cluster::Cluster),
-    /// Test the bucket, release holds, and adopt the source of a restore.
+    /// Test the bucket, release holds, and remove the folders of other clusters.
     #[command(subcommand)]
     Bucket(backup::Bucket),
-    /// List and take backups in the bucket.
+    /// List, take and verify backups in the bucket.
     #[command(subcommand)]
     Backup(backup::Backup),
+    /// Remove what is deleted from the disks and the bucket now, and say where it remains.
+    Erase(backup::Erase),
     /// Add, delete and list users, and change their passwords.
     #[command(subcommand)]
     User(access::User),

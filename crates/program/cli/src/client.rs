@@ -23,6 +23,7 @@ pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod consume;
 pub(crate) mod dlq;
+pub(crate) mod erase;
 pub(crate) mod group;
 pub(crate) mod health;
 pub(crate) mod manifest;

@@ -68,6 +68,7 @@ pub fn run() -> ExitCode {
         Command::Cluster(command) => client::run(client::cluster::run(&cli.bootstrap, command)),
         Command::Bucket(command) => client::run(client::backup::bucket(&cli.bootstrap, command)),
         Command::Backup(command) => client::run(client::backup::run(&cli.bootstrap, command)),
+        Command::Erase(arguments) => client::run(client::erase::run(&cli.bootstrap, arguments)),
         Command::Group(command) => client::run(client::group::run(&cli.bootstrap, command)),
         Command::Dlq(command) => client::run(client::dlq::run(&cli.bootstrap, command)),
         Command::Schema(command) => client::run(client::schema::run(&cli.bootstrap, command)),

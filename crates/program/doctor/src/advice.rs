@@ -1,6 +1,6 @@
 //! Damage, stopped compaction and their remedies, in the words that the topic commands share with `thalweg doctor`.
 
-use thalweg_proto::admin::v1::{CompactionState, DamageState, DamagedRange, ReplicaStatus};
+use thalweg_proto::admin::v1::{CompactionState, DamageState, DamagedRange, Loss, ReplicaStatus};
 
 /// How to get compaction going again. `None` if it needs no operator.
 pub fn for_compaction(state: CompactionState, topic: &str) -> Option<String> {
@@ -9,9 +9,10 @@ pub fn for_compaction(state: CompactionState, topic: &str) -> Option<String> {
             "wait until the records are old enough, or run `thalweg config set topic {topic} \
              min.compaction.lag.ms=0`"
         ),
-        CompactionState::Uncommitted => {
-            format!("look for replicas that are out of sync with `thalweg topic describe {topic}`")
-        }
+        CompactionState::Uncommitted => format!(
+            "look for an open transaction with `thalweg txn list --blocking --topic {topic}`, and \
+             for replicas that are out of sync with `thalweg topic describe {topic}`"
+        ),
         CompactionState::Disabled => "set the broker config log.cleaner.threads to 1 or more, and \
                                       leave the setting broker.cleaner.enable on"
             .to_owned(),
@@ -28,6 +29,17 @@ pub fn for_compaction(state: CompactionState, topic: &str) -> Option<String> {
         _ => return None,
     })
 }
+
+/// Such as "offsets 100 to 199 of orders-0".
+pub fn lost_offsets(loss: &Loss) -> String {
+    let Loss { topic, partition, start_offset, end_offset, .. } = loss;
+    format!("offsets {start_offset} to {} of {topic}-{partition}", end_offset - 1)
+}
+
+/// For records that the bucket has lost, and that no replica has supplied.
+pub const FOR_LOSSES: &str = "consumers stop at these records. Get the objects back from the \
+    bucket's versions or a copy, and run `thalweg backup verify`. To drop the records for good \
+    instead, add --accept-data-loss";
 
 /// The next step for a replica with a range in this state.
 pub fn for_damage(state: DamageState, replica: &ReplicaStatus) -> String {

@@ -4,6 +4,7 @@
 
 mod compacting;
 mod leading;
+mod rewriting;
 mod source;
 mod stall;
 
@@ -13,6 +14,7 @@ use std::time::Duration;
 
 use thalweg_archive::Archives;
 use thalweg_archive_core::replica::LocalRetention;
+use thalweg_backup::Backups;
 use thalweg_controller_client::ControllerClient;
 use thalweg_env::Clock;
 use thalweg_log_core::ProducerStates;
@@ -29,12 +31,16 @@ use crate::metrics::ArchiveMetrics;
 use crate::partition::{ArchiveView, Partition, PartitionHub};
 use compacting::ROUNDS_MAX;
 use leading::Leadership;
+pub(crate) use source::local;
 pub(crate) use stall::{Stall, Stalls};
 
 pub(crate) const NO_BUCKET: &str = "this broker has no bucket: set bucket.url";
 
 /// Time between two looks at a partition whose archive has not changed.
 const STEP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// O11: an older proof will do for a leader whose next manifest follows another, because it looks for that one before it commits.
+const PROOF_AGE_MAX: Duration = Duration::from_secs(60);
 
 /// Partitions that use the bucket at a time, apart from their readers. A backup makes all of them upload at once.
 const AT_WORK_MAX: usize = 64;
@@ -159,6 +165,7 @@ impl Tending {
             self.leadership.iter_mut().for_each(Leadership::rest);
             self.broker.metrics.note_waiting(partition.id(), None);
             partition.handle_archive_compaction(None);
+            while partition.take_chore().is_some() {}
         }
         if view.awaits_restart {
             return self.restart(partition, view).await;
@@ -177,7 +184,19 @@ impl Tending {
         let producers = match archive.has_records() {
             true => {
                 let (archives, _turn) = turn(&self.broker, &self.turns).await?;
-                archives.producers(self.broker.cluster_id()?, partition.id(), &archive).await?
+                let (own, backups) = (self.broker.cluster_id()?, self.broker.backups().await?);
+                if let Some(leftover) = source::leftover(partition.log()) {
+                    backups.rescue(partition.id(), &archive, leftover).await?;
+                }
+                match archives.producers(own, partition.id(), &archive).await {
+                    // The states are lost with it, and only a leader can write the next manifest.
+                    Err(error)
+                        if error.is_broken() && backups.has_lost_manifest(&archive).await? =>
+                    {
+                        ProducerStates::default()
+                    }
+                    read => read?,
+                }
             }
             false => ProducerStates::default(),
         };
@@ -196,10 +215,15 @@ impl Tending {
         let retained =
             log.inspect(|log| self.local_retention(view).start(log.segments(), limit, now));
         let wanted = retained.max(archive.cleaned_end);
-        if wanted > log.offsets().log_start().max(archive.start).max(view.read_end) {
-            let (archives, _turn) = turn(&self.broker, &self.turns).await?;
-            archives.confirm(partition.id(), archive).await?;
-            partition.handle_manifest_read(archive.end);
+        let confirmed = log.offsets().log_start().max(archive.start).max(view.read_end);
+        if wanted > confirmed {
+            let _turn = turn(&self.broker, &self.turns).await?;
+            self.broker
+                .backups()
+                .await?
+                .confirm(partition.id(), archive, confirmed..wanted)
+                .await?;
+            partition.handle_confirmed(wanted);
         }
         let before = log.offsets().log_start();
         if wanted.max(archive.start) > before {
@@ -222,6 +246,19 @@ impl Tending {
 }
 
 impl Archiving {
+    /// Waits while the broker is starting.
+    async fn backups(&self) -> Result<Arc<Backups>, Failure> {
+        self.hub.archives.as_ref().ok_or(NO_BUCKET)?;
+        let mut connected = self.hub.backups.subscribe();
+        let backups = connected.wait_for(|it| it.strong_count() > 0).await?.upgrade();
+        Ok(backups.ok_or("the broker is stopping")?)
+    }
+
+    /// O11.
+    async fn prove_bucket(&self, age_max: Duration) -> Result<(), Failure> {
+        Ok(self.backups().await?.prove_bucket_within(age_max).await?)
+    }
+
     fn cluster_id(&self) -> Result<ClusterId, Failure> {
         Ok(self.feed.image().cluster_id().ok_or("the cluster has no id yet")?)
     }

@@ -3,17 +3,19 @@
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-use thalweg_backup::{Backups, Parts, Routed};
+use thalweg_archive::Broken;
+use thalweg_backup::{Backups, Parts, Replica, Replicas, Routed};
 use thalweg_env::OsRandom;
 use thalweg_proto::admin::v1::DescribeBucketResponse;
 use thalweg_routes::{BrokerPort, CoordinatorPort};
 use thalweg_rpc::Error;
-use thalweg_types::ErrorCode;
+use thalweg_types::{ErrorCode, TopicIdPartition};
 use tokio::task::AbortHandle;
 use tonic::{Response, Status};
 
-use crate::archiving::usable_bytes;
+use crate::archiving::{local, usable_bytes};
 use crate::broker::Broker;
+use crate::partition::Chore;
 
 /// Empty until the broker has its peers, and for ever without a bucket.
 #[derive(Default)]
@@ -39,6 +41,7 @@ impl Broker {
                 random: Arc::new(OsRandom),
             }));
             self.metrics.backups.observe(&backups);
+            self.session.hub.backups.send_replace(Arc::downgrade(&backups));
             let kept = Arc::clone(&backups);
             (backups, tokio::spawn(async move { kept.keep().await }).abort_handle())
         });
@@ -64,6 +67,25 @@ impl Broker {
             (None, None) => (ErrorCode::PolicyViolation, "has no bucket: set bucket.url"),
         };
         Err(Error::new(code, format!("broker {} {why}", self.node_id)).not_applied())
+    }
+}
+
+#[async_trait::async_trait]
+impl Replicas for Broker {
+    fn replica(&self, id: TopicIdPartition) -> Option<Replica> {
+        let partition = self.hosted.get(id)?;
+        let (archive, local) = partition.archive().zip(local(&partition))?;
+        Some(Replica { archive, local, is_leader: partition.is_leader() })
+    }
+
+    async fn salvage(
+        &self,
+        id: TopicIdPartition,
+        broken: Vec<Broken>,
+        accepts_loss: bool,
+    ) -> Result<(), String> {
+        let partition = self.hosted.get(id).ok_or("its replica has moved")?;
+        partition.request_chore(Chore::Salvage { broken, accepts_loss }).await
     }
 }
 

@@ -15,14 +15,16 @@
 
 mod offsets;
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use thalweg_record::{surely_has_record_from, without_empty_batches};
+use thalweg_archive::Slice;
+use thalweg_record::{BatchHeader, HEADER_BYTES, surely_has_record_from, without_empty_batches};
 use thalweg_routes::{Bounds, Fetched, Wanted};
 use thalweg_storage::{Chunk, FileRange, Log, ReadError, ReadSlice};
-use thalweg_types::{IsolationLevel, LeaderEpoch, NodeId, Offset};
+use thalweg_types::{Archive, IsolationLevel, LeaderEpoch, NodeId, Offset};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -70,7 +72,7 @@ enum PartitionScan {
     },
     Archived {
         view: View,
-        slice: thalweg_archive::Slice,
+        slice: Slice,
     },
     /// The archive's records are being loaded.
     Loading {
@@ -320,7 +322,7 @@ fn scan_partition(
     let mut from = wanted.offset;
     if from < view.local_from {
         match scan_archive(partition, view, from, room, first, reader)? {
-            // Compaction has left no record in the rest of the archive.
+            // Compaction or a loss has left no record in the rest of the archive.
             PartitionScan::Archived { slice, .. }
                 if slice.bytes == 0 && slice.next_offset > from =>
             {
@@ -329,11 +331,25 @@ fn scan_partition(
             found => return Ok(found),
         }
         if from >= readable_end {
-            return Ok(PartitionScan::Nothing { view });
+            return Ok(closing_hole(partition, view, wanted.offset..from));
         }
     }
     let slice = partition.log().read_records(from, readable_end, room, first)?;
     Ok(PartitionScan::Slice { view, slice })
+}
+
+/// If the partition ends with offsets that were given up, a consumer could never reach its end. So it gets one hole, as from a log.
+fn closing_hole(partition: &Partition, view: View, offsets: Range<Offset>) -> PartitionScan {
+    let is_final = |it: &Archive| offsets.end == view.offsets.log_end() && offsets.end == it.end;
+    let start = offsets.start.max(Offset(offsets.end.0 - i64::from(i32::MAX)));
+    let archive = partition.archive().filter(is_final);
+    let Some(hole) = archive.and_then(|it| BatchHeader::hole(start..it.end, it.end_epoch)) else {
+        return PartitionScan::Nothing { view };
+    };
+    let batches = vec![hole.to_bytes().to_vec().into()];
+    let slice =
+        Slice { batches, bytes: HEADER_BYTES, aborted: Vec::new(), next_offset: offsets.end };
+    PartitionScan::Archived { view, slice }
 }
 
 fn scan_archive(

@@ -298,6 +298,41 @@ impl proto::broker_server::Broker for InternalCalls {
         respond(self.broker.backups()?.adopt_source(request.into_inner()).await)
     }
 
+    async fn verify_backups(
+        &self,
+        request: Request<admin::VerifyBackupsRequest>,
+    ) -> Result<Response<admin::VerifyBackupsResponse>, Status> {
+        respond(self.broker.backups()?.verify_backups(request.into_inner()).await)
+    }
+
+    async fn remove_folder(
+        &self,
+        request: Request<admin::RemoveFolderRequest>,
+    ) -> Result<Response<admin::RemoveFolderResponse>, Status> {
+        respond(self.broker.backups()?.remove_folder(request.into_inner()).await)
+    }
+
+    async fn erase_replicas(
+        &self,
+        request: Request<proto::EraseReplicasRequest>,
+    ) -> Result<Response<proto::Remainders>, Status> {
+        Ok(Response::new(self.broker.erase_replicas(LogIndex(request.into_inner().index)).await))
+    }
+
+    async fn erase_backups(
+        &self,
+        _: Request<proto::EraseBackupsRequest>,
+    ) -> Result<Response<proto::Remainders>, Status> {
+        respond(self.broker.backups()?.erase_backups().await)
+    }
+
+    async fn mend_archives(
+        &self,
+        request: Request<proto::MendArchivesRequest>,
+    ) -> Result<Response<proto::MendArchivesResponse>, Status> {
+        respond(self.broker.backups()?.mend_replicas(&*self.broker, request.into_inner()).await)
+    }
+
     async fn share(
         &self,
         request: Request<proto::ShareRequest>,

@@ -51,6 +51,7 @@ pub mod broker;
 mod compaction_report;
 mod configs;
 mod deletion;
+mod erasure;
 pub mod error;
 pub mod fetch;
 mod hosting;

@@ -45,7 +45,7 @@ use crate::error::{AckError, AppendError, NotLeading};
 use crate::metrics::TopicCounters;
 use crate::trace::{Stage, Timeline};
 use archived::Archived;
-pub(crate) use archived::{ArchiveCompaction, ArchivePolicy, ArchiveView};
+pub(crate) use archived::{ArchiveCompaction, ArchivePolicy, ArchiveView, Chore};
 pub(crate) use condition::LogStanding;
 pub use condition::{Condition, CoordinatorCondition};
 use deleting::DeletionWaiters;

@@ -6,6 +6,7 @@ mod clients;
 mod cluster;
 mod configs;
 mod describe;
+mod erasure;
 mod features;
 mod groups;
 mod maintenance;
@@ -102,5 +103,8 @@ methods! {
     create_backup(CreateBackupRequest) -> CreateBackupResponse = backups::create;
     restore_cluster(RestoreClusterRequest) -> RestoreClusterResponse = backups::restore;
     release_hold(ReleaseHoldRequest) -> ReleaseHoldResponse = backups::release;
+    verify_backups(VerifyBackupsRequest) -> VerifyBackupsResponse = backups::verify;
+    remove_folder(RemoveFolderRequest) -> RemoveFolderResponse = backups::remove;
+    erase_deleted(EraseDeletedRequest) -> EraseDeletedResponse = erasure::erase;
     adopt_source(AdoptSourceRequest) -> AdoptSourceResponse = backups::adopt;
 }

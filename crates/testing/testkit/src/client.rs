@@ -248,6 +248,6 @@ fn tool(name: &str, test: &str) -> Option<Command> {
 }
 
 /// Where the client programs were built.
-pub(crate) fn clients_directory() -> PathBuf {
+pub fn clients_directory() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../target/clients")
 }

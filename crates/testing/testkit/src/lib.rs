@@ -41,7 +41,9 @@ mod wait;
 pub mod wire;
 
 pub use apache_kafka::ApacheKafka;
-pub use client::{Client, Library, browser, helm, kcat, promtool, sample_program};
+pub use client::{
+    Client, Library, browser, clients_directory, helm, kcat, promtool, sample_program,
+};
 pub use cluster::{Cluster, Shape};
 pub use cluster_loop::{Plan, Trouble, cluster_loop, under_load};
 pub use container_run::Step;

@@ -35,9 +35,9 @@ macro_rules! catalogue {
                 (Self::M50..=Self::M69).contains(&self)
             }
 
-            /// Whether it is a bug of archives and backups, which have a model of their own.
+            /// Whether it is a bug of archives and backups, which have a model and a simulated operator of their own.
             pub fn is_of_archives(self) -> bool {
-                (Self::M70..=Self::M78).contains(&self)
+                (Self::M70..=Self::M87).contains(&self)
             }
 
             /// Whether it is a bug of the log dir, which only simulations with real log dirs find.
@@ -136,6 +136,15 @@ catalogue! {
     M76 "A log that restarts at an archive's end keeps its open transactions.",
     M77 "A replica reads its own log below the archive's cleaned end.",
     M78 "A backup reads the groups' offsets after the high watermarks.",
+    M79 "Releasing a cluster's own hold deletes the other copy's backups without asking.",
+    M80 "A second restore is accepted, and passes over the topics that the first one brought.",
+    M81 "A restored cluster holds its source's folder, but not the older ones that it reads too.",
+    M82 "A replica drops records without having looked for their objects.",
+    M83 "A broker writes to a bucket without proof that it is the cluster's.",
+    M84 "A restore chooses between the backups of two copies of a cluster without asking.",
+    M85 "A lost manifest or page is not rebuilt from the objects that it listed.",
+    M86 "Adopting a source deletes in its folder.",
+    M87 "A backup is listed as complete although it leads to a broken object.",
 }
 
 /// Whether the given bug is planted on this thread: a rule's condition, or'ed or and'ed with its absence. Constant `false` in the

@@ -3,7 +3,7 @@
 //! Rules come before topics, so that no record is ever readable without them. That cannot lock the operator out: a user who exists here keeps
 //! the password, no admin is removed, and the mode of authorization stays as it is.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_metadata_core::access::SecurityFact;
 use thalweg_metadata_core::{ConfigResource, Image, Record, Topic};
@@ -53,6 +53,14 @@ pub(super) fn calls(backup: &Image, here: &Image) -> Vec<Vec<Record>> {
     let calls = packed(units.into_values().collect(), FACTS_PER_CALL, Vec::len);
     let calls: Vec<_> = calls.into_iter().map(|units| units.concat()).collect();
     if calls.is_empty() { vec![Vec::new()] } else { calls }
+}
+
+/// The names of the backup's topics that were restored here and then deleted. Until the restore is finished, some have just not come yet.
+pub(super) fn deleted_here(backup: &Image, here: &Image, is_finished: bool) -> Vec<String> {
+    let known = BTreeSet::from_iter(here.archives().map(|(id, _)| id.topic_id));
+    let was_here = |id| is_finished || here.stored_topic(id).is_some() || known.contains(&id);
+    let deleted = topics(backup).filter(|it| here.topic_by_id(it.id).is_none() && was_here(it.id));
+    deleted.map(|topic| topic.name.to_string()).collect()
 }
 
 /// Those that the system does not write itself.

@@ -16,7 +16,7 @@ async fn newest(site: &Site) -> Body {
 
 /// A group's offset and its archive's end, in a complete backup during which ten more records were written and consumed.
 async fn offset_and_end() -> (i64, i64) {
-    let mut site = World::new().source().await;
+    let site = World::new().source().await;
     site.state().offsets.insert((group("g"), partition("orders")), 10);
     site.state().meanwhile = Some(|state| {
         state.high_watermarks.insert("orders".to_owned(), 20);
@@ -75,7 +75,7 @@ async fn an_archive_that_stays_behind_is_named_after_one_interval() {
 #[tokio::test(start_paused = true)]
 async fn the_keeper_begins_with_the_first_archive_and_outlasts_an_outage() {
     let world = World::new();
-    let mut site = world.site(1);
+    let site = world.site(1);
     let backups = Arc::clone(&site.backups);
     tokio::spawn(async move { backups.keep().await });
     let pass = async |seconds: u32| {
@@ -99,11 +99,11 @@ async fn the_keeper_begins_with_the_first_archive_and_outlasts_an_outage() {
 
     world.faults.set(None);
     pass(30).await;
-    assert_eq!(site.shelved().await, [1, 3]);
+    assert_eq!(site.shelved().await, [1, 2]);
 
     site.nodes.apply(vec![Record::NodeFenced { node_id: NodeId(1) }]);
     pass(1000).await;
-    assert_eq!(site.shelved().await, [1, 3]);
+    assert_eq!(site.shelved().await, [1, 2]);
 }
 
 #[tokio::test(start_paused = true)]

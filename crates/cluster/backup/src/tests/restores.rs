@@ -1,11 +1,10 @@
 //! What a restore brings back, and what it refuses.
 
-use proto::restore_cluster_request::Choice;
+use thalweg_metadata_core::Error as Refusal;
 use thalweg_metadata_core::access::{Membership, Mode, SecurityFact};
 use thalweg_types::{ScramCredential, ScramMechanism};
 
 use super::*;
-use crate::Error;
 
 fn user(name: &str, salt: u8) -> Record {
     let (salt, key) = (vec![salt; 32], vec![0; 32]);
@@ -54,7 +53,7 @@ async fn plan(
 ) -> Result<proto::RestoreClusterResponse, Error> {
     let cluster_id = source.id.to_string();
     site.backups
-        .restore_cluster(proto::RestoreClusterRequest { cluster_id, choice, execute: false })
+        .restore_cluster(proto::RestoreClusterRequest { cluster_id, choice, ..Default::default() })
         .await
 }
 
@@ -144,9 +143,14 @@ async fn the_newest_complete_backup_is_chosen_unless_another_is_named() {
         (Some(Choice::Number(3)), Some(3)),
         (Some(Choice::Number(4)), None),
     ] {
-        let chosen = plan(&site, &source, choice).await.ok().and_then(|it| it.backup);
+        let chosen = plan(&site, &source, choice.clone()).await.ok().and_then(|it| it.backup);
         assert_eq!(chosen.map(|it| it.number), number, "{choice:?}");
     }
+    let warnings = plan(&site, &source, None).await.unwrap().warnings.concat();
+    assert!(
+        warnings.contains("lacks: all groups' offsets") && warnings.contains("--backup 3"),
+        "{warnings}"
+    );
     site.back_up().await;
     let all = proto::ListBackupsRequest { all_clusters: true, ..Default::default() };
     let listed = site.backups.list_backups(all).await.unwrap().backups;
@@ -168,13 +172,50 @@ async fn a_refused_restore_commits_nothing() {
     let [used, registered, fresh] = [2, 3, 4].map(|number| world.site(number));
     used.create("mine", false);
     registered.state().schemas.insert("schema/7".into(), "other".into());
-    assert!(matches!(source.restore(&source).await, Err(Error::RestoreOfItself)));
-    assert!(matches!(used.restore(&source).await, Err(Error::HasTopics(_))));
+    assert!(matches!(source.restore(&source).await, Err(Error::Refused(Refusal::RestoreOfItself))));
+    assert!(matches!(
+        used.restore(&source).await,
+        Err(Error::Refused(Refusal::RestoreOverTopics(_)))
+    ));
     assert!(matches!(registered.restore(&source).await, Err(Error::OtherSchemas(_))));
     assert!(matches!(fresh.restore(&used).await, Err(Error::NoBackup { .. })));
+    world.bucket.delete(&world.objects(".records").await[0]).await.unwrap();
+    assert!(matches!(fresh.restore(&source).await, Err(Error::RestoreLoses(_))));
     assert_eq!(world.objects("/holds/").await, [""; 0]);
-
-    world.bucket.delete(&world.objects(".manifest").await[0]).await.unwrap();
-    assert!(matches!(fresh.restore(&source).await, Err(Error::Archive(_))));
     assert!([used, registered, fresh].iter().all(|site| site.image().restoration().is_none()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_restore_is_refused_and_a_repeated_one_misses_deleted_topics() {
+    let world = World::new();
+    let (source, site) = (world.source().await, world.site(2));
+    source.back_up().await;
+    source.back_up().await;
+    site.restore(&source).await.unwrap();
+    site.nodes.apply(vec![Record::TopicDeleted { topic_id: site.partition_id("orders").topic_id }]);
+    let earlier = site.restore_with(source.id, Some(Choice::Number(1)), true).await;
+    assert!(matches!(earlier, Err(Error::Refused(Refusal::RestoredBefore { backup: 2, .. }))));
+    assert!(matches!(site.restore(&source).await, Err(Error::DeletedSince(it)) if it == "orders"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_asks_which_copy_of_a_cluster_is_meant() {
+    let world = World::new();
+    let original = world.source().await;
+    original.back_up().await;
+    let clone = world.start(original.disks(), &world.bucket);
+    original.upload("orders", 20).await;
+    let real = original.back_up().await.backup.unwrap().id;
+    clone.upload("orders", 13).await;
+    clone.back_up().await;
+    let staged = clone.back_up().await.backup.unwrap().id;
+
+    let site = world.site(2);
+    for choice in [None, Some(Choice::Number(2)), Some(Choice::AtMs(i64::MAX))] {
+        let said = site.restore_with(original.id, choice, true).await.unwrap_err().to_string();
+        let choices = format!("{staged} (complete, began 0 s ago, 13 offsets) or {real} (complete");
+        assert!(said.contains(&choices), "{said}");
+    }
+    let restored = site.restore_with(original.id, Some(Choice::Id(real)), false).await.unwrap();
+    assert_eq!((restored.warnings.len(), site.values().await), (1, original.values().await));
 }

@@ -1,5 +1,6 @@
 //! Filling a cluster from another one's backup. The facts come in several calls, and each call can be repeated.
 
+use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::{
     Archive, BackupName, ClusterId, LeaderEpoch, NodeId, ObjectName, ProducerId, TopicIdPartition,
 };
@@ -38,7 +39,7 @@ impl Image {
             Some(same) if same.is_finished => return Ok(Decision { records, response: () }),
             Some(_) => {}
             None => {
-                self.check_empty(source)?;
+                self.check_restorable(source)?;
                 let begun = Restoration { source, backup, is_finished: false, is_adopted: false };
                 records.push(Record::RestorationChanged(begun));
             }
@@ -63,9 +64,17 @@ impl Image {
         Ok(Decision { records, response: () })
     }
 
-    fn check_empty(&self, source: ClusterId) -> Result<(), Error> {
+    /// Whether a restore from `source` may begin here.
+    pub fn check_restorable(&self, source: ClusterId) -> Result<(), Error> {
         if self.cluster_id() == Some(source) {
             return Err(Error::RestoreOfItself);
+        }
+        // The first restore's topics could not return, and sweeps would take their objects.
+        if let Some(first) = self.restoration().filter(|_| !mutant!(Mutant::M80)) {
+            return Err(Error::RestoredBefore {
+                cluster: first.source,
+                backup: first.backup.number,
+            });
         }
         match self.topics().find(|topic| !self.is_internal_topic(&topic.name)) {
             Some(topic) => Err(Error::RestoreOverTopics(topic.name.clone())),

@@ -42,6 +42,11 @@ impl Image {
         self.feature_level(ARCHIVE_VERSION) > 0
     }
 
+    /// Whether the bucket has anything of this cluster, or soon will.
+    pub fn uses_bucket(&self) -> bool {
+        self.has_archives() && (self.archives().next().is_some() || self.backups().next().is_some())
+    }
+
     /// Whether the topic keeps its records in the bucket.
     pub fn is_archived(&self, topic: TopicId) -> bool {
         self.config(&ConfigResource::Topic(topic), ARCHIVE_CONFIG) == Some("true")

@@ -1,8 +1,12 @@
 //! `thalweg bucket` and `thalweg backup`.
 
+mod remove;
+mod verify;
+
 use std::io::{self, Write as _};
 
 use serde_json::{Value, json};
+use thalweg_doctor::advice;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_types::Timestamp;
 
@@ -16,8 +20,14 @@ pub(crate) async fn bucket(bootstrap: &Bootstrap, command: Bucket) -> Result<(),
     let server = Server::at(bootstrap)?;
     match command {
         Bucket::Check { output } => check(&server, output.format).await,
-        Bucket::Release { holder, output } => {
-            let request = proto::ReleaseHoldRequest { cluster_id: holder.to_string() };
+        Bucket::Remove { cluster, accept_data_loss, output } => {
+            let request =
+                proto::RemoveFolderRequest { cluster_id: cluster.to_string(), accept_data_loss };
+            remove::run(&server, request, output.format).await
+        }
+        Bucket::Release { holder, accept_data_loss, output } => {
+            let request =
+                proto::ReleaseHoldRequest { cluster_id: holder.to_string(), accept_data_loss };
             server.answer(server.admin().release_hold(request).await)?;
             let text = format!("Released the hold of cluster {holder}.");
             write(output.format, &json!({ "released": holder.to_string() }), &text)
@@ -25,7 +35,10 @@ pub(crate) async fn bucket(bootstrap: &Bootstrap, command: Bucket) -> Result<(),
         Bucket::Adopt { source, output } => {
             let request = proto::AdoptSourceRequest { cluster_id: source.to_string() };
             server.answer(server.admin().adopt_source(request).await)?;
-            let text = format!("Adopted cluster {source}. Sweeps will delete its garbage too.");
+            let text = format!(
+                "Adopted cluster {source}. Nothing is deleted: `thalweg bucket remove {source}` \
+                 lists what deleting its folder would cost, and asks."
+            );
             write(output.format, &json!({ "adopted": source.to_string() }), &text)
         }
     }
@@ -40,6 +53,11 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Backup) -> Result<(), Fa
             list(&server.answer(server.admin().list_backups(request).await)?, output.format)
         }
         Backup::Now { output } => now(&server, output.format).await,
+        Backup::Verify { quick, accept_data_loss, output } => {
+            let request =
+                proto::VerifyBackupsRequest { quick, accept_data_loss, ..Default::default() };
+            verify::run(&server, request, output.format).await
+        }
     }
 }
 
@@ -63,9 +81,14 @@ async fn check(server: &Server, format: OutputFormat) -> Result<(), Failure> {
 }
 
 fn list(listed: &proto::ListBackupsResponse, format: OutputFormat) -> Result<(), Failure> {
+    let is_namesake = |pair: &[proto::Backup]| {
+        (&pair[0].cluster_id, pair[0].number) == (&pair[1].cluster_id, pair[1].number)
+    };
+    let has_copies = listed.backups.windows(2).any(is_namesake);
     let rows = listed.backups.iter().map(|it| {
         let time = |ms| output::known(it.problem.is_empty().then(|| time(Timestamp(ms))));
-        let (number, size) = (it.number.to_string(), output::bytes(it.size_bytes));
+        let number = if has_copies { it.id.clone() } else { it.number.to_string() };
+        let size = output::bytes(it.size_bytes);
         vec![
             it.cluster_id.clone(),
             number,
@@ -78,6 +101,11 @@ fn list(listed: &proto::ListBackupsResponse, format: OutputFormat) -> Result<(),
     let heading = ["cluster", "backup", "began", "finished", "size", "state"];
     let all: Vec<_> = listed.backups.iter().map(facts).collect();
     output::write(format, &all, &heading, rows.collect())?;
+    if has_copies {
+        eprintln!(
+            "thalweg: several copies of this cluster have written backups; a restore asks which"
+        );
+    }
     if listed.older_count > 0 {
         eprintln!("thalweg: {} not shown", output::counted(listed.older_count, "older backup"));
     }
@@ -101,9 +129,29 @@ pub(super) fn gap_lines(gaps: &[String]) -> Vec<String> {
     heading.into_iter().chain(gaps.iter().map(line)).collect()
 }
 
+pub(super) fn loss_lines(heading: &str, losses: &[proto::Loss]) -> Vec<String> {
+    let heading = (!losses.is_empty()).then(|| heading.to_owned());
+    let line = |loss: &proto::Loss| format!("  {}, from {}", advice::lost_offsets(loss), loss.path);
+    heading.into_iter().chain(losses.iter().map(line)).collect()
+}
+
+pub(super) fn loss_facts(losses: &[proto::Loss]) -> Vec<Value> {
+    let facts = |loss: &proto::Loss| {
+        json!({
+            "topic": loss.topic,
+            "partition": loss.partition,
+            "start_offset": loss.start_offset,
+            "end_offset": loss.end_offset,
+            "path": loss.path,
+        })
+    };
+    losses.iter().map(facts).collect()
+}
+
 pub(super) fn state(backup: &proto::Backup) -> String {
     match given(&backup.problem) {
         Some(problem) => format!("unreadable: {problem}"),
+        None if backup.damaged => "damaged".to_owned(),
         None => if backup.complete { "complete" } else { "incomplete" }.to_owned(),
     }
 }
@@ -115,7 +163,9 @@ pub(super) fn facts(backup: &proto::Backup) -> Value {
         "number": backup.number,
         "began_ms": known(backup.began_ms),
         "finished_ms": known(backup.finished_ms),
+        "id": given(&backup.id),
         "complete": backup.complete,
+        "damaged": backup.damaged,
         "size_bytes": backup.size_bytes,
         "problem": given(&backup.problem),
     })

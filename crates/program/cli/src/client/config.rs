@@ -193,6 +193,12 @@ async fn change(
     format: OutputFormat,
 ) -> Result<(), Failure> {
     let names: Vec<String> = changes.iter().map(|(name, _)| name.clone()).collect();
+    let mut before = Vec::new();
+    if names.iter().any(|name| kept_by(name).is_some()) {
+        // Whoever may not describe the configs can still change them.
+        let answers = described(server, std::slice::from_ref(resource)).await.unwrap_or_default();
+        before.extend(answers.into_iter().flatten().flatten());
+    }
     let changes = changes
         .into_iter()
         .map(|(name, change)| proto::ConfigChange { name, change: Some(change) });
@@ -225,7 +231,32 @@ async fn change(
         .map_err(|error| Failure::Refused { what: resource.to_string(), error })?
         .unwrap_or_default();
     configs.retain(|config| names.contains(&config.name));
+    configs
+        .iter()
+        .filter_map(|now| shortening(&before, now))
+        .for_each(|it| eprintln!("thalweg: {it}"));
     write(format, &[(resource.clone(), configs)])
+}
+
+/// What is deleted sooner if this config is lowered.
+fn kept_by(config: &str) -> Option<&'static str> {
+    match config.trim_start_matches("log.") {
+        "retention.ms" | "retention.bytes" => Some("records"),
+        "thalweg.backup.keep.ms" => Some("backups"),
+        "thalweg.delete.grace.ms" => Some("deleted topics"),
+        _ => None,
+    }
+}
+
+/// A warning if the config keeps less than before. It names the old value, since the deletion is not immediate.
+fn shortening(before: &[proto::DescribedConfig], now: &proto::DescribedConfig) -> Option<String> {
+    let (name, kept) = (&now.name, kept_by(&now.name)?);
+    let old = before.iter().find(|it| it.name == *name)?.value.as_deref()?;
+    // A negative value sets no limit.
+    let limit = |value: &str| value.parse().unwrap_or(u64::MAX);
+    (limit(now.value.as_deref()?) < limit(old)).then(|| {
+        format!("{name} was {old}; the {kept} beyond the new limit will be deleted permanently")
+    })
 }
 
 /// The command that shows everything there is.

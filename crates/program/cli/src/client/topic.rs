@@ -1,6 +1,6 @@
 //! `thalweg topic`: create, delete, restore, list, describe, add partitions, delete records, compact, scrub.
 
-mod compact;
+pub(super) mod compact;
 mod describe;
 mod job;
 mod scrub;

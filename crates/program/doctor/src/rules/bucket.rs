@@ -1,9 +1,10 @@
 //! The bucket and the backups, once a topic is archived.
 
 use thalweg_notation::amounts;
-use thalweg_proto::admin::v1::{BackupStatus, TopicDescription};
+use thalweg_proto::admin::v1::{BackupStatus, BrokerBucket, TopicDescription};
 
 use super::named;
+use crate::advice::{FOR_LOSSES, lost_offsets};
 use crate::facts::Facts;
 use crate::finding::Finding;
 
@@ -43,9 +44,11 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
         found.push(Finding::note("bucket", what, advice));
     }
     found.extend(unarchived(&facts.topics));
+    found.extend(mended(&described.brokers));
     if let Some(status) = &described.backups {
         found.push(recovery_point(status));
-        found.extend(sweep(status));
+        found.extend(objects(status));
+        found.extend(source(status));
         found.extend(status.holds.iter().map(|holder| hold(holder, &facts.cluster.cluster_id)));
     }
     findings.extend(found);
@@ -80,31 +83,72 @@ fn recovery_point(status: &BackupStatus) -> Finding {
     }
 }
 
-fn sweep(status: &BackupStatus) -> impl Iterator<Item = Finding> {
+fn mended(brokers: &[BrokerBucket]) -> Option<Finding> {
+    let paths: Vec<_> = brokers.iter().flat_map(|broker| broker.mended.clone()).collect();
+    let what = format!(
+        "within a day, a check missed these objects or found them damaged, and they were written \
+         again: {}",
+        named(&paths)
+    );
+    let advice = "find out what changes the bucket, such as a rule that expires objects";
+    (!paths.is_empty()).then(|| Finding::warning("objects", what, advice))
+}
+
+fn objects(status: &BackupStatus) -> impl Iterator<Item = Finding> {
     let missing = status.missing.first().map(|path| {
         let count = amounts::counted(status.missing_count, "object");
-        let advice = "get them back from the bucket's versions or a copy, and remove any rule of \
-                      the bucket that expires objects";
-        Finding::error("objects", format!("the last sweep missed {count}, such as {path}"), advice)
+        let what = format!("a check missed or found damaged {count}, such as {path}");
+        match Vec::from_iter(status.losses.iter().map(lost_offsets)).as_slice() {
+            [] => Finding::error("objects", what, "`thalweg backup verify` rebuilds what was lost"),
+            lost => {
+                Finding::error("objects", format!("{what}. Lost are {}", named(lost)), FOR_LOSSES)
+            }
+        }
+    });
+    let older = (status.older_broken_count > 0).then(|| {
+        let count = amounts::counted(status.older_broken_count, "broken object");
+        let what = format!("some older backups lead to {count}; the topics do not");
+        Finding::note("objects", what, "`thalweg backup list` shows them until they expire")
     });
     let failed = status.sweep_problems.first().map(|problem| {
-        let advice = "nothing is deleted there until this is fixed; check the bucket";
-        Finding::warning("objects", format!("the last sweep left something out: {problem}"), advice)
+        let what = format!("the last sweep or check left something out: {problem}");
+        Finding::warning("objects", what, "remove the cause, then run `thalweg backup verify`")
     });
-    missing.into_iter().chain(failed)
+    missing.into_iter().chain(older).chain(failed)
+}
+
+fn source(status: &BackupStatus) -> Option<Finding> {
+    let source = Some(&status.source_cluster_id).filter(|id| !id.is_empty())?;
+    let need = if status.holds_source { "still needs it" } else { "no longer needs it" };
+    let what = format!(
+        "the folder of the source, cluster {source}, still holds its backups and records, also \
+         those that are erased here. This cluster {need}"
+    );
+    let advice = format!(
+        "if the source is gone for good, `thalweg bucket remove {source}` lists what deleting the \
+         folder would cost, and asks"
+    );
+    Some(Finding::note("source", what, advice))
 }
 
 fn hold(holder: &str, own: &str) -> Finding {
-    let release = format!("`thalweg bucket release {holder}`");
     if holder == own {
-        let what = "a clone of this cluster has written to the bucket, so nothing is deleted there";
-        let advice =
-            format!("stop the cluster that runs on copies of these disks, then run {release}");
+        let what = "another copy of this cluster has written backups, so nothing is deleted from \
+                    the bucket. Either a clone of its disks runs elsewhere, or it runs on older disks";
+        let advice = format!(
+            "on older disks, the newest records are in those backups: restore them into a new \
+             cluster. Stop a clone; `thalweg bucket release {holder}` then lists the backups that \
+             it would delete, and asks"
+        );
         return Finding::error("holds", what, advice);
     }
     let what = format!(
-        "cluster {holder} was restored from this one, so no backup or garbage is deleted from the \
-         bucket"
+        "cluster {holder} was restored from this one's records, and has not given up its hold, so \
+         no backup or garbage is deleted from the bucket"
     );
-    Finding::warning("holds", what, format!("once that cluster is gone for good, run {release}"))
+    let advice = format!(
+        "it does so by itself, a day after it has copied them at the latest. If it is gone for \
+         good, `thalweg bucket remove {holder}` lists what deleting its folder would cost, and asks"
+    );
+    Finding::warning("holds", what, advice)
 }

@@ -336,7 +336,7 @@ fn the_bucket_and_the_backups_are_judged_once_a_topic_is_archived() {
             proto::BackupStatus { recovery_point_age_ms: age, interval_ms, ..Default::default() };
         change(&mut status);
         let broker =
-            proto::BrokerBucket { node_id: 2, problem: problem.into(), url: "s3://b".into() };
+            proto::BrokerBucket { node_id: 2, problem: problem.into(), ..Default::default() };
         let described =
             proto::DescribeBucketResponse { brokers: vec![broker], backups: Some(status) };
         let mut facts = Facts { bucket: Ok(described), ..well() };
@@ -354,6 +354,9 @@ fn the_bucket_and_the_backups_are_judged_once_a_topic_is_archived() {
     );
     assert_eq!(troubles(&with("", |it| it.holds.push("other".into()))), [(WARNING, "holds")]);
     assert_eq!(troubles(&with("", |it| it.holds.push("own".into()))), [(ERROR, "holds")]);
+    let mut mended = with("", |_| {});
+    mended.bucket.as_mut().unwrap().brokers[0].mended.push("a".into());
+    assert_eq!(troubles(&mended), [(WARNING, "objects")]);
 
     let old = with("", |it| {
         it.recovery_point_age_ms = Some(901_000);

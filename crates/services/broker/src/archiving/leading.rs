@@ -1,8 +1,9 @@
 //! A leader's step: it uploads when an object is full, when local retention wants a segment, or when a backup asks. It also applies retention.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use thalweg_archive::{Names, Pass, Retention};
+use thalweg_archive::{Names, Pass, Retention, Tidying};
 use thalweg_archive_core::replica::upload_limit;
 use thalweg_log_core::compaction::Marks;
 use thalweg_log_core::{LogConfig, PartitionLog, retention};
@@ -12,12 +13,16 @@ use tokio::time::Instant;
 
 use super::compacting::Compacting;
 use super::source::LogSource;
-use super::{Failure, Tending, turn};
+use super::{Failure, PROOF_AGE_MAX, Tending, turn};
 use crate::metrics::Waiting;
 use crate::partition::{ArchiveView, Partition, View};
 
 /// The size of a full object.
 const OBJECT_BYTES: u64 = 32 << 20;
+
+/// Local retention gets an object that is not full uploaded once for each retention check, and this many times in a row after a rest.
+/// Without a limit, `local.retention.bytes=0` would cost two requests for every batch.
+const EARLY_UPLOADS_MAX: u32 = 8;
 
 /// What a leader remembers during one epoch.
 pub(super) struct Leadership {
@@ -26,7 +31,11 @@ pub(super) struct Leadership {
     pub(super) compacting: Compacting,
     /// The newest backup that has asked for uploads, and the high watermark then.
     backup: (u64, Offset),
-    retained_at: Option<Instant>,
+    pub(super) tidying: Tidying,
+    /// When retention last ran, and the archive's start then.
+    pub(super) retained: Option<(Instant, Offset)>,
+    /// The uploads for local retention so far have used up the checks until then.
+    early_until: Instant,
     /// The estimate at which an object should be full. It rises after a pass has found too little.
     full_at_bytes: u64,
     /// The archive's end, and since when records have waited there.
@@ -45,14 +54,21 @@ impl Tending {
             Some(known) => known,
             None => Leadership::new(self.broker.cluster_id()?, leader.epoch, self.broker.random),
         };
-        let outcome = match self.moved_start(partition, view) {
-            Some(start) => {
-                let moved = Archive { revision: archive.revision + 1, start, ..archive };
-                partition.commit_archive(leader.epoch, moved).await.map_err(Failure::from)
-            }
-            None => {
-                let uploaded = self.upload(&mut leadership, partition, view, leader).await;
-                self.compact(&mut leadership, partition, view, uploaded).await
+        let outcome = if let Some((chore, answer)) = partition.take_chore() {
+            let done =
+                Box::pin(self.do_chore(chore, &mut leadership, partition, view, leader)).await;
+            // Whoever asked may have given up.
+            let _ = answer.send(done.map_err(|error| error.to_string()));
+            partition.archive_changes.send_replace(());
+            Ok(())
+        } else if let Some(start) = self.moved_start(partition, view) {
+            let moved = Archive { revision: archive.revision + 1, start, ..archive };
+            partition.commit_archive(leader.epoch, moved).await.map_err(Failure::from)
+        } else {
+            let uploaded = self.upload(&mut leadership, partition, view, leader).await;
+            match self.compact(&mut leadership, partition, view, uploaded).await {
+                Ok(()) => Box::pin(self.tidy(&mut leadership, partition, view)).await,
+                failed => failed,
             }
         };
         self.leadership = Some(leadership);
@@ -67,7 +83,7 @@ impl Tending {
         (archive.revision == 0 || start > archive.start).then_some(start.max(archive.start))
     }
 
-    async fn upload(
+    pub(super) async fn upload(
         &self,
         leadership: &mut Leadership,
         partition: &Arc<Partition>,
@@ -77,14 +93,14 @@ impl Tending {
         let (ArchiveView { archive, policy, .. }, broker) = (*view, &self.broker);
         let (log, now) = (partition.log(), broker.clock.now());
         let (from, limit) = (archive.next_offset(), upload_limit(&leader.offsets));
-        let (ready_bytes, unuploaded_bytes, unwanted_to, marks) = log.inspect(|log| {
+        let (ready_bytes, unuploaded_bytes, unwanted_to, ended_to, marks) = log.inspect(|log| {
             let unwanted_to = self.local_retention(view).start(log.segments(), limit, now);
             // Ended segments are compacted as soon as the archive has them.
             let ended_to =
                 policy.compaction.map_or(Offset::ZERO, |_| log.active_segment().base_offset);
             let (ready, all) =
                 (bytes_between(log, from, limit), bytes_between(log, from, Offset::MAX));
-            (ready, all, unwanted_to.max(ended_to), log.compaction().marks)
+            (ready, all, unwanted_to, ended_to, log.compaction().marks)
         });
         let since = leadership.note_waiting(from, unuploaded_bytes, now);
         let waiting = Waiting { bytes: unuploaded_bytes, since, archived_bytes: archive.bytes };
@@ -94,15 +110,24 @@ impl Tending {
         let is_whole =
             archive.manifest.is_none() && (policy.compaction.is_some() || marks != Marks::NONE);
         let backup_end = leadership.backup_end(&broker.feed.image(), leader);
-        let is_urgent =
-            from < if is_whole { limit } else { unwanted_to.max(backup_end).min(limit) };
+        let is_needed = from < if is_whole { limit } else { ended_to.max(backup_end).min(limit) };
+        let saved = broker.retention_interval * (EARLY_UPLOADS_MAX - 1);
+        let may_be_early =
+            leadership.early_until <= Instant::now() + saved || *broker.disk_low.borrow();
+        let is_early = !is_needed && from < unwanted_to && may_be_early;
+        let is_urgent = is_needed || is_early;
         let is_full = ready_bytes >= leadership.full_at_bytes;
         let local_start = leader.offsets.log_start();
         let uploads = policy.is_copying && from >= local_start && (is_urgent || is_full);
-        let retains = archive.manifest.is_some()
-            && leadership.retained_at.is_none_or(|at| at.elapsed() >= broker.retention_interval);
+        // The objects that DeleteRecords has passed go at once.
+        let is_due = |(at, start): (Instant, Offset)| {
+            at.elapsed() >= broker.retention_interval || start != archive.start
+        };
+        let retains = archive.manifest.is_some() && leadership.retained.is_none_or(is_due);
         if uploads || retains {
             let (archives, turn) = turn(broker, &self.turns).await?;
+            let is_first = archive.manifest.is_none();
+            broker.prove_bucket(if is_first { Duration::ZERO } else { PROOF_AGE_MAX }).await?;
             let next = archives.advance(Pass {
                 id: partition.id(),
                 archive,
@@ -116,6 +141,9 @@ impl Tending {
                 now,
             });
             let next = next.await?;
+            if is_first {
+                broker.prove_bucket(Duration::ZERO).await?;
+            }
             drop(turn);
             if is_whole && log.compaction().marks != marks {
                 return Err(
@@ -128,13 +156,17 @@ impl Tending {
             if let Some(next) = next {
                 partition.commit_after(leader.epoch, &archive, next).await?;
             }
-            leadership.retained_at = Some(Instant::now());
+            leadership.retained = Some((Instant::now(), archive.start));
+            if uploads && is_early && !*broker.disk_low.borrow() {
+                leadership.early_until =
+                    leadership.early_until.max(Instant::now()) + broker.retention_interval;
+            }
         }
         if from < local_start {
             let name = partition.name();
             return Err(format!(
-                "the archive ends at offset {from}, but the log starts at {local_start}. To give up the older \
-                 records, run `thalweg topic delete-records {} --partition {} --before {local_start}`",
+                "the archive ends at offset {from}, but the log starts at {local_start}. To lose the older \
+                 records for good, run `thalweg topic delete-records {} --partition {} --before {local_start}`",
                 name.topic, name.partition
             )
             .into());
@@ -150,7 +182,9 @@ impl Leadership {
             names: Names::new(cluster, epoch, random),
             compacting: Compacting::default(),
             backup: (0, Offset::ZERO),
-            retained_at: None,
+            tidying: Tidying::default(),
+            retained: None,
+            early_until: Instant::now(),
             full_at_bytes: OBJECT_BYTES,
             waiting_since: None,
         }

@@ -2,14 +2,28 @@
 
 use std::sync::Arc;
 
-use thalweg_archive::{Source, SourceRead};
+use thalweg_archive::{Local, Source, SourceRead};
 use thalweg_record::{Batches, start_hole_at};
 use thalweg_storage::{Log, ReadError};
-use thalweg_types::Offset;
+use thalweg_types::{LeaderEpoch, Offset};
 
 use crate::blocking::blocking;
+use crate::partition::Partition;
 
 pub(super) struct LogSource(pub(super) Arc<Log>);
+
+/// What the replica can supply for a broken object.
+pub(crate) fn local(partition: &Partition) -> Option<Local> {
+    let source = Arc::new(LogSource(Arc::clone(partition.log())));
+    Some(Local { source, offsets: partition.archived_locally()? })
+}
+
+/// All that is stable in a log that may be another history than the archive's, and the log's last epoch.
+pub(super) fn leftover(log: &Arc<Log>) -> Option<(Local, LeaderEpoch)> {
+    let (offsets, last) = log.inspect(|log| (log.offsets(), log.epochs().latest()));
+    let source = Arc::new(LogSource(Arc::clone(log)));
+    Some((Local { source, offsets: offsets.log_start()..offsets.last_stable() }, last?.epoch))
+}
 
 #[async_trait::async_trait]
 impl Source for LogSource {

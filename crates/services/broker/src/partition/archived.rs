@@ -2,10 +2,11 @@
 //!
 //! Nothing here waits for the bucket (O1). The partition's task in `archiving` does, and reports back.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_archive::Retention;
+use thalweg_archive::{Broken, Retention};
 use thalweg_archive_core::replica::{self as rules, LocalRetention};
 use thalweg_log_core::compaction::{Backlog, Wait};
 use thalweg_log_core::{CompactionConfig, ProducerStates};
@@ -40,7 +41,7 @@ pub(crate) struct ArchivePolicy {
 pub(super) struct Archived {
     archive: Archive,
     policy: ArchivePolicy,
-    /// The end of the newest manifest that this broker has read (O4).
+    /// This broker has found the records below this offset in its bucket (O4).
     read_end: Offset,
     /// The registration that the replica gets once its log has restarted (O5).
     held: Option<(LogIndex, replication::Partition, Vec<Peer>)>,
@@ -48,7 +49,19 @@ pub(super) struct Archived {
     requested_to: Offset,
     /// `None` unless this broker leads, and has looked at the archive.
     compaction: Option<ArchiveCompaction>,
+    chores: Vec<(Chore, ChoreAnswer)>,
 }
+
+/// What somebody asks of an archive's leader, and waits for.
+#[derive(Debug)]
+pub(crate) enum Chore {
+    /// See [`thalweg_archive::Salvage`].
+    Salvage { broken: Vec<Broken>, accepts_loss: bool },
+    /// Leave nothing that is deleted where a sweep would keep it.
+    Erase,
+}
+
+pub(crate) type ChoreAnswer = oneshot::Sender<Result<(), String>>;
 
 /// How far a leader has compacted its archive.
 #[derive(Debug, Clone)]
@@ -90,6 +103,7 @@ impl Partition {
                     held: None,
                     requested_to: Offset::ZERO,
                     compaction: None,
+                    chores: Vec::new(),
                 })
             };
             entered.inner.archived.get_or_insert_with(new).policy = policy;
@@ -105,8 +119,8 @@ impl Partition {
         self.enter(|entered| entered.take_archive(archive));
     }
 
-    /// This broker has read the manifest that ends at `end`.
-    pub(crate) fn handle_manifest_read(&self, end: Offset) {
+    /// This broker has found the objects of its records below `end`.
+    pub(crate) fn handle_confirmed(&self, end: Offset) {
         if let Some(archived) = &mut self.inner.lock().archived {
             archived.read_end = archived.read_end.max(end);
         }
@@ -128,6 +142,19 @@ impl Partition {
             Some(()) => Offset::ZERO,
             None => self.log.request_compaction(),
         }
+    }
+
+    /// Waits until the partition's task has done it.
+    pub(crate) async fn request_chore(&self, chore: Chore) -> Result<(), String> {
+        let (answer, answered) = oneshot::channel();
+        {
+            let mut inner = self.inner.lock();
+            let Some(archived) = &mut inner.archived else { return Ok(()) };
+            archived.chores.retain(|(_, answer)| !answer.is_closed());
+            archived.chores.push((chore, answer));
+        }
+        self.archive_changes.send_replace(());
+        answered.await.unwrap_or_else(|_| Err("its leader is changing".to_owned()))
     }
 
     /// Moves the local start towards `to`, as far as O4 allows. The segments go with the next retention.
@@ -222,6 +249,23 @@ impl Partition {
         self.inner.lock().archived.as_ref().map(|archived| archived.archive)
     }
 
+    pub(crate) fn take_chore(&self) -> Option<(Chore, ChoreAnswer)> {
+        self.inner.lock().archived.as_mut()?.chores.pop()
+    }
+
+    /// The offsets at which this log has the archive's records. `None` if it may be another history.
+    pub(crate) fn archived_locally(&self) -> Option<Range<Offset>> {
+        let (inner, offsets) = (self.inner.lock(), self.log.offsets());
+        inner.is_history().then(|| offsets.log_start()..offsets.last_stable())
+    }
+
+    /// The log's own policy does not say so if the topic has an archive (O10).
+    pub(crate) fn is_compacted(&self) -> bool {
+        let in_archive =
+            self.inner.lock().archived.as_ref().map(|it| it.policy.compaction.is_some());
+        in_archive.unwrap_or_else(|| self.log.config().cleanup_policy.compact)
+    }
+
     /// `None` unless the topic has an archive and is compacted. A follower has nothing to do.
     pub(crate) fn archive_compaction(&self) -> Option<ArchiveCompaction> {
         let is_leader = self.is_leader();
@@ -257,6 +301,15 @@ impl Partition {
 }
 
 impl PartitionInner {
+    /// Another log may hold records that were never committed.
+    fn is_history(&self) -> bool {
+        match self.replica.role() {
+            Role::Leader(_) => true,
+            Role::Follower(follower) => follower.is_following(),
+            Role::Idle { .. } => false,
+        }
+    }
+
     /// The log start that clients see.
     pub(super) fn visible_start(&self, local_start: Offset) -> Offset {
         self.archived
@@ -327,12 +380,8 @@ impl Entered<'_> {
     }
 
     fn drop_below(&mut self, to: Offset) {
-        // Another log may hold records that were never committed, and moving its start would call them so.
-        let is_history = match self.inner.replica.role() {
-            Role::Leader(_) => true,
-            Role::Follower(follower) => follower.is_following(),
-            Role::Idle { .. } => false,
-        };
+        // Moving the start of another log would call its records committed.
+        let is_history = self.inner.is_history();
         let Some(archived) = self.inner.archived.as_ref().filter(|_| is_history) else { return };
         let (log, limit) =
             (&self.partition.log, rules::drop_limit(&archived.archive, archived.read_end));

@@ -40,8 +40,7 @@ impl Partition {
         if self.name().topic.is_internal() {
             return Err(DeleteRecordsError::InternalTopic(self.name().topic.to_string()));
         }
-        let policy = self.log.config().cleanup_policy;
-        if policy.compact && !policy.delete {
+        if self.is_compacted() && !self.log.config().cleanup_policy.delete {
             return Err(DeleteRecordsError::CompactedOnly);
         }
         let (high_watermark, stable) = (view.offsets.high_watermark(), view.offsets.last_stable());

@@ -15,6 +15,7 @@ use std::sync::{Arc, Weak};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use thalweg_archive::Archives;
+use thalweg_backup::Backups;
 use thalweg_env::Clock;
 use thalweg_metadata_core::config::BrokerConfig;
 use thalweg_metadata_core::{ArchiveProposal, Image, StaticConfigs};
@@ -22,7 +23,7 @@ use thalweg_replication_core::{Fitness, Identity, Proposal, Replica, Timing};
 use thalweg_rpc::Error;
 use thalweg_storage::CleanerConfig;
 use thalweg_types::{Moment, NodeId, TopicIdPartition};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use super::Partition;
 use crate::metrics::TopicMetrics;
@@ -57,6 +58,8 @@ pub(crate) struct PartitionHub {
     pub(crate) log_starts: Mailbox<Arc<Partition>>,
     /// `None` without a bucket.
     pub(crate) archives: Option<Archives>,
+    /// Set when the broker has its peers.
+    pub(crate) backups: watch::Sender<Weak<Backups>>,
     /// For the compaction of archives.
     pub(crate) cleaner: Mutex<CleanerConfig>,
     /// Partitions that have got an archive, and need a task for it.
@@ -99,6 +102,7 @@ impl PartitionHub {
             cuts: Mailbox::default(),
             log_starts: Mailbox::default(),
             archives,
+            backups: watch::Sender::default(),
             cleaner: Mutex::default(),
             untended: Mailbox::default(),
             archive_proposals: Mailbox::default(),

@@ -92,6 +92,35 @@ pub(super) async fn create(
     audited(shared, context, "create-backup", "on request".to_owned(), call).await
 }
 
+pub(super) async fn verify(
+    shared: &Shared,
+    request: proto::VerifyBackupsRequest,
+    context: &CallContext,
+) -> Result<proto::VerifyBackupsResponse, Error> {
+    let mut keeper = keeper(shared)?;
+    if !request.accept_data_loss {
+        return Ok(keeper.verify_backups(request).await?.into_inner());
+    }
+    let call = async move { keeper.verify_backups(request).await };
+    audited(shared, context, "verify-backups", "accepting data loss".to_owned(), call).await
+}
+
+pub(super) async fn remove(
+    shared: &Shared,
+    request: proto::RemoveFolderRequest,
+    context: &CallContext,
+) -> Result<proto::RemoveFolderResponse, Error> {
+    let cluster = cluster_id(&request.cluster_id)?;
+    // A right on this cluster is none on another.
+    shared.rights(context)?.check_admin("remove another cluster's folder")?;
+    let mut keeper = keeper(shared)?;
+    if !request.accept_data_loss {
+        return Ok(keeper.remove_folder(request).await?.into_inner());
+    }
+    let call = async move { keeper.remove_folder(request).await };
+    audited(shared, context, "remove-folder", format!("of cluster {cluster}"), call).await
+}
+
 pub(super) async fn restore(
     shared: &Shared,
     request: proto::RestoreClusterRequest,
@@ -135,7 +164,7 @@ pub(super) async fn adopt(
 }
 
 /// Records a change unless it surely changed nothing.
-async fn audited<T: Send + 'static>(
+pub(super) async fn audited<T: Send + 'static>(
     shared: &Shared,
     context: &CallContext,
     action: &'static str,
@@ -172,7 +201,7 @@ async fn within<T>(
     Ok(timeout(time_max, call).await.map_err(|_| Error::timed_out(time_max))??.into_inner())
 }
 
-fn keeper(shared: &Shared) -> Result<BrokerClient<Channel>, Error> {
+pub(super) fn keeper(shared: &Shared) -> Result<BrokerClient<Channel>, Error> {
     let nobody = || Error::new(ErrorCode::BrokerNotAvailable, "no broker is live").not_applied();
     shared.broker.routed().client(*live_brokers(shared).first().ok_or_else(nobody)?)
 }
@@ -187,7 +216,7 @@ fn unanswered(broker: NodeId, error: &Error) -> proto::BrokerBucket {
         Some(problem) => problem.to_owned(),
         None => format!("did not answer: {error}"),
     };
-    proto::BrokerBucket { node_id: broker.0, url: String::new(), problem }
+    proto::BrokerBucket { node_id: broker.0, problem, ..Default::default() }
 }
 
 fn cluster_id(text: &str) -> Result<ClusterId, Error> {

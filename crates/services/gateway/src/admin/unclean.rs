@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use thalweg_metadata_core::Image;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
 use thalweg_rpc::{CallContext, Error};
-use thalweg_types::LogIndex;
+use thalweg_types::{LogIndex, PartitionIndex, TopicIdPartition};
 
 use super::cluster::{public_name, references};
 use crate::shared::Shared;
@@ -34,13 +35,20 @@ pub(super) async fn elect(
     let answer =
         controller.call_unclean_election(&context.caller, &partitions, validate_only).await?;
     shared.see(LogIndex(answer.index), context.deadline).await;
-    let elections = answer.partitions.into_iter().map(election).collect();
+    let image = shared.feed.image();
+    let elections = answer.partitions.into_iter().map(|it| election(it, &image)).collect();
     Ok(proto::ElectUncleanLeadersResponse { elections })
 }
 
-fn election(election: controller::UncleanElection) -> proto::UncleanElection {
+fn election(election: controller::UncleanElection, image: &Image) -> proto::UncleanElection {
+    let partition = election.partition.map(public_name);
+    let archive = partition.as_ref().and_then(|it| {
+        let topic_id = image.topic(&it.topic)?.id;
+        image.archive(TopicIdPartition { topic_id, partition: PartitionIndex(it.partition) })
+    });
     proto::UncleanElection {
-        partition: election.partition.map(public_name),
+        archive_end: archive.filter(|it| it.manifest.is_some()).map(|it| it.end.0),
+        partition,
         error: election.error,
         leader: election.leader,
         leader_epoch: election.leader_epoch,

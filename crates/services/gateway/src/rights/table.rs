@@ -116,6 +116,9 @@ const ADMIN: &[(&str, Row)] = &[
     ("RestoreCluster", ALTER_CLUSTER),
     ("ReleaseHold", ALTER_CLUSTER),
     ("AdoptSource", ALTER_CLUSTER),
+    ("VerifyBackups", ALTER_CLUSTER),
+    ("RemoveFolder", ALTER_CLUSTER),
+    ("EraseDeleted", ALTER_CLUSTER),
 ];
 
 const SECURITY: &[(&str, Row)] = &[

@@ -2,7 +2,10 @@
 
 mod compacted;
 mod disaster;
+mod erasure;
+mod losses;
 mod replicas;
+mod stores;
 mod twin;
 
 use std::net::SocketAddr;
@@ -42,6 +45,40 @@ fn produce(server: &impl Operator, topic: &str, numbers: Range<i64>) {
 
 fn consume(server: &impl Operator, topic: &str) -> String {
     server.ok(&format!("consume {topic} --from earliest"))
+}
+
+/// All that a command says when it ends with this code.
+fn said(server: &impl Operator, line: &str, code: i32) -> String {
+    let finished = finish(&mut server.command_of(line), b"");
+    let text = String::from_utf8_lossy(&finished.stdout).into_owned() + &finished.stderr;
+    assert_eq!(finished.status.code(), Some(code), "{line}: {text}");
+    text
+}
+
+fn doctor(server: &impl Operator) -> String {
+    String::from_utf8_lossy(&finish(&mut server.command_of("doctor --json"), b"").stdout)
+        .into_owned()
+}
+
+/// Takes a backup, and returns the cluster's id.
+fn back_up(server: &impl Operator) -> String {
+    server.json("backup now")[0]["backup"]["cluster_id"].as_str().expect("it has an id").to_owned()
+}
+
+fn on_bucket(test: &str, bucket: &Path) -> Option<Server> {
+    let url = bucket.display().to_string();
+    Server::start_with(
+        test,
+        &[("bucket.url", &url), ("broker.log.retention_check_interval_ms", "200")],
+    )
+}
+
+/// The files below `folder` that have this text.
+fn holding(folder: &Path, text: &str) -> Vec<PathBuf> {
+    let mut search = std::process::Command::new("grep");
+    search.args(["--recursive", "--files-with-matches", "--no-messages", "--fixed-strings", text]);
+    let found = finish(search.arg(folder), b"").stdout;
+    String::from_utf8_lossy(&found).lines().map(PathBuf::from).collect()
 }
 
 fn call<A: Message>(kafka: SocketAddr, version: i16, request: impl Message) -> A {

@@ -1,4 +1,4 @@
-//! The procedures of docs/guides/recovery.md for an operator's worst day, with the page's own commands.
+//! The procedures of docs/guides/backups.md and docs/guides/recovery.md for an operator's worst day, with the pages' own commands.
 //!
 //! The tests that are ignored try further orders and disks, and belong to `make soak`.
 
@@ -46,9 +46,11 @@ fn follow_in(
 ) -> Finished {
     let thalweg = operator.command_of("");
     let programs = Path::new(thalweg.get_program()).parent().expect("a program is in a folder");
+    let is_preparation = ["back-up", "export", "import", "verify", "remove-folder"].contains(&tag);
+    let page = if is_preparation { "docs/guides/backups.md" } else { "docs/guides/recovery.md" };
     let mut shell = Command::new("bash");
     shell
-        .args(["-euo", "pipefail", "-c", &script("docs/guides/recovery.md", tag)])
+        .args(["-euo", "pipefail", "-c", &script(page, tag)])
         .current_dir(directory)
         .env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").expect("is set")))
         .envs(thalweg.get_envs().filter_map(|(name, value)| Some((name, value?))))

@@ -103,7 +103,7 @@ async fn until_stuck(server: &Server, leaving: &BTreeSet<i32>) -> Result<Failure
             return Ok(Failure::Incomplete(format!(
                 "{} cannot move, because no live broker is known to have all records: {}{more}. \
                  Start a broker that has them; or give the missing records up with `thalweg \
-                 cluster elect --unclean --all`; or delete the topics with --now. Then run this command again",
+                 cluster elect --unclean --all`; or lose all their records with `thalweg topic delete --now`. Then run this command again",
                 output::counted(stuck.len() as u64, "partition"),
                 stuck[..stuck.len().min(NAMED_MAX)].join(", ")
             )));
@@ -137,7 +137,7 @@ async fn check(server: &Server, leaving: &BTreeSet<i32>) -> Result<(), Failure> 
     if let Some(topic) = deleted.iter().find(|topic| topic.replication_factor as usize > staying) {
         return Err(Failure::Usage(format!(
             "{staying} brokers would be left, but the deleted topic {} has replication factor {}: \
-             erase it with `thalweg topic delete --now --id {}`; nothing was changed",
+             `thalweg topic delete --now --id {}` erases it, so that it cannot be restored; nothing was changed",
             topic.name, topic.replication_factor, topic.topic_id
         )));
     }

@@ -11,9 +11,14 @@ use crate::client::consume::render::time;
 use crate::client::{Failure, Server, backup, output};
 
 pub(super) async fn run(server: &Server, arguments: Restore) -> Result<(), Failure> {
-    let Restore { from, at, backup: number, execute, output } = arguments;
-    let choice = at.map(|at| Choice::AtMs(at.0.0)).or_else(|| number.map(Choice::Number));
-    let request = proto::RestoreClusterRequest { cluster_id: from.to_string(), choice, execute };
+    let Restore { from, at, backup: named, execute, accept_data_loss, output } = arguments;
+    let choice = at.map(|at| Choice::AtMs(at.0.0)).or(named);
+    let request = proto::RestoreClusterRequest {
+        cluster_id: from.to_string(),
+        choice,
+        execute,
+        accept_data_loss,
+    };
     let plan = server.answer(server.admin().restore_cluster(request).await)?;
     backup::write(output.format, &facts(&plan), &text(&plan))
 }
@@ -35,6 +40,11 @@ fn text(plan: &proto::RestoreClusterResponse) -> String {
         lines.extend([output::table(&heading, plan.topics.iter().map(row).collect()), "".into()]);
     }
     lines.extend(backup::gap_lines(&plan.gaps));
+    lines.extend(backup::loss_lines(
+        "The bucket has lost these, so they are left out:",
+        &plan.losses,
+    ));
+    lines.extend(plan.warnings.iter().map(|warning| escaped(warning, &[]).to_string()));
     if !plan.kept_users.is_empty() {
         let users = escaped(&plan.kept_users.join(", "), &[]);
         lines.push(format!("These users keep the passwords that they have here: {users}."));
@@ -48,8 +58,13 @@ fn text(plan: &proto::RestoreClusterResponse) -> String {
     }
     lines.push(match plan.finished {
         true => format!(
-            "Restored. If the source is gone for good, run `thalweg bucket adopt {source}`."
+            "Restored. The records are now copied from the folder of cluster {source}, which stays \
+             as it is."
         ),
+        false if !plan.losses.is_empty() => {
+            "Nothing was changed. Add --execute --accept-data-loss to restore without them."
+                .to_owned()
+        }
         false => "Nothing was changed. Add --execute to restore.".to_owned(),
     });
     lines.join("\n")
@@ -80,6 +95,8 @@ fn facts(plan: &proto::RestoreClusterResponse) -> Value {
         "finished": plan.finished,
         "backup": plan.backup.as_ref().map(backup::facts),
         "gaps": plan.gaps,
+        "losses": backup::loss_facts(&plan.losses),
+        "warnings": plan.warnings,
         "topics": plan.topics.iter().map(topic).collect::<Vec<_>>(),
         "group_count": plan.group_count,
         "schema_count": plan.schema_count,

@@ -56,9 +56,14 @@ fn row(election: &proto::UncleanElection, is_done: bool) -> Vec<String> {
 }
 
 fn elected(election: &proto::UncleanElection, is_done: bool) -> String {
-    let proto::UncleanElection { leader, log_end, abandoned, .. } = election;
+    let proto::UncleanElection { leader, log_end, abandoned, archive_end, .. } = election;
     let leads = if is_done { "leads" } else { "would lead" };
-    let result = format!("{leader} {leads}, records from {log_end} on are lost");
+    let result = match archive_end.filter(|end| end > log_end) {
+        Some(end) => {
+            format!("{leader} {leads}, records from {end} on are lost; the bucket has those before")
+        }
+        None => format!("{leader} {leads}, records from {log_end} on are lost"),
+    };
     match abandoned.is_empty() {
         true => result,
         false => format!("{result}; unreachable replicas that had all records: {}", ids(abandoned)),
@@ -95,6 +100,7 @@ fn election_facts(election: &proto::UncleanElection) -> Value {
         "leader": elected.then_some(election.leader),
         "leader_epoch": elected.then_some(election.leader_epoch),
         "log_end": elected.then_some(election.log_end),
+        "archive_end": election.archive_end,
         "abandoned": election.abandoned,
         "replicas": election.replicas.iter().map(replica).collect::<Vec<_>>(),
     })

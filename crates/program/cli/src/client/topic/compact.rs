@@ -9,7 +9,7 @@ use thalweg_proto::compaction::{has_failed, is_off};
 use super::advice;
 use super::job::{Job, Replica, State, incomplete};
 use crate::arguments::OutputFormat;
-use crate::arguments::maintenance::Compact;
+use crate::arguments::maintenance::{Compact, Selection};
 use crate::client::{Failure, Server, output};
 
 pub(super) async fn run(server: &Server, arguments: &Compact) -> Result<(), Failure> {
@@ -19,9 +19,7 @@ pub(super) async fn run(server: &Server, arguments: &Compact) -> Result<(), Fail
     if arguments.status {
         return status::write(format, &statuses);
     }
-    let request = proto::CompactTopicRequest { topic, partition: job.selection.partition };
-    let response = job.call(server.admin().compact_topic(request)).await?;
-    let mut replicas: Vec<_> = response.replicas.into_iter().map(started).collect();
+    let mut replicas = start(&job).await?;
     if !arguments.no_wait {
         job.wait("compacting", &mut replicas, judge).await?;
     }
@@ -31,6 +29,24 @@ pub(super) async fn run(server: &Server, arguments: &Compact) -> Result<(), Fail
         eprintln!("{}", summary(&job, &replicas, arguments.no_wait));
     }
     Ok(())
+}
+
+/// Compacts the topic if its policy says so, and prints only the progress.
+pub(crate) async fn if_compacted(server: &Server, selection: &Selection) -> Result<(), Failure> {
+    let job = Job::new(server, selection);
+    if job.describe().await?.iter().all(|status| status.compaction.is_none()) {
+        return Ok(());
+    }
+    let mut replicas = start(&job).await?;
+    job.wait("compacting", &mut replicas, judge).await?;
+    check_failures(&replicas)
+}
+
+async fn start(job: &Job<'_>) -> Result<Vec<Replica>, Failure> {
+    let request =
+        proto::CompactTopicRequest { topic: job.topic(), partition: job.selection.partition };
+    let response = job.call(job.server.admin().compact_topic(request)).await?;
+    Ok(response.replicas.into_iter().map(started).collect())
 }
 
 fn check_policy(topic: &str, statuses: &[ReplicaStatus]) -> Result<(), Failure> {

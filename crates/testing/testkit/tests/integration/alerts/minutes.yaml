@@ -405,7 +405,7 @@ tests:
         eval_time: 3m
         exp_alerts:
           - exp_labels: { severity: critical, job: broker, instance: b1 }
-            exp_annotations: { summary: "2 objects are missing from the bucket" }
+            exp_annotations: { summary: "2 objects in the bucket are missing or damaged" }
 
   - name: a transactional id is evicted once
     interval: 1m

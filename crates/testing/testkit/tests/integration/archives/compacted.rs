@@ -33,7 +33,7 @@ fn compact(server: &impl Operator, topic: &str) -> String {
 }
 
 #[test]
-fn it_reads_like_its_twin_and_erased_values_leave_the_bucket() {
+fn it_reads_like_its_twin_and_refuses_delete_records_like_it() {
     let test = "archives: compacted twin";
     let Some(client) = Client::find(Library::Librdkafka, test) else { return };
     let Some(mut server) = Server::start(test) else { return };
@@ -64,15 +64,8 @@ fn it_reads_like_its_twin_and_erased_values_leave_the_bucket() {
         assert_eq!(table(&server, "tiered"), expected);
     }
 
-    server.ok("topic delete twin --now");
-    let erase = script("docs/guides/object-storage.md", "erase");
-    erase.lines().for_each(|line| drop(server.ok(line.trim_start_matches("thalweg "))));
-    let has_old_value = |path: &PathBuf| {
-        std::fs::read(path).is_ok_and(|bytes| bytes.windows(9).any(|it| it == b"secret-0-"))
-    };
-    let stored =
-        || [".records", ".log"].map(|ending| files(&server.data_directory(), ending)).concat();
-    wait_until("no object and no segment has an old value", || !stored().iter().any(has_old_value));
+    let refusal = said(&server, "topic delete-records tiered --all", 1);
+    assert!(refusal.contains("cleanup.policy does not contain delete"), "{refusal}");
     assert!(table(&server, "tiered").contains("secret-2-"));
 }
 

@@ -62,6 +62,7 @@ fn nothing_is_lost_under_faults_and_a_restore_has_all_up_to_its_recovery_point()
     let number = |name, default| std::env::var(name).map_or(default, |it| it.parse().unwrap());
     let time = Duration::from_secs(number("THALWEG_CLUSTER_SECONDS", 15));
     let shape = Shape::new(1, 3, 1).coordinators(1).with("broker.offsets_topic_partitions", "2");
+    let shape = shape.with("broker.log.retention_check_interval_ms", "200");
     let shape = bucket.settings().iter().fold(shape, |shape, (key, value)| shape.with(key, value));
     let Some(mut cluster) = Cluster::start(test, &shape) else { return };
     cluster.ok("bucket check");
@@ -103,7 +104,7 @@ fn nothing_is_lost_under_faults_and_a_restore_has_all_up_to_its_recovery_point()
     let source = source.as_str().unwrap();
     assert!(found.contains(source), "{found}");
     let plan = cluster.json(&format!("cluster restore --from {source}")).remove(0);
-    for tag in ["restore-plan", "restore-cluster", "restore-cluster", "adopt"] {
+    for tag in ["restore-plan", "restore-cluster", "restore-cluster"] {
         follow(&cluster, tag, &[("SOURCE", &source)]).expect_success();
     }
     let recovery_point =
@@ -114,12 +115,14 @@ fn nothing_is_lost_under_faults_and_a_restore_has_all_up_to_its_recovery_point()
     assert!(restored.verdict.acknowledged > 100, "{restored}");
     assert_eq!(LISTINGS.map(|line| cluster.ok(line)), listed);
 
-    // The restored cluster takes records, and its sweeps leave what it shares with the source.
+    // The restored cluster takes records, and does without its source once it has copied them.
     cluster.ok("config set cluster thalweg.backup.interval.ms=1000");
     produce(&cluster, "notes", 10..20);
-    wait_until("the source is swept", || {
-        cluster.json(&format!("backup list --from {source}")).is_empty()
-    });
+    cluster.ok(&format!("bucket adopt {source}"));
+    wait_until("the hold is given up", || doctor(&cluster).contains("no longer needs it"));
+    follow(&cluster, "remove-folder", &[("GONE", &source)]).expect_success();
+    assert!(cluster.json(&format!("backup list --from {source}")).is_empty());
+    follow(&cluster, "verify", &[]).expect_success();
     report.restored(&cluster, client, recovery_point).expect_sound();
     assert_eq!(consume(&cluster, "notes"), lines(0..20));
 }

@@ -65,6 +65,7 @@ fn an_unclean_election_loses_only_what_was_not_uploaded_and_a_wrong_bucket_drops
     cluster.ok(&format!("topic create orders -r 2 --config min.insync.replicas=1 {TIERED}"));
     let (leader, followers) = cluster.replicas_of("orders", 0).unwrap();
     let (follower, at_leader) = (Party::Broker(followers[0]), cluster.kafka(leader));
+    back_up(&cluster);
     cluster.terminate(follower);
     cluster.set(follower, "bucket.url", &wrong.path().display().to_string());
     cluster.restart(follower);
@@ -76,6 +77,7 @@ fn an_unclean_election_loses_only_what_was_not_uploaded_and_a_wrong_bucket_drops
     });
     cluster.terminate(follower);
     assert!(local_bytes(&cluster, followers[0]) > 0, "O4");
+    assert_eq!(files(wrong.path(), ""), Vec::<PathBuf>::new(), "O11");
 
     produce(&cluster, "orders", 10..20);
     wait_dropped(at_leader, "orders", 20);
@@ -85,7 +87,8 @@ fn an_unclean_election_loses_only_what_was_not_uploaded_and_a_wrong_bucket_drops
     cluster.set(follower, "bucket.url", &bucket.path().display().to_string());
     cluster.restart(follower);
     wait_until("nobody leads", || cluster.replicas_of("orders", 0).is_none());
-    cluster.ok("cluster elect --unclean --accept-data-loss orders:0");
+    let elected = cluster.ok("cluster elect --unclean --accept-data-loss orders:0");
+    assert!(elected.contains("records from 20 on are lost"), "{elected}");
 
     produce(&cluster, "orders", 100..103);
     let expected = lines(0..20) + &lines(100..103);
@@ -94,4 +97,48 @@ fn an_unclean_election_loses_only_what_was_not_uploaded_and_a_wrong_bucket_drops
     cluster.wait_in_sync("orders", 0, 2);
     cluster.terminate(follower);
     assert_eq!(consume(&cluster, "orders"), expected);
+}
+
+#[test]
+fn a_follower_uploads_again_what_the_leader_cannot_read_also_before_it_empties_its_log() {
+    let bucket = tempfile::tempdir().unwrap();
+    let shape = shape(2, bucket.path());
+    let Some(mut cluster) = Cluster::start("archives: mend", &shape) else { return };
+    let configs = "--config min.insync.replicas=1 --config remote.storage.enable=true";
+    cluster.ok(&format!("topic create orders --replication-factor 2 {configs}"));
+    let (leader, _) = cluster.replicas_of("orders", 0).unwrap();
+    let (id, follower) = (cluster.id_of_broker(leader), Party::Broker(3 - leader));
+    cluster.ok(&format!("config set broker {id} log.local.retention.bytes=0"));
+    let write = |cluster: &Cluster, end| {
+        produce(cluster, "orders", end - 10..end);
+        wait_dropped(cluster.kafka(1), "orders", end);
+        let object = holding(bucket.path(), &format!("record {}", end - 1)).remove(0);
+        (std::fs::read(&object).unwrap(), object)
+    };
+    let read_all = |cluster: &Cluster, end| {
+        wait_until("a consumer gets all records", || {
+            finish(&mut cluster.command_of("consume orders --from earliest"), b"").stdout
+                == lines(0..end).as_bytes()
+        });
+    };
+
+    let (whole, object) = write(&cluster, 10);
+    let mut damaged = whole.clone();
+    damaged[70] ^= 1;
+    std::fs::write(&object, damaged).unwrap();
+    read_all(&cluster, 10);
+    assert_eq!(std::fs::read(&object).unwrap(), whole);
+    let name = object.file_name().unwrap().to_str().unwrap();
+    wait_until("the doctor tells of it", || doctor(&cluster).contains(name));
+
+    let (whole, object) = write(&cluster, 20);
+    cluster.terminate(follower);
+    write(&cluster, 30);
+    std::fs::remove_file(&object).unwrap();
+    let refusal = said(&cluster, "backup verify --accept-data-loss", 1);
+    assert!(refusal.contains("is offline"), "{refusal}");
+    cluster.restart(follower);
+    cluster.wait_in_sync("orders", 0, 2);
+    assert_eq!(std::fs::read(&object).unwrap(), whole);
+    read_all(&cluster, 30);
 }

@@ -8,7 +8,6 @@ use super::*;
 fn a_topic_is_exported_and_imported() {
     let Some(server) = Server::start_with("export and import", &SMALL_DISKS) else { return };
     server.ok("topic create orders --partitions 2");
-    server.ok("topic create orders-restored --partitions 2");
     let written = write(&server, "orders", "order");
     let directory = tempfile::tempdir().unwrap();
     for tag in ["export", "import"] {

@@ -321,6 +321,7 @@ fn cluster() -> Vec<Call> {
         ("Admin", alter, "AddVoter RemoveVoter Reassign ElectPreferredLeaders UpdateFeatures"),
         ("Admin", alter, "ElectUncleanLeaders Recover AbortHangingTransaction"),
         ("Admin", alter, "CheckBucket CreateBackup RestoreCluster ReleaseHold AdoptSource"),
+        ("Admin", alter, "VerifyBackups RemoveFolder EraseDeleted"),
         ("Security", alter, "SetPassword DeleteUser AddRules RemoveRules AlterRole"),
         ("Security", alter, "SetAuthorization"),
         ("Security", DescribeConfigs.on_cluster(), "DescribeQuotas"),

@@ -1,0 +1,85 @@
+//! Copies of a cluster's disks have its id, and so write to its folder. So does a cluster whose older disks were put back.
+//!
+//! Each copy numbers its backups on from the last common one, and each backup lists those of its own copy before it.
+
+use std::collections::BTreeSet;
+
+use thalweg_metadata_core::{Endpoint, Image};
+use thalweg_types::{BackupName, ClusterId};
+
+use crate::keeper::stored;
+use crate::shelf::{self, Shelved};
+use crate::{Backups, Error};
+
+/// Each costs the read of a backup.
+const COPIES_MAX: usize = 8;
+
+impl Backups {
+    /// O7: leaves this cluster's own hold if another copy has written a backup or a floor. Returns the listing of the backups.
+    pub(crate) async fn look_for_clone(&self) -> Result<Vec<Shelved>, Error> {
+        let (own, listed) = (self.own_id(), self.shelved(self.own_id()).await?);
+        // Under another copy's floor, a restore would take this cluster's backups for expired.
+        let floor = self.floor(own).await?;
+        let is_suspect = |image: &Image| {
+            listed.iter().any(|it| is_of_clone(it.name, image))
+                || floor > stored(image).next().map_or(0, |oldest| oldest.name.number)
+        };
+        if is_suspect(&self.image())
+            && is_suspect(&*self.parts.cluster.latest().await?)
+            && !self.own_holds().await?.contains(&own.to_string())
+        {
+            tracing::error!("another copy of this cluster has written to the bucket; sweeps stop");
+            self.leave_hold(own).await?;
+        }
+        Ok(listed)
+    }
+
+    /// Whether several copies of `cluster` may have written the `listed` backups.
+    pub(crate) async fn may_have_copies(
+        &self,
+        cluster: ClusterId,
+        listed: &[Shelved],
+    ) -> Result<bool, Error> {
+        Ok(listed.windows(2).any(|pair| pair[0].name.number == pair[1].name.number)
+            || self.holds(cluster).await?.contains(&cluster.to_string()))
+    }
+
+    /// The newest backup of each copy, in words.
+    pub(crate) async fn newest_of_each_copy(
+        &self,
+        listed: &[Shelved],
+    ) -> Result<Vec<String>, Error> {
+        let (mut left, mut newest) = (listed.to_vec(), Vec::new());
+        while let Some(last) = left.pop().filter(|_| newest.len() < COPIES_MAX) {
+            let (head, body) = match self.read(last.cluster, last.name).await {
+                Err(Error::Damaged { .. }) => continue,
+                read => read?,
+            };
+            let before = BTreeSet::from_iter(body.image.backups().map(|it| it.name));
+            left.retain(|it| !before.contains(&it.name));
+            let archives =
+                body.image.archives().map(|(_, it)| it.next_offset().0.abs_diff(it.start.0));
+            let at = body
+                .image
+                .live_brokers()
+                .find_map(|it| it.endpoint(Endpoint::INTERNAL).or_else(|| it.endpoints.first()));
+            newest.push(format!(
+                "{} ({}, began {}, {} offsets{})",
+                shelf::id(last.name),
+                if head.is_complete { "complete" } else { "incomplete" },
+                self.ago(head.began_at),
+                archives.sum::<u64>(),
+                at.map(|it| format!(", with a broker at {}:{}", it.host, it.port))
+                    .unwrap_or_default(),
+            ));
+        }
+        Ok(newest)
+    }
+}
+
+/// Whether this cluster surely never began the backup. `image` must be newer than the listing that showed it. A lower number that the image
+/// lacks proves nothing: that backup was forgotten, or dropped before it was stored, and its object may land late.
+fn is_of_clone(name: BackupName, image: &Image) -> bool {
+    image.backups().next_back().is_none_or(|newest| newest.name.number < name.number)
+        || image.backups().any(|it| it.name.number == name.number && it.name != name)
+}

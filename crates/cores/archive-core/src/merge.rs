@@ -1,0 +1,157 @@
+//! Rewrites that keep every record: small objects are merged, and those in another cluster's folder are copied into this one's.
+//!
+//! A slow partition gets a small object for each backup. Sixteen of a similar size become one, so a record is rewritten only a few times.
+
+use bytes::BytesMut;
+use thalweg_record::{BatchError, DecompressLimits, records};
+use thalweg_types::{ClusterId, Offset};
+
+use crate::compaction::{Loaded, Remains, damaged};
+use crate::entry::Entry;
+use crate::footer::Aborted;
+use crate::format::Address;
+use crate::retention::Retention;
+use crate::upload::{Object, ObjectWriter, Sizes, UploadError};
+
+/// So many small objects are merged while more may follow them.
+const GROUP_OBJECTS_MIN: usize = 16;
+/// Each costs a request.
+const GROUP_OBJECTS_MAX: usize = 256;
+/// An object is small if so many of it fit into a full one: below 1 MiB.
+const SMALL_PER_FULL: usize = 32;
+/// Whole objects expire, so a merged one has at most this part of what retention keeps.
+const PARTS_OF_RETENTION: u8 = 8;
+/// Of an entry in a page.
+const ENTRY_BYTES: u32 = 80;
+
+/// Which objects of an archive are rewritten.
+#[derive(Debug, Clone, Copy)]
+pub struct Terms {
+    /// This cluster, if it was restored from another.
+    pub restored: Option<ClusterId>,
+    /// `None`: objects stay apart.
+    pub merging: Option<Merging>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct Merging {
+    pub retention: Retention,
+    /// `segment.ms`.
+    pub span_ms_max: i64,
+}
+
+impl Terms {
+    pub fn is_foreign(&self, cluster: ClusterId) -> bool {
+        self.restored.is_some_and(|own| own != cluster)
+    }
+
+    /// Whether the page of this line is worth a request.
+    pub fn may_concern(&self, line: &Entry, sizes: Sizes) -> bool {
+        let mean_bytes = line.bytes / u64::from((line.index_bytes / ENTRY_BYTES).max(1));
+        self.restored.is_some() || (self.merging.is_some() && is_small(mean_bytes, sizes))
+    }
+
+    /// The first objects that should become one. `is_closed`: no object will be added to the list.
+    pub fn next_group<'a>(
+        &self,
+        entries: &'a [Entry],
+        is_closed: bool,
+        sizes: Sizes,
+    ) -> Option<&'a [Entry]> {
+        (0..entries.len()).map(|at| &entries[at..]).find_map(|rest| {
+            let group = &rest[..self.merging.map_or(0, |it| it.count(rest, sizes)).max(1)];
+            let bytes = || group.iter().map(|entry| entry.bytes);
+            let can_grow = group.len() == rest.len() && !is_closed;
+            // Otherwise the object that was merged last would be rewritten for each few that follow it.
+            let is_even = || bytes().max().unwrap_or(0) <= bytes().sum::<u64>() / 4;
+            let is_due = match can_grow {
+                true => group.len() >= GROUP_OBJECTS_MIN && is_even(),
+                false => group.len() > 1,
+            };
+            (is_due || group.iter().any(|it| self.is_foreign(it.object.cluster))).then_some(group)
+        })
+    }
+}
+
+impl Merging {
+    /// How many of the first entries may be merged.
+    fn count(&self, entries: &[Entry], sizes: Sizes) -> usize {
+        let Retention { ms, bytes } = self.retention;
+        let span_ms = ms.map_or(i64::MAX, |ms| ms / i64::from(PARTS_OF_RETENTION));
+        // Fixed periods keep an object that is merged again and again from growing beyond the span.
+        let period = |entry: &Entry| {
+            let time = if ms.is_some() { entry.newest_timestamp() } else { entry.appended_at };
+            time.0 / span_ms.min(self.span_ms_max).max(1)
+        };
+        let bytes_max = bytes.map_or(u64::MAX, |bytes| bytes / u64::from(PARTS_OF_RETENTION));
+        let (first, mut sum) = (entries.first().map(period), 0);
+        let fits = |entry: &&Entry| {
+            sum += entry.bytes;
+            is_small(entry.bytes, sizes)
+                && sum <= bytes_max.min(sizes.object_bytes as u64)
+                && Some(period(entry)) == first
+        };
+        entries.iter().take(GROUP_OBJECTS_MAX).take_while(fits).count()
+    }
+}
+
+fn is_small(bytes: u64, sizes: Sizes) -> bool {
+    bytes < (sizes.object_bytes / SMALL_PER_FULL) as u64
+}
+
+/// One object with the group's records from `start` on. The offsets below become a hole, so that deleted records are not written again.
+///
+/// It takes only the first object if one footer for all would change the outcome of a transaction, as it can after an unclean election.
+/// `None` if it would be the same as that object, and in the same folder.
+pub fn join(
+    mut group: &[Loaded],
+    start: Offset,
+    sizes: Sizes,
+    address: Address,
+) -> Result<Option<Object>, UploadError> {
+    let aborted_of = |it: &Loaded| Vec::from_iter(it.batches().filter_map(|b| it.aborted.of(&b.0)));
+    let all = Aborted::new(group.iter().flat_map(aborted_of).collect());
+    let mut batches = group.iter().flat_map(Loaded::batches);
+    if batches.any(|(header, _, is_aborted)| all.of(&header).is_some() != is_aborted) {
+        group = &group[..1];
+    }
+    let Some((first, last)) = group.first().zip(group.last()) else { return Ok(None) };
+    let sizes = Sizes { object_bytes: usize::MAX, ..sizes };
+    let writer = ObjectWriter::new(sizes, first.entry.start, first.entry.start, last.entry.end);
+    let mut remains = Remains { writer, hole: None };
+    let mut is_changed = group.len() > 1 || first.entry.object.cluster != address.object.cluster;
+    for loaded in group {
+        let (mut cut, mut cut_bytes) = (BytesMut::new(), 0);
+        for (header, batch, _) in loaded.batches().take_while(|it| it.0.base_offset < start) {
+            cut_bytes += batch.len();
+            let rest = match header.is_empty() || header.next_offset() <= start {
+                true => None,
+                false => records_from(batch, start).map_err(damaged(&header))?,
+            };
+            is_changed |= rest.as_ref().map_or_else(|| !header.is_empty(), |rest| rest != batch);
+            match rest {
+                Some(rest) => remains.push(&rest, &mut cut),
+                None => remains.push_hole(header.to_hole(), &mut cut),
+            }
+        }
+        remains.push(&[], &mut cut);
+        let parts = vec![cut.freeze(), loaded.batches.slice(cut_bytes..)];
+        remains.writer.push(parts, aborted_of(loaded), loaded.entry.appended_at)?;
+    }
+    Ok(remains.writer.finish(address).filter(|_| is_changed))
+}
+
+/// The batch without its records below `start`. `None` if no record is left.
+fn records_from(batch: &[u8], start: Offset) -> Result<Option<BytesMut>, BatchError> {
+    let limits = DecompressLimits { ratio_max: usize::MAX, ..DecompressLimits::default() };
+    let all = records(batch, &limits)?;
+    let mut offsets =
+        all.iter().map(|it| Ok(it?.offset)).collect::<Result<Vec<_>, BatchError>>()?;
+    let count = offsets.len();
+    offsets.retain(|offset| *offset >= start);
+    match offsets.len() {
+        0 => Ok(None),
+        left if left == count => Ok(Some(batch.into())),
+        _ => all.filtered(&offsets, None).map(Some),
+    }
+}

@@ -1,0 +1,116 @@
+//! This broker's part of `thalweg erase`: what is deleted leaves its disk and the archives that it leads now, and what stays is named.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use thalweg_proto::admin::v1::Remainder;
+use thalweg_proto::internal::broker::v1::Remainders;
+use thalweg_types::{LogIndex, Timestamp};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::blocking::blocking;
+use crate::broker::Broker;
+use crate::partition::{Chore, Partition};
+
+/// What is not done by then is pending, and the caller asks again.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+const ARCHIVES_AT_ONCE: usize = 64;
+/// Further ones are counted.
+const NAMED_MAX: usize = 50;
+
+/// Why something stays, and whether it goes by itself.
+type Reason = (String, bool);
+
+impl Broker {
+    pub(crate) async fn erase_replicas(&self, index: LogIndex) -> Remainders {
+        self.served(index).await;
+        let end = Instant::now() + WAIT_MAX;
+        let mut reasons = self.erase_archives(end).await;
+        let (hosted, now) = (self.hosted.all(), self.clock.now());
+        let drop_deleted =
+            move || Vec::from_iter(hosted.iter().filter_map(|it| drop_deleted(it, now)));
+        reasons.extend(blocking(drop_deleted).await);
+        let erased = self.erase_files(end).await;
+        reasons.extend(
+            erased.unwrap_or_else(|it| vec![(format!("cannot read its disk: {it}"), true)]),
+        );
+
+        reasons.sort_by_key(|(_, is_pending)| !is_pending);
+        let more = reasons.len().saturating_sub(NAMED_MAX);
+        reasons.truncate(NAMED_MAX);
+        reasons.extend((more > 0).then(|| (format!("and {more} more"), false)));
+        let remainder = |(reason, pending)| Remainder {
+            place: format!("broker {}", self.node_id),
+            reason,
+            pending,
+        };
+        Remainders { remainders: reasons.into_iter().map(remainder).collect() }
+    }
+
+    async fn erase_archives(&self, end: Instant) -> Vec<Reason> {
+        let mut led = self.hosted.all();
+        led.retain(|partition| partition.is_leader() && partition.archive().is_some());
+        let chores = stream::iter(led).map(|partition| async move {
+            let done = timeout_at(end, partition.request_chore(Chore::Erase)).await;
+            let problem =
+                done.unwrap_or_else(|_| Err("it is still being rewritten".to_owned())).err()?;
+            Some((format!("the archive of {}: {problem}", partition.name()), true))
+        });
+        let problems: Vec<_> = chores.buffer_unordered(ARCHIVES_AT_ONCE).collect().await;
+        problems.into_iter().flatten().collect()
+    }
+
+    async fn erase_files(&self, end: Instant) -> std::io::Result<Vec<Reason>> {
+        let (erasure, dir) = (self.log_dir.begin_erasure(), || Arc::clone(&self.log_dir));
+        let is_done = || {
+            let dir = dir();
+            blocking(move || dir.has_erased(erasure))
+        };
+        let mut reasons = Vec::new();
+        while !is_done().await? {
+            if end <= Instant::now() {
+                reasons.push((
+                    "it is still overwriting its journal or deleting files".to_owned(),
+                    true,
+                ));
+                break;
+            }
+            sleep(LOOK_INTERVAL).await;
+        }
+        let dir = dir();
+        let strays = blocking(move || dir.stray_folders()).await?.into_iter();
+        reasons.extend(
+            strays.map(|it| (format!("the directory {it} stays until you remove it"), false)),
+        );
+        let suspects = self.log_dir.suspects().iter().filter(|it| it.folder.exists());
+        reasons.extend(
+            suspects.map(|it| {
+                (format!("the log of {} is corrupt, and is not changed", it.name), false)
+            }),
+        );
+        Ok(reasons)
+    }
+}
+
+/// Deletes the segments below the log's start. Waits for the disk.
+fn drop_deleted(partition: &Partition, now: Timestamp) -> Option<Reason> {
+    let name = Some(partition.name()).filter(|name| !name.topic.is_internal())?;
+    if let Err(error) = partition.apply_retention(now) {
+        return Some((format!("cannot delete segments of {name}: {error}"), true));
+    }
+    let (start, first) =
+        partition.log().inspect(|log| (log.offsets().log_start(), log.segments()[0]));
+    if partition.archive().is_some_and(|it| start < it.start.max(it.cleaned_end)) {
+        return Some((format!("{name} has not dropped what its archive no longer has"), true));
+    }
+    (first.base_offset < start && !first.is_empty()).then(|| {
+        let (from, last, end) = (first.base_offset, start.0 - 1, first.next_offset);
+        let reason = format!(
+            "offsets {from} to {last} of {name} share a segment with live records. They go with it, \
+             once the records before offset {end} have expired or are deleted"
+        );
+        (reason, false)
+    })
+}
