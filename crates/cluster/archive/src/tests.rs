@@ -87,7 +87,7 @@ impl Leader {
             id: ID,
             archive: self.archive,
             names: &mut self.names,
-            source: Arc::new(self.log.clone()),
+            source: Arc::new(self.log.tail(self.archive.next_offset())),
             upload_to: self.log.last_stable(),
             is_urgent: true,
             is_whole: false,

@@ -44,6 +44,13 @@ impl Default for Log {
 }
 
 impl Log {
+    /// A copy from the batch that holds `from`. Whole copies would make a year of uploads take hours.
+    pub(super) fn tail(&self, from: Offset) -> Self {
+        let is_before = |batch: &Bytes| BatchHeader::parse(batch).unwrap().next_offset() <= from;
+        let batches = self.batches[self.batches.partition_point(is_before)..].to_vec();
+        Self { batches, aborted: self.aborted.clone(), open: self.open.clone(), ..*self }
+    }
+
     pub(super) fn last_stable(&self) -> Offset {
         self.open.values().copied().min().unwrap_or(self.end)
     }

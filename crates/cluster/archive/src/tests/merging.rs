@@ -93,8 +93,8 @@ async fn small_objects_are_read_side_by_side_and_merged_with_few_requests() {
     let requests = |leader: &Leader| {
         [Operation::Put, Operation::Get, Operation::Exists].map(|it| leader.faults.requests(it))
     };
-    let before = requests(&leader);
     leader.tidy().await.unwrap();
+    let before = requests(&leader);
     for _ in 0..days {
         slow_day(&mut leader, true).await;
         leader.sweep().await;
@@ -107,6 +107,6 @@ async fn small_objects_are_read_side_by_side_and_merged_with_few_requests() {
         "each upload: {puts:.2} PUTs, {gets:.2} GETs, {looks:.2} HEADs; {} bytes in {merged} round trips",
         leader.archive.bytes
     );
-    assert!(puts < 2.2 && gets < 2.2 && looks < 1.1);
+    assert!(puts < 2.2 && gets < 1.2 && looks < 1.1);
     assert!(merged < 12 + u128::from(leader.archive.bytes >> 21), "{merged} round trips");
 }
