@@ -46,7 +46,7 @@ bench: ## Measure throughput, latency and CPU beside Apache Kafka.
 doc: ## Build the API documentation, and check its links.
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps
 
-soak: ## Run the simulators for SECONDS=600, then the slow tests. PARTS=name runs only some.
+soak: ## Run the slow tests, and the simulators for SECONDS=600. PARTS=name runs only some.
 	scripts/soak $(or $(SECONDS),600) $(PARTS)
 
 image: ## Build the container image thalweg:latest, with the release build.

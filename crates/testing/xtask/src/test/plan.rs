@@ -74,7 +74,8 @@ pub(super) fn build(
     members.iter().try_for_each(|package| check_unit_tests_run(package))?;
     let is_wanted =
         |package: &Package| packages.is_empty() || packages.contains(&package.name.as_str());
-    let logs = metadata.target_directory.as_std_path().join("test/logs");
+    let output = std::env::var_os("THALWEG_TEST_OUTPUT").map(PathBuf::from);
+    let logs = output.unwrap_or_else(|| metadata.target_directory.join("test").into()).join("logs");
     std::fs::create_dir_all(&logs).map_err(|error| format!("{}: {error}", logs.display()))?;
     let mut runs = Vec::new();
     for (package, target, program) in programs(root, &metadata)? {
