@@ -41,25 +41,53 @@ settings: {}
 
 clusterDomain: cluster.local
 
+# For every object and pod of the chart.
+labels: {}
+
+# Fields that replace those of the pods' securityContext. The user and group are 65532, except on OpenShift, which chooses them.
+podSecurityContext: {}
+
+# For the pods of the upgrade's Jobs and of `helm test`, such as what keeps a service mesh out of them.
+jobs:
+  labels: {}
+  annotations: {}
+
 controller:
   # It cannot change after the installation.
   count: 3
   storage: { size: 2Gi, className: "" }
   resources: { requests: { cpu: 100m, memory: 256Mi }, limits: { memory: 512Mi } }
+  # The rest is for the role's pods and containers, as Kubernetes writes it.
   nodeSelector: {}
   tolerations: []
   annotations: {}
+  labels: {}
+  priorityClassName: ""
+  topologySpreadConstraints: []
+  env: []
+  envFrom: []
+  volumes: []
+  volumeMounts: []
 
 broker:
   # For each rack, if there are racks.
   count: 3
   # Zones. Each gets brokers of its own, and a partition's replicas are spread over them.
   racks: []
+  # The label that names a node's rack. Empty: a rack's brokers may run on any node, so replicas can share one.
+  rackLabel: topology.kubernetes.io/zone
   storage: { size: 50Gi, className: "" }
   resources: { requests: { cpu: 500m, memory: 2Gi }, limits: { memory: 2Gi } }
   nodeSelector: {}
   tolerations: []
   annotations: {}
+  labels: {}
+  priorityClassName: ""
+  topologySpreadConstraints: []
+  env: []
+  envFrom: []
+  volumes: []
+  volumeMounts: []
 
 coordinator:
   count: 2
@@ -67,6 +95,13 @@ coordinator:
   nodeSelector: {}
   tolerations: []
   annotations: {}
+  labels: {}
+  priorityClassName: ""
+  topologySpreadConstraints: []
+  env: []
+  envFrom: []
+  volumes: []
+  volumeMounts: []
 
 gateway:
   count: 2
@@ -74,6 +109,13 @@ gateway:
   nodeSelector: {}
   tolerations: []
   annotations: {}
+  labels: {}
+  priorityClassName: ""
+  topologySpreadConstraints: []
+  env: []
+  envFrom: []
+  volumes: []
+  volumeMounts: []
 
 # `required` never puts two pods of one role on one node.
 antiAffinity: preferred
@@ -86,6 +128,11 @@ external:
   host: ""
   # With NodePort, each must lie in the cluster's range of node ports.
   ports: { kafka: 9092, grpc: 50051, http: 8080 }
+  # `Local` keeps the clients' addresses, which ACLs for hosts, the limits for each address and the audit log need.
+  trafficPolicy: Cluster
+  # For a LoadBalancer: the networks that may connect, and its class.
+  sourceRanges: []
+  className: ""
   annotations: {}
 
 # For the Prometheus Operator.

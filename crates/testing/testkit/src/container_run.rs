@@ -30,7 +30,7 @@ pub use bucket::bucket;
 pub use clients::clients;
 pub use failover::failover;
 pub use figures::{Figures, figures};
-pub use kubernetes::{kubernetes, kubernetes_figures};
+pub use kubernetes::{kubernetes, kubernetes_figures, kubernetes_racks};
 pub use misfortunes::misfortunes;
 pub use quick_start::{compose_alone, quick_start};
 pub use secure::secure;

@@ -15,6 +15,9 @@ app.kubernetes.io/component: {{ index . 1 }}
 {{ include "thalweg.selector" . }}
 app.kubernetes.io/managed-by: {{ (first .).Release.Service }}
 app.kubernetes.io/version: {{ (first .).Chart.AppVersion | quote }}
+{{- range $key, $value := (first .).Values.labels }}
+{{ quote $key }}: {{ quote $value }}
+{{- end }}
 {{- end }}
 
 {{- define "thalweg.image" -}}

@@ -3,13 +3,13 @@
 automountServiceAccountToken: false
 # The variables of a Service called thalweg would look like settings.
 enableServiceLinks: false
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 65532
-  runAsGroup: 65532
-  fsGroup: 65532
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile: { type: RuntimeDefault }
+{{- $context := dict "runAsNonRoot" true "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") }}
+{{- /* OpenShift gives each namespace ids of its own, and refuses others. */}}
+{{- if not (.Capabilities.APIVersions.Has "security.openshift.io/v1") }}
+{{- $context = merge $context (dict "runAsUser" 65532 "runAsGroup" 65532 "fsGroup" 65532) }}
+{{- end }}
+{{- range $key, $value := .Values.podSecurityContext }}{{ $_ := set $context $key $value }}{{ end }}
+securityContext: {{ toJson $context }}
 {{- with .Values.image.pullSecrets }}
 imagePullSecrets:
   {{- range . }}
@@ -37,30 +37,89 @@ terminationMessagePolicy: FallbackToLogsOnError
       {{- end }}
 {{- end }}
 
+{{/* What a role's pod shares with the pod that checks its settings: (list $ ROLE RACK). */}}
+{{- define "thalweg.rolePodBasics" -}}
+{{- $ := first . -}}
+{{- $role := index . 1 -}}
+{{- $own := get $.Values $role -}}
+{{- $secret := $.Values.security.secret -}}
+{{- $bucket := ternary $.Values.bucket (dict) (eq $role "broker") -}}
+{{ include "thalweg.podBasics" $ }}
+{{- with $bucket.serviceAccount }}
+serviceAccountName: {{ quote . }}
+{{- end }}
+{{- with $own.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
+{{- $rackLabel := dig "rackLabel" "topology.kubernetes.io/zone" $.Values.broker }}
+nodeSelector: {{ merge (ternary (dict $rackLabel (last .)) (dict) (all $rackLabel (last .))) $own.nodeSelector | toJson }}
+tolerations: {{ toJson $own.tolerations }}
+{{- if or $secret $bucket.secret $own.volumes }}
+volumes:
+{{- end }}
+  {{- with $bucket.secret }}
+  - name: bucket
+    secret: { secretName: {{ quote . }}, defaultMode: 288, items: [{ key: credentials, path: credentials }] }
+  {{- end }}
+  {{- if $secret }}
+  - name: secrets
+    projected:
+      defaultMode: 288 # 0440
+      sources:
+        - secret:
+            name: {{ $secret }}
+            items:
+              - { key: nodes.pem, path: nodes.pem }
+              - { key: {{ $role }}.pem, path: {{ $role }}.pem }
+        {{- if eq $role "controller" }}
+              - { key: first-user, path: first-user }
+        {{- else }}
+        {{- include "thalweg.clientFiles" (list $ "server.pem" "server.key" "ca.pem") | nindent 8 }}
+        {{- end }}
+  {{- end }}
+  {{- range $own.volumes }}
+  - {{ toJson . }}
+  {{- end }}
+{{- end }}
+
+{{/* The same for their containers. It ends with the list of mounts, so that the caller can add one. */}}
+{{- define "thalweg.roleContainerBasics" -}}
+{{- $ := first . -}}
+{{- $role := index . 1 -}}
+{{- $own := get $.Values $role -}}
+{{ include "thalweg.containerBasics" $ }}
+env:
+  {{- include "thalweg.environment" . | nindent 2 }}
+{{- with $own.envFrom }}
+envFrom: {{ toJson . }}
+{{- end }}
+volumeMounts:
+  {{- if and (eq $role "broker") $.Values.bucket.secret }}
+  - { name: bucket, mountPath: /run/thalweg-bucket, readOnly: true }
+  {{- end }}
+  {{- if $.Values.security.secret }}
+  # Without subPath, so that renewed files arrive.
+  - { name: secrets, mountPath: /run/thalweg, readOnly: true }
+  {{- end }}
+  {{- range $own.volumeMounts }}
+  - {{ toJson . }}
+  {{- end }}
+{{- end }}
+
 {{/* The pod of a role: (list $ ROLE RACK). */}}
 {{- define "thalweg.pod" -}}
 {{- $ := first . -}}
 {{- $role := index . 1 -}}
-{{- $rack := index . 2 -}}
 {{- $own := get $.Values $role -}}
-{{- $secret := $.Values.security.secret -}}
-{{- $bucket := ternary $.Values.bucket (dict) (eq $role "broker") -}}
+{{- $labels := mergeOverwrite (include "thalweg.labels" . | fromYaml) (default (dict) $own.labels) -}}
+{{- with last . }}{{ $_ := set $labels "thalweg/rack" . }}{{ end -}}
 metadata:
-  labels:
-    {{- include "thalweg.labels" . | nindent 4 }}
-    {{- with $rack }}
-    thalweg/rack: {{ . | quote }}
-    {{- end }}
+  labels: {{ toJson $labels }}
   annotations: {{ toJson $own.annotations }}
 spec:
-  {{- include "thalweg.podBasics" $ | nindent 2 }}
-  {{- with $bucket.serviceAccount }}
-  serviceAccountName: {{ quote . }}
-  {{- end }}
-  # A broker waits up to five minutes for its turn, and then hands its partitions over.
-  terminationGracePeriodSeconds: 360
-  nodeSelector: {{ merge (ternary (dict "topology.kubernetes.io/zone" $rack) (dict) (ne $rack "")) $own.nodeSelector | toJson }}
-  tolerations: {{ toJson $own.tolerations }}
+  {{- include "thalweg.rolePodBasics" . | nindent 2 }}
+  # A broker waits for its turn, and then needs up to a minute to hand its partitions over.
+  terminationGracePeriodSeconds: {{ add 60 (div (ternary (include "thalweg.turnWaitMs" $) 300000 (eq $role "broker")) 1000) }}
   {{- $apart := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "thalweg.selector" . | fromYaml)) }}
   {{- $zones := merge (dict "topologyKey" "topology.kubernetes.io/zone") $apart }}
   affinity:
@@ -73,12 +132,12 @@ spec:
       requiredDuringSchedulingIgnoredDuringExecution:
         - {{ merge (dict "matchLabelKeys" (list "pod-template-hash")) $apart | toJson }}
       {{- end }}
+  {{- with $own.topologySpreadConstraints }}
+  topologySpreadConstraints: {{ toJson . }}
+  {{- end }}
   containers:
     - name: thalweg
-      {{- include "thalweg.containerBasics" $ | nindent 6 }}
       args: [{{ $role }}]
-      env:
-        {{- include "thalweg.environment" . | nindent 8 }}
       ports:
         - { name: http, containerPort: 8080 }
       resources: {{ toJson $own.resources }}
@@ -96,40 +155,10 @@ spec:
         exec: { command: [/usr/local/bin/thalweg, health, --local] }
         periodSeconds: 5
         timeoutSeconds: 5
-      volumeMounts:
+      {{- include "thalweg.roleContainerBasics" . | nindent 6 }}
         {{- if $own.storage }}
         - { name: data, mountPath: /var/lib/thalweg }
         {{- end }}
-        {{- if $bucket.secret }}
-        - { name: bucket, mountPath: /run/thalweg-bucket, readOnly: true }
-        {{- end }}
-        {{- if $secret }}
-        # Without subPath, so that renewed files arrive.
-        - { name: secrets, mountPath: /run/thalweg, readOnly: true }
-        {{- end }}
-  {{- if or $secret $bucket.secret }}
-  volumes:
-  {{- end }}
-    {{- with $bucket.secret }}
-    - name: bucket
-      secret: { secretName: {{ quote . }}, defaultMode: 288, items: [{ key: credentials, path: credentials }] }
-    {{- end }}
-    {{- if $secret }}
-    - name: secrets
-      projected:
-        defaultMode: 288 # 0440
-        sources:
-          - secret:
-              name: {{ $secret }}
-              items:
-                - { key: nodes.pem, path: nodes.pem }
-                - { key: {{ $role }}.pem, path: {{ $role }}.pem }
-          {{- if eq $role "controller" }}
-                - { key: first-user, path: first-user }
-          {{- else }}
-          {{- include "thalweg.clientFiles" (list $ "server.pem" "server.key" "ca.pem") | nindent 10 }}
-          {{- end }}
-    {{- end }}
 {{- end }}
 
 {{/* It has no labels with a version, because a StatefulSet's claims cannot change. */}}
@@ -141,45 +170,4 @@ spec:
     {{- with .className }}
     storageClassName: {{ . }}
     {{- end }}
-{{- end }}
-
-{{/* A pod that runs commands against the gateways, one after the other: (list $ (list NAME ARGUMENTS)...). */}}
-{{- define "thalweg.commands" -}}
-{{- $ := first . -}}
-{{- $security := $.Values.security -}}
-{{ include "thalweg.podBasics" $ }}
-restartPolicy: Never
-nodeSelector: {{ toJson $.Values.gateway.nodeSelector }}
-tolerations: {{ toJson $.Values.gateway.tolerations }}
-{{- range $kind, $commands := dict "initContainers" (initial (rest .)) "containers" (list (last .)) }}
-{{- with $commands }}
-{{ $kind }}:
-{{- end }}
-  {{- range $commands }}
-  - name: {{ first . }}
-    {{- include "thalweg.containerBasics" $ | nindent 4 }}
-    args: {{ toJson (last .) }}
-    resources: { requests: { cpu: 10m, memory: 64Mi }, limits: { memory: 512Mi } }
-    env:
-      - { name: POD_UID, valueFrom: { fieldRef: { fieldPath: metadata.uid } } }
-      - { name: THALWEG_BOOTSTRAP, value: "{{ if $security.secret }}https://{{ end }}{{ $.Release.Name }}.{{ include "thalweg.domain" $ }}:50051" }
-      {{- if $security.secret }}
-      - { name: THALWEG_CA, value: /run/thalweg/ca.pem }
-      - { name: THALWEG_USER, value: {{ quote $security.user }} }
-      - { name: THALWEG_PASSWORD_FILE, value: /run/thalweg/password }
-    volumeMounts: [{ name: login, mountPath: /run/thalweg, readOnly: true }]
-      {{- end }}
-  {{- end }}
-{{- end }}
-{{- if $security.secret }}
-volumes:
-  - name: login
-    projected:
-      defaultMode: 288 # 0440
-      sources:
-        {{- include "thalweg.clientFiles" (list $ "ca.pem") | nindent 8 }}
-        - secret:
-            name: {{ default $security.secret $security.passwordSecret }}
-            items: [{ key: {{ $security.user }}.password, path: password }]
-{{- end }}
 {{- end }}

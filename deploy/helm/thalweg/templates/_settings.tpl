@@ -31,7 +31,7 @@
   "broker" (dict
     "broker.data_dir" "/var/lib/thalweg/broker"
     "broker.rack" (index . 2)
-    "broker.turn_wait_ms" 300000
+    "broker.turn_wait_ms" (include "thalweg.turnWaitMs" $)
     "broker.internal.address" "0.0.0.0:9190"
     "broker.internal.advertised_host" "$(POD_IP)"
     "broker.kafka.advertised_host" (printf "$(POD_NAME).%s-broker.%s" $name $domain))
@@ -80,7 +80,7 @@
 
 {{- range $key, $value := $values.settings -}}
   {{- /* Kubernetes would expand $(NAME) in the user's text. */ -}}
-  {{- $_ := set $settings $key (ternary (toString $value | replace "$" "$$") $value (kindIs "string" $value)) -}}
+  {{- $_ := set $settings $key (include "thalweg.settingText" (list $key $value) | replace "$" "$$") -}}
 {{- end -}}
 
 {{- if and (eq $role "gateway") $values.external.type -}}
@@ -92,9 +92,38 @@
 - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
 - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
 - { name: POD_INDEX, valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } } }
+{{- $taken := list "POD_NAME" "POD_IP" "POD_INDEX" }}
 {{- range $key, $value := $settings }}
-{{- /* Numbers from a values file arrive as floats, which would be printed as 3e+08. */}}
-- name: THALWEG__{{ $key | replace "." "__" | upper }}
-  value: {{ ternary (int64 $value) $value (kindIs "float64" $value) | quote }}
+{{- $variable := printf "THALWEG__%s" ($key | replace "." "__" | upper) }}
+{{- $taken = append $taken $variable }}
+- name: {{ $variable }}
+  value: {{ include "thalweg.settingText" (list $key $value) | quote }}
 {{- end }}
+{{- range (get $values $role).env }}
+{{- if has .name $taken }}{{ fail (printf "%s.env has %s, which the chart sets too; change a setting under `settings`" $role .name) }}{{ end }}
+- {{ toJson . }}
+{{- end }}
+{{- end }}
+
+{{/* A setting's value as the program reads it: (list NAME VALUE). Numbers from a values file arrive as floats, which print as 3e+08. */}}
+{{- define "thalweg.settingText" -}}
+{{- $value := last . -}}
+{{- if or (not (kindIs "float64" $value)) (ne $value (floor $value)) -}}
+  {{- $value -}}
+{{- else if eq $value 9223372036854775807.0 -}}
+  9223372036854775807
+{{- else if ge (maxf $value (subf 0 $value)) 9007199254740992.0 -}}
+  {{- fail (printf "settings: Helm would round the value of %s; put it in quotes" (first .)) -}}
+{{- else -}}
+  {{- int64 $value -}}
+{{- end -}}
+{{- end }}
+
+{{/*
+How long a stopping broker goes on serving while others are away. A StatefulSet stops its roll at a pod that does not come up, but each
+rack has its own. So with racks it is this wait that stops a bad upgrade at the first broker, and it lasts a week.
+*/}}
+{{- define "thalweg.turnWaitMs" -}}
+{{- $default := ternary 300000 604800000 (empty .Values.broker.racks) -}}
+{{- include "thalweg.settingText" (list "broker.turn_wait_ms" (dig "broker.turn_wait_ms" $default .Values.settings)) -}}
 {{- end }}

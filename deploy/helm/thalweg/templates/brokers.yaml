@@ -6,6 +6,7 @@ kind: StatefulSet
 metadata:
   name: {{ include "thalweg.brokerSet" (list $ $rack) }}
   labels: {{- include "thalweg.labels" $role | nindent 4 }}
+  annotations: { argocd.argoproj.io/sync-wave: "2" }
 spec:
   replicas: {{ $.Values.broker.count }}
   podManagementPolicy: Parallel

@@ -20,8 +20,27 @@
 {{- if and $values.external.type (not $values.external.host) -}}
   {{- fail "external.type needs external.host: Kafka clients are told to connect there" -}}
 {{- end -}}
+{{- if and (ne $values.external.type "LoadBalancer") (or $values.external.sourceRanges $values.external.className) -}}
+  {{- fail "external.sourceRanges and external.className need external.type=LoadBalancer" -}}
+{{- end -}}
+{{- $rackLabel := dig "rackLabel" "topology.kubernetes.io/zone" $values.broker -}}
+{{- if and $values.broker.racks (hasKey $values.broker.nodeSelector $rackLabel) -}}
+  {{- fail (printf "broker.nodeSelector has %s, which broker.racks sets" $rackLabel) -}}
+{{- end -}}
 {{- if and $values.monitoring.serviceMonitor $values.security.secret (not $values.monitoring.loginSecret) -}}
   {{- fail "monitoring.serviceMonitor needs monitoring.loginSecret: secured gateways show their metrics only after a login" -}}
+{{- end -}}
+{{- $labels := merge (dict) (default (dict) $values.labels) (dig "labels" (dict) (default (dict) $values.jobs)) -}}
+{{- range $role := list "controller" "broker" "coordinator" "gateway" -}}
+  {{- $labels = merge $labels (dig "labels" (dict) (get $values $role)) -}}
+  {{- range (get $values $role).volumes -}}
+    {{- if has .name (list "data" "secrets" "bucket") }}{{ fail (printf "%s.volumes has %s, which is the name of a volume of the chart" $role .name) }}{{ end -}}
+  {{- end -}}
+{{- end -}}
+{{- range keys $labels -}}
+  {{- if regexMatch "^(app.kubernetes.io/(name|instance|component|managed-by|version)|thalweg/rack)$" . -}}
+    {{- fail (printf "the chart sets the label %s itself" .) -}}
+  {{- end -}}
 {{- end -}}
 {{- /* Kubernetes adds 11 characters to a StatefulSet's name for a label of at most 63. */ -}}
 {{- $sets := list (printf "%s-controller" .Release.Name) -}}

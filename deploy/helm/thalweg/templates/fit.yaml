@@ -8,9 +8,8 @@ metadata:
   name: {{ $.Release.Name }}-{{ $when }}-fit
   labels: {{- include "thalweg.labels" (list $ "fit") | nindent 4 }}
   annotations:
-    helm.sh/hook: {{ $when }}-upgrade,{{ $when }}-rollback
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-    helm.sh/hook-output-log-policy: hook-failed
+    {{- $order := ternary (list "Sync" 1) (list "PostSync" 3) (eq $when "pre") }}
+    {{- include "thalweg.hook" (prepend $order (printf "%s-upgrade,%s-rollback" $when $when)) | nindent 4 }}
 spec:
   # Every step can be repeated, and a gateway may restart under it. Exit code 2 is a refusal.
   backoffLimit: 4
@@ -18,7 +17,6 @@ spec:
     rules:
       - { action: FailJob, onExitCodes: { operator: In, values: [2] } }
   template:
-    metadata:
-      labels: {{- include "thalweg.labels" (list $ "fit") | nindent 8 }}
+    metadata: {{- include "thalweg.jobPodMetadata" (list $ "fit") | nindent 6 }}
     spec: {{- include "thalweg.commands" (list $ (list "fit" $arguments)) | nindent 6 }}
 {{- end }}

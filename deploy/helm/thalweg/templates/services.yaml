@@ -40,6 +40,13 @@ metadata:
   annotations: {{ toJson .annotations }}
 spec:
   type: {{ .type }}
+  externalTrafficPolicy: {{ default "Cluster" .trafficPolicy }}
+  {{- with .sourceRanges }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
+  {{- with .className }}
+  loadBalancerClass: {{ quote . }}
+  {{- end }}
   selector: {{- include "thalweg.selector" $gateway | nindent 4 }}
   ports:
     {{- range $name, $target := dict "kafka" 9094 "grpc" 50051 "http" 8080 }}

@@ -348,7 +348,7 @@ pub const KEYS: &[Key] = &[
         "broker.turn_wait_ms",
         0,
         0,
-        HOUR_MS,
+        30 * DAY_MS,
         "After SIGTERM, how long the broker goes on serving while another broker stops or replicas \
          of its partitions are out of sync. SIGINT or a second signal ends the wait.",
     )

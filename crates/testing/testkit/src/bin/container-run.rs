@@ -13,7 +13,7 @@
 //!   load          under load, containers are killed, paused, disconnected, scaled, restarted and made anew
 //!   figures       how long it takes; not among those that are run without a word
 //!   roll          the same load during `scripts/rolling-restart` alone; not among them either
-//!   kubernetes, kubernetes-figures      the chart; only within `scripts/test-kubernetes`
+//!   kubernetes, kubernetes-racks, kubernetes-figures      the chart; only within `scripts/test-kubernetes`
 //! ```
 //!
 //! Without a word the parts run in two lanes at once, each with a cluster of its own: they mostly wait. Then `failover` runs alone, because
@@ -108,6 +108,9 @@ fn run(part: &str, image: &str) -> bool {
             |_| true,
         ),
         "kubernetes" => load(container_run::kubernetes, |taken| taken.unacknowledged == 0),
+        "kubernetes-racks" => {
+            load(container_run::kubernetes_racks, |taken| taken.unacknowledged == 0)
+        }
         "kubernetes-figures" => {
             container_run::kubernetes_figures();
             true

@@ -4,6 +4,7 @@
 //! a certificate, and every step of [`STEPS`] is taken under their load.
 
 mod figures;
+mod racks;
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -15,6 +16,7 @@ use crate::load::crowd::Target;
 use crate::process::finish_within;
 
 pub use figures::kubernetes_figures;
+pub use racks::kubernetes_racks;
 
 const GUIDE: &str = "docs/guides/kubernetes.md";
 const NODE: &str = "10.88.0.1";
@@ -28,9 +30,10 @@ export THALWEG_CA=$PWD/deploy/secrets/default-thalweg/ca.pem THALWEG_PASSWORD_FI
 soon() { for _ in $(seq 180); do eval "$1" && return; sleep 1; done; return 1; }
 refused() { if said="$(eval "$2" 2>&1)"; then return 1; fi; grep -F -e "$1" <<<"$said" || { echo "$said"; return 1; }; }
 registry() { curl -sS --fail --cacert "$THALWEG_CA" --user "admin:$(cat "$THALWEG_PASSWORD_FILE")" "https://10.88.0.1:30080/registry/$@"; }
+upgrade() { helm upgrade thalweg deploy/helm/thalweg --reset-then-reuse-values "$@"; }
 brokers() { thalweg cluster nodes | awk '$2 == "broker" && ('"$1"')' | wc -l; }
 settled() {
-    soon '[ -z "$(kubectl get pods --no-headers | grep -v -E "1/1 +Running|Completed|-fit-")" ]'
+    soon '[ -z "$(kubectl get pods --no-headers | grep -v -E "1/1 +Running|Completed|-(fit|check)-")" ]'
     soon '[ "$(brokers "\$3 != \"live\" || \$7 > 0")" = 0 ]'
 }
 "#;
@@ -60,7 +63,9 @@ registry subjects/numbers-value/versions --json '{"schema": "\"long\""}'
 "#;
 
 /// Its name, what comes before the guide's block of that name, and what after. A step that begins with `!` has no block.
-const STEPS: [(&str, &str, &str); 8] = [
+type Step = (&'static str, &'static str, &'static str);
+
+const STEPS: [Step; 8] = [
     ("restart", "", "settled"),
     (
         "upgrade",
@@ -83,7 +88,7 @@ const STEPS: [(&str, &str, &str); 8] = [
     ("scale-up", "", r#"settled; [ "$(brokers '$6 > 0')" = 5 ]"#),
     (
         "scale-down",
-        r#"refused 'has replication factor 3' 'helm upgrade thalweg deploy/helm/thalweg --reset-then-reuse-values --set broker.count=2,replicationFactor=2'
+        r#"refused 'has replication factor 3' 'upgrade --set broker.count=2,replicationFactor=2'
            [ "$(brokers '$3 == "live"')" = 5 ]"#,
         r#"settled; [ "$(brokers 1)" = 3 ]; [ "$(kubectl get pvc --no-headers | grep -c broker)" = 5 ]"#,
     ),
@@ -111,25 +116,27 @@ pub fn kubernetes(client: Client) -> Report {
     run(&script(GUIDE, "install"));
     let up = begun.elapsed();
     run(FIRST_RECORD);
-    run(&format!("{OPEN_TO_THE_CHECKER}thalweg topic create {TOPIC} --partitions 3"));
-    let grpc = format!("{NODE}:30051").parse().expect("an address");
-    let target = Target { client, kafka: format!("{NODE}:30092"), grpc };
-    let steps = STEPS.into_iter().map(|(name, before, after)| {
-        let block = if name.starts_with('!') { String::new() } else { script(GUIDE, name) };
-        (name.trim_start_matches('!').to_owned(), move || {
-            drop(run(&format!("{before}\n{block}\n{after}")))
-        })
-    });
-    let report = under_load(&target, up, steps);
-    run(
-        r#"refused 'Forbidden' 'helm upgrade thalweg deploy/helm/thalweg --reset-then-reuse-values --set controller.count=5'"#,
-    );
+    let report = take_under_load(client, up, &STEPS);
+    run(r#"refused 'Forbidden' 'upgrade --set controller.count=5'"#);
     run(&format!(
         "{}\n{}",
         script(GUIDE, "uninstall"),
         r#"[ "$(kubectl get pvc --no-headers | wc -l)" = 8 ]"#
     ));
     report
+}
+
+fn take_under_load(client: Client, up: Duration, steps: &[Step]) -> Report {
+    run(&format!("{OPEN_TO_THE_CHECKER}thalweg topic create {TOPIC} --partitions 3"));
+    let grpc = format!("{NODE}:30051").parse().expect("an address");
+    let target = Target { client, kafka: format!("{NODE}:30092"), grpc };
+    let steps = steps.iter().map(|(name, before, after)| {
+        let block = if name.starts_with('!') { String::new() } else { script(GUIDE, name) };
+        (name.trim_start_matches('!').to_owned(), move || {
+            drop(run(&format!("{before}\n{block}\n{after}")))
+        })
+    });
+    under_load(&target, up, steps)
 }
 
 fn prepare() {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use serde_json::Value;
-use thalweg_testkit::documents::{read, repository};
+use thalweg_testkit::documents::{read, repository, script};
 use thalweg_testkit::{Finished, Server, finish, helm, promtool};
 
 const CHART: &str = "deploy/helm/thalweg";
@@ -136,6 +136,69 @@ fn the_program_takes_the_settings_of_every_role() {
 }
 
 #[test]
+fn numbers_reach_the_program_as_they_were_written() {
+    let numbers = [
+        ("broker.cleaner.dirty_ratio_min", "0.25"),
+        ("broker.cleaner.lag_max_ms", "9223372036854775807"),
+        ("broker.log.retention_ms", "-1"),
+        ("broker.tail_bytes_max", "300000000"),
+    ];
+    let settings = numbers.map(|(name, number)| format!("{name}: {number}")).join(", ");
+    let values = format!("{{ security: {{ open: accept }}, settings: {{ {settings} }} }}");
+    let Some(brokers) = render("brokers", &values) else { return };
+    for (name, number) in numbers {
+        let variable = format!("THALWEG__{}", name.replace('.', "__").to_uppercase());
+        assert!(variables(&brokers).contains(&(variable, number.to_owned())), "{name}: {brokers}");
+    }
+}
+
+#[test]
+fn kubernetes_lets_a_broker_wait_for_its_turn() {
+    let Some(server) = Server::prepare("chart", &[]) else { return };
+    for (values, seconds) in [
+        ("", 300),
+        ("broker: { racks: [a] }", 604_800),
+        ("broker: { racks: [a] }, settings: { broker.turn_wait_ms: 7200000 }", 7_200),
+    ] {
+        let values = format!("{{ security: {{ open: accept }}, {values} }}");
+        let Some(brokers) = render("brokers", &values) else { return };
+        assert!(brokers.contains(&format!("terminationGracePeriodSeconds: {}\n", seconds + 60)));
+        let mut program = Command::new(server.program());
+        let printed =
+            finish(program.args(["broker", "--print-config"]).envs(variables(&brokers)), b"");
+        let wait = format!("turn_wait_ms = {seconds}000 ");
+        assert!(printed.expect_success().contains(&wait), "{values}");
+    }
+}
+
+#[test]
+fn pods_take_the_additions_of_the_guide() {
+    let additions = script("docs/guides/kubernetes.md", "additions");
+    let values = format!("security: {{ secret: keys }}\n{additions}");
+    let Some(brokers) = render("brokers", &values) else { return };
+    let checks = render("check-settings", &values).unwrap();
+    assert!(brokers.contains(r#""azure.workload.identity/use":"true""#), "{brokers}");
+    for expected in [
+        "AZURE_STORAGE_ACCOUNT_NAME",
+        "SSL_CERT_FILE",
+        r#""mountPath":"/run/roots""#,
+        r#""configMap":{"name":"company-roots"}"#,
+        r#"priorityClassName: "storage""#,
+    ] {
+        // Only the brokers have them, and so has the Job that checks the brokers' settings.
+        let counts = [&brokers, &checks].map(|rendered| rendered.matches(expected).count());
+        assert_eq!(counts, [1, 1], "{expected}");
+    }
+    assert!(render("services", &values).unwrap().contains("externalTrafficPolicy: Local"));
+
+    let all = run("template t", &values).unwrap().expect_success();
+    let pods = all.matches("  containers:").count();
+    assert_eq!(all.matches(r#""runAsUser":65532"#).count(), pods);
+    let on_openshift = run("template --api-versions security.openshift.io/v1 t", &values);
+    assert!(!on_openshift.unwrap().expect_success().contains("65532"));
+}
+
+#[test]
 fn values_that_are_misspelt_or_impossible_are_refused() {
     let Some(unsecured) = run("template t", "{}") else { return };
     assert!(unsecured.expect_failure().contains("security.open=accept"));
@@ -156,6 +219,15 @@ fn values_that_are_misspelt_or_impossible_are_refused() {
         ),
         ("bucket: { url: /mnt/logs, secret: a }", "url"),
         ("bucket: { secret: a }", "need bucket.url"),
+        ("settings: { broker.tail_bytes_max: 9007199254740993 }", "put it in quotes"),
+        ("labels: { app.kubernetes.io/name: mine }", "sets the label app.kubernetes.io/name"),
+        ("gateway: { env: [{ name: THALWEG__SECURITY__OPEN, value: x }] }", "the chart sets too"),
+        ("broker: { volumes: [{ name: data, emptyDir: {} }] }", "a volume of the chart"),
+        (
+            "broker: { racks: [a], nodeSelector: { topology.kubernetes.io/zone: b } }",
+            "which broker.racks sets",
+        ),
+        ("external: { sourceRanges: [10.0.0.0/8] }", "need external.type=LoadBalancer"),
         ("monitoring: { serviceMonitor: true }", "needs monitoring.loginSecret"),
     ] {
         let said = run("template t", &format!("security: {{ secret: keys }}\n{values}"))

@@ -18,6 +18,11 @@ pub(super) async fn run(server: &Server, arguments: Fit) -> Result<(), Failure> 
         return finish(server, arguments).await;
     }
     let (kept, others) = split(brokers(server).await?, &arguments.keep);
+    // A cluster that is being installed has no brokers yet.
+    if others.is_empty() {
+        eprintln!("thalweg: every broker stays");
+        return Ok(());
+    }
     if kept.is_empty() {
         let known: Vec<_> =
             others.iter().filter_map(kafka_endpoint).map(|it| it.host.as_str()).collect();
@@ -25,10 +30,6 @@ pub(super) async fn run(server: &Server, arguments: Fit) -> Result<(), Failure> 
             "--keep names none of the brokers, which are {}; nothing was changed",
             known.join(", ")
         )));
-    }
-    if others.is_empty() {
-        eprintln!("thalweg: every broker stays");
-        return Ok(());
     }
     let node_ids = others.iter().map(|broker| broker.node_id).collect();
     let Fit { timeout, output, .. } = arguments;
