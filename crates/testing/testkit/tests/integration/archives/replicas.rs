@@ -111,7 +111,7 @@ fn a_follower_uploads_again_what_the_leader_cannot_read_also_before_it_empties_i
     cluster.ok(&format!("config set broker {id} log.local.retention.bytes=0"));
     let write = |cluster: &Cluster, end| {
         produce(cluster, "orders", end - 10..end);
-        wait_dropped(cluster.kafka(1), "orders", end);
+        wait_dropped(cluster.kafka(leader), "orders", end);
         let object = holding(bucket.path(), &format!("record {}", end - 1)).remove(0);
         (std::fs::read(&object).unwrap(), object)
     };
