@@ -44,6 +44,8 @@ impl Rig {
     pub(crate) async fn start(topics: &[(&str, u32)]) -> Self {
         let rig = Self::with_brokers(1).await;
         rig.create(topics).await;
+        // A test that holds the broker's answers back would otherwise hold back a refusal, and so the retry.
+        rig.nodes.served().await;
         rig
     }
 
