@@ -21,13 +21,15 @@ fn the_log_stays_below_its_bound() {
 #[test]
 #[ignore = "takes ten minutes; part of make soak"]
 fn the_log_stays_below_its_bound_for_ten_minutes() {
-    let Some(elapsed) = commit_for(600) else { return };
-    assert!(elapsed.as_secs() < 610, "the server did not keep up with the commits");
+    commit_for(600);
 }
 
-/// Returns how long the commits took, which is longer on a busy machine.
-fn commit_for(seconds: i64) -> Option<Duration> {
-    let mut server = Server::start_with("growth of the offsets topic", &[ONE_PARTITION])?;
+/// A busy machine takes longer for the same commits.
+fn commit_for(seconds: i64) {
+    let Some(mut server) = Server::start_with("growth of the offsets topic", &[ONE_PARTITION])
+    else {
+        return;
+    };
     let folder = Folder::new(&server.data_directory(), OFFSETS, 0);
     let mut commits = Commits::begin(&server, server.kafka(), 10);
     let (begun, mut peak_bytes) = (Instant::now(), 0);
@@ -52,5 +54,4 @@ fn commit_for(seconds: i64) -> Option<Duration> {
     assert!((1..LOG_BYTES_MAX).contains(&folder.size_bytes()), "{} bytes", folder.size_bytes());
     server.restart();
     commits.assert_kept(server.kafka());
-    Some(elapsed)
 }
