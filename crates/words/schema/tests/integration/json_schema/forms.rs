@@ -89,7 +89,10 @@ fn a_stored_schema_may_have_harmless_faults() {
 
 #[test]
 fn a_file_is_not_read() {
-    let path = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("unread-schema.json");
+    // Cargo makes this folder only when it compiles a test.
+    let folder = std::path::Path::new(env!("CARGO_TARGET_TMPDIR"));
+    std::fs::create_dir_all(folder).unwrap();
+    let path = folder.join("unread-schema.json");
     std::fs::write(&path, "{}").unwrap();
     for url in [format!("file://{}", path.display()), path.display().to_string()] {
         for keyword in ["$ref", "$schema"] {
