@@ -75,6 +75,11 @@ groups:
         labels: { severity: critical }
         annotations: { summary: "broker {{ $labels.instance }} rejects records: its disk is full" }
 
+      - alert: ThalwegBrokerDegraded
+        expr: thalweg_broker_degraded > 0
+        labels: { severity: warning }
+        annotations: { summary: "broker {{ $labels.instance }} is degraded: {{ $labels.cause }}" }
+
       - alert: ThalwegDiskFillsUp
         expr: >-
           predict_linear(thalweg_broker_disk_available_bytes[1h], 6 * 3600) < thalweg_broker_disk_reserve_bytes

@@ -126,6 +126,7 @@ impl World {
             fingerprint: None,
             fenced: false,
             shutting_down_at: None,
+            degraded: None,
         });
         let created = Record::ClusterCreated { cluster_id: id, defaults: Defaults::Replicated };
         let first = [created, Record::NodeIdAllocated { dir_id, node_id }, broker];

@@ -21,7 +21,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_login::Roster;
-use thalweg_metadata_core::{ConfigTarget, DiskPast, Endpoint, HAS_BUCKET, NodeRole, Seen};
+use thalweg_metadata_core::{
+    ConfigTarget, DiskPast, Endpoint, Flush, HAS_BUCKET, HealthReport, NodeRole, Seen,
+};
 use thalweg_metadata_feed::codec;
 use thalweg_proto::common::v1::ErrorDetail;
 use thalweg_proto::internal::controller::v1 as proto;
@@ -75,7 +77,7 @@ pub struct Registering {
 }
 
 /// A node's sign of life.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Beat {
     pub node_id: NodeId,
     pub broker_epoch: BrokerEpoch,
@@ -83,7 +85,7 @@ pub struct Beat {
     pub applied: LogIndex,
     /// Of the node's latest image.
     pub seen: Seen,
-    pub disk_full: bool,
+    pub health: HealthReport,
     pub log_dir_failed: bool,
     /// It wants to stop: what it leads is given to others (R12).
     pub want_shutdown: bool,
@@ -288,7 +290,10 @@ impl ControllerClient {
             broker_epoch: beat.broker_epoch.0,
             applied_index: beat.applied.0,
             want_shutdown: beat.want_shutdown,
-            disk_full: beat.disk_full,
+            disk_full: beat.health.disk_full,
+            disk_wait_ms: beat.health.disk_wait_ms,
+            flush: beat.health.flush.map(|Flush { ms, bytes }| proto::Flush { ms, bytes }),
+            unreachable: beat.health.unreachable.iter().map(|id| id.0).collect(),
             log_dir_failed: beat.log_dir_failed,
             seen: Some(codec::seen_to_proto(beat.seen)),
         };

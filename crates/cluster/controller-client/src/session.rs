@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use thalweg_env::Clock;
-use thalweg_metadata_core::{Endpoint, NodeRole};
+use thalweg_metadata_core::{Endpoint, HealthReport, NodeRole};
 use thalweg_metadata_feed::Feed;
 use thalweg_rpc::Error;
 use thalweg_types::{DirId, ErrorCode, IncarnationId, Moment};
@@ -397,7 +397,7 @@ impl<C: Calls> Keeper<C> {
             broker_epoch: registered.broker_epoch,
             applied: seen.index,
             seen,
-            disk_full: false,
+            health: HealthReport::default(),
             log_dir_failed: false,
             want_shutdown,
         }
@@ -405,6 +405,7 @@ impl<C: Calls> Keeper<C> {
 
     fn heard(&self, answer: &BeatAnswer, sent_at: Moment) {
         self.note_contact(sent_at);
+        self.feed.expect(answer.index);
         if !answer.fenced {
             let until = trusted_until(sent_at, self.options.return_timeout);
             self.shared.lease_until.store(until.0, Ordering::Release);

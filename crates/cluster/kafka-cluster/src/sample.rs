@@ -81,6 +81,7 @@ fn node(id: i32, role: NodeRole, fenced: bool) -> Node {
         fingerprint: None,
         fenced,
         shutting_down_at: None,
+        degraded: None,
     }
 }
 

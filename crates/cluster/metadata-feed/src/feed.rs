@@ -71,6 +71,8 @@ struct Shared {
     image: ArcSwap<Image>,
     applied: watch::Receiver<LogIndex>,
     trouble: watch::Receiver<Option<String>>,
+    /// The highest index that is known to be committed.
+    expected: watch::Sender<LogIndex>,
     /// The latest, oldest first.
     deletions: Mutex<VecDeque<(LogIndex, TopicId)>>,
     /// Its sender belongs to the publisher: when that goes, subscribers are told.
@@ -114,6 +116,7 @@ impl Feed {
             image: ArcSwap::from_pointee(image),
             applied,
             trouble,
+            expected: watch::Sender::new(LogIndex::ZERO),
             deletions: Mutex::default(),
             changes: changes_sender.downgrade(),
         });
@@ -144,6 +147,11 @@ impl Feed {
     /// Why the metadata is not being followed at present, now and at every change: the last stream has ended, and no new one has begun.
     pub fn trouble(&self) -> watch::Receiver<Option<String>> {
         self.shared.trouble.clone()
+    }
+
+    /// The active controller has committed up to `index`. If the stream does not bring that soon, another one is opened.
+    pub fn expect(&self, index: LogIndex) {
+        self.shared.expected.send_if_modified(|known| std::mem::replace(known, index) != index);
     }
 
     /// Waits until everything up to `index` is applied, and returns an image that new.

@@ -9,6 +9,7 @@ mod backups;
 mod balancing;
 mod configs;
 mod coordinators;
+mod degraded;
 mod election;
 mod features;
 mod leaders;

@@ -59,6 +59,7 @@ pub const SHARE_VERSION: &str = "share.version";
 /// | 0 | everything that release 0.1.0 understands |
 /// | 1 | an empty cleanup policy, which 0.1.0 reads as `delete`; see also [`COMPACTION_LEVEL`] |
 /// | 2 | a `max.message.bytes` above the fixed limit, and `thalweg.log.dir.lost`; see also [`LINEAGE_LEVEL`] and [`STAND_IN_LEVEL`] |
+/// | 3 | see [`HEALTH_LEVEL`] |
 pub const THALWEG_VERSION: &str = "thalweg.version";
 
 /// The level of [`THALWEG_VERSION`] for holes in users' topics and for erasing tombstones. Release 0.1.0 would serve the holes to consumers,
@@ -71,6 +72,10 @@ pub const LINEAGE_LEVEL: i16 = 2;
 /// The level of [`THALWEG_VERSION`] at which brokers stand in for coordinators, and Kafka clients know a gateway by its address. Brokers of
 /// release 0.2.0 relay nothing, and all nodes must show a client the same cluster.
 pub const STAND_IN_LEVEL: i16 = 2;
+
+/// The level of [`THALWEG_VERSION`] at which a degraded broker hands its partitions over (R21). A leader of release 0.3.0 would go on
+/// waiting for it.
+pub const HEALTH_LEVEL: i16 = 3;
 
 /// Transactions. Release 0.1.0 cannot follow a log that holds one, so there is no way back.
 ///
@@ -121,8 +126,8 @@ pub const FEATURES: &[Feature] = &[
     Feature {
         name: THALWEG_VERSION,
         level_min: 0,
-        level_max: 2,
-        level_default: 2,
+        level_max: 3,
+        level_default: 3,
         is_reversible: false,
     },
     Feature {
@@ -246,6 +251,11 @@ impl Record {
                 feature: THALWEG_VERSION,
                 level: LINEAGE_LEVEL,
                 subject: "recording the history of the metadata",
+            }),
+            Self::BrokerDegraded { .. } => Some(RequiredLevel {
+                feature: THALWEG_VERSION,
+                level: HEALTH_LEVEL,
+                subject: "relieving a degraded broker",
             }),
             Self::ArchiveChanged { .. }
             | Self::ArchiveRemoved { .. }

@@ -25,7 +25,7 @@ use thalweg_types::{
 use crate::features::SupportedFeatures;
 use crate::key::Key;
 use crate::lineage::Lineage;
-use crate::record::{ConfigResource, Endpoint, LeaderRecovery, NodeRole, Record};
+use crate::record::{ConfigResource, Degradation, Endpoint, LeaderRecovery, NodeRole, Record};
 use crate::sender::Fingerprint;
 use archives::Archives;
 pub use defaults::Defaults;
@@ -90,6 +90,8 @@ pub struct Node {
     pub fenced: bool,
     /// It has asked to stop, and neither leads nor is in sync: the log index at which others were told (R12).
     pub shutting_down_at: Option<LogIndex>,
+    /// It leads and is in sync only where healthy replicas cannot do without it (R21).
+    pub degraded: Option<Degradation>,
 }
 
 /// A topic and its partitions. Partition indexes are dense from 0.
@@ -206,6 +208,11 @@ impl Image {
             Record::NodeShuttingDown { node_id } => {
                 if let Some(node) = Arc::make_mut(&mut self.nodes).get_mut(node_id) {
                     Arc::make_mut(node).shutting_down_at = Some(position.index);
+                }
+            }
+            Record::BrokerDegraded { node_id, cause } => {
+                if let Some(node) = Arc::make_mut(&mut self.nodes).get_mut(node_id) {
+                    Arc::make_mut(node).degraded = *cause;
                 }
             }
             Record::NodeUnregistered { node_id } => {

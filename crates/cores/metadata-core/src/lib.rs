@@ -21,6 +21,7 @@
 //! | R12 | controlled shutdown | `decide/nodes.rs`, [`Sessions::others_applied`] |
 //! | R13 | registration, damaged replicas | `decide/nodes.rs`, [`Sessions::check_registration`] |
 //! | R20 | a broker's disk that went back in time | `decide/nodes.rs` |
+//! | R21 | brokers that are alive but cannot do their job | `health.rs`, `decide/degraded.rs` |
 //! | C6, C7 | controllers that went back in time | `lineage.rs`, `decide/recovery.rs` |
 //! | R14 | unclean election by command; preferred leaders | `decide/leaders.rs` |
 //! | | which coordinator has which partition of an internal topic | `decide/coordinators.rs` |
@@ -41,6 +42,7 @@ pub mod config;
 mod decide;
 mod error;
 mod features;
+mod health;
 mod image;
 mod key;
 mod lineage;
@@ -64,10 +66,11 @@ pub use decide::{
 };
 pub use error::{Error, FeatureRefusal, Holdout};
 pub use features::{
-    ARCHIVE_VERSION, COMPACTION_LEVEL, FEATURES, Feature, GROUP_VERSION, HAS_BUCKET, LINEAGE_LEVEL,
-    REGISTRY_VERSION, RequiredLevel, SECURITY_VERSION, SHARE_VERSION, STAND_IN_LEVEL,
-    SupportedFeatures, THALWEG_VERSION, TRANSACTION_VERSION,
+    ARCHIVE_VERSION, COMPACTION_LEVEL, FEATURES, Feature, GROUP_VERSION, HAS_BUCKET, HEALTH_LEVEL,
+    LINEAGE_LEVEL, REGISTRY_VERSION, RequiredLevel, SECURITY_VERSION, SHARE_VERSION,
+    STAND_IN_LEVEL, SupportedFeatures, THALWEG_VERSION, TRANSACTION_VERSION,
 };
+pub use health::{Flush, HealthReport, health_patience_ms};
 pub use image::{
     Coordinator, Defaults, Image, Node, Partition, Position, Topic, Trashed, aliased_topic,
 };
@@ -75,7 +78,8 @@ pub use key::Key;
 pub use lineage::{Descent, Lineage, Seen, TENURES_MAX, Tenure};
 pub use placement::{StayReason, Staying};
 pub use record::{
-    ConfigResource, Endpoint, LeaderRecovery, NodeRole, Record, Registration, Restoration,
+    ConfigResource, Degradation, Endpoint, LeaderRecovery, NodeRole, Record, Registration,
+    Restoration,
 };
 pub use rolling::{CatchingUp, NotYet, Turns};
 pub use sender::{Fingerprint, Sender};

@@ -46,6 +46,12 @@ pub enum Record {
     NodeShuttingDown {
         node_id: NodeId,
     },
+    /// The broker is alive but cannot do its job, until this is said anew or it registers again.
+    BrokerDegraded {
+        node_id: NodeId,
+        /// `None`: it is well again.
+        cause: Option<Degradation>,
+    },
     /// The node is gone for good, until its disk registers again. Its id stays its disk's.
     NodeUnregistered {
         node_id: NodeId,
@@ -162,6 +168,19 @@ pub struct Registration {
     pub fenced: bool,
     /// Log index at which it began to shut down; only in snapshots.
     pub shutting_down_at: Option<LogIndex>,
+    /// Only in snapshots.
+    pub degraded: Option<Degradation>,
+}
+
+/// Why a live broker cannot do its job.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Degradation {
+    DiskFull,
+    DiskHangs,
+    /// Far slower than the disks of the other brokers.
+    DiskSlow,
+    /// It and other brokers cannot reach each other.
+    CutOff,
 }
 
 /// What a node does.
@@ -214,6 +233,7 @@ impl Record {
             Self::NodeUnfenced { node_id }
             | Self::NodeFenced { node_id }
             | Self::NodeShuttingDown { node_id }
+            | Self::BrokerDegraded { node_id, .. }
             | Self::NodeUnregistered { node_id } => Key::Node(*node_id),
             Self::TopicCreated { topic_id, .. } | Self::TopicDeleted { topic_id } => {
                 Key::Topic(*topic_id)
@@ -258,6 +278,20 @@ impl NodeRole {
     /// Whether its disk holds what must outlive its session. A node without one is forgotten with its session.
     pub fn keeps_data(self) -> bool {
         self == Self::Broker
+    }
+}
+
+impl Degradation {
+    pub const ALL: [Self; 4] = [Self::DiskFull, Self::DiskHangs, Self::DiskSlow, Self::CutOff];
+
+    /// As operators read it in the API, metrics and logs.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::DiskFull => "disk full",
+            Self::DiskHangs => "disk hangs",
+            Self::DiskSlow => "disk slow",
+            Self::CutOff => "cut off",
+        }
     }
 }
 

@@ -26,8 +26,9 @@ use thalweg_types::{BrokerEpoch, LogIndex, Moment, NodeId};
 
 use crate::decide::RegisterNode;
 use crate::error::Error;
+use crate::health::{Health, HealthReport};
 use crate::image::{Image, Node};
-use crate::record::NodeRole;
+use crate::record::{Degradation, NodeRole, Record};
 
 /// The sessions of all unfenced brokers and of everyone heard of.
 #[derive(Debug, Clone)]
@@ -36,6 +37,7 @@ pub struct Sessions {
     by_node: BTreeMap<NodeId, Session>,
     /// What each node holds its session by: the newest, should it have several. Also of nodes that were fenced.
     holds: BTreeMap<NodeId, HoldId>,
+    health: Health,
 }
 
 /// How long a node may be silent.
@@ -81,7 +83,8 @@ impl Sessions {
     pub fn take_over(image: &Image, timing: SessionTiming, now: Moment) -> Self {
         let held = image.nodes().filter(|node| has_session(node));
         let granted = held.map(|node| (node.id, Session::granted(node.broker_epoch, image, now)));
-        Self { timing, by_node: granted.collect(), holds: BTreeMap::new() }
+        let health = Health::new(timing.timeout_ms);
+        Self { timing, by_node: granted.collect(), holds: BTreeMap::new(), health }
     }
 
     /// The same, of one that was active before: streams that are still open go on holding, since nobody opens them anew.
@@ -115,6 +118,17 @@ impl Sessions {
             self.miss_silent_coordinators(image, now);
         }
         applied >= began_at
+    }
+
+    /// R21: what follows from the report in a heartbeat of a node's present session.
+    pub fn judge_health(
+        &mut self,
+        image: &Image,
+        node: NodeId,
+        report: HealthReport,
+        now: Moment,
+    ) -> Vec<Record> {
+        self.health.judge(image, node, report, now)
     }
 
     /// Only those heard of here: the others may still be looking for this controller.
@@ -188,10 +202,11 @@ impl Sessions {
     }
 
     /// R12: the metadata log entry that every live broker but `node` has applied. `None`: there is no other. A broker that was not heard
-    /// of yet may have applied nothing.
+    /// of yet may have applied nothing. One whose disk hangs applies nothing, and is not waited for.
     pub fn others_applied(&self, image: &Image, node: NodeId) -> Option<LogIndex> {
         let others = image.live_brokers().filter(|other| other.id != node);
         others
+            .filter(|other| other.degraded != Some(Degradation::DiskHangs))
             .map(|other| {
                 let session = self.by_node.get(&other.id);
                 session

@@ -221,6 +221,15 @@ impl Machine {
             None => Err("closed".to_owned()),
         });
         let weak = Arc::downgrade(broker);
+        // As a condition on the cluster, because it may fail on all brokers at once, and they still serve what they can.
+        self.readiness.check_cluster("health", move || {
+            let Some(broker) = weak.upgrade() else { return Err("closed".to_owned()) };
+            match broker.image().node(broker.node_id()).and_then(|node| node.degraded) {
+                Some(cause) => Err(format!("degraded: {}", cause.name())),
+                None => Ok(()),
+            }
+        });
+        let weak = Arc::downgrade(broker);
         self.readiness.check_cluster("session", move || {
             let Some(broker) = weak.upgrade() else { return Err("closed".to_owned()) };
             match broker.image().is_live(broker.node_id()) {

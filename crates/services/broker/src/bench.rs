@@ -224,6 +224,7 @@ pub(crate) fn image(topics: &[(&str, i32)]) -> Image {
         fingerprint: None,
         fenced: false,
         shutting_down_at: None,
+        degraded: None,
     };
     let mut records = vec![Record::NodeRegistered(registered)];
     for (number, (name, partition_count)) in (1..).zip(topics) {

@@ -120,6 +120,13 @@ impl Broker {
         self.log_dir.failure()
     }
 
+    /// Whether the controller has probably replaced this broker, and its metadata does not show that.
+    pub(crate) fn is_left_behind(&self) -> bool {
+        !self.session.hub.has_lease()
+            && self.image().is_live(self.node_id)
+            && self.session.pings.others_may_go_on()
+    }
+
     /// The error for the creator of a topic or of partitions, if this broker has failed to host them.
     pub fn hosting_failure(&self, topic: &str) -> Option<Error> {
         let reason = self.hosted.unhosted_topics().remove(&self.image().topic(topic)?.id)?;

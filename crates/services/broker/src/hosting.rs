@@ -227,6 +227,7 @@ impl Reconciler {
                 Record::NodeUnfenced { node_id }
                 | Record::NodeFenced { node_id }
                 | Record::NodeShuttingDown { node_id }
+                | Record::BrokerDegraded { node_id, .. }
                 | Record::NodeUnregistered { node_id }
                     if *node_id != self.node_id => {}
                 Record::ConfigSet { resource: ConfigResource::Broker(id), .. }
@@ -238,6 +239,7 @@ impl Reconciler {
                 | Record::NodeUnfenced { .. }
                 | Record::NodeFenced { .. }
                 | Record::NodeShuttingDown { .. }
+                | Record::BrokerDegraded { .. }
                 | Record::NodeUnregistered { .. }
                 | Record::ConfigSet { .. }
                 | Record::ConfigRemoved { .. } => return None,
@@ -529,6 +531,7 @@ fn node_named_by(record: &Record) -> Option<NodeId> {
         Record::NodeUnfenced { node_id }
         | Record::NodeFenced { node_id }
         | Record::NodeShuttingDown { node_id }
+        | Record::BrokerDegraded { node_id, .. }
         | Record::NodeUnregistered { node_id } => Some(*node_id),
         _ => None,
     }

@@ -111,6 +111,8 @@ impl Backend for KafkaBackend {
             Request::DescribeProducers(request) => {
                 producers::describe_producers(broker, request).await.into()
             }
+            // It would name itself as the leader. Clients ask another broker only when this one hangs up.
+            Request::Metadata(_) if broker.is_left_behind() => Reply::Close,
             _ if is_relayed(broker, &request) => self.relay.answer(broker, context, request).await,
             served_by!(not Leader) => kafka_cluster::answer(broker, context, request).await,
         }

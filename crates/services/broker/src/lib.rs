@@ -15,6 +15,7 @@
 //! | `maintenance` | operators' requests to compact and scrub |
 //! | `backup` | the keeper of backups, and calls about the bucket |
 //! | `trace` | the stages of slow acknowledgements |
+//! | `health` | what heartbeats report of the disk and of the other brokers |
 //! | `hosting` | applying the metadata image |
 //! | `replication` | the streams and tasks between replicas |
 //! | `kafka` | the Kafka protocol |
@@ -54,6 +55,7 @@ mod deletion;
 mod erasure;
 pub mod error;
 pub mod fetch;
+mod health;
 mod hosting;
 mod internal;
 mod kafka;
@@ -80,6 +82,7 @@ pub use append::Submitted;
 pub use broker::{Awaited, Broker, TopicRef};
 pub use configs::DescribeConfigsError;
 pub use error::{AckError, ConditionError};
+pub use health::DiskWait;
 pub use internal::{InternalService, InternalStreams};
 pub use kafka::KafkaBackend;
 pub use log_events::LogEvents;

@@ -10,6 +10,7 @@ use thalweg_types::Offset;
 use tokio::sync::{Notify, watch};
 
 use crate::error::AckError;
+use crate::health::{DiskWait, DiskWatch};
 use crate::hosting::Hosted;
 use crate::trace::SlowTrace;
 
@@ -19,6 +20,7 @@ pub struct LogEvents {
     pub(crate) hosted: Arc<Hosted>,
     pub(crate) room_available: Notify,
     pub(crate) trace: Arc<SlowTrace>,
+    pub(crate) disk: DiskWatch,
     disk_low: watch::Sender<bool>,
     failed: AtomicBool,
 }
@@ -31,6 +33,11 @@ impl LogEvents {
     /// Watches whether the free disk space is below the reserve.
     pub(crate) fn disk_low(&self) -> watch::Receiver<bool> {
         self.disk_low.subscribe()
+    }
+
+    /// Begins an operation that waits for the disk. If it lasts too long, the disk hangs (R21).
+    pub fn wait_for_disk(&self) -> DiskWait<'_> {
+        self.disk.begin()
     }
 
     /// Whether a write or flush has failed. After that, nothing is acknowledged until the process restarts (D1).
@@ -48,11 +55,13 @@ impl LogObserver for LogEvents {
 
     /// The flushing thread itself sends the acknowledgements and reports that the flush allows.
     fn around_flush(&self, flush: &mut dyn FnMut()) {
+        let _waiting = self.wait_for_disk();
         thalweg_inline::scope(flush);
     }
 
     fn flush_timed(&self, flush: TimedFlush) {
         self.trace.flushed(flush);
+        self.disk.flushed(flush);
     }
 
     fn erase_limit(&self, log: &Log) -> Offset {

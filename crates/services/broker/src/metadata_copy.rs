@@ -12,12 +12,15 @@ use thalweg_metadata_feed::codec::{apply_facts, facts_to_proto};
 use thalweg_proto::internal::metadata::v1::Facts;
 use thalweg_storage::{LogDir, Note, StorageError};
 
+use crate::log_events::LogEvents;
+
 /// The image is rewritten once the appended changes exceed both this size and the size of the image.
 const CHANGES_BYTES_MIN: usize = 256 * 1024;
 
 #[derive(Debug)]
 pub(crate) struct MetadataCopy {
     log_dir: Arc<LogDir>,
+    events: Arc<LogEvents>,
     /// Bytes left for further changes. `None`: the file lacks a change, or was not written yet.
     room_bytes: Option<usize>,
     has_failed: bool,
@@ -37,8 +40,8 @@ impl MetadataCopy {
         Ok(image)
     }
 
-    pub(crate) fn new(log_dir: Arc<LogDir>) -> Self {
-        Self { log_dir, room_bytes: None, has_failed: false }
+    pub(crate) fn new(log_dir: Arc<LogDir>, events: Arc<LogEvents>) -> Self {
+        Self { log_dir, events, room_bytes: None, has_failed: false }
     }
 
     /// Whether [`Self::catch_up`] has something to do.
@@ -52,6 +55,7 @@ impl MetadataCopy {
         if let (Change::Applied { image, records }, Some(room_bytes)) = (change, self.room_bytes) {
             let entry = facts_to_proto(image.position(), records).encode_to_vec();
             self.room_bytes = room_bytes.checked_sub(entry.len());
+            let _waiting = self.events.wait_for_disk();
             if self.room_bytes.is_some() && self.log_dir.append_note(Note::Metadata, &entry).is_ok()
             {
                 return;
@@ -69,6 +73,7 @@ impl MetadataCopy {
 
     fn replace(&mut self, image: &Image) {
         let entry = facts_to_proto(image.position(), &image.to_records()).encode_to_vec();
+        let _waiting = self.events.wait_for_disk();
         let replaced = self.log_dir.replace_note(Note::Metadata, &entry);
         if let (Err(error), false) = (&replaced, self.has_failed) {
             tracing::warn!(%error, "cannot write the broker's copy of the metadata; will retry");

@@ -12,6 +12,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
+use thalweg_metadata_core::Degradation;
 use thalweg_storage::DiskSpace;
 use thalweg_types::ErrorCode;
 
@@ -48,6 +49,7 @@ pub struct Metrics {
     pub(crate) backups: thalweg_backup::Metrics,
     pub(crate) topics: TopicMetrics,
     pub(crate) transactions: TransactionMetrics,
+    degraded: Family<[(&'static str, &'static str); 1], Gauge>,
     refused: Family<CodeLabel, Counter>,
     unacknowledged: Counter,
     recompressed_batches: Counter,
@@ -79,6 +81,7 @@ impl Metrics {
             lingering_replicas: Gauge::default(),
             log_dir_failed: Gauge::default(),
             disk_full: Gauge::default(),
+            degraded: Family::default(),
             damaged_places: Gauge::default(),
             repaired_ranges: Counter::default(),
             disk_available_bytes: Gauge::default(),
@@ -142,6 +145,11 @@ impl Metrics {
             "log_dir_failed",
             "1 if a write or flush has failed; no more writes are acknowledged",
             metrics.log_dir_failed.clone(),
+        );
+        registry.register(
+            "degraded",
+            "1 for the cause for which the controller has relieved this broker of its partitions",
+            metrics.degraded.clone(),
         );
         registry.register(
             "damaged_places",
@@ -229,6 +237,13 @@ impl Metrics {
         self.disk_full.set(i64::from(space.is_low));
         self.disk_available_bytes.set(bytes(space.available_bytes));
         self.disk_reserve_bytes.set(bytes(space.reserve_bytes));
+    }
+
+    pub(crate) fn degraded(&self, current: Option<Degradation>) {
+        for cause in Degradation::ALL {
+            let gauge = self.degraded.get_or_create(&[("cause", cause.name())]);
+            gauge.set(i64::from(current == Some(cause)));
+        }
     }
 
     fn refused(&self, code: ErrorCode) {

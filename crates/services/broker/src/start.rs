@@ -27,6 +27,7 @@ use crate::admission::Admission;
 use crate::blocking::spawn_blocking;
 use crate::broker::Broker;
 use crate::configs::own_configs;
+use crate::health::Pings;
 use crate::hosting::Reconciler;
 use crate::log_events::LogEvents;
 use crate::metrics::Metrics;
@@ -125,6 +126,7 @@ impl Broker {
             feed: feed.clone(),
             events: Arc::clone(&events),
             hub: Arc::clone(&hub),
+            pings: Arc::new(Pings::new(options.session_timeout)),
             shutdown: Arc::default(),
             beat_now: Arc::default(),
         };

@@ -10,7 +10,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thalweg_controller_client::{Beat, BeatAnswer, ControllerClient, HeartbeatLog, Registered};
 use thalweg_env::Clock;
-use thalweg_metadata_core::{Image, NodeRole};
+use thalweg_metadata_core::{HealthReport, Image, NodeRole};
 use thalweg_metadata_feed::{Change, Feed, Subscription};
 use thalweg_rpc::Error;
 use thalweg_storage::LogDir;
@@ -21,6 +21,7 @@ use tokio::task::JoinHandle;
 use crate::admission::Admission;
 use crate::archiving::{self, Archiving};
 use crate::blocking::spawn_blocking;
+use crate::health::{Pings, resign_when_replaced};
 use crate::hosting::{Hosted, Reconciler};
 use crate::log_events::LogEvents;
 use crate::metadata_copy::MetadataCopy;
@@ -60,6 +61,7 @@ pub(crate) struct ControllerSession {
     pub(crate) feed: Feed,
     pub(crate) events: Arc<LogEvents>,
     pub(crate) hub: Arc<PartitionHub>,
+    pub(crate) pings: Arc<Pings>,
     pub(crate) shutdown: Arc<Shutdown>,
     /// Triggers a heartbeat at once.
     pub(crate) beat_now: Arc<Notify>,
@@ -77,17 +79,23 @@ pub(crate) struct Shutdown {
 impl ControllerSession {
     /// Sends one heartbeat. The response renews the lease, unless the broker is fenced.
     pub(crate) async fn heartbeat(&self, applied: LogIndex) -> Result<BeatAnswer, Error> {
+        let sent_at = self.hub.now();
         let beat = Beat {
             node_id: self.node_id,
             broker_epoch: self.broker_epoch,
             applied,
             seen: self.feed.with_image(Image::seen),
-            disk_full: *self.events.disk_low().borrow(),
+            health: HealthReport {
+                disk_full: *self.events.disk_low().borrow(),
+                disk_wait_ms: self.events.disk.wait_ms(sent_at),
+                flush: self.events.disk.median_flush(sent_at),
+                unreachable: self.pings.unreachable(),
+            },
             log_dir_failed: self.events.log_dir_failed(),
             want_shutdown: self.shutdown.is_wanted.load(Ordering::Acquire),
         };
-        let sent_at = self.hub.now();
         let answer = self.controller.heartbeat(beat).await?;
+        self.feed.expect(answer.index);
         if !answer.fenced {
             self.hub.lease.confirm(sent_at);
         }
@@ -138,7 +146,9 @@ impl Tasks {
         let (progress, reconciled) = watch::channel(LogIndex::ZERO);
         let hosted = Arc::clone(&reconciler.hosted);
         let log_dir = Arc::clone(&reconciler.log_dir);
-        let following = follow(session.feed.subscribe(), reconciler, metrics.clone(), progress);
+        let copy = MetadataCopy::new(Arc::clone(&log_dir), Arc::clone(&session.events));
+        let following =
+            follow(session.feed.subscribe(), copy, reconciler, metrics.clone(), progress);
         let disk_low = || session.events.disk_low();
         let interval = options.heartbeat_interval.min(options.return_timeout / RENEWALS);
         let flushing =
@@ -163,8 +173,8 @@ impl Tasks {
             options.session_timeout,
         );
         let mut running = replicate(session, &hosted, admission, metrics);
-        let retaining =
-            retain(hosted, Arc::clone(clock), disk_low(), options.retention_check_interval);
+        let events = Arc::clone(&session.events);
+        let retaining = retain(events, Arc::clone(clock), options.retention_check_interval);
         let holding = hold::hold_session(session.clone(), registered);
         running.extend([tokio::spawn(following), tokio::spawn(beating), tokio::spawn(retaining)]);
         running.extend([tokio::spawn(holding), tokio::spawn(flushing), tokio::spawn(remembering)]);
@@ -225,8 +235,11 @@ fn replicate(
     let watching =
         replication::watch_laggards(Arc::clone(hub), Arc::clone(hosted), metrics.clone());
     let proposing = replication::propose(Arc::clone(hub), Arc::clone(hosted), controller.clone());
+    let (me, feed) = (session.node_id, &session.feed);
     vec![
         tokio::spawn(replication::follow_leaders(following)),
+        tokio::spawn(Arc::clone(&session.pings).run(me, feed.clone(), controller.dialer().clone())),
+        tokio::spawn(resign_when_replaced(me, feed.clone(), Arc::clone(hosted))),
         tokio::spawn(proposing),
         tokio::spawn(watching),
         tokio::spawn(replication::report_unfit(
@@ -243,11 +256,11 @@ fn replicate(
 /// Applies each metadata change in turn to the hosted partitions.
 async fn follow(
     mut changes: Subscription,
+    mut copy: MetadataCopy,
     reconciler: Reconciler,
     metrics: Metrics,
     progress: watch::Sender<LogIndex>,
 ) {
-    let mut copy = MetadataCopy::new(Arc::clone(&reconciler.log_dir));
     let reconciler = Arc::new(reconciler);
     let mut image = Arc::<Image>::default();
     loop {
@@ -337,6 +350,7 @@ async fn beat(
         metrics.disk(log_dir.disk_space());
         metrics.damaged_places.set(i64::try_from(log_dir.damages().len()).unwrap_or(i64::MAX));
         metrics.log_dir_failed.set(i64::from(log_dir.failure().is_some()));
+        metrics.degraded(session.feed.with_image(|image| image.node(session.node_id)?.degraded));
         let applied = *reconciled.borrow();
         wait = interval;
         match tokio::time::timeout(patience, session.heartbeat(applied)).await {
@@ -360,12 +374,8 @@ async fn beat(
 
 /// Applies retention and expires idle producers. Runs more often while the disk is full, because an operator is then likely to lower the
 /// retention and wait for its effect.
-async fn retain(
-    hosted: Arc<Hosted>,
-    clock: Arc<dyn Clock>,
-    mut disk_low: watch::Receiver<bool>,
-    interval: Duration,
-) {
+async fn retain(events: Arc<LogEvents>, clock: Arc<dyn Clock>, interval: Duration) {
+    let mut disk_low = events.disk_low();
     loop {
         let is_low = *disk_low.borrow_and_update();
         let interval = if is_low { interval.min(FULL_DISK_RETENTION_INTERVAL) } else { interval };
@@ -377,7 +387,10 @@ async fn retain(
                 Err(_ended) => return,
             },
         }
-        let (hosted, now) = (Arc::clone(&hosted), clock.now());
+        if events.log_dir_failed() {
+            return;
+        }
+        let (hosted, now) = (Arc::clone(&events.hosted), clock.now());
         let work = move || {
             for partition in hosted.all() {
                 if let Err(error) = partition.apply_retention(now) {

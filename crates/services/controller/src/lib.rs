@@ -28,6 +28,7 @@ mod error;
 mod fingerprints;
 mod history;
 mod machine;
+mod reach;
 mod server;
 mod service;
 mod task;

@@ -45,6 +45,7 @@ use tonic::{Request, Response, Status};
 use crate::brokers::Brokers;
 use crate::error::{CallError, unreadable};
 use crate::machine::AppliedState;
+use crate::reach::Callers;
 use crate::task::DecisionQueue;
 use refused_topics::RefusedTopics;
 use translate::ToDetail as _;
@@ -62,6 +63,7 @@ pub struct Server {
     clock: Arc<dyn Clock>,
     dialer: Dialer,
     pub(crate) brokers: Brokers,
+    callers: Callers,
     policy: Arc<Policy>,
     /// Brokers whose last heartbeat reported a full disk. Kept only in memory, because every heartbeat repeats it.
     full: Arc<Mutex<BTreeSet<NodeId>>>,
@@ -90,6 +92,7 @@ pub(crate) struct ServerEnv {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) dialer: Dialer,
     pub(crate) brokers: Brokers,
+    pub(crate) callers: Callers,
 }
 
 impl Server {
@@ -102,7 +105,7 @@ impl Server {
         in_touch: stop::Receiver<bool>,
         stop: stop::Receiver<bool>,
     ) -> Self {
-        let ServerEnv { random, clock, dialer, brokers } = env;
+        let ServerEnv { random, clock, dialer, brokers, callers } = env;
         Self {
             calls,
             quorum,
@@ -111,6 +114,7 @@ impl Server {
             clock,
             dialer,
             brokers,
+            callers,
             policy,
             full: Arc::default(),
             failed: Arc::default(),
@@ -196,7 +200,7 @@ impl Controller for Server {
         let request = RegisterNode { sender, ..translate::register_node(request)? };
         let stock = stock.map(|stock| stock_from_proto(request.clone(), stock)).transpose();
         let stock = stock.map_err(|error| unreadable(&error))?;
-        let (role, stocks) = (request.role, self.stocks.clone());
+        let (role, dir_id, stocks) = (request.role, request.dir_id, self.stocks.clone());
         let decided = self.calls.decide_in_session(move |image, sessions, now| {
             sessions.check_registration(image, &request, now)?;
             stocks.check_registration(image, &request, stock, now)?;
@@ -210,6 +214,8 @@ impl Controller for Server {
             Ok(Decision { records: decision.records, response })
         });
         let decided = decided.await;
+        let image = self.state.feed.image();
+        image.node_id_of(dir_id).inspect(|node_id| self.callers.note(&image, *node_id));
         let (index, (registered, predecessor)) = decided.map_err(|error| self.status(error))?;
         let registered = translate::registered(index, registered);
         let (node_id, broker_epoch) = (registered.node_id, registered.broker_epoch);
@@ -239,7 +245,7 @@ impl Controller for Server {
         let (sender, request) = (sender_of(&request), request.into_inner());
         let node_id = NodeId(request.node_id);
         let broker_epoch = BrokerEpoch(request.broker_epoch);
-        let heartbeat = translate::heartbeat(&request);
+        let (heartbeat, health) = (translate::heartbeat(&request), translate::health(&request)?);
         let seen = translate::seen(request.seen.as_ref())?;
         recovery::check_seen(self, seen).await.map_err(|error| self.status(error))?;
         let decided = self.calls.decide_in_session(move |image, sessions, now| {
@@ -250,9 +256,13 @@ impl Controller for Server {
             let session = (heartbeat.node_id, heartbeat.broker_epoch);
             let may_rely = sessions.heard(image, session, heartbeat.applied, now);
             decision.response.fenced |= !may_rely;
+            if decision.records.is_empty() {
+                decision.records = sessions.judge_health(image, node_id, health, now);
+            }
             Ok(decision)
         });
         let decided = decided.await;
+        self.callers.note(&self.state.feed.image(), node_id);
         let (index, answer) = decided.map_err(|error| self.status(error))?;
         // Trust these flags only now that the decision has checked the broker's epoch.
         for (brokers, is_one) in

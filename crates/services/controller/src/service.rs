@@ -24,6 +24,7 @@ use crate::contact;
 use crate::error::CallError;
 use crate::fingerprints;
 use crate::machine::MetadataMachine;
+use crate::reach::{self, Callers};
 use crate::server::{Server, ServerEnv};
 use crate::task::{DecisionQueue, DecisionTask};
 use crate::transport::{GrpcTransport, MESSAGE_BYTES_MAX};
@@ -199,7 +200,7 @@ impl Controller {
         let quorum = if is_alone {
             Quorum::start(options.quorum, machine).await?
         } else {
-            Quorum::open(options.quorum, machine, transport).await?
+            Quorum::open(options.quorum, machine, transport.clone()).await?
         };
         let compatible = state.feed.image().check_build(&state.features);
         if let Err(error) = compatible {
@@ -232,6 +233,11 @@ impl Controller {
         if quorum.own().peer.fingerprint.is_some() {
             tokio::spawn(fingerprints::learn(Arc::downgrade(&quorum)));
         }
+        let callers = Callers::new(options.session_timeout);
+        if !is_alone {
+            let (quorum, feed) = (Arc::downgrade(&quorum), state.feed.clone());
+            tokio::spawn(reach::hand_over_when_unreached(quorum, transport, feed, callers.clone()));
+        }
         let quorum_of_server = Arc::clone(&quorum);
         let (feed, clock) = (state.feed.clone(), Arc::clone(&options.clock));
         tokio::spawn(trash::erase_expired(
@@ -248,7 +254,7 @@ impl Controller {
             tokio::spawn(balancing::run(balancing, calls, brokers.clone(), random, policy, stop));
         }
         let ControllerOptions { random, clock, dialer, .. } = options;
-        let env = ServerEnv { random, clock, dialer, brokers };
+        let env = ServerEnv { random, clock, dialer, brokers, callers };
         let server = Server::new(calls, quorum_of_server, state, env, policy, in_touch, stop);
         Ok(Handle { server, quorum, voters: options.voters, stopping, task })
     }

@@ -307,15 +307,23 @@ impl DecisionTask {
         for facts in if commit == CommitMode::InParts { proposals(facts) } else { vec![facts] } {
             index = self.quorum.propose(facts).await?;
         }
-        log_security_changes(records);
+        log_notable(records);
         Ok(index)
     }
 }
 
-fn log_security_changes(records: &[Record]) {
+fn log_notable(records: &[Record]) {
     for record in records {
-        if let Record::Security(fact) = record {
-            tracing::info!("{fact}");
+        match record {
+            Record::Security(fact) => tracing::info!("{fact}"),
+            Record::BrokerDegraded { node_id, cause: Some(cause) } => tracing::warn!(
+                %node_id, cause = cause.name(),
+                "broker is degraded; healthy replicas take over its partitions"
+            ),
+            Record::BrokerDegraded { node_id, cause: None } => {
+                tracing::info!(%node_id, "broker is no longer degraded");
+            }
+            _ => {}
         }
     }
 }

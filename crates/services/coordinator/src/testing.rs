@@ -51,6 +51,7 @@ pub(crate) fn image() -> Image {
         fingerprint: None,
         fenced: false,
         shutting_down_at: None,
+        degraded: None,
     };
     let name = TopicName::new(OFFSETS_TOPIC).unwrap();
     let epoch = CoordinatorEpoch(1);

@@ -27,7 +27,7 @@ use tokio::time::sleep;
 
 use crate::clock::HostClock;
 use crate::controllers::{Feeds, endpoints};
-use crate::disk::Disk;
+use crate::disk::{Disk, FlushDelays};
 use crate::kafka::listener;
 use crate::network;
 use crate::trace::Trace;
@@ -67,6 +67,7 @@ pub(crate) struct Seen {
     pub(crate) feeds: Feeds,
     pub(crate) logs: Logs,
     pub(crate) trace: Trace,
+    pub(crate) flush_delays: FlushDelays,
     /// The metrics of every life of every broker.
     registries: Arc<Mutex<Vec<Registry>>>,
 }
@@ -141,7 +142,8 @@ async fn start(name: &str, fs: SimFs, bucket: Option<Bucket>, seen: &Seen) -> Re
     let channel = controllers(endpoints()).map_err(|error| other(&error))?;
     let feed = Feed::start(channel.clone(), FeedOptions::default());
     seen.feeds.lock().insert(name.to_owned(), feed.clone());
-    let disk = Disk::open(fs, Arc::clone(&events)).map_err(Ended::Unreadable)?;
+    let disk =
+        Disk::open(fs, Arc::clone(&events), name, &seen.flush_delays).map_err(Ended::Unreadable)?;
     let registry = Registry::new();
     let metrics = registry.register(Metrics::register);
     seen.registries.lock().push(registry);

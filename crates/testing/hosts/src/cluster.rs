@@ -20,6 +20,7 @@ use crate::brokers::{self, BROKERS, Seen};
 use crate::controllers::{self, CONTROLLERS, Timing};
 use crate::coordinators::{self, COORDINATORS};
 use crate::kafka::Bootstrap;
+use crate::lasting::{Lasting, LastingFault};
 use crate::nemesis::{Machine, Nemesis};
 use crate::outages::Outages;
 use crate::pace::WORK_TIME;
@@ -48,6 +49,8 @@ pub struct Variant {
     pub restores: bool,
     /// The clients' topics have archives, and backups and sweeps follow each other.
     pub archives: bool,
+    /// The only fault of the run.
+    pub lasting: Option<LastingFault>,
 }
 
 /// What goes wrong until the work ends.
@@ -56,6 +59,7 @@ struct Misfortunes {
     rot: Rot,
     restore: Option<Restore>,
     outages: Option<Outages>,
+    lasting: Option<Lasting>,
 }
 
 /// Runs a seed, with a bug planted or without.
@@ -80,9 +84,10 @@ pub fn run_cluster(seed: u64, bug: Option<Mutant>, variant: Variant) -> Report {
         nemesis: Nemesis::new(seed, machines, clients, seen.trace.clone()),
         restore: variant.restores.then(|| Restore::new(seed)),
         outages,
+        lasting: variant.lasting.map(Lasting::new),
     };
     let driven = drive(&mut sim, &mut misfortunes, &seen);
-    let Misfortunes { nemesis, rot, restore, outages } = misfortunes;
+    let Misfortunes { nemesis, rot, restore, outages, .. } = misfortunes;
     let restored = u8::from(restore.is_some_and(|it| it.is_done()));
     let simulated = sim.elapsed();
     drop(sim);
@@ -209,7 +214,7 @@ async fn read_all(record: Record, offsets: groups::History) -> turmoil::Result {
 /// Until everything has healed and everybody has the same.
 fn drive(
     sim: &mut Sim<'_>,
-    Misfortunes { nemesis, rot, restore, outages }: &mut Misfortunes,
+    Misfortunes { nemesis, rot, restore, outages, lasting }: &mut Misfortunes,
     seen: &Seen,
 ) -> Result<Compared, String> {
     let mut noted = Duration::ZERO;
@@ -221,7 +226,9 @@ fn drive(
         if let Some(panic) = panics::first() {
             return Err(panic);
         }
-        if now < WORK_TIME {
+        if let Some(lasting) = lasting.as_mut().filter(|_| now < WORK_TIME) {
+            lasting.act(sim, nemesis, seen)?;
+        } else if now < WORK_TIME {
             nemesis.act(sim);
             outages.iter_mut().for_each(|it| it.act(now, &seen.trace));
             match restore {
@@ -231,6 +238,7 @@ fn drive(
         } else if !has_healed {
             has_healed = true;
             nemesis.heal(sim);
+            Lasting::heal(nemesis, seen);
             outages.iter().for_each(Outages::heal);
         }
         if now >= noted + NOTE_EVERY {

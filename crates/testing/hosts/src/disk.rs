@@ -3,20 +3,23 @@
 //! What is appended lies in memory until the disk is done with it; how long that takes is drawn, mostly a few milliseconds, sometimes far
 //! more. Whoever crashes meanwhile loses it.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use thalweg_broker::LogEvents;
 use thalweg_env::fs::SimFs;
 use thalweg_env::{SeededRandom, simulation};
 use thalweg_storage::{
     DirFailed, Log, LogDir, LogDirOptions, LogObserver, OpenError, Reserve, StorageError,
+    TimedFlush,
 };
 use thalweg_types::Offset;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::clock::HostClock;
 use crate::pace::pause_between;
@@ -35,6 +38,9 @@ const TAIL_BYTES_MAX: u64 = 96 << 10;
 /// Where the logs are.
 pub(crate) const PLACE: &str = "/logs";
 
+/// How long every flush takes at least, by the name of the host.
+pub(crate) type FlushDelays = Arc<Mutex<BTreeMap<String, Duration>>>;
+
 /// Passes on to the broker what storage says, and wakes the loops.
 #[derive(Debug)]
 struct Watched {
@@ -52,7 +58,14 @@ pub(crate) struct Disk {
 
 impl Disk {
     /// Recovers what the last life left.
-    pub(crate) fn open(fs: SimFs, events: Arc<LogEvents>) -> Result<Self, OpenError> {
+    pub(crate) fn open(
+        fs: SimFs,
+        events: Arc<LogEvents>,
+        host: &str,
+        delays: &FlushDelays,
+    ) -> Result<Self, OpenError> {
+        let (host, delays) = (host.to_owned(), Arc::clone(delays));
+        let delay = move || delays.lock().get(&host).copied().unwrap_or_default();
         let watched = Watched { events, flush: Notify::new(), write_behind: Notify::new() };
         let watched = Arc::new(watched);
         let mut options = LogDirOptions::new(
@@ -71,7 +84,7 @@ impl Disk {
         options.reserve = Reserve::Bytes(0);
         let dir = Arc::new(LogDir::open(options)?);
         let loops = [
-            tokio::spawn(flush_forever(Arc::clone(&dir), Arc::clone(&watched))),
+            tokio::spawn(flush_forever(Arc::clone(&dir), Arc::clone(&watched), delay)),
             tokio::spawn(write_behind_forever(Arc::clone(&dir), watched)),
             tokio::spawn(clean_forever(Arc::clone(&dir))),
             tokio::spawn(scrub_forever(Arc::clone(&dir))),
@@ -89,13 +102,22 @@ impl Disk {
     }
 }
 
-async fn flush_forever(dir: Arc<LogDir>, watched: Arc<Watched>) {
+async fn flush_forever(dir: Arc<LogDir>, watched: Arc<Watched>, delay: impl Fn() -> Duration) {
     loop {
         // Late or not, there may be something.
         let _ = timeout(LAZY, watched.flush.notified()).await;
+        let (began, waiting) = (Instant::now(), watched.events.wait_for_disk());
         sleep(patience()).await;
-        if thalweg_inline::scope(|| dir.step_flush()).is_err() {
-            return;
+        while began.elapsed() < delay() {
+            sleep(PAUSE / 10).await;
+        }
+        drop(waiting);
+        let flush = TimedFlush { took: began.elapsed(), bytes: 0, beside_segment_writes: false };
+        match thalweg_inline::scope(|| dir.step_flush()) {
+            Ok(true) => watched.events.flush_timed(flush),
+            Ok(false) => {}
+            Err(_) if dir.failure().is_some() => return,
+            Err(_) => sleep(PAUSE).await,
         }
     }
 }

@@ -25,6 +25,7 @@ mod coordinators;
 mod disk;
 mod groups;
 mod kafka;
+mod lasting;
 mod nemesis;
 mod network;
 mod outages;
@@ -41,5 +42,6 @@ mod trace;
 mod traffic;
 
 pub use cluster::{Variant, run_cluster};
+pub use lasting::LastingFault;
 pub use report::Report;
 pub use run::run_quorum;

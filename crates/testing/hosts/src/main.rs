@@ -12,7 +12,7 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use clap::Parser;
-use thalweg_hosts::{Variant, run_cluster, run_quorum};
+use thalweg_hosts::{LastingFault, Variant, run_cluster, run_quorum};
 use thalweg_invariants::Mutant;
 
 /// Whole services on simulated hosts, with faults, from one seed: three controllers, three brokers, two coordinators and their clients.
@@ -31,15 +31,18 @@ struct Arguments {
     /// The topics have archives, and keep nothing on the disks that is uploaded.
     #[arg(long, conflicts_with = "quorum")]
     archive: bool,
+    /// One fault that lasts, in place of the random ones.
+    #[arg(long, conflicts_with_all = ["quorum", "restore"])]
+    lasting: Option<LastingFault>,
     /// Everything that happens.
     #[arg(long)]
     trace: bool,
 }
 
 fn main() -> ExitCode {
-    let Arguments { seed, quorum, bug, restore, archive, trace } = Arguments::parse();
+    let Arguments { seed, quorum, bug, restore, archive, lasting, trace } = Arguments::parse();
     CHANCE.store(seed, Ordering::Relaxed);
-    let variant = Variant { restores: restore, archives: archive };
+    let variant = Variant { restores: restore, archives: archive, lasting };
     let report = if quorum { run_quorum(seed) } else { run_cluster(seed, bug, variant) };
     if trace {
         report.trace.iter().for_each(|line| println!("{line}"));

@@ -157,6 +157,26 @@ impl Nemesis {
         disk
     }
 
+    pub(crate) fn disk(&self, name: &str) -> &SimFs {
+        self.machines
+            .iter()
+            .find_map(|it| it.disk.as_ref().filter(|_| it.name == name))
+            .expect("a disk")
+    }
+
+    /// Until everything heals. What is sent meanwhile arrives then, as with TCP.
+    pub(crate) fn cut_for_good(
+        &mut self,
+        sim: &mut Sim<'_>,
+        one: &str,
+        others: impl Iterator<Item = String>,
+    ) {
+        let times = (sim.elapsed(), Duration::MAX);
+        for other in others.filter(|other| other != one) {
+            self.cut(sim, (one.to_owned(), other), true, times);
+        }
+    }
+
     /// In good order.
     fn stop(&mut self, now: Duration) {
         let able: Vec<_> = self.machines.iter().filter(|it| it.stop.is_some()).collect();

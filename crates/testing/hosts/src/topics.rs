@@ -14,8 +14,8 @@ use crate::cluster::Variant;
 use crate::controllers::endpoints;
 use crate::trace::Trace;
 
-/// Only ended segments are compacted, and only they get flipped bits.
-const CONFIGS: &[(&str, &str)] = &[("segment.ms", "2000")];
+/// Only ended segments are compacted, and only they get flipped bits. The records' timestamps are of 1970.
+const CONFIGS: &[(&str, &str)] = &[("segment.ms", "2000"), ("retention.ms", "-1")];
 
 /// Tombstones expire sooner than most faults end.
 const COMPACTED_CONFIGS: &[(&str, &str)] = &[
@@ -24,9 +24,7 @@ const COMPACTED_CONFIGS: &[(&str, &str)] = &[
     ("min.cleanable.dirty.ratio", "0.1"),
 ];
 
-/// The records' timestamps are of 1970.
-const ARCHIVED_CONFIGS: &[(&str, &str)] =
-    &[("remote.storage.enable", "true"), ("retention.ms", "-1")];
+const ARCHIVED_CONFIGS: &[(&str, &str)] = &[("remote.storage.enable", "true")];
 /// A compacted topic drops what is compacted instead.
 const COLD_CONFIGS: &[(&str, &str)] = &[("local.retention.bytes", "0")];
 
@@ -82,7 +80,7 @@ impl Topic {
     }
 
     /// A run that restores a broker has no lone replicas, which would lose records.
-    fn wanted(&self, Variant { restores, archives }: Variant) -> proto::NewTopic {
+    fn wanted(&self, Variant { restores, archives, .. }: Variant) -> proto::NewTopic {
         let (replicas_min, is_archived) =
             (if restores { 3 } else { 1 }, archives && self.name != OFFSETS.name);
         let groups = [

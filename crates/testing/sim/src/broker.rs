@@ -7,6 +7,7 @@
 mod backups;
 mod cleaner;
 mod cuts;
+mod health;
 mod holds;
 mod lifecycle;
 mod metadata;
@@ -72,6 +73,7 @@ pub(crate) struct Broker {
     /// Writes that the flush under way covers.
     flushing: Option<u64>,
     is_dirty: bool,
+    observations: health::Observations,
     pub(crate) wants_shutdown: bool,
     /// Known to the simulation only.
     has_ended_cleanly: bool,
@@ -104,6 +106,7 @@ pub(crate) struct Disk {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Faults {
     pub(crate) slow_disk: bool,
+    pub(crate) hung_disk: bool,
     pub(crate) fail_flush: bool,
     pub(crate) disk_full: bool,
     /// The high watermark that a log notes down for its next life is an old one.
@@ -114,6 +117,8 @@ pub(crate) struct Faults {
     pub(crate) coalesces: bool,
     /// Who catches up is pushed to at a rate.
     pub(crate) throttles: bool,
+    /// Its heartbeats say how it is.
+    pub(crate) reports_health: bool,
     /// Of the wall clock.
     pub(crate) skew_ms: i64,
     /// Of the monotonic clock, in thousandths.
@@ -188,16 +193,19 @@ impl Broker {
             controller: 0,
             flushing: None,
             is_dirty: false,
+            observations: health::Observations::default(),
             wants_shutdown: false,
             has_ended_cleanly: false,
             faults: Faults {
                 slow_disk: false,
+                hung_disk: false,
                 fail_flush: false,
                 disk_full: false,
                 keeps_old_positions: false,
                 late_cuts: false,
                 coalesces: false,
                 throttles: false,
+                reports_health: false,
                 skew_ms: 0,
                 rate: 1_000,
             },

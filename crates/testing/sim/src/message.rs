@@ -3,7 +3,7 @@
 use thalweg_coordinator_runtime::{LogEnds, Refusal, Token};
 use thalweg_log_core::Continuation;
 use thalweg_metadata_core::{
-    Candidate, HoldId, Image, ProducerIdBlock, Reassign, RegisterNode, Stock,
+    Candidate, HealthReport, HoldId, Image, ProducerIdBlock, Reassign, RegisterNode, Stock,
 };
 use thalweg_replication_core::{AlterOutcome, Handshake, HandshakeAnswer, Proposal, Report};
 use thalweg_types::{
@@ -103,6 +103,8 @@ pub(crate) enum Ask {
         epoch: BrokerEpoch,
         applied: LogIndex,
         want_shutdown: bool,
+        /// `None` in runs whose brokers do not report.
+        health: Option<HealthReport>,
     },
     /// Opens a stream to the active controller that ends with this process.
     Hold {

@@ -149,6 +149,11 @@ impl Sim {
             self.env.fault(|| format!("what holds the session of broker {host} breaks"));
             self.brokers[host].holds.break_off(&mut self.env, host);
         }
+        if self.plan.later.health && rng.chance(200) {
+            let (host, hangs) = (rng.index(self.brokers.len()), rng.chance(300));
+            self.env.fault(|| format!("the disk of broker {host} hangs: {hangs}"));
+            self.brokers[host].faults.hung_disk = hangs;
+        }
         self.nemesis.later_rng = rng;
     }
 

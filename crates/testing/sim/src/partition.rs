@@ -32,7 +32,7 @@ pub(crate) fn peers(image: &Image, state: &Partition) -> Vec<Peer> {
         node: node.id,
         broker_epoch: node.broker_epoch,
         dir_id: node.dir_id,
-        live: node.is_live(),
+        live: node.is_live() && !image.is_kept_out(node.id, state),
     };
     registered.map(peer).collect()
 }

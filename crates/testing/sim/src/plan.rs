@@ -101,6 +101,8 @@ pub(crate) struct Later {
     pub(crate) throttles: bool,
     /// Disks are copied and put back, and controllers open tenures.
     pub(crate) restores: bool,
+    /// Brokers report their health, and disks hang.
+    pub(crate) health: bool,
 }
 
 impl Plan {
@@ -121,6 +123,7 @@ impl Plan {
         };
         let mut rng = Rng::new(seed, "plan of readers");
         (plan.later.reads_anywhere, plan.later.throttles) = (rng.chance(300), rng.chance(300));
+        plan.later.health = Rng::new(seed, "plan of health").chance(500);
         plan
     }
 
@@ -283,6 +286,7 @@ impl Plan {
             later: Later {
                 old_positions: stage.old_positions,
                 throttles: stage.is_compacted,
+                health: stage.reports_health,
                 restores: stage.restores,
                 ..Later::default()
             },

@@ -8,6 +8,7 @@ mod compaction;
 mod disks;
 mod elections;
 mod grouped;
+mod lasting;
 mod named;
 mod networks;
 mod processes;
@@ -46,6 +47,7 @@ pub(crate) struct Stage {
     pub(crate) old_positions: bool,
     /// Disks go back in time.
     pub(crate) restores: bool,
+    pub(crate) reports_health: bool,
     /// With coordinators and groups.
     pub(crate) groups: Groups,
 }
@@ -60,6 +62,7 @@ impl Stage {
         is_compacted: false,
         old_positions: false,
         restores: false,
+        reports_health: false,
         groups: Groups::None,
     };
 }

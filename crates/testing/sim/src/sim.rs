@@ -108,6 +108,7 @@ impl Sim {
             broker.faults.late_cuts = sim.plan.later.late_cuts;
             broker.faults.coalesces = sim.plan.later.coalesces;
             broker.faults.throttles = sim.plan.later.throttles;
+            broker.faults.reports_health = sim.plan.later.health;
             broker.holds.are_used = sim.plan.later.session_holds;
             broker.cleaner = sim.plan.compaction.map(|plan| Cleaner::new(seed, broker.host, plan));
         }

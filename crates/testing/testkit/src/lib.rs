@@ -58,7 +58,7 @@ pub use rate::Rate;
 pub use record_line::{RecordLine, incompressible, sample};
 pub use server::Server;
 pub use skip::skip;
-pub use small_disk::{FileSystem, SmallDisk};
+pub use small_disk::{FileSystem, Frozen, SmallDisk};
 pub use steady::SteadyLoad;
 pub use transaction_loop::{Program, TransactionReport, transaction_loop};
 pub use upgrade::{Extent, Release, rolling_upgrade};

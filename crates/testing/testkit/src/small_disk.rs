@@ -22,6 +22,10 @@ pub struct SmallDisk {
     place: TempDir,
 }
 
+/// Thaws its file system when it is dropped.
+#[derive(Debug)]
+pub struct Frozen(PathBuf);
+
 impl SmallDisk {
     /// `None`, with a recorded skip of `test`, where this user may not mount anything.
     ///
@@ -53,6 +57,15 @@ impl SmallDisk {
         self.place.path().join("mounted")
     }
 
+    /// Every write to it hangs from now on.
+    ///
+    /// # Panics
+    /// Without the program `fsfreeze`.
+    pub fn freeze(&self) -> Frozen {
+        assert!(run(Command::new("fsfreeze").arg("--freeze").arg(self.path())), "cannot freeze");
+        Frozen(self.path())
+    }
+
     /// Takes all that is left, as another program would; given back when the file is removed.
     ///
     /// # Panics
@@ -69,6 +82,12 @@ impl SmallDisk {
             };
             assert_eq!(full.kind(), ErrorKind::StorageFull, "{full}");
         }
+    }
+}
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        run(Command::new("fsfreeze").arg("--unfreeze").arg(&self.0));
     }
 }
 

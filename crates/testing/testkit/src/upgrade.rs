@@ -25,7 +25,7 @@ use securing::{Round, Securing};
 const FEATURE: &str = "thalweg.version";
 
 /// This build's highest level of it.
-const LEVEL: i16 = 2;
+const LEVEL: i16 = 3;
 
 /// How far an upgrade goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -54,7 +54,7 @@ impl Calls for Controller {
 
     async fn heartbeat(&self, beat: Beat) -> Result<BeatAnswer, Error> {
         let scripted = self.with(|script| {
-            script.beats.push(beat);
+            script.beats.push(beat.clone());
             script.heartbeats.pop_front()
         });
         match scripted {

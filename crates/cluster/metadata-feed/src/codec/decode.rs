@@ -1,8 +1,8 @@
 //! From messages to facts.
 
 use thalweg_metadata_core::{
-    ConfigResource, Defaults, Endpoint, Fingerprint, LeaderRecovery, NodeRole, Partition, Record,
-    Registration, SupportedFeatures,
+    ConfigResource, Defaults, Degradation, Endpoint, Fingerprint, LeaderRecovery, NodeRole,
+    Partition, Record, Registration, SupportedFeatures,
 };
 use thalweg_proto::internal::metadata::v1::{self as proto, record::Fact};
 use thalweg_types::{
@@ -27,6 +27,10 @@ pub fn record_from_proto(record: proto::Record) -> Result<Record, DecodeError> {
         Fact::NodeUnfenced(fact) => Record::NodeUnfenced { node_id: NodeId(fact.node_id) },
         Fact::NodeFenced(fact) => Record::NodeFenced { node_id: NodeId(fact.node_id) },
         Fact::NodeShuttingDown(fact) => Record::NodeShuttingDown { node_id: NodeId(fact.node_id) },
+        Fact::BrokerDegraded(fact) => Record::BrokerDegraded {
+            node_id: NodeId(fact.node_id),
+            cause: degradation(fact.cause)?,
+        },
         Fact::NodeUnregistered(fact) => Record::NodeUnregistered { node_id: NodeId(fact.node_id) },
         Fact::TopicCreated(fact) => Record::TopicCreated {
             topic_id: topic_id(&fact.topic_id)?,
@@ -104,6 +108,17 @@ fn registered(fact: proto::NodeRegistered) -> Result<Registration, DecodeError> 
         fingerprint: fingerprint(&fact.fingerprint)?,
         fenced: fact.fenced,
         shutting_down_at: fact.shutting_down_at.map(LogIndex),
+        degraded: degradation(fact.degraded)?,
+    })
+}
+
+fn degradation(cause: i32) -> Result<Option<Degradation>, DecodeError> {
+    Ok(match proto::Degradation::try_from(cause).map_err(|_| invalid("degradation", cause))? {
+        proto::Degradation::Unspecified => None,
+        proto::Degradation::DiskFull => Some(Degradation::DiskFull),
+        proto::Degradation::DiskHangs => Some(Degradation::DiskHangs),
+        proto::Degradation::DiskSlow => Some(Degradation::DiskSlow),
+        proto::Degradation::CutOff => Some(Degradation::CutOff),
     })
 }
 

@@ -1,8 +1,8 @@
 //! From facts to messages.
 
 use thalweg_metadata_core::{
-    ConfigResource, Defaults, Endpoint, LeaderRecovery, NodeRole, Partition, Record, Registration,
-    SupportedFeatures,
+    ConfigResource, Defaults, Degradation, Endpoint, LeaderRecovery, NodeRole, Partition, Record,
+    Registration, SupportedFeatures,
 };
 use thalweg_proto::internal::metadata::v1::{self as proto, record::Fact};
 use thalweg_types::{Durability, NodeId};
@@ -30,6 +30,10 @@ pub fn record_to_proto(record: &Record) -> proto::Record {
         }
         Record::NodeShuttingDown { node_id } => {
             Fact::NodeShuttingDown(proto::NodeShuttingDown { node_id: node_id.0 })
+        }
+        Record::BrokerDegraded { node_id, cause } => {
+            let cause = degradation(*cause).into();
+            Fact::BrokerDegraded(proto::BrokerDegraded { node_id: node_id.0, cause })
         }
         Record::NodeUnregistered { node_id } => {
             Fact::NodeUnregistered(proto::NodeUnregistered { node_id: node_id.0 })
@@ -123,6 +127,17 @@ fn registered(registration: &Registration) -> proto::NodeRegistered {
         fingerprint: registration.fingerprint.map(|it| it.0.to_vec().into()).unwrap_or_default(),
         fenced: registration.fenced,
         shutting_down_at: registration.shutting_down_at.map(|index| index.0),
+        degraded: degradation(registration.degraded).into(),
+    }
+}
+
+fn degradation(cause: Option<Degradation>) -> proto::Degradation {
+    match cause {
+        None => proto::Degradation::Unspecified,
+        Some(Degradation::DiskFull) => proto::Degradation::DiskFull,
+        Some(Degradation::DiskHangs) => proto::Degradation::DiskHangs,
+        Some(Degradation::DiskSlow) => proto::Degradation::DiskSlow,
+        Some(Degradation::CutOff) => proto::Degradation::CutOff,
     }
 }
 

@@ -1,8 +1,8 @@
 //! Every fact survives the way through bytes; bytes that are no fact are refused.
 
 use thalweg_metadata_core::{
-    ConfigResource, Defaults, Endpoint, LeaderRecovery, Lineage, NodeRole, Partition, Registration,
-    Restoration, Seen, SupportedFeatures, Tenure,
+    ConfigResource, Defaults, Degradation, Endpoint, LeaderRecovery, Lineage, NodeRole, Partition,
+    Registration, Restoration, Seen, SupportedFeatures, Tenure,
 };
 use thalweg_types::{
     Archive, Backup, BackupName, BackupStage, BrokerEpoch, ClusterId, CoordinatorEpoch, DirId,
@@ -53,6 +53,7 @@ fn registration() -> Registration {
         fingerprint: None,
         fenced: true,
         shutting_down_at: None,
+        degraded: Some(Degradation::DiskSlow),
     }
 }
 
@@ -95,6 +96,8 @@ fn one_of_each() -> Vec<Record> {
         Record::NodeUnfenced { node_id: NodeId(7) },
         Record::NodeFenced { node_id: NodeId(7) },
         Record::NodeShuttingDown { node_id: NodeId(7) },
+        Record::BrokerDegraded { node_id: NodeId(7), cause: Some(Degradation::CutOff) },
+        Record::BrokerDegraded { node_id: NodeId(7), cause: None },
         Record::NodeUnregistered { node_id: NodeId(7) },
         Record::TopicCreated { topic_id, name: TopicName::new("orders").unwrap() },
         Record::PartitionRegistered { topic_id, partition: PartitionIndex(0), state: partition() },

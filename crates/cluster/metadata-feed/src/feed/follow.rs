@@ -1,5 +1,7 @@
 //! Following the controller's stream, again and again.
 
+use std::time::Duration;
+
 use thalweg_metadata_core::{Image, Position, Record};
 use thalweg_proto::internal::controller::v1::controller_client::ControllerClient;
 use thalweg_proto::internal::controller::v1::watch_metadata_response::Event;
@@ -16,11 +18,16 @@ use crate::codec::{
 /// Largest message of the stream that is read: one entry of the log, at most 8 MiB, and its framing.
 pub const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
+/// How long a stream may withhold what is known to be committed. Its connection would take 15 seconds to notice a cut.
+const SILENCE_MAX: Duration = Duration::from_secs(2);
+
 /// Why a stream ended. The next one begins where the image stands.
 #[derive(Debug, thiserror::Error)]
 enum Ended {
     #[error("the controller closed the stream")]
     Closed,
+    #[error("the controller does not send what is committed")]
+    Silent,
     #[error("{0}")]
     Failed(RpcError),
     #[error(transparent)]
@@ -74,7 +81,18 @@ async fn follow_stream(
     let mut stream = client.watch_metadata(request).await.map_err(failed)?.into_inner();
     publisher.trouble.send_replace(None);
     let mut snapshot = Vec::new();
-    while let Some(response) = stream.message().await.map_err(failed)? {
+    let mut may_be_large =
+        publisher.shared.expected.borrow().0 > applied.index.0 || applied == Position::START;
+    loop {
+        // A stream that has to catch up may begin with a large snapshot, on a slow link.
+        let is_flowing = !may_be_large && snapshot.is_empty();
+        let response = tokio::select! {
+            biased;
+            response = stream.message() => response.map_err(failed)?,
+            () = overdue(publisher), if is_flowing => return Err(Ended::Silent),
+        };
+        let Some(response) = response else { return Ok(()) };
+        may_be_large = false;
         match response.event.ok_or(Ended::Incomplete)? {
             Event::Snapshot(piece) => take_piece(publisher, &mut snapshot, piece)?,
             Event::Entries(entries) => {
@@ -84,7 +102,13 @@ async fn follow_stream(
             }
         }
     }
-    Ok(())
+}
+
+async fn overdue(publisher: &Publisher) {
+    let applied = publisher.image().position().index;
+    // The publisher holds the sender, so this cannot fail.
+    let _ = publisher.shared.expected.subscribe().wait_for(|expected| *expected > applied).await;
+    tokio::time::sleep(SILENCE_MAX).await;
 }
 
 fn take_piece(

@@ -69,7 +69,10 @@ impl Image {
             self.partition_by_id(request.id).ok_or(Error::UnknownTopicId(request.id.topic_id))?;
         self.check_sender(request, old)?;
         check_members(request, old)?;
-        let ineligible = request.isr.iter().find(|(id, epoch)| !self.is_eligible(*id, *epoch));
+        let ineligible = request
+            .isr
+            .iter()
+            .find(|(id, epoch)| !self.is_eligible(*id, *epoch) || self.is_kept_out(*id, old));
         if let Some((node, _)) = ineligible {
             return Err(Error::IneligibleReplica(*node));
         }

@@ -71,7 +71,7 @@ impl Image {
     }
 
     /// Applies `change` to every partition; one fact for each that it makes different.
-    fn changes(
+    pub(super) fn changes(
         &self,
         change: impl Fn(TopicId, PartitionIndex, &Partition) -> Option<Partition>,
     ) -> Vec<Record> {
@@ -128,7 +128,7 @@ impl Partition {
     }
 
     /// R10: who leaves the in-sync replicas stays eligible while too few remain for the high watermark to move without it.
-    fn remove_from_isr(&mut self, node: NodeId, stays_eligible: bool) {
+    pub(super) fn remove_from_isr(&mut self, node: NodeId, stays_eligible: bool) {
         let isr: Vec<_> = self.isr.iter().copied().filter(|id| *id != node).collect();
         self.change_isr(&isr, |id| id != node || stays_eligible);
     }

@@ -91,7 +91,7 @@ impl Image {
             return Err(Error::ElectionNotNeeded);
         }
         let preferred = preferred
-            .filter(|id| old.isr.contains(id) && self.is_live(*id))
+            .filter(|id| old.isr.contains(id) && self.is_healthy(*id))
             .ok_or(Error::PreferredLeaderNotAvailable)?;
         Ok(Partition { leader: Some(preferred), ..old.clone() })
     }

@@ -444,6 +444,7 @@ impl RegisterNode {
             fingerprint: self.sender.map(|sender| sender.fingerprint),
             fenced: true,
             shutting_down_at: None,
+            degraded: None,
         }
     }
 

@@ -19,6 +19,7 @@ mod archives;
 mod balancing;
 mod configs;
 mod coordinators;
+mod degraded;
 mod features;
 mod leaders;
 mod moves;

@@ -27,6 +27,7 @@ impl Node {
             fingerprint: registration.fingerprint,
             fenced: registration.fenced,
             shutting_down_at: registration.shutting_down_at,
+            degraded: registration.degraded,
         }
     }
 
@@ -43,6 +44,7 @@ impl Node {
             fingerprint: self.fingerprint,
             fenced: self.fenced,
             shutting_down_at: self.shutting_down_at,
+            degraded: self.degraded,
         }
     }
 

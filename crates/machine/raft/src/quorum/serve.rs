@@ -44,7 +44,7 @@ pub struct SnapshotReceiver {
 }
 
 impl Quorum {
-    /// Who this is. The owner of the state adds the cluster's id and the features.
+    /// Who this is. The owner of the state adds what it knows of the cluster.
     pub async fn identify(&self) -> Result<proto::IdentifyResponse, StartError> {
         let initialised = self.engine.is_initialised().await?;
         let metrics = self.metrics.borrow_watched();
@@ -56,6 +56,7 @@ impl Quorum {
             fingerprint,
             cluster_id: Bytes::new(),
             features: Vec::new(),
+            calling_brokers: Vec::new(),
             initialised,
             membership: Some(membership_to_proto(metrics.membership_config.membership())),
         })

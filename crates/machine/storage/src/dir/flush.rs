@@ -137,7 +137,7 @@ impl Inner {
             shared.flush_wanted.store(false, Ordering::Release);
             let mut flushed = Ok(false);
             shared.observer.around_flush(&mut || flushed = self.step_flush(true));
-            let pause = match flushed {
+            let pause = match &flushed {
                 Ok(true) => continue,
                 Ok(false) => LAZY_FLUSH,
                 Err(WriteError::NoSpace) => NO_SPACE_PAUSE,
@@ -149,8 +149,11 @@ impl Inner {
             }
             let waited = shared.flusher.wait_for(&mut guard, pause);
             drop(guard);
-            if waited.timed_out() && matches!(self.step_flush(false), Err(WriteError::Failed(_))) {
-                return;
+            if waited.timed_out() {
+                shared.observer.around_flush(&mut || flushed = self.step_flush(false));
+                if matches!(flushed, Err(WriteError::Failed(_))) {
+                    return;
+                }
             }
         }
     }

@@ -58,6 +58,7 @@ const ROWS: &[(&str, &[Role])] = &[
     ("controller.v1.Controller/TransferLeadership", &[Gateway]),
     ("replication.v1.Replication/Replicate", &[Broker]),
     ("replication.v1.Replication/ReadReplica", &[Broker]),
+    ("replication.v1.Replication/Ping", &[Broker]),
     // Brokers append their audit events and dead letters.
     ("broker.v1.Broker/Append", SERVING),
     // Brokers follow the schema registry.

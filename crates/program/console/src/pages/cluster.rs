@@ -172,6 +172,7 @@ fn broker_state(node: &proto::Node, storage: Option<&proto::BrokerStorage>) -> M
     match storage {
         _ if node.shutting_down => badge(Tone::Warning, "shutting down"),
         _ if node.fenced => badge(Tone::Bad, "down"),
+        _ if !node.degraded.is_empty() => badge(Tone::Bad, &node.degraded),
         Some(storage) if storage.error.is_some() => badge(Tone::Bad, "not responding"),
         Some(storage) if storage.failed => badge(Tone::Bad, "disk failed"),
         _ if node.cordoned => badge(Tone::Neutral, "cordoned"),

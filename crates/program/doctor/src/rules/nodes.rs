@@ -21,6 +21,7 @@ const QUICK: &str = "+quick";
 
 pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     presence(facts, findings);
+    degraded(facts, findings);
     listeners(facts, findings);
     for broker in &facts.storage.brokers {
         storage(broker, findings);
@@ -114,6 +115,21 @@ fn presence(facts: &Facts, findings: &mut Vec<Finding>) {
         ),
         count => Finding::ok("coordinators", format!("{count} live")),
     });
+}
+
+fn degraded(facts: &Facts, findings: &mut Vec<Finding>) {
+    for node in of_role(facts, "broker").filter(|node| !node.degraded.is_empty()) {
+        let remedy = match node.degraded.as_str() {
+            "disk full" => "free space on its disk",
+            "cut off" => "check the network between its internal address and the other brokers'",
+            _ => "check its disk, and what else uses it",
+        };
+        findings.push(Finding::error(
+            "brokers",
+            format!("broker {} is degraded: {}", node.node_id, node.degraded),
+            format!("{remedy}; healthy replicas serve meanwhile, and it returns by itself"),
+        ));
+    }
 }
 
 fn storage(broker: &proto::BrokerStorage, findings: &mut Vec<Finding>) {

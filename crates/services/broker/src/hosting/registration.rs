@@ -28,7 +28,7 @@ pub(super) fn peers(image: &Image, state: &Partition) -> Vec<Peer> {
         node: node.id,
         broker_epoch: node.broker_epoch,
         dir_id: node.dir_id,
-        live: node.is_live(),
+        live: node.is_live() && !image.is_kept_out(node.id, state),
     };
     state.replicas.iter().filter_map(|id| image.node(*id).map(peer)).collect()
 }

@@ -154,6 +154,11 @@ impl PartitionHub {
         Moment(self.clock.monotonic_ns() / 1_000_000)
     }
 
+    /// Whether the lease has not ended.
+    pub(crate) fn has_lease(&self) -> bool {
+        self.lease.at(self.now()) != thalweg_replication_core::Lease::Ended
+    }
+
     /// Creates the replica of a partition on this broker.
     pub(crate) fn replica(&self, fitness: Fitness) -> Replica {
         Replica::new(self.me, fitness, self.timing)

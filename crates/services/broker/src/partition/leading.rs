@@ -165,6 +165,16 @@ impl Partition {
         });
     }
 
+    /// Stops leading if this replica leads in an epoch before `epoch`. It takes its next role when the metadata is applied.
+    pub(crate) fn resign_before(&self, epoch: LeaderEpoch) {
+        self.enter(|entered| {
+            let replica = &mut entered.inner.replica;
+            if replica.as_leader().is_some_and(|leader| leader.epoch() < epoch) {
+                replica.step_aside();
+            }
+        });
+    }
+
     /// The log directory has failed, so this replica becomes suspect and lets the others go on. An only replica stays readable.
     pub(crate) fn handle_log_dir_failed(&self) {
         self.enter(|entered| {

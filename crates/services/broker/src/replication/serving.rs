@@ -119,6 +119,13 @@ impl Replication for ReplicationService {
     ) -> Result<Response<proto::ReadReplicaResponse>, Status> {
         Ok(Response::new(repairs::peers::serve(&self.0.hosted, request.into_inner()).await?))
     }
+
+    async fn ping(
+        &self,
+        _: Request<proto::PingRequest>,
+    ) -> Result<Response<proto::PingResponse>, Status> {
+        Ok(Response::new(proto::PingResponse { has_lease: self.0.hub.has_lease() }))
+    }
 }
 
 impl Serving {

@@ -30,6 +30,7 @@ fn registered() -> Record {
         fingerprint: None,
         fenced: true,
         shutting_down_at: None,
+        degraded: None,
     })
 }
 

@@ -89,6 +89,7 @@ impl Raft for Server {
         answer(identified.map(|who| proto::IdentifyResponse {
             cluster_id: cluster_id.map(|id| uuid_to_proto(id.0)).unwrap_or_default(),
             features: features_to_proto(&self.state.features),
+            calling_brokers: self.callers.recent().iter().map(|id| id.0).collect(),
             ..who
         }))
     }

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use thalweg_metadata_core::config::Entry;
 use thalweg_metadata_core::{
     AlterConfigs, ConfigAlteration, ConfigChange, ConfigTarget, CreatePartitions, CreateTopic,
-    CreatedTopic, DiskPast, Error as Refusal, FeatureUpdate, GrowTopic, Heartbeat, ItemResult,
-    RegisterNode, Registered, RemovedTopic, Seen, TopicReference,
+    CreatedTopic, DiskPast, Error as Refusal, FeatureUpdate, Flush, GrowTopic, HealthReport,
+    Heartbeat, ItemResult, RegisterNode, Registered, RemovedTopic, Seen, TopicReference,
 };
 use thalweg_metadata_feed::DecodeError;
 use thalweg_metadata_feed::codec::{
@@ -103,6 +103,16 @@ pub(super) fn heartbeat(request: &proto::HeartbeatRequest) -> Heartbeat {
         want_shutdown: request.want_shutdown,
         others_applied: None,
     }
+}
+
+pub(super) fn health(request: &proto::HeartbeatRequest) -> Result<HealthReport, Status> {
+    check_count(request.unreachable.len())?;
+    Ok(HealthReport {
+        disk_full: request.disk_full,
+        disk_wait_ms: request.disk_wait_ms,
+        flush: request.flush.map(|proto::Flush { ms, bytes }| Flush { ms, bytes }),
+        unreachable: request.unreachable.iter().copied().map(NodeId).collect(),
+    })
 }
 
 // ---- Topics ---------------------------------------------------------------------------------------------------------------------

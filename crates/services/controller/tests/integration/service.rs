@@ -81,8 +81,7 @@ impl Life {
             applied_index: u64::try_from(node.broker_epoch).unwrap(),
             want_shutdown: false,
             disk_full,
-            seen: None,
-            log_dir_failed: false,
+            ..Default::default()
         };
         self.client.heartbeat(heartbeat).await.unwrap().into_inner()
     }

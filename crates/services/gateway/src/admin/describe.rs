@@ -228,5 +228,6 @@ fn described_node(node: &Node, share: Shares, cordoned: bool) -> proto::Node {
         replica_count: share.replicas,
         out_of_sync_count: share.out_of_sync,
         cordoned,
+        degraded: node.degraded.filter(|_| node.is_live()).map_or("", |it| it.name()).to_owned(),
     }
 }

@@ -55,6 +55,7 @@ pub(super) fn fact_seeds() -> Seeds {
         fingerprint: None,
         fenced: true,
         shutting_down_at: Some(LogIndex(12)),
+        degraded: None,
     };
     let name = "retention.ms".to_owned();
     let topic = ConfigResource::Topic(topic_id);

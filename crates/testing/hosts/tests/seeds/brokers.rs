@@ -2,7 +2,7 @@
 //!
 //! `THALWEG_HOSTS_SECONDS` and `THALWEG_HOSTS_SEED` make it longer, and begin elsewhere.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::running::{self, Ran};
 
@@ -76,6 +76,27 @@ fn a_broker_that_is_restored_from_a_copy_loses_nothing() {
     let all = [running::run(1, &["--restore"]), running::run(19, &["--restore", "--archive"])];
     all.iter().for_each(Ran::expect_sound);
     assert!(all.iter().any(|ran| ran.figure("restored") == 1), "no disk was put back");
+}
+
+/// With `THALWEG_HOSTS_SECONDS`, every fault in turn for that long. Otherwise two that no test with real processes has.
+#[test]
+fn the_cluster_gets_on_while_a_fault_lasts() {
+    const FAULTS: [&str; 6] = [
+        "cut-from-brokers",
+        "controller-cut",
+        "cut-from-controllers",
+        "disk-full",
+        "disk-hangs",
+        "disk-slow",
+    ];
+    let (began, first) = (Instant::now(), number("THALWEG_HOSTS_SEED").unwrap_or(1));
+    let time = number("THALWEG_HOSTS_SECONDS").map(Duration::from_secs);
+    for (count, fault) in (0..).zip(FAULTS.iter().cycle()) {
+        if time.map_or(count >= 2, |time| count >= 6 && began.elapsed() >= time) {
+            break;
+        }
+        running::run(first + count, &["--lasting", fault]).expect_sound();
+    }
 }
 
 /// The first seed that finds a planted bug, in the words of `found`.

@@ -6,6 +6,7 @@ use thalweg_metadata_core::{Endpoint, Image, NodeRole, RegisterNode, SupportedFe
 use thalweg_replication_core::{AlterOutcome, ControllerLease, Fitness, Lease};
 use thalweg_types::{BrokerEpoch, DirId, IncarnationId, LogIndex, NodeId, TopicIdPartition, Uuid};
 
+use super::health::Observations;
 use super::{Asked, Broker};
 use crate::disk::DiskLog;
 use crate::env::{Env, Event};
@@ -35,6 +36,7 @@ impl Broker {
         self.asked.clear();
         self.questions.clear();
         self.flushing = None;
+        self.observations = Observations::default();
         self.is_dirty = false;
         self.wants_shutdown = false;
         self.proof = self.disk.marker.take();
@@ -166,7 +168,8 @@ impl Broker {
 
     pub(super) fn beat(&mut self, env: &mut Env, (node, epoch): (NodeId, BrokerEpoch)) {
         let (applied, want_shutdown) = (self.image.position().index, self.wants_shutdown);
-        let ask = Ask::Heartbeat { node, epoch, applied, want_shutdown };
+        let health = self.health_report(env);
+        let ask = Ask::Heartbeat { node, epoch, applied, want_shutdown, health };
         let sent_at = self.moment(env);
         self.ask(env, Asked::Heartbeat { sent_at }, ask);
     }

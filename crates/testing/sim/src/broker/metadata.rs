@@ -60,6 +60,7 @@ impl Broker {
                 | Record::NodeUnfenced { .. }
                 | Record::NodeFenced { .. }
                 | Record::NodeShuttingDown { .. }
+                | Record::BrokerDegraded { .. }
                 | Record::NodeUnregistered { .. } => news.all = true,
                 _ => {}
             }

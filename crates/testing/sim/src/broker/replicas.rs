@@ -143,6 +143,7 @@ impl Broker {
         }
         self.is_dirty = false;
         self.flushing = Some(env.writes);
+        self.observations.flush_begins(env.now);
         let slow = self.faults.slow_disk;
         let took = if slow {
             self.rng.between(100 * MS, 1_500 * MS)
@@ -153,7 +154,12 @@ impl Broker {
     }
 
     pub(crate) fn handle_flush_done(&mut self, env: &mut Env) {
+        if self.faults.hung_disk {
+            env.after(100 * MS, Event::FlushDone { broker: self.host, life: self.life });
+            return;
+        }
         let Some(captured) = self.flushing.take() else { return };
+        self.observations.flush_ends(env.now);
         if std::mem::take(&mut self.faults.fail_flush) {
             for part in self.parts.values_mut() {
                 part.log.disk.flush_failed(captured);

@@ -15,7 +15,7 @@ impl Coordinator {
             Some((node, epoch)) => {
                 let (applied, want_shutdown) = (self.image.position().index, self.wants_to_leave);
                 let sent_at = self.now(env).moment;
-                let ask = Ask::Heartbeat { node, epoch, applied, want_shutdown };
+                let ask = Ask::Heartbeat { node, epoch, applied, want_shutdown, health: None };
                 (Asked::Heartbeat { sent_at }, ask)
             }
         };

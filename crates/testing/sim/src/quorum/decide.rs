@@ -105,7 +105,7 @@ fn decide(
             let epoch = decision.response.broker_epoch.unwrap_or(BrokerEpoch::NONE);
             Ok((decision.records, Told::Registered { node, epoch }))
         }
-        Ask::Heartbeat { node, epoch, applied, want_shutdown } => {
+        Ask::Heartbeat { node, epoch, applied, want_shutdown, health } => {
             let heartbeat = Heartbeat {
                 node_id: *node,
                 broker_epoch: *epoch,
@@ -113,9 +113,12 @@ fn decide(
                 want_shutdown: *want_shutdown,
                 others_applied: active.sessions.others_applied(image, *node),
             };
-            let decision = image.decide_heartbeat(&heartbeat)?;
+            let mut decision = image.decide_heartbeat(&heartbeat)?;
             let may_rely = active.sessions.heard(image, (*node, *epoch), *applied, now);
             active.contacts.heard(*node, now);
+            if let Some(health) = health.clone().filter(|_| decision.records.is_empty()) {
+                decision.records = active.sessions.judge_health(image, *node, health, now);
+            }
             let HeartbeatAnswer { fenced, may_shut_down } = decision.response;
             Ok((decision.records, Told::Heartbeat { fenced: fenced || !may_rely, may_shut_down }))
         }

@@ -4,7 +4,7 @@ use thalweg_types::Durability;
 use thalweg_types::TransactionProtocol::{V1, V2};
 
 use super::{
-    Script, Stage, compaction, disks, elections, grouped, networks, processes, restores,
+    Script, Stage, compaction, disks, elections, grouped, lasting, networks, processes, restores,
     transactions,
 };
 use crate::network::SECOND;
@@ -95,6 +95,16 @@ catalogue! {
     BitFlips => disks::bit_flips,
     /// F29: an empty disk where a replica was.
     EmptyDisk => disks::empty_disk,
+    /// F30: the leader's disk stays full.
+    LeaderDiskFull => lasting::full_disk,
+    /// F30: the leader's disk hangs for good.
+    LeaderDiskHangs => lasting::hung_disk,
+    /// F30: the leader's disk stays far slower than the others.
+    LeaderDiskSlow => lasting::slow_disk,
+    /// F30: the leader's followers do not reach it any more, but the controllers do.
+    LeaderCutFromFollowers => lasting::cut_from_followers,
+    /// F30: all disks turn slow, which is no reason to move anything.
+    AllDisksSlow => lasting::all_disks_slow,
     /// F31: wall clocks jump, and machines freeze.
     ClockJumps => disks::clock_jumps,
     /// F40: retention takes what readers and slow followers are at.
@@ -182,6 +192,11 @@ impl Named {
             | Self::LossInMemory
             | Self::RebootedJoiner
             | Self::PageCacheRestart => in_memory,
+            Self::LeaderDiskFull
+            | Self::LeaderDiskHangs
+            | Self::LeaderDiskSlow
+            | Self::LeaderCutFromFollowers
+            | Self::AllDisksSlow => Stage { reports_health: true, ..usual },
             Self::NewLeaderBehind => Stage { old_positions: true, ..usual },
             Self::RestoredBroker | Self::RestoredControllers => Stage { restores: true, ..usual },
             Self::Retention => Stage { is_small: true, ..usual },

@@ -3,6 +3,7 @@
 mod coordinators;
 mod decommission;
 mod defaults;
+mod degraded;
 mod doctor;
 mod documents;
 mod every_node;

@@ -155,6 +155,7 @@ impl Image {
             broker_epoch: None,
             fenced: true,
             shutting_down_at: None,
+            degraded: None,
             ..node.registration()
         });
         let waiting = inventory.stocks.iter().map(|(id, it)| it.registration.as_node(*id));

@@ -86,10 +86,11 @@ fn endpoint(endpoint: &proto::Endpoint) -> String {
     format!("{}://{}:{}", endpoint.listener, endpoint.host, endpoint.port)
 }
 
-fn state(node: &proto::Node) -> &'static str {
+fn state(node: &proto::Node) -> &str {
     match (node.fenced, node.shutting_down, node.cordoned) {
         (true, _, _) => "gone",
         (false, true, _) => "stopping",
+        _ if !node.degraded.is_empty() => &node.degraded,
         (false, false, true) => "cordoned",
         (false, false, false) => "live",
     }

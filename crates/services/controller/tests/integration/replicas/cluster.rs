@@ -79,9 +79,7 @@ impl Cluster {
             broker_epoch: self.epoch(node_id),
             applied_index,
             want_shutdown,
-            disk_full: false,
-            log_dir_failed: false,
-            seen: None,
+            ..Default::default()
         };
         self.client.heartbeat(heartbeat).await.unwrap().into_inner()
     }

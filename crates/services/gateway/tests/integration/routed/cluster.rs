@@ -250,6 +250,7 @@ fn registered(id: i32, port: u16, role: NodeRole) -> Record {
         fingerprint: None,
         fenced: true,
         shutting_down_at: None,
+        degraded: None,
     })
 }
 

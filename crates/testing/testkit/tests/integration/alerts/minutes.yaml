@@ -178,6 +178,19 @@ tests:
             exp_annotations: { summary: "broker b1 has a failed log directory" }
       - { alertname: ThalwegLogDirFailed, eval_time: 5m, exp_alerts: [] }
 
+  - name: a disk hangs
+    interval: 1m
+    input_series:
+      - { series: 'thalweg_broker_degraded{job="broker",instance="b1",cause="disk hangs"}', values: '0+0x2 1+0x1 0+0x1' }
+    alert_rule_test:
+      - { alertname: ThalwegBrokerDegraded, eval_time: 2m, exp_alerts: [] }
+      - alertname: ThalwegBrokerDegraded
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: broker, instance: b1, cause: disk hangs }
+            exp_annotations: { summary: "broker b1 is degraded: disk hangs" }
+      - { alertname: ThalwegBrokerDegraded, eval_time: 5m, exp_alerts: [] }
+
   - name: a disk is full
     interval: 1m
     input_series:

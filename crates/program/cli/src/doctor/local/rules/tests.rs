@@ -176,6 +176,7 @@ fn cluster(fenced: bool) -> Arc<Image> {
         fingerprint: None,
         fenced,
         shutting_down_at: None,
+        degraded: None,
     };
     let records = [
         Record::ClusterCreated { cluster_id: ClusterId(uuid(1)), defaults: Defaults::Replicated },

@@ -1,0 +1,205 @@
+//! R21: brokers that are alive but cannot do their job.
+
+use thalweg_types::Moment;
+
+use super::*;
+use crate::Degradation::{self, CutOff, DiskFull, DiskHangs, DiskSlow};
+use crate::health::Health;
+use crate::{Flush, HealthReport, THALWEG_VERSION};
+
+const TIMEOUT_MS: u64 = 9_000;
+const BEAT_MS: u64 = 250;
+
+/// A cluster with the topic `t` on brokers 1, 2 and 3, whose brokers report what they are given.
+struct Watched {
+    cluster: Cluster,
+    health: Health,
+    now_ms: u64,
+}
+
+impl Watched {
+    fn of_brokers(count: u32) -> Self {
+        let mut cluster = Cluster::of_brokers(count);
+        cluster.create_on("t", &[1, 2, 3], &[("min.insync.replicas", "2")]);
+        Self { cluster, health: Health::new(TIMEOUT_MS), now_ms: 0 }
+    }
+
+    /// The first brokers say this for so long, and the others that they are well.
+    fn report(&mut self, ms: u64, reports: &[HealthReport]) {
+        for _ in 0..ms / BEAT_MS {
+            self.now_ms += BEAT_MS;
+            let brokers: Vec<_> = self.cluster.image.live_brokers().map(|it| it.id).collect();
+            for id in brokers {
+                let report = reports.get(id.0.unsigned_abs() as usize - 1).cloned();
+                let (report, now) = (report.unwrap_or_else(well), Moment(self.now_ms));
+                let records = self.health.judge(&self.cluster.image, id, report, now);
+                self.cluster.image.check_levels(&records).unwrap();
+                self.cluster.commit(&records);
+            }
+        }
+    }
+
+    fn degraded(&self) -> Vec<(i32, Degradation)> {
+        self.cluster.image.nodes().filter_map(|it| Some((it.id.0, it.degraded?))).collect()
+    }
+
+    /// The leader and the ISR.
+    fn roles(&self, topic: &str) -> (i32, Vec<i32>) {
+        let state = self.cluster.partition(topic);
+        (state.leader.unwrap().0, state.isr.iter().map(|id| id.0).collect())
+    }
+
+    fn propose(&mut self, isr: &[i32]) -> Result<Partition, Error> {
+        self.cluster.alter_partition(&self.cluster.proposal("t", isr))
+    }
+}
+
+fn flushing(ms: u64, bytes: u64) -> HealthReport {
+    HealthReport { flush: Some(Flush { ms, bytes }), ..HealthReport::default() }
+}
+
+fn well() -> HealthReport {
+    flushing(2, 10_000)
+}
+
+fn full() -> HealthReport {
+    HealthReport { disk_full: true, ..well() }
+}
+
+fn waiting(disk_wait_ms: u64) -> HealthReport {
+    HealthReport { disk_wait_ms, ..well() }
+}
+
+fn missing(ids: &[i32]) -> HealthReport {
+    HealthReport { unreachable: nodes(ids).into_iter().collect(), ..well() }
+}
+
+#[test]
+fn a_degraded_leader_hands_over_stays_out_and_returns_when_it_is_well() {
+    let cases = [
+        (DiskFull, 1_000, vec![full()]),
+        (DiskHangs, 2_000, vec![waiting(6_000)]),
+        (DiskSlow, 9_000, vec![flushing(1_500, 1 << 20)]),
+        (CutOff, 2_000, vec![missing(&[2, 3]), missing(&[1]), missing(&[1])]),
+        (CutOff, 2_000, vec![missing(&[2, 3])]),
+        (CutOff, 2_000, vec![well(), missing(&[1]), missing(&[1])]),
+    ];
+    for (cause, needed_ms, reports) in cases {
+        let mut it = Watched::of_brokers(3);
+        it.cluster.create_on("only", &[1], &[]);
+        it.report(1_000, &[]);
+        it.report(needed_ms, &reports);
+        assert_eq!(it.degraded(), [], "{cause:?} has not lasted yet");
+        it.report(2 * BEAT_MS, &reports);
+        assert_eq!((it.degraded(), it.roles("t")), (vec![(1, cause)], (2, vec![2, 3])));
+        assert_eq!(it.roles("only"), (1, vec![1]), "nobody else can serve it");
+        assert_eq!(it.propose(&[1, 2, 3]), Err(Error::IneligibleReplica(NodeId(1))));
+        let image = &it.cluster.image;
+        assert_eq!(&Image::restore(image.position(), &image.to_records()), image);
+
+        it.report(TIMEOUT_MS, &[]);
+        assert_eq!(it.degraded(), [(1, cause)], "it is on probation");
+        it.report(2 * BEAT_MS, &[]);
+        assert_eq!(it.degraded(), []);
+        it.propose(&[1, 2, 3]).unwrap();
+    }
+}
+
+#[test]
+fn nothing_moves_when_all_are_equally_ill_nor_when_they_recover_one_by_one() {
+    let all = |report: HealthReport| vec![report; 3];
+    let cases = [
+        all(full()),
+        all(waiting(7_000)),
+        all(flushing(3_000, 1_000)),
+        vec![waiting(7_000), waiting(3_000), waiting(3_000)],
+        vec![missing(&[2, 3]), missing(&[1, 3]), missing(&[1, 2])],
+    ];
+    for reports in cases {
+        let mut it = Watched::of_brokers(3);
+        let before = it.cluster.partition("t").clone();
+        it.report(60_000, &reports);
+        it.report(BEAT_MS, &reports[..2]);
+        it.report(60_000, &[]);
+        assert_eq!((it.cluster.partition("t"), it.degraded()), (&before, vec![]), "{reports:?}");
+    }
+}
+
+#[test]
+fn a_busy_disk_is_not_a_sick_one() {
+    let cases = [
+        // It writes 80 MB/s while the others idle.
+        vec![flushing(800, 64_000_000)],
+        vec![flushing(200, 1_000)],
+        vec![flushing(900, 1_000), flushing(100, 1_000), flushing(100, 1_000)],
+        vec![HealthReport { disk_wait_ms: 9_000, ..flushing(3_000, 200_000_000) }],
+    ];
+    for reports in cases {
+        let mut it = Watched::of_brokers(3);
+        it.report(60_000, &reports);
+        assert_eq!(it.degraded(), [], "{reports:?}");
+    }
+}
+
+#[test]
+fn the_isr_keeps_its_minimum_and_takes_a_degraded_broker_back_to_regain_it() {
+    let (mut it, slow) = (Watched::of_brokers(3), [flushing(1_500, 1_000)]);
+    it.report(10_000, &slow);
+    it.cluster.fence(NodeId(3));
+    it.propose(&[1, 2]).unwrap();
+    it.report(10_000, &slow);
+    assert_eq!(it.roles("t"), (2, vec![1, 2]));
+    assert_eq!(it.cluster.image.decide_elect_all_preferred().response, 0, "it is not to lead");
+
+    it.cluster.unfence(NodeId(3));
+    it.propose(&[1, 2, 3]).unwrap();
+    it.report(2 * BEAT_MS, &slow);
+    assert_eq!(it.roles("t"), (2, vec![2, 3]));
+}
+
+#[test]
+fn one_end_of_a_cut_link_gives_way_and_so_does_the_smaller_side_of_a_split() {
+    let mut it = Watched::of_brokers(3);
+    it.report(3_000, &[well(), missing(&[1])]);
+    assert_eq!(it.degraded(), [(1, CutOff)]);
+    it.report(60_000, &[missing(&[2]), missing(&[1])]);
+    assert_eq!(it.degraded(), [(1, CutOff)], "the blame stays where it is");
+
+    let mut it = Watched::of_brokers(5);
+    let (few, many) = (missing(&[3, 4, 5]), missing(&[1, 2]));
+    it.report(3_000, &[few.clone(), few, many.clone(), many.clone(), many]);
+    assert_eq!(it.degraded(), [(1, CutOff), (2, CutOff)]);
+}
+
+#[test]
+fn each_relapse_doubles_the_probation_until_a_long_time_of_health() {
+    let mut it = Watched::of_brokers(3);
+    let probation = |it: &mut Watched| {
+        it.report(2_000, &[full()]);
+        let began_ms = it.now_ms;
+        while !it.degraded().is_empty() {
+            it.report(BEAT_MS, &[]);
+        }
+        (it.now_ms - began_ms) / TIMEOUT_MS
+    };
+    assert_eq!([(); 8].map(|()| probation(&mut it)), [1, 2, 4, 8, 16, 32, 64, 64]);
+    it.report(65 * TIMEOUT_MS, &[]);
+    assert_eq!(probation(&mut it), 1);
+}
+
+#[test]
+fn a_pause_of_the_broker_confirms_no_symptom() {
+    let mut it = Watched::of_brokers(3);
+    it.report(BEAT_MS, &[waiting(6_000)]);
+    it.now_ms += 7_000;
+    it.report(2 * BEAT_MS, &[waiting(13_000)]);
+    assert_eq!(it.degraded(), []);
+}
+
+#[test]
+fn nothing_is_decided_that_release_0_3_could_not_follow() {
+    let mut it = Watched::of_brokers(3);
+    it.cluster.commit(&[Record::FeatureSet { name: THALWEG_VERSION.to_owned(), level: 2 }]);
+    it.report(60_000, &[full()]);
+    assert_eq!((it.degraded(), it.roles("t")), (vec![], (1, vec![1, 2, 3])));
+}
