@@ -26,6 +26,7 @@ use std::time::Duration;
 
 use futures_util::stream::BoxStream;
 use prost::Message;
+use thalweg_proto::stubs::Decode;
 use thalweg_tls::{NodeIdentity, Role};
 use thalweg_types::ErrorCode;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -91,10 +92,26 @@ impl Connection {
         self,
         message_bytes_max: usize,
     ) -> (Messages<M>, Sender) {
+        self.split_by(message_bytes_max, receiving::decode)
+    }
+
+    /// The same at the called end, which bounds what a request takes in memory as a gRPC server does.
+    pub fn split_requests<M: Decode>(self, message_bytes_max: usize) -> (Messages<M>, Sender) {
+        self.split_by(message_bytes_max, |payload| {
+            let refuse = |why: &str| Error::invalid_request(format!("malformed message: {why}"));
+            M::decode_request(payload, None).map_err(|status| refuse(status.message()))
+        })
+    }
+
+    fn split_by<M: Send + 'static>(
+        self,
+        message_bytes_max: usize,
+        read: receiving::Read<M>,
+    ) -> (Messages<M>, Sender) {
         let (reading, writing) = tokio::io::split(self.io);
         let (receiving, received_all) = oneshot::channel();
         (
-            receiving::messages(reading, message_bytes_max, receiving),
+            receiving::messages(reading, message_bytes_max, receiving, read),
             Sender::new(writing, received_all),
         )
     }

@@ -11,18 +11,19 @@ use prost::Message as _;
 use prost_reflect::{
     DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions,
 };
+use thalweg_proto::stubs::DECODED_BYTES_MAX;
 use thalweg_rpc::Error;
 use thalweg_types::ErrorCode;
 use tonic::{Code, Status};
 use tower::ServiceExt as _;
 
 use crate::gateway::Gateway;
+use crate::limits::check_parsed_size;
 use crate::media::{self, ContentType, text};
 use crate::problem::Problem;
 use crate::query;
 use crate::server::Call;
 
-/// A parsed message can take thirty times the size of its JSON or protobuf.
 const REQUEST_BYTES_MAX: usize = 4 << 20;
 const JSON_RESPONSE_BYTES_MAX: usize = 8 << 20;
 
@@ -96,6 +97,7 @@ fn from_json(kind: MessageDescriptor, json: &str) -> Result<Vec<u8>, Problem> {
     if json.trim().is_empty() {
         return Ok(Vec::new());
     }
+    check_parsed_size(json, DECODED_BYTES_MAX)?;
     let mut reader = serde_json::Deserializer::from_str(json);
     let message = DynamicMessage::deserialize(kind.clone(), &mut reader);
     let message = message.and_then(|message| reader.end().map(|()| message));

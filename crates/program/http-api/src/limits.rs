@@ -31,6 +31,10 @@ const INLINE_BYTES_MAX: usize = 256 << 10;
 /// Larger conversions at a time. Their parsed form can be many times their size.
 const CONVERSIONS_MAX: usize = 2;
 
+/// What parsed JSON takes in memory: a node of a `BTreeMap`, and a place in a list that doubles.
+const PARSED_OBJECT_BYTES: usize = 704;
+const PARSED_VALUE_BYTES: usize = 112;
+
 pub(crate) struct Limits {
     requests: Arc<Semaphore>,
     streams: Arc<Semaphore>,
@@ -133,6 +137,27 @@ impl Limits {
     }
 }
 
+/// Refuses JSON whose parsed form would take more than `bytes_max`. An empty object has three bytes as text, and hundreds when parsed.
+pub(crate) fn check_parsed_size(json: &str, bytes_max: usize) -> Result<(), Problem> {
+    let (mut parsed_bytes, mut bytes) = (0, json.bytes());
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => {
+                while bytes.find(|it| matches!(it, b'"' | b'\\')) == Some(b'\\') {
+                    bytes.next();
+                }
+            }
+            b'{' => parsed_bytes += PARSED_OBJECT_BYTES,
+            b'[' | b',' => parsed_bytes += PARSED_VALUE_BYTES,
+            _ => {}
+        }
+    }
+    match parsed_bytes > bytes_max {
+        true => Err(Problem::too_large("the body has too many JSON values")),
+        false => Ok(()),
+    }
+}
+
 fn busy(cause: &str) -> Problem {
     let message = format!("the gateway is busy: {cause}");
     Error::new(ErrorCode::ThrottlingQuotaExceeded, message).not_applied().into()
@@ -148,5 +173,19 @@ impl Place {
 impl<T> AsRef<[u8]> for Holding<T> {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_count_and_the_text_of_strings_does_not() {
+        let fits = |json: &str| check_parsed_size(json, 10_000).is_ok();
+        assert!(fits(&format!("[{}{{}}]", "{},".repeat(10))));
+        assert!(!fits(&format!("[{}{{}}]", "{},".repeat(20))));
+        assert!(!fits(&format!(r#"["\\",{}0]"#, "0,".repeat(100))));
+        assert!(fits(&format!(r#"["\"{}"]"#, "{},".repeat(1_000))));
     }
 }

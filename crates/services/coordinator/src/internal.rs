@@ -62,7 +62,7 @@ impl InternalService {
     async fn serve_frames(self: Arc<Self>, connection: Connection) {
         let role = connection.caller().map(|node| node.role);
         let (frames, sender) =
-            connection.split::<proto::NumberedCalls>(multiplexed::FRAME_BYTES_MAX);
+            connection.split_requests::<proto::NumberedCalls>(multiplexed::FRAME_BYTES_MAX);
         let answers = frames
             .map_ok(|frame| stream::iter(frame.calls).map(Ok))
             .try_flatten()

@@ -547,6 +547,11 @@ impl Cluster {
         self.node(party).address("http").expect("it has said where it listens")
     }
 
+    /// The most memory of a process that was in RAM at a time.
+    pub fn resident_bytes_peak(&self, party: Party) -> u64 {
+        self.node(party).memory_bytes("VmHWM:")
+    }
+
     /// What a process says of itself: whether it can do its work, and the conditions of that, a line each.
     ///
     /// # Panics

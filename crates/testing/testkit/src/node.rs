@@ -192,6 +192,15 @@ impl Node {
         self.process.as_ref().unwrap_or_else(|| panic!("{} runs", self.name)).id()
     }
 
+    /// A `figure` of the process's status, such as `VmRSS:`.
+    pub(crate) fn memory_bytes(&self, figure: &str) -> u64 {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process_id()))
+            .expect("the process is ours and there");
+        let line = status.lines().find_map(|line| line.strip_prefix(figure));
+        let kibibytes = line.and_then(|line| line.trim().strip_suffix(" kB"));
+        1024 * kibibytes.and_then(|number| number.trim().parse::<u64>().ok()).expect("a number")
+    }
+
     fn log_file(&self) -> PathBuf {
         self.log_dir.join(format!("{}-{}.log", self.name, self.starts))
     }

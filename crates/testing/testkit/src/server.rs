@@ -218,7 +218,7 @@ impl Server {
     /// # Panics
     /// When it does not run.
     pub fn resident_bytes(&self) -> u64 {
-        self.memory_bytes("VmRSS:")
+        self.node.memory_bytes("VmRSS:")
     }
 
     /// The most memory of the process that was in RAM at a time.
@@ -226,14 +226,6 @@ impl Server {
     /// # Panics
     /// When it does not run.
     pub fn resident_bytes_peak(&self) -> u64 {
-        self.memory_bytes("VmHWM:")
-    }
-
-    fn memory_bytes(&self, figure: &str) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process_id()))
-            .expect("the process is ours and there");
-        let line = status.lines().find_map(|line| line.strip_prefix(figure));
-        let kibibytes = line.and_then(|line| line.trim().strip_suffix(" kB"));
-        1024 * kibibytes.and_then(|number| number.trim().parse::<u64>().ok()).expect("a number")
+        self.node.memory_bytes("VmHWM:")
     }
 }

@@ -3,6 +3,7 @@
 //! A new file is picked up by being there: its package becomes the module of the same name in this crate. The descriptors of
 //! everything go to `OUT_DIR/thalweg.descriptors.bin`, for server reflection.
 
+mod shapes;
 mod stubs;
 
 use std::error::Error;
@@ -10,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
 use protox::prost::Message as _;
+use protox::prost_reflect::DescriptorPool;
 
 /// Fails the build with the compiler's own words: it names file, line and column.
 fn main() -> Result<(), Box<dyn Error>> {
@@ -25,6 +27,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let descriptors = protox::compile(&files, [&proto_root])?;
     let out_dir = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out_dir.join("thalweg.descriptors.bin"), descriptors.encode_to_vec())?;
+    let pool = DescriptorPool::from_file_descriptor_set(descriptors.clone())?;
+    fs::write(out_dir.join("thalweg.shapes.rs"), shapes::table(&pool))?;
 
     prost_build::Config::new()
         // Payload fields are slices of the received frame, not copies of it.
@@ -34,7 +38,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".thalweg.security.v1.SetPasswordRequest",
             ".thalweg.internal.metadata.v1.Secret",
         ])
-        .service_generator(Box::new(stubs::Stubs::default()))
+        .service_generator(Box::new(stubs::Stubs { without_codec: shapes::places(&pool) }))
         .include_file("thalweg.modules.rs")
         .compile_fds(descriptors)?;
     Ok(())

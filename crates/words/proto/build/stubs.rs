@@ -3,26 +3,30 @@
 //! They have the names and signatures that tonic's generator would give them. A method here is one line, because everything that methods
 //! have in common is in `src/stubs`.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use prost_build::{Comments, Method, Service, ServiceGenerator};
 
+/// Requests that come in frames only (`rpc/src/frames.rs`), each with its package.
+const FRAMED: &[(&str, &str)] = &[("thalweg.internal.coordinator.v1", "NumberedCalls")];
+
 /// The generator. Services share messages, and each message may get its codec only once.
-#[derive(Default)]
 pub(crate) struct Stubs {
-    with_codec: BTreeSet<String>,
+    /// Each with its place in the table of shapes.
+    pub(crate) without_codec: BTreeMap<String, usize>,
 }
 
 impl ServiceGenerator for Stubs {
     fn generate(&mut self, service: Service, code: &mut String) {
-        for method in &service.methods {
-            for (name, path) in [
-                (&method.input_proto_type, &method.input_type),
-                (&method.output_proto_type, &method.output_type),
-            ] {
-                if self.with_codec.insert(name.clone()) {
-                    code.push_str(&format!("crate::stubs::codec::implement!({path});\n"));
-                }
+        let of_methods = service.methods.iter().flat_map(|it| {
+            [(&*it.input_proto_type, &*it.input_type), (&*it.output_proto_type, &*it.output_type)]
+        });
+        let framed = FRAMED.iter().filter(|(package, _)| *package == service.package);
+        let framed: Vec<_> =
+            framed.map(|(package, name)| (format!("{package}.{name}"), *name)).collect();
+        for (name, path) in of_methods.chain(framed.iter().map(|(name, path)| (&**name, *path))) {
+            if let Some(shape) = self.without_codec.remove(name.trim_start_matches('.')) {
+                code.push_str(&format!("crate::stubs::codec::implement!({path}, {shape});\n"));
             }
         }
         code.push_str(&client(&service));

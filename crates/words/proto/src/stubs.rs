@@ -6,14 +6,17 @@
 
 mod client;
 pub(crate) mod codec;
+mod cost;
 mod server;
 
 use futures_util::future::BoxFuture;
 use tonic::{Response, Status};
 
 pub use client::{Client, Transport};
+pub use codec::Decode;
+pub use cost::{DECODED_BYTES_MAX, RequestMemory};
 pub(crate) use server::decode_and_call;
-pub use server::{Answer, Call, Dispatch, Server};
+pub use server::{Answer, Call, Dispatch, Server, requests};
 
 /// The response of a method, for which both its caller and its server wait.
 pub type Reply<'a, M> = BoxFuture<'a, Result<Response<M>, Status>>;

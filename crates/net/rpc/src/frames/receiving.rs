@@ -24,26 +24,30 @@ struct Receiving {
     _receiving: oneshot::Sender<()>,
 }
 
-pub(super) fn messages<M: Message + Default + 'static>(
+/// Decodes the payload of one frame.
+pub(super) type Read<M> = fn(Bytes) -> Result<M, Error>;
+
+pub(super) fn messages<M: Send + 'static>(
     io: ReadHalf<Box<dyn Io>>,
     message_bytes_max: usize,
     receiving: oneshot::Sender<()>,
+    read: Read<M>,
 ) -> Messages<M> {
     let buffer = BytesMut::with_capacity(BUFFER_BYTES);
     let receiving =
         Receiving { io, buffer, message_bytes_max, ticks: ticks(), _receiving: receiving };
-    let next = |mut receiving: Box<Receiving>| async move {
-        Ok(receiving.next().await?.map(|message| (message, receiving)))
+    let next = move |mut receiving: Box<Receiving>| async move {
+        Ok(receiving.next(read).await?.map(|message| (message, receiving)))
     };
     futures_util::stream::try_unfold(Box::new(receiving), next).boxed()
 }
 
 impl Receiving {
-    async fn next<M: Message + Default>(&mut self) -> Result<Option<M>, Error> {
+    async fn next<M>(&mut self, read: Read<M>) -> Result<Option<M>, Error> {
         loop {
             match self.next_frame().await? {
                 None => return Ok(None),
-                Some((MESSAGE, payload)) => return decode(payload).map(Some),
+                Some((MESSAGE, payload)) => return read(payload).map(Some),
                 Some((ERROR, payload)) => return Err(Error::from_detail(decode(payload)?)),
                 Some((SIGN_OF_LIFE, _)) => {}
                 Some((kind, _)) => {
@@ -101,7 +105,7 @@ impl Receiving {
     }
 }
 
-fn decode<M: Message + Default>(payload: Bytes) -> Result<M, Error> {
+pub(super) fn decode<M: Message + Default>(payload: Bytes) -> Result<M, Error> {
     M::decode(payload)
         .map_err(|error| Error::invalid_request(format!("malformed message: {error}")))
 }

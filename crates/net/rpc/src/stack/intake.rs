@@ -5,7 +5,8 @@
 //! ones are refused first, and small ones go on. Refused means that the call ends with an error that says so; as everywhere in this
 //! stack, the caller learns at once that it should slow down.
 //!
-//! A compressed message counts as what it becomes, and to the end of the call: the decoder keeps that room for the next one.
+//! A compressed message counts as what it becomes, and to the end of the call: the decoder keeps that room for the next one. What
+//! the lists of a message take once it is decoded counts besides, and is asked for before it is decoded.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -16,6 +17,7 @@ use bytes::Bytes;
 use http::{Request, Response};
 use http_body::{Frame, SizeHint};
 use parking_lot::Mutex;
+use thalweg_proto::stubs::RequestMemory;
 use thalweg_types::ErrorCode;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
@@ -48,7 +50,13 @@ pub struct Intake<S> {
 
 /// What the call's present message has of the budget. The request and the answer of a call hold it together: a single message is worked
 /// on after all of the request has been read.
-type Held = Arc<Mutex<Option<OwnedSemaphorePermit>>>;
+type Held = Arc<Mutex<Permits>>;
+
+#[derive(Default)]
+struct Permits {
+    received: Option<OwnedSemaphorePermit>,
+    decoded: Option<OwnedSemaphorePermit>,
+}
 
 /// A request's body whose messages are counted.
 struct Counted {
@@ -184,9 +192,14 @@ impl<S: CallService> Service<Request<Body>> for Intake<S> {
         self.inner.poll_ready(cx)
     }
 
-    fn call(&mut self, request: Request<Body>) -> Answer {
+    fn call(&mut self, mut request: Request<Body>) -> Answer {
         let held = Held::default();
         let encoding = Encoding::of(request.headers());
+        let (layer, charged) = (self.layer.clone(), Arc::clone(&held));
+        request.extensions_mut().insert(RequestMemory(Arc::new(move |bytes| {
+            let is_held = layer.hold(&mut charged.lock().decoded, bytes);
+            if is_held { Ok(()) } else { Err(refusal(bytes)) }
+        })));
         let request = request.map(|inner| {
             Body::new(Counted {
                 inner,
@@ -219,7 +232,7 @@ impl http_body::Body for Counted {
             && let Some(data) = frame.data_ref()
         {
             let bytes = self.messages.came(data);
-            let is_held = self.layer.hold(&mut self.held.lock(), bytes);
+            let is_held = self.layer.hold(&mut self.held.lock().received, bytes);
             if !is_held {
                 self.is_refused = true;
                 return Poll::Ready(Some(Err(refusal(bytes))));

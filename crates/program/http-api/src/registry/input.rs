@@ -9,6 +9,7 @@ use serde_json::value::RawValue;
 use thalweg_proto::registry::v1 as proto;
 
 use super::Refused;
+use crate::limits::check_parsed_size;
 use crate::media::{self, ContentType};
 use crate::server::Call;
 
@@ -57,7 +58,9 @@ impl Input {
             return Err(Refused::plain(StatusCode::UNSUPPORTED_MEDIA_TYPE, message));
         }
         let body = call.shared.limits.receive(call.head, body, BODY_BYTES_MAX).await?;
-        input.members = serde_json::from_str(&content_type.decode(&body)?).map_err(|why| {
+        let json = content_type.decode(&body)?;
+        check_parsed_size(&json, BODY_BYTES_MAX)?;
+        input.members = serde_json::from_str(&json).map_err(|why| {
             Refused::plain(StatusCode::BAD_REQUEST, format!("the body is not a JSON object: {why}"))
         })?;
         input.members.retain(|_, value| value.get() != "null");

@@ -131,7 +131,7 @@ impl Replication for ReplicationService {
 impl Serving {
     async fn serve_frames(self: Arc<Self>, connection: Connection) {
         let caller = connection.caller();
-        let (requests, sender) = connection.split(REQUEST_BYTES_MAX);
+        let (requests, sender) = connection.split_requests(REQUEST_BYTES_MAX);
         let begun = self.begin(caller, requests).await;
         let responses =
             begun.unwrap_or_else(|error| futures_util::stream::iter([Err(error)]).boxed());

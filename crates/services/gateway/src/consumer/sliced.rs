@@ -8,13 +8,12 @@ use futures_util::TryStreamExt as _;
 use futures_util::future::{Either, Ready, ok};
 use http::{Request, Response};
 use thalweg_proto::consumer::v1 as proto;
+use thalweg_proto::stubs;
 use thalweg_rpc::slices::{self, Slices};
 use thalweg_rpc::stack::CallService;
 use thalweg_rpc::{REQUEST_BYTES_MAX, context_of};
-use tonic::Streaming;
 use tonic::body::Body;
 use tonic::server::NamedService;
-use tonic_prost::ProstDecoder;
 use tower::Service;
 
 use super::stream;
@@ -51,10 +50,9 @@ impl<S: CallService> Service<Request<Body>> for Sliced<S> {
         if request.uri().path() != PATH || is_compressed {
             return Either::Left(self.generated.call(request));
         }
-        let request = tonic::Request::from_http(request);
-        let (context, decoder) = (context_of(&request), ProstDecoder::new(Default::default()));
-        let requests =
-            Streaming::new_request(decoder, request.into_inner(), None, Some(REQUEST_BYTES_MAX));
+        let (head, body) = request.into_parts();
+        let context = context_of(&tonic::Request::from_http(Request::from_parts(head.clone(), ())));
+        let requests = stubs::requests(Request::from_parts(head, body), REQUEST_BYTES_MAX);
         let messages = stream::records(Arc::clone(&self.shared), requests, context);
         Either::Right(ok(slices::response(messages.map_ok(sliced))))
     }

@@ -5,6 +5,7 @@ mod batches;
 mod calls;
 mod case;
 mod crowds;
+mod empty_items;
 mod frames;
 mod grpc;
 mod primitives;

@@ -77,7 +77,7 @@ impl<M, T: Transport> Client<M, T> {
         let (grpc, request) = (&mut self.grpc, request.map(Untyped::new));
         Box::pin(async move {
             let path = ready(grpc, path).await?;
-            grpc.server_streaming(request, path, Codec::NEW).await
+            grpc.server_streaming(request, path, Codec::CLIENT).await
         })
     }
 
@@ -89,7 +89,7 @@ impl<M, T: Transport> Client<M, T> {
         let grpc = &mut self.grpc;
         Box::pin(async move {
             let path = ready(grpc, path).await?;
-            grpc.client_streaming(requests, path, Codec::NEW).await
+            grpc.client_streaming(requests, path, Codec::CLIENT).await
         })
     }
 
@@ -101,7 +101,7 @@ impl<M, T: Transport> Client<M, T> {
         let grpc = &mut self.grpc;
         Box::pin(async move {
             let path = ready(grpc, path).await?;
-            grpc.streaming(requests, path, Codec::NEW).await
+            grpc.streaming(requests, path, Codec::CLIENT).await
         })
     }
 }
@@ -114,14 +114,14 @@ fn untyped<'a>(
 ) -> Reply<'a, Bytes> {
     Box::pin(async move {
         let path = ready(grpc, path).await?;
-        grpc.unary(request, path, Codec::NEW).await
+        grpc.unary(request, path, Codec::CLIENT).await
     })
 }
 
 fn decoded<R: Decode>(reply: Reply<'_, Bytes>) -> Reply<'_, R> {
     Box::pin(async move {
         let (metadata, bytes, extensions) = reply.await?.into_parts();
-        Ok(Response::from_parts(metadata, R::decode(bytes)?, extensions))
+        Ok(Response::from_parts(metadata, R::decode_response(bytes)?, extensions))
     })
 }
 

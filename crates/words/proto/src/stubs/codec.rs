@@ -5,6 +5,9 @@ use std::marker::PhantomData;
 use bytes::{Buf as _, Bytes};
 use tonic::Status;
 use tonic::codec::{DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::codegen::http;
+
+use super::cost::{self, RequestMemory};
 
 /// A message that a call can send.
 pub(crate) trait Encode: Send + Sync + 'static {
@@ -12,13 +15,29 @@ pub(crate) trait Encode: Send + Sync + 'static {
 }
 
 /// A message that a call can receive. Its `bytes` fields are slices of what it is decoded from.
-pub(crate) trait Decode: Sized + Send + Sync + 'static {
-    fn decode(bytes: Bytes) -> Result<Self, Status>;
+pub trait Decode: Sized + Send + Sync + 'static {
+    /// Its place in the table of what messages take in memory. `None` if it is not decoded here.
+    #[doc(hidden)]
+    const SHAPE: Option<usize>;
+
+    /// For a response, which comes from a server that the caller has chosen.
+    fn decode_response(bytes: Bytes) -> Result<Self, Status>;
+
+    /// Refuses a request that would take too much memory, by itself or beside those of other calls.
+    fn decode_request(bytes: Bytes, memory: Option<&RequestMemory>) -> Result<Self, Status> {
+        Self::SHAPE.map_or(Ok(()), |shape| admit(shape, &bytes, memory))?;
+        Self::decode_response(bytes)
+    }
+}
+
+fn admit(shape: usize, message: &[u8], memory: Option<&RequestMemory>) -> Result<(), Status> {
+    let bytes = cost::of(shape, message)?;
+    memory.map_or(Ok(()), |RequestMemory(charge)| charge(bytes))
 }
 
 /// Implements both for a generated message. The functions are not generic, so no other crate compiles them again.
 macro_rules! implement {
-    ($message:ty) => {
+    ($message:ty, $shape:literal) => {
         const _: () = {
             use crate::stubs::codec::{Decode, Encode, undecodable};
 
@@ -29,7 +48,9 @@ macro_rules! implement {
             }
 
             impl Decode for $message {
-                fn decode(bytes: bytes::Bytes) -> Result<Self, tonic::Status> {
+                const SHAPE: Option<usize> = Some($shape);
+
+                fn decode_response(bytes: bytes::Bytes) -> Result<Self, tonic::Status> {
                     prost::Message::decode(bytes).map_err(undecodable)
                 }
             }
@@ -60,16 +81,28 @@ impl Encode for Untyped {
 
 /// A unary call receives its message as it is. The method decodes it.
 impl Decode for Bytes {
-    fn decode(bytes: Bytes) -> Result<Self, Status> {
+    const SHAPE: Option<usize> = None;
+
+    fn decode_response(bytes: Bytes) -> Result<Self, Status> {
         Ok(bytes)
     }
 }
 
 /// Sends `E` and receives `D`.
-pub(super) struct Codec<E, D>(PhantomData<(E, D)>);
+pub(super) struct Codec<E, D>(Side, PhantomData<(E, D)>);
+
+#[derive(Clone)]
+enum Side {
+    Client,
+    Server(Option<RequestMemory>),
+}
 
 impl<E, D> Codec<E, D> {
-    pub(super) const NEW: Self = Self(PhantomData);
+    pub(super) const CLIENT: Self = Self(Side::Client, PhantomData);
+
+    pub(super) fn server(extensions: &http::Extensions) -> Self {
+        Self(Side::Server(extensions.get().cloned()), PhantomData)
+    }
 }
 
 impl<E: Encode, D: Decode> tonic::codec::Codec for Codec<E, D> {
@@ -79,11 +112,11 @@ impl<E: Encode, D: Decode> tonic::codec::Codec for Codec<E, D> {
     type Decoder = Self;
 
     fn encoder(&mut self) -> Self {
-        Self::NEW
+        Self(self.0.clone(), PhantomData)
     }
 
     fn decoder(&mut self) -> Self {
-        Self::NEW
+        Self(self.0.clone(), PhantomData)
     }
 }
 
@@ -102,6 +135,10 @@ impl<E, D: Decode> Decoder for Codec<E, D> {
     type Error = Status;
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<D>, Status> {
-        D::decode(buffer.copy_to_bytes(buffer.remaining())).map(Some)
+        let bytes = buffer.copy_to_bytes(buffer.remaining());
+        match &self.0 {
+            Side::Client => D::decode_response(bytes).map(Some),
+            Side::Server(memory) => D::decode_request(bytes, memory.as_ref()).map(Some),
+        }
     }
 }

@@ -125,8 +125,8 @@ impl<M: NamedService, T> fmt::Debug for Server<M, T> {
 }
 
 impl Options {
-    fn grpc<E: Encode, D: Decode>(self) -> Grpc<Codec<E, D>> {
-        Grpc::new(Codec::NEW)
+    fn grpc<E: Encode, D: Decode>(self, request: &http::Request<Body>) -> Grpc<Codec<E, D>> {
+        Grpc::new(Codec::server(request.extensions()))
             .apply_compression_config(self.accepted, self.sent)
             .apply_max_message_size_config(self.request_bytes_max, self.response_bytes_max)
     }
@@ -143,7 +143,9 @@ impl<T: Send + Sync + 'static> Call<T> {
     #[inline(never)]
     pub(crate) fn unary(self, method: Method<T, Bytes, Untyped>) -> Answer {
         let Self { service, options, request } = self;
-        Box::pin(async move { Ok(options.grpc().unary(Handler(service, method), request).await) })
+        Box::pin(async move {
+            Ok(options.grpc(&request).unary(Handler(service, method), request).await)
+        })
     }
 
     pub(crate) fn server_streaming<Q: Decode, R: Encode, S>(self, method: Method<T, Q, S>) -> Answer
@@ -152,7 +154,7 @@ impl<T: Send + Sync + 'static> Call<T> {
     {
         let Self { service, options, request } = self;
         let handler = Handler(service, method);
-        Box::pin(async move { Ok(options.grpc().server_streaming(handler, request).await) })
+        Box::pin(async move { Ok(options.grpc(&request).server_streaming(handler, request).await) })
     }
 
     pub(crate) fn client_streaming<Q: Decode, R: Encode>(
@@ -161,7 +163,7 @@ impl<T: Send + Sync + 'static> Call<T> {
     ) -> Answer {
         let Self { service, options, request } = self;
         let handler = Handler(service, method);
-        Box::pin(async move { Ok(options.grpc().client_streaming(handler, request).await) })
+        Box::pin(async move { Ok(options.grpc(&request).client_streaming(handler, request).await) })
     }
 
     pub(crate) fn streaming<Q: Decode, R: Encode, S>(
@@ -173,12 +175,18 @@ impl<T: Send + Sync + 'static> Call<T> {
     {
         let Self { service, options, request } = self;
         let handler = Handler(service, method);
-        Box::pin(async move { Ok(options.grpc().streaming(handler, request).await) })
+        Box::pin(async move { Ok(options.grpc(&request).streaming(handler, request).await) })
     }
 
     pub(crate) fn unimplemented(self) -> Answer {
         Box::pin(std::future::ready(Ok(Status::unimplemented("").into_http())))
     }
+}
+
+/// The requests of an uncompressed stream, for a method that a service answers without its generated server.
+pub fn requests<Q: Decode>(request: http::Request<Body>, bytes_max: usize) -> Streaming<Q> {
+    let decoder = Codec::<Untyped, Q>::server(request.extensions());
+    Streaming::new_request(decoder, request.into_body(), None, Some(bytes_max))
 }
 
 /// The part of a unary call that depends on its messages.
@@ -188,7 +196,7 @@ pub(crate) fn decode_and_call<T, Q: Decode, R: Encode>(
     method: Method<T, Q, R>,
 ) -> Reply<'_, Untyped> {
     let (metadata, extensions, bytes) = request.into_parts();
-    let reply = Q::decode(bytes)
+    let reply = Q::decode_request(bytes, extensions.get())
         .map(|message| method(service, Request::from_parts(metadata, extensions, message)));
     Box::pin(async move { Ok(reply?.await?.map(Untyped::new)) })
 }
