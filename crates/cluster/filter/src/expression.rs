@@ -2,8 +2,10 @@
 //!
 //! The interpreter has no budget of its own, so [`check`] admits only expressions that build no lists, maps or longer strings. Without a
 //! loop, the work is then linear in the record. Each step of a loop asks for the variable [`IN_BUDGET`], which watches the thread's time.
+//! [`patterns`] have a budget of their own.
 
 mod check;
+mod patterns;
 mod values;
 
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -21,6 +23,7 @@ use thalweg_schema::framing::Part;
 use thalweg_types::PartitionIndex;
 
 use crate::{Decoders, Invalid};
+use patterns::Patterns;
 use values::Wanted;
 
 const EXPRESSION_BYTES_MAX: usize = 2048;
@@ -46,6 +49,7 @@ static ENVIRONMENT: LazyLock<Arc<Env>> = LazyLock::new(|| {
 pub(crate) struct Expression {
     tree: IdedExpr,
     functions: Context<'static, 'static>,
+    patterns: Patterns,
     reads: Reads,
 }
 
@@ -96,8 +100,9 @@ impl Expression {
             Invalid::Syntax { column, reason }
         })?;
         let mut functions = Context::with_env(Arc::clone(&ENVIRONMENT));
-        let reads = check::admit(&mut tree, &mut functions)?;
-        Ok(Self { tree, functions, reads })
+        let patterns = Patterns::default();
+        let reads = check::admit(&mut tree, &mut functions, &patterns)?;
+        Ok(Self { tree, functions, patterns, reads })
     }
 
     pub(crate) fn evaluate(
@@ -125,8 +130,9 @@ impl Expression {
         let parent = &self.functions;
         let scope =
             Context::Child { parent, variables: Default::default(), resolver: Some(&variables) };
+        self.patterns.begin_record();
         let result = Value::resolve_val(&self.tree, &scope);
-        if variables.budget.spent.get().is_some() {
+        if variables.budget.spent.get().is_some() || self.patterns.is_spent() {
             return Err(Undecided::OverBudget);
         }
         let result = result.map_err(Undecided::Failed)?;

@@ -156,3 +156,31 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_slow_pattern_is_given_up_and_an_ordinary_one_reads_a_long_record() {
+    let letter =
+        |at: u64| b'a' + (at.wrapping_mul(at).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 63) as u8;
+    let long: Vec<u8> = (0..200_000).map(letter).chain(*b" id=42").collect();
+    let slow = "value.matches('[ab]*a[ab]{1500}[cd]')";
+    assert_eq!(evaluate(slow, &long), Err(Undecided::OverBudget));
+    assert_eq!(evaluate(&format!("!{slow} || true"), &long), Err(Undecided::OverBudget));
+    assert_eq!(evaluate(slow, b"abba"), Ok(false));
+    assert_eq!(evaluate(r"value.matches('(?i)^[a-z]+ ID=\\d{1,9}$')", &long), Ok(true));
+}
+
+proptest! {
+    #[test]
+    fn a_pattern_matches_what_the_crate_regex_matches(
+        pattern in r"\^?(\(?[ab.]\)?[*+?|]?|\[\^a\]|\\\\[bBdw]|\(\?i\)){0,6}\$?",
+        text in "[abA1 ä]{0,8}",
+    ) {
+        let plain = pattern.replace(r"\\", r"\");
+        let expected = regex::bytes::RegexBuilder::new(&plain).unicode(false).build();
+        let filter = Filter::new(None, "", &format!("key.matches('{pattern}')"));
+        prop_assert_eq!(
+            filter.ok().map(|it| judge(&it, text.as_bytes(), None)),
+            expected.ok().map(|it| Ok(it.is_match(text.as_bytes())))
+        );
+    }
+}

@@ -8,9 +8,6 @@ use crate::{Decoders, Invalid};
 
 const TEXT_BYTES_MAX: usize = 256;
 
-/// Of a compiled pattern. The time for each byte of a record grows with it.
-const PATTERN_BYTES_MAX: usize = 128 << 10;
-
 pub(crate) struct Text(Regex);
 
 impl Text {
@@ -21,7 +18,9 @@ impl Text {
             true => regex::escape(&letter.to_string()),
             false => format!("(?:{letter}|{}|{})", letter.to_lowercase(), letter.to_uppercase()),
         };
-        pattern(&format!("(?i){}", text.chars().map(any_case).collect::<String>())).map(Self)
+        let pattern = format!("(?i){}", text.chars().map(any_case).collect::<String>());
+        let built = RegexBuilder::new(&pattern).unicode(false).build();
+        built.map(Self).map_err(|error| Invalid::Pattern { pattern, reason: error.to_string() })
     }
 
     pub(crate) fn is_in(&self, record: &Record<'_>, decoders: &Decoders) -> bool {
@@ -36,14 +35,4 @@ impl Text {
                 .filter_map(|part| decoders.by_schema(part, record)?.ok())
                 .any(|decoded| self.0.is_match(decoded.json.as_bytes()))
     }
-}
-
-/// Classes such as `\w`, and `(?i)`, cover ASCII only.
-pub(crate) fn pattern(text: &str) -> Result<Regex, Invalid> {
-    RegexBuilder::new(text).unicode(false).size_limit(PATTERN_BYTES_MAX).build().map_err(|error| {
-        // The lines before the last one repeat the pattern.
-        let told = error.to_string();
-        let reason = told.lines().last().unwrap_or_default().trim_start_matches("error: ");
-        Invalid::Pattern { pattern: text.to_owned(), reason: reason.to_owned() }
-    })
 }

@@ -23,6 +23,7 @@
 //! | transactions over gRPC | `transactions` |
 //! | the rights that each method needs | `rights::table` |
 //! | quotas | `throttle` |
+//! | sharing threads among users | `turns` |
 //! | reading the audit log | `security::audit` |
 
 mod admin;
@@ -45,6 +46,7 @@ mod service;
 mod shared;
 mod throttle;
 mod transactions;
+mod turns;
 mod words;
 
 pub use cluster_figures::register_cluster_figures;

@@ -24,10 +24,10 @@ use thalweg_registry_core::Refusal;
 use thalweg_registry_feed::RegistryFeed;
 use thalweg_rpc::{CallContext, Error, REGISTRY_CODE_HEADER, context_of};
 use thalweg_types::ErrorCode;
-use tokio::sync::{Mutex, Semaphore};
 use tonic::{Request, Response, Status};
 
 use crate::shared::{Parts, Shared};
+use crate::turns::{Abandoned, Turns};
 pub(crate) use records::{decoders, on_the_wire};
 
 /// Long enough for a new leader of the registry's topic.
@@ -38,8 +38,8 @@ pub(crate) struct Registry {
     audit: Recorder,
     cache: parsing::Cache,
     /// One append is in flight, so that this gateway's own changes do not outdate each other.
-    writing: Mutex<()>,
-    threads: Arc<Semaphore>,
+    writing: Turns,
+    threads: Turns,
 }
 
 /// Implements `thalweg.registry.v1.Registry`.
@@ -103,8 +103,8 @@ impl Registry {
             feed,
             audit: parts.audit.clone(),
             cache: parsing::Cache::default(),
-            writing: Mutex::default(),
-            threads: Arc::new(Semaphore::new((processors / 2).max(2))),
+            writing: Turns::one_at_a_time(),
+            threads: Turns::with_spare((processors / 2).max(2)),
         }
     }
 
@@ -130,12 +130,11 @@ impl Registry {
 
     async fn off_thread<T: Send + 'static>(
         self: &Arc<Self>,
-        work: impl FnOnce(&Self) -> Answer<T> + Send + 'static,
+        context: &CallContext,
+        work: impl FnOnce(&Self, &Abandoned) -> Answer<T> + Send + 'static,
     ) -> Answer<T> {
-        let (registry, permit) =
-            (Arc::clone(self), Arc::clone(&self.threads).acquire_owned().await);
-        let done = tokio::task::spawn_blocking(move || (work(&registry), permit).0).await;
-        done.map_err(|_| Error::from(ErrorCode::UnknownServerError))?
+        let registry = Arc::clone(self);
+        self.threads.run(&context.caller, move |abandoned| work(&registry, abandoned)).await?
     }
 }
 

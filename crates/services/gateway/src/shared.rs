@@ -13,10 +13,11 @@ use thalweg_routes::{BrokerPort, CoordinatorPort};
 use thalweg_rpc::{CallContext, Deadline, Error, LeaderChannel};
 use thalweg_types::access::Right;
 use thalweg_types::{ErrorCode, LogIndex, TopicName};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 use crate::metrics::Metrics;
 use crate::registry::Registry;
+use crate::turns::Turns;
 
 /// Longest wait for this node to see a change it has made itself. The change stands in any case.
 pub(crate) const OWN_CHANGE_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -55,8 +56,8 @@ pub(crate) struct Shared {
     /// Partitions for records without a key.
     pub(crate) rotation: Rotation,
     pub(crate) registry: Arc<Registry>,
-    /// Filters run on at most half of the processors, so that producers keep the others.
-    pub(crate) search_threads: Arc<Semaphore>,
+    /// A user's filters run on at most half of the processors, so that producers keep the others.
+    pub(crate) search_threads: Turns,
     /// True once streams shall come to an end.
     pub(crate) stopping: watch::Receiver<bool>,
 }
@@ -81,7 +82,7 @@ impl Shared {
             metrics: parts.metrics,
             leader_wait_max,
             rotation: Rotation::default(),
-            search_threads: Arc::new(Semaphore::new((processors / 2).max(1))),
+            search_threads: Turns::with_spare((processors / 2).max(1)),
             stopping,
         }
     }

@@ -2,6 +2,7 @@
 
 mod archives;
 mod files;
+mod filters;
 mod frames;
 mod grpc;
 mod kafka;
@@ -95,6 +96,8 @@ pub const TARGETS: &[Target] = &[
     Target { name: "schema_avro", run: schemas::avro, seeds: schemas::avro_seeds },
     Target { name: "schema_protobuf", run: schemas::protobuf, seeds: schemas::protobuf_seeds },
     Target { name: "schema_json", run: schemas::json, seeds: schemas::json_seeds },
+    // What a search asks of a record.
+    Target { name: "filter", run: filters::filter, seeds: filters::filter_seeds },
     // What an operator writes.
     Target { name: "settings_file", run: settings::file, seeds: settings::file_seeds },
     Target {

@@ -40,7 +40,7 @@ replayed! {
     raft_record, raft_log, raft_snapshot, raft_answer, metadata_fact,
     grpc_message, grpc_produce, grpc_fetch, grpc_records, grpc_controller,
     sasl, token, proxy_header,
-    schema_avro, schema_protobuf, schema_json,
+    schema_avro, schema_protobuf, schema_json, filter,
     settings_file, settings_variables,
 }
 

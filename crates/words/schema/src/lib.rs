@@ -8,12 +8,14 @@
 //! | `framing` | how a record names its schema |
 //! | `json` | JSON that keeps the order of its members and the spelling of its numbers |
 //! | `limits` | the bounds on schemas, on checks and on data |
+//! | `pattern` | users' regular expressions, matched within a budget |
 
 mod avro;
 pub mod framing;
 mod json;
 mod json_schema;
 pub mod limits;
+pub mod pattern;
 mod protobuf;
 
 use std::fmt;

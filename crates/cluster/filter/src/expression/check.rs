@@ -5,8 +5,8 @@ use cel::common::types::{CelBool, CelString};
 use cel::common::value::CowVal;
 use cel::{Context, ExecutionError, FunctionContext, IdedExpr};
 
-use super::{IN_BUDGET, Reads};
-use crate::{Invalid, text};
+use super::{IN_BUDGET, Patterns, Reads};
+use crate::Invalid;
 
 /// The interpreter recurses, so this bounds its stack.
 pub(super) const DEPTH_MAX: u16 = 32;
@@ -47,6 +47,7 @@ type Function = Box<
 
 struct Walk<'a> {
     functions: &'a mut Context<'static, 'static>,
+    patterns: &'a Patterns,
     reads: Reads,
     /// Of the loops around the present node.
     loop_variables: Vec<String>,
@@ -58,9 +59,10 @@ struct Walk<'a> {
 pub(super) fn admit(
     tree: &mut IdedExpr,
     functions: &mut Context<'static, 'static>,
+    patterns: &Patterns,
 ) -> Result<Reads, Invalid> {
     let (reads, loop_variables) = Default::default();
-    let mut walk = Walk { functions, reads, loop_variables, depth: 0, call_count: 0 };
+    let mut walk = Walk { functions, patterns, reads, loop_variables, depth: 0, call_count: 0 };
     walk.node(tree, Vec::new())?;
     Ok(walk.reads)
 }
@@ -148,11 +150,11 @@ impl Walk<'_> {
         else {
             return Err(unsupported("calls matches without one pattern in quotes"));
         };
-        let pattern = text::pattern(pattern)?;
+        let (number, patterns) = (self.patterns.add(pattern)?, self.patterns.clone());
         let matches: Function = Box::new(move |call| {
             let text = call.args.first().and_then(|text| text.downcast_ref::<CelString<'_>>());
             let text = text.ok_or_else(|| ExecutionError::function_error("matches", "not text"))?;
-            Ok(CowVal::owned(CelBool::from(pattern.is_match(text.inner().as_bytes()))))
+            Ok(CowVal::owned(CelBool::from(patterns.matches(number, text.inner()))))
         });
         call.func_name = format!("@matches{}", self.call_count);
         let added = self.functions.add_function(&call.func_name, matches);

@@ -13,7 +13,6 @@ mod request;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
@@ -146,7 +145,7 @@ impl Search<'_> {
 
     async fn scan(&self, mut page: Page) -> Result<Page, Error> {
         let permit = match self.options.has_filter {
-            true => Arc::clone(&self.shared.search_threads).acquire_owned().await.ok(),
+            true => Some(self.shared.search_threads.take(&self.context.caller).await),
             false => None,
         };
         let scanning = tokio::task::spawn_blocking(move || {

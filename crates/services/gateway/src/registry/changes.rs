@@ -71,7 +71,7 @@ pub(super) async fn register(
     if invalid.is_some() || known().is_some() || !rights::allows(rights, Write, subject) {
         registry.catch_up(context).await?;
         if let Some(found) = known() {
-            let version = questions::described(shared, subject, found, false).await?;
+            let version = questions::described(shared, context, subject, found, false).await?;
             return Ok(proto::RegisterSchemaResponse { version: Some(version), added: false });
         }
     }
@@ -91,6 +91,7 @@ pub(super) async fn register(
         registry.feed.copy().state.schema(found.1.id).filter(|it| !it.text.is_empty()).cloned();
     let version = questions::described_with(
         shared,
+        context,
         subject,
         found,
         stored.unwrap_or_else(|| Arc::clone(&registration.schema)),
@@ -186,7 +187,8 @@ async fn commit<T>(
 ) -> Answer<(T, bool)> {
     let (registry, until) = (&shared.registry, Instant::now() + patience(context));
     let left = || until.saturating_duration_since(Instant::now());
-    let _turn = timeout_at(until, registry.writing.lock()).await.map_err(|_| busy())?;
+    let _turn =
+        timeout_at(until, registry.writing.take(&context.caller)).await.map_err(|_| busy())?;
     // The condition of an append proves that the copy was current. Any other outcome needs a read to the log's end first (E2).
     let mut is_current = false;
     loop {
@@ -194,7 +196,7 @@ async fn commit<T>(
             let copy = registry.feed.copy();
             ((change.decide)(&copy.state), copy.end)
         };
-        match checked(shared, decided, change.candidate).await? {
+        match checked(shared, context, decided, change.candidate).await? {
             Ok(Decision { entries, result, .. }) if !entries.is_empty() => {
                 let record = |doubt: &str| {
                     let has_rules =
@@ -238,6 +240,7 @@ async fn commit<T>(
 /// The decision, unless one of its checks fails.
 async fn checked<T>(
     shared: &Shared,
+    context: &CallContext,
     decided: Result<Decision<T>, Refusal>,
     candidate: Option<(&Candidate, &str)>,
 ) -> Answer<Result<Decision<T>, Refusal>> {
@@ -246,7 +249,7 @@ async fn checked<T>(
     else {
         return Ok(decided);
     };
-    let faults = shared.registry.incompatibilities(candidate, checks).await?;
+    let faults = shared.registry.incompatibilities(context, candidate, checks).await?;
     let faults: Vec<_> = faults.into_iter().map(|fault| fault.message).collect();
     Ok(match faults.is_empty() {
         true => decided,

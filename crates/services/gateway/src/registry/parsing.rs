@@ -18,6 +18,7 @@ use thalweg_types::access::Operation::Describe;
 
 use super::{Answer, Registry, rights};
 use crate::shared::Shared;
+use crate::turns::Abandoned;
 
 /// Of the texts of the cached schemas. Parsed, they take some ten times as much.
 const CACHE_BYTES_MAX: usize = 8 << 20;
@@ -63,7 +64,7 @@ pub(super) async fn candidate(
     if !references.is_empty() {
         shared.registry.catch_up(context).await?;
     }
-    let work = move |registry: &Registry| {
+    let work = move |registry: &Registry, _: &Abandoned| {
         let (references, linked) = {
             let state = &registry.feed.copy().state;
             let references = resolve(state, format, references)?;
@@ -73,7 +74,7 @@ pub(super) async fn candidate(
         let parsed = Arc::new(parse(format, &text, &linked, reading.strictness)?);
         Ok(Candidate { stored: Arc::new(stored(&parsed, references, reading.normalizes)?), parsed })
     };
-    shared.registry.off_thread(work).await
+    shared.registry.off_thread(context, work).await
 }
 
 /// Soft-deleted versions are found here. A decision to register refuses them.
@@ -182,6 +183,7 @@ impl Registry {
     /// The faults against the first of `checks` that has any. What cannot be checked is a fault too (E6).
     pub(super) async fn incompatibilities(
         self: &Arc<Self>,
+        context: &CallContext,
         candidate: &Candidate,
         checks: Vec<Check>,
     ) -> Answer<Vec<proto::Incompatibility>> {
@@ -189,19 +191,20 @@ impl Registry {
             return Ok(Vec::new());
         }
         let new = Arc::clone(&candidate.parsed);
-        let work = move |registry: &Self| {
+        let work = move |registry: &Self, abandoned: &Abandoned| {
             let until = Instant::now() + CHECK_TIME_MAX;
-            let mut all = checks.iter().map(|check| registry.compare(&new, *check, until));
+            let is_late = || abandoned.is_so() || Instant::now() > until;
+            let mut all = checks.iter().map(|check| registry.compare(&new, *check, is_late()));
             Ok(all.find(|faults| !faults.is_empty()).unwrap_or_default())
         };
-        self.off_thread(work).await
+        self.off_thread(context, work).await
     }
 
     fn compare(
         &self,
         new: &Schema,
         Check { version, id, level }: Check,
-        until: Instant,
+        is_late: bool,
     ) -> Vec<proto::Incompatibility> {
         let fault = |path, rule: &str, text: String| proto::Incompatibility {
             version,
@@ -209,7 +212,7 @@ impl Registry {
             rule: rule.to_owned(),
             message: format!("against version {version}: {text}"),
         };
-        if Instant::now() > until {
+        if is_late {
             let text = "there are too many versions to compare; delete old ones, or use a level that is not transitive";
             return vec![fault(String::new(), "TOO_COMPLEX", text.to_owned())];
         }
@@ -238,13 +241,14 @@ impl Registry {
     /// Each as a client sees it.
     pub(super) async fn shown(
         self: &Arc<Self>,
+        context: &CallContext,
         all: Vec<Arc<Stored>>,
         is_serialized: bool,
     ) -> Answer<Vec<proto::Schema>> {
         let is_converted =
             move |stored: &Stored| is_serialized && stored.format == Format::Protobuf.name();
         let has_work = all.iter().any(|stored| is_converted(stored));
-        let work = move |registry: &Self| {
+        let work = move |registry: &Self, abandoned: &Abandoned| {
             let one = |stored: &Arc<Stored>| {
                 let descriptor =
                     is_converted(stored).then(|| registry.parsed(stored)).transpose()?;
@@ -261,8 +265,12 @@ impl Registry {
                     references: references.collect(),
                 })
             };
-            all.iter().map(one).collect()
+            all.iter().take_while(|_| !abandoned.is_so()).map(one).collect()
         };
-        if has_work { self.off_thread(work).await } else { work(self) }
+        if has_work {
+            self.off_thread(context, work).await
+        } else {
+            work(self, &Abandoned::default())
+        }
     }
 }

@@ -36,7 +36,7 @@ pub(super) async fn look_up(
     let found =
         found.ok_or_else(|| Refusal::NoSchema(format!("of this text in subject '{subject}'")))?;
     Ok(proto::LookUpSchemaResponse {
-        version: Some(described(shared, &subject, found, serialized).await?),
+        version: Some(described(shared, context, &subject, found, serialized).await?),
     })
 }
 
@@ -57,7 +57,7 @@ pub(super) async fn check(
             && state.find(&subject, &candidate.stored, false, Deleted::Hidden).is_some();
         (state.level(&subject), if is_known { Vec::new() } else { state.checks(&subject, which)? })
     };
-    let incompatibilities = shared.registry.incompatibilities(&candidate, checks).await?;
+    let incompatibilities = shared.registry.incompatibilities(context, &candidate, checks).await?;
     Ok(proto::CheckSchemaResponse { level: level.to_string(), incompatibilities })
 }
 
@@ -83,7 +83,7 @@ pub(super) async fn get(
     };
     let mut response =
         proto::GetSchemaResponse { id, guid: stored.guid.clone(), ..Default::default() };
-    response.schema = registry.shown(vec![stored], request.serialized).await?.pop();
+    response.schema = registry.shown(context, vec![stored], request.serialized).await?.pop();
     if request.with_uses {
         let state = &registry.feed.copy().state;
         let uses = state.uses(id).filter(|(subject, _)| rights::allows(rights, Describe, subject));
@@ -154,7 +154,7 @@ pub(super) async fn versions(
     let (mut versions, stored) =
         listed(&shared.registry.feed.copy().state, rights, &request, which)?;
     if request.with_schemas {
-        let schemas = shared.registry.shown(stored, request.serialized).await?;
+        let schemas = shared.registry.shown(context, stored, request.serialized).await?;
         versions
             .iter_mut()
             .zip(schemas)
@@ -240,16 +240,18 @@ pub(super) fn which(version: i32) -> Result<Option<Which>, Refusal> {
 /// The version with its schema.
 pub(super) async fn described(
     shared: &Shared,
+    context: &CallContext,
     subject: &str,
     found: (i32, Version),
     is_serialized: bool,
 ) -> Answer<proto::SubjectVersion> {
     let stored = shared.registry.feed.copy().state.schema(found.1.id).cloned().unwrap_or_default();
-    described_with(shared, subject, found, stored, is_serialized).await
+    described_with(shared, context, subject, found, stored, is_serialized).await
 }
 
 pub(super) async fn described_with(
     shared: &Shared,
+    context: &CallContext,
     subject: &str,
     found: (i32, Version),
     stored: Arc<Stored>,
@@ -257,7 +259,7 @@ pub(super) async fn described_with(
 ) -> Answer<proto::SubjectVersion> {
     let version = on_the_wire(subject, found, &stored.guid);
     Ok(proto::SubjectVersion {
-        schema: shared.registry.shown(vec![stored], is_serialized).await?.pop(),
+        schema: shared.registry.shown(context, vec![stored], is_serialized).await?.pop(),
         ..version
     })
 }

@@ -17,6 +17,7 @@ use thalweg_types::Caller;
 
 use super::{Answer, Registry, questions};
 use crate::shared::Shared;
+use crate::turns::Abandoned;
 use crate::words;
 
 const RECORDS_MAX: usize = 200_000;
@@ -63,13 +64,14 @@ pub(super) async fn decode(
     words::at_most("the number of records", request.records.len(), RECORDS_MAX)?;
     shared.registry.prepare_to_decode().await;
     let schemas = Readable::new(shared, context);
-    let work = move |_: &Registry| {
+    let work = move |_: &Registry, abandoned: &Abandoned| {
         let (mut bytes, until) = (0, Instant::now() + WORK_TIME_MAX);
         let mut decode = |part, data: Option<&[u8]>, record: &consumer::Record| {
             let headers = record.headers.iter().map(|it| (it.key.as_bytes(), it.value.as_deref()));
             let framed = Framed::of(part, data?, headers)?;
-            let decoded = (bytes < OUTPUT_BYTES_MAX && Instant::now() < until)
-                .then(|| schemas.decode(&framed));
+            let decoded =
+                (bytes < OUTPUT_BYTES_MAX && Instant::now() < until && !abandoned.is_so())
+                    .then(|| schemas.decode(&framed));
             bytes += decoded
                 .iter()
                 .map(|it| it.as_ref().map_or_else(String::len, |it| it.json.len()))
@@ -83,7 +85,7 @@ pub(super) async fn decode(
         });
         Ok(proto::DecodeRecordsResponse { records: records.collect() })
     };
-    shared.registry.off_thread(work).await
+    shared.registry.off_thread(context, work).await
 }
 
 pub(super) async fn encode(
@@ -97,13 +99,13 @@ pub(super) async fn encode(
     questions::begin(shared, context, &subject).await?;
     let (version, found) =
         shared.registry.feed.copy().state.version(&subject, which, Deleted::Hidden)?;
-    let work = move |registry: &Registry| {
+    let work = move |registry: &Registry, abandoned: &Abandoned| {
         let stored = registry.feed.copy().state.schema(found.id).cloned().unwrap_or_default();
         let (schema, message) =
             (registry.parsed(&stored)?, Some(message.as_str()).filter(|it| !it.is_empty()));
         let (mut bytes, until) = (0, Instant::now() + WORK_TIME_MAX);
         let mut response = proto::EncodeJsonResponse { version, ..Default::default() };
-        for text in &json {
+        for text in json.iter().take_while(|_| !abandoned.is_so()) {
             let encoded = encode_text(&schema, text, message);
             bytes += encoded.as_ref().map_or(0, Vec::len);
             response.problem = match encoded {
@@ -121,7 +123,7 @@ pub(super) async fn encode(
         }
         Ok(response)
     };
-    shared.registry.off_thread(work).await
+    shared.registry.off_thread(context, work).await
 }
 
 /// People write a key that is a string without its quotes.

@@ -4,16 +4,19 @@
 
 use std::collections::BTreeMap;
 
-use regex::{Regex, RegexBuilder};
-
 use super::value::weight;
 use crate::limits::{Budget, DEPTH_MAX, Exhausted};
+use crate::pattern::{Alphabet, Pattern, Unusable};
 
 /// Each level of data may pass through a few combinations of schemas.
 const NESTING_MAX: usize = 4 * DEPTH_MAX;
 const PATTERN_BYTES_MAX: usize = 10_000;
 /// The library does not tell a compiled pattern's size. The first of these limits that it fits sets its price.
 const COMPILED_BYTES: [usize; 5] = [16 << 10, 64 << 10, 256 << 10, 1 << 20, 4 << 20];
+/// For the automata of all patterns together. It does not grow with the data, because ordinary patterns soon have theirs.
+const PATTERN_STEPS: usize = 200_000;
+/// Of a text that an automaton reads.
+const BYTES_PER_STEP: usize = 128;
 const BLANKS: &str =
     r"\t-\r \xA0\x{1680}\x{2000}-\x{200A}\x{2028}\x{2029}\x{202F}\x{205F}\x{3000}\x{FEFF}";
 
@@ -22,12 +25,13 @@ pub(super) struct Meter<'a> {
     /// Steps that are spent before the budget's.
     spare: usize,
     nesting: usize,
-    patterns: BTreeMap<&'a str, Option<(Regex, usize)>>,
+    patterns: BTreeMap<&'a str, Option<Pattern>>,
+    pattern_steps: usize,
 }
 
 impl<'a> Meter<'a> {
     pub(super) fn new(budget: &'a mut Budget, spare: usize) -> Self {
-        Self { budget, spare, nesting: 0, patterns: BTreeMap::new() }
+        Self { budget, spare, nesting: 0, patterns: BTreeMap::new(), pattern_steps: PATTERN_STEPS }
     }
 
     pub(super) fn spend(&mut self, steps: usize) -> Result<(), Exhausted> {
@@ -57,21 +61,20 @@ impl<'a> Meter<'a> {
             let compiled = self.compile(pattern)?;
             self.patterns.insert(pattern, compiled);
         }
-        let size = self.patterns[pattern].as_ref().map_or(0, |it| it.1);
-        self.spend(text.len().saturating_mul(size) >> 15)?;
-        Ok(self.patterns[pattern].as_ref().map(|it| it.0.is_match(text)))
+        self.spend(text.len() / BYTES_PER_STEP)?;
+        let Some(Some(compiled)) = self.patterns.get_mut(pattern) else { return Ok(None) };
+        compiled.is_in(text.as_bytes(), &mut self.pattern_steps).map(Some).ok_or(Exhausted)
     }
 
-    fn compile(&mut self, pattern: &str) -> Result<Option<(Regex, usize)>, Exhausted> {
+    fn compile(&mut self, pattern: &str) -> Result<Option<Pattern>, Exhausted> {
         let short = Some(pattern).filter(|it| it.len() <= PATTERN_BYTES_MAX);
         let Some(translated) = short.and_then(translate) else { return Ok(None) };
         for size in COMPILED_BYTES {
             self.spend(size / 16 + 4 * translated.len())?;
-            let mut builder = RegexBuilder::new(&translated);
-            match builder.size_limit(size).dfa_size_limit(size).nest_limit(40).build() {
-                Ok(regex) => return Ok(Some((regex, size))),
-                Err(regex::Error::CompiledTooBig(_)) => {}
-                Err(_) => break,
+            match Pattern::new(&translated, Alphabet::Unicode, size) {
+                Ok(compiled) => return Ok(Some(compiled)),
+                Err(Unusable::TooLarge(_)) => {}
+                Err(Unusable::Invalid(_)) => break,
             }
         }
         Ok(None)

@@ -75,3 +75,15 @@ fn a_pattern_that_cannot_be_run_refuses_only_the_values_that_reach_it() {
     let expected = "a: a pattern with look-around, back-references or too many repetitions, here '(?!x)', cannot be checked";
     assert_eq!(complaint(&schema, "{'a':'y'}"), spell(expected));
 }
+
+#[test]
+fn a_slow_pattern_is_given_up_and_an_ordinary_one_reads_a_long_string() {
+    let letter =
+        |at: u64| if at.pow(2).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 63 == 0 { 'a' } else { 'b' };
+    let long = format!("\"{}\"", (0..300_000).map(letter).collect::<String>());
+    let slow = schema("{'pattern':'[ab]*a[ab]{1500}[cd]'}").encode(&long, None).unwrap_err().0;
+    assert!(!slow.contains("pattern"), "it was run to its end: {slow:.300}");
+    assert!(schema("{'pattern':'^[a-z]+$'}").encode(&long, None).is_ok());
+    let counted = format!("\"{}\"", "ä".repeat(3_000));
+    assert!(schema("{'pattern':'^.{1,3000}$'}").encode(&counted, None).is_ok());
+}
