@@ -176,6 +176,16 @@ impl Rights<'_> {
         })
     }
 
+    /// What setting these configs of a group needs, beyond AlterConfigs on the group.
+    pub fn check_group_settings<'s>(
+        self,
+        group: &str,
+        settings: impl Iterator<Item = (&'s str, &'s str)>,
+    ) -> Result<(), Refusal> {
+        let rights = self.shared.feed.image().rights_to_direct_letters(group, settings);
+        rights.into_iter().try_for_each(|right| self.check(right))
+    }
+
     /// For what no rule can allow while rules are enforced.
     pub fn check_admin(self, action: &str) -> Result<(), Refusal> {
         self.shared.feed.with_image(|image| {

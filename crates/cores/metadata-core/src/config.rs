@@ -14,6 +14,7 @@ mod definition;
 mod describe;
 mod group;
 mod lags;
+mod letters;
 mod topic;
 mod unknown;
 

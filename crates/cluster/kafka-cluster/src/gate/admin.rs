@@ -1,5 +1,6 @@
 //! Rows of the calls that manage topics, configs and transactions: each item is allowed or refused by itself.
 
+use thalweg_access::Refusal;
 use thalweg_kafka::messages::{
     AlterConfigsRequest, AlterConfigsResponse, CreatePartitionsRequest, CreatePartitionsResponse,
     CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
@@ -65,7 +66,11 @@ pub(super) fn describe_configs(check: &Check<'_>, request: &mut DescribeConfigsR
 pub(super) fn alter_configs(check: &Check<'_>, request: &mut AlterConfigsRequest) -> Ruling {
     check.sift(
         &mut request.resources,
-        |one| check.rights.check(on_config(AlterConfigs, one.resource_type, &one.resource_name)),
+        |one| {
+            let settings =
+                one.configs.iter().filter_map(|it| Some((&*it.name, it.value.as_deref()?)));
+            check_alteration(check, one.resource_type, &one.resource_name, settings)
+        },
         |responses| AlterConfigsResponse { responses, ..Default::default() },
     )
 }
@@ -76,9 +81,23 @@ pub(super) fn alter_incrementally(
 ) -> Ruling {
     check.sift(
         &mut request.resources,
-        |one| check.rights.check(on_config(AlterConfigs, one.resource_type, &one.resource_name)),
+        |one| {
+            let settings =
+                one.configs.iter().filter_map(|it| Some((&*it.name, it.value.as_deref()?)));
+            check_alteration(check, one.resource_type, &one.resource_name, settings)
+        },
         |responses| IncrementalAlterConfigsResponse { responses, ..Default::default() },
     )
+}
+
+fn check_alteration<'a>(
+    check: &Check<'_>,
+    kind: i8,
+    name: &str,
+    settings: impl Iterator<Item = (&'a str, &'a str)>,
+) -> Result<(), Refusal> {
+    check.rights.check(on_config(AlterConfigs, kind, name))?;
+    if kind == GROUP { check.rights.check_group_settings(name, settings) } else { Ok(()) }
 }
 
 /// Brokers, their loggers and every other kind belong to the cluster.

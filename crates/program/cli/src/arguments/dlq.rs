@@ -56,7 +56,10 @@ pub(crate) struct Redrive {
     /// Write to this topic instead, partitioned by key.
     #[arg(long, value_name = "TOPIC")]
     pub(crate) to: Option<TopicName>,
-    /// Discard letters that have no copy and whose record has been deleted, instead of stopping.
+    /// Write the copies in the letters without comparing them with the records, which may be deleted.
+    #[arg(long)]
+    pub(crate) trust_copies: bool,
+    /// Discard letters whose record is not found in a topic of the group, instead of stopping.
     #[arg(long)]
     pub(crate) skip_missing: bool,
     /// Only say how many records would be written, and which groups would get them.

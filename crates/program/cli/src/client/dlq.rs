@@ -63,7 +63,11 @@ async fn list(mut waiting: Waiting<'_>, format: OutputFormat) -> Result<(), Fail
 async fn show(server: &Server, mut waiting: Waiting<'_>) -> Result<(), Failure> {
     while let Some(letters) = waiting.next().await? {
         for letter in letters {
-            let Some(record) = letter.original(server).await? else {
+            let record = match letter.copy() {
+                None => letter.original(server).await?,
+                copy => copy,
+            };
+            let Some(record) = record else {
                 eprintln!("thalweg: {}", letter.missing());
                 continue;
             };

@@ -90,7 +90,14 @@ fn alteration(
 ) -> Result<Alteration, Error> {
     let owner = allowed_target(rights, AlterConfigs, alteration.resource.as_ref())?;
     words::some_but_at_most("changes", alteration.changes.len(), ITEMS_MAX)?;
-    let edits = alteration.changes.into_iter().map(edit).collect::<Result<_, _>>()?;
+    let edits: Vec<_> = alteration.changes.into_iter().map(edit).collect::<Result<_, _>>()?;
+    if let ConfigTarget::Group(group) = &owner {
+        let settings = edits.iter().filter_map(|(name, edit)| match edit {
+            ConfigEdit::Set(value) => Some((name.as_str(), value.as_str())),
+            ConfigEdit::Delete | ConfigEdit::Append(_) | ConfigEdit::Subtract(_) => None,
+        });
+        rights.check_group_settings(group.as_str(), settings)?;
+    }
     Ok(Alteration { owner, edits, replace: false })
 }
 

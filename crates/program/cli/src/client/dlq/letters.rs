@@ -1,6 +1,6 @@
 //! The dead letters of one group that were neither sent back nor discarded.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fmt;
 
 use thalweg_notation::hidden::escaped;
@@ -22,6 +22,8 @@ pub(super) struct Waiting<'a> {
     server: &'a Server,
     group: &'a str,
     topic: String,
+    /// The topics that the group has progress in.
+    sources: BTreeSet<String>,
     /// What is not read yet, by partition.
     unread: BTreeMap<i32, (i64, i64)>,
     /// A new leader may have written a letter again.
@@ -49,7 +51,7 @@ impl<'a> Waiting<'a> {
         server: &'a Server,
         Letters { group, count }: &'a Letters,
     ) -> Result<Self, Failure> {
-        let topic = topic_of(server, group).await?;
+        let (topic, sources) = topics_of(server, group).await?;
         let queries = server.describe_led_topic(&topic).await?.partitions.into_iter().map(|it| {
             proto::OffsetQuery {
                 topic: topic.clone(),
@@ -66,6 +68,7 @@ impl<'a> Waiting<'a> {
             server,
             group,
             topic,
+            sources,
             unread: BTreeMap::new(),
             seen: HashSet::new(),
             left: count.unwrap_or(u64::MAX),
@@ -95,6 +98,11 @@ impl<'a> Waiting<'a> {
                 .and_modify(|(start, _)| *start = done.offset.unwrap_or(0));
         }
         Ok(waiting)
+    }
+
+    /// Whether the group reads the topic that the letter names.
+    pub(super) fn reads_origin_of(&self, letter: &Letter) -> bool {
+        self.sources.contains(&letter.origin.topic)
     }
 
     pub(super) fn progress_group(&self) -> String {
@@ -185,15 +193,15 @@ impl Letter {
         })
     }
 
-    /// The letter's copy, or else the record in its topic. `None` if that has been deleted.
+    pub(super) fn copy(&self) -> Option<proto::Record> {
+        let proto::Record { key, value, headers, .. } = &self.record;
+        (key.is_some() || value.is_some() || !headers.is_empty())
+            .then(|| proto::Record { offset: self.origin.offset, ..self.record.clone() })
+    }
+
+    /// The record in its topic. `None` if that has been deleted.
     pub(super) async fn original(&self, server: &Server) -> Result<Option<proto::Record>, Failure> {
         let Origin { topic, partition, offset } = self.origin.clone();
-        if self.record.key.is_some()
-            || self.record.value.is_some()
-            || !self.record.headers.is_empty()
-        {
-            return Ok(Some(proto::Record { offset, ..self.record.clone() }));
-        }
         let range = proto::SearchRange {
             topic,
             partition,
@@ -224,7 +232,8 @@ pub(super) fn progress_group(group: &str) -> String {
     format!("{group}.dead-letters")
 }
 
-async fn topic_of(server: &Server, group: &str) -> Result<String, Failure> {
+/// The dead-letter topic, and those that the group reads.
+async fn topics_of(server: &Server, group: &str) -> Result<(String, BTreeSet<String>), Failure> {
     let what = format!("group {}", escaped(group, &[]));
     let request = admin::GroupLagRequest { group_ids: vec![group.to_owned()], records_only: true };
     let lag =
@@ -237,7 +246,9 @@ async fn topic_of(server: &Server, group: &str) -> Result<String, Failure> {
         None if lag.dead_letter_topic.is_empty() => {
             Err(Failure::Usage(format!("{what} has no errors.deadletterqueue.topic.name")))
         }
-        None => Ok(lag.dead_letter_topic),
+        None => {
+            Ok((lag.dead_letter_topic, lag.partitions.into_iter().map(|it| it.topic).collect()))
+        }
     }
 }
 

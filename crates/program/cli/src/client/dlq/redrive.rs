@@ -1,10 +1,12 @@
 //! `thalweg dlq redrive`: one transaction for each page of letters, with their records and the progress.
+//!
+//! Whoever may write to the dead-letter topic can forge a letter. So a letter only says where to look, and the record there is sent back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use thalweg_notation::hidden::escaped;
-use thalweg_proto::consumer::v1::OffsetToCommit;
+use thalweg_proto::consumer::v1::{OffsetToCommit, Record};
 use thalweg_proto::producer::v1 as proto;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
 
@@ -35,7 +37,7 @@ pub(super) async fn run(server: &Server, arguments: &Redrive) -> Result<(), Fail
     let mut waiting = Waiting::open(server, &arguments.letters).await?;
     let (mut count, mut topics) = (0, BTreeSet::new());
     while let Some(letters) = waiting.next().await? {
-        let copies = copies(server, arguments, letters).await?;
+        let copies = copies(server, arguments, &waiting, letters).await?;
         count += copies.values().map(|records| records.len() as u64).sum::<u64>();
         topics.extend(copies.keys().map(|(topic, _)| topic.clone()));
         match &mut writer {
@@ -68,6 +70,7 @@ pub(super) async fn run(server: &Server, arguments: &Redrive) -> Result<(), Fail
 async fn copies(
     server: &Server,
     arguments: &Redrive,
+    waiting: &Waiting<'_>,
     letters: Vec<Letter>,
 ) -> Result<Copies, Failure> {
     let mut copies = Copies::new();
@@ -76,23 +79,46 @@ async fn copies(
             Some(topic) => (topic.to_string(), None),
             None => (letter.origin.topic.clone(), Some(letter.origin.partition)),
         };
-        match letter.original(server).await? {
-            Some(it) => copies.entry(place).or_default().push(proto::Record {
+        match checked(server, arguments, waiting, &letter).await? {
+            Ok(it) => copies.entry(place).or_default().push(proto::Record {
                 key: it.key,
                 value: it.value,
                 headers: it.headers,
                 timestamp_ms: None,
             }),
-            None if arguments.skip_missing => eprintln!("thalweg: {}", letter.missing()),
-            None => {
-                return Err(Failure::Incomplete(format!(
-                    "{}; pass over such letters with --skip-missing",
-                    letter.missing()
-                )));
+            Err(why) if arguments.skip_missing => eprintln!("thalweg: {why}"),
+            Err(why) => {
+                let advice = "pass over such letters with --skip-missing";
+                return Err(Failure::Incomplete(format!("{why}; {advice}")));
             }
         }
     }
     Ok(copies)
+}
+
+/// The record to send back, or why there is none.
+async fn checked(
+    server: &Server,
+    arguments: &Redrive,
+    waiting: &Waiting<'_>,
+    letter: &Letter,
+) -> Result<Result<Record, String>, Failure> {
+    let (origin, copy) = (&letter.origin, letter.copy());
+    let is_read = waiting.reads_origin_of(letter);
+    Ok(match copy {
+        Some(copy) if arguments.trust_copies && (is_read || arguments.to.is_some()) => Ok(copy),
+        _ if !is_read => Err(format!("a letter names {origin}, which the group does not read")),
+        None => letter.original(server).await?.ok_or_else(|| letter.missing()),
+        Some(copy) => {
+            let original = letter.original(server).await?;
+            original.filter(|it| (&it.key, &it.value) == (&copy.key, &copy.value)).ok_or_else(|| {
+                format!(
+                    "the copy in the letter for {origin} is not in that topic; if all writers of the \
+                     dead-letter topic may write there, add --trust-copies"
+                )
+            })
+        }
+    })
 }
 
 impl<'a> Writer<'a> {
