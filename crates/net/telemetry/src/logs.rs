@@ -1,6 +1,6 @@
 //! Log lines on standard error.
 
-use std::io::{IsTerminal as _, stderr};
+use std::io::{self, IsTerminal as _, Write, stderr};
 
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::ParseError;
@@ -37,13 +37,50 @@ pub fn init_logs(format: LogFormat, filter: &str) -> Result<(), InitLogsError> {
     let (reloadable, handle) = reload::Layer::new(parsed);
     let lines = match format {
         LogFormat::Text => {
-            fmt::layer().with_writer(stderr).with_ansi(stderr().is_terminal()).boxed()
+            fmt::layer().with_writer(|| Ordered(stderr())).with_ansi(stderr().is_terminal()).boxed()
         }
-        LogFormat::Json => {
-            fmt::layer().json().flatten_event(true).with_ansi(false).with_writer(stderr).boxed()
-        }
+        LogFormat::Json => fmt::layer()
+            .json()
+            .flatten_event(true)
+            .with_ansi(false)
+            .with_writer(|| Ordered(stderr()))
+            .boxed(),
     };
     tracing_subscriber::registry().with(reloadable).with(lines).try_init()?;
     crate::levels::install(filter, handle);
     Ok(())
+}
+
+/// Escapes the characters by which a client's text could reorder or break a line. The escapes are valid in JSON strings too.
+struct Ordered<W>(W);
+
+impl<W: Write> Write for Ordered<W> {
+    /// Gets a whole event.
+    fn write(&mut self, event: &[u8]) -> io::Result<usize> {
+        let reorders = |it| matches!(it, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        let mut shown = String::with_capacity(event.len());
+        for character in String::from_utf8_lossy(event).chars() {
+            match reorders(character) {
+                true => shown += &format!("\\u{:04x}", u32::from(character)),
+                false => shown.push(character),
+            }
+        }
+        self.0.write_all(shown.as_bytes()).map(|()| event.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_cannot_reorder_its_line() {
+        let mut out = Ordered(Vec::new());
+        out.write_all("group=ä\u{202e}nimda\n".as_bytes()).unwrap();
+        assert_eq!(out.0, "group=ä\\u202enimda\n".as_bytes());
+    }
 }

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use futures_util::future::Either;
-use http::header::AUTHORIZATION;
+use http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN};
 use http::{Request, Response};
 use http_body::{Frame, SizeHint};
 use thalweg_login::{Authenticator, Failure, HttpSession, RosterEntry};
@@ -63,7 +63,7 @@ impl<S: CallService> Service<Request<Body>> for Identified<S> {
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         // Refused without a login's delay, so that a stranger cannot make the server hold large headers.
-        if let Some(error) = oversized(&request) {
+        if let Some(error) = oversized(&request).or_else(|| from_web_page(&request)) {
             return Either::Right(Box::pin(async { Ok(refusal(error)) }));
         }
         let header = request.headers_mut().remove(AUTHORIZATION);
@@ -109,6 +109,15 @@ fn oversized(request: &Request<Body>) -> Option<Error> {
         false => Error::invalid_request(cause),
     };
     Some(error.not_applied())
+}
+
+/// Any page can make a browser send a POST here, with the user's certificate and from the user's network. It cannot give it gRPC's content
+/// type without asking first, and that question is never answered.
+fn from_web_page(request: &Request<Body>) -> Option<Error> {
+    let headers = request.headers();
+    let is_grpc = |kind: &http::HeaderValue| kind.as_bytes().starts_with(b"application/grpc");
+    (headers.contains_key(ORIGIN) && !headers.get(CONTENT_TYPE).is_some_and(is_grpc))
+        .then(|| Error::invalid_request("content-type must be application/grpc").not_applied())
 }
 
 /// A failed login as the error of its call.

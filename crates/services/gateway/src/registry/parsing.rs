@@ -64,10 +64,13 @@ pub(super) async fn candidate(
     if !references.is_empty() {
         shared.registry.catch_up(context).await?;
     }
+    let (authorizer, caller) = (shared.authorizer.clone(), Arc::clone(&context.caller));
     let work = move |registry: &Registry, _: &Abandoned| {
         let (references, linked) = {
             let state = &registry.feed.copy().state;
             let references = resolve(state, format, references)?;
+            let rights = authorizer.rights_of_admitted(&caller);
+            references.iter().try_for_each(|it| rights::check_references(rights, state, it.id))?;
             let linked = state.closure(&references, REFERENCES_MAX);
             (references, linked)
         };

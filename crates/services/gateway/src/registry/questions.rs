@@ -5,7 +5,8 @@ use std::sync::Arc;
 use thalweg_access::Rights;
 use thalweg_proto::registry::v1 as proto;
 use thalweg_registry_core::{
-    Deleted, Id, Refusal, STATE_BYTES_MAX, Settings, State, Stored, Version, Which, check_subject,
+    Check, Deleted, Id, Refusal, STATE_BYTES_MAX, Settings, State, Stored, Version, Which,
+    check_subject,
 };
 use thalweg_rpc::{CallContext, Error};
 use thalweg_schema::Strictness;
@@ -57,6 +58,10 @@ pub(super) async fn check(
             && state.find(&subject, &candidate.stored, false, Deleted::Hidden).is_some();
         (state.level(&subject), if is_known { Vec::new() } else { state.checks(&subject, which)? })
     };
+    let rights = shared.rights(context)?;
+    for Check { id, .. } in &checks {
+        rights::check_references(rights, &shared.registry.feed.copy().state, *id)?;
+    }
     let incompatibilities = shared.registry.incompatibilities(context, &candidate, checks).await?;
     Ok(proto::CheckSchemaResponse { level: level.to_string(), incompatibilities })
 }

@@ -15,7 +15,7 @@ use thalweg_schema::framing::{Framed, Part, SchemaId, frame};
 use thalweg_schema::{Format, Mismatch, Schema};
 use thalweg_types::Caller;
 
-use super::{Answer, Registry, questions};
+use super::{Answer, Registry, questions, rights};
 use crate::shared::Shared;
 use crate::turns::Abandoned;
 use crate::words;
@@ -99,6 +99,11 @@ pub(super) async fn encode(
     questions::begin(shared, context, &subject).await?;
     let (version, found) =
         shared.registry.feed.copy().state.version(&subject, which, Deleted::Hidden)?;
+    rights::check_references(
+        shared.rights(context)?,
+        &shared.registry.feed.copy().state,
+        found.id,
+    )?;
     let work = move |registry: &Registry, abandoned: &Abandoned| {
         let stored = registry.feed.copy().state.schema(found.id).cloned().unwrap_or_default();
         let (schema, message) =
@@ -154,6 +159,8 @@ impl Readable {
         let (id, stored) = found.map_err(|_| {
             format!("schema {asked} is not in the registry, or you may not read it")
         })?;
+        rights::check_references(rights, &self.registry.feed.copy().state, id)
+            .map_err(|_| format!("schema {id} refers to a subject that you may not read"))?;
         let schema = self.registry.parsed(&stored).map_err(|why| format!("schema {id}: {why}"))?;
         let format = match schema.format() {
             Format::Avro => "Avro",

@@ -2,10 +2,12 @@
 //!
 //! Other subjects are shared: every user reads them, and a change needs its right on the registry's own topic, as the global settings do.
 
+use std::collections::BTreeSet;
+
 use thalweg_access::Rights;
 use thalweg_metadata_core::SCHEMAS_TOPIC;
 use thalweg_metadata_core::access::Mode;
-use thalweg_registry_core::{Id, State};
+use thalweg_registry_core::{Id, Refusal, State};
 use thalweg_rpc::Error;
 use thalweg_types::TopicName;
 use thalweg_types::access::{Operation, Right};
@@ -22,6 +24,25 @@ pub(super) fn allows(rights: Rights<'_>, operation: Operation, subject: &str) ->
 /// An id needs one subject that the caller may read.
 pub(super) fn may_read_id(rights: Rights<'_>, state: &State, id: Id) -> bool {
     state.uses(id).any(|(subject, _)| allows(rights, Operation::Describe, subject))
+}
+
+/// Decoding, encoding and comparing show the fields of the schemas that one refers to. The readers of a topic need them. A shared subject
+/// must not show them to everybody.
+pub(super) fn check_references(rights: Rights<'_>, state: &State, id: Id) -> Result<(), Refusal> {
+    let (mut pending, mut seen) = (vec![id], BTreeSet::from([id]));
+    while let Some(next) = pending.pop().filter(|_| rights.mode() == Mode::On) {
+        if !may_read_id(rights, state, next) {
+            let why = format!("schema {id} refers to a subject that you may not read");
+            return Err(Refusal::InvalidSchema(why));
+        }
+        let mut of_topics =
+            state.uses(next).filter_map(|(name, _)| right(Operation::Describe, name));
+        if !of_topics.any(|right| rights.allows(right)) {
+            let references = state.schema(next).into_iter().flat_map(|it| &it.references);
+            pending.extend(references.map(|it| it.id).filter(|id| seen.insert(*id)));
+        }
+    }
+    Ok(())
 }
 
 fn right(operation: Operation, subject: &str) -> Option<Right<'_>> {

@@ -48,6 +48,15 @@ class Rights(Subjects):
         search = {"topic": self.topic, "decode": True}
         self.assertEqual([b"salary" in call("Consumer/Search", search, it).body for it in (self.login, ALICE)], [True, False])
 
+        # Nor must a shared subject that refers to it.
+        public = self.ok(register("public", '["null","Secret"]', self.login, references=references))
+        self.ok(self.post(b"\0" + public["id"].to_bytes(4, "big") + b"\2\2", ALICE))
+        self.assertEqual([self.get("decode=true", it).body.count(b"salary") for it in (self.login, ALICE)], [2, 0])
+        self.assertNotIn(b"salary", call("Registry/EncodeJson", {"subject": "public", "json": ["{}"]}, ALICE).body)
+        self.fails(ask("POST", "/compatibility/subjects/public/versions", {"schema": '"int"'}, ALICE), 42201, "may not read")
+        indirect = [{"name": "public", "subject": "public", "version": 1}]
+        self.fails(register(f"{self.topic}-key", '"Secret"', ALICE, references=indirect), 42201, "may not read")
+
         self.allow("ALTER_CONFIGS", self.topic)
         self.ok(ask("PUT", f"/mode/{self.subject}?force=true", {"mode": "IMPORT"}, ALICE))
         self.fails(register(self.subject, self.schema("z"), ALICE, id=2**31 - 1), 40301, "__schemas")

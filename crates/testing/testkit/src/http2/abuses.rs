@@ -38,6 +38,11 @@ const ANSWERED: &str = "an answer begins";
 /// All.
 pub const ABUSES: &[Abuse] = &[
     Abuse { what: "HTTP/1.1", act: http_1, expected: &[CLOSED] },
+    Abuse {
+        what: "a POST that a page of another origin can send",
+        act: web_page,
+        expected: &[STATUS],
+    },
     Abuse { what: "garbage in place of the preface", act: garbage, expected: &[CLOSED] },
     Abuse {
         what: "calls opened and reset, 20,000 of them",
@@ -302,6 +307,21 @@ fn unknown_frame(address: SocketAddr) -> String {
     let mut connection = Http2::open(address);
     connection.frame(200, 255, 0, &[1; 100]);
     connection.outcome(SILENCE)
+}
+
+fn web_page(address: SocketAddr) -> String {
+    let headers = [
+        (":method", "POST"),
+        (":scheme", "http"),
+        (":path", DESCRIBE),
+        (":authority", "test"),
+        ("origin", "null"),
+    ];
+    let headers = headers.map(|(name, value)| literal(name, value.as_bytes())).concat();
+    let mut connection = Http2::open(address);
+    connection.frame(HEADERS, END_HEADERS, 1, &headers);
+    connection.frame(DATA, END_STREAM, 1, &message(false, &[]));
+    connection.outcome(ANSWER)
 }
 
 /// A call with these bytes as the whole of its request.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use thalweg_metadata_core::access::{Pattern, Rule};
+use thalweg_notation::hidden::is_hidden;
 use thalweg_types::access::{Operation, ResourceType};
 use toml::Value;
 
@@ -83,7 +84,24 @@ fn configs(table: &str, configs: &Configs) -> String {
 }
 
 fn line(key: &str, value: impl Into<Value>) -> String {
-    format!("{key} = {}\n", value.into())
+    format!("{key} = {}\n", visible(&value.into()))
+}
+
+/// With escapes for the characters that would make a line read differently from what it means.
+fn visible(value: &Value) -> String {
+    let escaped = |character: char| match is_hidden(character) || matches!(character, '"' | '\\') {
+        true => format!("\\u{:04X}", u32::from(character)),
+        false => character.to_string(),
+    };
+    match value {
+        Value::String(text) if text.contains(is_hidden) => {
+            format!("\"{}\"", text.chars().map(escaped).collect::<String>())
+        }
+        Value::Array(items) => {
+            format!("[{}]", items.iter().map(visible).collect::<Vec<_>>().join(", "))
+        }
+        other => other.to_string(),
+    }
 }
 
 fn grouped<K: Ord, V>(pairs: impl Iterator<Item = (K, V)>) -> BTreeMap<K, Vec<V>> {

@@ -50,6 +50,12 @@ fn what_is_read_is_written_again_unchanged() {
 }
 
 #[test]
+fn a_name_that_would_reorder_its_line_is_written_with_escapes() {
+    let text = "[[roles]]\nname = \"staff\"\nmembers = [\"User:a\\u202E\\u0022b\"]\n";
+    assert_eq!(write::text(&manifest(text).unwrap().0), text);
+}
+
+#[test]
 fn a_file_written_by_hand_means_the_same() {
     let by_hand = r#"
         configs = { log.retention.ms = "1d" }
