@@ -15,8 +15,8 @@ use crate::features::{HEALTH_LEVEL, THALWEG_VERSION};
 use crate::image::Image;
 use crate::record::{Degradation, Record};
 
-/// A flush that takes this many times as long as the broker's own usual ones hangs.
-const HANG_FACTOR: u64 = 4;
+/// A write hangs if it takes this many usual flushes. A healthy one can take a dozen, as when segments roll.
+const HANG_FACTOR: u64 = 30;
 
 /// A disk is slow if it delays a flush by this many times what the other brokers' flushes take, and by [`SLOW_MS_MIN`].
 const SLOW_FACTOR: u64 = 10;
@@ -64,6 +64,8 @@ struct Observed {
     symptom: Option<Degradation>,
     /// Since when every heartbeat has shown that symptom, or none.
     since: Moment,
+    /// When a write last took a third of the patience.
+    stalled_at: Option<Moment>,
     /// In session timeouts. 0: it has not been degraded for a long time.
     probation: u64,
 }
@@ -113,8 +115,11 @@ impl Health {
         let before = self.brokers.remove(&broker);
         let probation = before.as_ref().map_or(0, |it| it.probation);
         let before = before.filter(|it| self.is_fresh(it, now));
+        let stalls = report.disk_wait_ms >= health_patience_ms(self.timeout_ms) / 3;
+        let stalled_at =
+            if stalls { Some(now) } else { before.as_ref().and_then(|it| it.stalled_at) };
         let mut observed =
-            Observed { report, reported_at: now, symptom: None, since: now, probation };
+            Observed { report, reported_at: now, symptom: None, since: now, stalled_at, probation };
         self.brokers.insert(broker, observed.clone());
         observed.symptom = self.symptom(image, broker, &observed.report, now);
         if let Some(before) = before.filter(|it| it.symptom == observed.symptom) {
@@ -163,7 +168,10 @@ impl Health {
         report: &HealthReport,
         now: Moment,
     ) -> Option<Degradation> {
-        let usual_ms = report.flush.map_or(0, |flush| flush.ms);
+        // Its own flushes are out of date if all disks have just become slower.
+        let others = self.flushes_of_others(image, broker, now);
+        let usual = report.flush.max(others.get(others.len().saturating_sub(1) / 2).copied());
+        let usual_ms = usual.map_or(0, |flush| flush.ms);
         let patience_ms = health_patience_ms(self.timeout_ms);
         match () {
             // There is nobody to hand over to.
@@ -180,13 +188,13 @@ impl Health {
         }
     }
 
-    /// Whether a broker can take over. One whose own disk has begun to stall may be about to hang as well.
+    /// Whether a broker can take over. One whose own disk has stalled lately may be about to hang as well.
     fn is_well(&self, image: &Image, broker: NodeId, now: Moment) -> bool {
         let observed = self.brokers.get(&broker).filter(|it| self.is_fresh(it, now));
         image.is_healthy(broker)
             && observed.is_some_and(|it| {
                 it.symptom.is_none()
-                    && it.report.disk_wait_ms < health_patience_ms(self.timeout_ms) / 3
+                    && it.stalled_at.is_none_or(|at| now.ms_since(at) >= self.timeout_ms)
             })
     }
 
@@ -196,10 +204,16 @@ impl Health {
         if delay_ms < SLOW_MS_MIN {
             return false;
         }
+        let others = self.flushes_of_others(image, broker, now);
+        others.get(others.len() / 2).is_some_and(|usual| delay_ms / SLOW_FACTOR >= usual.ms)
+    }
+
+    /// The fastest first.
+    fn flushes_of_others(&self, image: &Image, broker: NodeId, now: Moment) -> Vec<Flush> {
         let others = self.reports(image, now).filter(|(id, _)| *id != broker);
         let mut others: Vec<_> = others.filter_map(|(_, report)| report.flush).collect();
         others.sort_unstable();
-        others.get(others.len() / 2).is_some_and(|usual| delay_ms / SLOW_FACTOR >= usual.ms)
+        others
     }
 
     /// A few brokers without which all others reach each other. Empty if that takes more than half of them.

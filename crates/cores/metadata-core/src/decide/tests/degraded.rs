@@ -126,6 +126,18 @@ fn nothing_moves_when_all_are_equally_ill_nor_when_they_recover_one_by_one() {
 }
 
 #[test]
+fn a_broker_whose_disk_stalls_now_and_then_takes_nothing_over() {
+    let mut it = Watched::of_brokers(3);
+    for _ in 0..10 {
+        it.report(BEAT_MS, &[waiting(7_000), waiting(3_000), waiting(3_000)]);
+        it.report(5_000, &[waiting(7_000)]);
+    }
+    assert_eq!(it.roles("t"), (1, vec![1, 2, 3]));
+    it.report(5_000, &[waiting(7_000)]);
+    assert_eq!(it.roles("t"), (2, vec![2, 3]));
+}
+
+#[test]
 fn a_busy_disk_is_not_a_sick_one() {
     let cases = [
         // It writes 80 MB/s while the others idle.
@@ -133,6 +145,8 @@ fn a_busy_disk_is_not_a_sick_one() {
         vec![flushing(200, 1_000)],
         vec![flushing(900, 1_000), flushing(100, 1_000), flushing(100, 1_000)],
         vec![HealthReport { disk_wait_ms: 9_000, ..flushing(3_000, 200_000_000) }],
+        // All disks have just become slow, and this one rolls its segments.
+        vec![waiting(25_000), flushing(2_000, 1_000), flushing(1_500, 1_000)],
     ];
     for reports in cases {
         let mut it = Watched::of_brokers(3);
