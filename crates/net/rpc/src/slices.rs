@@ -19,6 +19,7 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, Uri, Version};
 use http_body::{Body as _, Frame};
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
+use thalweg_proto::stubs::{self, Decode};
 use tonic::body::Body;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -123,11 +124,9 @@ fn put_prefix(kind: u8, bytes: usize, target: &mut BytesMut) {
 }
 
 /// The one request message of a call whose answer is sliced.
-pub async fn read_request<M: Message + Default>(request: Request<Body>) -> Result<M, Status> {
-    let mut messages = Messages::new(request.into_body(), REQUEST_BYTES_MAX);
-    // Requests have no trailers.
-    messages.is_ended = true;
-    messages.next().await?.ok_or_else(|| Status::invalid_argument("the request message is missing"))
+pub async fn read_request<M: Decode>(request: Request<Body>) -> Result<M, Status> {
+    let message = stubs::requests(request, REQUEST_BYTES_MAX).message().await?;
+    message.ok_or_else(|| Status::invalid_argument("the request message is missing"))
 }
 
 /// The response with these messages, each made when the one before has left.
