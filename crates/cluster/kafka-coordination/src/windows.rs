@@ -16,10 +16,11 @@ use crate::{Cores, To};
 
 impl<C: Cores> To<'_, C> {
     pub(crate) async fn load_window(self, request: LoadWindowRequest) -> LoadWindowResponse {
-        let load = Request::Load(
-            place(request.topic_id, request.partition),
-            LeaderEpoch(request.leader_epoch),
-        );
+        let load = Request::Load {
+            at: place(request.topic_id, request.partition),
+            leader_epoch: LeaderEpoch(request.leader_epoch),
+            must_exist: request.must_exist,
+        };
         match self.ask_share(&request.group_id, load).await {
             Ok(Response::Loaded(head, blocks)) => LoadWindowResponse {
                 window_id: head.id,

@@ -57,6 +57,8 @@ pub struct ShareAnswer {
     /// With what was granted.
     pub room: Room,
     pub lock_ms: u64,
+    /// How much of the locks' time had passed when the leader answered.
+    pub used_ms: u64,
 }
 
 pub type Granted = (TopicIdPartition, Result<Grant, Refusal>);

@@ -47,7 +47,7 @@ pub trait Host: Send + Sync + 'static {
     /// Returns when the readable end is beyond `end`, or the node no longer leads.
     async fn await_records(&self, at: TopicIdPartition, end: Offset, isolation: IsolationLevel);
 
-    /// LoadWindow or StoreWindows, at the group's coordinator. The outcome of an error is unknown.
+    /// A call at the group's coordinator. The outcome of an error is unknown.
     async fn ask(&self, group: &GroupId, request: Request) -> Result<Response, Refusal>;
 
     /// Returns when the letter is committed. `origin` is the partition of the record that it is about.

@@ -8,7 +8,7 @@
 //! | when is a call answered? | `windows/serving.rs` |
 //! | who is woken when a record is free? | `windows/waiting.rs` |
 //! | how is a window loaded and stored? | `windows/live.rs`, `windows/keeper.rs` |
-//! | how are dead letters written? | `windows/letters.rs` |
+//! | how are dead letters written, also without a worker? | `windows/letters.rs` |
 
 mod keeper;
 mod letters;
@@ -16,7 +16,7 @@ mod live;
 mod serving;
 mod waiting;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,6 +58,14 @@ struct Group {
 /// Empty while its window is loaded, so that concurrent calls share the load.
 type Slot = Arc<OnceCell<Arc<Live>>>;
 
+/// What a load does if the group has no position in the partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum IfMissing {
+    Create,
+    /// With GROUP_ID_NOT_FOUND.
+    Fail,
+}
+
 /// Figures of all windows, for metrics.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Totals {
@@ -89,6 +97,15 @@ impl Windows {
     pub fn describe(&self, group: &GroupId, at: TopicIdPartition) -> Option<Described> {
         let config = self.0.host.config(group);
         Some(self.0.live(group, at, &config)?.describe(&self.0, &config))
+    }
+
+    /// Loads the group's unfinished windows among these partitions, so that their dying records get letters although no worker asks.
+    pub async fn resume(
+        &self,
+        group: &GroupId,
+        partitions: &BTreeSet<TopicIdPartition>,
+    ) -> Result<(), Refusal> {
+        letters::resume(&self.0, group, partitions).await
     }
 
     /// Visits every window.
@@ -135,6 +152,7 @@ impl Shared {
         group: &GroupId,
         at: TopicIdPartition,
         config: &ShareConfig,
+        if_missing: IfMissing,
     ) -> Result<Arc<Live>, Refusal> {
         self.host.view(at, config.isolation)?;
         let (slot, keeper) = self.slot(group, at);
@@ -146,7 +164,7 @@ impl Shared {
                 )
             };
             let place = Arc::clone(&self.places).try_acquire_owned().map_err(full)?;
-            Live::load(self, (group, at), config, keeper, place).await.map(Arc::new)
+            Live::load(self, (group, at), config, if_missing, keeper, place).await.map(Arc::new)
         };
         slot.get_or_try_init(loading).await.cloned()
     }

@@ -31,11 +31,15 @@ const GROUP_TYPE: &str = "share";
 #[derive(Debug, Clone, PartialEq)]
 pub enum Request {
     Heartbeat(Heartbeat),
-    /// A leader takes over a window. Creates the group if it is missing.
-    Load(TopicIdPartition, LeaderEpoch),
+    /// A leader takes over a window. Unless that must exist, it is created if it is missing, and so is the group.
+    Load {
+        at: TopicIdPartition,
+        leader_epoch: LeaderEpoch,
+        must_exist: bool,
+    },
     Store(Vec<Store>),
     DescribeOffsets,
-    /// Sets new frontiers, below which everything is finished. Creates the group if it is missing.
+    /// Sets new frontiers, below which everything but the dying records is finished. Creates the group if it is missing.
     AlterOffsets(Vec<(TopicIdPartition, Offset)>),
     DeleteOffsets(Vec<TopicId>),
 }

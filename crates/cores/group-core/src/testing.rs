@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use thalweg_types::{
     Claim, GenerationId, GroupId, Holder, InstanceId, LeaderEpoch, MemberEpoch, MemberId, Moment,
-    Offset, PartitionIndex, Timestamp, TopicId, TopicName, Uuid,
+    Offset, PartitionIndex, Timestamp, TopicId, TopicIdPartition, TopicName, Uuid,
 };
 
 use crate::request::{
@@ -27,6 +27,8 @@ pub(crate) struct FakeTopics {
     /// Gateways that are gone.
     pub(crate) ended: Vec<Holder>,
     pub(crate) renamed: crate::Renamed,
+    /// Of every partition.
+    pub(crate) leader_epoch: Option<LeaderEpoch>,
 }
 
 impl FakeTopics {
@@ -72,6 +74,10 @@ impl Topics for FakeTopics {
 
     fn for_each_name(&self, visit: &mut dyn FnMut(&TopicName)) {
         self.topics.keys().for_each(visit);
+    }
+
+    fn leader_epoch(&self, _: TopicIdPartition) -> Option<LeaderEpoch> {
+        self.leader_epoch
     }
 
     fn renamed(&self) -> Option<&crate::Renamed> {

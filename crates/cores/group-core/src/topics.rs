@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use thalweg_types::{GroupId, Holder, TopicId, TopicName};
+use thalweg_types::{GroupId, Holder, LeaderEpoch, TopicId, TopicIdPartition, TopicName};
 
 /// Topics that are in the trash, with their aliases, and restored ones with their present names.
 pub type Renamed = Arc<BTreeMap<TopicId, TopicName>>;
@@ -26,6 +26,11 @@ pub trait Topics {
     /// The same for a share group.
     fn share_times(&self, _group: &GroupId) -> OwnTimes {
         OwnTimes::default()
+    }
+
+    /// The partition's present epoch, if that is known.
+    fn leader_epoch(&self, _at: TopicIdPartition) -> Option<LeaderEpoch> {
+        None
     }
 
     /// `None` if the cluster has no trash.

@@ -75,6 +75,13 @@ impl Block {
         self.0.iter().map(|run| i64::from(run.count)).sum()
     }
 
+    /// Only its dying records.
+    #[must_use]
+    pub fn dying(&self) -> Self {
+        let dying = self.0.iter().filter(|run| matches!(run.state, Stored::Dying { .. }));
+        Self(dying.cloned().collect())
+    }
+
     /// Adds a record after all others.
     pub(crate) fn push(&mut self, place: u16, deliveries: u8, state: Stored, key: Option<u64>) {
         match self.0.last_mut() {

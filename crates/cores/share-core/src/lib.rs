@@ -15,6 +15,7 @@
 //! |---|---|
 //! | what can be set for a group? | `config.rs` |
 //! | when may a waiting record go out? | `window.rs` |
+//! | what if order by key is switched on later? | `window/keys.rs` |
 //! | which records does a fetch get? | `window/grant.rs` |
 //! | what ends a delivery? | `window/settle.rs` |
 //! | what is stored? | `window/store.rs`, `block.rs` |

@@ -1,6 +1,7 @@
 //! The unfinished records of a window, and which of them may go out.
 
 mod grant;
+mod keys;
 mod settle;
 mod store;
 #[cfg(test)]
@@ -38,6 +39,10 @@ pub struct Window {
     delayed: BTreeSet<(Timestamp, i64)>,
     /// Key and offset of every unfinished record that keeps an order.
     lanes: BTreeSet<(u64, i64)>,
+    /// Records that are held although they are not first in their lane, because they went out before the order was switched on.
+    overtakers: BTreeSet<(u64, i64)>,
+    /// Unfinished records from here on may have a key that the window has not looked at.
+    unkeyed_from: Option<i64>,
     /// At or before the end of the first lock.
     lock_alarm: Option<Moment>,
     changed_blocks: BTreeSet<i64>,
@@ -106,6 +111,9 @@ impl Window {
     /// Ends the locks and the delays that are over. Call it before anything else.
     pub fn advance(&mut self, config: &ShareConfig, now: Now) {
         self.expire_locks(config, now);
+        if config.is_ordered {
+            self.skip_to_unkeyed(0);
+        }
         while let Some(&(due, offset)) = self.delayed.first()
             && due <= now.wall
         {
@@ -126,6 +134,7 @@ impl Window {
     pub fn follow_log_start(&mut self, start: Offset) {
         self.tally.deleted += (start.0 - self.frontier).max(0).cast_unsigned();
         self.pass_over(0..start.0);
+        self.unkeyed_from = self.unkeyed_from.map(|from| from.max(start.0));
     }
 
     /// Some dying records from this offset on.
@@ -186,10 +195,10 @@ impl Window {
     /// Lets a waiting record go out, if nothing holds it back.
     fn offer(&mut self, offset: i64) {
         if let Some(Waiting { progress, due: None }) = self.waiting.get(&offset)
-            && progress
-                .key
-                .and_then(|key| self.first_in_lane(key))
-                .is_none_or(|first| first == offset)
+            && progress.key.is_none_or(|key| {
+                self.first_in_lane(key).is_none_or(|first| first == offset)
+                    && !self.is_overtaken(key)
+            })
         {
             self.ready.insert(offset);
         }
@@ -198,6 +207,9 @@ impl Window {
     fn wait(&mut self, offset: i64, progress: Progress, due: Option<Timestamp>) {
         self.waiting.insert(offset, Waiting { progress, due });
         self.touch(offset);
+        if let Some(key) = progress.key.filter(|key| self.overtakers.remove(&(*key, offset))) {
+            self.offer_first(key);
+        }
         let Some(due) = due else { return self.offer(offset) };
         self.delayed.insert((due, offset));
         if mutant!(Mutant::M60) {
@@ -228,8 +240,13 @@ impl Window {
     fn leave_lane(&mut self, offset: i64, progress: Progress) {
         let Some(key) = progress.key else { return };
         self.lanes.remove(&(key, offset));
-        if let Some(next) = self.first_in_lane(key) {
-            self.offer(next);
+        self.overtakers.remove(&(key, offset));
+        self.offer_first(key);
+    }
+
+    fn offer_first(&mut self, key: u64) {
+        if let Some(first) = self.first_in_lane(key) {
+            self.offer(first);
         }
     }
 

@@ -1,5 +1,7 @@
 //! The broker as the host of share groups' windows: its logs, its way to the coordinators, and its way to dead-letter topics.
 
+mod takeover;
+
 use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -20,6 +22,7 @@ use thalweg_types::{
     Acks, CoordinatorKey, ErrorCode, GroupId, IsolationLevel, LeaderEpoch, Moment, Offset,
     PartitionIndex, Timestamp, TopicIdPartition, TopicName,
 };
+use tokio::task::JoinHandle;
 
 use crate::broker::{Broker, TopicRef};
 use crate::error::{FetchError, NotCurrent, NotLeading};
@@ -28,7 +31,8 @@ use crate::partition::Partition;
 
 /// The topic config without which no group may write its dead letters there.
 const TAKES_LETTERS: &str = "errors.deadletterqueue.group.enable";
-const LETTER_TIME_MAX: Duration = Duration::from_secs(10);
+/// Long, because a letter that has timed out may still be committed, and its next try is then a second copy.
+const LETTER_TIME_MAX: Duration = Duration::from_secs(300);
 /// Each waits for `remote.fetch.max.wait.ms`.
 const ARCHIVE_READS_MAX: usize = 10;
 
@@ -36,6 +40,7 @@ const ARCHIVE_READS_MAX: usize = 10;
 pub(crate) struct Peers {
     coordinators: Arc<dyn CoordinatorPort>,
     brokers: Arc<dyn BrokerPort>,
+    resuming: JoinHandle<()>,
 }
 
 pub(crate) struct BrokerHost {
@@ -51,7 +56,10 @@ impl Broker {
     pub fn connect(&self, coordinators: Arc<dyn CoordinatorPort>, brokers: Arc<dyn BrokerPort>) {
         self.connect_schemas(Arc::clone(&brokers));
         self.connect_backups(Arc::clone(&coordinators), Arc::clone(&brokers));
-        self.peers.get_or_init(|| Peers { coordinators, brokers });
+        self.peers.get_or_init(|| {
+            let resuming = takeover::resume(self.node_id, self.feed.clone(), self.windows.clone());
+            Peers { coordinators, brokers, resuming: tokio::spawn(resuming) }
+        });
     }
 
     fn peers(&self) -> Result<&Peers, Refusal> {
@@ -204,6 +212,12 @@ impl Host for BrokerHost {
 fn refused(error: impl Into<FetchError>) -> Refusal {
     let error = error.into();
     Refusal::new(error.code(), error.to_string())
+}
+
+impl Drop for Peers {
+    fn drop(&mut self) {
+        self.resuming.abort();
+    }
 }
 
 impl fmt::Debug for Peers {

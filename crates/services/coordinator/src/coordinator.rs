@@ -304,7 +304,9 @@ impl Coordinator {
         // Every random number is a system call; a member that has an id needs none.
         let may_need_id = match &request {
             Request::Join(_)
-            | Request::Share(_, share::Request::Load(..) | share::Request::AlterOffsets(_)) => true,
+            | Request::Share(_, share::Request::Load { .. } | share::Request::AlterOffsets(_)) => {
+                true
+            }
             Request::ConsumerHeartbeat(heartbeat) => heartbeat.member.is_empty(),
             _ => false,
         };

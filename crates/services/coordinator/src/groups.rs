@@ -15,7 +15,10 @@ use thalweg_metadata_core::{Image, Record as Fact, aliased_topic};
 use thalweg_metadata_feed::{Change, Feed};
 use thalweg_routes::ClientRef;
 use thalweg_types::access::Operation::Describe;
-use thalweg_types::{Caller, GroupId, Holder, Moment, OFFSETS_TOPIC, TopicId, TopicName, Uuid};
+use thalweg_types::{
+    Caller, GroupId, Holder, LeaderEpoch, Moment, OFFSETS_TOPIC, TopicId, TopicIdPartition,
+    TopicName, Uuid,
+};
 
 use crate::tenant::{Assignment, Tenant};
 
@@ -255,6 +258,10 @@ impl Topics for ImageTopics<'_> {
         for topic in self.image.topics().filter(|topic| self.is_visible(&topic.name)) {
             visit(&topic.name);
         }
+    }
+
+    fn leader_epoch(&self, at: TopicIdPartition) -> Option<LeaderEpoch> {
+        Some(self.image.topic_by_id(at.topic_id)?.partitions.get(&at.partition)?.leader_epoch)
     }
 
     fn renamed(&self) -> Option<&core::Renamed> {

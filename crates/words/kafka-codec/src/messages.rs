@@ -5,7 +5,8 @@
 
 #![allow(
     clippy::field_reassign_with_default,
-    reason = "generated: fields that a version lacks stay at their defaults"
+    clippy::single_match,
+    reason = "generated: fields that a version lacks stay at their defaults, and tags are matched however few they are"
 )]
 
 use crate::codec::{DecodeError, EncodeError, Reader, Writer};

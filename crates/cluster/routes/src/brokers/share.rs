@@ -248,18 +248,23 @@ fn route(image: &Image, at: TopicIdPartition) -> Result<Route, Error> {
 
 fn add_grants(all: &mut ShareAnswer, mut part: ShareAnswer) {
     if part.has_records() {
-        all.room = part.room;
+        (all.room, all.used_ms) = (part.room, part.used_ms);
     }
     all.lock_ms = all.lock_ms.max(part.lock_ms);
     all.granted.append(&mut part.granted);
 }
 
-/// This node's metadata has the partition and names that leader, so one of the two is behind, and that passes.
+/// This node's metadata has the partition and names that leader, so one of the two is behind, or the leader is about to be replaced. That passes.
 fn hide_leader_change(refusal: &mut Refusal) {
     use ErrorCode as Code;
     if matches!(
         refusal.code,
-        Code::NotLeaderOrFollower | Code::UnknownTopicId | Code::UnknownTopicOrPartition
+        Code::NotLeaderOrFollower
+            | Code::FencedLeaderEpoch
+            | Code::UnknownLeaderEpoch
+            | Code::OffsetNotAvailable
+            | Code::UnknownTopicId
+            | Code::UnknownTopicOrPartition
     ) {
         refusal.code = Code::LeaderNotAvailable;
     }

@@ -116,6 +116,7 @@ pub fn encode_answer(answer: ShareAnswer) -> proto::ShareResponse {
         grants: grants.collect(),
         room: Some(encode_room(answer.room)),
         lock_ms: answer.lock_ms,
+        used_ms: answer.used_ms,
     }
 }
 
@@ -136,6 +137,7 @@ pub(crate) fn decode_answer(
         granted: response.grants.into_iter().map(decode_grant).collect::<Result<_, _>>()?,
         room: decode_room(response.room),
         lock_ms: response.lock_ms,
+        used_ms: response.used_ms,
     })
 }
 

@@ -107,6 +107,7 @@ async fn store(
     for ((live, ticket), code) in waiting.into_iter().zip(codes) {
         if code != 0 {
             live.lose();
+            letters::outlast_reset(shared, group, &live);
             continue;
         }
         live.end_store(ticket);

@@ -14,7 +14,7 @@ use thalweg_types::{
 };
 use tokio::sync::{self, Notify, OwnedSemaphorePermit};
 
-use super::Shared;
+use super::{IfMissing, Shared};
 use crate::call::{Described, Refusal};
 use crate::host::View;
 
@@ -60,6 +60,7 @@ impl Live {
         shared: &Shared,
         (group, at): (&GroupId, TopicIdPartition),
         config: &ShareConfig,
+        if_missing: IfMissing,
         keeper: Arc<Notify>,
         place: OwnedSemaphorePermit,
     ) -> Result<Self, Refusal> {
@@ -70,6 +71,7 @@ impl Live {
             topic_id: at.topic_id.0,
             partition: at.partition.0,
             leader_epoch: view.epoch.0,
+            must_exist: if_missing == IfMissing::Fail,
         };
         let Response::LoadWindow(loaded) = host.ask(group, request.into()).await? else {
             return Err(ErrorCode::UnknownServerError.into());
@@ -270,7 +272,7 @@ fn changed_window(
     }
 }
 
-fn check(code: i16, message: Option<&str>) -> Result<(), Refusal> {
+pub(super) fn check(code: i16, message: Option<&str>) -> Result<(), Refusal> {
     match (ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError), message) {
         (ErrorCode::None, _) => Ok(()),
         (code, Some(message)) => Err(Refusal::new(code, message)),

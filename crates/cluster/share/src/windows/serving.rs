@@ -10,8 +10,8 @@ use thalweg_share_core::{Ack, AckKind, Acquired, Grant, ShareConfig, Taking, Una
 use thalweg_types::{ErrorCode, GroupId, Moment, TopicIdPartition};
 use tokio::time::{Instant, timeout_at};
 
-use super::Shared;
 use super::live::{Live, Ticket};
+use super::{IfMissing, Shared};
 use crate::call::{Refusal, Settlement, ShareAnswer, ShareCall, Take};
 
 /// For loads and stores together. Half of a Kafka client's request timeout, so that it still gets the answer.
@@ -44,9 +44,9 @@ pub(super) async fn share(
     let config = &shared.host.config(&group);
     let call = Call { shared, config, until: Instant::now() + COORDINATOR_WAIT_MAX };
     // Only with order by key does a window that is not live have holds.
-    let acknowledged =
-        settlements.iter().filter(|it| config.is_ordered && !it.acks.is_empty()).map(|it| it.at);
-    let wanted = take.iter().flat_map(|take| &take.partitions).map(|wanted| wanted.at);
+    let acknowledged = settlements.iter().filter(|it| config.is_ordered && !it.acks.is_empty());
+    let acknowledged = acknowledged.map(|it| (it.at, IfMissing::Fail));
+    let wanted = take.iter().flat_map(|take| &take.partitions).map(|it| (it.at, IfMissing::Create));
     let mut lives = call.open(&group, acknowledged.chain(wanted).collect()).await;
     for Settlement { at, .. } in &settlements {
         if !lives.contains_key(at)
@@ -58,7 +58,7 @@ pub(super) async fn share(
     let settling: Vec<_> =
         settlements.iter().map(|settlement| call.settle(&lives, settlement)).collect();
     let mut answer = ShareAnswer { lock_ms: config.lock_ms, ..ShareAnswer::default() };
-    let locks_end = Instant::now() + Duration::from_millis(config.lock_ms);
+    let locks_begin = Instant::now();
     let granting = match &take {
         Some(take) => call.take(&lives, take, &mut answer).await,
         None => Vec::new(),
@@ -76,10 +76,11 @@ pub(super) async fn share(
             None => live.view(shared, config).map(drop),
         });
     }
+    answer.used_ms = u64::try_from(locks_begin.elapsed().as_millis()).unwrap_or(u64::MAX);
+    let is_in_time = answer.used_ms < config.lock_ms;
     let grants = granting.into_iter().zip(proofs).map(|(mut unsent, proof)| {
         // After a slow store, another worker may have the records already.
-        let proof =
-            proof.and_then(|()| if Instant::now() < locks_end { Ok(()) } else { Err(too_slow()) });
+        let proof = proof.and_then(|()| if is_in_time { Ok(()) } else { Err(too_slow()) });
         (unsent.live.at, proof.map(|()| std::mem::take(&mut unsent.taking.grant)))
     });
     answer.granted.extend(grants);
@@ -88,20 +89,30 @@ pub(super) async fn share(
 
 impl Call<'_> {
     /// Loads the missing windows side by side.
-    async fn open(&self, group: &GroupId, mut partitions: Vec<TopicIdPartition>) -> Lives {
+    async fn open(
+        &self,
+        group: &GroupId,
+        mut partitions: BTreeMap<TopicIdPartition, IfMissing>,
+    ) -> Lives {
         let mut lives = Lives::new();
-        partitions.sort_unstable();
-        partitions.dedup();
-        partitions.retain(|at| {
+        partitions.retain(|at, _| {
             self.shared
                 .live(group, *at, self.config)
                 .map(|live| lives.insert(*at, Ok(live)))
                 .is_none()
         });
-        let loads = partitions.into_iter().map(|at| async move {
-            let opened =
-                timeout_at(self.until, Box::pin(self.shared.open(group, at, self.config))).await;
-            (at, opened.unwrap_or_else(|_| Err(too_slow())))
+        let loads = partitions.into_iter().map(|(at, if_missing)| async move {
+            let opening = Box::pin(self.shared.open(group, at, self.config, if_missing));
+            let opened = match timeout_at(self.until, opening).await {
+                Ok(Err(missing))
+                    if missing.code == ErrorCode::GroupIdNotFound
+                        && if_missing == IfMissing::Fail =>
+                {
+                    Err(refusal(Unacknowledged::NotHeld))
+                }
+                opened => opened.unwrap_or_else(|_| Err(too_slow())),
+            };
+            (at, opened)
         });
         lives.extend(join_all(loads).await);
         lives

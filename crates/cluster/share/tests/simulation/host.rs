@@ -64,7 +64,11 @@ impl NodeHost {
         let log = &world.logs_of(self.node).unwrap_or(&world.logs)[partition];
         let record = log.at(std::str::from_utf8(header.value?).ok()?.parse().ok()?)?;
         let has_copy = world.producer.find(letter.value).is_some_and(|it| it.id == record.id);
-        (has_copy == self.sim.config.dead_letters.as_ref()?.has_copies).then_some(*record)
+        let is_too_large = letter.headers.clone().any(|it| {
+            it.value.is_some_and(|value| value.ends_with(b"the record is too large to copy"))
+        });
+        let needs_copy = self.sim.config.dead_letters.as_ref()?.has_copies && !is_too_large;
+        (has_copy == needs_copy).then_some(*record)
     }
 }
 

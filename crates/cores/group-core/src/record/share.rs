@@ -51,7 +51,7 @@ pub struct Head {
     pub sequence: i64,
     /// [`Offset::NONE`] until the group has a position.
     pub frontier: Offset,
-    /// Of the leader that stored the frontier; [`LeaderEpoch::NONE`] after a reset.
+    /// Of the leader that stored the frontier, or that led at a reset. [`LeaderEpoch::NONE`] if that is not known.
     pub frontier_epoch: LeaderEpoch,
 }
 

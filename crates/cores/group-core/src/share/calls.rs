@@ -28,7 +28,8 @@ impl Groups {
                 check_heartbeat(heartbeat, step.config.records_bytes_max / 2)?;
                 heartbeat.member_epoch.0 == 0
             }
-            Request::Load(..) | Request::AlterOffsets(_) => true,
+            Request::Load { must_exist, .. } => !must_exist,
+            Request::AlterOffsets(_) => true,
             Request::Store(_) | Request::DescribeOffsets | Request::DeleteOffsets(_) => false,
         };
         if creates && !self.groups.contains(id) && !self.offsets.has(id) {
@@ -47,7 +48,10 @@ impl Groups {
             Request::Heartbeat(heartbeat) => {
                 group.heartbeat(heartbeat, client, step).map(Response::Heartbeat)
             }
-            Request::Load(at, leader_epoch) => group.load(at, leader_epoch, fresh, step),
+            Request::Load { at, must_exist: true, .. } if !group.has_position(at) => Err(
+                Refusal::new(ErrorCode::GroupIdNotFound, "the group has not read the partition"),
+            ),
+            Request::Load { at, leader_epoch, .. } => group.load(at, leader_epoch, fresh, step),
             Request::Store(stores) => Ok(Response::Codes(
                 stores.into_iter().map(|store| group.store(store, step)).collect(),
             )),

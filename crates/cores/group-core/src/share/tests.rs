@@ -43,6 +43,14 @@ impl World {
         positions.iter().map(|position| position.start.0).collect()
     }
 
+    fn load(&mut self, partition: i32, must_exist: bool) -> Result<Head, ErrorCode> {
+        let at = TopicIdPartition { partition: PartitionIndex(partition), ..AT };
+        match self.share(Request::Load { at, leader_epoch: LeaderEpoch(0), must_exist })? {
+            Response::Loaded(head, _) => Ok(head),
+            other => panic!("{other:?}"),
+        }
+    }
+
     fn delete_group(&mut self) -> ErrorCode {
         let crate::Response::DeleteGroups(results) =
             self.ask(crate::Request::DeleteGroups(vec![GROUP.into()]))
@@ -138,4 +146,34 @@ fn the_windows_of_a_topic_in_the_trash_return_with_it() {
     world.pass(3 * world.config.offsets_check_interval_ms);
     world.change_topics(|topics| topics.restore(1, "u"));
     assert_eq!(world.starts(), [7]);
+}
+
+#[test]
+fn only_partitions_that_were_added_begin_at_their_first_record() {
+    let mut world = World::new(&[("t", 3)]);
+    assert_eq!(world.load(0, false).unwrap().frontier, Offset::NONE);
+    world.change_topics(|topics| topics.set("t", 1, 6));
+    world.reload();
+    assert_eq!(world.starts(), [0; 3]);
+    let frontiers = [4, 1, 3, 2, 5].map(|index| world.load(index, false).unwrap().frontier.0);
+    assert_eq!(frontiers, [0, -1, 0, -1, 0]);
+    world.share(Request::DeleteOffsets(vec![AT.topic_id])).unwrap();
+    assert_eq!(world.load(5, false).unwrap().frontier, Offset::NONE);
+}
+
+#[test]
+fn a_load_of_what_must_exist_creates_nothing() {
+    let mut world = World::new(&[("t", 2)]);
+    assert_eq!((world.load(0, true), world.log.len()), (Err(ErrorCode::GroupIdNotFound), 0));
+    world.share(Request::AlterOffsets(vec![(AT, Offset(7))])).unwrap();
+    assert_eq!(world.load(1, true), Err(ErrorCode::GroupIdNotFound));
+    assert_eq!(world.load(0, true).unwrap().frontier, Offset(7));
+}
+
+#[test]
+fn a_reset_notes_the_epoch_of_the_log_that_it_means() {
+    let mut world = World::new(&[("t", 1)]);
+    world.change_topics(|topics| topics.leader_epoch = Some(LeaderEpoch(3)));
+    world.share(Request::AlterOffsets(vec![(AT, Offset(7))])).unwrap();
+    assert_eq!(world.load(0, true).unwrap().frontier_epoch, LeaderEpoch(3));
 }

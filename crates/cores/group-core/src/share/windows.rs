@@ -2,12 +2,17 @@
 //!
 //! A window has one writer: the leader that loaded it last, and so knows its id. A long append can break off after any record. So each
 //! change writes its records in an order in which every beginning loses nothing.
+//!
+//! When a group meets a topic, its last partition gets a head. So a partition beyond the last head was added later, and the group reads it
+//! from its first record (KAFKA-20742).
 
 use std::collections::BTreeMap;
 
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_share_core::{BLOCK_OFFSETS, Block};
-use thalweg_types::{ErrorCode, LeaderEpoch, Offset, TopicIdPartition, Uuid};
+use thalweg_types::{
+    ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicIdPartition, Uuid,
+};
 
 use super::{Group, Position, Response, Store};
 use crate::Refusal;
@@ -22,6 +27,8 @@ const NO_HEAD: Head = Head {
     frontier: Offset::NONE,
     frontier_epoch: LeaderEpoch::NONE,
 };
+
+const ADDED_HEAD: Head = Head { frontier: Offset::ZERO, ..NO_HEAD };
 
 #[derive(Debug, Default)]
 pub(super) struct StoredWindow {
@@ -66,6 +73,7 @@ impl Group {
         id: Uuid,
         step: &mut Step<'_>,
     ) -> Result<Response, Refusal> {
+        self.meet(at, step);
         let before = self.head(at);
         if leader_epoch < before.leader_epoch && !mutant!(Mutant::M52) {
             let message =
@@ -111,7 +119,8 @@ impl Group {
         ErrorCode::None
     }
 
-    /// The head goes first, because its new id stops the leader's stores.
+    /// The head goes first, because its new id stops the leader's stores. Dying records that are not delivered again keep their right to a
+    /// letter (Q4).
     pub(super) fn reset(
         &mut self,
         at: TopicIdPartition,
@@ -119,14 +128,25 @@ impl Group {
         id: Uuid,
         step: &mut Step<'_>,
     ) {
+        self.meet(at, step);
+        let (before, frontier) = (self.head(at), frontier.max(Offset::NONE));
+        // With it, the next leader notices if an unclean election has put other records below the frontier.
+        let frontier_epoch = step.topics.leader_epoch(at).filter(|_| frontier != Offset::NONE);
         let head = Head {
             id,
-            leader_epoch: self.head(at).leader_epoch,
-            frontier: frontier.max(Offset::NONE),
-            ..NO_HEAD
+            leader_epoch: before.leader_epoch,
+            sequence: 0,
+            frontier,
+            frontier_epoch: frontier_epoch.unwrap_or(LeaderEpoch::NONE),
         };
         self.emit(step, ShareRecord::Head(at, Some(head)));
-        self.truncate(at, Offset::ZERO, step);
+        self.truncate(at, frontier.min(before.frontier), step);
+        let dying: Vec<_> = self.blocks(at).map(|(index, block)| (*index, block.dying())).collect();
+        dying.into_iter().for_each(|(index, block)| self.store_block(at, index, block, step));
+    }
+
+    pub(super) fn has_position(&self, at: TopicIdPartition) -> bool {
+        self.head(at).frontier != Offset::NONE
     }
 
     /// Returns the number of tombstones.
@@ -146,23 +166,31 @@ impl Group {
         count
     }
 
+    /// With the added partitions that no leader has loaded yet.
     pub(super) fn positions(&self, topics: &dyn Topics) -> Vec<Position> {
-        let position = |(at, window): (&TopicIdPartition, &StoredWindow)| {
-            let Head { frontier, leader_epoch, .. } =
-                window.head.filter(|head| head.frontier != Offset::NONE)?;
-            let first = window.blocks.iter().find_map(|(index, block)| {
+        let position = |at: TopicIdPartition, head: Head| {
+            let Head { frontier, leader_epoch, .. } = head;
+            let first = self.blocks(at).find_map(|(index, block)| {
                 Some(index * BLOCK_OFFSETS + i64::from(block.runs().first()?.first))
             });
             Some(Position {
-                topic: topics.name_of(at.topic_id)?,
-                at: *at,
+                topic: topics.name_of(at.topic_id).filter(|_| frontier != Offset::NONE)?,
+                at,
                 leader_epoch,
                 start: first.map_or(frontier, |first| frontier.min(Offset(first))),
                 frontier,
-                unfinished: window.blocks.values().map(Block::record_count).sum(),
+                unfinished: self.blocks(at).map(|(_, block)| block.record_count()).sum(),
             })
         };
-        self.windows.iter().filter_map(position).collect()
+        let mut positions = Vec::new();
+        for &at in self.windows.keys() {
+            positions.extend(position(at, self.head(at)));
+            if self.last_head(at.topic_id) == Some(at.partition.0) {
+                let added = at.partition.0 + 1..partition_count(topics, at.topic_id);
+                positions.extend(added.filter_map(|it| position(beside(at, it), ADDED_HEAD)));
+            }
+        }
+        positions
     }
 
     pub(super) fn change_window(
@@ -175,6 +203,26 @@ impl Group {
         if window.head.is_none() && window.blocks.is_empty() {
             self.windows.remove(&at);
         }
+    }
+
+    /// Notes which partitions the topic has, or which were added up to this one. Heads ascend, so a break leaves the rest beyond the last.
+    fn meet(&mut self, at: TopicIdPartition, step: &mut Step<'_>) {
+        let Some(last) = self.last_head(at.topic_id) else {
+            let last = partition_count(step.topics, at.topic_id) - 1;
+            if last > at.partition.0 {
+                self.emit(step, ShareRecord::Head(beside(at, last), Some(NO_HEAD)));
+            }
+            return;
+        };
+        for index in last + 1..=at.partition.0 {
+            self.emit(step, ShareRecord::Head(beside(at, index), Some(ADDED_HEAD)));
+        }
+    }
+
+    fn last_head(&self, topic_id: TopicId) -> Option<i32> {
+        let at = |index| TopicIdPartition { topic_id, partition: PartitionIndex(index) };
+        let mut windows = self.windows.range(at(0)..=at(i32::MAX));
+        windows.rfind(|(_, window)| window.head.is_some()).map(|(at, _)| at.partition.0)
     }
 
     fn head(&self, at: TopicIdPartition) -> Head {
@@ -203,4 +251,12 @@ impl Group {
             self.store_block(at, index, block, step);
         }
     }
+}
+
+fn beside(at: TopicIdPartition, index: i32) -> TopicIdPartition {
+    TopicIdPartition { partition: PartitionIndex(index), ..at }
+}
+
+fn partition_count(topics: &dyn Topics, id: TopicId) -> i32 {
+    topics.name_of(id).and_then(|name| topics.topic(name.as_str())).map_or(0, |it| it.partitions)
 }

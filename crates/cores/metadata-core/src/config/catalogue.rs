@@ -162,7 +162,7 @@ pub(super) const GROUP: &[Definition] = configs! {
     "share.assignment.interval.ms" Int Some("0"), Allowed::Range(0, INT_MAX), [], Dynamic, ASSIGNED_AT_ONCE;
     "share.assignor.offload.enable" Boolean Some("false"), Allowed::Any, [], Dynamic, ASSIGNED_AT_ONCE;
     "share.auto.offset.reset" String Some("latest"), SHARE_STARTS, [], Dynamic,
-        "Where a share group begins in a partition that it has not read yet.";
+        "Where a share group begins in a topic that it has not read yet.";
     "share.delivery.count.limit" Int Some("5"), Allowed::Range(2, 25), [], Dynamic,
         "Deliveries after which a share group gives a record up.";
     "share.heartbeat.interval.ms" Int Some("5000"), Allowed::Range(500, HOUR_MS), [], Dynamic,

@@ -122,6 +122,9 @@ impl Window {
     ) -> Option<(Offset, usize)> {
         let Taking { room, next, is_over, .. } = taking;
         let from = self.next_offset(*next, end, config).filter(|_| !is_over && !room.is_full())?;
+        if self.next_unkeyed(config).is_some() {
+            return Some((Offset(from), READ_BYTES_MAX));
+        }
         let count = ((room.records_max - room.records) as usize).min(config.locks_max);
         Some((
             Offset(from),
@@ -137,6 +140,10 @@ impl Window {
         config: &ShareConfig,
         now: Now,
     ) -> Result<(), BatchError> {
+        if self.next_unkeyed(config).is_some() {
+            taking.is_over |= !self.learn_keys(read)?;
+            return Ok(());
+        }
         let mut next = read.from.0;
         for slice in &read.batches {
             for batch in Batches::new(slice) {
@@ -172,6 +179,9 @@ impl Window {
     }
 
     fn next_offset(&self, from: i64, end: Offset, config: &ShareConfig) -> Option<i64> {
+        if let Some(unkeyed) = self.next_unkeyed(config) {
+            return (unkeyed < end.0).then_some(unkeyed);
+        }
         let new = || (self.frontier >= from && !self.is_full()).then_some(self.frontier);
         self.ready
             .range(from..)
@@ -272,6 +282,9 @@ impl Window {
         }
         self.frontier += 1;
         let (config, now) = (picking.config, picking.now);
+        if !config.is_ordered {
+            self.note_unkeyed(offset);
+        }
         let key = record.filter(|_| config.is_ordered).and_then(|record| record.key).map(hash);
         let due = record
             .filter(|_| config.is_scheduled)

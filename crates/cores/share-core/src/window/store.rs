@@ -82,7 +82,6 @@ impl Window {
         config: &ShareConfig,
         now: Now,
     ) {
-        self.lanes.extend(progress.key.map(|key| (key, offset)));
         match state {
             Stored::Free { due } => {
                 self.wait(offset, progress, due.filter(|_| !mutant!(Mutant::M65)))
@@ -91,10 +90,14 @@ impl Window {
             Stored::Held(holder) => {
                 self.hold(offset, progress, *holder, now.moment.saturating_add_ms(config.lock_ms))
             }
-            Stored::Dying { .. } if mutant!(Mutant::M67) => self.finish(offset, progress),
+            Stored::Dying { .. } if mutant!(Mutant::M67) => return self.finish(offset, progress),
             Stored::Dying { cause } => {
                 drop(self.dying.insert(offset, (progress, Arc::clone(cause))))
             }
+        }
+        match progress.key {
+            Some(key) => self.join_lane(offset, key),
+            None => self.note_unkeyed(offset),
         }
     }
 

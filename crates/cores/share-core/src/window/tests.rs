@@ -212,3 +212,27 @@ fn what_compaction_has_removed_finishes_by_itself() {
     assert_eq!(rig.take(ANN, 10), [1, 6, 7, 8]);
     assert_eq!(rig.window.take_tally().deleted, 1);
 }
+
+#[test]
+fn order_that_is_switched_on_later_holds_for_the_records_that_are_under_way() {
+    for is_reloaded in [false, true] {
+        let mut rig = Rig::new(&[]);
+        rig.append("aabb", None);
+        rig.append("ab", None);
+        assert_eq!(rig.take(ANN, 4), [0, 1, 2, 3]);
+        rig.settle(ANN, &[(0, 0), (2, 3)], &AckKind::Release { delay_ms: None }).unwrap();
+        rig.config.is_ordered = true;
+        assert_eq!(rig.take(BOB, 10), [2], "the second record of `a` is still held");
+        if is_reloaded {
+            let Changes { frontier, blocks } = rig.window.take_changes(&rig.config);
+            rig.window = Window::load(frontier, blocks, None, &rig.config, rig.now);
+            assert_eq!(rig.take(BOB, 10), [0; 0]);
+        }
+        rig.settle(ANN, &[(1, 1)], &AckKind::Release { delay_ms: None }).unwrap();
+        assert_eq!(rig.take(BOB, 10), [0]);
+        for (done, next) in [([0, 2], [1, 3]), ([1, 3], [4, 5])] {
+            rig.settle(BOB, &done.map(|it| (it, it)), &AckKind::Accept).unwrap();
+            assert_eq!(rig.take(BOB, 10), next);
+        }
+    }
+}
