@@ -19,6 +19,7 @@
 //! | topic | modules |
 //! |---|---|
 //! | gRPC clients in groups | `consumer::subscribe` |
+//! | how much a worker holds, and for how long | `pace`, `queue::holds` |
 //! | group lag and its diagnosis | `groups::lag`, `groups::diagnose::rules` |
 //! | transactions over gRPC | `transactions` |
 //! | the rights that each method needs | `rights::table` |
@@ -36,6 +37,7 @@ pub mod fuzzing;
 mod groups;
 mod kafka;
 mod metrics;
+mod pace;
 mod peek;
 mod producer;
 mod queue;

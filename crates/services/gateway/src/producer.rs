@@ -37,7 +37,7 @@ impl proto::producer_server::Producer for ProducerService {
     ) -> Result<Response<proto::ProduceResponse>, Status> {
         let context = context_of(&request);
         let plan = plan::plan(&self.0, request.into_inner(), &context, Ahead::NoStream).await?;
-        let answer = delivery::deliver(Arc::clone(&self.0), plan, context.deadline).await?;
+        let answer = delivery::deliver(Arc::clone(&self.0), plan, Arc::new(context)).await?;
         Ok(Response::new(answer))
     }
 

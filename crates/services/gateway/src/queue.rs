@@ -1,5 +1,6 @@
 //! The Queue service: share groups for workers that speak gRPC.
 
+mod holds;
 mod member;
 mod receive;
 mod settling;

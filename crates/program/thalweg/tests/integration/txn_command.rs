@@ -88,7 +88,7 @@ fn an_open_transaction_is_found_and_aborted_and_its_producer_is_fenced() {
     shell.until("txn list", "complete-abort");
     assert_eq!(shell.json("txn list --blocking"), json!([]));
     assert!(shell.values("t --isolation read-committed").is_empty());
-    assert_eq!(code(producer.send("4")), ErrorCode::TransactionAbortable);
+    assert_eq!(code(producer.send("4")), ErrorCode::ProducerFenced);
     assert_eq!(code(producer.end(Commit)), ErrorCode::ProducerFenced);
     assert_eq!(code(producer.end(Abort)), ErrorCode::ProducerFenced);
 }

@@ -69,8 +69,8 @@ impl InHand {
         self.batches.is_empty() && self.records.is_empty()
     }
 
-    /// The next piece, of about `budget_bytes`. At least one batch or record, if there is one.
-    pub(super) async fn answer(&mut self, budget_bytes: usize) -> Piece {
+    /// The next piece, of about `budget_bytes` and at most so many decoded records. At least one batch or record, if there is one.
+    pub(super) async fn answer(&mut self, budget_bytes: usize, records_max: usize) -> Piece {
         let mut answer = proto::FetchedPartition {
             topic: self.partition.topic.to_string(),
             partition: self.partition.partition.0,
@@ -80,9 +80,11 @@ impl InHand {
         if let Ok(fetched) = &self.result {
             answer = with_positions(answer, fetched);
             let filled = match self.form {
-                Form::Records => self.fill_records(&mut answer, budget_bytes).await.map(|bytes| {
-                    (bytes, answer.records.last().map(|record| record.offset.saturating_add(1)))
-                }),
+                Form::Records => {
+                    self.fill_records(&mut answer, budget_bytes, records_max).await.map(|bytes| {
+                        (bytes, answer.records.last().map(|record| record.offset.saturating_add(1)))
+                    })
+                }
                 Form::Batches => self.fill_batches(&mut answer).await,
             };
             match filled {
@@ -99,12 +101,15 @@ impl InHand {
         &mut self,
         answer: &mut proto::FetchedPartition,
         budget_bytes: usize,
+        records_max: usize,
     ) -> Result<usize, Error> {
         let mut used_bytes = 0;
         loop {
             while let Some(record) = self.records.front() {
                 let bytes = decode::charged_bytes(record);
-                if used_bytes > 0 && used_bytes + bytes > budget_bytes {
+                let is_full =
+                    used_bytes + bytes > budget_bytes || answer.records.len() >= records_max;
+                if used_bytes > 0 && is_full {
                     return Ok(used_bytes);
                 }
                 used_bytes += bytes;

@@ -288,7 +288,8 @@ impl Reader {
             && let Some(hand) = self.in_hand.front_mut()
         {
             let from = hand.partition.wanted.offset;
-            let Piece { answer, mut bytes, .. } = hand.answer(self.max_bytes - used_bytes).await;
+            let Piece { answer, mut bytes, .. } =
+                hand.answer(self.max_bytes - used_bytes, usize::MAX).await;
             if bytes == 0 && answer.next_offset > from.0 {
                 // Only hidden batches: a client that reads up to an offset must learn that it is there. It is not free, because clients
                 // grant what they were charged, and a grant of 0 is an error.

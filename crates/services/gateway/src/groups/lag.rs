@@ -87,11 +87,13 @@ pub(crate) async fn lag(
     let queue =
         (description.r#type() == proto::GroupType::Share).then(|| share::config(shared, group));
     let mut readers = readers(&description);
-    let share::Progress { starts: committed, unfinished } = match queue {
-        Some(_) => {
+    let share::Progress { starts: committed, unfinished } = match &queue {
+        Some(config) => {
             // All members read all partitions.
             readers.values_mut().for_each(String::clear);
-            share::progress(shared, group, context).await?
+            let mut progress = share::progress(shared, group, context).await?;
+            share::add_unread(shared, config.start, &mut progress.starts).await;
+            progress
         }
         None => share::Progress {
             starts: offsets::committed(shared, group, None, false, context).await?,

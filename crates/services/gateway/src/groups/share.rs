@@ -1,5 +1,6 @@
 //! What differs for share groups when they are described, measured and reset.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_kafka::messages::{
@@ -10,10 +11,14 @@ use thalweg_kafka::messages::{
 };
 use thalweg_metadata_core::ConfigResource;
 use thalweg_proto::admin::v1 as proto;
+use thalweg_routes::OffsetQuery;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_share_core::ShareConfig;
 use thalweg_types::access::Operation::Read;
-use thalweg_types::{CoordinatorKey, PartitionIndex, TopicIdPartition, TopicName};
+use thalweg_types::{
+    CoordinatorKey, IsolationLevel, PartitionIndex, ShareStart, Timestamp, TopicIdPartition,
+    TopicName,
+};
 
 use super::by_topic;
 use super::describe::{state, what};
@@ -29,7 +34,7 @@ pub(super) struct Progress {
     pub(super) unfinished: BTreeMap<Name, i64>,
 }
 
-pub(super) fn config(shared: &Shared, group: &str) -> ShareConfig {
+pub(crate) fn config(shared: &Shared, group: &str) -> ShareConfig {
     let resource = ConfigResource::Group(group.into());
     shared.feed.with_image(|image| ShareConfig::of(|name| image.config(&resource, name)))
 }
@@ -87,6 +92,37 @@ pub(super) async fn progress(
         }
     }
     Ok(progress)
+}
+
+/// Adds where the group would begin in the partitions of its topics that no worker has asked for yet. At the latest record, nothing waits.
+pub(super) async fn add_unread(
+    shared: &Shared,
+    start: ShareStart,
+    starts: &mut BTreeMap<Name, Kept>,
+) {
+    let (image, now) = (shared.feed.image(), shared.clock.now());
+    let topics: BTreeSet<_> = starts.keys().map(|(topic, _)| topic.clone()).collect();
+    for topic in topics.iter().filter_map(|name| image.topic(name)) {
+        for &partition in topic.partitions.keys() {
+            let Entry::Vacant(unread) = starts.entry((topic.name.to_string(), partition.0)) else {
+                continue;
+            };
+            let offset = match start {
+                ShareStart::Latest => None,
+                ShareStart::Earliest => Some(Ok(0)),
+                ShareStart::Ago(ms) => {
+                    let time = Timestamp(now.0.saturating_sub_unsigned(ms).max(0));
+                    let (name, query) = (topic.name.clone(), OffsetQuery::Timestamp(time));
+                    let isolation = IsolationLevel::ReadUncommitted;
+                    let found = shared.broker.list_offset(name, partition, query, isolation).await;
+                    found.map(|found| Some(found?.offset.0)).transpose()
+                }
+            };
+            if let Some(offset) = offset {
+                unread.insert(offset.map(|offset| Some(Position::at(offset))));
+            }
+        }
+    }
 }
 
 /// Takes the finished records out of the rows' lag, and adds what the leaders know.

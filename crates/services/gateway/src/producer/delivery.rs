@@ -6,15 +6,16 @@ use std::time::Duration;
 use bytes::BytesMut;
 use futures_util::future::join_all;
 use thalweg_proto::producer::v1 as proto;
+use thalweg_record::Batches;
 use thalweg_routes::{ProduceCall, Produced, Transaction};
-use thalweg_rpc::{Deadline, Error, RECORD_MESSAGES_MAX};
+use thalweg_rpc::{CallContext, Error, RECORD_MESSAGES_MAX};
 use thalweg_types::{Acks, ErrorCode, Offset, Outcome, PartitionIndex, TopicName};
 use tokio::time::Instant;
 
 use super::batches::Part;
 use super::plan::Plan;
 use crate::shared::Shared;
-use crate::transactions::errors;
+use crate::transactions::{calls, errors};
 
 /// Pause before a partition that is just being set up is tried again.
 const NEW_TOPIC_RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -25,6 +26,7 @@ const TIMEOUT_MIN: Duration = Duration::from_millis(1);
 /// Where the batches of one plan go, all the same way.
 struct Delivery {
     shared: Arc<Shared>,
+    context: Arc<CallContext>,
     topic: TopicName,
     acks: Acks,
     timeout: Duration,
@@ -42,15 +44,16 @@ type Delivered = (Part, Result<Produced, Error>);
 pub(super) async fn deliver(
     shared: Arc<Shared>,
     plan: Plan,
-    deadline: Deadline,
+    context: Arc<CallContext>,
 ) -> Result<proto::ProduceResponse, Error> {
     let Plan { order, mut parts, topic_is_new, turn, .. } = plan;
-    let timeout = order.timeout.min(deadline.remaining());
+    let timeout = order.timeout.min(context.deadline.remaining());
     if timeout.is_zero() {
         return Err(Error::expired_before_start());
     }
     let delivery = Delivery {
         shared,
+        context,
         topic: order.topic,
         acks: order.acks,
         timeout,
@@ -121,15 +124,22 @@ impl Delivery {
         let batch = std::mem::take(&mut part.batch);
         self.shared.metrics.produced_records.inc_by(part.record_count.into());
         self.shared.metrics.produced_bytes.inc_by(batch.len() as u64);
+        let producer = self.transaction.as_ref().and_then(|transaction| {
+            let (header, _) = Batches::new(&batch).next()?.ok()?;
+            Some((transaction.id.as_str(), (header.producer_id, header.producer_epoch)))
+        });
         let result = if self.topic_is_new {
             self.deliver_to_new_partition(part.partition, batch, timeout).await
         } else {
             self.shared.broker.produce(self.call(part.partition, batch, timeout)).await
         };
         let result = result.map_err(|error| with_request_indexes(error, &part.record_indexes));
-        match self.transaction {
-            None => result,
-            Some(_) => result.map_err(errors::of_write),
+        match (result, producer) {
+            (Err(error), Some((id, producer))) => {
+                let is_fenced = calls::is_fenced(&self.shared, id, producer, &self.context);
+                Err(errors::of_write(error, Box::pin(is_fenced)).await)
+            }
+            (result, _) => result,
         }
     }
 

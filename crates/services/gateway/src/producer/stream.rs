@@ -47,7 +47,7 @@ pub(super) fn answers(
     let (answers, stream) = mpsc::channel(ANSWERS_WAITING_MAX);
     let pipeline = Pipeline {
         shared,
-        context,
+        context: Arc::new(context),
         delivering: FuturesOrdered::new(),
         begun: VecDeque::new(),
         ahead: None,
@@ -72,7 +72,7 @@ pub(super) fn answers(
 
 struct Pipeline {
     shared: Arc<Shared>,
-    context: CallContext,
+    context: Arc<CallContext>,
     /// Unanswered requests, oldest first.
     delivering: FuturesOrdered<Delivering>,
     begun: VecDeque<Begun>,
@@ -152,7 +152,8 @@ impl Pipeline {
                 }
                 begun.goes_alone = plan.goes_alone;
                 let shared = Arc::clone(&self.shared);
-                let mut delivering = delivery::deliver(shared, plan, self.context.deadline).boxed();
+                let mut delivering =
+                    delivery::deliver(shared, plan, Arc::clone(&self.context)).boxed();
                 match poll_immediate(&mut delivering).await {
                     Some(result) => std::future::ready(result).boxed(),
                     None => delivering,

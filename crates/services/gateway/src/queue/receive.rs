@@ -2,12 +2,12 @@
 //!
 //! All settlements that have arrived go with the next call for records, so that both share one store.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
+use parking_lot::Mutex;
 use thalweg_proto::queue::v1 as proto;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_share_core::Parting;
@@ -16,11 +16,13 @@ use tokio::time::{Instant, sleep_until};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
+use super::holds::{Holds, keep_locks};
 use super::member::Member;
 use super::settling::Settling;
 use super::worker::Worker;
 use super::{BYTES_DEFAULT, RECORDS_MAX};
 use crate::consumer::{too_late, unreadable};
+use crate::groups::share::config;
 use crate::shared::{Shared, stopping_error};
 use crate::words;
 use proto::receive_request::Message;
@@ -32,16 +34,7 @@ struct Inbox {
     requests: Streaming<proto::ReceiveRequest>,
     settlements: Vec<proto::Settlement>,
     is_closed: bool,
-}
-
-/// How many more records the client may get.
-struct Credit {
-    unsettled_max: u32,
-    /// Of the stream's limit.
-    left: u64,
-    /// When each lock ends, by its token.
-    unsettled: HashMap<String, Instant>,
-    lock: Duration,
+    is_draining: bool,
 }
 
 pub(super) fn deliveries(
@@ -81,28 +74,30 @@ async fn receive(
     let Some(Message::Start(start)) = first.message else {
         return Err(Error::invalid_request("the first message must be start"));
     };
-    let credit = Credit::new(&start)?;
+    let holds = Mutex::new(Holds::new(&start)?);
     let mut worker = Worker::new(shared, context, &start.group_id, &start.topics)?;
     let mut member = Member::new(shared, context, &worker);
     member.join().await?;
-    let inbox = Inbox { requests, settlements: Vec::new(), is_closed: false };
+    let inbox = Inbox { requests, settlements: Vec::new(), is_closed: false, is_draining: false };
+    let group = worker.group.clone();
     let (parting, result) = tokio::select! {
         biased;
         result = interrupted() => (Parting::Broken, result),
         error = member.stay() => (Parting::Broken, Err(error)),
-        result = work((shared, context), &mut worker, inbox, credit, responses) => (if result.is_ok() { Parting::Closed } else { Parting::Broken }, result),
+        () = keep_locks(shared, &group, &holds) => (Parting::Broken, Ok(())),
+        result = work((shared, context), &mut worker, inbox, &holds, responses) => (if result.is_ok() { Parting::Closed } else { Parting::Broken }, result),
     };
-    worker.part(parting).await;
+    worker.part(holds.into_inner().grants(), parting).await;
     member.leave().await;
     result
 }
 
-/// Returns when the client has closed its side and has all its results.
+/// Returns when the client has all its results, after it has closed its side or drained the stream.
 async fn work(
     (shared, context): (&Shared, &CallContext),
     worker: &mut Worker<'_>,
     mut inbox: Inbox,
-    mut credit: Credit,
+    holds: &Mutex<Holds>,
     responses: &Responses,
 ) -> Result<(), Error> {
     let mut is_first = true;
@@ -110,23 +105,25 @@ async fn work(
         // Before anything is granted, so that a client which does not read is given nothing.
         let place =
             responses.reserve().await.map_err(|_| Error::invalid_request("the client has gone"))?;
-        let settlements = inbox.drain()?;
-        credit.settle(&settlements);
-        let records_max = if inbox.is_closed { 0 } else { credit.room() };
+        let settlements = inbox.take_settlements()?;
+        let lock = Duration::from_millis(config(shared, worker.group.as_str()).lock_ms);
+        holds.lock().settle(&settlements, lock);
+        let is_taking = !inbox.is_closed && !inbox.is_draining;
+        let records_max = holds.lock().room() * u32::from(is_taking);
         let settling = Settling::new(shared, shared.rights(context)?, settlements);
         let response = worker.exchange(settling, records_max, BYTES_DEFAULT).await?;
-        credit.charge(&response);
+        holds.lock().add(&response);
         let has_records = !response.deliveries.is_empty();
         if has_records || !response.results.is_empty() || is_first && worker.trouble().is_none() {
             is_first = false;
             place.send(Ok(response));
         }
-        if inbox.is_closed {
+        let has_room = holds.lock().room() > 0 && is_taking;
+        let lock_end = holds.lock().first_lock_end();
+        if inbox.is_closed || inbox.is_draining && lock_end.is_none() {
             return Ok(());
         }
-        let has_room = credit.room() > 0;
         if !has_records || !has_room {
-            let lock_end = credit.unsettled.values().min().copied();
             tokio::select! {
                 biased;
                 request = inbox.requests.try_next() => inbox.add(request)?,
@@ -149,14 +146,16 @@ impl Inbox {
                 )?;
                 self.settlements.append(&mut settle.settlements);
             }
+            Some(Some(Message::Drain(_))) => self.is_draining = true,
             Some(_) => {
-                return Err(Error::invalid_request("every message after the first must be settle"));
+                let message = "every message after the first must be settle or drain";
+                return Err(Error::invalid_request(message));
             }
         }
         Ok(())
     }
 
-    fn drain(&mut self) -> Result<Vec<proto::Settlement>, Error> {
+    fn take_settlements(&mut self) -> Result<Vec<proto::Settlement>, Error> {
         while !self.is_closed
             && self.settlements.len() < RECORDS_MAX as usize
             && let Some(request) = self.requests.try_next().now_or_never()
@@ -164,48 +163,5 @@ impl Inbox {
             self.add(request)?;
         }
         Ok(std::mem::take(&mut self.settlements))
-    }
-}
-
-impl Credit {
-    fn new(start: &proto::ReceiveStart) -> Result<Self, Error> {
-        Ok(Self {
-            unsettled_max: words::at_most("max_unsettled", start.max_unsettled, RECORDS_MAX)?
-                .max(1),
-            left: if start.limit == 0 { u64::MAX } else { start.limit },
-            unsettled: HashMap::new(),
-            lock: Duration::ZERO,
-        })
-    }
-
-    fn settle(&mut self, settlements: &[proto::Settlement]) {
-        for settlement in settlements {
-            match settlement.verdict() {
-                proto::Verdict::Unspecified => {}
-                proto::Verdict::Renew => self
-                    .unsettled
-                    .get_mut(&settlement.token)
-                    .into_iter()
-                    .for_each(|end| *end = Instant::now() + self.lock),
-                _ => drop(self.unsettled.remove(&settlement.token)),
-            }
-        }
-    }
-
-    fn room(&mut self) -> u32 {
-        let now = Instant::now();
-        self.unsettled.retain(|_, end| *end > now);
-        let free = self.unsettled_max.saturating_sub(self.unsettled.len() as u32);
-        free.min(u32::try_from(self.left).unwrap_or(u32::MAX))
-    }
-
-    fn charge(&mut self, response: &proto::ReceiveResponse) {
-        if !response.deliveries.is_empty() {
-            self.lock = Duration::from_millis(response.lock_ms.into());
-            self.left = self.left.saturating_sub(response.deliveries.len() as u64);
-            let end = Instant::now() + self.lock;
-            self.unsettled
-                .extend(response.deliveries.iter().map(|delivery| (delivery.token.clone(), end)));
-        }
     }
 }

@@ -1,4 +1,5 @@
-//! The name of one delivery. It holds all that a leader needs, so any gateway can settle it.
+//! The name of one delivery. It holds all that a leader needs, so any gateway can settle it. Every grant has a holder of its own, so
+//! a late verdict never counts for a later delivery.
 //!
 //! It is no secret: who may read the group and the topic may settle its records, as in Kafka.
 

@@ -1,5 +1,6 @@
-//! One holder of records, for the time of a Take or a Receive: it reads every partition of its topics, and gets decoded records.
+//! One worker, for the time of a Take or a Receive: it reads every partition of its topics, and gets decoded records.
 
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use thalweg_share::{Leaders as _, Refusal, Settlement, ShareCall, Taker};
 use thalweg_share_core::{Ack, AckKind, Acquired, Grant, Holder, Parting, Room};
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{GroupId, Offset, TopicIdPartition, TopicName};
+use tokio::time::Instant;
 
 use super::settling::Settling;
 use super::token::Token;
@@ -26,6 +28,7 @@ pub(super) struct Worker<'a> {
     context: &'a CallContext,
     pub(super) group: GroupId,
     pub(super) topics: Vec<TopicName>,
+    /// Of the last exchange. Each has the next number.
     pub(super) holder: Holder,
     taker: Taker,
 }
@@ -69,12 +72,15 @@ impl<'a> Worker<'a> {
         bytes_max: usize,
     ) -> Result<proto::ReceiveResponse, Error> {
         self.follow_topics()?;
+        self.holder.0 = self.holder.0.wrapping_add(1);
         let leaders = self.shared.broker.routed();
         let room = Room { records_max, bytes_max, is_exact: true, ..Room::default() };
         let answer = self
             .taker
             .exchange(leaders, settling.take_valid(), (self.holder, room), |_| Ok(()))
             .await;
+        let locks_end =
+            Instant::now() + Duration::from_millis(answer.lock_ms.saturating_sub(answer.used_ms));
         let mut load = Load { deliveries: Vec::new(), bytes_left: bytes_max, left_out: Vec::new() };
         let mut failure = None;
         for (at, result) in answer.granted {
@@ -94,11 +100,12 @@ impl<'a> Worker<'a> {
                 .await;
         }
         let results = settling.results(answer.settled);
+        let lock = locks_end.saturating_duration_since(Instant::now());
         match failure {
             Some(error) if load.deliveries.is_empty() && results.is_empty() => Err(error),
             _ => Ok(proto::ReceiveResponse {
                 deliveries: load.deliveries,
-                lock_ms: u32::try_from(answer.lock_ms).unwrap_or(u32::MAX),
+                lock_ms: u32::try_from(lock.as_millis()).unwrap_or(u32::MAX),
                 results,
             }),
         }
@@ -114,11 +121,16 @@ impl<'a> Worker<'a> {
         self.taker.trouble()
     }
 
-    /// Ends all its deliveries.
-    pub(super) async fn part(&self, parting: Parting) {
+    /// Ends the deliveries of these grants, and those of an exchange that was cut short.
+    pub(super) async fn part(
+        &self,
+        grants: BTreeSet<(TopicIdPartition, Holder)>,
+        parting: Parting,
+    ) {
+        let last = self.taker.partitions().map(|at| (at, self.holder));
         let settlement =
-            |at| Settlement { at, holder: self.holder, acks: Vec::new(), parting: Some(parting) };
-        let settlements = self.taker.partitions().map(settlement).collect();
+            |(at, holder)| Settlement { at, holder, acks: Vec::new(), parting: Some(parting) };
+        let settlements = last.chain(grants).map(settlement).collect();
         self.shared
             .broker
             .routed()

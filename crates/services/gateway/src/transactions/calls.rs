@@ -128,7 +128,9 @@ pub(crate) async fn add_offsets(
     let key = CoordinatorKey::Group(group);
     let answer = ask(shared, key, call, OFFSET_COMMIT_VERSION, context).await?;
     let Response::TxnOffsetCommit(response) = &answer.response else { return Err(unexpected()) };
-    check_added(response, count, key).map_err(|error| errors::of_write(answer.with_outcome(error)))
+    let Err(error) = check_added(response, count, key) else { return Ok(()) };
+    let is_fenced = is_fenced(shared, id, (producer_id, producer_epoch), context);
+    Err(errors::of_write(answer.with_outcome(error), Box::pin(is_fenced)).await)
 }
 
 fn by_topic(positions: BTreeMap<Name, Position>) -> Vec<TxnOffsetCommitRequestTopic> {
@@ -231,6 +233,17 @@ pub(crate) async fn end(
         producer_epoch: next.1.0.into(),
         producer_token: token,
     })
+}
+
+/// Only for an epoch that is over, whose abort decides nothing.
+pub(crate) async fn is_fenced(
+    shared: &Shared,
+    id: &str,
+    producer: Producer,
+    context: &CallContext,
+) -> bool {
+    let aborted = end_as(shared, id, producer, TransactionResult::Abort, context).await;
+    aborted.is_err_and(|error| error.code == ErrorCode::ProducerFenced)
 }
 
 async fn end_as(

@@ -1,21 +1,21 @@
 //! Sorts the errors of a transaction by what its producer must do: repeat the call, abort, or stop.
 //!
 //! An old epoch means one of two things: the transaction has timed out, or the producer is fenced. Only an abort tells which, because it
-//! succeeds after a timeout. So PRODUCER_FENCED reaches a client only where it is certain, and TRANSACTION_ABORTABLE stands for the rest.
+//! succeeds after a timeout. The gateway asks that way, because a fenced producer that starts over would fence its successor.
 
 use thalweg_rpc::Error;
 use thalweg_types::ErrorCode;
 
-/// The error of a batch or of offsets.
-pub(crate) fn of_write(error: Error) -> Error {
-    match error.code {
-        ErrorCode::InvalidProducerEpoch | ErrorCode::ProducerFenced => recoded(
+/// The error of a batch or of offsets. `is_fenced` is awaited only if their epoch is over.
+pub(crate) async fn of_write(error: Error, is_fenced: impl Future<Output = bool>) -> Error {
+    let is_over = matches!(error.code, ErrorCode::InvalidProducerEpoch | ErrorCode::ProducerFenced);
+    match is_over && !is_fenced.await {
+        true => recoded(
             error,
             ErrorCode::TransactionAbortable,
-            "this epoch is over: the transaction has ended or timed out, or the producer is \
-             fenced; abort with EndTransaction",
+            "this epoch is over: the transaction has ended or timed out; abort with EndTransaction",
         ),
-        _ => of_identity(error),
+        false => of_identity(error),
     }
 }
 

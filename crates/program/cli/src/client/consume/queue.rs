@@ -15,7 +15,7 @@ use crate::arguments::Consume;
 use crate::client::{Failure, Server, output};
 use proto::receive_request::Message;
 
-/// Few, because their locks run while a slow reader of the output holds up the command.
+/// Few, because no other worker gets them while a slow reader of the output holds up the command.
 const UNSETTLED_MAX: u32 = 500;
 
 /// Both directions of one Receive. The credit bounds what waits in `requests`.
@@ -34,6 +34,7 @@ pub(super) async fn run(server: &Server, arguments: &Consume, group: &str) -> Re
         topics: arguments.topics.iter().map(ToString::to_string).collect(),
         max_unsettled: UNSETTLED_MAX,
         limit: arguments.count.unwrap_or(0),
+        ..Default::default()
     };
     let mut stream = Stream::open(server, &start).await.map_err(|status| server.failed(status))?;
     let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());

@@ -74,6 +74,7 @@ pub(super) struct Options {
     pub(super) form: Form,
     /// The client commits its offsets itself, in transactions.
     pub(super) transactional_commits: bool,
+    pub(super) is_paced: bool,
     pub(super) commit_interval: Duration,
     pub(super) revocation_wait: Duration,
     pub(super) idle_wait: Duration,
@@ -98,6 +99,16 @@ impl Options {
         let max_bytes = fetch::bytes_or("max_bytes", start.max_bytes, MESSAGE_BYTES_DEFAULT)?;
         let host = caller.peer.map(|peer| peer.ip().to_string()).unwrap_or_default();
         terms.instance = text("instance_id", start.instance_id)?.map(Into::into);
+        let form = Form::from_wire(start.format)?;
+        if start.paced && form != Form::Records {
+            return Err(Error::invalid_request("paced requires FETCH_FORMAT_RECORDS"));
+        }
+        let idle_wait = ms("idle_wait_ms", start.idle_wait_ms, IDLE_WAIT_MS)?;
+        let revocation_wait = match start.revocation_wait_ms {
+            // A paced client holds so little that only one slow record can take long.
+            0 if start.paced => idle_wait,
+            given => ms("revocation_wait_ms", given, REVOCATION_WAIT_MS)?,
+        };
         Ok(Self {
             group: start.group_id,
             client: ClientRef::new(client_id, host, caller),
@@ -110,19 +121,16 @@ impl Options {
             isolation: words::isolation_level(start.isolation_level)?,
             rack: words::rack(start.rack)?,
             max_bytes: max_bytes as usize,
-            form: Form::from_wire(start.format)?,
+            form,
+            is_paced: start.paced,
             transactional_commits: start.transactional_commits,
             commit_interval: ms(
                 "commit_interval_ms",
                 start.commit_interval_ms,
                 COMMIT_INTERVAL_MS,
             )?,
-            revocation_wait: ms(
-                "revocation_wait_ms",
-                start.revocation_wait_ms,
-                REVOCATION_WAIT_MS,
-            )?,
-            idle_wait: ms("idle_wait_ms", start.idle_wait_ms, IDLE_WAIT_MS)?,
+            revocation_wait,
+            idle_wait,
         })
     }
 

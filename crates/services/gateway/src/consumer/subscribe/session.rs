@@ -26,6 +26,7 @@ use crate::consumer::in_hand::{InHand, Piece};
 use crate::consumer::stream::{is_about_leader, unreadable};
 use crate::consumer::{fetch, reading};
 use crate::groups::offsets::{self, Name};
+use crate::pace::Pace;
 use crate::shared::Shared;
 use crate::words;
 use proto::subscribe_request::Message as Asked;
@@ -40,6 +41,9 @@ const COMMIT_WAIT_MAX: Duration = Duration::from_secs(10);
 const COMMIT_PAUSE: Duration = Duration::from_millis(250);
 /// How often records that may not be sent yet ([`Holding`]) are tried again.
 const DOUBT_PAUSE: Duration = Duration::from_millis(10);
+
+/// What a paced client holds at most.
+const PACED_RECORDS_MAX: usize = 10_000;
 
 /// Notices that a client has not taken. One that lets so many lie does not read at all.
 const NOTICES_MAX: usize = 256;
@@ -56,6 +60,8 @@ pub(super) struct Session {
     search: Search,
     slots: Slots,
     credit: Credit,
+    pace: Option<Pace>,
+    is_draining: bool,
     /// The named topics that did not exist at the last look.
     missing: Vec<String>,
     fetching: Option<Fetching>,
@@ -68,6 +74,7 @@ pub(super) struct Session {
     /// The revocation under way, and when it is waited for no longer.
     revocation: Option<(u64, Instant)>,
     commit_at: Instant,
+    /// Or when the client began to owe an acknowledgement, if that was later.
     heard_at: Instant,
 }
 
@@ -77,14 +84,19 @@ impl Session {
         options: Options,
         membership: Membership,
         holding: Arc<Holding>,
-        credit: Credit,
+        mut credit: Credit,
     ) -> Self {
         let now = Instant::now();
+        if options.is_paced {
+            credit.stop_waiting();
+        }
         let options = Arc::new(options);
         Self {
             search: Search::new(Arc::clone(&shared), Arc::clone(&options)),
             shared,
             commit_at: now + options.commit_interval,
+            pace: options.is_paced.then(Pace::default),
+            is_draining: false,
             options,
             membership,
             holding,
@@ -106,7 +118,7 @@ impl Session {
         self.membership
     }
 
-    /// Goes on until the client closes its side.
+    /// Goes on until the client closes its side, or has drained the stream.
     pub(super) async fn run(
         &mut self,
         requests: &mut (impl Stream<Item = Result<proto::SubscribeRequest, Status>> + Unpin),
@@ -114,10 +126,14 @@ impl Session {
     ) -> Result<(), Error> {
         loop {
             self.rights()?;
+            if self.is_draining && !self.slots.is_waiting() {
+                return Ok(());
+            }
             self.keep_time().await?;
             let waived_at = self.credit.waived_at();
             self.start_fetch();
-            let has_records = !self.in_hand.is_empty() && self.credit.left_bytes() > 0;
+            let has_records =
+                !self.in_hand.is_empty() && self.credit.left_bytes() > 0 && self.room() > 0;
             let is_in_doubt = has_records && !self.holding.may_send();
             let wake_at = self.wake_at(is_in_doubt, waived_at);
             let has_words = !self.notices.is_empty() || (has_records && !is_in_doubt);
@@ -151,6 +167,17 @@ impl Session {
                 }
                 () = sleep_until(wake_at) => {}
             }
+        }
+    }
+
+    /// How many more records the client may get.
+    fn room(&self) -> usize {
+        match &self.pace {
+            _ if self.is_draining => 0,
+            Some(pace) => {
+                pace.held_max().min(PACED_RECORDS_MAX).saturating_sub(self.slots.held_count())
+            }
+            None => usize::MAX,
         }
     }
 
@@ -204,10 +231,9 @@ impl Session {
         self.heard_at = Instant::now();
         match request.message {
             Some(Asked::CreditBytes(bytes)) if bytes > 0 => self.credit.grant(bytes),
-            Some(Asked::Ack(positions)) => {
-                for (name, offset) in named_positions(positions)? {
-                    self.slots.acknowledge(&name, offset)?;
-                }
+            Some(Asked::Ack(positions)) => self.acknowledge(positions),
+            Some(Asked::Drain(proto::Drain {})) => {
+                self.is_draining = true;
                 Ok(())
             }
             Some(Asked::Pause(refs)) => self.pause(refs, true),
@@ -230,6 +256,17 @@ impl Session {
             Some(Asked::Start(_)) => Err(Error::invalid_request("start can be sent only once")),
             None => Err(Error::invalid_request("the request message is empty")),
         }
+    }
+
+    fn acknowledge(&mut self, positions: proto::PartitionPositions) -> Result<(), Error> {
+        let held = self.pace.as_ref().map_or(0, |_| self.slots.held_count());
+        for (name, offset) in named_positions(positions)? {
+            self.slots.acknowledge(&name, offset)?;
+        }
+        if let Some(pace) = &mut self.pace {
+            pace.finish(held - self.slots.held_count());
+        }
+        Ok(())
     }
 
     fn pause(&mut self, refs: proto::PartitionRefs, is_paused: bool) -> Result<(), Error> {
@@ -472,8 +509,12 @@ impl Session {
         let rights = self.rights()?;
         self.in_hand.iter().try_for_each(|hand| reading::check(rights, &hand.partition.topic))?;
         let mut records = proto::SubscribeRecords::default();
-        let mut used_bytes = 0;
+        let (mut used_bytes, mut room) = (0, self.room());
+        if !self.slots.is_waiting() {
+            self.heard_at = Instant::now();
+        }
         while used_bytes < self.options.max_bytes
+            && room > 0
             && let Some(hand) = self.in_hand.front_mut()
         {
             let name = (hand.partition.topic.to_string(), hand.partition.partition.0);
@@ -482,15 +523,21 @@ impl Session {
                 continue;
             }
             let Piece { answer, bytes, records_end } =
-                hand.answer(self.options.max_bytes - used_bytes).await;
+                hand.answer(self.options.max_bytes - used_bytes, room).await;
             if let Some(error) = answer.error {
                 return Err(Error::from_detail(error));
             }
             self.slots.sent(&name, records_end, Offset(answer.next_offset));
+            if self.pace.is_some() {
+                self.slots.hold(&name, answer.records.iter().map(|record| record.offset));
+            }
+            (used_bytes, room) = (used_bytes + bytes, room - answer.records.len());
             if hand.is_empty() {
                 self.in_hand.pop_front();
+            } else if room == 0 {
+                // Or a slow client would come to the other partitions only after a whole fetch.
+                self.in_hand.rotate_left(1);
             }
-            used_bytes += bytes;
             if bytes > 0 {
                 records.partitions.push(answer);
             }

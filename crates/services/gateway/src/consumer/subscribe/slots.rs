@@ -8,7 +8,7 @@
 //! Never in another order; a seek moves all but the committed one to its place. Only what is acknowledged is committed. What lies between the
 //! last record sent and the next to be read (markers and aborted records of transactions, records removed by compaction) counts as acknowledged with that record.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use thalweg_rpc::Error;
 use thalweg_types::Offset;
@@ -26,6 +26,8 @@ struct Slot {
     next: i64,
     /// What was last committed. `None`: nothing from which another member would read on where this one does; then it is not read yet.
     committed: Option<i64>,
+    /// The offsets of the records that wait for their acknowledgement, if they are counted.
+    held: VecDeque<i64>,
     is_paused: bool,
     is_revoking: bool,
 }
@@ -45,6 +47,7 @@ impl Slot {
             sent: offset,
             next: offset,
             committed: Some(offset),
+            held: VecDeque::new(),
             is_paused: false,
             is_revoking: false,
         }
@@ -61,6 +64,7 @@ impl Slot {
 
     fn move_to(&mut self, offset: i64) {
         (self.acknowledged, self.sent, self.next) = (offset, offset, offset);
+        self.held.clear();
     }
 
     fn settle(&mut self) {
@@ -112,6 +116,17 @@ impl Slots {
         }
     }
 
+    /// Counts these records until they are acknowledged. Offsets would not do, because they can have gaps.
+    pub(super) fn hold(&mut self, name: &Name, offsets: impl Iterator<Item = i64>) {
+        if let Some(slot) = self.slots.get_mut(name) {
+            slot.held.extend(offsets);
+        }
+    }
+
+    pub(super) fn held_count(&self) -> usize {
+        self.slots.values().map(|slot| slot.held.len()).sum()
+    }
+
     /// Takes an acknowledgement. What is not assigned any more, or was sent before a seek, is passed over; what was never sent is an error.
     pub(super) fn acknowledge(&mut self, name: &Name, next: i64) -> Result<(), Error> {
         let Some(slot) = self.slots.get_mut(name) else { return Ok(()) };
@@ -127,6 +142,7 @@ impl Slots {
             return Ok(());
         }
         slot.acknowledged = slot.acknowledged.max(next);
+        slot.held.drain(..slot.held.partition_point(|offset| *offset < next));
         slot.settle();
         Ok(())
     }

@@ -242,5 +242,6 @@ async fn a_transaction_needs_only_its_token_and_fails_as_a_whole() {
     let next = end(&token, proto::TransactionResult::Commit).await;
     assert_eq!(end(&newer, proto::TransactionResult::Commit).await, next);
     rig.produce(keyed(&next, 1)).await;
-    assert_eq!(rig.refused(keyed(&newer, 2)).await.code, ErrorCode::TransactionAbortable);
+    // An abort with that token would say the same.
+    assert_eq!(rig.refused(keyed(&newer, 2)).await.code, ErrorCode::ProducerFenced);
 }

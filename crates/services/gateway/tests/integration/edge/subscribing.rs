@@ -473,3 +473,30 @@ async fn a_member_without_credit_gets_records_and_hears_of_a_misspelt_topic() {
     assert_eq!(missing.topics, ["ordrs"]);
     assert_eq!(member.records(1).await, [(0, "a".to_owned())]);
 }
+
+#[tokio::test]
+async fn a_paced_member_holds_one_record_at_first_and_drains_without_repeats() {
+    let rig = rig(1).await;
+    produce(&rig, 0, &["a", "b", "c"]).await;
+    let mut member = Member::enter(&rig, proto::SubscribeStart { paced: true, ..start() }).await;
+    assert_eq!(member.records(1).await, [(0, "a".to_owned())]);
+    member.ack(0, 1).await;
+    assert_eq!(member.records(1).await, [(0, "b".to_owned())]);
+    member.say(Asked::Drain(proto::Drain {})).await;
+    member.ack(0, 2).await;
+    assert_eq!(timeout(PATIENCE, member.stream.message()).await.unwrap().unwrap(), None);
+    assert_eq!(committed(&rig).await, [(0, Some(2))]);
+}
+
+#[tokio::test]
+async fn the_time_without_records_does_not_count_against_a_member() {
+    let rig = rig(1).await;
+    let start = proto::SubscribeStart { idle_wait_ms: 2_000, ..start() };
+    let mut member = Member::enter(&rig, start).await;
+    member.assigned().await;
+    tokio::time::sleep(std::time::Duration::from_millis(2_100)).await;
+    produce(&rig, 0, &["a"]).await;
+    member.records(1).await;
+    member.ack(0, 1).await;
+    assert_eq!(member.commit().await, []);
+}

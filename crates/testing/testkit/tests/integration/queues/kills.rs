@@ -165,7 +165,9 @@ async fn receive(
     send(Message::Start(with!(proto::ReceiveStart {
         group_id: "workers".into(),
         topics: vec!["jobs".into()],
-        max_unsettled: 100
+        max_unsettled: 100,
+        // Some deliveries are never answered.
+        work_time_max_ms: 2_000
     })));
     let mut responses = client.receive(UnboundedReceiverStream::new(sent)).await?.into_inner();
     let mut unanswered = VecDeque::new();
