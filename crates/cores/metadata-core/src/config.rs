@@ -73,6 +73,11 @@ pub fn topic_value(name: &str, value: &str) -> Result<String, InvalidConfig> {
     topic_config(name).ok_or_else(|| InvalidConfig::unknown_of_topics(name))?.normalize(value)
 }
 
+/// `value` as a group stores it.
+pub fn group_value(name: &str, value: &str) -> Result<String, InvalidConfig> {
+    group_config(name).ok_or_else(|| InvalidConfig::unknown_of_groups(name))?.normalize(value)
+}
+
 /// `value` as it is stored for all brokers.
 pub fn cluster_value(name: &str, value: &str) -> Result<String, InvalidConfig> {
     let definition = broker_config(name).ok_or_else(|| InvalidConfig::unknown_of_brokers(name))?;

@@ -21,6 +21,7 @@ pub(crate) mod format;
 pub(crate) mod group;
 pub(crate) mod maintenance;
 pub(crate) mod manifest;
+pub(crate) mod queue;
 pub(crate) mod quota;
 pub(crate) mod schema;
 pub(crate) mod security;
@@ -85,6 +86,9 @@ pub(crate) enum Command {
     /// Inspect and delete consumer groups, and reset their offsets.
     #[command(subcommand)]
     Group(group::Group),
+    /// Create, list and describe queues: share groups with retries and dead letters.
+    #[command(subcommand)]
+    Queue(queue::Queue),
     /// List the dead letters of a queue, send them back, or discard them.
     #[command(subcommand)]
     Dlq(dlq::Dlq),

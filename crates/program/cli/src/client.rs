@@ -29,6 +29,7 @@ pub(crate) mod health;
 pub(crate) mod manifest;
 pub(crate) mod output;
 pub(crate) mod produce;
+pub(crate) mod queue;
 pub(crate) mod quota;
 pub(crate) mod role;
 pub(crate) mod schema;

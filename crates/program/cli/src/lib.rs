@@ -70,6 +70,7 @@ pub fn run() -> ExitCode {
         Command::Backup(command) => client::run(client::backup::run(&cli.bootstrap, command)),
         Command::Erase(arguments) => client::run(client::erase::run(&cli.bootstrap, arguments)),
         Command::Group(command) => client::run(client::group::run(&cli.bootstrap, command)),
+        Command::Queue(command) => client::run(client::queue::run(&cli.bootstrap, command)),
         Command::Dlq(command) => client::run(client::dlq::run(&cli.bootstrap, command)),
         Command::Schema(command) => client::run(client::schema::run(&cli.bootstrap, command)),
         Command::Txn(command) => client::run(client::txn::run(&cli.bootstrap, command)),

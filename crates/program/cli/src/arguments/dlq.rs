@@ -11,7 +11,7 @@ use super::Output;
 A letter waits until it is sent back or discarded. That progress is kept as the
 offsets of the group GROUP.dead-letters in the dead-letter topic.")]
 pub(crate) enum Dlq {
-    /// List the waiting letters: where each record is, and why it was given up.
+    /// List the waiting letters: each record, where it is, and why it was given up.
     #[command(after_help = "Example:
   thalweg dlq list workers")]
     List {
@@ -21,6 +21,8 @@ pub(crate) enum Dlq {
         output: Output,
     },
     /// Print the records of the waiting letters, as `consume --output json` does.
+    ///
+    /// What a schema makes of a key or a value is added as `decoded_key` or `decoded_value`.
     #[command(after_help = "Example:
   thalweg dlq show workers --count 1")]
     Show(Letters),

@@ -36,7 +36,7 @@ pub(crate) struct Apply {
     /// Also remove the topics, configs, members, rules, quotas and levels that the file lacks.
     #[arg(long)]
     pub(crate) prune: bool,
-    /// Let --prune delete topics, and unset retention and cleanup.policy. Records can be lost for good.
+    /// Let --prune delete topics, and unset retention, cleanup.policy and dead-letter topics. Records can be lost for good.
     #[arg(long, requires = "prune")]
     pub(crate) accept_data_loss: bool,
     #[command(flatten)]
@@ -56,6 +56,8 @@ pub(crate) enum Section {
     Configs,
     /// Topics, with their configs.
     Topics,
+    /// The configs of groups, and so of queues.
+    Groups,
     Roles,
     Rules,
     Quotas,
@@ -64,6 +66,10 @@ pub(crate) enum Section {
 }
 
 impl Sections {
+    pub(crate) fn names(&self, section: Section) -> bool {
+        self.only.contains(&section)
+    }
+
     pub(crate) fn chosen(&self) -> Vec<Section> {
         let all = Section::value_variants().iter().copied();
         all.filter(|section| self.only.is_empty() || self.only.contains(section)).collect()

@@ -199,27 +199,12 @@ async fn change(
         let answers = described(server, std::slice::from_ref(resource)).await.unwrap_or_default();
         before.extend(answers.into_iter().flatten().flatten());
     }
-    let changes = changes
-        .into_iter()
-        .map(|(name, change)| proto::ConfigChange { name, change: Some(change) });
-    let alteration =
-        proto::ConfigAlteration { resource: Some(wire(resource)), changes: changes.collect() };
-    let request =
-        proto::AlterConfigsRequest { alterations: vec![alteration], validate_only: dry_run };
-    let response =
-        server.admin().alter_configs(request).await.map_err(|status| server.failed(status))?;
-    match response.into_inner().resources.into_iter().next() {
-        Some(proto::AlteredResource { error: Some(error), .. }) => {
-            let failure = Failure::refused(resource.to_string(), error);
-            if failure.is(ErrorCode::InvalidConfig) {
-                let all = describe_all(resource);
-                eprintln!("thalweg: nothing was changed; `{all}` lists every config and its value");
-            }
-            return Err(failure);
+    alter(server, resource, changes, dry_run).await.inspect_err(|failure| {
+        if failure.is(ErrorCode::InvalidConfig) {
+            let all = describe_all(resource);
+            eprintln!("thalweg: nothing was changed; `{all}` lists every config and its value");
         }
-        Some(_) => {}
-        None => return Err(Failure::Protocol(format!("no result for {resource}"))),
-    }
+    })?;
     if dry_run {
         eprintln!("thalweg: {resource}: the change is valid but was not applied (--dry-run)");
     }
@@ -236,6 +221,23 @@ async fn change(
         .filter_map(|now| shortening(&before, now))
         .for_each(|it| eprintln!("thalweg: {it}"));
     write(format, &[(resource.clone(), configs)])
+}
+
+pub(super) async fn alter(
+    server: &Server,
+    resource: &Resource,
+    changes: Changes,
+    validate_only: bool,
+) -> Result<(), Failure> {
+    let changes = changes
+        .into_iter()
+        .map(|(name, change)| proto::ConfigChange { name, change: Some(change) });
+    let alteration =
+        proto::ConfigAlteration { resource: Some(wire(resource)), changes: changes.collect() };
+    let request = proto::AlterConfigsRequest { alterations: vec![alteration], validate_only };
+    let altered = server.answer(server.admin().alter_configs(request).await)?.resources.pop();
+    let altered = altered.ok_or_else(|| Failure::Protocol(format!("no result for {resource}")))?;
+    altered.error.map_or(Ok(()), |error| Err(Failure::refused(resource.to_string(), error)))
 }
 
 /// What is deleted sooner if this config is lowered.

@@ -1,10 +1,10 @@
 //! `thalweg group`: list, describe, lag, offsets, reset, delete, delete-offsets, diagnose.
 
 mod delete;
-mod lag;
+pub(super) mod lag;
 mod offsets;
-mod reset;
-mod words;
+pub(super) mod reset;
+pub(super) mod words;
 
 use std::collections::BTreeSet;
 
@@ -60,18 +60,30 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Group) -> Result<(), Fai
 
 // ------------------------------------------------------------------- List
 
-/// All pages as one.
-async fn listed(
+pub(super) async fn listed(
     server: &Server,
     states: &[State],
     types: &[Type],
 ) -> Result<proto::ListGroupsResponse, Failure> {
-    let mut request = proto::ListGroupsRequest {
+    let request = proto::ListGroupsRequest {
         states: states.iter().map(|state| words::state_of(*state).into()).collect(),
         types: types.iter().map(|r#type| words::type_of(*r#type).into()).collect(),
-        page_size: PAGE,
-        page_token: String::new(),
+        ..Default::default()
     };
+    all_pages(server, request).await
+}
+
+/// The groups that have configs, whether or not they exist.
+pub(super) async fn configured(server: &Server) -> Result<Vec<String>, Failure> {
+    let request = proto::ListGroupsRequest { configured: true, ..Default::default() };
+    Ok(all_pages(server, request).await?.groups.into_iter().map(|it| it.group_id).collect())
+}
+
+async fn all_pages(
+    server: &Server,
+    mut request: proto::ListGroupsRequest,
+) -> Result<proto::ListGroupsResponse, Failure> {
+    request.page_size = PAGE;
     let mut groups = Vec::new();
     let mut unreached = Vec::new();
     loop {

@@ -36,6 +36,8 @@ struct Manifest {
     /// For all brokers.
     configs: Configs,
     topics: BTreeMap<TopicName, Topic>,
+    /// Only those that have configs.
+    groups: BTreeMap<String, Configs>,
     members: BTreeSet<Membership>,
     rules: BTreeSet<Rule>,
     quotas: BTreeMap<(QuotaEntity, QuotaKind), f64>,
@@ -87,7 +89,9 @@ pub(crate) async fn apply(bootstrap: &Bootstrap, arguments: Apply) -> Result<(),
     }
     // Reading a section takes a right, which the owner of a file without it need not have.
     let mut sections = arguments.sections.chosen();
-    sections.retain(|section| arguments.prune || wanted.has(*section));
+    // A file of release 0.3.0 has no groups, and must not take the queues' configs away.
+    let is_pruned = |section| section != Section::Groups || arguments.sections.names(section);
+    sections.retain(|section| arguments.prune && is_pruned(*section) || wanted.has(*section));
     let server = Server::at(bootstrap)?;
     let present = gateway::manifest(&server, &sections).await?;
     let of_topic = |name: &TopicName, reason: String| {
@@ -161,6 +165,7 @@ impl Manifest {
         match section {
             Section::Configs => !self.configs.is_empty(),
             Section::Topics => !self.topics.is_empty(),
+            Section::Groups => !self.groups.is_empty(),
             Section::Roles => !self.members.is_empty(),
             Section::Rules => !self.rules.is_empty(),
             Section::Quotas => !self.quotas.is_empty(),

@@ -154,6 +154,7 @@ impl<'a> Reset<'a> {
             |topic: &str| proto::ResetScope { topic: topic.to_owned(), partitions: Vec::new() };
         let scopes = self.topic.into_iter().map(scope).collect();
         proto::ResetGroupOffsetsRequest {
+            share_group: false,
             group_id: self.group.to_owned(),
             scopes,
             to: Some(self.to),

@@ -148,8 +148,10 @@ impl<'a> Visitor<'a> for FieldsVisitor {
                 "headers" => &mut fields.headers,
                 "timestamp_ms" => &mut fields.timestamp_ms,
                 other => {
-                    // These say where the record was, and nothing about where it goes.
-                    if !["topic", "partition", "offset"].contains(&other) {
+                    // These say where the record was and what it means, and nothing about what is written.
+                    if !["topic", "partition", "offset", "decoded_key", "decoded_value"]
+                        .contains(&other)
+                    {
                         fields.unknown.get_or_insert_with(|| other.chars().take(100).collect());
                     }
                     map.next_value::<IgnoredAny>()?;

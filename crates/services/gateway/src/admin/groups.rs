@@ -8,7 +8,7 @@ use thalweg_kafka_cluster::HIDDEN_TOPICS;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::ErrorCode;
-use thalweg_types::access::Operation::{self, Delete, Describe, Read};
+use thalweg_types::access::Operation::{self, Delete, Describe, DescribeConfigs, Read};
 
 use super::page::Page;
 use crate::coordinators::unreached;
@@ -46,6 +46,18 @@ pub(super) async fn list(
         known::<proto::GroupType>("types", *r#type)?;
     }
     let rights = shared.rights(context)?;
+    if request.configured {
+        if !request.states.is_empty() || !request.types.is_empty() {
+            return Err(Error::invalid_request("configured excludes states and types"));
+        }
+        let image = shared.feed.image();
+        let ids = image.configured_groups().map(|id| id.as_str());
+        let listed = ids.filter(|id| rights.allows(DescribeConfigs.on_group(id)));
+        let listed =
+            listed.map(|id| proto::GroupListing { group_id: id.into(), ..Default::default() });
+        let (groups, next_page_token) = page.cut(listed, |group| &group.group_id);
+        return Ok(proto::ListGroupsResponse { groups, next_page_token, unreached: Vec::new() });
+    }
     let mut listed = groups::list(shared, context).await?;
     if !rights.allows(Describe.on_cluster()) {
         listed.groups.retain(|group| rights.allows(Describe.on_group(&group.group_id)));
@@ -159,13 +171,12 @@ pub(super) async fn reset(
     request: proto::ResetGroupOffsetsRequest,
     context: &CallContext,
 ) -> Result<proto::ResetGroupOffsetsResponse, Error> {
-    let group = allowed_group(shared, context, Read, &request.group_id)?;
+    allowed_group(shared, context, Read, &request.group_id)?;
     words::at_most("the number of scopes", request.scopes.len(), SCOPES_MAX)?;
     let named = request.scopes.iter().map(|scope| scope.partitions.len()).sum::<usize>();
     words::at_most("the number of partitions", named, SCOPE_PARTITIONS_MAX)?;
     let to = checked_target(request.to)?;
-    let partitions =
-        resets::reset(shared, group, request.scopes, to, request.dry_run, context).await?;
+    let partitions = resets::reset(shared, request, to, context).await?;
     Ok(proto::ResetGroupOffsetsResponse { partitions })
 }
 

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, stream};
+use thalweg_kafka_cluster::SHARE_GROUPS_OFF;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::OffsetQuery;
 use thalweg_rpc::{CallContext, Error};
@@ -30,15 +31,26 @@ type Row = proto::ResetPartition;
 
 pub(crate) async fn reset(
     shared: &Shared,
-    group: &str,
-    scopes: Vec<proto::ResetScope>,
+    request: proto::ResetGroupOffsetsRequest,
     to: To,
-    dry_run: bool,
     context: &CallContext,
 ) -> Result<Vec<Row>, Error> {
+    let proto::ResetGroupOffsetsRequest { group_id, scopes, dry_run, share_group, .. } = request;
+    let group = group_id.as_str();
     let rights = shared.rights(context)?;
     scopes.iter().try_for_each(|scope| rights.check(Read.on_topic(&scope.topic)))?;
-    let is_share_group = check_empty(shared, group, context).await? == proto::GroupType::Share;
+    let is_share_group = match check_empty(shared, group, context).await? {
+        proto::GroupType::Share => true,
+        _ if !share_group => false,
+        proto::GroupType::Unspecified if shared.feed.image().has_share_groups() => true,
+        proto::GroupType::Unspecified => {
+            return Err(Error::new(ErrorCode::UnsupportedVersion, SHARE_GROUPS_OFF).not_applied());
+        }
+        _ => {
+            let message = format!("{} is not a share group", describe::what(group));
+            return Err(Error::new(ErrorCode::GroupIdNotFound, message).not_applied());
+        }
+    };
     let mut committed = match is_share_group {
         true => share::progress(shared, group, context).await?.starts,
         false => offsets::committed(shared, group, None, false, context).await?,

@@ -37,8 +37,8 @@ pub(super) enum Renderer {
 pub(crate) struct Shown<'a> {
     pub(super) offset: Offset,
     pub(super) timestamp: Timestamp,
-    pub(super) key: Option<&'a [u8]>,
-    pub(super) value: Option<&'a [u8]>,
+    pub(crate) key: Option<&'a [u8]>,
+    pub(crate) value: Option<&'a [u8]>,
     pub(super) headers: Vec<RecordHeader<'a>>,
     decoded: Option<&'a DecodedRecord>,
 }
@@ -156,7 +156,7 @@ impl Renderer {
 
 impl<'a> Shown<'a> {
     /// With JSON in place of the bytes that were decoded.
-    pub(super) fn with(self, decoded: &'a DecodedRecord) -> Self {
+    pub(crate) fn with(self, decoded: &'a DecodedRecord) -> Self {
         let json = |part: &'a Option<Decoded>| {
             part.as_ref().map(|it| it.json.as_bytes()).filter(|it| !it.is_empty())
         };
@@ -214,10 +214,14 @@ pub(crate) fn text(bytes: Option<&[u8]>) -> String {
 }
 
 pub(crate) fn shortened(text: &str) -> String {
-    if text.chars().count() <= KEY_COLUMN {
+    cut(text, KEY_COLUMN)
+}
+
+pub(crate) fn cut(text: &str, chars_max: usize) -> String {
+    if text.chars().count() <= chars_max {
         return text.to_owned();
     }
-    text.chars().take(KEY_COLUMN - 3).chain("...".chars()).collect()
+    text.chars().take(chars_max - 3).chain("...".chars()).collect()
 }
 
 pub(crate) fn time(timestamp: Timestamp) -> String {

@@ -135,6 +135,15 @@ impl<'a> Waiting<'a> {
         })
     }
 
+    /// Reads to the end, and returns how many letters there were.
+    pub(super) async fn pass_over(&mut self) -> Result<u64, Failure> {
+        let mut count = 0;
+        while let Some(letters) = self.next().await? {
+            count += letters.len() as u64;
+        }
+        Ok(count)
+    }
+
     /// `None` at the end. Other groups' letters, and records that are no letters, are passed over.
     pub(super) async fn next(&mut self) -> Result<Option<Vec<Letter>>, Failure> {
         let unread = self.unread.iter().filter(|(_, (start, end))| start < end);

@@ -29,7 +29,7 @@ pub(super) async fn run(
     all_coordinators_listed("groups", &listed.unreached)
 }
 
-pub(super) async fn of(
+pub(crate) async fn of(
     server: &Server,
     ids: &[String],
     records_only: bool,

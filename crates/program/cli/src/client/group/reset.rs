@@ -110,7 +110,8 @@ async fn reset(
             partitions: partitions.iter().copied().collect(),
         });
         let (group_id, scopes, to) = (group.to_owned(), scopes.collect(), Some(*to));
-        let request = proto::ResetGroupOffsetsRequest { group_id, scopes, dry_run, to };
+        let request =
+            proto::ResetGroupOffsetsRequest { group_id, scopes, dry_run, to, share_group: false };
         let answer = server.answer(server.admin().reset_group_offsets(request).await);
         if answer.is_err() && !dry_run && !rows.is_empty() {
             eprintln!("thalweg: {} offsets were set before the failure; run it again", rows.len());
@@ -121,7 +122,7 @@ async fn reset(
     Ok(rows)
 }
 
-fn target(to: StartAt) -> Result<To, Failure> {
+pub(crate) fn target(to: StartAt) -> Result<To, Failure> {
     Ok(match to {
         StartAt::Earliest => To::Earliest(true),
         StartAt::Latest => To::Latest(true),

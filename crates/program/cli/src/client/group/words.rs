@@ -61,7 +61,7 @@ pub(super) fn partitions(lists: &[proto::TopicPartitionList]) -> String {
 }
 
 /// Other people's words, such that they cannot upset a terminal.
-pub(super) fn shown(text: &str) -> String {
+pub(crate) fn shown(text: &str) -> String {
     render::text(Some(text.as_bytes()))
 }
 

@@ -10,10 +10,10 @@ use thalweg_types::{ErrorCode, TopicName};
 use super::{Configs, Manifest, Topic, entity_of};
 use crate::arguments::config::Resource;
 use crate::arguments::manifest::Section;
-use crate::client::{Failure, Server, config, quota, topic};
+use crate::client::{Failure, Server, config, group, quota, topic};
 
 /// A description has every config with its documentation, some 15 kB a topic.
-const TOPICS_PER_CALL: usize = 200;
+const RESOURCES_PER_CALL: usize = 200;
 
 pub(super) async fn manifest(server: &Server, sections: &[Section]) -> Result<Manifest, Failure> {
     let mut manifest = Manifest::default();
@@ -24,6 +24,7 @@ pub(super) async fn manifest(server: &Server, sections: &[Section]) -> Result<Ma
                     own_configs(server, &[Resource::AllBrokers]).await?.pop().unwrap_or_default();
             }
             Section::Topics => topics(server, &mut manifest).await?,
+            Section::Groups => groups(server, &mut manifest).await?,
             Section::Roles => {
                 let listed = server.security().list_roles(security::ListRolesRequest {}).await;
                 for security::Role { name, members } in server.answer(listed)?.roles {
@@ -45,7 +46,7 @@ pub(super) async fn manifest(server: &Server, sections: &[Section]) -> Result<Ma
 }
 
 async fn topics(server: &Server, manifest: &mut Manifest) -> Result<(), Failure> {
-    for listed in topic::listed(server, false).await?.chunks(TOPICS_PER_CALL) {
+    for listed in topic::listed(server, false).await?.chunks(RESOURCES_PER_CALL) {
         let names = listed.iter().map(|topic| TopicName::new(&topic.name).map_err(unexpected));
         let names = names.collect::<Result<Vec<_>, _>>()?;
         let resources: Vec<_> = names.iter().cloned().map(Resource::Topic).collect();
@@ -59,6 +60,15 @@ async fn topics(server: &Server, manifest: &mut Manifest) -> Result<(), Failure>
     Ok(())
 }
 
+async fn groups(server: &Server, manifest: &mut Manifest) -> Result<(), Failure> {
+    for names in group::configured(server).await?.chunks(RESOURCES_PER_CALL) {
+        let resources: Vec<_> = names.iter().cloned().map(Resource::Group).collect();
+        let groups = names.iter().cloned().zip(own_configs(server, &resources).await?);
+        manifest.groups.extend(groups.filter(|(_, configs)| !configs.is_empty()));
+    }
+    Ok(())
+}
+
 /// The configs that are set on each resource itself. One that may not be read fails the command, because it would look unset.
 async fn own_configs(server: &Server, resources: &[Resource]) -> Result<Vec<Configs>, Failure> {
     let described = resources.iter().zip(config::described(server, resources).await?);
@@ -67,6 +77,7 @@ async fn own_configs(server: &Server, resources: &[Resource]) -> Result<Vec<Conf
             configs.map_err(|error| Failure::Refused { what: resource.to_string(), error })?;
         let source = match resource {
             Resource::Topic(_) => admin::ConfigSource::Topic,
+            Resource::Group(_) => admin::ConfigSource::Group,
             _ => admin::ConfigSource::AllBrokers,
         };
         // A config also shows the value of a synonym, which is set under its own name.

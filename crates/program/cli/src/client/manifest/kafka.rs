@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use thalweg_client::admin::{
-    Acl, AclFilter, Admin, ConfigEntry, ConfigResource, ConfigSource, PatternType, Permission,
-    QuotaName,
+    Acl, AclFilter, Admin, ConfigEntry, ConfigResource, ConfigSource, GroupType, PatternType,
+    Permission, QuotaName,
 };
 use thalweg_metadata_core::access::{self, QuotaKind, Rule};
-use thalweg_metadata_core::config::{InvalidConfig, cluster_value, topic_value};
+use thalweg_metadata_core::config::{InvalidConfig, cluster_value, group_value, topic_value};
 use thalweg_types::{ErrorCode, TopicName};
 
 use super::{Configs, Manifest, Topic, entity_of};
@@ -39,6 +39,7 @@ pub(super) async fn manifest(
         match section {
             Section::Configs => reader.cluster_configs().await?,
             Section::Topics => reader.topics().await?,
+            Section::Groups => reader.groups().await?,
             // Kafka has none.
             Section::Roles | Section::Compatibility => {}
             Section::Rules => reader.rules().await?,
@@ -79,6 +80,28 @@ impl Reader {
                     configs: self.configs(&whose, entries, ConfigSource::Resource, topic_value),
                 };
                 self.manifest.topics.insert(name, topic);
+            }
+        }
+        Ok(())
+    }
+
+    /// Only the groups of Kafka 4's protocols have configs, so an older cluster is not asked.
+    async fn groups(&mut self) -> Result<(), Failure> {
+        let mut listed = self.admin.list_groups().await?;
+        listed.retain(|it| matches!(it.group_type, GroupType::Consumer | GroupType::Share));
+        for group in listed {
+            let whose = format!("group {}", group.id);
+            let resources = [ConfigResource::Group(group.id.clone())];
+            match self.admin.describe_configs(&resources).await.all() {
+                Ok(described) => {
+                    let entries = described.into_values().next().unwrap_or_default();
+                    let configs =
+                        self.configs(&whose, entries, ConfigSource::Resource, group_value);
+                    self.manifest
+                        .groups
+                        .extend((!configs.is_empty()).then_some((group.id, configs)));
+                }
+                Err(error) => self.left_out.push(format!("{whose}: {error}")),
             }
         }
         Ok(())

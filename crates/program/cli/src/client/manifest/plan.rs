@@ -1,13 +1,14 @@
 //! The steps that lead from one manifest to another.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use thalweg_metadata_core::access::{Membership, Permission, QuotaEntity, QuotaKind, Rule};
 use thalweg_types::TopicName;
 
 use super::{Configs, Manifest, Topic};
+use crate::arguments::config::Resource;
 use crate::arguments::manifest::Section;
 
 /// One call to the cluster.
@@ -19,8 +20,8 @@ pub(super) enum Step {
         from: u32,
         to: u32,
     },
-    /// Of a topic, or of all brokers. They change together, because some limit each other.
-    AlterConfigs(Option<TopicName>, Vec<Difference<String, String>>),
+    /// They change together, because some limit each other.
+    AlterConfigs(Resource, Vec<Difference<String, String>>),
     AlterQuota(Difference<(QuotaEntity, QuotaKind), f64>),
     /// Of a subject, or of all if its name is empty.
     AlterLevel(Difference<String, String>),
@@ -49,9 +50,9 @@ pub(super) fn steps(
     wanted: &Manifest,
     prune: bool,
 ) -> Result<Vec<Step>, (TopicName, String)> {
-    let alter = |topic, from: &Configs, to: &Configs| {
+    let alter = |resource, from: &Configs, to: &Configs| {
         let differences = differences(from, to, prune);
-        (!differences.is_empty()).then_some(Step::AlterConfigs(topic, differences))
+        (!differences.is_empty()).then_some(Step::AlterConfigs(resource, differences))
     };
     let is_deny = |rule: &&Rule| rule.permission == Permission::Deny;
     let (denying, allowing): (Vec<_>, Vec<_>) =
@@ -59,7 +60,7 @@ pub(super) fn steps(
     let mut steps: Vec<_> =
         denying.into_iter().chain(allowing).cloned().map(Step::AddRule).collect();
     steps.extend(wanted.members.difference(&present.members).cloned().map(Step::AddMember));
-    steps.extend(alter(None, &present.configs, &wanted.configs));
+    steps.extend(alter(Resource::AllBrokers, &present.configs, &wanted.configs));
     // A topic of a section that was not read looks new, and its step is dropped with the section.
     for (name, topic) in &wanted.topics {
         let Some(existing) = present.topics.get(name) else {
@@ -67,7 +68,12 @@ pub(super) fn steps(
             continue;
         };
         steps.extend(growth(name, existing, topic).map_err(|reason| (name.clone(), reason))?);
-        steps.extend(alter(Some(name.clone()), &existing.configs, &topic.configs));
+        steps.extend(alter(Resource::Topic(name.clone()), &existing.configs, &topic.configs));
+    }
+    let none = Configs::new();
+    for name in wanted.groups.keys().chain(present.groups.keys()).collect::<BTreeSet<_>>() {
+        let [from, to] = [present, wanted].map(|it| it.groups.get(name).unwrap_or(&none));
+        steps.extend(alter(Resource::Group(name.clone()), from, to));
     }
     steps.extend(
         differences(&present.quotas, &wanted.quotas, prune).into_iter().map(Step::AlterQuota),
@@ -120,23 +126,27 @@ fn differences<K: Ord + Clone, V: PartialEq + Clone>(
 impl Step {
     pub(super) fn section(&self) -> Section {
         match self {
-            Self::AlterConfigs(None, _) => Section::Configs,
+            Self::AlterConfigs(Resource::AllBrokers | Resource::Broker(_), _) => Section::Configs,
+            Self::AlterConfigs(Resource::Group(_), _) => Section::Groups,
             Self::AlterQuota(_) => Section::Quotas,
             Self::AlterLevel(_) => Section::Compatibility,
             Self::AddRule(_) | Self::RemoveRule(_) => Section::Rules,
             Self::AddMember(_) | Self::RemoveMember(_) => Section::Roles,
             Self::CreateTopic(..)
             | Self::AddPartitions { .. }
-            | Self::AlterConfigs(Some(_), _)
+            | Self::AlterConfigs(Resource::Topic(_), _)
             | Self::DeleteTopic(_) => Section::Topics,
         }
     }
 
     /// Whether it loses records because the file lacks something. When retention or the cleanup policy is unset, a default that keeps less
-    /// may apply at once.
+    /// may apply at once. A queue without a dead-letter topic drops what it gives up.
     pub(super) fn may_lose_records(&self) -> bool {
-        let keeps_records =
-            |name: &str| name.contains("retention.") || name.ends_with("cleanup.policy");
+        let keeps_records = |name: &str| {
+            name.contains("retention.")
+                || name.ends_with("cleanup.policy")
+                || name == "errors.deadletterqueue.topic.name"
+        };
         match self {
             Self::DeleteTopic(_) => true,
             Self::AlterConfigs(_, all) => {
@@ -149,8 +159,9 @@ impl Step {
     /// The topic of the file that asks for this step.
     pub(super) fn topic(&self) -> Option<&TopicName> {
         match self {
-            Self::CreateTopic(topic, _) | Self::AddPartitions { topic, .. } => Some(topic),
-            Self::AlterConfigs(topic, _) => topic.as_ref(),
+            Self::CreateTopic(topic, _)
+            | Self::AddPartitions { topic, .. }
+            | Self::AlterConfigs(Resource::Topic(topic), _) => Some(topic),
             _ => None,
         }
     }
@@ -174,11 +185,8 @@ impl fmt::Display for Step {
             Self::AddPartitions { topic, from, to } => {
                 write!(out, "change topic {topic}, partitions {from} -> {to}")
             }
-            Self::AlterConfigs(topic, differences) => {
-                match topic {
-                    Some(topic) => write!(out, "change topic {topic}"),
-                    None => write!(out, "change all brokers"),
-                }?;
+            Self::AlterConfigs(resource, differences) => {
+                write!(out, "change {resource}")?;
                 differences.iter().try_for_each(|it| write!(out, ", {} {}", it.key, it.arrow()))
             }
             Self::AlterQuota(it) => write!(out, "change {}, {} {}", it.key.0, it.key.1, it.arrow()),

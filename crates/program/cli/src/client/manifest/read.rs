@@ -5,7 +5,7 @@ mod fields;
 use std::collections::BTreeMap;
 
 use thalweg_metadata_core::access::{Host, Membership, Pattern, Permission, QuotaKind, Rule};
-use thalweg_metadata_core::config::{InvalidConfig, cluster_value, topic_value};
+use thalweg_metadata_core::config::{InvalidConfig, cluster_value, group_value, topic_value};
 use thalweg_notation::rights::principal;
 use thalweg_notation::units::{quota_rate, without_unit};
 use thalweg_registry_core::{Level, check_subject};
@@ -33,7 +33,7 @@ pub(super) fn manifest(text: &str) -> Result<(Manifest, Lines), String> {
 
 fn parse(text: &str) -> Result<(Manifest, BTreeMap<TopicName, usize>), Mistake> {
     let mut file = Fields::parse(text)?;
-    file.allow_only(&["configs", "topics", "roles", "rules", "quotas", "compatibility"])?;
+    file.allow_only(&["configs", "topics", "groups", "roles", "rules", "quotas", "compatibility"])?;
     let (mut manifest, mut starts) = (Manifest::default(), BTreeMap::new());
     manifest.configs = configs(file.take("configs"), cluster_value)?;
     for mut fields in file.blocks("topics")? {
@@ -51,6 +51,16 @@ fn parse(text: &str) -> Result<(Manifest, BTreeMap<TopicName, usize>), Mistake> 
             configs: configs(fields.take("configs"), topic_value)?,
         };
         manifest.topics.insert(name, topic);
+    }
+    for mut fields in file.blocks("groups")? {
+        fields.allow_only(&["name", "configs"])?;
+        let name = fields.require("name")?.read(|name| match name.trim() {
+            "" => Err("it is empty"),
+            _ => Ok(name.to_owned()),
+        })?;
+        if manifest.groups.insert(name, configs(fields.take("configs"), group_value)?).is_some() {
+            return Err(fields.mistake("this group is also listed further up"));
+        }
     }
     for mut fields in file.blocks("roles")? {
         fields.allow_only(&["name", "members"])?;

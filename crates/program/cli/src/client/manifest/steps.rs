@@ -10,7 +10,6 @@ use thalweg_proto::security::v1 as security;
 
 use super::ENTITY_PARTS;
 use super::plan::{Difference, Step};
-use crate::arguments::config::Resource;
 use crate::client::{Failure, Server, config};
 
 /// Asks the cluster whether it would take the step, where it has a way to ask.
@@ -42,14 +41,13 @@ async fn call(server: &Server, step: &Step, validate_only: bool) -> Result<(), F
             let request = admin::CreatePartitionsRequest { topics, validate_only };
             only(server.answer(admin.create_partitions(request).await)?.topics, |it| it.error)
         }
-        Step::AlterConfigs(topic, differences) => {
-            let resource = topic.clone().map_or(Resource::AllBrokers, Resource::Topic);
+        Step::AlterConfigs(resource, differences) => {
             let changes =
                 differences.iter().map(|Difference { key, to, .. }| admin::ConfigChange {
                     name: key.clone(),
                     change: Some(to.clone().map_or(Change::Unset(Unset {}), Change::Set)),
                 });
-            let (resource, changes) = (Some(config::wire(&resource)), changes.collect());
+            let (resource, changes) = (Some(config::wire(resource)), changes.collect());
             let alterations = vec![admin::ConfigAlteration { resource, changes }];
             let request = admin::AlterConfigsRequest { alterations, validate_only };
             only(server.answer(admin.alter_configs(request).await)?.resources, |it| it.error)

@@ -23,6 +23,10 @@ pub(super) fn text(manifest: &Manifest) -> String {
         let (name, configs) = (line("name", name.as_str()), configs("configs.", &topic.configs));
         blocks.push(format!("[[topics]]\n{name}{counts}{configs}"));
     }
+    for (name, own) in &manifest.groups {
+        let (name, configs) = (line("name", name.as_str()), configs("configs.", own));
+        blocks.push(format!("[[groups]]\n{name}{configs}"));
+    }
     let roles = manifest.members.iter().map(|it| (it.role.as_str(), it.member.as_str()));
     for (role, members) in grouped(roles) {
         blocks.push(format!("[[roles]]\n{}{}", line("name", role), line("members", members)));

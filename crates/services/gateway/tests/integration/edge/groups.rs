@@ -55,6 +55,7 @@ async fn committed(rig: &Rig, group: &str) -> Vec<(i32, Option<i64>)> {
 
 fn reset(group: &str, to: To) -> admin::ResetGroupOffsetsRequest {
     admin::ResetGroupOffsetsRequest {
+        share_group: false,
         group_id: group.to_owned(),
         to: Some(to),
         ..Default::default()

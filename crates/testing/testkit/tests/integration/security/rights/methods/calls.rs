@@ -104,7 +104,7 @@ fn diagnose() -> admin::DiagnoseGroupRequest {
 
 fn reset(scopes: Vec<admin::ResetScope>) -> admin::ResetGroupOffsetsRequest {
     let to = Some(admin::reset_group_offsets_request::To::Earliest(true));
-    admin::ResetGroupOffsetsRequest { group_id: GROUP.into(), scopes, to, dry_run: true }
+    with!(admin::ResetGroupOffsetsRequest { group_id: GROUP.into(), scopes, to, dry_run: true })
 }
 
 fn producers() -> Vec<Call> {
