@@ -4,6 +4,7 @@
 //! outlast a session and a leader. Otherwise they are delivered again, and their acknowledgements may be refused.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +15,9 @@ use thalweg_kafka_codec::messages::share_acknowledge::{
 use thalweg_kafka_codec::messages::share_fetch::{
     FetchPartition, FetchTopic, ForgottenTopic, PartitionData,
 };
-use thalweg_kafka_codec::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
+use thalweg_kafka_codec::messages::{
+    ApiVersionsRequest, ShareAcknowledgeRequest, ShareFetchRequest,
+};
 use thalweg_types::{ErrorCode, NodeId, Timestamp, TopicId};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -36,7 +39,7 @@ const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
 const RENEW: i8 = 4;
 
-/// The longest wait of a fetch while work runs, because acknowledgements queue behind it.
+/// The longest wait of a fetch while work runs, because acknowledgements queue behind it at Apache Kafka.
 const BUSY_WAIT_MAX: Duration = Duration::from_millis(50);
 
 /// Records asked for, per worker. No other member gets them while they wait.
@@ -225,8 +228,21 @@ impl Session {
                 .map(|(id, partitions)| ForgottenTopic { topic_id: id.0, partitions })
                 .collect(),
         };
-        let response =
-            connection.call_at(connection.version::<ShareFetchRequest>()?, request, wait).await?;
+        let version = connection.version::<ShareFetchRequest>()?;
+        let mut fetching = pin!(connection.call_at(version, request, wait));
+        let response = tokio::select! {
+            biased;
+            response = &mut fetching => response,
+            () = self.work_ended(), if wait_max == Some(BUSY_WAIT_MAX) => {
+                // Thalweg ends a fetch's wait when any request queues behind it. With order by key, the next record needs the acknowledgement.
+                drop(connection.call(ApiVersionsRequest {
+                    client_software_name: env!("CARGO_PKG_NAME").into(),
+                    client_software_version: env!("CARGO_PKG_VERSION").into(),
+                    ..Default::default()
+                }));
+                fetching.await
+            }
+        }?;
         Error::check(Operation::Fetch, response.error_code, response.error_message.as_deref())?;
         self.open = Some((connection, epoch.checked_add(1).unwrap_or(1)));
         self.note_lock(response.acquisition_lock_timeout_ms);
@@ -238,6 +254,15 @@ impl Session {
             }
         }
         result
+    }
+
+    /// Returns when this session has something to acknowledge.
+    async fn work_ended(&self) {
+        let mut holds = self.member.holds.subscribe();
+        while self.held().iter().all(|(.., hold)| hold.is_working()) {
+            // The member keeps the sender.
+            let _ = holds.changed().await;
+        }
     }
 
     fn take(&mut self, share: Share, fetched: &PartitionData) -> Result<(), Error> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use thalweg_client::admin::{GroupType, NewTopic};
 use thalweg_client::{Client, Running};
-use thalweg_testkit::ApacheKafka;
+use thalweg_testkit::{ApacheKafka, Operator as _, Server};
 
 use super::*;
 
@@ -141,6 +141,17 @@ async fn order_by_key_holds_under_retries() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn one_key_does_not_wait_for_the_fetches_of_idle_workers() {
+    let (broker, attempts) = (broker_with_keys(&"a".repeat(100)).await, Attempts::default());
+    broker.set_group_config("g", "thalweg.share.order", "key");
+    let member = attempts.start(&broker, 8, |_, _| (MILLISECOND, false)).await;
+    until("the first record runs", || !attempts.begun().is_empty()).await;
+    sleep(500 * MILLISECOND).await;
+    assert_eq!(attempts.begun(), once_each(100));
+    drain(&broker, [member]).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn slow_work_keeps_its_record_and_those_that_wait_also_while_it_stops() {
     let (broker, attempts) = (broker_with_short_locks("ab", &[]).await, Attempts::default());
     let slow = attempts.start(&broker, 1, |_, _| (7 * SECOND, false)).await;
@@ -233,6 +244,27 @@ async fn the_admin_describes_resets_and_deletes_a_share_group() {
     assert_eq!((deleted["t"].is_ok(), deleted["none"].is_ok()), (true, false));
     assert_eq!(offsets(&client).await, []);
     admin.delete_groups(&["g"]).await.all().unwrap();
+}
+
+#[tokio::test]
+#[ignore = "measures; part of make soak"]
+async fn one_ordered_key_on_a_real_server() {
+    const RECORDS: u32 = 2_000;
+    let Some(server) = Server::start("client queue: one key") else { return };
+    server.ok("queue create g --topic t --order-by-key");
+    let client = Client::connect(&server.kafka().to_string()).await.unwrap();
+    let (producer, topic, text) =
+        (client.producer().build().await.unwrap(), texts("t"), "a".to_owned());
+    for _ in 0..RECORDS {
+        drop(producer.send(topic.record(&text, &text)).await.unwrap());
+    }
+    producer.flush().await.unwrap();
+    let (queue, began) = (client.queue("g", &topic).workers(8, Order::Any), Instant::now());
+    let running = queue.each(async |_| Ok(())).await.unwrap();
+    until("all are finished", || running.figures().finished == u64::from(RECORDS)).await;
+    let rate = f64::from(RECORDS) / began.elapsed().as_secs_f64();
+    println!("{rate:.0} records a second");
+    assert!(rate > 40.0, "a wait of 50 ms for each record would allow 20");
 }
 
 #[tokio::test]
