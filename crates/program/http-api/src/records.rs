@@ -9,6 +9,7 @@
 //! | an event stream | `follow.rs` |
 
 mod cursor;
+mod encode;
 pub(crate) mod follow;
 mod input;
 pub(crate) mod read;

@@ -1,5 +1,6 @@
 //! From a request to whoever answers it, and the headers that every response has.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -77,7 +78,9 @@ async fn respond(
         let error = Error::new(ErrorCode::BrokerNotAvailable, "this gateway is starting");
         return Err(Error { retriable: true, ..error.not_applied() }.into());
     };
-    let gateway = Gateway::log_in(parts, client, &head.headers, needs_identity).await?;
+    let headers =
+        if is_stream(head) { follow::with_login(head)? } else { Cow::Borrowed(&head.headers) };
+    let gateway = Gateway::log_in(parts, client, &headers, needs_identity).await?;
     let call = Call { shared, head, gateway, place: shared.limits.admit(is_stream(head))? };
     let segments: Vec<_> = head.uri.path().split('/').skip(1).collect();
     match (&segments[..], &head.method) {

@@ -2,6 +2,7 @@
 //!
 //! The next records are asked for only when the connection has taken the last ones. So a reader that stops reading holds a few messages.
 
+use std::borrow::Cow;
 use std::convert::Infallible;
 use std::io::Write as _;
 use std::time::Duration;
@@ -10,10 +11,10 @@ use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt as _, stream};
 use http::request::Parts as Head;
-use http::{HeaderName, StatusCode, header};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use thalweg_proto::consumer::v1::fetch_stream_request::Message;
 use thalweg_proto::consumer::v1::{
-    FetchPartition, FetchStreamRequest, FetchStreamResponse, FetchStreamStart,
+    FetchStreamRequest, FetchStreamResponse, FetchStreamStart, FetchedPartition,
 };
 use thalweg_rpc::Error;
 use tokio::time::{Instant, timeout_at};
@@ -29,6 +30,9 @@ use crate::server::Call;
 
 const LAST_ID_HEADER: &str = "last-event-id";
 
+/// A browser's `EventSource` can send no header, so a stream also takes its login here (RFC 6750).
+const TOKEN_PARAMETER: &str = "access_token";
+
 /// The second asks a proxy to pass each event on at once.
 const HEADERS: [(HeaderName, &str); 2] = [
     (header::CONTENT_TYPE, media::EVENT_STREAM),
@@ -42,6 +46,7 @@ const RETRY: &str = "retry: 1000\n";
 const LOOK_PAUSE: Duration = Duration::from_secs(5);
 
 const MESSAGE_BYTES: u32 = 128 << 10;
+const MATCHES_MAX: usize = 1_000;
 
 /// Only an idle stream waits so long, and it costs nothing meanwhile.
 const FETCH_WAIT_MS: u32 = 30_000;
@@ -51,13 +56,29 @@ const PARTITIONS_IN_EVERY_ID_MAX: usize = 64;
 
 struct Follower {
     reading: Reading,
-    messages: Streaming<FetchStreamResponse>,
+    /// `None` with a filter, which needs searches instead.
+    messages: Option<Streaming<FetchStreamResponse>>,
     look_at: Instant,
     _place: Place,
 }
 
+/// The request's headers, with the token of its address as the login.
+pub(crate) fn with_login(head: &Head) -> Result<Cow<'_, HeaderMap>, Problem> {
+    let Some(token) = Query::of(&head.uri)?.text(TOKEN_PARAMETER)? else {
+        return Ok(Cow::Borrowed(&head.headers));
+    };
+    let login = HeaderValue::try_from(format!("Bearer {}", token.trim()));
+    let login = login.map_err(|_| Problem::input("access_token is not a token"))?;
+    let mut headers = head.headers.clone();
+    match headers.insert(header::AUTHORIZATION, login) {
+        None => Ok(Cow::Owned(headers)),
+        Some(_) => Err(Problem::input("send either access_token or Authorization")),
+    }
+}
+
 pub(crate) async fn open(call: Call<'_>, topic: &str) -> Result<Response, Problem> {
     let mut query = Query::of(&call.head.uri)?;
+    query.all(TOKEN_PARAMETER);
     let mut from = Start::of(&mut query)?;
     if let Some(id) = text(&call.head.headers, LAST_ID_HEADER).filter(|id| !id.is_empty()) {
         let problem =
@@ -65,8 +86,11 @@ pub(crate) async fn open(call: Call<'_>, topic: &str) -> Result<Response, Proble
         from = Start::Cursor(Cursor::parse(id).ok_or_else(problem)?);
     }
     let reading = Reading::begin(call.gateway, topic, from, query).await?;
-    // A position that is gone must fail with a status, or a browser would connect again for ever.
-    reading.fetch(positions(&reading, 1), 1, Duration::ZERO).await?;
+    // A position that is gone or a wrong filter must fail with a status, or a browser would connect again for ever.
+    match reading.filter {
+        Some(_) => reading.search(1, Duration::ZERO).await?,
+        None => reading.fetch(reading.positions(1), 1, Duration::ZERO).await?,
+    };
     // Without an id, a reader from `latest` that is cut off before its first record would resume at a later end.
     let greeting = format!("{RETRY}id: {}\n\n", reading.cursor).into_bytes();
     let (messages, look_at) = (subscribe(&reading).await?, Instant::now() + LOOK_PAUSE);
@@ -100,20 +124,19 @@ fn failure(error: &Error) -> String {
     format!("event: failure\ndata: {}\n\n", problem::summary(error))
 }
 
-fn positions(reading: &Reading, max_bytes: u32) -> Vec<FetchPartition> {
-    reading.cursor.0.iter().map(|(at, offset)| reading.position(*at, *offset, max_bytes)).collect()
-}
-
-async fn subscribe(reading: &Reading) -> Result<Streaming<FetchStreamResponse>, Error> {
+async fn subscribe(reading: &Reading) -> Result<Option<Streaming<FetchStreamResponse>>, Error> {
+    if reading.filter.is_some() {
+        return Ok(None);
+    }
     let start = FetchStreamStart {
-        partitions: positions(reading, MESSAGE_BYTES),
+        partitions: reading.positions(MESSAGE_BYTES),
         max_wait_ms: FETCH_WAIT_MS,
         max_bytes: MESSAGE_BYTES,
         isolation_level: reading.isolation.into(),
         ..FetchStreamStart::default()
     };
     let requests = stream::iter([FetchStreamRequest { message: Some(Message::Start(start)) }]);
-    Ok(reading.gateway.consumer().fetch_stream(requests).await?.into_inner())
+    Ok(Some(reading.gateway.consumer().fetch_stream(requests).await?.into_inner()))
 }
 
 impl Follower {
@@ -125,29 +148,36 @@ impl Follower {
                 self.messages = subscribe(&self.reading).await?;
             }
         }
-        match timeout_at(self.look_at, self.messages.message()).await {
-            Err(_) => out.extend(b":\n\n"),
-            Ok(message) => match message? {
-                Some(message) => self.write(&message, out).await?,
-                None => return Ok(false),
+        let partitions = match &mut self.messages {
+            Some(messages) => match timeout_at(self.look_at, messages.message()).await {
+                Err(_) => Vec::new(),
+                Ok(message) => match message? {
+                    Some(message) => message.partitions,
+                    None => return Ok(false),
+                },
             },
+            None => self.reading.search(MATCHES_MAX, LOOK_PAUSE).await?,
+        };
+        self.write(&partitions, out).await?;
+        if out.is_empty() {
+            out.extend(b":\n\n");
         }
         Ok(true)
     }
 
     async fn write(
         &mut self,
-        message: &FetchStreamResponse,
+        partitions: &[FetchedPartition],
         out: &mut Vec<u8>,
     ) -> Result<(), Error> {
         let reading = &mut self.reading;
-        let decoded = reading.decode(&message.partitions).await?;
+        let decoded = reading.decode(partitions).await?;
         let has_every_id = reading.cursor.0.len() <= PARTITIONS_IN_EVERY_ID_MAX;
         // Memory takes every byte.
         let write_id = |out: &mut Vec<u8>, cursor: &Cursor| drop(writeln!(out, "id: {cursor}"));
-        let mut is_id_owed = !has_every_id;
+        let mut is_id_owed = !has_every_id && !partitions.is_empty();
         for (fetched, decoded) in
-            message.partitions.iter().zip(&decoded).filter(|(it, _)| it.error.is_none())
+            partitions.iter().zip(&decoded).filter(|(it, _)| it.error.is_none())
         {
             for (place, record) in fetched.records.iter().enumerate() {
                 reading.cursor.0.insert(fetched.partition, record.offset.saturating_add(1));
@@ -165,6 +195,6 @@ impl Follower {
             write_id(out, &reading.cursor);
             out.push(b'\n');
         }
-        message.partitions.iter().try_for_each(reading::check)
+        partitions.iter().try_for_each(reading::check)
     }
 }

@@ -8,7 +8,7 @@ use axum::response::Response;
 use http::{HeaderName, HeaderValue};
 use thalweg_notation::units::{MS_UNITS, scaled};
 use thalweg_proto::common::v1::IsolationLevel;
-use thalweg_proto::consumer::v1::FetchedPartition;
+use thalweg_proto::consumer::v1::{FetchPartition, FetchedPartition};
 use thalweg_proto::registry::v1::DecodedRecord;
 use tokio::time::Instant;
 
@@ -96,16 +96,10 @@ impl Page {
 
     /// Adds what one fetch brings.
     async fn fill(&mut self, wait: Duration) -> Result<(), Problem> {
-        let cursor = &self.reading.cursor.0;
-        let share = (FETCH_BYTES / u32::try_from(cursor.len()).unwrap_or(u32::MAX).max(1))
-            .max(PARTITION_BYTES_MIN);
-        let mut asked: Vec<_> =
-            cursor.iter().map(|(at, offset)| self.reading.position(*at, *offset, share)).collect();
-        // The first partitions can fill a fetch, so others come first as the reader goes on.
-        let progress = cursor.values().fold(0_usize, |sum, it| sum.wrapping_add(*it as usize));
-        let first = (progress.wrapping_mul(0x9e37_79b9) >> 16) % asked.len().max(1);
-        asked.rotate_left(first);
-        let fetched = self.reading.fetch(asked, FETCH_BYTES, wait).await?;
+        let fetched = match self.reading.filter {
+            Some(_) => self.reading.search(self.room, wait).await?,
+            None => self.reading.fetch(self.next_fetch(), FETCH_BYTES, wait).await?,
+        };
         let decoded = self.reading.decode(&fetched).await?;
         self.take(&fetched, &decoded);
         let end = |one: &FetchedPartition| match self.reading.isolation {
@@ -115,6 +109,18 @@ impl Page {
         let cursor = &self.reading.cursor.0;
         self.is_at_end = fetched.iter().all(|one| cursor.get(&one.partition) >= Some(&end(one)));
         Ok(())
+    }
+
+    fn next_fetch(&self) -> Vec<FetchPartition> {
+        let cursor = &self.reading.cursor.0;
+        let share = (FETCH_BYTES / u32::try_from(cursor.len()).unwrap_or(u32::MAX).max(1))
+            .max(PARTITION_BYTES_MIN);
+        let mut asked = self.reading.positions(share);
+        // The first partitions can fill a fetch, so others come first as the reader goes on.
+        let progress = cursor.values().fold(0_usize, |sum, it| sum.wrapping_add(*it as usize));
+        let first = (progress.wrapping_mul(0x9e37_79b9) >> 16) % asked.len().max(1);
+        asked.rotate_left(first);
+        asked
     }
 
     /// Takes the oldest next record of any partition, until the page is full.

@@ -10,7 +10,7 @@ use thalweg_notation::{StartAt, start_of_last};
 use thalweg_proto::common::v1::IsolationLevel;
 use thalweg_proto::consumer::v1::{
     FetchPartition, FetchRequest, FetchedPartition, ListOffsetsRequest, OffsetQuery, OffsetSpec,
-    Record,
+    Record, RecordFilter, SearchRange, SearchRequest,
 };
 use thalweg_proto::registry::v1::{DecodeRecordsRequest, DecodedRecord};
 use thalweg_rpc::Error;
@@ -34,6 +34,9 @@ const SEARCH_TIME_MAX: Duration = Duration::from_secs(30);
 const SEARCHES_IN_FLIGHT_MAX: usize = 4;
 const SEARCH_BYTES: u32 = 256 << 10;
 
+/// Of the records that one search with a filter returns.
+const MATCHES_BYTES: u32 = 1 << 20;
+
 pub(super) enum Start {
     Everywhere(StartAt),
     Cursor(Cursor),
@@ -46,6 +49,8 @@ pub(super) struct Reading {
     style: Style,
     /// Keys and values that name a schema are shown as JSON.
     decodes: bool,
+    /// Only the records that match are shown.
+    pub(super) filter: Option<RecordFilter>,
     /// Empty: all, also those that are added.
     partitions: Vec<i32>,
     pub(super) cursor: Cursor,
@@ -81,6 +86,9 @@ impl Reading {
             isolation: query.choice("isolation", ISOLATIONS)?,
             style: query.choice("values", STYLES)?,
             decodes: query.choice("decode", [("false", false), ("true", true)])?,
+            filter: query
+                .text("where")?
+                .map(|expression| RecordFilter { expression, ..RecordFilter::default() }),
             partitions: partitions
                 .map(|it| query::parse("partition", it))
                 .collect::<Result<_, _>>()?,
@@ -189,9 +197,13 @@ impl Reading {
         Ok(offsets)
     }
 
-    pub(super) fn position(&self, partition: i32, offset: i64, max_bytes: u32) -> FetchPartition {
+    fn position(&self, partition: i32, offset: i64, max_bytes: u32) -> FetchPartition {
         let topic = self.topic.clone();
         FetchPartition { topic, partition, offset, max_bytes, ..FetchPartition::default() }
+    }
+
+    pub(super) fn positions(&self, max_bytes: u32) -> Vec<FetchPartition> {
+        self.cursor.0.iter().map(|(at, offset)| self.position(*at, *offset, max_bytes)).collect()
     }
 
     /// Fails if any partition does: a reader must not take a part of the topic for all of it.
@@ -212,6 +224,46 @@ impl Reading {
         let fetched = self.gateway.consumer().fetch(request).await?.into_inner().partitions;
         fetched.iter().try_for_each(check)?;
         Ok(fetched)
+    }
+
+    /// The next records that match the filter, as if they had been fetched.
+    pub(super) async fn search(
+        &self,
+        records_max: usize,
+        wait: Duration,
+    ) -> Result<Vec<FetchedPartition>, Error> {
+        // A search would pass over deleted records in silence, and does not tell where the logs end.
+        let mut partitions = self.fetch(self.positions(1), 1, Duration::ZERO).await?;
+        let range = |(&partition, &start_offset)| SearchRange {
+            topic: self.topic.clone(),
+            partition,
+            start_offset,
+            end_offset: Some(i64::MAX),
+            error: None,
+        };
+        let request = SearchRequest {
+            ranges: self.cursor.0.iter().map(range).collect(),
+            filter: self.filter.clone(),
+            max_records: u32::try_from(records_max).unwrap_or(u32::MAX),
+            max_bytes: MATCHES_BYTES,
+            max_wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
+            isolation_level: self.isolation.into(),
+            ..SearchRequest::default()
+        };
+        let found = self.gateway.consumer().search(request).await?.into_inner();
+        let mut matches = BTreeMap::<i32, Vec<Record>>::new();
+        for one in found.records {
+            matches.entry(one.partition).or_default().extend(one.record);
+        }
+        let mut rests: BTreeMap<_, _> =
+            found.remaining.into_iter().map(|rest| (rest.partition, rest)).collect();
+        for one in &mut partitions {
+            let rest = rests.remove(&one.partition).ok_or(ErrorCode::UnknownServerError)?;
+            (one.next_offset, one.error) = (rest.start_offset, rest.error);
+            one.records = matches.remove(&one.partition).unwrap_or_default();
+            check(one)?;
+        }
+        Ok(partitions)
     }
 
     /// One for each record, or none if that is not asked for.

@@ -12,6 +12,7 @@ use thalweg_proto::producer::v1::produce_request::Payload;
 use thalweg_proto::producer::v1::{ProduceRequest, ProduceResponse, Record, Records};
 use thalweg_rpc::Error;
 
+use super::encode::Encoding;
 use super::input::Input;
 use crate::media::{self, ContentType, text};
 use crate::problem::{self, Problem};
@@ -77,11 +78,13 @@ pub(crate) async fn post(call: Call<'_>, topic: &str, body: Body) -> Result<Resp
         request_number,
         ..ProduceRequest::default()
     };
+    let encoding = Encoding::of(&mut query, topic)?;
     query.finish()?;
     let body = limits.receive(call.head, body, BODY_BYTES_MAX).await?;
     // The records may be copies. The body stays until the answer, so that they are counted.
     let read = body.clone();
-    let records = limits.convert(body.len(), move || input.records(&read)).await?;
+    let mut records = limits.convert(body.len(), move || input.records(&read)).await?;
+    encoding.apply(&call.gateway, &mut records).await?;
     let count = records.len();
     request.payload = Some(Payload::Records(Records { records }));
     let produced = call.gateway.producer().produce(request).await?.into_inner();

@@ -35,8 +35,8 @@ class Site(BaseHTTPRequestHandler):
         self.wfile.write(b"<!doctype html><title>A site</title>")
 
 
-def start_site() -> str:
-    server = ThreadingHTTPServer(("127.0.0.1", 0), Site)
+def start_site(port: int = 0) -> str:
+    server = ThreadingHTTPServer(("127.0.0.1", port), Site)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     return f"http://127.0.0.1:{server.server_port}"
 

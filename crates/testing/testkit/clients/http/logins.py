@@ -4,7 +4,7 @@ import os
 import time
 import unittest
 
-from api import Case, basic, call
+from api import EVENTS, Case, basic, call
 
 ALICE = basic("alice", "alice's password")
 
@@ -19,8 +19,12 @@ class Logins(Case):
     def test_a_stream_ends_with_its_token(self) -> None:
         self.create()
         self.allow("carol", "OPERATION_READ")
-        stream = self.stream(headers={"Authorization": "Bearer " + os.environ["SHORT_TOKEN"]})
-        self.assertEqual([(kind, event["message"]) for kind, event in stream.events()], [("failure", "the token has expired")])
+        token = os.environ["SHORT_TOKEN"]
+        streams = [self.stream(headers={"Authorization": f"Bearer {token}"}), self.stream(f"access_token={token}")]
+        self.assertEqual([self.get(f"access_token={token}").status, self.get("access_token=wrong", EVENTS).status], [401, 401])
+        self.refused(self.get(f"access_token={token}", EVENTS | ALICE), 400, "either")
+        for stream in streams:
+            self.assertEqual([(kind, event["message"]) for kind, event in stream.events()], [("failure", "the token has expired")])
 
     def test_rules_and_the_audit_log_are_those_of_grpc(self) -> None:
         for headers in ({}, basic("alice", "wrong"), {"Cookie": "__Host-thalweg-session=any"}):

@@ -4,6 +4,7 @@ import base64
 import threading
 import time
 import unittest
+from urllib.parse import quote
 
 from api import EVENTS, JSON, LINES, Case, call, send
 
@@ -211,6 +212,35 @@ class Calls(Case):
         self.ok(self.post("x" * 100_000, greedy))
         self.refused(self.post("a", greedy), 429, "producer_byte_rate")
         self.ok(self.post("a", {"Thalweg-Client-Id": "modest"}))
+
+
+class Meaning(Case):
+    def test_where_returns_only_matches_and_moves_past_the_others(self) -> None:
+        self.create(3)
+        self.ok(self.post_records([{"key": str(n), "value": {"n": n}} for n in range(30)]))
+        where = "where=" + quote("value.n % 10 == 7")
+        first = self.ok(self.get(f"{where}&limit=2"))
+        rest = self.ok(self.get(f"{where}&from={first['next']}"))
+        self.assertEqual((len(first["records"]), sorted(it["value"]["n"] for it in first["records"] + rest["records"])), (2, [7, 17, 27]))
+        self.assertEqual((rest["at_end"], rest["next"]), (True, self.ok(self.get())["next"]))
+        stream = self.stream(f"{where}&from={rest['next']}")
+        self.ok(self.post_records([{"value": {"n": n}} for n in range(30, 50)]))
+        self.assertEqual(stream.values(2), [{"n": 37}, {"n": 47}])
+        for headers in ({}, EVENTS):
+            self.refused(self.get("where=value.n%3E", headers), 400, "expression")
+
+    def test_encode_stores_the_data_of_a_schema_or_nothing(self) -> None:
+        self.create()
+        self.refused(self.post('{"n": 1}', query="encode"), 404, f"{self.topic}-value")
+        schema = {"text": '{"type": "record", "name": "N", "fields": [{"name": "n", "type": "int"}]}'}
+        self.ok(call("Registry/RegisterSchema", {"subject": f"{self.topic}-value", "schema": schema}))
+        self.refused(self.post_records([{"value": {"n": 1}}, {"value": None}, {"value": {"n": "x"}}], "encode=true"), 400, "record 3")
+        self.refused(self.post("a", query="message=M"), 400, "encode")
+        self.ok(self.post_records([{"value": {"n": 1}}, {"value": None}], "encode=true"))
+        self.ok(self.post('{"n": 2}\n' * 30_000, LINES, f"as=value&encode={self.topic}-value:1"))
+        self.assertEqual(self.values("decode=true&limit=3"), [{"n": 1}, None, {"n": 2}])
+        self.assertEqual(self.values("from=-1&where=value.n==2&decode=true"), [{"n": 2}])
+        self.assertEqual(self.values("from=-1"), ["\0\0\0\0\1\4"])
 
 
 if __name__ == "__main__":

@@ -110,3 +110,30 @@ fn a_page_follows_a_topic_through_restarts_of_its_gateway() {
     script.arg(cluster.http(Party::Gateway(1)).to_string());
     finish(script.arg(gateway.get_program()).args(gateway.get_args()), b"").expect_success();
 }
+
+#[test]
+fn a_page_follows_a_topic_with_a_login_as_the_guide_says() {
+    let test = "http_api::browser_login";
+    let (Some(mut page), Some(files)) = (browser("follow_logged_in.py", test), Files::new(test))
+    else {
+        return;
+    };
+    let site = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let (keys, origin) = (files.write("keys.json", &Issuer(1).keys()), site.local_addr().unwrap());
+    let origins = format!("http://{origin}");
+    let own = [
+        ("operations.protocol", "SASL_SSL"),
+        ("sasl.token.keys", &keys),
+        ("gateway.http.origins", &origins),
+    ];
+    let settings = [&Issuer::SETTINGS[..], &own].concat();
+    let Some(secure) = SecureServer::start_with(test, files, &settings) else { return };
+    for line in ["topic create visits", "acl allow carol read --topic visits"] {
+        let words: Vec<_> = line.split(' ').collect();
+        finish(&mut secure.command(ADMIN, ADMIN_PASSWORD, &words), b"").expect_success();
+    }
+    page.args([origin.port().to_string(), secure.server.http().to_string()]);
+    page.args([ADMIN, ADMIN_PASSWORD, &Issuer(1).token("carol", &json!({}))]);
+    drop(site);
+    finish(page.arg(script("docs/guides/http.md", "login")), b"").expect_success();
+}

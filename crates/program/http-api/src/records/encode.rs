@@ -1,0 +1,80 @@
+//! `encode` and `encode_key`: the registry turns JSON into a schema's data before anything is written.
+
+use thalweg_proto::producer::v1::Record;
+use thalweg_proto::registry::v1::EncodeJsonRequest;
+
+use crate::gateway::Gateway;
+use crate::problem::Problem;
+use crate::query::Query;
+
+/// Of the JSON in one call to the registry.
+const CALL_BYTES_MAX: usize = 512 << 10;
+
+/// For the key and for the value. Each is without its JSON.
+pub(super) struct Encoding([Option<EncodeJsonRequest>; 2]);
+
+impl Encoding {
+    pub(super) fn of(query: &mut Query, topic: &str) -> Result<Self, Problem> {
+        let request = |given: String, part: &str, message| {
+            let numbered = given.rsplit_once(':').and_then(|it| Some((it.0, it.1.parse().ok()?)));
+            let (subject, version) = numbered.unwrap_or((&given, -1));
+            let subject = match subject {
+                "" | "true" => format!("{topic}-{part}"),
+                named => named.to_owned(),
+            };
+            EncodeJsonRequest { subject, version, message, json: Vec::new() }
+        };
+        let mut given = |name| Ok::<_, Problem>(query.text(name)?.filter(|it| it != "false"));
+        let (key, value) = (given("encode_key")?, given("encode")?);
+        let message = query.text("message")?;
+        if message.is_some() && value.is_none() {
+            return Err(Problem::input("message goes with encode"));
+        }
+        Ok(Self([
+            key.map(|given| request(given, "key", String::new())),
+            value.map(|given| request(given, "value", message.unwrap_or_default())),
+        ]))
+    }
+
+    /// A null stays null.
+    pub(super) async fn apply(
+        self,
+        gateway: &Gateway,
+        records: &mut [Record],
+    ) -> Result<(), Problem> {
+        for (name, request) in ["key", "value"].into_iter().zip(self.0) {
+            let Some(mut request) = request else { continue };
+            let refusal = |number: usize, why: &str| {
+                Problem::input(format!("record {number}: the {name}: {why}; nothing was stored"))
+            };
+            let parts = records
+                .iter_mut()
+                .map(|it| if name == "key" { &mut it.key } else { &mut it.value });
+            let mut parts: Vec<_> =
+                (1..).zip(parts).filter_map(|it| Some((it.0, it.1.as_mut()?))).collect();
+            let mut rest = &mut parts[..];
+            while !rest.is_empty() {
+                let (mut json, mut bytes) = (Vec::new(), 0);
+                for (number, part) in rest.iter() {
+                    let text =
+                        str::from_utf8(part).map_err(|_| refusal(*number, "it is not UTF-8"))?;
+                    json.push(text.to_owned());
+                    bytes += text.len() + size_of::<String>();
+                    if bytes >= CALL_BYTES_MAX {
+                        break;
+                    }
+                }
+                let (some, later) = rest.split_at_mut(json.len());
+                let call = EncodeJsonRequest { json, ..request.clone() };
+                let encoded = gateway.registry().encode_json(call).await?.into_inner();
+                if let Some((number, _)) = some.get(encoded.data.len()) {
+                    return Err(refusal(*number, &encoded.problem));
+                }
+                some.iter_mut().zip(encoded.data).for_each(|((_, part), data)| **part = data);
+                // A version that is registered meanwhile must not change the body half way.
+                (request.version, rest) = (encoded.version, later);
+            }
+        }
+        Ok(())
+    }
+}
