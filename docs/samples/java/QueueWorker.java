@@ -11,7 +11,11 @@ public class QueueWorker {
         Map<String, Object> settings = Map.of(
                 "bootstrap.servers", arguments[0],
                 "group.id", arguments[1],
-                "share.acknowledgement.mode", "explicit");
+                "share.acknowledgement.mode", "explicit",
+                // One record at a time, so that each has the whole lock time. For longer work raise that, and do not renew: this client
+                // goes silent if one commit renews at one broker and accepts at another.
+                "share.acquire.mode", "record_limit",
+                "max.poll.records", 1);
         try (var consumer = new KafkaShareConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
             consumer.subscribe(List.of(arguments[2]));
             while (true) {

@@ -1,14 +1,27 @@
-"""Writes each line KEY=VALUE of standard input once, whatever fails on the way: produce.py ADDRESS TOPIC"""
+"""Writes each line KEY=VALUE of standard input once, whatever fails on the way: produce.py ADDRESS TOPIC
 
-import itertools
+A line with only a key is a tombstone. Lines that arrive together share a request.
+"""
+
+import os
 import sys
 import time
+from collections.abc import Iterator
 
 import grpc
+from connection import open_channel
 from thalweg.producer.v1 import producer_pb2 as p, producer_pb2_grpc
 
 address, topic = sys.argv[1:]
-producer = producer_pb2_grpc.ProducerStub(grpc.insecure_channel(address, [("grpc.max_reconnect_backoff_ms", 1000)]))
+producer = producer_pb2_grpc.ProducerStub(open_channel(address))
+
+
+def batches() -> Iterator[list[bytes]]:
+    rest = b""
+    while chunk := os.read(sys.stdin.fileno(), 1 << 16):
+        *lines, rest = (rest + chunk).split(b"\n")
+        yield lines
+    yield [rest]
 
 
 def send(request: p.ProduceRequest) -> p.ProduceResponse:
@@ -19,17 +32,16 @@ def send(request: p.ProduceRequest) -> p.ProduceResponse:
         except grpc.RpcError as error:
             # An error of the connection has no such metadata.
             if ("thalweg-retriable", "false") in (error.trailing_metadata() or ()):
-                raise
+                sys.exit(error.details())
             print("repeating:", error.details(), file=sys.stderr)
             time.sleep(0.5)
 
 
-token = producer.InitProducer(p.InitProducerRequest(topics=[topic]), wait_for_ready=True).producer_token
-for number in itertools.count(1):
-    pairs = [line.rstrip(b"\r\n").partition(b"=") for line in itertools.islice(sys.stdin.buffer, 100)]
-    if not pairs:
-        break
-    records = p.Records(records=[p.Record(key=key, value=value) for key, _, value in pairs])
-    response = send(p.ProduceRequest(topic=topic, records=records, producer_token=token, request_number=number))
-    if not (token := response.producer_token):
-        sys.exit(f"some records were refused:\n{response}")
+token, number = producer.InitProducer(p.InitProducerRequest(topics=[topic]), wait_for_ready=True, timeout=60).producer_token, 0
+for lines in batches():
+    pairs = [text.partition(b"=") for line in lines if (text := line.rstrip(b"\r"))]
+    if records := [p.Record(key=key, value=value if equals else None) for key, equals, value in pairs]:
+        number += 1
+        response = send(p.ProduceRequest(topic=topic, records={"records": records}, producer_token=token, request_number=number))
+        if not (token := response.producer_token):
+            sys.exit(f"some records were refused:\n{response}")

@@ -1,35 +1,29 @@
 // Writes each line KEY=VALUE of standard input once, whatever fails on the way: produce.js ADDRESS TOPIC
-import { createInterface } from "node:readline";
-import { setTimeout } from "node:timers/promises";
-import { ConnectError, createClient } from "@connectrpc/connect";
-import { createGrpcTransport } from "@connectrpc/connect-node";
+//
+// A line with only a key is a tombstone. Lines that arrive together share a request.
+import { createClient } from "@connectrpc/connect";
+import { open, repeat } from "./connection.js";
 import { Producer } from "./thalweg/producer/v1/producer_pb.js";
 
 const [address, topic] = process.argv.slice(2);
-const producer = createClient(Producer, createGrpcTransport({ baseUrl: `http://${address}` }));
-let { producerToken } = await producer.initProducer({ topics: [topic] });
+const producer = createClient(Producer, open(address));
+let { producerToken } = await repeat(() => producer.initProducer({ topics: [topic] }));
 let requestNumber = 0n;
 
-async function send(records: { key: Uint8Array; value: Uint8Array }[]): Promise<void> {
+async function send(lines: string[]): Promise<void> {
+  const pairs = lines.filter((line) => line !== "").map((line) => line.split("="));
+  const records = pairs.map(([key, ...value]) => ({ key: Buffer.from(key), value: value.length ? Buffer.from(value.join("=")) : undefined }));
+  if (records.length === 0) return;
   const request = { topic, payload: { case: "records" as const, value: { records } }, producerToken, requestNumber: ++requestNumber };
-  for (;;) {
-    const response = await producer.produce(request, { timeoutMs: 60_000 }).catch(ConnectError.from);
-    if (!(response instanceof ConnectError)) {
-      producerToken = response.producerToken;
-      if (producerToken.length > 0) return;
-      throw new Error(`some records were refused: ${response.partitions.find((batch) => batch.error)?.error?.message}`);
-    }
-    // An error of the connection has no such metadata.
-    if (response.metadata.get("thalweg-retriable") === "false") throw response;
-    console.error("repeating:", response.message);
-    await setTimeout(500);
-  }
+  const response = await repeat(() => producer.produce(request, { timeoutMs: 60_000 }));
+  producerToken = response.producerToken;
+  if (!producerToken.length) throw new Error(`some records were refused: ${response.partitions.find((it) => it.error)?.error?.message}`);
 }
 
-const records = [];
-for await (const line of createInterface({ input: process.stdin, crlfDelay: Infinity })) {
-  const [key, ...value] = line.split("=");
-  records.push({ key: Buffer.from(key), value: Buffer.from(value.join("=")) });
-  if (records.length === 100) await send(records.splice(0));
+let rest = "";
+for await (const chunk of process.stdin.setEncoding("utf8")) {
+  const lines = (rest + chunk).split(/\r?\n/);
+  rest = lines.pop() ?? "";
+  await send(lines);
 }
-if (records.length > 0) await send(records);
+await send([rest]);

@@ -1,57 +1,54 @@
-// Copies every record exactly once, in upper case: exactly-once ADDRESS GROUP SOURCE SINK
+// Copies every record exactly once, with its value in upper case: exactly-once ADDRESS GROUP SOURCE SINK
+//
+// One copy runs at a time: a new one ends the old one. After a failure, InitProducer aborts the open transaction, and Subscribe resumes at
+// the committed offsets.
 package main
 
 import (
 	"bytes"
 	"context"
-	"log"
 	"os"
-	"slices"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/metadata"
+	"samples/connection"
 	common "thalweg/common/v1"
 	c "thalweg/consumer/v1"
 	p "thalweg/producer/v1"
 )
 
-var group, source, sink = os.Args[2], os.Args[3], os.Args[4]
+var channel, group, source, sink = connection.Open(os.Args[1]), os.Args[2], os.Args[3], os.Args[4]
+var start = &c.SubscribeStart{
+	GroupId: group, Topics: []string{source}, OffsetReset: c.OffsetReset_OFFSET_RESET_EARLIEST, Paced: true,
+	IsolationLevel: common.IsolationLevel_ISOLATION_LEVEL_READ_COMMITTED, TransactionalCommits: true,
+}
+var workTime, _ = time.ParseDuration(os.Getenv("WORK_SECONDS") + "s")
 
 func main() {
-	channel, err := grpc.NewClient(os.Args[1], grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		log.Fatal(err)
-	}
-	// After a failure, InitProducer ends the open transaction, and Subscribe resumes at the committed offsets.
-	for {
-		var trailer metadata.MD
-		err := copyRecords(c.NewConsumerClient(channel), p.NewProducerClient(channel), grpc.Trailer(&trailer))
-		if slices.Contains(trailer.Get("thalweg-error"), "PRODUCER_FENCED") {
-			log.Fatal(err)
-		}
-		log.Print("starting over: ", err)
-		time.Sleep(time.Second)
-	}
+	connection.Repeat(copyRecords, "TRANSACTION_ABORTABLE", "UNKNOWN_MEMBER_ID", "STALE_MEMBER_EPOCH", "ILLEGAL_GENERATION")
 }
 
-// copyRecords returns at the first failure. Send reports no cause, so its errors are left to the next Recv.
-func copyRecords(consumer c.ConsumerClient, producer p.ProducerClient, trailer grpc.CallOption) error {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
+func transform(record *c.Record) *p.Record {
+	time.Sleep(workTime) // Your work goes here. It may take five minutes.
+	copied := &p.Record{Key: record.Key, Headers: record.Headers}
+	// A null is not an empty value: it deletes its key from a compacted topic.
+	if record.Value != nil {
+		copied.Value = bytes.ToUpper(record.Value)
+	}
+	return copied
+}
+
+// Send reports no cause, so its errors are left to the next Recv.
+func copyRecords(ctx context.Context) error {
+	producer := p.NewProducerClient(channel)
 	me, err := producer.InitProducer(ctx, &p.InitProducerRequest{TransactionalId: group, Topics: []string{sink}})
 	if err != nil {
 		return err
 	}
-	stream, err := consumer.Subscribe(ctx)
+	stream, err := c.NewConsumerClient(channel).Subscribe(ctx)
 	if err != nil {
 		return err
 	}
-	_ = stream.Send(&c.SubscribeRequest{Message: &c.SubscribeRequest_Start{Start: &c.SubscribeStart{
-		GroupId: group, Topics: []string{source}, OffsetReset: c.OffsetReset_OFFSET_RESET_EARLIEST,
-		IsolationLevel: common.IsolationLevel_ISOLATION_LEVEL_READ_COMMITTED, TransactionalCommits: true,
-	}}})
+	_ = stream.Send(&c.SubscribeRequest{Message: &c.SubscribeRequest_Start{Start: start}})
 	token := me.ProducerToken
 	var member *c.GroupMembership
 	for {
@@ -60,7 +57,7 @@ func copyRecords(consumer c.ConsumerClient, producer p.ProducerClient, trailer g
 			return err
 		}
 		if joined := message.GetJoined(); joined != nil {
-			member = joined
+			member, start.ResumeMemberId = joined, joined.MemberId
 		}
 		if message.GetRecords() == nil {
 			continue
@@ -69,7 +66,7 @@ func copyRecords(consumer c.ConsumerClient, producer p.ProducerClient, trailer g
 		offsets := &p.AddOffsetsRequest{ProducerToken: token, GroupId: group, Member: member}
 		for _, part := range message.GetRecords().Partitions {
 			for _, record := range part.Records {
-				records.Records = append(records.Records, &p.Record{Key: record.Key, Value: bytes.ToUpper(record.Value)})
+				records.Records = append(records.Records, transform(record))
 			}
 			offsets.Offsets = append(offsets.Offsets, &c.OffsetToCommit{Topic: source, Partition: part.Partition, Offset: part.NextOffset})
 			done.Partitions = append(done.Partitions, &c.PartitionPosition{Topic: source, Partition: part.Partition, Offset: part.NextOffset})
@@ -81,8 +78,7 @@ func copyRecords(consumer c.ConsumerClient, producer p.ProducerClient, trailer g
 		if _, err := producer.AddOffsets(ctx, offsets); err != nil {
 			return err
 		}
-		commit := &p.EndTransactionRequest{ProducerToken: token, Result: p.TransactionResult_TRANSACTION_RESULT_COMMIT}
-		ended, err := producer.EndTransaction(ctx, commit, trailer)
+		ended, err := producer.EndTransaction(ctx, &p.EndTransactionRequest{ProducerToken: token, Result: p.TransactionResult_TRANSACTION_RESULT_COMMIT})
 		if err != nil {
 			return err
 		}

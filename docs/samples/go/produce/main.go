@@ -1,66 +1,61 @@
 // Writes each line KEY=VALUE of standard input once, whatever fails on the way: produce ADDRESS TOPIC
+//
+// A line with only a key is a tombstone. Lines that arrive together share a request.
 package main
 
 import (
 	"bufio"
+	"bytes"
 	"context"
+	"io"
 	"log"
 	"os"
-	"slices"
-	"strings"
-	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/metadata"
+	"samples/connection"
 	p "thalweg/producer/v1"
 )
 
-func main() {
-	address, topic := os.Args[1], os.Args[2]
-	channel, err := grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	check(err)
-	producer := p.NewProducerClient(channel)
-	me, err := producer.InitProducer(context.Background(), &p.InitProducerRequest{Topics: []string{topic}}, grpc.WaitForReady(true))
-	check(err)
+var producer = p.NewProducerClient(connection.Open(os.Args[1]))
+var request = &p.ProduceRequest{Topic: os.Args[2]}
 
-	token, lines := me.ProducerToken, bufio.NewScanner(os.Stdin)
-	for number := uint64(1); ; number++ {
-		records := &p.Records{}
-		for len(records.Records) < 100 && lines.Scan() {
-			key, value, _ := strings.Cut(lines.Text(), "=")
-			records.Records = append(records.Records, &p.Record{Key: []byte(key), Value: []byte(value)})
+func main() {
+	connection.Repeat(func(ctx context.Context) error {
+		me, err := producer.InitProducer(ctx, &p.InitProducerRequest{Topics: []string{request.Topic}})
+		request.ProducerToken = me.GetProducerToken()
+		return err
+	})
+	input := bufio.NewReaderSize(os.Stdin, 1<<16)
+	var records []*p.Record
+	for {
+		line, err := input.ReadBytes('\n')
+		if err != nil && err != io.EOF {
+			log.Fatal(err)
 		}
-		check(lines.Err())
-		if len(records.Records) == 0 {
+		if line = bytes.TrimRight(line, "\r\n"); len(line) > 0 {
+			key, value, _ := bytes.Cut(line, []byte("="))
+			records = append(records, &p.Record{Key: key, Value: value})
+		}
+		if len(records) == 1000 || len(records) > 0 && input.Buffered() == 0 {
+			send(records)
+			records = nil
+		}
+		if err == io.EOF {
 			return
 		}
-		payload := &p.ProduceRequest_Records{Records: records}
-		response := send(producer, &p.ProduceRequest{Topic: topic, Payload: payload, ProducerToken: token, RequestNumber: number})
-		if token = response.ProducerToken; len(token) == 0 {
+	}
+}
+
+func send(records []*p.Record) {
+	request.Payload = &p.ProduceRequest_Records{Records: &p.Records{Records: records}}
+	request.RequestNumber++
+	connection.Repeat(func(ctx context.Context) error {
+		response, err := producer.Produce(ctx, request)
+		if err != nil {
+			return err
+		}
+		if request.ProducerToken = response.ProducerToken; len(request.ProducerToken) == 0 {
 			log.Fatal("some records were refused: ", response)
 		}
-	}
-}
-
-func send(producer p.ProducerClient, request *p.ProduceRequest) *p.ProduceResponse {
-	for {
-		var trailer metadata.MD
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		response, err := producer.Produce(ctx, request, grpc.Trailer(&trailer))
-		cancel()
-		// An error of the connection has no such metadata.
-		if err == nil || slices.Contains(trailer.Get("thalweg-retriable"), "false") {
-			check(err)
-			return response
-		}
-		log.Print("repeating: ", err)
-		time.Sleep(500 * time.Millisecond)
-	}
-}
-
-func check(err error) {
-	if err != nil {
-		log.Fatal(err)
-	}
+		return nil
+	})
 }

@@ -1,4 +1,4 @@
-// Prints its share of a topic as a member of a group, at least once: worker ADDRESS GROUP TOPIC
+// Prints its share of a topic as a member of a group, and leaves without repeats at SIGTERM: worker ADDRESS GROUP TOPIC
 package main
 
 import (
@@ -6,39 +6,41 @@ import (
 	"fmt"
 	"log"
 	"os"
-	"slices"
+	"os/signal"
+	"sync"
+	"syscall"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/metadata"
+	"samples/connection"
 	c "thalweg/consumer/v1"
 )
 
+var consumer = c.NewConsumerClient(connection.Open(os.Args[1]))
+var start = &c.SubscribeStart{GroupId: os.Args[2], Topics: os.Args[3:], OffsetReset: c.OffsetReset_OFFSET_RESET_EARLIEST, Paced: true}
+var stopping, _ = signal.NotifyContext(context.Background(), syscall.SIGTERM)
+var workTime, _ = time.ParseDuration(os.Getenv("WORK_SECONDS") + "s")
+
 func main() {
-	channel, err := grpc.NewClient(os.Args[1], grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		log.Fatal(err)
-	}
-	start := &c.SubscribeStart{GroupId: os.Args[2], Topics: os.Args[3:], OffsetReset: c.OffsetReset_OFFSET_RESET_EARLIEST}
-	for {
-		var trailer metadata.MD
-		err := work(c.NewConsumerClient(channel), start, grpc.Trailer(&trailer))
-		if slices.Contains(trailer.Get("thalweg-retriable"), "false") {
-			log.Fatal(err)
-		}
-		log.Print("subscribing again: ", err)
-		time.Sleep(time.Second)
-	}
+	connection.Repeat(work)
 }
 
-// work returns when its stream breaks. Send reports no cause, so its errors are left to the next Recv.
-func work(consumer c.ConsumerClient, start *c.SubscribeStart, option grpc.CallOption) error {
-	stream, err := consumer.Subscribe(context.Background(), option)
+func work(ctx context.Context) error {
+	if stopping.Err() != nil {
+		return nil
+	}
+	stream, err := consumer.Subscribe(ctx)
 	if err != nil {
 		return err
 	}
-	_ = stream.Send(&c.SubscribeRequest{Message: &c.SubscribeRequest_Start{Start: start}})
+	var sending sync.Mutex
+	// Send reports no cause, so its errors are left to the next Recv.
+	send := func(request *c.SubscribeRequest) {
+		sending.Lock()
+		defer sending.Unlock()
+		_ = stream.Send(request)
+	}
+	send(&c.SubscribeRequest{Message: &c.SubscribeRequest_Start{Start: start}})
+	defer context.AfterFunc(stopping, func() { send(&c.SubscribeRequest{Message: &c.SubscribeRequest_Drain{}}) })()
 	for {
 		message, err := stream.Recv()
 		if err != nil {
@@ -52,10 +54,15 @@ func work(consumer c.ConsumerClient, start *c.SubscribeStart, option grpc.CallOp
 		}
 		for _, part := range message.GetRecords().GetPartitions() {
 			for _, record := range part.Records {
-				fmt.Printf("%s=%s\n", record.Key, record.Value)
+				time.Sleep(workTime) // Your work goes here. It may take five minutes.
+				if record.Value == nil {
+					fmt.Printf("%s\n", record.Key)
+				} else {
+					fmt.Printf("%s=%s\n", record.Key, record.Value)
+				}
+				done := []*c.PartitionPosition{{Topic: part.Topic, Partition: part.Partition, Offset: record.Offset + 1}}
+				send(&c.SubscribeRequest{Message: &c.SubscribeRequest_Ack{Ack: &c.PartitionPositions{Partitions: done}}})
 			}
-			done := []*c.PartitionPosition{{Topic: part.Topic, Partition: part.Partition, Offset: part.NextOffset}}
-			_ = stream.Send(&c.SubscribeRequest{Message: &c.SubscribeRequest_Ack{Ack: &c.PartitionPositions{Partitions: done}}})
 		}
 	}
 }

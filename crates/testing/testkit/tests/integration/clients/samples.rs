@@ -1,5 +1,7 @@
 //! The programs of `docs/samples`, while they, their gateway, brokers and the coordinator are killed.
 
+mod habits;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::Write as _;
@@ -13,7 +15,6 @@ use thalweg_testkit::{Cluster, Running, Shape, finish, sample_program, wait_unti
 
 const LANGUAGES: [&str; 3] = ["python", "go", "typescript"];
 
-/// What a sample's producer sends in one request.
 const LINES_AT_ONCE: usize = 100;
 
 /// One language's three programs: the producer writes `source`, the worker prints it, and the copier writes `sink`.
@@ -73,8 +74,17 @@ fn stored(cluster: &Cluster, topic: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_exactly_once_sample_in_python_is_short() {
-    assert!(read("docs/samples/python/exactly_once.py").lines().count() <= 75 / 2);
+fn the_samples_in_python_are_short() {
+    for (name, lines_max) in [("worker", 15), ("queue_worker", 15), ("exactly_once", 25)] {
+        let text = read(&format!("docs/samples/python/{name}.py"));
+        let code = text.rsplit("\"\"\"").next().unwrap_or_default().lines().map(str::trim);
+        let is_code =
+            |line: &&str| !["import ", "from ", "#"].iter().any(|it| line.starts_with(it));
+        assert!(
+            code.filter(|line| !line.is_empty()).filter(is_code).count() <= lines_max,
+            "{name}"
+        );
+    }
 }
 
 #[test]

@@ -50,12 +50,12 @@ fn the_workers_of_the_guide_share_their_topics() {
         (group, Running::start(&mut command), printed)
     });
     // The samples reject a record without a value.
-    produce(&cluster, "jobs", (0..300).map(|number| format!("{number}:{number}")));
+    produce(&cluster, "jobs", (0..60).map(|number| format!("{number}:{number}")));
     cluster.ok("produce jobs --record-key empty --tombstone");
     for (group, _running, printed) in workers {
         wait_until(&format!("{group} has finished"), || {
             fs::read_to_string(printed.path())
-                .is_ok_and(|lines| lines.lines().collect::<BTreeSet<_>>().len() == 300)
+                .is_ok_and(|lines| lines.lines().collect::<BTreeSet<_>>().len() == 60)
                 && lag(&cluster, group) == Some(0)
         });
         assert_eq!(cluster.json(&format!("dlq list {group}")).len(), 1, "{group}");

@@ -1,0 +1,61 @@
+// Works off a topic as one of any number of workers, and leaves without repeats at SIGTERM: queue-worker ADDRESS GROUP TOPIC
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/signal"
+	"sync"
+	"syscall"
+	"time"
+
+	"samples/connection"
+	q "thalweg/queue/v1"
+)
+
+var queue = q.NewQueueClient(connection.Open(os.Args[1]))
+var stopping, _ = signal.NotifyContext(context.Background(), syscall.SIGTERM)
+var workTime, _ = time.ParseDuration(os.Getenv("WORK_SECONDS") + "s")
+
+func main() {
+	connection.Repeat(work)
+}
+
+// For a failure that may pass, VERDICT_RELEASE has the job tried again.
+func do(delivery *q.Delivery) *q.Settlement {
+	if delivery.Record.Value == nil {
+		return &q.Settlement{Token: delivery.Token, Verdict: q.Verdict_VERDICT_REJECT, Cause: "it has no value"}
+	}
+	time.Sleep(workTime) // Your work goes here. It may take five minutes.
+	fmt.Printf("%s\n", delivery.Record.Value)
+	return &q.Settlement{Token: delivery.Token, Verdict: q.Verdict_VERDICT_ACCEPT}
+}
+
+func work(ctx context.Context) error {
+	if stopping.Err() != nil {
+		return nil
+	}
+	stream, err := queue.Receive(ctx)
+	if err != nil {
+		return err
+	}
+	var sending sync.Mutex
+	// Send reports no cause, so its errors are left to the next Recv.
+	send := func(request *q.ReceiveRequest) {
+		sending.Lock()
+		defer sending.Unlock()
+		_ = stream.Send(request)
+	}
+	send(&q.ReceiveRequest{Message: &q.ReceiveRequest_Start{Start: &q.ReceiveStart{GroupId: os.Args[2], Topics: os.Args[3:], Paced: true}}})
+	defer context.AfterFunc(stopping, func() { send(&q.ReceiveRequest{Message: &q.ReceiveRequest_Drain{}}) })()
+	for {
+		response, err := stream.Recv()
+		if err != nil {
+			return err
+		}
+		for _, delivery := range response.Deliveries {
+			send(&q.ReceiveRequest{Message: &q.ReceiveRequest_Settle{Settle: &q.Settlements{Settlements: []*q.Settlement{do(delivery)}}}})
+		}
+	}
+}

@@ -1,0 +1,67 @@
+"""How the samples connect. Like the command line, they read THALWEG_CA, THALWEG_USER, THALWEG_PASSWORD_FILE and THALWEG_TOKEN_FILE."""
+
+import base64
+import os
+import signal
+import sys
+import time
+from collections.abc import Callable, Collection
+from pathlib import Path
+from queue import SimpleQueue
+
+import grpc
+
+OPTIONS = [
+    # Without these pings, a connection that has gone silent is waited on for ever.
+    ("grpc.keepalive_time_ms", 5000),
+    ("grpc.keepalive_timeout_ms", 5000),
+    ("grpc.http2.ping_timeout_ms", 5000),
+    ("grpc.http2.max_pings_without_data", 0),
+    ("grpc.max_reconnect_backoff_ms", 1000),
+    ("grpc.max_receive_message_length", 64 << 20),
+]
+
+
+class Login(grpc.AuthMetadataPlugin):
+    """It reads its file for each call, because a token is replaced before it expires."""
+
+    def __call__(self, context: grpc.AuthMetadataContext, callback: grpc.AuthMetadataPluginCallback) -> None:
+        callback((("authorization", authorization()),), None)
+
+
+def open_channel(address: str) -> grpc.Channel:
+    """A login is only ever sent over TLS."""
+    roots, login = os.getenv("THALWEG_CA"), authorization()
+    if not roots and not login:
+        return grpc.insecure_channel(address, OPTIONS)
+    credentials = grpc.ssl_channel_credentials(Path(roots).read_bytes() if roots else None)
+    if login:
+        credentials = grpc.composite_channel_credentials(credentials, grpc.metadata_call_credentials(Login()))
+    return grpc.secure_channel(address, credentials, OPTIONS)
+
+
+def authorization() -> str:
+    if user := os.getenv("THALWEG_USER"):
+        password = Path(os.environ["THALWEG_PASSWORD_FILE"]).read_text("utf-8-sig").rstrip("\r\n")
+        return "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()
+    token_file = os.getenv("THALWEG_TOKEN_FILE")
+    return "Bearer " + Path(token_file).read_text("utf-8-sig").strip() if token_file else ""
+
+
+def connect(address: str, work: Callable[[grpc.Channel, SimpleQueue], None], also_after: Collection[str] = ()) -> None:
+    """Runs `work` with a queue for the requests of its stream. It runs again after an error that will pass, or that is named."""
+    channel = open_channel(address)
+    while True:
+        requests: SimpleQueue = SimpleQueue()
+        try:
+            return work(channel, requests)
+        except grpc.RpcError as error:
+            # An error of the connection has no such metadata.
+            facts = error.trailing_metadata() or ()
+            if ("thalweg-retriable", "false") in facts and not any(("thalweg-error", name) in facts for name in also_after):
+                sys.exit(error.details())
+            print("starting over:", error.details(), file=sys.stderr)
+        finally:
+            requests.put(None)
+            signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        time.sleep(0.5)

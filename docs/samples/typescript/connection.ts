@@ -1,0 +1,45 @@
+// How the samples connect. Like the command line, they read THALWEG_CA, THALWEG_USER, THALWEG_PASSWORD_FILE and THALWEG_TOKEN_FILE.
+import { readFileSync } from "node:fs";
+import { setTimeout } from "node:timers/promises";
+import { ConnectError, type Interceptor, type Transport } from "@connectrpc/connect";
+import { createGrpcTransport } from "@connectrpc/connect-node";
+
+const { THALWEG_CA: roots, THALWEG_USER: user, THALWEG_PASSWORD_FILE: passwordFile, THALWEG_TOKEN_FILE: tokenFile } = process.env;
+const secret = (file = "") => readFileSync(file, "utf8").replace(/^\uFEFF|[\r\n]+$/g, "");
+
+// The file is read for each call, because a token is replaced before it expires.
+const logIn: Interceptor = (next) => (request) => {
+  const login = user ? `Basic ${Buffer.from(`${user}:${secret(passwordFile)}`).toString("base64")}` : `Bearer ${secret(tokenFile)}`;
+  request.header.set("authorization", login);
+  return next(request);
+};
+
+/** A login is only ever sent over TLS. */
+export function open(address: string): Transport {
+  return createGrpcTransport({
+    baseUrl: `${roots || user || tokenFile ? "https" : "http"}://${address}`,
+    nodeOptions: roots ? { ca: readFileSync(roots) } : {},
+    interceptors: user || tokenFile ? [logIn] : [],
+    // Without these pings, a connection that has gone silent is waited on for ever.
+    pingIntervalMs: 5000,
+    pingTimeoutMs: 5000,
+  });
+}
+
+/** Runs `work`, and again after an error that will pass, or that is named. `signal` ends the calls of a run that is over. */
+export async function repeat<T>(work: (signal: AbortSignal) => Promise<T>, alsoAfter: string[] = []): Promise<T> {
+  for (;;) {
+    const run = new AbortController();
+    try {
+      return await work(run.signal);
+    } catch (error) {
+      if (!(error instanceof ConnectError)) throw error;
+      // An error of the connection has no such metadata.
+      const isLasting = error.metadata.get("thalweg-retriable") === "false";
+      if (isLasting && !alsoAfter.includes(error.metadata.get("thalweg-error") ?? "")) throw error;
+      console.error("starting over:", error.message);
+      run.abort();
+    }
+    await setTimeout(500);
+  }
+}

@@ -1,0 +1,32 @@
+// Works off a topic as one of any number of workers, and leaves without repeats at SIGTERM: queue-worker.js ADDRESS GROUP TOPIC
+import { PassThrough } from "node:stream";
+import { setTimeout } from "node:timers/promises";
+import type { MessageInitShape } from "@bufbuild/protobuf";
+import { createClient } from "@connectrpc/connect";
+import { open, repeat } from "./connection.js";
+import { type Delivery, Queue, type ReceiveRequestSchema, Verdict } from "./thalweg/queue/v1/queue_pb.js";
+
+const [address, groupId, topic] = process.argv.slice(2);
+const queue = createClient(Queue, open(address));
+const workMs = 1000 * Number(process.env.WORK_SECONDS ?? 0);
+
+// For a failure that may pass, Verdict.RELEASE has the job tried again.
+async function work({ token, record }: Delivery): Promise<{ token: string; verdict: Verdict; cause?: string }> {
+  if (!record?.value) return { token, verdict: Verdict.REJECT, cause: "it has no value" };
+  if (workMs) await setTimeout(workMs); // Your work goes here. It may take five minutes, but must not block the event loop.
+  console.log(new TextDecoder().decode(record.value));
+  return { token, verdict: Verdict.ACCEPT };
+}
+
+await repeat(async (signal) => {
+  const requests = new PassThrough({ objectMode: true }).on("error", () => {});
+  const send = (message: MessageInitShape<typeof ReceiveRequestSchema>["message"]) => requests.write({ message });
+  const drain = () => send({ case: "drain", value: {} });
+  send({ case: "start", value: { groupId, topics: [topic], paced: true } });
+  process.once("SIGTERM", drain);
+  signal.onabort = () => process.off("SIGTERM", drain);
+  for await (const { deliveries } of queue.receive(requests, { signal })) {
+    for (const delivery of deliveries) send({ case: "settle", value: { settlements: [await work(delivery)] } });
+  }
+  requests.end();
+});
