@@ -1,8 +1,11 @@
 //! Share groups: the guide's commands and workers, bad input over gRPC, Kafka's tools, and order through kills.
 
 mod calls;
+mod chaos;
+mod commands;
 mod guide;
 mod kills;
+mod streams;
 
 use thalweg_testkit::{Operator, finish};
 
@@ -21,9 +24,11 @@ fn produce(
         .expect_success();
 }
 
-/// The group begins at the earliest record. `configs` are separated by blanks.
+/// The group begins at the earliest record, unless `configs` say otherwise. They are separated by blanks.
 fn configure(at: &impl Operator, group: &str, configs: &str) {
-    at.ok(&format!("config set group {group} share.auto.offset.reset=earliest {configs}"));
+    let start = "share.auto.offset.reset=";
+    let start = if configs.contains(start) { String::new() } else { format!("{start}earliest") };
+    at.ok(&format!("config set group {group} {start} {configs}"));
 }
 
 /// `None` while it cannot be told.

@@ -5,27 +5,33 @@ use std::time::{Duration, Instant, SystemTime};
 use thalweg_proto::queue::v1::queue_client::QueueClient;
 use thalweg_proto::queue::v1::{self as proto, Verdict};
 use thalweg_rpc::Error;
-use thalweg_testkit::{Operator as _, Server, cluster, finish, wait_until};
+use thalweg_testkit::network::{Fault, Party};
+use thalweg_testkit::{Cluster, Operator as _, Server, Shape, cluster, finish, wait_until};
 use thalweg_types::ErrorCode;
 use tonic::transport::Channel;
 
 use super::{FEW_PARTITIONS, TAKES_LETTERS, configure, lag, produce};
 
 /// A topic of one partition and a group, both with the same name.
-struct Queue<'a> {
+pub(super) struct Queue<'a> {
     server: &'a Server,
     name: &'static str,
-    runtime: tokio::runtime::Runtime,
-    client: QueueClient<Channel>,
+    pub(super) runtime: tokio::runtime::Runtime,
+    pub(super) client: QueueClient<Channel>,
 }
 
 impl<'a> Queue<'a> {
-    fn new(server: &'a Server, name: &'static str, configs: &str, lines: &[&str]) -> Self {
+    pub(super) fn new(
+        server: &'a Server,
+        name: &'static str,
+        configs: &str,
+        lines: &[&str],
+    ) -> Self {
         server.ok(&format!("topic create {name} --partitions 1 --if-not-exists"));
         configure(server, name, configs);
         produce(server, name, lines);
-        let runtime =
-            tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        // It has threads of its own, which answer the server's pings between two calls.
+        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
         let channel = runtime.block_on(async { thalweg_rpc::channel(&server.grpc().to_string()) });
         Self { server, name, runtime, client: QueueClient::new(channel.expect("an address")) }
     }
@@ -48,11 +54,11 @@ impl<'a> Queue<'a> {
     }
 
     /// Waits for records.
-    fn take(&self, max_records: u32) -> Vec<proto::Delivery> {
+    pub(super) fn take(&self, max_records: u32) -> Vec<proto::Delivery> {
         self.try_take(self.request(max_records, 30_000)).expect("an answer")
     }
 
-    fn assert_nothing_to_take(&self) {
+    pub(super) fn assert_nothing_to_take(&self) {
         assert_eq!(self.try_take(self.request(10, 0)), Ok(Vec::new()));
     }
 
@@ -68,7 +74,7 @@ impl<'a> Queue<'a> {
         results.remove(0).error.map(|error| Error::from_detail(error).code)
     }
 
-    fn settle(&self, delivery: &proto::Delivery, verdict: Verdict) -> Option<ErrorCode> {
+    pub(super) fn settle(&self, delivery: &proto::Delivery, verdict: Verdict) -> Option<ErrorCode> {
         self.settle_with(with!(proto::Settlement {
             token: delivery.token.clone(),
             verdict: verdict.into()
@@ -83,7 +89,7 @@ impl<'a> Queue<'a> {
 }
 
 /// Offsets and delivery counts.
-fn shown(deliveries: &[proto::Delivery]) -> Vec<(i64, u32)> {
+pub(super) fn shown(deliveries: &[proto::Delivery]) -> Vec<(i64, u32)> {
     deliveries
         .iter()
         .map(|it| (it.record.as_ref().map_or(-1, |record| record.offset), it.delivery_count))
@@ -119,6 +125,10 @@ fn settlements_that_are_late_repeated_or_wrong_change_nothing() {
         Some(ErrorCode::InvalidRecordState),
         "another group's"
     );
+    configure(&server, "other", "thalweg.share.order=key");
+    let other = Queue { name: "other", ..Queue::new(&server, "wrong", "", &[]) };
+    assert_eq!(other.settle(&taken, Verdict::Accept), Some(ErrorCode::InvalidRecordState));
+    assert!(!server.ok("group list").contains("other"), "a refused verdict has created its group");
     let accept =
         with!(proto::Settlement { token: taken.token.clone(), verdict: Verdict::Accept.into() });
     for wrong in [
@@ -317,4 +327,87 @@ fn records_that_grow_beyond_the_response_use_up_no_delivery() {
         [take(), take(), take()],
         [vec![(0, 1), (1, 1)], vec![(2, 1), (3, 1)], vec![(4, 1)]]
     );
+}
+
+#[test]
+fn a_partition_that_is_added_is_read_from_its_first_record() {
+    let Some(server) = Server::start_with("queues::added", &FEW_PARTITIONS) else { return };
+    let queue = Queue::new(&server, "jobs", "share.auto.offset.reset=latest", &["a:old"]);
+    queue.assert_nothing_to_take();
+    server.ok("topic add-partitions jobs --partitions 2");
+    finish(&mut server.command_of("produce jobs --partition 1"), b"new").expect_success();
+    assert_eq!(lag(&server, "jobs"), Some(1));
+    let taken = queue.take(10);
+    assert_eq!((shown(&taken), taken[0].partition), (vec![(0, 1)], 1));
+}
+
+#[test]
+fn the_time_of_a_slow_store_is_no_part_of_the_lock() {
+    let shape = Shape::new(1, 1, 1).coordinators(1).with(FEW_PARTITIONS[0].0, "1");
+    let Some(cluster) = Cluster::start("queues::slow store", &shape) else { return };
+    cluster.ok("queue create jobs --topic jobs --order-by-key --lock 60s");
+    produce(&cluster, "jobs", ["a:0", "b:1"]);
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let take = || {
+        let request = with!(proto::TakeRequest {
+            group_id: "jobs".into(),
+            topics: vec!["jobs".into()],
+            max_wait_ms: 30_000
+        });
+        runtime.block_on(async {
+            let channel = thalweg_rpc::channel(&cluster.grpc(1).to_string()).expect("an address");
+            QueueClient::new(channel).take(request).await.expect("an answer").into_inner().lock_ms
+        })
+    };
+    assert!(take() <= 60_000);
+    cluster.network().set(
+        Party::Coordinator(1),
+        Party::Broker(1),
+        Fault::Lag(Duration::from_secs(1)),
+    );
+    assert!(take() <= 59_000);
+}
+
+#[test]
+fn a_letter_needs_no_worker_and_outlasts_a_restart_and_a_reset() {
+    let Some(mut server) = Server::start_with("queues::idle", &FEW_PARTITIONS) else { return };
+    let letters = "errors.deadletterqueue.topic.name=dlq.late";
+    let reject = |server: &Server, name| {
+        let queue = Queue::new(server, name, letters, &["a:bad", "b:skipped"]);
+        assert_eq!(queue.settle(&queue.take(1)[0], Verdict::Reject), None);
+    };
+    reject(&server, "restarted");
+    server.kill();
+    server.restart();
+    reject(&server, "reset");
+    server.ok("group reset reset --to latest");
+    assert_eq!(lag(&server, "reset"), Some(1));
+    server.ok(&format!("topic create dlq.late {TAKES_LETTERS}"));
+    for (group, left) in [("restarted", 1), ("reset", 0)] {
+        wait_until("the letter is written", || lag(&server, group) == Some(left));
+        assert_eq!(server.json(&format!("dlq list {group}"))[0]["value"], "bad");
+    }
+}
+
+#[test]
+fn every_record_that_its_topic_took_can_die_and_a_letter_gets_none() {
+    let Some(server) = Server::start_with("queues::large", &FEW_PARTITIONS) else { return };
+    server.ok(&format!("topic create dlq.large {TAKES_LETTERS} --config max.message.bytes=5000"));
+    let configs = "errors.deadletterqueue.topic.name=dlq.large errors.deadletterqueue.copy.record.enable=true";
+    let queue = Queue::new(&server, "large", configs, &[]);
+    for codec in ["zstd", "none"] {
+        let line = format!("produce large --compression {codec}");
+        finish(&mut server.command_of(&line), &[b'x'; 100_000]).expect_success();
+        assert_eq!(queue.settle(&queue.take(1)[0], Verdict::Reject), None);
+        wait_until("the letter is written", || lag(&server, "large") == Some(0));
+    }
+    assert_eq!(server.ok(r"consume dlq.large --format %S\n"), "100000\n-1\n");
+    assert!(server.ok("dlq list large").contains("too large to copy"));
+
+    let own = proto::TakeRequest { topics: vec!["dlq.large".into()], ..queue.request(10, 30_000) };
+    for letter in queue.try_take(own).expect("an answer") {
+        assert_eq!(queue.settle(&letter, Verdict::Reject), None);
+    }
+    wait_until("they are given up", || lag(&server, "large") == Some(0));
+    assert_eq!(server.ok(r"consume dlq.large --format %o\n"), "0\n1\n");
 }
