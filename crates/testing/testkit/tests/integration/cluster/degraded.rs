@@ -70,8 +70,8 @@ impl Stage {
         let metric = format!("thalweg_broker_degraded{{cause=\"{cause}\"}} 1");
         wait_until("the metric names it", || cluster.metrics(SICK).contains(&metric));
         assert!(cluster.ok("cluster nodes").contains(cause));
-        let page = get(cluster.http(Party::Gateway(1)), "/").expect("the console answers");
-        assert!(page.contains(cause), "{page}");
+        let page = || get(cluster.http(Party::Gateway(1)), "/").expect("the console answers");
+        wait_until("the console names it", || page().contains(cause));
     }
 
     /// Then every broker leads its partition again.
