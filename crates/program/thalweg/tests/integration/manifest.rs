@@ -32,7 +32,7 @@ fn an_export_applied_to_an_empty_cluster_is_exported_the_same() {
     let directory = tempfile::tempdir().unwrap();
     let file = saved(directory.path(), script(GUIDE, "apply-file"));
     let printed = follow_guide(&first, directory.path(), &script(GUIDE, "apply"));
-    assert_eq!((printed.matches("planned ").count(), printed.matches("done ").count()), (10, 10));
+    assert_eq!((printed.matches("planned ").count(), printed.matches("done ").count()), (11, 11));
     assert_eq!(first.ok(&format!("apply {file} --prune")), "nothing to change\n");
     assert_says(&first.ok("acl list --topic ledger.x"), "10.9.0.0/16");
 
@@ -83,6 +83,9 @@ fn only_prune_removes_and_a_refusal_changes_nothing() {
     let levels = &grown[grown.find("\n[[compatibility]]").unwrap()..];
     assert_eq!(shell.ok("export"), grown.split("\n[[quotas]]").next().unwrap().to_owned() + levels);
     shell.ok(&format!("{smaller} --prune --accept-data-loss"));
+    // A file without groups removes theirs only if that is asked for.
+    assert_says(&shell.ok("export"), "[[groups]]");
+    shell.ok(&format!("{smaller} --prune --only groups"));
     let left = "[[topics]]\nname = \"orders\"\npartitions = 7\nreplication_factor = 1\n";
     assert_eq!(shell.ok("export"), left);
 }
