@@ -22,6 +22,7 @@ use crate::json::Json;
 use crate::limits::{Budget, Exhausted, SCHEMA_BYTES_MAX};
 use crate::{Form, Incompatibility, Invalid, Mismatch, New, Source, Strictness};
 use model::Model;
+pub(crate) use print::canonical;
 
 pub(crate) struct Schema(Model);
 
@@ -43,7 +44,8 @@ impl Schema {
     }
 
     pub(crate) fn text(&self, form: Form) -> String {
-        print::print(&self.0, form)
+        let flawed = self.0.flawed.clone().filter(|_| form == Form::Stored);
+        flawed.unwrap_or_else(|| print::print(&self.0, form))
     }
 
     pub(crate) fn cannot_read(
@@ -63,6 +65,12 @@ impl Schema {
         let value = Json::parse(json).map_err(Mismatch)?;
         encode::encode(&self.0, &value, json.len()).map_err(Mismatch)
     }
+}
+
+/// For a [`Likeness`](crate::Likeness).
+pub(crate) fn spellings(text: &str, references: &[Source<'_>]) -> Result<[String; 2], Invalid> {
+    let model = parse::parse(text, references, Strictness::Lenient).map_err(Invalid)?;
+    Ok([Form::Identity, Form::Normalized].map(|form| print::flat(&model, form)))
 }
 
 /// A value for a message. A long one is cut.

@@ -2,6 +2,7 @@
 //!
 //! `serde_json::Value` sorts the one and rounds the other. People read a schema in their own order, and a decimal must keep its digits.
 
+use std::collections::BTreeSet;
 use std::fmt::{self, Write};
 use std::io::Read;
 
@@ -10,6 +11,7 @@ use serde_json::Deserializer;
 use serde_json::value::RawValue;
 
 use crate::limits::DEPTH_MAX;
+use crate::{Strictness, with_line_feeds};
 
 /// `Display` writes it compactly.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,17 +28,32 @@ pub(crate) enum Json {
 impl Json {
     /// Accepts comments. The error is a sentence.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        Ok(Self::parse_schema(text, Strictness::Strict)?.0)
+    }
+
+    /// If it is lenient, the last of two members with one name counts, as in other parsers. Then the text comes too, without its comments.
+    pub(crate) fn parse_schema(
+        text: &str,
+        strictness: Strictness,
+    ) -> Result<(Self, Option<String>), String> {
         let mut bare = String::with_capacity(text.len());
-        json_comments::StripComments::new(text.as_bytes())
+        json_comments::StripComments::new(with_line_feeds(text).as_bytes())
             .read_to_string(&mut bare)
             .map_err(|_| "it is not JSON: a string or a comment does not end".to_owned())?;
         let whole: &RawValue = serde_json::from_str(&bare).map_err(not_json)?;
-        Self::take(&mut whole.get(), 0)
+        let mut twice = None;
+        let json = Self::take(&mut whole.get(), 0, &mut twice)?;
+        match (twice, strictness) {
+            (Some(name), Strictness::Strict) => {
+                Err(format!("an object has the member {name:?} twice"))
+            }
+            (twice, _) => Ok((json, twice.map(|_| whole.get().to_owned()))),
+        }
     }
 
     /// Takes a value from the front of text whose syntax has been checked. `serde_json` keeps a spelling only in a raw value, and raw
     /// containers would be read again at each level.
-    fn take(rest: &mut &str, depth: usize) -> Result<Self, String> {
+    fn take(rest: &mut &str, depth: usize, twice: &mut Option<String>) -> Result<Self, String> {
         let is_array = take_bracket(rest, '[');
         if !is_array && !take_bracket(rest, '{') {
             return Ok(match take_scalar(rest)? {
@@ -52,20 +69,27 @@ impl Json {
         if is_array {
             let mut items = Vec::new();
             while !take_bracket(rest, ']') {
-                items.push(Self::take(rest, depth + 1)?);
+                items.push(Self::take(rest, depth + 1, twice)?);
             }
             return Ok(Self::Array(items));
         }
         let mut members = Vec::new();
         while !take_bracket(rest, '}') {
-            members.push((unquote(take_scalar(rest)?)?, Self::take(rest, depth + 1)?));
+            members.push((unquote(take_scalar(rest)?)?, Self::take(rest, depth + 1, twice)?));
         }
-        let mut names: Vec<&String> = members.iter().map(|(name, _)| name).collect();
-        names.sort_unstable();
-        match names.windows(2).find(|pair| pair[0] == pair[1]) {
-            Some(pair) => Err(format!("an object has the member {:?} twice", pair[0])),
-            None => Ok(Self::Object(members)),
+        let mut order: Vec<usize> = (0..members.len()).collect();
+        order.sort_by_key(|at| &members[*at].0);
+        let runs = order.chunk_by(|a, b| members[*a].0 == members[*b].0);
+        let repeats: Vec<_> = runs.filter(|run| run.len() > 1).collect();
+        let mut dropped = BTreeSet::<usize>::new();
+        for run in repeats {
+            twice.get_or_insert_with(|| members[run[0]].0.clone());
+            members.swap(run[0], run[run.len() - 1]);
+            dropped.extend(&run[1..]);
         }
+        let mut places = 0..;
+        members.retain(|_| places.next().is_some_and(|at| !dropped.contains(&at)));
+        Ok(Self::Object(members))
     }
 
     /// A member of an object, found by a linear search.
@@ -172,7 +196,7 @@ mod tests {
     #[test]
     fn order_and_spelling_are_kept_whatever_stands_between_the_values() {
         let text = r#"{|"z,:"|:|[|1.50|,|-0|,|1E+400|,|[|]|,|{|}|]|,|""|:|"]}\"é"|,|"a"|:|[|true|,|false|,|null|]|}"#;
-        for blank in ["", " ", "\r\n\t", "/* ] */"] {
+        for blank in ["", " ", "\r\n\t", "/* ] */", "// ]\r"] {
             let json = Json::parse(&format!("|{text}|").replace('|', blank)).unwrap();
             assert_eq!(json.to_string(), text.replace('|', ""));
         }

@@ -36,6 +36,8 @@ const STEPS_PER_BYTE: usize = 16;
 
 pub(crate) struct Schema {
     json: Json,
+    /// Its text, if that has a member twice.
+    flawed: Option<String>,
     model: Model,
     /// Kept only if the model leaves a dynamic reference open: then equal models do not prove equal schemas.
     documents: Vec<(String, Value)>,
@@ -49,29 +51,24 @@ impl Schema {
     ) -> Result<Self, Invalid> {
         let mut documents = Vec::new();
         for Source { name, text } in references {
-            let value = Json::parse(text.trim_start_matches('\u{feff}'))
-                .and_then(|json| Value::new(&json))
-                .map_err(|fault| Invalid(format!("the reference {}: {fault}", show(name))))?;
+            let value =
+                Json::parse_schema(text.trim_start_matches('\u{feff}'), Strictness::Lenient)
+                    .and_then(|(json, _)| Value::new(&json))
+                    .map_err(|fault| Invalid(format!("the reference {}: {fault}", show(name))))?;
             documents.push(((*name).to_owned(), value));
         }
-        let json = Json::parse(text).map_err(Invalid)?;
+        let (json, flawed) = Json::parse_schema(text, strictness).map_err(Invalid)?;
         documents.push((String::new(), Value::new(&json).map_err(Invalid)?));
         let model = Index::new(&documents, strictness).and_then(compile::model).map_err(Invalid)?;
         if !model.nodes.iter().flat_map(|it| &it.rules).any(|it| it.test == Test::Dynamic) {
             documents = Vec::new();
         }
-        Ok(Self { json, model, documents })
+        Ok(Self { json, flawed, model, documents })
     }
 
     pub(crate) fn text(&self, form: Form) -> String {
-        let mut json = self.json.clone();
-        if form != Form::Stored {
-            json.sort_members();
-        }
-        if form == Form::Normalized {
-            keywords::sort_sets(&mut json);
-        }
-        json.to_string()
+        let flawed = self.flawed.clone().filter(|_| form == Form::Stored);
+        flawed.unwrap_or_else(|| print(self.json.clone(), form))
     }
 
     pub(crate) fn cannot_read(
@@ -107,6 +104,22 @@ impl Schema {
         validate::explain(&self.model, &value, &mut meter).map_err(Mismatch)?;
         Ok(json.to_string().into_bytes())
     }
+}
+
+/// For a [`Likeness`](crate::Likeness). Other registries write a number in their own way.
+pub(crate) fn spellings(text: &str) -> Result<[String; 2], Invalid> {
+    let (json, _) = Json::parse_schema(text, Strictness::Lenient).map_err(Invalid)?;
+    Ok([Form::Identity, Form::Normalized].map(|form| print(crate::avro::canonical(&json), form)))
+}
+
+fn print(mut json: Json, form: Form) -> String {
+    if form != Form::Stored {
+        json.sort_members();
+    }
+    if form == Form::Normalized {
+        keywords::sort_sets(&mut json);
+    }
+    json.to_string()
 }
 
 /// Valid JSON without the blanks between its parts.

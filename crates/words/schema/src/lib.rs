@@ -7,6 +7,7 @@
 //! | `avro`, `protobuf`, `json_schema` | one format each, behind the methods of [`Schema`] |
 //! | `framing` | how a record names its schema |
 //! | `json` | JSON that keeps the order of its members and the spelling of its numbers |
+//! | `likeness` | whether a text means a stored schema that has another fingerprint |
 //! | `limits` | the bounds on schemas, on checks and on data |
 //! | `pattern` | users' regular expressions, matched within a budget |
 
@@ -14,12 +15,15 @@ mod avro;
 pub mod framing;
 mod json;
 mod json_schema;
+mod likeness;
 pub mod limits;
 pub mod pattern;
 mod protobuf;
 
+use std::borrow::Cow;
 use std::fmt;
 
+pub use likeness::{Likeness, Search};
 use limits::{Budget, Exhausted};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,7 +52,7 @@ pub enum Strictness {
 /// How a schema is written out. Parsing a form gives the same form again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Form {
-    /// What is stored and served. It has no comments, and keeps the author's order.
+    /// What is stored and served. It keeps the author's order, but not the comments. A text with a flaw that printing would remove stays as it is.
     Stored,
     /// Equal for schemas that differ only in spelling, such as the order of a JSON object's members. Ids are given by it, so it must never change.
     Identity,
@@ -213,6 +217,14 @@ impl Format {
             (Self::Avro | Self::Json, Ok(json)) => json.indented(),
             _ => stored.to_owned(),
         }
+    }
+}
+
+/// `text` in which a carriage return without a line feed, as classic Mac OS ends a line, is a line feed.
+fn with_line_feeds(text: &str) -> Cow<'_, str> {
+    match text.contains('\r') {
+        true => text.replace("\r\n", "\n").replace('\r', "\n").into(),
+        false => text.into(),
     }
 }
 

@@ -27,6 +27,11 @@ pub(super) fn encode(model: &Model, value: &Json, json_bytes: usize) -> Result<V
         encoder = Encoder::new(model, steps);
         let result = encoder.any(model.root, value, Spelling::Plain);
         result.map_err(|_| encoder.explain(model[model.root].short_name()))?;
+        if let (Some(_), Some((_, way))) = (encoder.needless_name, encoder.text_for_bytes.take()) {
+            let fault = "the value names a branch as Avro's own JSON does, where each character is a byte; \
+                give bytes in base64 and decimals as numbers, and do not name the branch beside null";
+            return Err(located(&path(model[model.root].short_name(), way.into_iter()), fault));
+        }
     }
     if model.is_bare() {
         let length_bytes = encoder.out.iter().take_while(|it| **it >= 0x80).count() + 1;
@@ -58,6 +63,10 @@ struct Encoder<'a> {
     fault: Option<(Vec<Step<'a>>, String)>,
     /// Branches, and the addresses of the values that they failed on.
     misfits: HashSet<(Id, *const Json)>,
+    /// Where in `out` the first branch is that was named without need. It gives away Avro's own JSON.
+    needless_name: Option<usize>,
+    /// Where in `out` the first string is that would be other bytes in Avro's own JSON, and the way to it.
+    text_for_bytes: Option<(usize, Vec<Step<'a>>)>,
 }
 
 enum Stop {
@@ -76,6 +85,8 @@ impl<'a> Encoder<'a> {
             way: Vec::new(),
             fault: None,
             misfits: HashSet::new(),
+            needless_name: None,
+            text_for_bytes: None,
         }
     }
 
@@ -123,6 +134,9 @@ impl<'a> Encoder<'a> {
             }
             _ => {
                 self.spend(scalar::work_bytes(&model[id], value) / BYTES_PER_STEP)?;
+                if spelling == Spelling::Plain && scalar::is_text_for_bytes(&model[id], value) {
+                    self.text_for_bytes.get_or_insert_with(|| (self.out.len(), self.way.clone()));
+                }
                 scalar::write(&mut self.out, &model[id], value, spelling)
                     .map_err(|fault| self.misfit(fault))
             }
@@ -203,6 +217,9 @@ impl<'a> Encoder<'a> {
         self.spend(branches.len() * (2 + read_bytes / BYTES_PER_STEP) / BYTES_PER_STEP)?;
         let attempts = self.attempts(branches, value, spelling);
         let (start, earlier) = (self.out.len(), self.fault.take());
+        let is_null = |it: &Id| matches!(self.model[*it].kind, Kind::Null);
+        let has_one_choice = branches.iter().filter(|it| !is_null(it)).count() == 1;
+        let whole = value;
         for &(_, index, value) in &attempts {
             let attempt = (branches[index], std::ptr::from_ref(value));
             if self.misfits.contains(&attempt) {
@@ -213,10 +230,17 @@ impl<'a> Encoder<'a> {
             match self.any(branches[index], value, spelling) {
                 Ok(()) => {
                     self.fault = earlier;
+                    if has_one_choice && !std::ptr::eq(value, whole) {
+                        self.needless_name.get_or_insert(start);
+                    }
                     return Ok(());
                 }
                 Err(Stop::Limit) => return Err(Stop::Limit),
-                Err(Stop::Misfit) => self.out.truncate(start),
+                Err(Stop::Misfit) => {
+                    self.out.truncate(start);
+                    self.needless_name.take_if(|at| *at > start);
+                    self.text_for_bytes.take_if(|(at, _)| *at > start);
+                }
             }
             if matches!(value, Json::Array(_) | Json::Object(_)) {
                 self.misfits.insert(attempt);

@@ -31,6 +31,8 @@ pub(super) struct Model {
     /// The types before it come from references.
     pub first_own: Id,
     pub root: Id,
+    /// The schema's own text, if that has a member twice.
+    pub flawed: Option<String>,
 }
 
 pub(super) struct Type {

@@ -47,7 +47,10 @@ struct Members(Properties);
 impl Parser {
     fn document(&mut self, text: &str) -> Result<(), String> {
         self.model.first_own = self.model.types.len();
-        self.model.root = self.any(Json::parse(text)?, "").map_err(|fault| {
+        let strictness = if self.is_strict { Strictness::Strict } else { Strictness::Lenient };
+        let json;
+        (json, self.model.flawed) = Json::parse_schema(text, strictness)?;
+        self.model.root = self.any(json, "").map_err(|fault| {
             located(&path("", self.place.iter().map(|it| Step::Field(it))), &fault)
         })?;
         Ok(())

@@ -3,6 +3,8 @@
 //! `Stored` has the members in the order of Java's Avro, and leaves out a namespace that is inherited. The other two have full names and sorted
 //! members, and one spelling for each number of a default. `Normalized` also sorts aliases. The types of references stay names.
 
+use std::collections::BTreeMap;
+
 use super::decimal::Decimal;
 use super::model::{Field, Id, Kind, Model, Name, Properties, Type};
 use crate::Form;
@@ -11,15 +13,32 @@ use crate::json::Json;
 pub(super) fn print(model: &Model, form: Form) -> String {
     let mut is_defined = vec![false; model.types.len()];
     is_defined[..model.first_own].fill(true);
-    let mut json = Printer { model, form, is_defined }.any(model.root, "");
+    let mut json = Printer { model, form, is_defined, mentioned: None }.any(model.root, "");
     if form != Form::Stored {
         json.sort_members();
     }
     json.to_string()
 }
 
+/// The root, and then each named type that it needs, by name. So it makes no difference whether a type comes from a reference.
+///
+/// Numbers are as Java's Avro leaves them.
+pub(super) fn flat(model: &Model, form: Form) -> String {
+    let is_defined = vec![true; model.types.len()];
+    let mut printer = Printer { model, form, is_defined, mentioned: Some(Vec::new()) };
+    let root = canonical(&printer.any(model.root, "")).to_string();
+    let mut definitions = BTreeMap::new();
+    while let Some(id) = printer.mentioned.as_mut().and_then(Vec::pop) {
+        definitions.entry(model[id].label()).or_insert_with(|| {
+            printer.is_defined[id] = false;
+            canonical(&printer.any(id, "")).to_string()
+        });
+    }
+    definitions.into_values().fold(root, |all, it| all + &it)
+}
+
 /// A default with one spelling for each value. JavaScript and Go turn `1.0` into `1` when they pass a schema on.
-pub(super) fn canonical(value: &Json) -> Json {
+pub(crate) fn canonical(value: &Json) -> Json {
     match value {
         Json::Number(text) => {
             Json::Number(Decimal::parse(text).map_or_else(|| text.clone(), Decimal::canonical))
@@ -39,6 +58,8 @@ struct Printer<'a> {
     model: &'a Model,
     form: Form,
     is_defined: Vec<bool>,
+    /// Only [`flat`] collects them.
+    mentioned: Option<Vec<Id>>,
 }
 
 impl Printer<'_> {
@@ -49,6 +70,7 @@ impl Printer<'_> {
         let namespace = name.as_ref().map_or(enclosing, Name::namespace);
         if let Some(name) = name {
             if std::mem::replace(&mut self.is_defined[id], true) {
+                self.mentioned.iter_mut().for_each(|all| all.push(id));
                 return self.mention(name, enclosing);
             }
             let is_stored = self.form == Form::Stored;
@@ -88,11 +110,28 @@ impl Printer<'_> {
             vec![member("name", text(name)), member("type", self.any(*of, namespace))];
         members.extend(only(properties, "doc"));
         let spell = if self.form == Form::Stored { Json::clone } else { canonical };
-        members.extend(default.as_ref().map(|it| member("default", spell(it))));
+        let default = default.as_ref().map(|it| self.rounded(*of, it).unwrap_or_else(|| spell(it)));
+        members.extend(default.map(|it| member("default", it)));
         members.extend(properties.iter().filter(|it| it.0 == "order").cloned());
         members.extend(self.aliases(aliases.clone()));
         members.extend(properties.iter().filter(|it| it.0 != "doc" && it.0 != "order").cloned());
         Json::Object(members)
+    }
+
+    /// Java keeps no more digits of a default than a double has, and Confluent's `normalize` no more than its type has.
+    fn rounded(&self, of: Id, default: &Json) -> Option<Json> {
+        self.mentioned.as_ref()?;
+        let (Json::Number(text) | Json::String(text)) = default else { return None };
+        let number = text.parse::<f64>().ok().filter(|it| it.is_finite())?;
+        let of = match &self.model[of].kind {
+            Kind::Union(branches) if matches!(default, Json::Number(_)) => *branches.first()?,
+            _ => of,
+        };
+        Some(Json::Number(match self.model[of].kind {
+            Kind::Float if self.form == Form::Normalized => format!("{:e}", number as f32),
+            Kind::Float | Kind::Double => format!("{number:e}"),
+            _ => return None,
+        }))
     }
 
     fn mention(&self, name: &Name, namespace: &str) -> Json {

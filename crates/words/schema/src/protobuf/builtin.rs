@@ -1,6 +1,5 @@
 //! The files that clients import without a reference.
 
-use prost::Message;
 use prost_reflect::DescriptorPool;
 
 use super::read::{File, Reading};
@@ -8,11 +7,14 @@ use super::read::{File, Reading};
 /// It declares what options are, so no reference replaces it.
 pub(super) const DESCRIPTOR: &str = "google/protobuf/descriptor.proto";
 
+/// It declares the options in which Kafka Connect describes a type, such as the scale of a decimal.
+pub(super) const META_NAME: &str = "confluent/meta.proto";
+
 pub(super) fn file(name: &str) -> Option<Result<File, String>> {
     if name.starts_with("google/protobuf/") {
         let file = DescriptorPool::global().get_file_by_name(name)?;
         let file = file.file_descriptor_proto();
-        return Some(File::new(file, &file.encode_to_vec()));
+        return Some(File::built_in(file));
     }
     let (folder, stem) = name.strip_suffix(".proto")?.rsplit_once('/')?;
     let declarations = match (folder, stem) {
@@ -27,6 +29,11 @@ pub(super) fn file(name: &str) -> Option<Result<File, String>> {
     };
     let text = format!("syntax = 'proto3'; package {}; {declarations}", folder.replace('/', "."));
     Some(File::read(&text, Reading::Strict))
+}
+
+/// Whether `error` may be about an option of [`META_NAME`], which a text gives by its name and a descriptor by its number.
+pub(super) fn is_about_meta(error: &str) -> bool {
+    error.contains("_meta") || error.contains("option 1088 ")
 }
 
 const META: &str = "import 'google/protobuf/descriptor.proto';

@@ -9,6 +9,7 @@ use base64::display::Base64Display;
 use base64::prelude::BASE64_STANDARD;
 use prost_reflect::prost_types::field_descriptor_proto::Type;
 
+use super::places;
 use super::types::{Count, Field, Message, Types};
 use super::well_known::{self, ANY_BYTES, ANY_TYPE, ANY_VALUE, WellKnown};
 use super::wire::{self, Value};
@@ -37,8 +38,46 @@ pub(super) struct Fault {
 
 pub(super) fn record(types: &Types, data: &[u8]) -> Result<String, Mismatch> {
     let mut body = data;
-    let message = named_message(types, &mut body).map_err(Mismatch)?;
-    let bytes_max = decoded_bytes_max(data);
+    let (messages, bytes_max) =
+        (named(types, &mut body).map_err(Mismatch)?, decoded_bytes_max(data));
+    if let [message] = messages[..] {
+        return decode(types, message, body, bytes_max);
+    }
+    // Only the data can tell which message the writer meant. One that knows all its fields comes before those that do not.
+    let (knowing, others): (Vec<_>, Vec<_>) = messages.iter().partition(|it| knows_all(it, body));
+    let mut mismatch = None;
+    for messages in [knowing, others] {
+        let mut found: Option<(&Message, String)> = None;
+        for message in messages {
+            match (decode(types, message, body, bytes_max), &found) {
+                (Err(error), _) => mismatch = Some(error),
+                (Ok(json), Some((first, other))) if json != *other => {
+                    let [a, b] = [*first, message].map(|it| types.short_name(it));
+                    return Err(Mismatch(format!(
+                        "it may be {a} or {b}, as clients number a message behind a map differently; {}",
+                        places::CURE
+                    )));
+                }
+                (Ok(json), _) => found = Some((message, json)),
+            }
+        }
+        if let Some((_, json)) = found {
+            return Ok(json);
+        }
+    }
+    Err(mismatch.unwrap_or_else(|| Mismatch("the schema has no such message".to_owned())))
+}
+
+fn knows_all(message: &Message, mut body: &[u8]) -> bool {
+    std::iter::from_fn(|| wire::take(&mut body).ok()).all(|(it, _)| message.numbered(it).is_some())
+}
+
+fn decode(
+    types: &Types,
+    message: &Message,
+    body: &[u8],
+    bytes_max: usize,
+) -> Result<String, Mismatch> {
     let mut decoder = Decoder { types, out: String::new(), bytes_max, defaults: true, depth: 0 };
     let whole = [(0, Value::Bytes(body))];
     let mut result = decoder.message(message, &whole);
@@ -49,7 +88,8 @@ pub(super) fn record(types: &Types, data: &[u8]) -> Result<String, Mismatch> {
     result.map(|()| decoder.out).map_err(|fault| fault.of(types.short_name(message)))
 }
 
-fn named_message<'a>(types: &'a Types, data: &mut &[u8]) -> Result<&'a Message, String> {
+/// At least one.
+fn named<'a>(types: &'a Types, data: &mut &[u8]) -> Result<Vec<&'a Message>, String> {
     let mut next = || wire::take_varint(data).ok().map(wire::from_zigzag);
     let indexes = match next() {
         Some(0) => Some(vec![0]),
@@ -59,22 +99,7 @@ fn named_message<'a>(types: &'a Types, data: &mut &[u8]) -> Result<&'a Message, 
         _ => None,
     };
     let indexes = indexes.ok_or("the data does not begin with message indexes")?;
-    let find = |count_maps: bool| {
-        let mut found: Option<&Message> = None;
-        for index in &indexes {
-            let (level, index) =
-                (found.map_or(&types.roots, |it| &it.nested), usize::try_from(*index).ok()?);
-            let mut level = level.iter().map(|at| &types.messages[*at]);
-            found = Some(if count_maps {
-                level.nth(index)
-            } else {
-                level.filter(|it| !it.map_entry).nth(index)
-            }?);
-        }
-        found.filter(|it| !it.map_entry)
-    };
-    // Python and Go count map entries among the nested messages. JavaScript does not.
-    let found = find(true).or_else(|| find(false));
+    let found = Some(places::meanings(types, &indexes)?).filter(|it| !it.is_empty());
     found.ok_or_else(|| format!("the schema has no message at the indexes {indexes:?}"))
 }
 

@@ -6,6 +6,7 @@ use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine};
 use prost_reflect::prost_types::field_descriptor_proto::Type;
 
 use super::decode::Fault;
+use super::places;
 use super::types::{Count, Field, Message, Types};
 use super::well_known::{self, ANY_BYTES, ANY_TYPE, ANY_VALUE, WellKnown};
 use super::wire::{self, Value};
@@ -19,6 +20,9 @@ struct Encoder<'a>(&'a Types);
 
 pub(super) fn record(types: &Types, json: &str, name: Option<&str>) -> Result<Vec<u8>, Mismatch> {
     let (message, indexes) = choose(types, name).map_err(Mismatch)?;
+    if places::follows_map(types, &indexes) {
+        return Err(Mismatch(places::refusal(&message.name)));
+    }
     let json = Json::parse(json).map_err(Mismatch)?;
     let mut out = Vec::new();
     let indexes = if indexes == [0] { &[] } else { &indexes[..] };

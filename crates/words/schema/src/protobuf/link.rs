@@ -23,6 +23,8 @@ pub(super) struct Linked {
     pub(super) file: FileDescriptor,
     pub(super) imports: Vec<Import>,
     pub(super) types: Types,
+    /// See [`File::counts_maps`].
+    pub(super) counts_maps: bool,
     imported: Imported,
 }
 
@@ -35,13 +37,8 @@ struct Imported {
 }
 
 impl Linked {
-    pub(super) fn new(
-        text: &str,
-        references: &[Source<'_>],
-        reading: Reading,
-    ) -> Result<Self, String> {
-        let file = File::read(text, reading)?;
-        let imported = Imported::load(&file, references, reading)?;
+    pub(super) fn new(file: File, references: &[Source<'_>]) -> Result<Self, String> {
+        let imported = Imported::load(&file, references)?;
         Self::link(file, imported)
     }
 
@@ -56,7 +53,8 @@ impl Linked {
         let mut pool = imported.pool.clone();
         add(&mut pool, OWN_NAME, imported.visible(&own), &own)?;
         let file = pool.get_file_by_name(OWN_NAME).ok_or("it could not be linked")?;
-        Ok(Self { types: Types::new(&file), file, imports: own.imports, imported })
+        let File { imports, counts_maps, .. } = own;
+        Ok(Self { types: Types::new(&file), file, imports, counts_maps, imported })
     }
 
     /// The place of each message that a record can name.
@@ -83,8 +81,9 @@ impl Linked {
 }
 
 impl Imported {
-    fn load(own: &File, references: &[Source<'_>], reading: Reading) -> Result<Self, String> {
+    fn load(own: &File, references: &[Source<'_>]) -> Result<Self, String> {
         let texts: BTreeMap<_, _> = references.iter().map(|it| (it.name, it.text)).collect();
+        let text_of = |name: &str| texts.get(name).filter(|_| name != builtin::DESCRIPTOR);
         let mut this = Self::default();
         let mut extension_count = own.extension_count;
         // Each open file waits for the one after it. A chain of references is too long for recursion.
@@ -97,11 +96,9 @@ impl Imported {
                     return Err(format!("{name:?} imports itself"));
                 }
                 Some(name) => {
-                    let file = match texts.get(name.as_str()) {
-                        Some(text) if name != builtin::DESCRIPTOR => {
-                            Some(File::read(text, reading))
-                        }
-                        _ => builtin::file(&name),
+                    let file = match text_of(&name) {
+                        Some(text) => Some(reference(text, Reading::Lenient)),
+                        None => builtin::file(&name),
                     };
                     let file = file
                         .ok_or_else(|| format!("the import {name:?} has no reference"))?
@@ -112,20 +109,28 @@ impl Imported {
                     wanted.extend(names(&file)?.map(Some));
                     open.push((name, file));
                 }
-                None => open.pop().map_or(Ok(()), |(name, file)| this.add(name, &file))?,
+                None => {
+                    let Some((name, file)) = open.pop() else { continue };
+                    // A reference is stored already, perhaps with options that nothing declares.
+                    this.add(&name, &file).or_else(|error| {
+                        let bare =
+                            text_of(&name).map(|it| reference(it, Reading::WithoutCustomOptions));
+                        bare.and_then(|it| this.add(&name, &it.ok()?).ok()).ok_or(error)
+                    })?;
+                }
             }
         }
         at_most(LIST_MAX, extension_count, "the schema", "extensions")?;
         Ok(this)
     }
 
-    fn add(&mut self, name: String, file: &File) -> Result<(), String> {
+    fn add(&mut self, name: &str, file: &File) -> Result<(), String> {
         let visible = self.visible(file);
-        add(&mut self.pool, &name, visible, file).map_err(|it| format!("in {name:?}: {it}"))?;
+        add(&mut self.pool, name, visible, file).map_err(|it| format!("in {name:?}: {it}"))?;
         let mut exports = self.exported(file.imports.iter().filter(|it| it.public));
         exports.insert(self.names.len());
-        self.names.push(name.clone());
-        self.exports.insert(name, exports);
+        self.names.push(name.to_owned());
+        self.exports.insert(name.to_owned(), exports);
         Ok(())
     }
 
@@ -143,6 +148,15 @@ impl Imported {
             }
             all
         })
+    }
+}
+
+fn reference(text: &str, reading: Reading) -> Result<File, String> {
+    match File::read(text, reading)? {
+        file if file.declares_options => {
+            Err(format!("Google's options are built in: import {}", builtin::DESCRIPTOR))
+        }
+        file => Ok(file),
     }
 }
 

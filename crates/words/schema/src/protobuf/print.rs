@@ -14,6 +14,7 @@ use prost_reflect::{
 
 use super::link::Linked;
 use super::options::{self, quote};
+use super::places;
 use super::types::{camel_case, keyword};
 use crate::Form;
 
@@ -24,8 +25,19 @@ type Printed<T = String> = Result<T, String>;
 struct Printer<'a> {
     linked: &'a Linked,
     form: Form,
+    /// Only a [`spelling`] has it.
+    loss: Option<Loss>,
     /// The whole descriptor. Only it has the options of extension ranges.
     dynamic: OnceCell<Option<DynamicMessage>>,
+}
+
+/// What Confluent's registry does not keep of a file.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Loss {
+    /// It loses those of a descriptor, except for its own.
+    pub(super) custom_options: bool,
+    /// Its `normalize` sorts also the first value of an enum and aliases, and rounds a default to three decimals.
+    pub(super) by_normalizing: bool,
 }
 
 /// A field, a oneof or an `extend`.
@@ -37,7 +49,17 @@ struct Statement {
 }
 
 pub(super) fn file(linked: &Linked, form: Form) -> Printed {
-    let printer = Printer { linked, form, dynamic: OnceCell::new() };
+    whole(linked, form, None)
+}
+
+/// For comparing. It hides the places of oneofs and maps, which Confluent's registry changes.
+pub(super) fn spelling(linked: &Linked, form: Form, loss: Loss) -> Printed {
+    let by_normalizing = loss.by_normalizing && form == Form::Normalized;
+    whole(linked, form, Some(Loss { by_normalizing, ..loss }))
+}
+
+fn whole(linked: &Linked, form: Form, loss: Option<Loss>) -> Printed {
+    let printer = Printer { linked, form, loss, dynamic: OnceCell::new() };
     let file = &linked.file;
     let mut head = format!("syntax = \"proto{}\";\n", if printer.proto3() { 3 } else { 2 });
     if !file.package_name().is_empty() {
@@ -90,6 +112,10 @@ impl Printer<'_> {
         Ok(block(&body))
     }
 
+    fn nested(&self, message: &MessageDescriptor) -> Printed {
+        Ok(format!("message {} {}", message.name(), self.message(message)?))
+    }
+
     /// Prints fields as early as possible, such that each message keeps its place. One map can take the place of another.
     fn interleave(
         &self,
@@ -102,7 +128,25 @@ impl Printer<'_> {
         for (owner, queue) in queues.iter().enumerate() {
             owners.extend(queue.iter().flat_map(|it| &it.declares).map(|it| (it.clone(), owner)));
         }
+        let mut messages: Vec<_> = messages.collect();
+        let is_declared = |it: &MessageDescriptor| owners.contains_key(it.full_name());
         let mut out = Vec::new();
+        if messages.iter().all(|it| it.is_map_entry() || !is_declared(it)) {
+            let last = messages.iter().rposition(|it| !is_declared(it)).unwrap_or(0);
+            let holds_places = self.form == Form::Stored
+                && self.linked.counts_maps
+                && messages[..last].iter().any(is_declared);
+            // All messages come first, so that the maps take no place before them.
+            if holds_places || self.loss.is_some() {
+                for (at, message) in messages.drain(..).enumerate() {
+                    if !is_declared(&message) {
+                        out.push(self.nested(&message)?);
+                    } else if holds_places && at < last {
+                        out.push(places::placeholder(&message));
+                    }
+                }
+            }
+        }
         // A oneof can declare several groups at once.
         let mut declared = 0;
         for message in messages {
@@ -110,7 +154,7 @@ impl Printer<'_> {
                 out.extend(queues[0].pop_front().map(|it| it.text));
             }
             let Some(owner) = owners.get(message.full_name()) else {
-                out.push(format!("message {} {}", message.name(), self.message(&message)?));
+                out.push(self.nested(&message)?);
                 continue;
             };
             while declared == 0 {
@@ -129,6 +173,11 @@ impl Printer<'_> {
         fields.sort_by(|a, b| a.path().cmp(b.path()));
         if !fields.iter().any(FieldDescriptor::is_group) {
             self.sort(Form::Normalized, &mut fields, FieldDescriptor::number);
+            if self.loss.is_some() {
+                let is_in_oneof =
+                    |it: &FieldDescriptorProto| it.oneof_index.is_some() && !it.proto3_optional();
+                fields.sort_by_key(|it| is_in_oneof(it.field_descriptor_proto()));
+            }
         }
         let mut statements = VecDeque::new();
         let mut oneofs = BTreeMap::new();
@@ -240,7 +289,14 @@ impl Printer<'_> {
         let text = match (&field.default_value, kind) {
             (None, _) => return Ok(None),
             (Some(name), Kind::Enum(_)) => name.clone(),
-            _ => options::items(&self.linked.types, kind, &value())?.concat(),
+            _ => {
+                let value = match (value(), self.loses().by_normalizing) {
+                    (Value::F32(it), true) => Value::F32(format!("{it:.3}").parse().unwrap_or(it)),
+                    (Value::F64(it), true) => Value::F64(format!("{it:.3}").parse().unwrap_or(it)),
+                    (value, _) => value,
+                };
+                options::items(&self.linked.types, kind, &value)?.concat()
+            }
         };
         Ok(Some(format!("default = {text}")))
     }
@@ -256,6 +312,9 @@ impl Printer<'_> {
             values.sort_by(|a, b| a.path().cmp(b.path()));
             // The first value is the default, and the first of several names is the one in JSON.
             self.sort(Form::Normalized, values.get_mut(1..).unwrap_or_default(), |it| it.number());
+            if self.loses().by_normalizing {
+                values.sort_by(|a, b| (a.number(), a.name()).cmp(&(b.number(), b.name())));
+            }
             for value in values {
                 let options = brackets(&self.options(&value.options())?);
                 body += &format!("{} = {}{options};\n", value.name(), value.number());
@@ -317,7 +376,15 @@ impl Printer<'_> {
     }
 
     fn options(&self, options: &DynamicMessage) -> Printed<Vec<String>> {
-        options::list(&self.linked.types, options)
+        let mut all = options::list(&self.linked.types, options)?;
+        if self.loses().custom_options {
+            all.retain(|it| !it.starts_with('(') || it.starts_with("(.confluent."));
+        }
+        Ok(all)
+    }
+
+    fn loses(&self) -> Loss {
+        self.loss.unwrap_or_default()
     }
 
     fn option_lines(&self, options: &DynamicMessage) -> Printed {

@@ -6,7 +6,8 @@ use prost_reflect::prost_types::source_code_info::Location;
 use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto, UninterpretedOption};
 use prost_reflect::{DynamicMessage, ReflectMessage, Value};
 
-use super::{shape, wire};
+use super::{places, shape, wire};
+use crate::with_line_feeds;
 
 /// Of brackets, and of the parts of a name. Their sum stays below the depth to which `prost` decodes an option.
 const NESTING_MAX: usize = 40;
@@ -22,11 +23,16 @@ pub(super) enum Reading {
     WithoutCustomOptions,
 }
 
+#[derive(Default)]
 pub(super) struct File {
     pub(super) imports: Vec<Import>,
     /// An encoded `FileDescriptorProto` without name, imports and comments. `prost`'s struct would lose its custom options.
     pub(super) body: Vec<u8>,
     pub(super) extension_count: usize,
+    /// It is a descriptor, or a text with a `message` for its maps. Its sender counts them among the nested messages.
+    pub(super) counts_maps: bool,
+    pub(super) declares_options: bool,
+    pub(super) is_descriptor: bool,
     /// Kept from the linker, which would search all of them for each option and each error.
     pub(super) locations: Vec<Location>,
 }
@@ -52,7 +58,7 @@ impl File {
     }
 
     fn from_text(text: &str, reading: Reading) -> Result<Self, String> {
-        let bare = prepare(text)?;
+        let bare = prepare(&with_line_feeds(text))?;
         if bare.trim_start().starts_with("edition") {
             return Err(shape::NO_EDITIONS.to_owned());
         }
@@ -95,11 +101,29 @@ impl File {
             return Err("the descriptor has uninterpreted options".to_owned());
         }
         shape::check(&file, reading)?;
-        Self::new(&file, bytes)
+        Ok(Self { counts_maps: true, is_descriptor: true, ..Self::new(&file, bytes)? })
+    }
+
+    pub(super) fn built_in(file: &FileDescriptorProto) -> Result<Self, String> {
+        Self::with_body(file, &file.encode_to_vec())
     }
 
     /// `bytes` encodes `file`.
-    pub(super) fn new(file: &FileDescriptorProto, bytes: &[u8]) -> Result<Self, String> {
+    fn new(file: &FileDescriptorProto, bytes: &[u8]) -> Result<Self, String> {
+        let declares_options = shape::declares_options(file);
+        let changed = if declares_options {
+            // The linker would write its options in the layout that it declares, and read them in the real one.
+            let mut dynamic = file.transcode_to_dynamic();
+            clear_options(&mut dynamic);
+            Some(dynamic.encode_to_vec())
+        } else {
+            places::without_placeholders(file, bytes)
+        };
+        let this = Self::with_body(file, changed.as_deref().unwrap_or(bytes))?;
+        Ok(Self { counts_maps: places::are_written_out(file), declares_options, ..this })
+    }
+
+    fn with_body(file: &FileDescriptorProto, bytes: &[u8]) -> Result<Self, String> {
         let import = |name: &String| Import { name: name.clone(), public: false, weak: false };
         let mut imports: Vec<_> = file.dependency.iter().map(import).collect();
         for (indexes, public) in [(&file.public_dependency, true), (&file.weak_dependency, false)] {
@@ -109,7 +133,7 @@ impl File {
             }
         }
         let extension_count = file.extension.len() + extension_count(&file.message_type);
-        Ok(Self { imports, body: body(file, bytes)?, extension_count, locations: Vec::new() })
+        Ok(Self { imports, body: body(file, bytes)?, extension_count, ..Self::default() })
     }
 }
 
@@ -129,6 +153,12 @@ pub(super) fn body(file: &FileDescriptorProto, mut bytes: &[u8]) -> Result<Vec<u
 
 fn extension_count(messages: &[DescriptorProto]) -> usize {
     messages.iter().map(|it| it.extension.len() + extension_count(&it.nested_type)).sum()
+}
+
+fn clear_options(part: &mut DynamicMessage) {
+    part.clear_field_by_name("options");
+    let lists = part.fields_mut().filter_map(|(_, value)| value.as_list_mut());
+    lists.flatten().filter_map(Value::as_message_mut).for_each(clear_options);
 }
 
 /// Filters the options that are still text, in all parts of a descriptor.

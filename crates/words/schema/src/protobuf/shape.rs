@@ -45,13 +45,30 @@ pub(super) fn check(file: &FileDescriptorProto, reading: Reading) -> Checked {
     file.message_type.iter().try_for_each(|it| message(&package, it, reading, 1))
 }
 
+/// Whether `file` is a copy of `descriptor.proto`, which says what options are.
+pub(super) fn declares_options(file: &FileDescriptorProto) -> bool {
+    let names_options = |scope: &str, it: &DescriptorProto| {
+        scope == "google.protobuf" && it.name().ends_with("Options")
+    };
+    let mut open: Vec<_> =
+        file.message_type.iter().map(|it| (file.package().to_owned(), it)).collect();
+    while let Some((scope, message)) = open.pop() {
+        if names_options(&scope, message) {
+            return true;
+        }
+        // Messages can stand in for the parts of the package's name.
+        if let Some(name) =
+            join(&scope, message.name()).ok().filter(|it| "google.protobuf".starts_with(it))
+        {
+            open.extend(message.nested_type.iter().map(|it| (name.clone(), it)));
+        }
+    }
+    false
+}
+
 fn message(scope: &str, message: &DescriptorProto, reading: Reading, depth: usize) -> Checked {
     let name = join(scope, message.name())?;
     at_most(MESSAGE_DEPTH_MAX, depth, "the file", "levels of messages")?;
-    // The linker would write options in this layout, and read them in the real one.
-    if scope == "google.protobuf" && name.ends_with("Options") {
-        return Err(format!("{name} is built in: import google/protobuf/descriptor.proto"));
-    }
     if is_map_entry(message) && !fits_map_entry(message) {
         return Err(format!("{name} is a map entry, and must have only a key and a value"));
     }
@@ -71,14 +88,15 @@ fn message(scope: &str, message: &DescriptorProto, reading: Reading, depth: usiz
     message.nested_type.iter().try_for_each(|it| self::message(&name, it, reading, depth + 1))
 }
 
+pub(super) fn is_map_entry(message: &DescriptorProto) -> bool {
+    message.options.as_ref().is_some_and(|it| it.map_entry()) || is_written_map_entry(message)
+}
+
 /// Java writes a map as a message with the option `map_entry`.
-fn is_map_entry(message: &DescriptorProto) -> bool {
-    message.options.as_ref().is_some_and(|options| {
-        options.map_entry()
-            || options.uninterpreted_option.iter().any(|it| {
-                it.identifier_value() == "true"
-                    && it.name.iter().all(|it| it.name_part == "map_entry" && !it.is_extension)
-            })
+pub(super) fn is_written_map_entry(message: &DescriptorProto) -> bool {
+    message.options.iter().flat_map(|it| &it.uninterpreted_option).any(|it| {
+        it.identifier_value() == "true"
+            && it.name.iter().all(|it| it.name_part == "map_entry" && !it.is_extension)
     })
 }
 

@@ -177,6 +177,12 @@ impl Message {
     }
 }
 
+impl Field {
+    pub(super) fn is_message(&self) -> bool {
+        matches!(self.kind, Type::Message | Type::Group)
+    }
+}
+
 impl Enum {
     fn new(it: &EnumDescriptor) -> Self {
         let values = || it.enum_descriptor_proto().value.iter();

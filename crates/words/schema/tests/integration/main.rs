@@ -2,4 +2,5 @@
 
 mod avro;
 mod json_schema;
+mod likeness;
 mod protobuf;

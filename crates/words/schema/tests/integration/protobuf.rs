@@ -4,6 +4,7 @@ mod check;
 mod data;
 mod forms;
 mod limits;
+mod places;
 
 use thalweg_schema::{Form, Format, Invalid, Schema, Source, Strictness};
 
@@ -18,6 +19,11 @@ fn parse(text: &str, references: &[(&str, &str)]) -> Result<Schema, Invalid> {
 
 fn schema(text: &str) -> Schema {
     parse(text, &[]).expect("the schema is valid")
+}
+
+/// As an import or the store gives it.
+fn lenient(text: &str) -> Schema {
+    Schema::parse(Format::Protobuf, text, &[], Strictness::Lenient).expect("the schema is valid")
 }
 
 fn refusal(text: &str) -> String {

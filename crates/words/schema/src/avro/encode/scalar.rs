@@ -28,6 +28,13 @@ pub(super) fn work_bytes(of: &Type, value: &Json) -> usize {
     text.len() + padding
 }
 
+/// Whether `value` is base64 or a decimal here, while Avro's own JSON has a byte for each of its characters.
+pub(super) fn is_text_for_bytes(of: &Type, value: &Json) -> bool {
+    matches!(of.kind, Kind::Bytes | Kind::Fixed(_))
+        && of.logical != Some(Logical::Uuid)
+        && value.as_str().is_some_and(|it| !it.is_empty())
+}
+
 pub(super) fn write(
     out: &mut Vec<u8>,
     of: &Type,

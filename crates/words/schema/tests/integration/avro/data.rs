@@ -207,3 +207,19 @@ fn errors_name_the_field() {
         "Order.lines[1].price: the data ends too soon"
     );
 }
+
+#[test]
+fn bytes_in_avros_own_json_are_not_taken_for_base64() {
+    let decimal = "{'type':'bytes','logicalType':'decimal','precision':9,'scale':2}";
+    let of = record("R", &["raw:'bytes'", &format!("price:{decimal}"), "note:['null','string']"]);
+    for (value, field) in [("'raw':'abcd','price':1", "raw"), ("'raw':'','price':'09'", "price")] {
+        let value = json(&format!("{{{value},'note':{{'string':'x'}}}}"));
+        let error = schema(&of).encode(&value, None).unwrap_err().0;
+        assert!(
+            error.starts_with(&format!("R.{field}: ")) && error.contains("own JSON"),
+            "{error}"
+        );
+    }
+    encodes(&of, "{'raw':'','price':1,'note':{'string':'x'}}", b"\0\x02\x64\x02\x02x");
+    encodes("['null','string','bytes']", "{'bytes':'AQID'}", &[4, 6, 1, 2, 3]);
+}

@@ -317,7 +317,9 @@ impl Draft {
                 .into(),
             Type::Union(branches) => {
                 let branch = &branches[number.unsigned_abs() as usize % branches.len()];
-                if is_default {
+                // A needless name beside base64 is refused.
+                let choices = branches.iter().filter(|it| self.label(it) != "null").count();
+                if is_default || choices == 1 {
                     inner(branch)?
                 } else {
                     json!({self.label(branch): inner(branch)?})

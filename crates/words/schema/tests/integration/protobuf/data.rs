@@ -28,8 +28,8 @@ static SCALARS: LazyLock<Schema> = LazyLock::new(|| {
 
 static SMALL: LazyLock<Schema> = LazyLock::new(|| {
     schema(&proto3(
-        "message A { string user_name = 2; int64 id = 1; repeated int32 list = 3; map<int32, E> map = 4;
-        optional bytes raw = 5; oneof o { A next = 6; double x = 7; } message In { bool on = 1; } }
+        "message A { message In { bool on = 1; } string user_name = 2; int64 id = 1; repeated int32 list = 3; map<int32, E> map = 4;
+        optional bytes raw = 5; oneof o { A next = 6; double x = 7; } }
         message B { message In {} } enum E { NONE = 0; ONE = 1; }",
     ))
 });
@@ -68,16 +68,13 @@ fn input_can_have_other_spellings() {
 #[test]
 fn indexes_name_the_message() {
     for (name, indexes) in
-        [("A", &[0][..]), (".p.B", &[2, 2]), ("A.In", &[4, 0, 2]), ("p.B.In", &[4, 2, 0])]
+        [("A", &[0][..]), (".p.B", &[2, 2]), ("A.In", &[4, 0, 0]), ("p.B.In", &[4, 2, 0])]
     {
         assert_eq!(SMALL.encode("{}", Some(name)).unwrap(), indexes);
     }
     assert_eq!(SMALL.encode("{}", Some("In")).unwrap_err().0, "In can mean p.A.In or p.B.In");
     assert_eq!(SMALL.encode("{}", Some("C")).unwrap_err().0, "the schema has no message C");
-    // With and without the map's entry in the count.
-    for data in [[4, 0, 2, 8, 1], [4, 0, 0, 8, 1]] {
-        assert_eq!(SMALL.decode(&data).unwrap(), r#"{"on":true}"#);
-    }
+    assert_eq!(SMALL.decode(&[4, 0, 0, 8, 1]).unwrap(), r#"{"on":true}"#);
 }
 
 #[test]

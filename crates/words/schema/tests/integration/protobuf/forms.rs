@@ -2,10 +2,11 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use prost::Message;
+use prost_reflect::DescriptorPool;
 use prost_reflect::prost_types::FileDescriptorProto;
 use thalweg_schema::{Form, Format, Schema, Strictness};
 
-use super::{EVERYTHING, FORMS, forms, parse, proto3, refusal, schema};
+use super::{EVERYTHING, FORMS, forms, lenient, parse, proto3, refusal, schema};
 
 const UNSORTED: &str = r#"syntax = "proto3"; package p;
     import "google/type/date.proto"; import "google/protobuf/any.proto";
@@ -106,7 +107,9 @@ fn each_form_parses_to_itself() {
 fn a_descriptor_has_the_forms_of_its_text() {
     for text in [EVERYTHING, UNSORTED] {
         let given = schema(text);
-        assert_eq!(forms(&schema(&given.serialized("any/name.proto").unwrap())), forms(&given));
+        let serialized = schema(&given.serialized("any/name.proto").unwrap());
+        // Only a descriptor gets placeholders in its stored form.
+        assert_eq!(forms(&serialized)[1..], forms(&given)[1..]);
     }
     // This is what `protoc` generates for Python.
     assert_eq!(schema(include_str!("everything.base64")).text(Form::Stored), EVERYTHING);
@@ -151,7 +154,7 @@ fn no_form_hides_a_message_that_has_moved() {
         ),
     ];
     for (a, b) in pairs {
-        let normalized = |text| schema(&proto3(text)).text(Form::Normalized);
+        let normalized = |text| lenient(&proto3(text)).text(Form::Normalized);
         assert_ne!(normalized(a), normalized(b));
     }
 }
@@ -211,9 +214,54 @@ fn refusals_say_what_and_where() {
 }
 
 #[test]
-fn an_imported_schema_loses_custom_options_if_one_is_undeclared() {
+fn an_imported_schema_with_an_undeclared_option_keeps_its_text_and_can_be_imported() {
     let text = "message A { optional int32 a = 1 [(unknown) = 1, deprecated = true]; }";
     assert_eq!(refusal(text), "line 1: name 'unknown' is not defined");
-    let lenient = Schema::parse(Format::Protobuf, text, &[], Strictness::Lenient).unwrap();
-    assert_eq!(forms(&lenient), forms(&schema(&text.replace("(unknown) = 1, ", ""))));
+    let [stored, rest @ ..] = forms(&lenient(text));
+    assert_eq!(stored, text);
+    assert_eq!(rest, forms(&schema(&text.replace("(unknown) = 1, ", "")))[1..]);
+    let user = parse("import 'a'; message B { optional A a = 1; }", &[("a", text)]).unwrap();
+    assert_eq!(user.decode(&[0, 10, 2, 8, 7]).unwrap(), r#"{"a":{"a":7}}"#);
+}
+
+#[test]
+fn confluents_options_need_no_import() {
+    let row = "message Row { int32 n = 1 [(confluent.field_meta) = { params: [{ key: 'scale', value: '2' }] }]; }";
+    let whole = schema(&proto3(&format!("import 'confluent/meta.proto'; {row}")));
+    assert_eq!(forms(&schema(&proto3(row))), forms(&whole));
+    assert_eq!(forms(&lenient(&proto3(row))), forms(&whole));
+
+    let bytes = BASE64_STANDARD.decode(whole.serialized("").unwrap()).unwrap();
+    let import = b"\x1a\x14confluent/meta.proto";
+    let at = bytes.windows(import.len()).position(|it| it == import).unwrap();
+    let descriptor = BASE64_STANDARD.encode([&bytes[..at], &bytes[at + import.len()..]].concat());
+    assert_eq!(forms(&schema(&descriptor)), forms(&whole));
+}
+
+#[test]
+fn descriptor_proto_can_be_a_schema_but_replaces_nothing() {
+    let name = "google/protobuf/descriptor.proto";
+    let file = DescriptorPool::global().get_file_by_name(name).unwrap();
+    let stored = schema(&BASE64_STANDARD.encode(file.encode_to_vec())).text(Form::Stored);
+    assert!(stored.contains("message FieldOptions {"), "{stored}");
+    assert_eq!(schema(&stored).text(Form::Stored), stored);
+
+    let odd = "package google.protobuf; message FieldOptions { optional string deprecated = 1 [deprecated = true]; }";
+    schema(odd);
+    let user =
+        format!("import '{name}'; message A {{ optional int32 a = 1 [deprecated = true]; }}");
+    assert_eq!(forms(&parse(&user, &[(name, odd)]).unwrap()), forms(&schema(&user)));
+    let error = parse("import 'other';", &[("other", odd)]).err().unwrap().0;
+    assert!(error.ends_with(&format!("built in: import {name}")), "{error}");
+}
+
+#[test]
+fn any_line_end_ends_a_comment() {
+    let text =
+        "// Orders.\nsyntax = 'proto3';\nmessage A {\n  int32 a = 1; // One.\n  int32 b = 2;\n}\n";
+    for saved in [text.replace('\n', "\r"), text.replace('\n', "\r\n"), text.replace(".\n", ".\r")]
+    {
+        assert_eq!(forms(&schema(&saved)), forms(&schema(text)));
+    }
+    assert!(refusal("// c\rmessage A {\r optional B b = 1; }").starts_with("line 3:"));
 }
