@@ -109,7 +109,7 @@ impl State {
         ids_of(&self.by_guid, guid)
     }
 
-    pub(crate) fn ids_of_fingerprint<'a>(&'a self, print: &'a str) -> impl Iterator<Item = Id> {
+    pub fn ids_of_fingerprint<'a>(&'a self, print: &'a str) -> impl Iterator<Item = Id> {
         ids_of(&self.by_fingerprint, print)
     }
 

@@ -5,10 +5,12 @@
 //! | `changes` | registers, deletes and alters settings: decide, check, append |
 //! | `questions` | answers from this gateway's copy |
 //! | `parsing` | parses and compares schemas, off the runtime's threads |
+//! | `matching` | finds the version that a text is another spelling of |
 //! | `records` | decodes and encodes keys and values |
 //! | `rights` | the topic whose rules hold for a subject |
 
 mod changes;
+mod matching;
 mod parsing;
 mod questions;
 mod records;
@@ -37,6 +39,7 @@ pub(crate) struct Registry {
     feed: RegistryFeed,
     audit: Recorder,
     cache: parsing::Cache,
+    likenesses: matching::Likenesses,
     /// One append is in flight, so that this gateway's own changes do not outdate each other.
     writing: Turns,
     threads: Turns,
@@ -103,6 +106,7 @@ impl Registry {
             feed,
             audit: parts.audit.clone(),
             cache: parsing::Cache::default(),
+            likenesses: matching::Likenesses::default(),
             writing: Turns::one_at_a_time(),
             threads: Turns::with_spare((processors / 2).max(2)),
         }

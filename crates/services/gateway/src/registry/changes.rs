@@ -11,13 +11,12 @@ use thalweg_registry_core::{
 };
 use thalweg_registry_feed::NotAppended;
 use thalweg_rpc::{CallContext, Error};
-use thalweg_schema::Strictness;
 use thalweg_schema::framing::Guid;
 use thalweg_types::access::Operation::{AlterConfigs, Delete, Describe, Write};
 use thalweg_types::{ErrorCode, Outcome};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::parsing::{self, Candidate, Reading};
+use super::parsing::{self, Candidate, Purpose, Reading};
 use super::questions::{self, settings_on_the_wire};
 use super::{Answer, patience, rights};
 use crate::shared::Shared;
@@ -49,33 +48,17 @@ pub(super) async fn register(
         // All subjects share the ids.
         rights::check(rights, AlterConfigs, "")?;
     }
-    let strictness = if imported.is_some() { Strictness::Lenient } else { Strictness::Strict };
-    let reading = |strictness| Reading { strictness, normalizes: normalize };
-    let (candidate, invalid) =
-        match parsing::candidate(shared, context, schema.clone(), reading(strictness)).await {
-            Ok(candidate) => (candidate, None),
-            // An import may have brought it, and then its producers must go on.
-            Err(invalid) => {
-                match parsing::candidate(shared, context, schema, reading(Strictness::Lenient))
-                    .await
-                {
-                    Ok(candidate) => (candidate, Some(invalid)),
-                    Err(_) => return Err(invalid),
-                }
-            }
-        };
+    let purpose = if imported.is_some() { Purpose::Import } else { Purpose::Registration };
+    let reading = Reading { subject: subject.clone(), purpose, normalizes: normalize };
+    let candidate = parsing::candidate(shared, context, schema, reading).await?;
     let registration = registration(subject, &candidate, normalize, imported)?;
-    let (subject, known) =
-        (&registration.subject, || registry.feed.copy().state.registered(&registration));
-    // Registering what the subject has counts as a read (E3).
-    if invalid.is_some() || known().is_some() || !rights::allows(rights, Write, subject) {
-        registry.catch_up(context).await?;
-        if let Some(found) = known() {
-            let version = questions::described(shared, context, subject, found, false).await?;
-            return Ok(proto::RegisterSchemaResponse { version: Some(version), added: false });
-        }
+    let subject = &registration.subject;
+    // Registering what the subject has counts as a read (E3). The copy was brought to the log's end for the candidate.
+    let known = registry.feed.copy().state.registered(&registration);
+    if let Some(found) = known {
+        let version = questions::described(shared, context, subject, found, false).await?;
+        return Ok(proto::RegisterSchemaResponse { version: Some(version), added: false });
     }
-    invalid.map_or(Ok(()), Err)?;
     rights::check(rights, Write, subject)?;
     let change = Change {
         action: "register-schema",

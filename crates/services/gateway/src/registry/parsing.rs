@@ -16,6 +16,7 @@ use thalweg_schema::limits::{Budget, REFERENCES_MAX, SCHEMA_BYTES_MAX};
 use thalweg_schema::{Form, Format, New, Schema, Source, Strictness};
 use thalweg_types::access::Operation::Describe;
 
+use super::matching::Sent;
 use super::{Answer, Registry, rights};
 use crate::shared::Shared;
 use crate::turns::Abandoned;
@@ -33,14 +34,23 @@ pub(super) struct Cache(Mutex<(HashMap<String, Arc<Schema>>, usize)>);
 /// A schema that a client has sent.
 #[derive(Clone)]
 pub(super) struct Candidate {
+    /// If the subject has it in another spelling, this is that version's.
     pub(super) stored: Arc<Stored>,
     parsed: Arc<Schema>,
 }
 
-#[derive(Clone, Copy)]
 pub(super) struct Reading {
-    pub(super) strictness: Strictness,
+    pub(super) subject: String,
+    pub(super) purpose: Purpose,
     pub(super) normalizes: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// Also the check whether one would succeed.
+    Registration,
+    LookUp(Deleted),
+    Import,
 }
 
 pub(super) async fn candidate(
@@ -61,21 +71,39 @@ pub(super) async fn candidate(
     }
     let rights = shared.rights(context)?;
     references.iter().try_for_each(|it| rights::check(rights, Describe, &it.subject))?;
-    if !references.is_empty() {
+    // A look-up has done that already.
+    if !matches!(reading.purpose, Purpose::LookUp(_)) {
         shared.registry.catch_up(context).await?;
     }
     let (authorizer, caller) = (shared.authorizer.clone(), Arc::clone(&context.caller));
-    let work = move |registry: &Registry, _: &Abandoned| {
+    let work = move |registry: &Registry, abandoned: &Abandoned| {
+        let rights = authorizer.rights_of_admitted(&caller);
         let (references, linked) = {
             let state = &registry.feed.copy().state;
             let references = resolve(state, format, references)?;
-            let rights = authorizer.rights_of_admitted(&caller);
             references.iter().try_for_each(|it| rights::check_references(rights, state, it.id))?;
             let linked = state.closure(&references, REFERENCES_MAX);
             (references, linked)
         };
-        let parsed = Arc::new(parse(format, &text, &linked, reading.strictness)?);
-        Ok(Candidate { stored: Arc::new(stored(&parsed, references, reading.normalizes)?), parsed })
+        let lenient = || parse(format, &text, &linked, Strictness::Lenient);
+        let (parsed, flaw) = match reading.purpose {
+            Purpose::Registration => match parse(format, &text, &linked, Strictness::Strict) {
+                Ok(parsed) => (parsed, None),
+                Err(flaw) => (lenient().map_err(|_| flaw.clone())?, Some(flaw)),
+            },
+            Purpose::LookUp(_) | Purpose::Import => (lenient()?, None),
+        };
+        let stored = Arc::new(stored(&parsed, references, reading.normalizes)?);
+        let sent = Sent { format, text: &text, sources: &sources(&linked), stored: &stored };
+        let known = (reading.purpose != Purpose::Import)
+            .then(|| registry.version_like(&sent, &reading, rights, abandoned))
+            .flatten();
+        match flaw.filter(|_| known.is_none()) {
+            Some(flaw) if !registry.inherits_flaw(&sent, &reading.subject, rights) => {
+                Err(flaw.into())
+            }
+            _ => Ok(Candidate { stored: known.unwrap_or(stored), parsed: Arc::new(parsed) }),
+        }
     };
     shared.registry.off_thread(context, work).await
 }
@@ -118,9 +146,12 @@ fn parse(
     linked: &[(String, Arc<Stored>)],
     strictness: Strictness,
 ) -> Result<Schema, Refusal> {
-    let sources: Vec<_> =
-        linked.iter().map(|(name, stored)| Source { name, text: &stored.text }).collect();
-    Schema::parse(format, text, &sources, strictness).map_err(|invalid| InvalidSchema(invalid.0))
+    Schema::parse(format, text, &sources(linked), strictness)
+        .map_err(|invalid| InvalidSchema(invalid.0))
+}
+
+pub(super) fn sources(linked: &[(String, Arc<Stored>)]) -> Vec<Source<'_>> {
+    linked.iter().map(|(name, stored)| Source { name, text: &stored.text }).collect()
 }
 
 fn stored(

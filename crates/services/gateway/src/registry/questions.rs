@@ -9,12 +9,11 @@ use thalweg_registry_core::{
     check_subject,
 };
 use thalweg_rpc::{CallContext, Error};
-use thalweg_schema::Strictness;
 use thalweg_schema::framing::{Guid, SchemaId};
 use thalweg_types::ErrorCode;
 use thalweg_types::access::Operation::Describe;
 
-use super::parsing::{self, Reading};
+use super::parsing::{self, Purpose, Reading};
 use super::{Answer, rights};
 use crate::shared::Shared;
 
@@ -30,7 +29,11 @@ pub(super) async fn look_up(
     let deleted = Deleted::shown_if(include_deleted);
     begin(shared, context, &subject).await?;
     shared.registry.feed.copy().state.version(&subject, Which::Latest, deleted)?;
-    let reading = Reading { strictness: Strictness::Lenient, normalizes: normalize };
+    let reading = Reading {
+        subject: subject.clone(),
+        purpose: Purpose::LookUp(deleted),
+        normalizes: normalize,
+    };
     let candidate = parsing::candidate(shared, context, schema, reading).await?;
     let found =
         shared.registry.feed.copy().state.find(&subject, &candidate.stored, normalize, deleted);
@@ -49,7 +52,8 @@ pub(super) async fn check(
     let proto::CheckSchemaRequest { subject, schema, version } = request;
     let which = which(version)?;
     begin(shared, context, &subject).await?;
-    let reading = Reading { strictness: Strictness::Strict, normalizes: false };
+    let reading =
+        Reading { subject: subject.clone(), purpose: Purpose::Registration, normalizes: false };
     let candidate = parsing::candidate(shared, context, schema, reading).await?;
     let (level, checks) = {
         let state = &shared.registry.feed.copy().state;
