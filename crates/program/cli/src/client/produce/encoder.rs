@@ -1,8 +1,12 @@
 //! `--encode`: the gateway turns JSON into a schema's data, for many lines at a time.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
+use serde_json::Value;
 use thalweg_client::Header;
-use thalweg_proto::registry::v1::EncodeJsonRequest;
+use thalweg_proto::registry::v1::{EncodeJsonRequest, ListVersionsRequest};
+use thalweg_schema::Format;
 use thalweg_schema::framing::Part;
 use thalweg_types::Timestamp;
 use tokio::runtime::Handle;
@@ -58,6 +62,12 @@ impl Encoder {
             let request = EncodeJsonRequest { subject, version, message, json: Vec::new() };
             let version =
                 server.answer(server.registry().encode_json(request.clone()).await)?.version;
+            if has_bytes(&server, &request.subject, version).await {
+                eprintln!(
+                    "thalweg: {} has bytes or decimals, which are read as base64 and as numbers, and not as in Avro's own JSON",
+                    request.subject
+                );
+            }
             requests.push((part, EncodeJsonRequest { version, ..request }));
         }
         Ok(Some(Self {
@@ -151,5 +161,35 @@ impl Encoder {
         let first_unfit = given.get(encoded.data.len()).map(|(place, _)| (*place, encoded.problem));
         given.iter_mut().zip(encoded.data).for_each(|((_, slot), data)| **slot = data);
         Ok(first_unfit)
+    }
+}
+
+/// Whether an Avro schema or one of its references has bytes. Avro's own JSON has a character for each byte, and such a string may also be base64.
+async fn has_bytes(server: &Server, subject: &str, version: i32) -> bool {
+    let (mut pending, mut seen) = (vec![(subject.to_owned(), version)], BTreeSet::new());
+    while let Some((subject, version)) = pending.pop() {
+        let request =
+            ListVersionsRequest { subject, version, with_schemas: true, ..Default::default() };
+        // The readers of a topic can encode with references that they may not list.
+        let listed = server.answer(server.registry().list_versions(request).await);
+        let schema = listed.ok().and_then(|mut it| it.versions.pop()?.schema);
+        let Some(schema) = schema.filter(|it| it.format == Format::Avro.name()) else { continue };
+        if serde_json::from_str(&schema.text).is_ok_and(|it| names_bytes(&it)) {
+            return true;
+        }
+        let references = schema.references.into_iter().map(|it| (it.subject, it.version));
+        pending.extend(references.filter(|it| seen.insert(it.clone())));
+    }
+    false
+}
+
+fn names_bytes(schema: &Value) -> bool {
+    match schema {
+        Value::String(name) => name == "bytes" || name == "fixed",
+        Value::Array(parts) => parts.iter().any(names_bytes),
+        _ => ["type", "fields", "items", "values"]
+            .iter()
+            .filter_map(|it| schema.get(it))
+            .any(names_bytes),
     }
 }
