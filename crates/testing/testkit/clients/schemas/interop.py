@@ -5,6 +5,7 @@ The server comes from the environment: HTTP_API, KAFKA, THALWEG_BOOTSTRAP and TH
 
 import json
 import os
+import re
 import subprocess
 import sys
 import unittest
@@ -153,6 +154,25 @@ class Interop(unittest.TestCase):
 
     def test_protobuf(self) -> None:
         self.exchange("PROTOBUF")
+
+    def test_protobuf_as_java_sends_it(self) -> None:
+        """Java writes a map as a nested message. It numbers by the `message` statements of its own text, and reads by those of the registry's."""
+        topic = "protobuf-java"
+        create([topic])
+        entry = "message LabelsEntry { option map_entry = true; string key = 1; string value = 2; }"
+        for subject, file, names in schemas("PROTOBUF", topic):
+            sent = file.read_text().replace("map<string, string> labels = 4;", f"repeated .shop.Order.LabelsEntry labels = 4; {entry}")
+            # Another id than that of the other tests, so that this text is the stored one.
+            sent = sent.replace("5 to 7", "5 to 8")
+            references = [{"name": name, "subject": name, "version": 1} for name in names]
+            ask("python", "register", format="PROTOBUF", subject=subject, schema=sent, references=references)
+        with SchemaRegistryClient({"url": REGISTRY}) as registry:
+            served = registry.get_latest_version(f"{topic}-value").schema.schema_str
+        places = [re.findall(r"^ *message (\w+)", text or "", re.MULTILINE).index("Locker") for text in (sent.replace(entry, f"\n{entry}"), served)]
+        self.assertEqual(places, [3, 3])
+        value = order("PROTOBUF", "java")
+        thalweg("produce", topic, "--encode", "--message", "Order", given=json.dumps(value))
+        self.all_read("PROTOBUF", {topic: [value]})
 
     def test_schemas_that_go_and_javascript_derive_from_a_value(self) -> None:
         for format in ("AVRO", "JSON"):

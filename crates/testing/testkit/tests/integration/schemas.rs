@@ -2,8 +2,10 @@
 
 mod clients;
 mod commands;
+mod flink;
 mod kills;
 mod rest;
+mod spellings;
 
 use thalweg_testkit::{Finished, Operator, finish};
 
