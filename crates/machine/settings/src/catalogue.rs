@@ -73,6 +73,8 @@ pub enum Kind {
     Origins,
     /// Any one line.
     Text,
+    /// Several texts on one line, comma-separated.
+    Texts,
     /// How a listener's connections are secured.
     Protocol,
     /// Kafka listeners: `name=PROTOCOL://address@host:port`, comma-separated; empty for none.
@@ -106,6 +108,37 @@ pub enum Default {
     HostOf(&'static str),
     /// The value of an earlier key.
     SameAs(&'static str),
+}
+
+impl Kind {
+    /// Whether a file may give the items as a TOML list, in place of one text with commas.
+    pub const fn is_list(self) -> bool {
+        match self {
+            Self::Choices(_)
+            | Self::Networks
+            | Self::Origins
+            | Self::Texts
+            | Self::Listeners
+            | Self::Endpoints
+            | Self::Voters => true,
+            Self::Integer { .. }
+            | Self::Fraction
+            | Self::Boolean
+            | Self::Choice(_)
+            | Self::Address
+            | Self::Host
+            | Self::Path
+            | Self::PemFile
+            | Self::Secret
+            | Self::Location
+            | Self::Url
+            | Self::KeysFile
+            | Self::Text
+            | Self::Protocol
+            | Self::Name
+            | Self::Filter => false,
+        }
+    }
 }
 
 impl Key {

@@ -27,6 +27,10 @@ const SHOWN_CHARS_MAX: usize = 80;
 /// flags are always text. `Err` says what is allowed.
 pub(crate) fn value(key: &Key, raw: &Value) -> Result<Checked, String> {
     let checked = match (key.kind, &raw.kind) {
+        (kind, ValueKind::Array(list)) if kind.is_list() => {
+            let text = joined(list).map_err(|problem| format!("{} ({problem})", allowed(kind)))?;
+            return value(key, &text.into());
+        }
         (Kind::Integer { min, max }, kind) => {
             integer(kind).filter(|n| (min..=max).contains(n)).map(Checked::Integer)
         }
@@ -64,6 +68,19 @@ pub(crate) fn value(key: &Key, raw: &Value) -> Result<Checked, String> {
     checked.ok_or_else(|| allowed(key.kind))
 }
 
+/// A list as the text that a variable would have.
+fn joined(list: &[Value]) -> Result<String, &'static str> {
+    let texts = list.iter().map(|item| match &item.kind {
+        // A rule that maps principals ends at a slash, so it can have commas. Any other item would become two.
+        ValueKind::String(text) if text.contains(',') && !text.trim().starts_with("RULE:") => {
+            Err("an item of a list must not have a comma")
+        }
+        ValueKind::String(text) => Ok(text.trim()),
+        _ => Err("each item of a list must be in quotes"),
+    });
+    Ok(texts.collect::<Result<Vec<_>, _>>()?.join(","))
+}
+
 /// The value as error messages show it, bounded.
 pub(crate) fn shown(key: &Key, raw: &Value) -> String {
     let is_hidden = matches!(
@@ -74,6 +91,9 @@ pub(crate) fn shown(key: &Key, raw: &Value) -> String {
         _ if is_hidden => "(hidden)".to_owned(),
         ValueKind::String(text) => format!("{text:?}"),
         ValueKind::Table(_) => "a table".to_owned(),
+        ValueKind::Array(list) if key.kind.is_list() => {
+            format!("{:?}", list.iter().map(Value::to_string).collect::<Vec<_>>())
+        }
         ValueKind::Array(_) => "a list".to_owned(),
         _ => raw.to_string(),
     };
@@ -111,6 +131,7 @@ pub(crate) fn allowed(kind: Kind) -> String {
             "origins without a path, such as https://shop.example,http://localhost:3000".to_owned()
         }
         Kind::Text => "one line of text".to_owned(),
+        Kind::Texts => "texts on one line".to_owned(),
         Kind::Protocol => "PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL".to_owned(),
         Kind::Listeners => {
             "listeners such as `outside=SSL://0.0.0.0:9094@kafka.example.com:9094`".to_owned()
@@ -195,7 +216,7 @@ fn text_fits(kind: Kind, text: &str) -> bool {
         Kind::Location => is_location(text),
         Kind::Networks => items(text).all(|item| network(item).is_some()),
         Kind::Origins => items(text).all(is_origin),
-        Kind::Text => !text.contains(char::is_control),
+        Kind::Text | Kind::Texts => !text.contains(char::is_control),
         Kind::Integer { .. }
         | Kind::Choices(_)
         | Kind::Fraction

@@ -137,10 +137,8 @@ impl Layers {
         let mut raw = Raw::new();
         if let Some(path) = self.file {
             let source = Source::File(path.clone());
-            match file::read(&path) {
-                Ok(table) => flatten("", table, &source, &mut raw),
-                Err(reason) => problems.push(Problem::File { path, reason }),
-            }
+            let read = file::read(&path).and_then(|table| flatten("", table, &source, &mut raw));
+            problems.extend(read.err().map(|reason| Problem::File { path, reason }));
         }
         match variables(self.variables) {
             Ok(found) => raw.extend(found),
@@ -240,16 +238,24 @@ fn variables(variables: Vec<(OsString, OsString)>) -> Result<Raw, Problem> {
 }
 
 /// Nested tables to dotted paths. An empty table stays, so that a misspelt section is noticed.
-fn flatten(prefix: &str, table: HashMap<String, Value>, source: &Source, into: &mut Raw) {
+fn flatten(
+    prefix: &str,
+    table: HashMap<String, Value>,
+    source: &Source,
+    into: &mut Raw,
+) -> Result<(), String> {
     for (name, value) in table {
         let path = if prefix.is_empty() { name } else { format!("{prefix}.{name}") };
         match value.kind {
-            ValueKind::Table(inner) if !inner.is_empty() => flatten(&path, inner, source, into),
-            _ => {
-                into.insert(path, (value, source.clone()));
+            ValueKind::Table(inner) if !inner.is_empty() => flatten(&path, inner, source, into)?,
+            // To TOML, a key in quotes differs from the same key in its section. Chance would choose between the values.
+            _ if into.get(&path).is_some_and(|(other, _)| other.kind != value.kind) => {
+                return Err(format!("`{path}` is set twice, once with its dots in quotes"));
             }
+            _ => drop(into.insert(path, (value, source.clone()))),
         }
     }
+    Ok(())
 }
 
 fn check_all(raw: &Raw, problems: &mut Vec<Problem>) -> BTreeMap<&'static str, (Checked, Source)> {

@@ -140,7 +140,7 @@ pub const KEYS: &[Key] = &[
     ),
     Key::new(
         "tls.principal_mapping_rules",
-        Kind::Text,
+        Kind::Texts,
         Default::Text("DEFAULT"),
         "Rules that turn a client certificate's subject into a user name, as in Kafka's \
          `ssl.principal.mapping.rules`. `DEFAULT` keeps the whole subject.",
@@ -196,7 +196,7 @@ pub const KEYS: &[Key] = &[
     ),
     Key::new(
         "sasl.token.audience",
-        Kind::Text,
+        Kind::Texts,
         Default::Text(""),
         "Comma-separated names, of which a token's `aud` must have one.",
     ),
