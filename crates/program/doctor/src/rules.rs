@@ -37,3 +37,13 @@ fn named<T: ToString>(all: &[T]) -> String {
         Some(more) => format!("{} and {more} more", some.join(", ")),
     }
 }
+
+/// `broker 5` or `brokers 4, 5`. Without its noun, an id reads like a count.
+fn ids<T: ToString>(noun: &str, all: &[T]) -> String {
+    format!("{noun}{} {}", agreeing(all, "", "s"), named(all))
+}
+
+/// The words that agree with the number of `all`.
+fn agreeing<'a, T>(all: &[T], one: &'a str, several: &'a str) -> &'a str {
+    if all.len() == 1 { one } else { several }
+}

@@ -6,7 +6,7 @@ use thalweg_notation::amounts;
 use thalweg_proto::admin::v1::{DamageState, ReplicaStatus};
 use thalweg_proto::compaction::{has_failed, is_off};
 
-use super::named;
+use super::{ids, named};
 use crate::advice;
 use crate::facts::Facts;
 use crate::finding::{Finding, Severity};
@@ -88,9 +88,9 @@ fn compaction_off(replicas: &[&ReplicaStatus]) -> Vec<Finding> {
         }
     }
     let findings = causes.into_iter().map(|((reason, advice), (topics, brokers))| {
-        let noun = if brokers.len() == 1 { "broker" } else { "brokers" };
-        let (topics, brokers) = (named(&Vec::from_iter(topics)), named(&Vec::from_iter(brokers)));
-        let what = format!("{noun} {brokers} cannot compact {topics}: {reason}");
+        let (topics, brokers) =
+            (named(&Vec::from_iter(topics)), ids("broker", &Vec::from_iter(brokers)));
+        let what = format!("{brokers} cannot compact {topics}: {reason}");
         Finding::warning("compaction", what, advice.unwrap_or_default())
     });
     findings.collect()

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use thalweg_notation::amounts;
 use thalweg_proto::admin::v1 as proto;
 
-use super::named;
+use super::{agreeing, ids, named};
 use crate::facts::Facts;
 use crate::finding::Finding;
 use crate::limits::{
@@ -51,8 +51,8 @@ fn listeners(facts: &Facts, findings: &mut Vec<Finding>) {
                 findings.push(Finding::warning(
                     "listeners",
                     format!(
-                        "clients of the listener {name} cannot reach nodes {}",
-                        named(&lacking)
+                        "clients of the listener {name} cannot reach {}",
+                        ids("node", &lacking)
                     ),
                     "add the listener to their kafka.listeners setting, and restart them",
                 ));
@@ -70,7 +70,11 @@ fn presence(facts: &Facts, findings: &mut Vec<Finding>) {
     if !missed.is_empty() {
         findings.push(Finding::error(
             "brokers",
-            format!("offline brokers with replicas: {}", named(&missed)),
+            format!(
+                "{} {} replicas",
+                ids("broker", &missed),
+                agreeing(&missed, "is offline and has", "are offline and have")
+            ),
             "restart them, or scale back up if they were removed too early; if a disk is lost, run \
              `thalweg cluster replace-broker ID`; to do without one, run `thalweg cluster \
              decommission ID --wait`",
@@ -80,7 +84,11 @@ fn presence(facts: &Facts, findings: &mut Vec<Finding>) {
     if !empty.is_empty() {
         findings.push(Finding::note(
             "brokers",
-            format!("offline brokers without replicas: {}", named(&empty)),
+            format!(
+                "{} {} no replicas",
+                ids("broker", &empty),
+                agreeing(&empty, "is offline and has", "are offline and have")
+            ),
             "if they will not return, run `thalweg cluster unregister-broker ID`",
         ));
     }
@@ -88,7 +96,11 @@ fn presence(facts: &Facts, findings: &mut Vec<Finding>) {
     if !cordoned.is_empty() {
         findings.push(Finding::note(
             "brokers",
-            format!("brokers {} are cordoned and get no new replicas", named(&cordoned)),
+            format!(
+                "{} {} no new replicas",
+                ids("broker", &cordoned),
+                agreeing(&cordoned, "is cordoned and gets", "are cordoned and get")
+            ),
             "to undo this, run `thalweg config unset broker ID cordoned.log.dirs`",
         ));
     }

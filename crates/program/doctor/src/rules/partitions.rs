@@ -1,8 +1,9 @@
 //! Partitions that cannot be read or written, or that one more failure would lose.
 
+use thalweg_notation::amounts::counted;
 use thalweg_proto::admin::v1 as proto;
 
-use super::named;
+use super::{agreeing, named};
 use crate::facts::{Facts, Watched};
 use crate::finding::Finding;
 
@@ -13,7 +14,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     if !offline.is_empty() {
         findings.push(Finding::error(
             "offline",
-            format!("{} partitions have no leader: {}", offline.len(), named(&offline)),
+            format!("{} no leader: {}", having(&offline, "partition"), named(&offline)),
             "start the brokers that hold them; if their disks are lost or were restored from \
              copies, see `thalweg cluster elect --unclean --all`",
         ));
@@ -23,8 +24,9 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
         findings.push(Finding::error(
             "min.insync.replicas",
             format!(
-                "{below} online partitions have fewer in-sync replicas than min.insync.replicas: \
-                 writes with acks=all are rejected"
+                "{below} online {} fewer in-sync replicas than min.insync.replicas: writes with \
+                 acks=all are rejected",
+                if below == 1 { "partition has" } else { "partitions have" }
             ),
             "bring back the brokers that hold the other replicas",
         ));
@@ -38,7 +40,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     if !short.is_empty() {
         findings.push(Finding::warning(
             "under-replicated",
-            format!("{} partitions have replicas out of sync: {}", short.len(), named(&short)),
+            format!("{} replicas out of sync: {}", having(&short, "partition"), named(&short)),
             "this is normal shortly after a broker restarts; if it persists, check that broker's \
              disk, network and log",
         ));
@@ -51,6 +53,11 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
         ));
     }
     one_replica(facts, findings);
+}
+
+/// `1 topic has` or `2 topics have`.
+fn having<T>(all: &[T], noun: &str) -> String {
+    format!("{} {}", counted(all.len(), noun), agreeing(all, "has", "have"))
 }
 
 fn named_partitions(
@@ -90,10 +97,7 @@ fn one_replica(facts: &Facts, findings: &mut Vec<Finding>) {
         ));
     }
     if !others.is_empty() {
-        let count = match others.len() {
-            1 => "1 topic has".to_owned(),
-            count => format!("{count} topics have"),
-        };
+        let count = having(&others, "topic");
         findings.push(Finding::warning(
             "one replica",
             format!("{count} one replica, so losing a disk loses records: {}", named(&others)),
@@ -118,7 +122,11 @@ fn moves(facts: &Facts, findings: &mut Vec<Finding>) {
     if !waiting.is_empty() {
         findings.push(Finding::error(
             "moves",
-            format!("{} moves are waiting for offline brokers: {}", waiting.len(), named(&waiting)),
+            format!(
+                "offline brokers hold up {}: {}",
+                counted(waiting.len(), "move"),
+                named(&waiting)
+            ),
             "start those brokers, or cancel the moves: `thalweg cluster reassign --cancel \
              TOPIC:PARTITION`",
         ));
@@ -128,8 +136,8 @@ fn moves(facts: &Facts, findings: &mut Vec<Finding>) {
         findings.push(Finding::warning(
             "moves",
             format!(
-                "{} moves made no progress in {seconds} s: {}",
-                standing.len(),
+                "{} made no progress in {seconds} s: {}",
+                counted(standing.len(), "move"),
                 named(&standing)
             ),
             "check leader.replication.throttled.rate and the disks of the target brokers, or watch \

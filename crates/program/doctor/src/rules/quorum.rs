@@ -1,8 +1,9 @@
 //! The controllers: is there one that decides, and how many may fail.
 
+use thalweg_notation::amounts::counted;
 use thalweg_proto::admin::v1 as proto;
 
-use super::named;
+use super::{agreeing, ids};
 use crate::facts::Facts;
 use crate::finding::Finding;
 
@@ -31,9 +32,10 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
         findings.push(Finding::error(
             "restore",
             format!(
-                "the controllers were restored from an older copy: brokers {} have seen later \
-                 metadata, and no broker can start",
-                named(&quorum.brokers_ahead)
+                "the controllers were restored from an older copy: {} {} seen later metadata, \
+                 and no broker can start",
+                ids("broker", &quorum.brokers_ahead),
+                agreeing(&quorum.brokers_ahead, "has", "have")
             ),
             "start all brokers, restart those that run, then run `thalweg cluster recover`",
         ));
@@ -58,9 +60,10 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     let may_fail = (voters.len() - lagging.len()).saturating_sub(majority);
     findings.push(if !lagging.is_empty() {
         let what = format!(
-            "unresponsive or lagging controllers: {}; the quorum tolerates {may_fail} more \
-             failures",
-            named(&lagging)
+            "{} {} unresponsive or lagging; the quorum tolerates {}",
+            ids("controller", &lagging),
+            agreeing(&lagging, "is", "are"),
+            counted(may_fail, "more failure")
         );
         let advice = "check their logs, disks and network; restart those that are down. Replace one \
                       whose disk is lost with `thalweg cluster remove-voter` and `add-voter`";

@@ -159,7 +159,10 @@ fn a_cluster_tells_who_is_connected_and_a_filter_follows_through_a_new_leader() 
     let told = finish(&mut first.command("cluster clients"), b"");
     // Unless it is fenced first.
     let stderr = &told.stderr;
-    assert!(told.status.success() || stderr.contains(&format!("did not report: {id}")), "{stderr}");
+    assert!(
+        told.status.success() || stderr.contains(&format!("node {id} did not report")),
+        "{stderr}"
+    );
     cluster.kill(Party::Broker(2));
     produce(&first, "orders", 100..400);
     let mut later: Vec<_> = found.take(3).collect();

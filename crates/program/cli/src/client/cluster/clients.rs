@@ -35,7 +35,8 @@ pub(super) async fn run(
     }
     match listed.silent_node_ids.as_slice() {
         [] => Ok(()),
-        ids => Err(Failure::Incomplete(format!("these nodes did not report: {}", super::ids(ids)))),
+        [id] => Err(Failure::Incomplete(format!("node {id} did not report"))),
+        ids => Err(Failure::Incomplete(format!("nodes {} did not report", super::ids(ids)))),
     }
 }
 

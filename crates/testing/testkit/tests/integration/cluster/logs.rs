@@ -30,7 +30,7 @@ fn an_outage_is_logged_when_it_begins_and_when_it_ends() {
     let doctor =
         finish(&mut cluster.command(&["doctor", "--to", &cluster.grpc(1).to_string()]), b"");
     let findings = String::from_utf8_lossy(&doctor.stdout);
-    assert!(findings.contains(&format!("lagging controllers: {dead};")), "{findings}");
+    assert!(findings.contains(&format!("controller {dead} is unresponsive")), "{findings}");
 
     cluster.kill(active);
     wait_for_line(&cluster, Party::Broker(1), "heartbeat to the controller failed");
