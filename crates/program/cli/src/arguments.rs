@@ -1,5 +1,6 @@
 //! The command line: what can be typed, and what `--help` says about it.
 
+use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -31,6 +32,8 @@ pub(crate) mod values;
 
 use format::Format;
 use values::{Bootstrap, Config, Delimiter, Header, Span, StartAt, TopicPattern};
+
+use crate::pipes::Stdout;
 
 /// Thalweg: a durable commit log that speaks Kafka's protocol and gRPC.
 #[derive(Debug, Parser)]
@@ -650,9 +653,11 @@ fn misplaced_command(error: &clap::Error) -> Option<String> {
 }
 
 /// Writes the completion script of `shell` to standard output.
-pub(crate) fn write_completions(shell: Shell) {
-    let mut command = Cli::command();
-    clap_complete::generate(shell, &mut command, "thalweg", &mut std::io::stdout());
+pub(crate) fn write_completions(shell: Shell) -> io::Result<()> {
+    // The generator panics if a write fails.
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Cli::command(), "thalweg", &mut script);
+    Stdout.write_all(&script)
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ use thalweg_types::ErrorCode;
 use tokio::runtime;
 
 use crate::arguments::values::Bootstrap;
+use crate::pipes;
 
 pub(crate) mod acl;
 pub(crate) mod audit;
@@ -62,8 +63,6 @@ pub(crate) fn run(command: impl Future<Output = Result<(), Failure>>) -> ExitCod
         );
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
-        // Whoever read our output has had enough (`| head`).
-        Err(failure) if failure.is_closed_pipe() => ExitCode::SUCCESS,
         Err(Failure::Told) => ExitCode::FAILURE,
         Err(failure) => {
             let failure = wrong_port::explain(failure);
@@ -74,6 +73,16 @@ pub(crate) fn run(command: impl Future<Output = Result<(), Failure>>) -> ExitCod
             );
             ExitCode::from(failure.exit_code())
         }
+    }
+}
+
+/// Runs a command that only prints, and may do so without end. It writes to `io::stdout()`, and is done when its reader has had enough.
+pub(crate) async fn while_read(
+    command: impl Future<Output = Result<(), Failure>>,
+) -> Result<(), Failure> {
+    match command.await {
+        Err(Failure::Io(error)) if pipes::is_closed(&error) => Ok(()),
+        outcome => outcome,
     }
 }
 

@@ -6,6 +6,7 @@
 //! | `client` | the commands that call a cluster |
 //! | `doctor` | checks of a cluster or of this machine |
 //! | `log` | the files of a data directory, without a server |
+//! | `pipes` | output that nobody reads any more |
 //! | `security` | certificates |
 //!
 //! | topic | modules |
@@ -16,11 +17,18 @@
 //! | decommissioning | `client::cluster::decommission` |
 //! | the checks of this machine | `doctor::local::rules` |
 
+// `println!` panics in a closed pipe. `pipes::Stdout` does not.
+#![deny(clippy::print_stdout)]
+
 use std::process::ExitCode;
 
 use thalweg_settings::Service;
 
 use crate::arguments::{Cli, Command, write_completions};
+
+// First, so that its macro holds in the modules below.
+#[macro_use]
+mod pipes;
 
 mod arguments;
 mod client;
@@ -56,10 +64,7 @@ pub fn run() -> ExitCode {
         Command::Edge(node) => {
             thalweg_node::run(Service::Edge, node.layers(), node.common.print_config)
         }
-        Command::Completions { shell } => {
-            write_completions(shell);
-            ExitCode::SUCCESS
-        }
+        Command::Completions { shell } => client::run(async { Ok(write_completions(shell)?) }),
         Command::Health(arguments) => client::health::run(&arguments),
         Command::Doctor(arguments) => client::run(doctor::run(&cli.bootstrap, arguments)),
         Command::Security(command) => client::run(security::run(command)),
@@ -91,7 +96,7 @@ pub fn run() -> ExitCode {
             client::run(client::produce::run(&cli.bootstrap, *arguments))
         }
         Command::Consume(arguments) => {
-            client::run(client::consume::run(&cli.bootstrap, *arguments))
+            client::run(client::while_read(client::consume::run(&cli.bootstrap, *arguments)))
         }
     }
 }

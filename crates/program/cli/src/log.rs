@@ -3,7 +3,7 @@
 //! Nothing is locked and nothing is written, so that it works on a copy and beside a running server. Exit code 0 when what was looked
 //! at is sound, 1 when it is damaged or cannot be read, 2 for a path that holds nothing of ours.
 
-use std::io::{self, Write as _};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -44,10 +44,6 @@ pub(crate) fn run(command: Log) -> ExitCode {
     match outcome {
         Ok(Verdict::Sound) => ExitCode::SUCCESS,
         Ok(Verdict::Damaged) => ExitCode::FAILURE,
-        // Whoever read our output has had enough (`| head`).
-        Err(Failure::Write(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
-            ExitCode::SUCCESS
-        }
         Err(failure) => {
             eprintln!("thalweg: {failure}");
             ExitCode::from(failure.exit_code())
@@ -78,11 +74,11 @@ fn target(path: &Path, expected: &'static str) -> Result<Target, Failure> {
     })
 }
 
-/// Standard output for many lines.
-fn output() -> io::BufWriter<io::StdoutLock<'static>> {
-    io::BufWriter::with_capacity(64 << 10, io::stdout().lock())
+/// For many lines.
+fn buffered<W: Write>(out: W) -> io::BufWriter<W> {
+    io::BufWriter::with_capacity(64 << 10, out)
 }
 
-fn flush(mut out: io::BufWriter<io::StdoutLock<'static>>) -> Result<(), Failure> {
+fn flush(mut out: impl Write) -> Result<(), Failure> {
     out.flush().map_err(Failure::Write)
 }

@@ -2,6 +2,7 @@
 //!
 //! Standard output carries one line for each listener and then `ready`, for scripts that start it. Logs go to standard error.
 
+use std::fmt::Display;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -36,7 +37,7 @@ pub fn run(service: Service, layers: Layers, print_config: bool) -> ExitCode {
     match load_and_serve(service, layers, print_config) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("thalweg: {error}");
+            complain(&error);
             ExitCode::from(error.exit_code())
         }
     }
@@ -46,12 +47,11 @@ fn load_and_serve(service: Service, layers: Layers, print_config: bool) -> Resul
     let warnings = layers.warnings();
     let loaded = layers.memory(memory_limit()).load(service);
     if print_config || loaded.is_err() {
-        warnings.iter().for_each(|warning| eprintln!("thalweg: {warning}"));
+        warnings.iter().for_each(|warning| complain(warning));
     }
     let loaded = loaded?;
     if print_config {
-        print!("{loaded}");
-        return Ok(());
+        return Ok(say(loaded.to_string().trim_end())?);
     }
     let operations = &loaded.settings.operations;
     let format = match operations.log_format {
@@ -111,11 +111,18 @@ async fn serve(service: Service, loaded: &Loaded) -> Result<(), Error> {
     why.map(|_| ())
 }
 
-/// One line on standard output, at once.
+/// Writes to standard output, at once. A node also serves when nobody reads that.
 fn say(line: &str) -> io::Result<()> {
     let mut out = io::stdout().lock();
-    writeln!(out, "{line}")?;
-    out.flush()
+    match writeln!(out, "{line}").and_then(|()| out.flush()) {
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+        written => written,
+    }
+}
+
+/// `eprintln!` would panic in a closed pipe, and so change the exit code.
+fn complain(message: &dyn Display) {
+    writeln!(io::stderr(), "thalweg: {message}").ok();
 }
 
 impl Error {

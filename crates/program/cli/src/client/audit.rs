@@ -22,7 +22,7 @@ const HEADING: [&str; 8] =
 pub(crate) async fn run(bootstrap: &Bootstrap, command: Audit) -> Result<(), Failure> {
     let server = Server::at(bootstrap)?;
     match command {
-        Audit::List(arguments) => list(&server, arguments).await,
+        Audit::List(arguments) => super::while_read(list(&server, arguments)).await,
         Audit::Verify(output) => verify(&server, output.format).await,
     }
 }

@@ -3,7 +3,7 @@
 mod remove;
 mod verify;
 
-use std::io::{self, Write as _};
+use std::io::Write as _;
 
 use serde_json::{Value, json};
 use thalweg_doctor::advice;
@@ -15,6 +15,7 @@ use crate::arguments::backup::{Backup, Bucket};
 use crate::arguments::values::Bootstrap;
 use crate::client::consume::render::time;
 use crate::client::{Failure, Server, output};
+use crate::pipes::Stdout;
 
 pub(crate) async fn bucket(bootstrap: &Bootstrap, command: Bucket) -> Result<(), Failure> {
     let server = Server::at(bootstrap)?;
@@ -174,7 +175,7 @@ pub(super) fn facts(backup: &proto::Backup) -> Value {
 pub(super) fn write(format: OutputFormat, facts: &Value, text: &str) -> Result<(), Failure> {
     match format {
         OutputFormat::Json => Ok(output::write_json(facts)?),
-        OutputFormat::Table => Ok(writeln!(io::stdout(), "{text}")?),
+        OutputFormat::Table => Ok(writeln!(Stdout, "{text}")?),
     }
 }
 

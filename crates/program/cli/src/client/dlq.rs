@@ -18,6 +18,7 @@ use crate::arguments::dlq::{Dlq, Letters};
 use crate::arguments::values::Bootstrap;
 use crate::client::consume::render::{self, Shown};
 use crate::client::{Failure, Server, output};
+use crate::pipes::Stdout;
 use letters::{Letter, Waiting};
 
 const LOOKUPS_IN_FLIGHT_MAX: usize = 16;
@@ -42,7 +43,9 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Dlq) -> Result<(), Failu
         Dlq::List { letters, output } => {
             list(&server, Waiting::open(&server, &letters).await?, output.format).await
         }
-        Dlq::Show(letters) => show(&server, Waiting::open(&server, &letters).await?).await,
+        Dlq::Show(letters) => {
+            super::while_read(show(&server, Waiting::open(&server, &letters).await?)).await
+        }
         Dlq::Redrive(arguments) => redrive::run(&server, &arguments).await,
         Dlq::Discard(letters) => discard(Waiting::open(&server, &letters).await?).await,
     }
@@ -143,6 +146,6 @@ fn json_of(part: Option<&Decoded>) -> Option<&RawValue> {
 async fn discard(mut waiting: Waiting<'_>) -> Result<(), Failure> {
     let count = waiting.pass_over().await?;
     waiting.commit().await?;
-    println!("discarded {}", output::counted(count, "letter"));
+    writeln!(Stdout, "discarded {}", output::counted(count, "letter"))?;
     Ok(())
 }

@@ -81,10 +81,6 @@ impl Failure {
         matches!(self, Self::Refused { error, .. } if error.code == code)
     }
 
-    pub(crate) fn is_closed_pipe(&self) -> bool {
-        matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::BrokenPipe)
-    }
-
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
             Self::Usage(_) => 2,

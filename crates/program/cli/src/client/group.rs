@@ -7,6 +7,7 @@ pub(super) mod reset;
 pub(super) mod words;
 
 use std::collections::BTreeSet;
+use std::io::Write as _;
 
 use serde_json::json;
 use thalweg_proto::admin::v1 as proto;
@@ -18,6 +19,7 @@ use crate::arguments::OutputFormat;
 use crate::arguments::group::{Group, State, Type};
 use crate::arguments::values::Bootstrap;
 use crate::client::{Failure, Server, output};
+use crate::pipes::Stdout;
 
 /// Groups asked for at a time when listing.
 const PAGE: u32 = 1_000;
@@ -292,9 +294,9 @@ async fn diagnose(
         }))?,
         OutputFormat::Table => {
             for one in &answer.diagnoses {
-                println!("{}", words::diagnosis(one.kind()));
-                println!("  {}", words::shown(&one.finding));
-                println!("  {}", words::shown(&one.advice));
+                writeln!(Stdout, "{}", words::diagnosis(one.kind()))?;
+                writeln!(Stdout, "  {}", words::shown(&one.finding))?;
+                writeln!(Stdout, "  {}", words::shown(&one.advice))?;
             }
         }
     }

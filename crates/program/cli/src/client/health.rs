@@ -9,6 +9,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use crate::arguments::Health;
+use crate::pipes::Stdout;
 
 /// More than any readiness answer.
 const ANSWER_BYTES_MAX: u64 = 64 * 1024;
@@ -23,7 +24,8 @@ pub(crate) fn run(arguments: &Health) -> ExitCode {
     let patience = Duration::from_secs(u64::from(arguments.timeout));
     match ask(reachable(arguments.http_address), path, patience) {
         Ok(answer) => {
-            print!("{}", answer.body);
+            // The exit code is the answer, and the text only explains it.
+            Stdout.write_all(answer.body.as_bytes()).ok();
             if answer.is_well { ExitCode::SUCCESS } else { ExitCode::FAILURE }
         }
         Err(error) => {

@@ -7,6 +7,7 @@ use std::io::{self, Write as _};
 use serde::Serialize;
 
 use crate::arguments::OutputFormat;
+use crate::pipes::Stdout;
 
 pub(crate) use table::table;
 pub(crate) use thalweg_notation::amounts::{age, bytes, count, counted, percent, rate};
@@ -20,20 +21,14 @@ pub(crate) fn write<T: Serialize>(
 ) -> io::Result<()> {
     match format {
         OutputFormat::Json => write_json(facts),
-        OutputFormat::Table => {
-            let mut out = io::stdout().lock();
-            writeln!(out, "{}", table(heading, rows))?;
-            out.flush()
-        }
+        OutputFormat::Table => writeln!(Stdout, "{}", table(heading, rows)),
     }
 }
 
 /// Writes facts as indented JSON.
 pub(crate) fn write_json<T: Serialize>(facts: &T) -> io::Result<()> {
-    let mut out = io::stdout().lock();
-    serde_json::to_writer_pretty(&mut out, facts)?;
-    writeln!(out)?;
-    out.flush()
+    serde_json::to_writer_pretty(Stdout, facts)?;
+    writeln!(Stdout)
 }
 
 /// The value, or a dash if it is unknown.

@@ -3,7 +3,7 @@
 mod create;
 
 use std::collections::BTreeSet;
-use std::io::{self, Write as _};
+use std::io::Write as _;
 
 use serde::Serialize;
 use serde_json::json;
@@ -16,6 +16,7 @@ use crate::arguments::group::Type;
 use crate::arguments::queue::Queue;
 use crate::arguments::values::Bootstrap;
 use crate::client::{Failure, Server, all_coordinators_listed, config, dlq, output};
+use crate::pipes::Stdout;
 
 /// Counting dead letters means reading them, so it stops here.
 const LETTERS_COUNTED_MAX: u64 = 10_000;
@@ -105,7 +106,7 @@ async fn describe(server: &Server, name: String, format: OutputFormat) -> Result
         ),
         output::table(&["config", "value"], configs.collect()),
     ];
-    Ok(writeln!(io::stdout(), "{}", tables.join("\n\n"))?)
+    Ok(writeln!(Stdout, "{}", tables.join("\n\n"))?)
 }
 
 async fn configs(server: &Server, of: Resource) -> Result<Vec<proto::DescribedConfig>, Failure> {

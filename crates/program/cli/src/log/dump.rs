@@ -9,9 +9,10 @@ use thalweg_record::{BatchHeader, ControlRecord, DecompressLimits, records};
 use thalweg_storage::inspect::{self, BadBytes, Piece, SegmentScan, StoredBatch, Target};
 use thalweg_types::{Offset, TimestampType};
 
-use super::{Failure, Verdict, flush, output, target};
+use super::{Failure, Verdict, buffered, flush, target};
 use crate::arguments::{LogDump, OutputFormat};
 use crate::client::consume::render::{Shown, shortened, text, time};
+use crate::pipes;
 
 pub(super) fn run(arguments: &LogDump) -> Result<Verdict, Failure> {
     let path = &arguments.path;
@@ -26,19 +27,22 @@ pub(super) fn run(arguments: &LogDump) -> Result<Verdict, Failure> {
     };
     let name = inspect::partition_of(&folder);
     let mut dump = Dump {
-        out: output(),
+        out: buffered(io::stdout().lock()),
         format: arguments.output.format,
         with_records: arguments.records,
         topic: name.as_ref().map_or(String::new(), |name| name.topic.to_string()),
         partition: name.map_or(-1, |name| name.partition.0),
         verdict: Verdict::Sound,
     };
-    dump.heading().map_err(Failure::Write)?;
-    for base_offset in bases {
-        dump.segment(&folder, base_offset)?;
+    let written = dump.heading().map_err(Failure::Write).and_then(|()| {
+        bases.into_iter().try_for_each(|base_offset| dump.segment(&folder, base_offset))?;
+        flush(&mut dump.out)
+    });
+    match written {
+        // The reader has had enough. What was read until then is judged.
+        Err(Failure::Write(error)) if pipes::is_closed(&error) => Ok(dump.verdict),
+        written => written.map(|()| dump.verdict),
     }
-    flush(dump.out)?;
-    Ok(dump.verdict)
 }
 
 /// A dump under way.

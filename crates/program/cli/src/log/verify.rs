@@ -7,9 +7,10 @@ use serde_json::json;
 use thalweg_env::fs::RealFs;
 use thalweg_storage::inspect::{self, DurableMarks, Finding, Severity, Target, Verified};
 
-use super::{Failure, Verdict, flush, output, target};
+use super::{Failure, Verdict, buffered, flush, target};
 use crate::arguments::{LogVerify, OutputFormat};
 use crate::client::output::bytes;
+use crate::pipes::Stdout;
 
 pub(super) fn run(arguments: &LogVerify) -> Result<Verdict, Failure> {
     let path = &arguments.path;
@@ -28,7 +29,7 @@ pub(super) fn run(arguments: &LogVerify) -> Result<Verdict, Failure> {
         Target::Segment { .. } => return Err(Failure::Unknown { path: path.clone(), expected }),
     };
     let marks = DurableMarks::read(&RealFs, &log_dir).map_err(Failure::read(&log_dir))?;
-    let mut out = output();
+    let mut out = buffered(Stdout);
     let format = arguments.output.format;
     let mut all = Verified::default();
     let mut partitions = 0_u64;

@@ -1,6 +1,6 @@
 //! `thalweg security init`: a new directory, and the settings that use it.
 
-use std::io::{self, Write as _};
+use std::io::Write as _;
 use std::path::Path;
 
 use thalweg_env::{OsRandom, Random as _};
@@ -9,6 +9,7 @@ use super::files::{self, NewFile, at};
 use super::{CERTIFICATE_DAYS, certificates, root, roots};
 use crate::arguments::security::Init;
 use crate::client::Failure;
+use crate::pipes::Stdout;
 
 const FIRST_USER: &str = "first-user";
 
@@ -29,7 +30,7 @@ pub(super) fn run(init: &Init) -> Result<(), Failure> {
     let directory = std::path::absolute(&init.directory).map_err(at(&init.directory))?;
     files::create(&directory, &new)?;
     eprintln!("the certificates expire in {CERTIFICATE_DAYS} days; give ca.pem to the clients");
-    Ok(io::stdout().write_all(settings(&directory, init).as_bytes())?)
+    Ok(Stdout.write_all(settings(&directory, init).as_bytes())?)
 }
 
 /// One configuration file for every service.

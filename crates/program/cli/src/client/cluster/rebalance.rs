@@ -8,6 +8,7 @@ mod plan;
 mod throttle;
 
 use std::collections::{BTreeSet, VecDeque};
+use std::io::Write as _;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -18,6 +19,7 @@ use super::{describe, ids, reassign, warn_of_gone_brokers, write_results};
 use crate::arguments::OutputFormat;
 use crate::arguments::cluster::Rebalance;
 use crate::client::{Failure, Server, output};
+use crate::pipes::Stdout;
 use plan::{Known, Partitions, Plan, Step};
 
 /// Between two looks at what goes on.
@@ -162,9 +164,10 @@ fn show(arguments: &Rebalance, plan: &Plan, is_done: bool) -> Result<(), Failure
         return Ok(output::write_json(&facts(arguments, plan, is_done))?);
     }
     if plan.steps.is_empty() {
-        println!(
+        writeln!(
+            Stdout,
             "nothing to move: replicas and leaders are already balanced across the live brokers"
-        );
+        )?;
         return Ok(());
     }
     let steps = plan.steps.iter().map(|step| {
@@ -173,7 +176,7 @@ fn show(arguments: &Rebalance, plan: &Plan, is_done: bool) -> Result<(), Failure
         vec![name, ids(&step.from), ids(&step.to), copied]
     });
     let heading = ["partition", "from", "to", "copied"];
-    println!("{}\n", output::table(&heading, steps.collect()));
+    writeln!(Stdout, "{}\n", output::table(&heading, steps.collect()))?;
     let change = |(before, after): (u64, u64)| format!("{before} -> {after}");
     let shares = plan.shares.iter().map(|(id, share)| {
         let (before, after) = share.size_bytes;
@@ -181,22 +184,24 @@ fn show(arguments: &Rebalance, plan: &Plan, is_done: bool) -> Result<(), Failure
         vec![id.to_string(), change(share.replicas), change(share.preferred), sizes]
     });
     let heading = ["broker", "replicas", "preferred leader of", "size"];
-    println!("{}\n", output::table(&heading, shares.collect()));
+    writeln!(Stdout, "{}\n", output::table(&heading, shares.collect()))?;
     let (moves, copies) = (plan.steps.len(), plan.copies());
     let copied = output::bytes(plan.copied_bytes);
     let verb = if is_done { "were changed" } else { "would change" };
-    println!("{moves} partitions {verb}, {copies} of them copied: {copied}");
+    writeln!(Stdout, "{moves} partitions {verb}, {copies} of them copied: {copied}")?;
     match arguments.throttle {
         _ if is_done => {}
         Some(rate) => {
             let (rate, seconds) = (output::bytes(rate.0), plan.seconds_at(rate.0));
-            println!(
+            writeln!(
+                Stdout,
                 "estimated time: {seconds} s at {rate}/s per broker; use --execute to run the plan"
-            );
+            )?;
         }
-        None => println!(
+        None => writeln!(
+            Stdout,
             "use --execute to run the plan, and --throttle to limit its disk and network load"
-        ),
+        )?,
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! `thalweg cluster recover`: shows what a recovery would do, or has it done.
 
-use std::io::{self, Write as _};
+use std::io::Write as _;
 
 use serde_json::{Value, json};
 use thalweg_proto::admin::v1 as proto;
@@ -10,6 +10,7 @@ use crate::arguments::OutputFormat;
 use crate::arguments::cluster::Recover;
 use crate::client::output::{self, counted};
 use crate::client::{Failure, Server};
+use crate::pipes::Stdout;
 
 pub(super) async fn run(server: &Server, arguments: Recover) -> Result<(), Failure> {
     let Recover { execute, without, accept_data_loss, output } = arguments;
@@ -27,7 +28,7 @@ pub(super) async fn run(server: &Server, arguments: Recover) -> Result<(), Failu
             "Nothing to recover: no waiting broker has later metadata than the controllers.".into()
         }
     };
-    Ok(writeln!(io::stdout(), "{text}")?)
+    Ok(writeln!(Stdout, "{text}")?)
 }
 
 fn told(recovery: &proto::Recovery, is_done: bool) -> String {

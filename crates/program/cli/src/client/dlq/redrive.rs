@@ -3,6 +3,7 @@
 //! Whoever may write to the dead-letter topic can forge a letter. So a letter only says where to look, and the record there is sent back.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write as _;
 
 use bytes::Bytes;
 use thalweg_notation::hidden::escaped;
@@ -14,6 +15,7 @@ use super::letters::{Letter, Waiting, progress_group};
 use crate::arguments::dlq::Redrive;
 use crate::client::authorization::Channel;
 use crate::client::{Failure, Server, group, output};
+use crate::pipes::Stdout;
 
 /// By topic, and by partition unless their keys choose it.
 type Copies = BTreeMap<(String, Option<i32>), Vec<proto::Record>>;
@@ -52,17 +54,19 @@ pub(super) async fn run(server: &Server, arguments: &Redrive) -> Result<(), Fail
     } else {
         format!(" to {}", names(topics.iter().cloned().collect()))
     };
-    println!(
+    writeln!(
+        Stdout,
         "{} {}{to}",
         if arguments.dry_run { "would write" } else { "wrote" },
         output::counted(count, "record")
-    );
+    )?;
     if arguments.dry_run && count > 0 {
         let readers = group::reading(server, &[], &topics).await?;
-        println!(
+        writeln!(
+            Stdout,
             "groups that would get them: {}",
             if readers.is_empty() { "none".to_owned() } else { names(readers) }
-        );
+        )?;
     }
     Ok(())
 }

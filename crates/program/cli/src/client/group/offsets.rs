@@ -11,6 +11,7 @@ use thalweg_types::TopicName;
 
 use super::words;
 use crate::client::{Failure, Server};
+use crate::pipes::Stdout;
 
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
@@ -20,7 +21,7 @@ pub(super) type Offsets = BTreeMap<(String, i32), i64>;
 /// In the format of `kafka-consumer-groups --export`.
 pub(super) async fn print(server: &Server, group: &str) -> Result<(), Failure> {
     let offsets = of_group(server, group).await?;
-    let mut out = io::BufWriter::new(io::stdout().lock());
+    let mut out = io::BufWriter::new(Stdout);
     for ((topic, partition), offset) in offsets {
         writeln!(out, "{topic},{partition},{offset}")?;
     }

@@ -3,6 +3,7 @@
 //! A queue exists once it has positions. So a run that was interrupted can be repeated, and a later one never moves a working queue.
 
 use std::collections::BTreeMap;
+use std::io::Write as _;
 
 use thalweg_metadata_core::config::group_value;
 use thalweg_proto::admin::v1 as proto;
@@ -16,6 +17,7 @@ use crate::arguments::values::{Config, Span};
 use crate::client::group::{lag, reset, words};
 use crate::client::topic::{create_one, new_topic};
 use crate::client::{Failure, Server, config};
+use crate::pipes::Stdout;
 
 const LETTERS_CONFIG: &str = "errors.deadletterqueue.topic.name";
 const TAKES_LETTERS: (&str, &str) = ("errors.deadletterqueue.group.enable", "true");
@@ -33,7 +35,7 @@ pub(super) async fn run(server: &Server, arguments: &Create) -> Result<(), Failu
             let advice = "change it with `thalweg config set group` or `thalweg group reset`";
             return Err(Failure::Incomplete(format!("{what} already exists; {advice}")));
         }
-        println!("{what} already exists");
+        writeln!(Stdout, "{what} already exists")?;
         return Ok(());
     }
     let group = Resource::Group(name.clone());
@@ -66,7 +68,7 @@ pub(super) async fn run(server: &Server, arguments: &Create) -> Result<(), Failu
             return Err(Failure::refused(what, error));
         }
     }
-    println!("created {what}");
+    writeln!(Stdout, "created {what}")?;
     Ok(())
 }
 
@@ -153,7 +155,7 @@ async fn create_if_missing(server: &Server, topic: proto::NewTopic) -> Result<bo
         described => described.map(|_| false)?,
     };
     if is_new {
-        println!("created topic {name}");
+        writeln!(Stdout, "created topic {name}")?;
         server.describe_led_topic(&name).await?;
     }
     Ok(is_new)
