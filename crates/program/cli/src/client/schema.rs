@@ -2,7 +2,7 @@
 
 mod import;
 
-use std::io::{self, Write as _};
+use std::io::Write as _;
 use std::path::Path;
 
 use serde_json::{Value, json};
@@ -15,6 +15,7 @@ use crate::arguments::OutputFormat;
 use crate::arguments::schema::{Candidate, Schema, Versioned};
 use crate::arguments::values::Bootstrap;
 use crate::client::{Failure, Server, output};
+use crate::pipes::Stdout;
 
 pub(crate) async fn run(bootstrap: &Bootstrap, command: Schema) -> Result<(), Failure> {
     let server = &Server::at(bootstrap)?;
@@ -153,7 +154,7 @@ async fn show(
     }
     let proto::Schema { format, text, .. } = found.schema.unwrap_or_default();
     let indented = Format::named(&format).map(|format| format.indent(&text)).unwrap_or(text);
-    Ok(io::stdout().write_all(hidden::escaped(&indented, &['\n']).as_bytes())?)
+    Ok(Stdout.write_all(hidden::escaped(&indented, &['\n']).as_bytes())?)
 }
 
 async fn add(server: &Server, candidate: Candidate, normalize: bool) -> Result<(), Failure> {
@@ -196,12 +197,12 @@ async fn check(server: &Server, candidate: Candidate) -> Result<(), Failure> {
             )?;
         }
         OutputFormat::Table if incompatibilities.is_empty() => {
-            writeln!(io::stdout(), "compatible at level {level}")?
+            writeln!(Stdout, "compatible at level {level}")?
         }
         OutputFormat::Table => {
-            incompatibilities.iter().try_for_each(|it| {
-                writeln!(io::stdout(), "{}", hidden::escaped(&it.message, &[]))
-            })?;
+            incompatibilities
+                .iter()
+                .try_for_each(|it| writeln!(Stdout, "{}", hidden::escaped(&it.message, &[])))?;
         }
     }
     match incompatibilities.is_empty() {

@@ -3,7 +3,7 @@
 mod foreign;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Write as _};
+use std::io::Write as _;
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -13,6 +13,7 @@ use thalweg_registry_core::{Mode, STATE_BYTES_MAX};
 
 use crate::arguments::schema::Import;
 use crate::client::{Failure, Server, output};
+use crate::pipes::Stdout;
 use foreign::{Foreign, encoded};
 
 /// All that is copied.
@@ -76,7 +77,7 @@ pub(super) async fn run(server: &Server, arguments: Import) -> Result<(), Failur
     let mode = if arguments.finish && failed == 0 { Mode::ReadWrite } else { Mode::ReadOnly };
     set_mode(server, mode, false).await?;
     writeln!(
-        io::stdout(),
+        Stdout,
         "{} there, {added} copied now; this registry is {mode}",
         output::counted(total as u64, "version")
     )?;
