@@ -516,3 +516,33 @@ fn keys_in_the_settings_of_a_bucket_are_refused_and_not_repeated() {
         assert!(said.contains(name) && !said.contains("hunter2"), "{said}");
     }
 }
+
+#[test]
+fn a_list_means_the_same_as_its_items_with_commas() {
+    for (key, items) in [
+        ("gateway.http.origins", &["https://shop.example", "http://localhost:3000"][..]),
+        ("gateway.http.origins", &[]),
+        ("cluster.controllers", &["a:1", "b:2"]),
+        ("controller.voters", &["1@a:1", "2@b:2"]),
+        ("sasl.token.audience", &["a", "b"]),
+        ("tls.principal_mapping_rules", &["RULE:^CN=(.*?),OU=.*$/$1/", "DEFAULT"]),
+    ] {
+        let read = |value: String| {
+            format!("{:?}", load_file(&format!("{key} = {value}")).unwrap().settings)
+        };
+        assert_eq!(read(format!("{items:?}")), read(format!("{:?}", items.join(","))), "{key}");
+    }
+    for key in KEYS.iter().filter(|key| key.doc.to_lowercase().contains("comma-separated")) {
+        assert!(key.kind.is_list(), "{}", key.path);
+    }
+    for (text, told) in [
+        ("sasl.token.audience = ['a,b']", "must not have a comma"),
+        ("sasl.token.audience = [1]", "must be in quotes"),
+        ("gateway.http.origins = ['*']", "origins without a path"),
+        ("sasl.token.issuer = ['a']", "a list"),
+        ("'broker.num_partitions' = 2\n[broker]\nnum_partitions = 3", "is set twice"),
+    ] {
+        let error = load_file(text).unwrap_err().to_string();
+        assert!(error.contains(told), "{error}");
+    }
+}

@@ -146,6 +146,7 @@ fn brokers_that_are_gone_matter_by_what_they_hold() {
     let mut facts = well();
     facts.cluster.nodes[2].fenced = true;
     assert_eq!(troubles(&facts), [(ERROR, "brokers")]);
+    assert!(judge(&facts).iter().any(|it| it.what == "broker 3 is offline and has replicas"));
     facts.cluster.nodes[2].replica_count = 0;
     assert_eq!(troubles(&facts), []);
     facts.cluster.nodes.retain(|node| node.role != "coordinator");
